@@ -77,6 +77,9 @@ pub struct VirtualMachineInstanceSpec {
     /// The machine.
     #[serde(default)]
     pub domain: InstanceDomain,
+    /// Effective eviction strategy: the template's, or KubeVirt's cluster-wide default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub eviction_strategy: Option<String>,
 }
 
 /// Part of a machine as KubeVirt completed it.
