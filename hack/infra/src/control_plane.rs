@@ -118,13 +118,17 @@ impl ControlPlane<'_> {
         self.start("kube-proxy", flags(&[("config", &text(&file))]))
     }
 
-    /// Starts the name server of Pods and machines, which knows no name. Where none listens, a
+    /// Starts the name server of Pods and machines, which knows only [`RunDir::site_hosts`].
+    /// Where none listens, a
     /// question is refused by ICMP at first and then, the kernel sends such answers seldom, not at
     /// all: whoever asks waits for seconds, as on no real network.
     pub fn start_name_server(&self) -> anyhow::Result<()> {
         let file = self.run.root().join("Corefile");
+        std::fs::write(self.run.site_hosts(), "")?;
+        let hosts = text(&self.run.site_hosts());
         let config = format!(
-            ". {{\n    bind {ROUTER}\n    template ANY ANY {{\n        rcode NXDOMAIN\n    }}\n}}\n"
+            "site.test {{\n    bind {ROUTER}\n    hosts {hosts} {{\n        reload 1s\n    }}\n}}\n\
+             . {{\n    bind {ROUTER}\n    template ANY ANY {{\n        rcode NXDOMAIN\n    }}\n}}\n"
         );
         std::fs::write(&file, config)?;
         let conf = text(&file);

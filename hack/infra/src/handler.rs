@@ -32,6 +32,8 @@ mod mover;
 mod plan;
 mod status;
 
+pub use plan::bytes;
+
 /// How long to wait before something is tried again.
 const RETRY: Duration = Duration::from_millis(500);
 /// How long to wait before a boot that failed is tried again.

@@ -12,6 +12,7 @@ mod guests;
 mod handler;
 pub mod host_packages;
 mod hosts;
+pub mod https;
 mod identity;
 mod informer;
 mod kubectl;
@@ -30,7 +31,7 @@ pub mod run_dir;
 pub mod runner;
 mod static_binary;
 pub mod status;
-mod storage;
+pub mod storage;
 pub mod tools;
 pub mod up;
 

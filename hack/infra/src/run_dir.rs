@@ -83,6 +83,11 @@ impl RunDir {
         self.logs().join("audit.log")
     }
 
+    /// The hosts file from which the name server answers for names under `site.test`.
+    pub fn site_hosts(&self) -> PathBuf {
+        self.root().join("site-hosts")
+    }
+
     /// The log of the runner itself.
     pub fn runner_log(&self) -> PathBuf {
         self.logs().join("runner.log")

@@ -177,7 +177,6 @@ impl SetUp {
         kubectl
             .create(hosts.iter().map(Host::node).collect())
             .await?;
-        kubectl.apply(storage::objects()).await?;
         control_plane.start_controllers()?;
         let first = hosts
             .first()
@@ -191,7 +190,7 @@ impl SetUp {
             Self::kubelet_tls(&authority, &hosts)?,
             hosts,
         );
-        tokio::spawn(storage::run(centre.clone()));
+        storage::start(centre.clone(), &authority, &kubectl).await?;
         tokio::spawn(load_balancer::run(centre.clone()));
 
         self.step("KubeVirt");

@@ -21,6 +21,8 @@ use crate::machine::PowerState;
 const HANDLER_LIMIT: Duration = Duration::from_secs(5);
 /// The exit code of a container that was killed.
 const KILLED: i32 = 137;
+/// Marks the Pod that KubeVirt schedules only to bind WaitForFirstConsumer PVCs. It exits at once.
+const TEMPORARY: &str = "kubevirt.io/ephemeral-provisioning";
 
 /// Runs a launcher Pod to its end.
 pub(super) async fn run(mut desk: Desk) {
@@ -31,6 +33,9 @@ pub(super) async fn run(mut desk: Desk) {
     }
     if !wait_for_secrets(&mut desk).await {
         return desk.release().await;
+    }
+    if desk.pod().annotations().contains_key(TEMPORARY) {
+        return end(desk, PowerState::PowerOff).await;
     }
     match desk.centre.network.allocate_ip() {
         Ok(address) => desk.view.address = Some(address),

@@ -1,0 +1,65 @@
+//! A small HTTPS server that answers JSON, for webhooks and for the services that tests fake.
+
+use std::sync::Arc;
+
+use http::{Request, Response, StatusCode, header};
+use http_body_util::{BodyExt, Full};
+use hyper::body::{Bytes, Incoming};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use rustls::ServerConfig;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use serde_json::Value;
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
+use tokio_rustls::TlsAcceptor;
+
+pub use crate::pki::{Authority, Leaf};
+
+/// Serves until it is dropped. `handler` gets the path and the body; `None` answers 404.
+pub async fn serve<H, F>(listener: TcpListener, leaf: Leaf, handler: H) -> anyhow::Result<()>
+where
+    H: Fn(String, Value) -> F + Clone + Send + Sync + 'static,
+    F: Future<Output = Option<Value>> + Send + 'static,
+{
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let chain = vec![CertificateDer::from_pem_file(&leaf.certificate)?];
+    let config = ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()?
+        .with_no_client_auth()
+        .with_single_cert(chain, PrivateKeyDer::from_pem_file(&leaf.key)?)?;
+    let acceptor = TlsAcceptor::from(Arc::new(config));
+    let mut connections = JoinSet::new();
+    loop {
+        let handshake = acceptor.accept(listener.accept().await?.0);
+        let handler = handler.clone();
+        let service = service_fn(move |request| respond(request, handler.clone()));
+        connections.spawn(async move {
+            let stream = TokioIo::new(handshake.await?);
+            anyhow::Ok(
+                http1::Builder::new()
+                    .serve_connection(stream, service)
+                    .await?,
+            )
+        });
+        while connections.try_join_next().is_some() {}
+    }
+}
+
+async fn respond<F: Future<Output = Option<Value>>>(
+    request: Request<Incoming>,
+    handler: impl Fn(String, Value) -> F,
+) -> anyhow::Result<Response<Full<Bytes>>> {
+    let path = request.uri().path().to_owned();
+    let body = request.into_body().collect().await?.to_bytes();
+    let response = Response::builder().header(header::CONTENT_TYPE, "application/json");
+    let answer = handler(path, serde_json::from_slice(&body).unwrap_or_default());
+    Ok(match answer.await {
+        Some(answer) => response.body(answer.to_string().into())?,
+        None => response
+            .status(StatusCode::NOT_FOUND)
+            .body(Full::default())?,
+    })
+}
