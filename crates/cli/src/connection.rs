@@ -65,8 +65,19 @@ pub async fn list<K>(api: Api<K>, label: Option<&str>) -> Result<Vec<K>, kube::E
 where
     K: Clone + Debug + DeserializeOwned,
 {
-    let mut params = ListParams::default().limit(PAGE);
-    params.label_selector = label.map(str::to_owned);
+    let params = ListParams {
+        label_selector: label.map(str::to_owned),
+        ..ListParams::default()
+    };
+    list_matching(api, params).await
+}
+
+/// All objects that match the selectors of `params`, read page by page.
+pub async fn list_matching<K>(api: Api<K>, params: ListParams) -> Result<Vec<K>, kube::Error>
+where
+    K: Clone + Debug + DeserializeOwned,
+{
+    let mut params = params.limit(PAGE);
     let mut items = Vec::new();
     loop {
         let page = api.list(&params).await?;

@@ -2,6 +2,7 @@
 
 mod adopt;
 mod aligned;
+mod check;
 mod connection;
 mod export;
 mod map;
@@ -30,6 +31,7 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Verb {
     Adopt(adopt::Options),
+    Check(check::Options),
     Export(export::Options),
     Map(map::Options),
 }
@@ -53,6 +55,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
     runtime.block_on(async {
         match &arguments.verb {
             Verb::Adopt(options) => adopt::run(&arguments.connection, options).await,
+            Verb::Check(options) => check::run(&arguments.connection, options).await,
             Verb::Export(options) => export::run(&arguments.connection, options).await,
             Verb::Map(options) => map::run(&arguments.connection, options).await,
         }

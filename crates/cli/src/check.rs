@@ -1,0 +1,107 @@
+//! `kubectl guestcluster check`: reports what the infrastructure cluster lacks for guests.
+//!
+//! `snapshot` does all the reading. The checks are pure functions of its result.
+
+mod components;
+mod finding;
+mod hosts;
+mod namespaces;
+mod network;
+mod snapshot;
+mod storage;
+#[cfg(test)]
+mod tests;
+
+use clap::{Args, ValueEnum};
+
+use crate::connection::Connection;
+use finding::{Finding, Outcome, Status};
+use snapshot::{Read, Snapshot};
+
+/// Checks that the infrastructure cluster can run guests, and prints a fix for each problem.
+///
+/// Changes nothing, and works before the operator is installed. FAIL: a guest with default
+/// settings will not work. WARN: some guests will not work, or a setup step remains. UNKNOWN: the
+/// API does not show it, or you may not read it. The exit code is 1 if any check fails.
+#[derive(Args)]
+pub struct Options {
+    #[command(flatten)]
+    guest: PlannedGuest,
+    /// Output format.
+    #[arg(short, long, value_name = "FORMAT", default_value = "text")]
+    output: Output,
+}
+
+/// The settings of a future guest that change what it needs.
+#[derive(Args)]
+struct PlannedGuest {
+    /// Namespace of the guest; default: every namespace labelled for guests.
+    #[arg(short, long, value_name = "NAME", value_parser = object_name)]
+    namespace: Option<String>,
+    /// StorageClass of the guest's disks; default: the one that CDI picks.
+    #[arg(long, value_name = "NAME", value_parser = object_name)]
+    storage_class: Option<String>,
+    /// The guest sets `machine.dedicatedCPU: false`, so it needs no CPU manager.
+    #[arg(long)]
+    shared_cpu: bool,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Output {
+    /// One line per check, followed by its fix.
+    Text,
+    /// A list of objects with check, status, message and fix.
+    Json,
+}
+
+/// Runs the subcommand.
+pub async fn run(connection: &Connection, options: &Options) -> anyhow::Result<()> {
+    let (client, _) = connection.open().await?;
+    let cluster = Snapshot::read(&client, options.guest.namespace.as_deref()).await?;
+    let findings = evaluate(&cluster, &options.guest);
+    match options.output {
+        Output::Text => print!("{}", finding::render(&findings)),
+        Output::Json => println!("{}", serde_json::to_string_pretty(&findings)?),
+    }
+    let failed = findings.iter().filter(|f| f.outcome.status == Status::Fail);
+    let failed: Vec<_> = failed.map(|finding| finding.check).collect();
+    anyhow::ensure!(failed.is_empty(), "failed checks: {}", failed.join(", "));
+    Ok(())
+}
+
+fn evaluate(cluster: &Snapshot, guest: &PlannedGuest) -> Vec<Finding> {
+    let class = guest.storage_class.as_deref();
+    let namespace = guest.namespace.as_deref();
+    let checks: [(_, Read<Outcome>); _] = [
+        ("kubernetes", components::kubernetes(cluster)),
+        ("kubevirt", components::kubevirt(cluster)),
+        ("cdi", components::cdi(cluster)),
+        ("operator", components::operator(cluster)),
+        ("hosts", hosts::schedulable(cluster)),
+        ("cpu-manager", hosts::cpu_manager(cluster, guest.shared_cpu)),
+        ("storage-class", storage::class(cluster, class)),
+        ("storage-profile", storage::profile(cluster, class)),
+        ("block-devices", storage::block_devices(cluster, class)),
+        ("cni", network::cni(cluster)),
+        ("pod-cidrs", network::pod_cidrs(cluster)),
+        ("load-balancer", network::load_balancer(cluster)),
+        ("namespace", namespaces::label(cluster, namespace)),
+        ("primary-network", namespaces::primary_network(cluster)),
+    ];
+    let findings = checks.map(|(check, outcome)| Finding {
+        check,
+        outcome: outcome.unwrap_or_else(Outcome::from),
+    });
+    findings.into()
+}
+
+/// Names end up in request paths and in the suggested commands.
+fn object_name(name: &str) -> Result<String, &'static str> {
+    let alphanumeric = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
+    let valid = name.starts_with(alphanumeric)
+        && name.ends_with(alphanumeric)
+        && name.chars().all(|c| alphanumeric(c) || "-.".contains(c));
+    valid
+        .then(|| name.to_owned())
+        .ok_or("expected a Kubernetes object name, such as tenant-a")
+}

@@ -1,0 +1,190 @@
+# `healthy` passes every check. A case replaces some of its resources, with objects or with an HTTP
+# status code, and lists every finding that is not a pass: the status, then parts of message or fix.
+healthy:
+  version: v1.34.2+k3s1
+  kubevirts:
+    - spec: {configuration: {developerConfiguration: {featureGates: [CPUManager]}}}
+      status: &deployed {phase: Deployed, observedKubeVirtVersion: v1.8.0}
+  cdis: [{status: &cdi {phase: Deployed, observedVersion: v1.65.0}}]
+  deployments: [{status: {availableReplicas: 1}}]
+  nodes:
+    - &host
+      metadata: {name: host, labels: {kubevirt.io/schedulable: "true", cpumanager: "true"}}
+      spec: {podCIDRs: [10.244.0.0/24]}
+      status: {conditions: &ready [{type: Ready, status: "True"}], allocatable: {devices.kubevirt.io/kvm: 1k}}
+    - *host
+    - *host
+  storageclasses:
+    - &standard
+      metadata: {name: standard, annotations: &default {storageclass.kubernetes.io/is-default-class: "true"}}
+  storageprofiles:
+    - metadata: {name: standard}
+      status: {claimPropertySets: [{accessModes: [ReadWriteOnce], volumeMode: Filesystem}]}
+    - metadata: {name: ceph}
+      status: {claimPropertySets: [{accessModes: [ReadWriteMany], volumeMode: Block}]}
+  daemonsets: [{metadata: {name: kube-flannel-ds}}]
+  configmaps: []
+  services: [&served {status: {loadBalancer: {ingress: [{ip: 192.0.2.1}]}}}]
+  namespaces: [{metadata: {name: tenant-a, labels: {guestcluster.dev/guests: "true"}}}]
+
+cases:
+  healthy: {}
+  old Kubernetes:
+    given: {version: v1.33.9-eks-1}
+    expect: {kubernetes: [fail, v1.34 or later]}
+  nothing installed:
+    given: {kubevirts: 404, cdis: 404, storageprofiles: 404, deployments: [], nodes: [{<<: *host, metadata: {name: plain}}]}
+    expect:
+      kubevirt: [fail, install KubeVirt]
+      cdi: [fail, install CDI]
+      operator: [warn, install.yaml]
+      hosts: [fail, virt-handler]
+      cpu-manager: [unknown]
+      storage-profile: [unknown, CDI is running]
+      block-devices: [unknown]
+  old KubeVirt:
+    given: {kubevirts: [{status: {phase: Deployed, observedKubeVirtVersion: v1.7.4}}]}
+    expect: {kubevirt: [fail, v1.7.4 is too old]}
+  KubeVirt release candidate:
+    given: {kubevirts: [{status: {phase: Deployed, observedKubeVirtVersion: v1.9.0-rc.2}}]}
+  newer KubeVirt:
+    given: {kubevirts: [{status: {phase: Deployed, observedKubeVirtVersion: v1.10.0}}]}
+    expect: {kubevirt: [warn, v1.10.0 is untested]}
+  KubeVirt reports a digest:
+    given: {kubevirts: [{status: {phase: Deployed, observedKubeVirtVersion: "sha256:12ab"}}]}
+    expect: {kubevirt: [unknown, "sha256:12ab"]}
+  KubeVirt never finished deploying:
+    given: {kubevirts: [{status: {phase: Deploying}}]}
+    expect: {kubevirt: [fail, Deploying, describe kubevirt]}
+  CDI is upgrading:
+    given: {cdis: [{status: {phase: Upgrading, observedVersion: v1.65.0}}]}
+    expect: {cdi: [warn, Upgrading]}
+  CDI without checksums:
+    given: {cdis: [{status: {phase: Deployed, observedVersion: v1.64.0}}]}
+    expect: {cdi: [warn, image.http, v1.65]}
+  operator is down:
+    given: {deployments: [{metadata: {name: operator, namespace: system}}]}
+    expect: {operator: [fail, system/operator]}
+
+  cordoned, tainted and NotReady hosts do not count:
+    given:
+      nodes:
+        - *host
+        - {<<: *host, spec: {podCIDRs: [10.244.1.0/24], unschedulable: true}}
+        - {<<: *host, spec: {podCIDRs: [10.244.2.0/24], taints: [{key: a, effect: NoSchedule}]}}
+        - {<<: *host, status: {allocatable: {devices.kubevirt.io/kvm: 1k}}}
+    expect: {hosts: [warn, "VMs: 1;", "profile: Lab"]}
+  no KVM:
+    given: {nodes: [&no-kvm {<<: *host, status: {conditions: *ready, allocatable: {devices.kubevirt.io/kvm: "0"}}}]}
+    expect: {hosts: [fail, /dev/kvm]}
+  emulation:
+    given:
+      nodes: [*no-kvm]
+      kubevirts: [{spec: {configuration: {developerConfiguration: {useEmulation: true}}}, status: *deployed}]
+    expect: {hosts: [warn, emulated]}
+  no CPU manager:
+    given:
+      nodes: &all-shared
+        - &shared {<<: *host, metadata: {name: shared, labels: {kubevirt.io/schedulable: "true", cpumanager: "false"}}}
+        - *shared
+        - *shared
+    expect: {cpu-manager: [fail, "fix: set `cpuManagerPolicy: static`", "machine.dedicatedCPU: false"]}
+  no CPUManager feature gate:
+    given: {nodes: *all-shared, kubevirts: [{status: *deployed}]}
+    expect: {cpu-manager: [fail, add CPUManager]}
+  shared CPUs:
+    args: [--shared-cpu]
+    given: {nodes: *all-shared}
+  CPU manager on some hosts:
+    given: {nodes: [*host, *shared, *shared, *shared, *shared, *shared, *shared, *shared]}
+    expect: {cpu-manager: [warn, shared and 2 more]}
+
+  no StorageClass:
+    given: {storageclasses: []}
+    expect: &no-class {storage-class: [fail, provisioner], storage-profile: [unknown], block-devices: [unknown]}
+  no default class:
+    given: {storageclasses: [{metadata: {name: standard}}]}
+    expect: {<<: *no-class, storage-class: [fail, among standard, is-default-virt-class=true]}
+  requested class:
+    args: [--storage-class=standard]
+    given: {storageclasses: [{metadata: {name: standard}}]}
+  requested class is missing:
+    args: [--storage-class=fast]
+    expect: {<<: *no-class, storage-class: [fail, fast does not exist, standard]}
+  default virt class wins, and uses Block volumes:
+    given:
+      storageclasses:
+        - metadata: {name: standard, annotations: *default, creationTimestamp: "2026-01-01T00:00:00Z"}
+        - metadata: {name: ceph, annotations: {storageclass.kubevirt.io/is-default-virt-class: "true"}}
+    expect: {block-devices: [unknown, ceph, device_ownership_from_security_context]}
+  newest default class wins:
+    given:
+      storageclasses:
+        - metadata: {name: ceph, annotations: *default, creationTimestamp: "2025-01-01T00:00:00Z"}
+        - metadata: {name: standard, annotations: *default, creationTimestamp: "2026-01-01T00:00:00Z"}
+  empty StorageProfile:
+    given: {storageprofiles: [{metadata: {name: standard}, status: {}}]}
+    expect: {storage-profile: [warn, falls back to ReadWriteOnce, patch storageprofile standard]}
+  CDI ignores WaitForFirstConsumer:
+    given: {storageclasses: [&local {<<: *standard, volumeBindingMode: WaitForFirstConsumer}]}
+    expect: {storage-class: [warn, HonorWaitForFirstConsumer]}
+  CDI honours WaitForFirstConsumer:
+    given:
+      storageclasses: [*local]
+      cdis: [{spec: {config: {featureGates: [HonorWaitForFirstConsumer]}}, status: *cdi}]
+
+  Cilium replaces kube-proxy:
+    given: {configmaps: [{data: {ipam: kubernetes, kube-proxy-replacement: "true", bpf-lb-sock: "false"}}]}
+    expect: {cni: [fail, socketLB.hostNamespaceOnly=true]}
+  Cilium's socket load balancer, with DaemonSets unreadable:
+    given: {configmaps: [{data: {ipam: kubernetes, bpf-lb-sock: "true"}}], daemonsets: 403}
+    expect: {cni: [fail, socketLB], pod-cidrs: [unknown, daemonsets]}
+  Cilium set up for VMs:
+    given: {configmaps: [{data: {ipam: kubernetes, kube-proxy-replacement: "true", bpf-lb-sock-hostns-only: "true"}}]}
+  Cilium with kube-proxy and its own IPAM:
+    given: {configmaps: [{data: {ipam: cluster-pool, kube-proxy-replacement: "false"}}]}
+    expect: {pod-cidrs: [warn, Cilium, infra.podCIDRs]}
+  ConfigMaps unreadable:
+    given: {configmaps: 403}
+    expect: {cni: [unknown, may not read configmaps], pod-cidrs: [unknown]}
+  kindnet:
+    given: {daemonsets: [{metadata: {name: kindnet}}]}
+    expect: {cni: [fail, ptp, disableDefaultCNI]}
+  Calico:
+    given: {daemonsets: &calico [{metadata: {name: calico-node}}]}
+    expect: {pod-cidrs: [warn, Calico, infra.podCIDRs]}
+  Calico with infra.podCIDRs:
+    given:
+      daemonsets: *calico
+      deployments:
+        - spec: {template: {spec: {containers: [{args: [--infra-pod-cidr=192.168.0.0/16]}]}}}
+          status: {availableReplicas: 2}
+  Calico with the operator unreadable:
+    given: {daemonsets: *calico, deployments: 403}
+    expect: {operator: [unknown], pod-cidrs: [unknown, deployments]}
+  Node without podCIDRs:
+    given: {nodes: [*host, *host, {<<: *host, spec: {}}]}
+    expect: {pod-cidrs: [warn, no spec.podCIDRs]}
+  pending LoadBalancer Service:
+    given: {services: [*served, {metadata: {name: ingress}}]}
+    expect: {load-balancer: [warn, ingress, NodePort]}
+  only a LoadBalancer Service of another class:
+    given: {services: [{<<: *served, spec: {loadBalancerClass: example.com/vpn}}]}
+    expect: {load-balancer: [unknown, MetalLB]}
+
+  no guest namespace yet:
+    given: {namespaces: []}
+    expect: {namespace: [warn, create namespace NAME], primary-network: [unknown]}
+  requested namespace is missing:
+    args: [--namespace=team]
+    given: {team: 404}
+    expect: {namespace: [fail, create namespace team], primary-network: [unknown]}
+  requested namespace is unlabelled:
+    args: [--namespace=team]
+    given: {team: {metadata: {name: team}}, namespaces: 403}
+    expect: {namespace: [fail, namespace team guestcluster.dev/guests=true]}
+  primary user-defined network:
+    given:
+      namespaces:
+        - metadata: {name: blue, labels: {guestcluster.dev/guests: "true", k8s.ovn.org/primary-user-defined-network: ""}}
+    expect: {primary-network: [fail, blue, created without the label]}

@@ -1,0 +1,99 @@
+//! Checks that enough hosts can run VMs, with dedicated CPUs if the guest uses them.
+
+use guestcluster_foreign::core::HostNode;
+use kube::ResourceExt;
+use serde_json::Value;
+
+use super::finding::{Outcome, Unknown, names};
+use super::snapshot::{Read, Snapshot, items};
+
+/// The default control plane has three machines, each on its own host.
+const CONTROL_PLANE_HOSTS: usize = 3;
+
+pub fn schedulable(cluster: &Snapshot) -> Read<Outcome> {
+    let mut hosts = vm_hosts(cluster)?;
+    if hosts.is_empty() {
+        return Ok(Outcome::fail(
+            "no Ready, uncordoned Node has the label kubevirt.io/schedulable=true",
+            "get virt-handler running: `kubectl get pods -A -l kubevirt.io=virt-handler -o wide`",
+        ));
+    }
+    hosts.retain(|host| has_kvm(host));
+    if hosts.is_empty() {
+        let fix = "enable hardware virtualization, or nested virtualization if the hosts are VMs";
+        return Ok(if developer_config(cluster)?["useEmulation"] == true {
+            Outcome::warn("no host has /dev/kvm, so VMs are emulated and slow", fix)
+        } else {
+            Outcome::fail("no host has /dev/kvm", fix)
+        });
+    }
+    let untainted = hosts.iter().filter(|host| !is_tainted(host)).count();
+    let message = format!("untainted hosts that can run VMs: {untainted}");
+    Ok(if untainted < CONTROL_PLANE_HOSTS {
+        Outcome::warn(
+            format!("{message}; a highly available control plane needs {CONTROL_PLANE_HOSTS}"),
+            "add hosts, tolerate their taints in the GuestCluster, or use `profile: Lab`",
+        )
+    } else {
+        Outcome::pass(message)
+    })
+}
+
+pub fn cpu_manager(cluster: &Snapshot, shared_cpu: bool) -> Read<Outcome> {
+    const KUBELET: &str = "set `cpuManagerPolicy: static` and `reservedSystemCPUs` in each kubelet";
+    const GATE: &str = "add CPUManager to spec.configuration.developerConfiguration.featureGates \
+                        of the KubeVirt object";
+    const SHARE: &str = "or set `machine.dedicatedCPU: false` and check with --shared-cpu";
+    if shared_cpu {
+        return Ok(Outcome::pass("not needed with shared CPUs"));
+    }
+    let hosts = vm_hosts(cluster)?.into_iter();
+    let (with, without): (Vec<_>, Vec<_>) = hosts.partition(|host| has_label(host, "cpumanager"));
+    match (with.is_empty(), without.is_empty()) {
+        (true, true) => Err(Unknown::new("no host can run VMs", "fix `hosts` first")),
+        (false, true) => Ok(Outcome::pass("enabled on every host")),
+        (false, false) => Ok(Outcome::warn(
+            format!("not enabled on {}", names(without)),
+            format!("{KUBELET}; {SHARE}"),
+        )),
+        (true, false) => {
+            // Without the gate, virt-handler reports false whatever the kubelet's policy is.
+            let has_gate = developer_config(cluster)
+                .is_ok_and(|config| items(&config["featureGates"]).any(|g| g == "CPUManager"));
+            let fix = if has_gate {
+                format!("{KUBELET}; {SHARE}")
+            } else {
+                format!("{GATE} and {KUBELET}; {SHARE}")
+            };
+            Ok(Outcome::fail("no host has the label cpumanager=true", fix))
+        }
+    }
+}
+
+fn vm_hosts(cluster: &Snapshot) -> Read<Vec<&HostNode>> {
+    let nodes = cluster.nodes.as_ref()?.iter();
+    Ok(nodes
+        .filter(|node| node.is_ready() && !node.spec.unschedulable)
+        .filter(|node| has_label(node, "kubevirt.io/schedulable"))
+        .collect())
+}
+
+fn developer_config(cluster: &Snapshot) -> Read<&Value> {
+    let kubevirt = cluster.kubevirts.as_ref()?.first();
+    let data = kubevirt.map_or(&Value::Null, |kubevirt| &kubevirt.data);
+    Ok(&data["spec"]["configuration"]["developerConfiguration"])
+}
+
+fn has_label(host: &HostNode, key: &str) -> bool {
+    host.labels().get(key).is_some_and(|value| value == "true")
+}
+
+fn has_kvm(host: &HostNode) -> bool {
+    let devices = host.status.allocatable.get("devices.kubevirt.io/kvm");
+    devices.is_some_and(|count| count.0 != "0")
+}
+
+fn is_tainted(host: &HostNode) -> bool {
+    let mut taints = host.spec.taints.iter();
+    taints.any(|taint| taint.effect != "PreferNoSchedule")
+}

@@ -1,0 +1,57 @@
+//! Checks the namespaces that hold guests.
+
+use guestcluster_api::labels::GUESTS_NAMESPACE;
+use kube::ResourceExt;
+
+use super::finding::{Outcome, Unknown, names};
+use super::snapshot::{Read, Snapshot};
+
+/// OVN-Kubernetes requires this label, with any value, on a namespace with a primary UDN.
+const PRIMARY_UDN: &str = "k8s.ovn.org/primary-user-defined-network";
+
+pub fn label(cluster: &Snapshot, requested: Option<&str>) -> Read<Outcome> {
+    let namespaces = cluster.namespaces.as_ref()?;
+    let name = requested.unwrap_or("NAME");
+    let label = format!("kubectl label --overwrite namespace {name} {GUESTS_NAMESPACE}=true");
+    let Some(namespace) = namespaces.first() else {
+        let fix = format!("run `kubectl create namespace {name} && {label}`");
+        return Ok(match requested {
+            Some(_) => Outcome::fail(format!("namespace {name} does not exist"), fix),
+            None => Outcome::warn("no namespace is labelled for guests", fix),
+        });
+    };
+    let value = namespace.labels().get(GUESTS_NAMESPACE);
+    Ok(if value.is_some_and(|value| value == "true") {
+        Outcome::pass(format!("labelled for guests: {}", names(namespaces)))
+    } else {
+        Outcome::fail(
+            format!("namespace {name} is not labelled for guests"),
+            format!("if it holds nothing but guests, run `{label}`"),
+        )
+    })
+}
+
+pub fn primary_network(cluster: &Snapshot) -> Read<Outcome> {
+    let namespaces = cluster.namespaces.as_ref()?;
+    if namespaces.is_empty() {
+        return Err(Unknown::new(
+            "no namespace to check",
+            "fix `namespace` first",
+        ));
+    }
+    let isolated: Vec<_> = namespaces
+        .iter()
+        .filter(|namespace| namespace.labels().contains_key(PRIMARY_UDN))
+        .collect();
+    if isolated.is_empty() {
+        return Ok(Outcome::pass("guests use the default pod network"));
+    }
+    Ok(Outcome::fail(
+        format!(
+            "the OVN-Kubernetes primary user-defined network of {} ignores the operator's \
+             EndpointSlices",
+            names(isolated)
+        ),
+        format!("put guests in a namespace created without the label {PRIMARY_UDN}"),
+    ))
+}

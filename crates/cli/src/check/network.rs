@@ -1,0 +1,114 @@
+//! Checks CNI settings that are known to break VMs, the pod CIDRs and the load balancer.
+
+use kube::ResourceExt;
+use kube::api::DynamicObject;
+use serde_json::Value;
+
+use super::finding::{Outcome, Unknown, names};
+use super::snapshot::{Read, Snapshot, items};
+
+/// CNIs that by default ignore `Node.spec.podCIDRs`, by the name of their DaemonSet.
+const OWN_IPAM: [(&str, &str); 5] = [
+    ("calico-node", "Calico"),
+    ("ovnkube-node", "OVN-Kubernetes"),
+    ("kube-ovn-cni", "Kube-OVN"),
+    ("weave-net", "Weave Net"),
+    ("aws-node", "Amazon VPC CNI"),
+];
+
+pub fn cni(cluster: &Snapshot) -> Read<Outcome> {
+    let (cilium, kindnet) = (cilium_config(cluster), has_daemon_set(cluster, "kindnet"));
+    if let Ok(Some(config)) = cilium
+        && translates_in_pod_sockets(config)
+    {
+        return Ok(Outcome::fail(
+            "Cilium's socket load balancing hides Services from VMs, so DNS and etcd peers fail",
+            "set Cilium's Helm value socketLB.hostNamespaceOnly=true and restart its agents",
+        ));
+    }
+    if kindnet? {
+        return Ok(Outcome::fail(
+            "kindnet's point-to-point (ptp) links cut bridged VMs off from Pods on the same host",
+            "create the kind cluster with `disableDefaultCNI: true` and install a bridge CNI, \
+             such as flannel",
+        ));
+    }
+    cilium.map(|_| Outcome::pass("no setting found that is known to break VMs"))
+}
+
+/// The kube-proxy replacement turns socket load balancing on, whatever `bpf-lb-sock` says.
+fn translates_in_pod_sockets(config: &Value) -> bool {
+    let replacement = config["kube-proxy-replacement"].as_str();
+    let enabled = matches!(replacement, Some("true" | "strict")) || config["bpf-lb-sock"] == "true";
+    enabled && config["bpf-lb-sock-hostns-only"] != "true"
+}
+
+pub fn pod_cidrs(cluster: &Snapshot) -> Read<Outcome> {
+    let configured = configured_pod_cidrs(cluster);
+    if let Ok(cidrs @ [_, ..]) = configured.as_deref() {
+        let cidrs = cidrs.join(", ");
+        return Ok(Outcome::pass(format!("infra.podCIDRs is {cidrs}")));
+    }
+    let Some(cause) = why_node_cidrs_mislead(cluster)? else {
+        return Ok(Outcome::pass("read from the Nodes"));
+    };
+    configured?;
+    Ok(Outcome::warn(
+        format!("{cause}, so the operator does not know this cluster's pod CIDRs"),
+        "set the chart value infra.podCIDRs before creating the first guest",
+    ))
+}
+
+fn why_node_cidrs_mislead(cluster: &Snapshot) -> Read<Option<String>> {
+    if cilium_config(cluster)?.is_some_and(|config| config["ipam"] != "kubernetes") {
+        return Ok(Some("Cilium uses its own IPAM".to_owned()));
+    }
+    for (daemon_set, cni) in OWN_IPAM {
+        if has_daemon_set(cluster, daemon_set)? {
+            return Ok(Some(format!("{cni} normally uses its own IPAM")));
+        }
+    }
+    let mut nodes = cluster.nodes.as_ref()?.iter();
+    let node = nodes.find(|node| node.spec.pod_cidrs.is_empty());
+    Ok(node.map(|node| format!("Node {} has no spec.podCIDRs", node.name_any())))
+}
+
+fn configured_pod_cidrs(cluster: &Snapshot) -> Read<Vec<&str>> {
+    let deployments = cluster.operators.as_ref()?.iter();
+    Ok(deployments
+        .flat_map(|deployment| items(&deployment.data["spec"]["template"]["spec"]["containers"]))
+        .flat_map(|container| items(&container["args"]))
+        .filter_map(|argument| argument.as_str()?.strip_prefix("--infra-pod-cidr="))
+        .collect())
+}
+
+pub fn load_balancer(cluster: &Snapshot) -> Read<Outcome> {
+    const FIX: &str = "make sure that a load balancer such as MetalLB has free addresses; or set \
+                       controlPlane.endpoint.type to NodePort, ClusterIP or External";
+    let has_address =
+        |service: &&DynamicObject| !service.data["status"]["loadBalancer"]["ingress"][0].is_null();
+    let services = cluster.load_balancers.as_ref()?.iter();
+    // A Service with a class says nothing about the default implementation.
+    let (served, pending): (Vec<_>, Vec<_>) = services
+        .filter(|service| service.data["spec"]["loadBalancerClass"].is_null())
+        .partition(has_address);
+    if !pending.is_empty() {
+        let message = format!("Services without an address: {}", names(pending));
+        Ok(Outcome::warn(message, FIX))
+    } else if served.is_empty() {
+        let message = "there is no LoadBalancer Service of the default class to judge by";
+        Err(Unknown::new(message, FIX))
+    } else {
+        Ok(Outcome::pass("LoadBalancer Services have addresses"))
+    }
+}
+
+fn cilium_config(cluster: &Snapshot) -> Read<Option<&Value>> {
+    let config_map = cluster.cilium_configs.as_ref()?.first();
+    Ok(config_map.map(|config_map| &config_map.data["data"]))
+}
+
+fn has_daemon_set(cluster: &Snapshot, name: &str) -> Read<bool> {
+    let mut daemon_sets = cluster.daemon_sets.as_ref()?.iter();
+    Ok(daemon_sets.any(|daemon_set| daemon_set.name_any() == name))
+}

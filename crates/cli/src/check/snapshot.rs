@@ -1,0 +1,110 @@
+//! Reads everything that the checks need from the infrastructure cluster.
+
+use anyhow::anyhow;
+use guestcluster_api::labels;
+use guestcluster_foreign::core::HostNode;
+use guestcluster_shell::error::is_absent;
+use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams};
+use kube::{Api, Client};
+use serde_json::Value;
+
+use super::finding::Unknown;
+use crate::connection::{is_forbidden, list, list_matching};
+
+/// A value, or the reason why it is not known.
+pub type Read<T> = Result<T, Unknown>;
+
+/// The objects of one kind; empty if its CRD is not installed.
+type Objects = Read<Vec<DynamicObject>>;
+
+pub struct Snapshot {
+    pub version: Read<String>,
+    pub nodes: Read<Vec<HostNode>>,
+    pub kubevirts: Objects,
+    pub cdis: Objects,
+    /// Deployments of the operator.
+    pub operators: Objects,
+    pub storage_classes: Objects,
+    pub storage_profiles: Objects,
+    pub daemon_sets: Objects,
+    /// ConfigMaps named `cilium-config`.
+    pub cilium_configs: Objects,
+    /// Services of type LoadBalancer.
+    pub load_balancers: Objects,
+    /// The requested namespace, or else those labelled for guests.
+    pub namespaces: Objects,
+}
+
+impl Snapshot {
+    /// Fails only if the cluster is unreachable or rejects the credentials.
+    pub async fn read(client: &Client, namespace: Option<&str>) -> anyhow::Result<Self> {
+        let version = match client.apiserver_version().await {
+            Ok(info) => Ok(info.git_version),
+            Err(error) if is_forbidden(&error) => Err(unreadable("/version", &error)),
+            Err(error) => {
+                let advice = "cannot query the cluster: see `kubectl cluster-info`";
+                return Err(anyhow!(error).context(advice));
+            }
+        };
+        let read = async |group, version, kind, params| {
+            let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind));
+            let api = Api::all_with(client.clone(), &resource);
+            classify(&resource.plural, list_matching(api, params).await)
+        };
+        let all = ListParams::default;
+        let operator = all().labels("app.kubernetes.io/name=guestcluster-operator");
+        let cilium = all().fields("metadata.name=cilium-config");
+        let load_balancer = all().fields("spec.type=LoadBalancer");
+        Ok(Self {
+            version,
+            nodes: classify("nodes", list(Api::all(client.clone()), None).await),
+            kubevirts: read("kubevirt.io", "v1", "KubeVirt", all()).await,
+            cdis: read("cdi.kubevirt.io", "v1beta1", "CDI", all()).await,
+            operators: read("apps", "v1", "Deployment", operator).await,
+            storage_classes: read("storage.k8s.io", "v1", "StorageClass", all()).await,
+            storage_profiles: read("cdi.kubevirt.io", "v1beta1", "StorageProfile", all()).await,
+            daemon_sets: read("apps", "v1", "DaemonSet", all()).await,
+            cilium_configs: read("", "v1", "ConfigMap", cilium).await,
+            load_balancers: read("", "v1", "Service", load_balancer).await,
+            namespaces: namespaces(client, namespace).await,
+        })
+    }
+}
+
+async fn namespaces(client: &Client, name: Option<&str>) -> Objects {
+    let resource = ApiResource::from_gvk(&GroupVersionKind::gvk("", "v1", "Namespace"));
+    let api = Api::all_with(client.clone(), &resource);
+    let found = match name {
+        // Tenants may often get their own namespace but not list any.
+        Some(name) => api.get(name).await.map(|namespace| vec![namespace]),
+        None => list(api, Some(&format!("{}=true", labels::GUESTS_NAMESPACE))).await,
+    };
+    classify(&resource.plural, found)
+}
+
+/// Only a 404 proves absence.
+fn classify<T>(resource: &str, answer: kube::Result<Vec<T>>) -> Read<Vec<T>> {
+    match answer {
+        Err(error) if is_absent(&error) => Ok(Vec::new()),
+        answer => answer.map_err(|error| unreadable(resource, &error)),
+    }
+}
+
+fn unreadable(resource: &str, error: &kube::Error) -> Unknown {
+    if is_forbidden(error) {
+        Unknown::new(
+            format!("you may not read {resource}"),
+            "ask a cluster administrator to run this check",
+        )
+    } else {
+        Unknown::new(
+            format!("cannot read {resource}: {error}"),
+            "run this check again",
+        )
+    }
+}
+
+/// The elements of a JSON array; none for any other value.
+pub fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}

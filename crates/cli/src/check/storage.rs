@@ -1,0 +1,109 @@
+//! Checks the StorageClass of a guest's disks and what CDI knows about it.
+
+use std::cmp::Reverse;
+
+use kube::ResourceExt;
+use kube::api::DynamicObject;
+use serde_json::Value;
+
+use super::finding::{Outcome, Unknown, names};
+use super::snapshot::{Read, Snapshot, items};
+
+const DEFAULT_VIRT_CLASS: &str = "storageclass.kubevirt.io/is-default-virt-class";
+const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
+const LATE_BINDING_GATE: &str = "HonorWaitForFirstConsumer";
+
+pub fn class(cluster: &Snapshot, requested: Option<&str>) -> Read<Outcome> {
+    let classes = cluster.storage_classes.as_ref()?;
+    let Some(class) = select(classes, requested) else {
+        return Ok(missing_class(classes, requested));
+    };
+    let name = class.name_any();
+    if class.data["volumeBindingMode"] == "WaitForFirstConsumer"
+        && let Some(cdi) = cluster.cdis.as_ref()?.first()
+        && !items(&cdi.data["spec"]["config"]["featureGates"]).any(|g| g == LATE_BINDING_GATE)
+    {
+        return Ok(Outcome::warn(
+            format!("CDI may bind volumes of {name} to a host before their VM is scheduled"),
+            format!("add {LATE_BINDING_GATE} to spec.config.featureGates of the CDI object"),
+        ));
+    }
+    Ok(Outcome::pass(format!("disks use {name}")))
+}
+
+fn missing_class(classes: &[DynamicObject], requested: Option<&str>) -> Outcome {
+    match requested {
+        _ if classes.is_empty() => Outcome::fail(
+            "there is no StorageClass",
+            "install a storage provisioner and create a default StorageClass",
+        ),
+        Some(name) => Outcome::fail(
+            format!("StorageClass {name} does not exist"),
+            format!("use one of: {}", names(classes)),
+        ),
+        None => Outcome::fail(
+            format!("no default StorageClass among {}", names(classes)),
+            format!(
+                "run `kubectl annotate storageclass NAME {DEFAULT_VIRT_CLASS}=true`; or set \
+                 storageClassName on each disk and check with --storage-class"
+            ),
+        ),
+    }
+}
+
+pub fn profile(cluster: &Snapshot, requested: Option<&str>) -> Read<Outcome> {
+    let (name, defaults) = pvc_defaults(cluster, requested)?;
+    let modes = items(&defaults["accessModes"]).filter_map(Value::as_str);
+    let modes = modes.collect::<Vec<_>>().join(", ");
+    if modes.is_empty() {
+        let patch = r#"{"spec":{"claimPropertySets":[{"accessModes":["ReadWriteOnce"],"volumeMode":"Filesystem"}]}}"#;
+        return Ok(Outcome::warn(
+            format!("StorageProfile {name} is empty, so the operator falls back to ReadWriteOnce"),
+            format!(
+                "state what the storage supports, for example \
+                 `kubectl patch storageprofile {name} --type=merge -p '{patch}'`"
+            ),
+        ));
+    }
+    Ok(Outcome::pass(format!("{name} defaults to {modes}")))
+}
+
+pub fn block_devices(cluster: &Snapshot, requested: Option<&str>) -> Read<Outcome> {
+    let (name, defaults) = pvc_defaults(cluster, requested)?;
+    if defaults["volumeMode"] == "Block" {
+        return Err(Unknown::new(
+            format!("{name} uses Block volumes; the API does not show whether CDI may open them"),
+            "set `device_ownership_from_security_context = true` in containerd or CRI-O on each \
+             host; or set `volumeMode: Filesystem` on each disk",
+        ));
+    }
+    Ok(Outcome::pass(format!("{name} uses Filesystem volumes")))
+}
+
+/// Follows CDI: the default virt class comes first; among several defaults, the newest wins.
+fn select<'a>(classes: &'a [DynamicObject], requested: Option<&str>) -> Option<&'a DynamicObject> {
+    if let Some(name) = requested {
+        return classes.iter().find(|class| class.name_any() == name);
+    }
+    [DEFAULT_VIRT_CLASS, DEFAULT_CLASS].iter().find_map(|key| {
+        classes
+            .iter()
+            .filter(|class| class.annotations().get(*key).is_some_and(|v| v == "true"))
+            .min_by_key(|class| (Reverse(class.creation_timestamp()), class.name_any()))
+    })
+}
+
+/// The class's name and the first property set of its profile, which CDI uses by default.
+fn pvc_defaults<'a>(cluster: &'a Snapshot, requested: Option<&str>) -> Read<(String, &'a Value)> {
+    let name = select(cluster.storage_classes.as_ref()?, requested)
+        .ok_or_else(|| Unknown::new("no StorageClass to check", "fix `storage-class` first"))?
+        .name_any();
+    let mut profiles = cluster.storage_profiles.as_ref()?.iter();
+    let Some(profile) = profiles.find(|profile| profile.name_any() == name) else {
+        return Err(Unknown::new(
+            format!("CDI has not created StorageProfile {name}"),
+            "make sure that CDI is running",
+        ));
+    };
+    Ok((name, &profile.data["status"]["claimPropertySets"][0]))
+}
