@@ -1,4 +1,9 @@
 #!/usr/bin/env bash
-# Removes what up.sh made.
+# Deletes the cluster and the registry that up.sh created.
 set -euo pipefail
-exec kind delete cluster --name guestcluster
+# shellcheck source-path=SCRIPTDIR source=common.sh
+. "$(dirname "${BASH_SOURCE[0]}")/common.sh"
+
+require docker kind
+kind delete cluster --name "$cluster"
+docker rm --force --volumes "$registry"

@@ -1,0 +1,84 @@
+name: kind
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+    paths: [hack/kind/**, .github/workflows/kind.yaml]
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: kind-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  build:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    # The node image is built on Debian, as root, with mounts and chroot.
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-go@v6
+        with:
+          go-version: stable
+          cache-dependency-path: hack/tools/*/go.sum
+      - uses: azure/setup-helm@v4
+      - run: cargo xtask dist
+      - run: cargo xtask image
+      - uses: actions/upload-artifact@v6
+        with:
+          name: build
+          path: |
+            target/dist
+            target/image/node.oci.tar
+          compression-level: 0
+          retention-days: 3
+
+  smoke:
+    needs: build
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v5
+      - uses: azure/setup-helm@v4
+      - uses: helm/kind-action@v1.14.0
+        with:
+          version: v0.32.0
+          kubectl_version: v1.36.1
+          install_only: true
+      - name: Prepare the runner
+        run: |
+          # Five nodes' images and the VM disks need the space.
+          sudo rm -rf /usr/local/lib/android /usr/share/dotnet
+          sudo modprobe --all br_netfilter vhost_net
+          sudo sysctl fs.inotify.max_user_instances=1024 fs.inotify.max_user_watches=1048576
+          sudo apt-get update
+          sudo apt-get install --yes skopeo
+      - uses: actions/download-artifact@v7
+        with:
+          name: build
+          path: target
+      - name: Verify the artifacts
+        working-directory: target/dist
+        run: |
+          sha256sum --check SHA256SUMS
+          chmod +x kubectl-guestcluster
+      - run: hack/kind/up.sh
+      - run: hack/kind/smoke.sh target/dist target/image/node.oci.tar
+      - name: Show the cluster's state
+        if: failure()
+        run: |
+          set +e
+          export KUBECONFIG="$HOME/.kube/kind-guestcluster"
+          kubectl get nodes,pods,services,pvc --all-namespaces -o wide
+          kubectl -n tenant-a describe gc,vmi,datavolumes
+          kubectl -n guestcluster-system logs -l app.kubernetes.io/name=guestcluster-operator --prefix --tail=300
+          kubectl -n tenant-a logs -l kubevirt.io=virt-launcher -c guest-console-log --prefix --tail=300
+      - if: always()
+        run: hack/kind/down.sh

@@ -1,0 +1,54 @@
+#!/usr/bin/env bash
+# On the cluster of up.sh: installs the operator, creates a guest, restarts its VMs and deletes it.
+set -euo pipefail
+here=$(dirname "${BASH_SOURCE[0]}")
+# shellcheck source-path=SCRIPTDIR source=common.sh
+. "$here/common.sh"
+
+[ $# -eq 2 ] || die "usage: $0 DIST_DIRECTORY NODE_IMAGE_ARCHIVE"
+dist=$1 archive=$2
+[ -f "$dist/SHA256SUMS" ] || die "$dist is not the output of 'cargo xtask dist'"
+[ -f "$archive" ] || die "$archive does not exist; build it with 'cargo xtask image'"
+require docker kind kubectl helm skopeo
+guest_kubeconfig=$(mktemp)
+trap 'rm -f "$guest_kubeconfig"' EXIT
+
+guest() {
+  kubectl --kubeconfig "$guest_kubeconfig" --request-timeout=30s "$@"
+}
+
+boot_id() {
+  guest get node "$1" -o 'jsonpath={.status.nodeInfo.bootID}'
+}
+
+# A Node's Ready condition outlives its VM for a while; a new boot ID proves that it is back.
+has_rebooted() {
+  local current
+  current=$(boot_id "$1") && [ "$current" != "$2" ]
+}
+
+image=$(registry_address)/guest/node:kind
+skopeo copy --dest-tls-verify=false "oci-archive:$archive" "docker://$image"
+kind load image-archive --name "$cluster" "$dist/guestcluster-operator.oci.tar"
+helm upgrade --install guestcluster-operator "$dist"/guestcluster-operator-*.tgz \
+  --namespace guestcluster-system --create-namespace --wait
+kubectl apply -f "$here/../../examples/namespace.yaml"
+"$dist/kubectl-guestcluster" check -n tenant-a
+
+sed "s|NODE_IMAGE|$image|" "$here/guest.yaml" | kubectl apply -f -
+kubectl -n tenant-a wait gc/smoke --for=condition=Ready --timeout=30m
+kubectl -n tenant-a get secret smoke-kubeconfig -o 'jsonpath={.data.value}' | base64 -d >"$guest_kubeconfig"
+retry guest -n kube-system wait deployment/coredns --for=condition=Available --timeout=0
+guest create configmap survives-restart
+
+nodes=$(guest get nodes -o 'jsonpath={.items[*].metadata.name}')
+for node in $nodes; do
+  before=$(boot_id "$node")
+  kubectl -n tenant-a delete vmi "$node"
+  retry has_rebooted "$node" "$before"
+done
+kubectl -n tenant-a wait gc/smoke --for=condition=Ready --timeout=10m
+guest get configmap survives-restart
+
+kubectl -n tenant-a delete gc/smoke --timeout=10m
+echo "Passed. For more guests, use spec.image.registry: $image"
