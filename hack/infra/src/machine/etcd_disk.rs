@@ -69,6 +69,11 @@ impl EtcdDisk {
         process::run(mount.arg(&self.image).arg(&self.place)).await?;
         let data = self.data();
         create_folder(&data)?;
+        // ext4 sizes its internal reserve (`reserved_clusters`) at each mount. Some kernels choose a
+        // smaller one for a full file system, which makes the difference writable.
+        if self.is_full() {
+            self.fill()?;
+        }
         // etcd wants its folder closed to others.
         fs::set_permissions(&data, fs::Permissions::from_mode(0o700))
             .with_context(|| format!("cannot close {}", data.display()))
