@@ -31,6 +31,9 @@ pub struct Options {
     /// Also the scenarios that take long, and the longer form of those that have one.
     #[arg(long)]
     full: bool,
+    /// Reuse a group's dedicated infrastructure (INFRA-own) and leave it up, for debugging.
+    #[arg(long)]
+    keep: bool,
 }
 
 /// Runs the verb.
@@ -52,6 +55,7 @@ pub fn run(project: &Project, options: &Options) -> Result<ExitCode> {
     if options.full {
         command.arg("--full");
     }
+    command.args(options.keep.then_some("--keep"));
     let status = command.status()?;
     Ok(if status.success() {
         ExitCode::SUCCESS

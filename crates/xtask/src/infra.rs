@@ -27,8 +27,12 @@ pub struct Options {
 
 #[derive(Subcommand)]
 enum Verb {
-    /// Build its programs and the node images; what is cached is not built again.
-    Build,
+    /// Build its programs and the node image; what is cached is not built again.
+    Build {
+        /// Also build the node image of the next Kubernetes minor, to upgrade guests to.
+        #[arg(long)]
+        upgrades: bool,
+    },
     /// Bring it up, building what is missing; one that is up stays.
     Up {
         /// Number of hosts, in two zones.
@@ -40,6 +44,9 @@ enum Verb {
         /// Build the operator too, so that Pods of its image run.
         #[arg(long)]
         operator: bool,
+        /// Also build the node image of the next Kubernetes minor, to upgrade guests to.
+        #[arg(long)]
+        upgrades: bool,
     },
     /// Take it down and remove everything of it.
     Down,
@@ -95,11 +102,13 @@ pub fn run(project: &Project, options: Options) -> Result<ExitCode> {
 
 async fn perform(project: &Project, Options { name, verb }: Options) -> Result<ExitCode> {
     match verb {
-        Verb::Build => {
+        Verb::Build { upgrades } => {
             let progress = Progress::detect();
             let tools = tools::ensure(&progress)?;
             println!("programs: {}", tools.programs.bin.display());
-            for release in [Release::Current, Release::Next] {
+            for release in
+                std::iter::once(Release::Current).chain(upgrades.then_some(Release::Next))
+            {
                 let image = node_image::ensure(release, &progress)?;
                 println!("node image: {}", image.reference);
             }
@@ -108,6 +117,7 @@ async fn perform(project: &Project, Options { name, verb }: Options) -> Result<E
             hosts,
             paper,
             operator,
+            upgrades,
         } => {
             build::infra(project)?;
             let operator_binary = operator.then(|| operator::build(project)).transpose()?;
@@ -115,6 +125,7 @@ async fn perform(project: &Project, Options { name, verb }: Options) -> Result<E
                 name,
                 hosts,
                 paper,
+                upgrades,
                 operator_binary,
                 ..UpOptions::default()
             };

@@ -60,7 +60,7 @@ impl Default for UpOptions {
             name: "infra".to_owned(),
             hosts: 4,
             paper: false,
-            upgrades: true,
+            upgrades: false,
             operator_binary: None,
         }
     }
@@ -255,6 +255,11 @@ fn prepare(options: UpOptions, progress: &Progress) -> anyhow::Result<RunnerOpti
 fn check_same(infra: &Infra, wanted: &RunnerOptions) -> anyhow::Result<()> {
     let same = RunnerOptions {
         operator_binary: infra.options.operator_binary.clone(),
+        // An image that is present but not needed does no harm.
+        next_image: wanted
+            .next_image
+            .clone()
+            .or(infra.options.next_image.clone()),
         ..wanted.clone()
     };
     anyhow::ensure!(

@@ -40,7 +40,12 @@ pub fn scenarios() -> Vec<Scenario> {
     vec![
         scenario!(capk_makes_a_guest, peers, long),
         scenario!(we_make_a_guest, peers, long),
-        scenario!(life::a_guest_is_repaired_drained_and_upgraded, peers, long),
+        scenario!(
+            life::a_guest_is_repaired_drained_and_upgraded,
+            upgrades,
+            peers,
+            long
+        ),
         scenario!(
             choices::a_guest_has_names_keys_and_an_endpoint_of_its_own,
             peers,
@@ -69,7 +74,7 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(exported::exported_manifests_make_a_guest, peers, long),
         scenario!(adoption::cluster_api_gets_its_guest_back, peers, long),
         scenario!(adoption::a_guest_is_taken_over, peers, long),
-        scenario!(native::an_adopted_guest_becomes_ours, peers, long),
+        scenario!(native::an_adopted_guest_becomes_ours, upgrades, peers, long),
         scenario!(native::adopted_machines_are_replaced, peers, long),
     ]
 }

@@ -10,9 +10,6 @@ use crate::scenario;
 use crate::stage::{RELEASE, SYSTEM, Stage};
 use crate::suite::Scenario;
 
-/// Name of the group, the only one that begins without the operator.
-pub(crate) const GROUP: &str = "install";
-
 /// The scenarios, in order.
 pub fn scenarios() -> Vec<Scenario> {
     vec![scenario!(helm_installs_with_least_rights)]

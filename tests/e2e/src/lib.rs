@@ -6,6 +6,7 @@ pub mod bench;
 pub mod bridge;
 pub mod cluster;
 pub mod crash;
+pub mod groups;
 pub mod guest;
 pub mod inside;
 pub mod install;

@@ -57,12 +57,17 @@ pub fn scenarios() -> Vec<Scenario> {
             faults,
             long
         ),
-        scenario!(host_loss::a_host_dies_amid_an_upgrade, faults, long),
+        scenario!(
+            host_loss::a_host_dies_amid_an_upgrade,
+            upgrades,
+            faults,
+            long
+        ),
         scenario!(scale::a_control_plane_and_a_pool_shrink),
         scenario!(certificates::certificates_are_renewed_in_time, long),
         scenario!(endpoint::an_endpoint_moves_without_a_lost_request, long),
         scenario!(topology::converged_and_lab_guests_run, long),
-        scenario!(upgrade::an_upgrade_loses_no_request),
+        scenario!(upgrade::an_upgrade_loses_no_request, upgrades),
         scenario!(upgrade::a_changed_template_rolls_and_a_null_change_does_not),
     ]
 }

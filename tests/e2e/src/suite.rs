@@ -1,12 +1,16 @@
 //! Scenarios, their order, and what is printed of them.
 
+mod group;
+
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
+use serde::{Deserialize, Serialize};
 
 use crate::install;
 use crate::stage::Stage;
+pub use group::{Group, Part};
 
 /// One trial as a future.
 type Trial = for<'a> fn(&'a Stage) -> BoxFuture<'a, anyhow::Result<()>>;
@@ -29,6 +33,7 @@ pub struct Scenario {
     needs: Needs,
     is_foundation: bool,
     is_long: bool,
+    upgrades: bool,
     run: Trial,
 }
 
@@ -40,6 +45,7 @@ impl Scenario {
             needs: Needs::KubeVirt,
             is_foundation: false,
             is_long: false,
+            upgrades: false,
             run,
         }
     }
@@ -58,6 +64,13 @@ impl Scenario {
         self
     }
 
+    /// Needs the node image of the next Kubernetes minor, which is built only on demand.
+    #[must_use]
+    pub const fn upgrades(mut self) -> Self {
+        self.upgrades = true;
+        self
+    }
+
     /// Without it the rest of the group means nothing.
     #[must_use]
     pub const fn foundation(mut self) -> Self {
@@ -65,8 +78,7 @@ impl Scenario {
         self
     }
 
-    /// It takes longer than a CI run has time for: it runs with `--full` or if it is named, and none
-    /// after it may build on it.
+    /// Runs only with `--full` or when named. No later scenario may depend on it.
     #[must_use]
     pub const fn long(mut self) -> Self {
         self.is_long = true;
@@ -91,126 +103,72 @@ pub fn last_segment(path: &'static str) -> &'static str {
     path.rsplit("::").next().unwrap_or(path).trim()
 }
 
-/// All groups with their scenarios, in order.
-fn groups() -> Vec<(&'static str, Vec<Scenario>)> {
-    vec![
-        (install::GROUP, install::scenarios()),
-        ("guest", crate::guest::scenarios()),
-        ("life", crate::life::scenarios()),
-        ("layers", crate::layers::scenarios()),
-        ("moves", crate::layers::moving()),
-        ("truth", crate::truth::scenarios()),
-        ("bridge", crate::bridge::scenarios()),
-    ]
-}
-
 /// No scenario may take longer; what does has hung.
 const LIMIT: Duration = Duration::from_secs(600);
 /// The same for the longer forms of scenarios.
 const FULL_LIMIT: Duration = Duration::from_secs(1_200);
 
-/// Which scenarios to run.
-pub struct Selection {
-    names: Vec<String>,
-    full: bool,
-}
-
-impl Selection {
-    /// Groups, or scenarios as GROUP/SCENARIO; none means all groups. Long scenarios are among them if
-    /// the selection is full or names them.
-    pub fn new(names: &[String], full: bool) -> Self {
-        Self {
-            names: names.to_vec(),
-            full,
-        }
-    }
-
-    fn has(&self, group: &str, scenario: &Scenario) -> bool {
-        let name = format!("{group}/{}", scenario.name);
-        let has_group = self.names.is_empty() || self.names.iter().any(|named| named == group);
-        self.names.contains(&name) || has_group && (self.full || !scenario.is_long)
-    }
-
-    /// Whether Cluster API's controllers are to be built.
-    pub fn needs_peers(&self) -> bool {
-        groups().iter().any(|(group, scenarios)| {
-            let mut selected = scenarios.iter().filter(|s| self.has(group, s));
-            selected.any(|scenario| scenario.needs == Needs::Peers)
-        })
-    }
-
-    /// Says which name means nothing.
-    pub fn check(&self) -> anyhow::Result<()> {
-        let groups = groups();
-        for name in &self.names {
-            let (group, scenario) = name.split_once('/').unwrap_or((name, ""));
-            let known = groups
-                .iter()
-                .find(|(known, _)| *known == group)
-                .is_some_and(|(_, all)| {
-                    scenario.is_empty() || all.iter().any(|s| s.name == scenario)
-                });
-            anyhow::ensure!(known, "no group or scenario is called {name:?}; see --list");
-        }
-        let is_selected = |(group, scenarios): &(&str, Vec<Scenario>)| {
-            scenarios.iter().any(|scenario| self.has(group, scenario))
+/// The groups with the scenarios that `names` (GROUP or GROUP/SCENARIO) select; no name selects all
+/// groups. A long scenario is selected only by `full` or by its own name.
+pub fn select(names: &[String], full: bool) -> anyhow::Result<Vec<Group>> {
+    let mut groups = crate::groups::all();
+    for name in names {
+        let is_known = |group: &Group| {
+            group.name == name || group.parts().iter().any(|part| part.names.contains(name))
         };
         anyhow::ensure!(
-            groups.iter().any(is_selected),
-            "all scenarios of {} take long: add --full, or name one; see --list --full",
-            self.names.join(" and ")
+            groups.iter().any(is_known),
+            "no group or scenario is called {name:?}; see --list"
         );
-        Ok(())
     }
+    for group in &mut groups {
+        let whole = names.is_empty() || names.iter().any(|name| name == group.name);
+        group.scenarios.retain(|scenario| {
+            names.contains(&format!("{}/{}", group.name, scenario.name))
+                || whole && (full || !scenario.is_long)
+        });
+    }
+    groups.retain(|group| !group.scenarios.is_empty());
+    anyhow::ensure!(
+        !groups.is_empty(),
+        "all scenarios of {} take long: add --full, or name one; see --list --full",
+        names.join(" and ")
+    );
+    Ok(groups)
 }
 
-/// Prints the scenarios.
-pub fn list(selection: &Selection) {
-    for (group, scenarios) in groups() {
-        for scenario in scenarios.iter().filter(|s| selection.has(group, s)) {
-            println!("{group}/{}", scenario.name);
-        }
-    }
-}
-
-/// Runs the selected scenarios one after another.
-pub async fn run(selection: &Selection, mut stage: Stage) -> ExitCode {
-    let mut outcome = Outcome::default();
-    let begun = Instant::now();
-    for (group, scenarios) in groups() {
-        let selected = scenarios.into_iter().filter(|s| selection.has(group, s));
-        let selected: Vec<_> = selected.collect();
-        if selected.is_empty() {
-            continue;
-        }
-        if group != install::GROUP
-            && let Err(error) = install::the_operator_runs(&stage).await
-        {
-            println!("{group}: left out, the operator cannot be installed: {error:#}");
-            outcome
-                .failed
-                .push(format!("{group}: no operator: {error:#}"));
-            continue;
-        }
-        play(group, &selected, &mut stage, &mut outcome).await;
-    }
-    println!("{:.0} s in all", begun.elapsed().as_secs_f32());
-    outcome.tell()
-}
-
-/// What came of the scenarios so far.
-#[derive(Default)]
-struct Outcome {
+/// Results of the scenarios so far.
+#[derive(Default, Serialize, Deserialize)]
+pub struct Outcome {
     passed: usize,
     failed: Vec<String>,
+    skipped: usize,
 }
 
 impl Outcome {
-    fn tell(&self) -> ExitCode {
+    /// Adds the outcome of a group. A group that could not run counts as one failure.
+    pub fn add(&mut self, group: &Group, outcome: anyhow::Result<Self>) {
+        match outcome {
+            Ok(other) => {
+                self.passed += other.passed;
+                self.failed.extend(other.failed);
+                self.skipped += other.skipped;
+            }
+            Err(error) => {
+                println!("{} could not run: {error:#}", group.name);
+                self.failed.push(format!("{}: {error:#}", group.name));
+                self.skipped += group.scenarios.len();
+            }
+        }
+    }
+
+    /// Prints the failures and the summary line.
+    pub fn report(&self) -> ExitCode {
         for failure in &self.failed {
             println!("failed: {}", on_one_line(failure));
         }
-        println!("{} passed, {} failed", self.passed, self.failed.len());
+        let (passed, failed, skipped) = (self.passed, self.failed.len(), self.skipped);
+        println!("{passed} passed, {failed} failed, {skipped} skipped");
         if self.failed.is_empty() {
             ExitCode::SUCCESS
         } else {
@@ -220,11 +178,16 @@ impl Outcome {
 }
 
 /// Runs the scenarios of one group until a foundation fails.
-async fn play(group: &str, scenarios: &[Scenario], stage: &mut Stage, outcome: &mut Outcome) {
-    let limit = if stage.full { FULL_LIMIT } else { LIMIT };
-    for scenario in scenarios {
-        let name = format!("{group}/{}", scenario.name);
-        if scenario.needs != Needs::KubeVirt && stage.infra().is_err() {
+pub async fn run(group: &Group, stage: &mut Stage) -> anyhow::Result<Outcome> {
+    if !group.installs_operator {
+        install::the_operator_runs(stage).await?;
+    }
+    let default = if stage.full { FULL_LIMIT } else { LIMIT };
+    let limit = group.timeout.unwrap_or(default);
+    let mut outcome = Outcome::default();
+    for scenario in &group.scenarios {
+        let name = format!("{}/{}", group.name, scenario.name);
+        if (scenario.needs != Needs::KubeVirt || scenario.upgrades) && stage.infra().is_err() {
             println!("{name}: skipped, it needs the local infrastructure");
             continue;
         }
@@ -246,10 +209,12 @@ async fn play(group: &str, scenarios: &[Scenario], stage: &mut Stage, outcome: &
         stage.deletes_all_but(&before).await;
         outcome.failed.push(format!("{name}: {error:#}"));
         if scenario.is_foundation {
-            println!("the rest of group {group} builds on it and is left out");
-            return;
+            println!("skipping the rest of {}, which depends on it", group.name);
+            break;
         }
     }
+    outcome.skipped = group.scenarios.len() - outcome.passed - outcome.failed.len();
+    Ok(outcome)
 }
 
 /// A failure short enough for a list; its whole text stands where it was met.
@@ -264,11 +229,19 @@ pub(crate) fn on_one_line(failure: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::Selection;
+    use super::select;
 
     fn check(name: &str, full: bool) -> String {
-        let checked = Selection::new(&[name.to_owned()], full).check();
-        checked.map_or_else(|error| error.to_string(), |()| String::new())
+        let checked = select(&[name.to_owned()], full);
+        checked.map_or_else(|error| error.to_string(), |_| String::new())
+    }
+
+    #[test]
+    fn only_selected_scenarios_ask_for_the_next_image() {
+        let needs = |name: &str| select(&[name.to_owned()], false).unwrap()[0].needs_upgrades();
+        assert!(needs("life"));
+        assert!(!needs("life/a_control_plane_grows"));
+        assert!(!needs("guest"));
     }
 
     #[test]

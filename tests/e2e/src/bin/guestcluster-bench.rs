@@ -156,6 +156,7 @@ async fn enter(arguments: &Arguments, group: Group) -> anyhow::Result<Figures> {
         name: group.infra(),
         hosts: group.hosts(),
         paper: group.is_on_paper(),
+        upgrades: group == Group::Life,
         operator_binary: Some(arguments.operator.clone()),
         ..UpOptions::default()
     };

@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use guestcluster_infra::faults::Fault;
-use serde_json::json;
 
-use super::{LIFE, operator};
+use super::LIFE;
+use super::faults::stands;
 use crate::cluster::Cluster;
 use crate::stage::Stage;
 use crate::wait::until;
@@ -20,15 +20,7 @@ const REPLACEMENT: Duration = Duration::from_secs(240 + 180);
 
 /// A member stands still: it is replaced, and etcd has three healthy members again.
 pub async fn a_frozen_member_is_replaced(stage: &Stage) -> anyhow::Result<()> {
-    let cluster = Cluster::new(stage, LIFE, LIFE);
-    cluster
-        .edit(&json!({
-            "controlPlane": { "replicas": 3 },
-            "workers": [{ "name": "general", "replicas": 1 }],
-        }))
-        .await?;
-    cluster.is_whole_with(3, 1).await?;
-    operator::runs_with(stage, &[PATIENCE]).await?;
+    let cluster = stands(stage, PATIENCE).await?;
     let leader = cluster.etcd_leader().await?;
     let begun = Instant::now();
     stage.fault(Fault::Freeze(cluster.target(&leader))).await?;

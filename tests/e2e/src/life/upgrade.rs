@@ -123,6 +123,10 @@ pub async fn a_changed_template_rolls_and_a_null_change_does_not(
     stage: &Stage,
 ) -> anyhow::Result<()> {
     let cluster = Cluster::new(stage, UPGRADE, UPGRADE);
+    if cluster.get().await.is_err() {
+        cluster.apply(3, &json!({})).await?;
+        cluster.is_whole_with(3, 3).await?;
+    }
     let names = || async {
         let all = cluster.vms().await?.into_keys();
         anyhow::Ok(all.partition::<Vec<String>, _>(|name| name.contains("-cp-")))
