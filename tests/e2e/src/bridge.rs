@@ -17,6 +17,7 @@ mod manifests;
 mod native;
 mod schemas;
 mod single;
+pub(crate) mod smoke;
 
 use std::time::{Duration, Instant};
 
@@ -137,7 +138,7 @@ async fn serve(stage: &Stage, on: bool) -> anyhow::Result<()> {
         SYSTEM,
         "--reuse-values",
     ];
-    let force = ["--force-conflicts", "--wait", "--timeout", "120s"];
+    let force = ["--force-conflicts", "--wait", "--timeout", "280s"];
     stage
         .helm(&[&upgrade[..], &["--set", &value], &force].concat())
         .await

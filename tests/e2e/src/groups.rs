@@ -9,6 +9,12 @@ use crate::suite::Group;
 pub fn all() -> Vec<Group> {
     vec![
         Group::new("install", crate::install::scenarios, 1).installs_operator(),
+        Group::new("smoke", crate::smoke::scenarios, 7)
+            .installs_operator()
+            .timeout(20),
+        Group::new("compat", crate::compat::scenarios, 5)
+            .installs_operator()
+            .prepare(crate::compat::prepare),
         Group::new("guest", crate::guest::scenarios, 20),
         Group::new("life", crate::life::scenarios, 20)
             .split_at("a_frozen_member_is_replaced", 19)

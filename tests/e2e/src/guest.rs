@@ -9,8 +9,9 @@ mod faults;
 mod refusals;
 mod silence;
 
+pub(crate) use ending::nothing_is_left;
 pub(crate) use endpoints::node_addresses;
-pub(crate) use faults::{kill_operators, operator_arguments, set_operator_arguments};
+pub(crate) use faults::{kill_operators, operator_arguments, restart, set_operator_arguments};
 
 use crate::scenario;
 use crate::suite::Scenario;

@@ -6,9 +6,11 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::ListParams;
 
+use crate::cluster::READY;
 use crate::scenario;
 use crate::stage::{RELEASE, SYSTEM, Stage};
 use crate::suite::Scenario;
+use crate::wait::until;
 
 /// The scenarios, in order.
 pub fn scenarios() -> Vec<Scenario> {
@@ -26,11 +28,16 @@ pub async fn the_operator_runs(stage: &Stage) -> anyhow::Result<()> {
 
 /// Installs the operator, or gives it back the chart's defaults.
 pub async fn install_operator(stage: &Stage) -> anyhow::Result<()> {
-    let chart = chart(stage);
-    let mut arguments = vec!["upgrade", "--install", "--wait", "--timeout", "180s"];
+    install_chart(stage, &chart(stage), &[]).await
+}
+
+/// Runs `helm upgrade --install` with this chart and extra flags.
+pub async fn install_chart(stage: &Stage, chart: &str, flags: &[&str]) -> anyhow::Result<()> {
+    let mut arguments = vec!["upgrade", "--install", "--wait", "--timeout", "280s"];
     // A scenario before this one may have given the operator other arguments.
     arguments.push("--force-conflicts");
-    arguments.extend(["--create-namespace", "--namespace", SYSTEM, RELEASE, &chart]);
+    arguments.extend(["--create-namespace", "--namespace", SYSTEM, RELEASE, chart]);
+    arguments.extend(flags);
     let pods = guestcluster_infra::addresses::POD_RANGE;
     let ranges = format!("infra.podCIDRs={{{pods}}}");
     if stage.infra().is_ok() {
@@ -50,8 +57,13 @@ pub async fn helm_installs_with_least_rights(stage: &Stage) -> anyhow::Result<()
     stage.helm(&["lint", "--strict", &chart]).await?;
     install_operator(stage).await?;
     let deployments = Api::<Deployment>::namespaced(stage.client(), SYSTEM);
-    let status = deployments.get(RELEASE).await?.status.unwrap_or_default();
-    anyhow::ensure!(status.available_replicas == Some(2), "{status:?}");
+    // Helm does not wait for the replicas that a rolling update allows to be unavailable.
+    until("both replicas are available", READY, || async {
+        let status = deployments.get(RELEASE).await?.status.unwrap_or_default();
+        anyhow::ensure!(status.available_replicas == Some(2), "{status:?}");
+        Ok(Some(()))
+    })
+    .await?;
     let pods = Api::<Pod>::namespaced(stage.client(), SYSTEM);
     let pods = pods.list(&ListParams::default()).await?.items;
     let hosts: std::collections::BTreeSet<_> = pods

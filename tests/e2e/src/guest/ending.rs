@@ -57,7 +57,7 @@ pub async fn a_deleted_cluster_leaves_nothing(stage: &Stage) -> anyhow::Result<(
     Ok(())
 }
 
-async fn nothing_is_left(cluster: &Cluster<'_>) -> anyhow::Result<()> {
+pub(crate) async fn nothing_is_left(cluster: &Cluster<'_>) -> anyhow::Result<()> {
     let selector = format!("{}={}", labels::CLUSTER, cluster.name);
     let arguments = [
         "-n",
@@ -70,7 +70,7 @@ async fn nothing_is_left(cluster: &Cluster<'_>) -> anyhow::Result<()> {
         "name",
     ];
     // Events and garbage collection of Pods may trail behind by moments.
-    until("nothing is left", Duration::from_secs(20), || async {
+    until("nothing is left", Duration::from_secs(120), || async {
         let left = cluster.stage.kubectl(&arguments).await?;
         anyhow::ensure!(left.is_empty(), "{left}");
         Ok(Some(()))

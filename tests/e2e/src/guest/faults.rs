@@ -17,7 +17,7 @@ use crate::stage::{RELEASE, SYSTEM, Stage};
 use crate::wait::until;
 
 /// Longest time until a restarted guest is whole again.
-const BACK: Duration = Duration::from_secs(150);
+const BACK: Duration = Duration::from_secs(300);
 
 /// One after another, each member comes back under another pod address and keeps its identity.
 pub async fn every_member_restarts_in_turn_with_a_new_address(stage: &Stage) -> anyhow::Result<()> {
@@ -48,7 +48,7 @@ pub async fn all_members_restart_at_once(stage: &Stage) -> anyhow::Result<()> {
 
 /// Restarts machines together, and waits until the guest is whole: same members, all healthy, every
 /// machine under another address, all Nodes Ready.
-async fn restart(cluster: &Cluster<'_>, machines: &[String]) -> anyhow::Result<()> {
+pub(crate) async fn restart(cluster: &Cluster<'_>, machines: &[String]) -> anyhow::Result<()> {
     let before = addresses(cluster).await?;
     let first = machines.first().context("no machine")?;
     let members = ids(cluster, first).await?;

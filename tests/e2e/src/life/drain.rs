@@ -17,6 +17,12 @@ pub async fn a_drained_host_loses_no_request(stage: &Stage) -> anyhow::Result<()
     cluster
         .edit(&json!({ "controlPlane": { "replicas": 3 } }))
         .await?;
+    drain_leaders_host(&cluster).await
+}
+
+/// Drains the host of the etcd leader of a 3 + 1 guest while probing its API.
+pub(crate) async fn drain_leaders_host(cluster: &Cluster<'_>) -> anyhow::Result<()> {
+    let stage = cluster.stage;
     cluster.is_whole_with(3, 1).await?;
     let leader = cluster.etcd_leader().await?;
     let member = cluster.member_id(&leader).await?;

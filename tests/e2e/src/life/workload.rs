@@ -11,12 +11,12 @@ use serde_json::json;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, READY};
 use crate::wait::until;
 
 impl Cluster<'_> {
     /// Runs Pods in the guest, held by a budget if `available` is given, and waits until all are ready.
-    pub(super) async fn guest_deploys(
+    pub(crate) async fn guest_deploys(
         &self,
         name: &str,
         replicas: u32,
@@ -58,7 +58,7 @@ impl Cluster<'_> {
                 .patch(name, &params, &Patch::Apply(&budget))
                 .await?;
         }
-        until("its Pods are ready", Duration::from_secs(60), || async {
+        until("its Pods are ready", READY, || async {
             let ready = ready(&deployments, name).await?;
             Ok((ready == i32::try_from(replicas)?).then_some(()))
         })

@@ -1,0 +1,151 @@
+//! Group `compat`: a guest created by the released operator survives `helm upgrade` to this tree.
+
+mod release;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use anyhow::Context as _;
+use guestcluster_infra::progress::Progress;
+use k8s_openapi::api::core::v1::Secret;
+use kube::api::PostParams;
+use kube::{Api, ResourceExt};
+use serde_json::json;
+
+use crate::audit::{Mark, Write};
+use crate::cluster::{Cluster, READY};
+use crate::stage::{SYSTEM, Stage};
+use crate::suite::Scenario;
+use crate::wait::until;
+use crate::{guest, install, scenario};
+
+const NAME: &str = "compat";
+const DATA: &str = "written before the upgrade";
+
+/// The scenarios, in order.
+pub fn scenarios() -> Vec<Scenario> {
+    vec![
+        scenario!(create_with_the_release, faults, foundation),
+        scenario!(upgrade_touches_no_vm, faults, foundation),
+        scenario!(scale, faults),
+        scenario!(delete, faults),
+    ]
+}
+
+/// Builds the release.
+pub fn prepare(project: &Path, progress: &Progress) -> anyhow::Result<()> {
+    release::ensure(project, progress).map(drop)
+}
+
+async fn create_with_the_release(stage: &Stage) -> anyhow::Result<()> {
+    let release = release::ensure(&stage.file("."), &Progress::plain())?;
+    stage
+        .infra()?
+        .set_operator_binary(&release.operator)
+        .await?;
+    // A tag of its own makes the upgrade roll the Deployment even if the chart's version is the same.
+    let tag = format!("--set=image.tag={}", release::COMMIT);
+    install::install_chart(stage, &release.chart.to_string_lossy(), &[&tag]).await?;
+    let cluster = Cluster::new(stage, NAME, NAME);
+    let control_plane = json!({ "replicas": 1, "machine": { "etcdDisk": {} } });
+    cluster
+        .apply(1, &json!({ "controlPlane": control_plane }))
+        .await?;
+    cluster.is_whole_with(1, 1).await?;
+    let secret = json!({ "metadata": { "name": NAME }, "stringData": { NAME: DATA } });
+    let secret = serde_json::from_value(secret)?;
+    secrets(&cluster)
+        .await?
+        .create(&PostParams::default(), &secret)
+        .await?;
+    cluster.guest_deploys("web", 1, None).await
+}
+
+async fn upgrade_touches_no_vm(stage: &Stage) -> anyhow::Result<()> {
+    let (cluster, infra) = (Cluster::new(stage, NAME, NAME), stage.infra()?);
+    let (before, mark) = (identities(&cluster).await?, Mark::now(stage)?);
+    let current = infra.options().operator_binary.as_ref();
+    infra
+        .set_operator_binary(current.context("no operator binary")?)
+        .await?;
+    install::install_operator(stage).await?;
+    until("the released operator has stopped", READY, || async {
+        let images = ["-n", SYSTEM, "get", "pods", "-o", "jsonpath={..image}"];
+        Ok((!stage.kubectl(&images).await?.contains(release::COMMIT)).then_some(()))
+    })
+    .await?;
+    // A new generation in the status proves that the new operator has reconciled the guest.
+    cluster
+        .edit(&json!({ "controlPlane": { "drainTimeoutSeconds": 600 } }))
+        .await?;
+    cluster.is_whole_with(1, 1).await?;
+    let mut writes = mark.requests(stage)?;
+    println!(
+        "  writes: {:?}",
+        writes.iter().map(Write::line).collect::<Vec<_>>()
+    );
+    writes.retain(|write| write.resource().starts_with("virtualmachine"));
+    anyhow::ensure!(writes.is_empty(), "the upgrade wrote to VMs");
+    ensure_intact(&cluster, &before).await
+}
+
+/// New machines join the released ones, which keep running. Then a worker is removed.
+async fn scale(stage: &Stage) -> anyhow::Result<()> {
+    let cluster = Cluster::new(stage, NAME, NAME);
+    let before = identities(&cluster).await?;
+    let size = |workers: u32| {
+        let pool = json!({ "name": "general", "replicas": workers });
+        json!({ "controlPlane": { "replicas": 3 }, "workers": [pool] })
+    };
+    cluster.edit(&size(2)).await?;
+    cluster.is_whole_with(3, 2).await?;
+    ensure_intact(&cluster, &before).await?;
+    cluster.edit(&size(1)).await?;
+    cluster.is_whole_with(3, 1).await
+}
+
+async fn delete(stage: &Stage) -> anyhow::Result<()> {
+    let cluster = Cluster::new(stage, NAME, NAME);
+    cluster.delete().await?;
+    guest::nothing_is_left(&cluster).await
+}
+
+/// For each machine, the values that change when its VM is edited, restarted or recreated.
+async fn identities(cluster: &Cluster<'_>) -> anyhow::Result<BTreeMap<String, String>> {
+    let instances = cluster.instances().await?;
+    let mut identities = BTreeMap::new();
+    for (name, vm) in cluster.vms().await? {
+        let vmi = instances
+            .get(&name)
+            .with_context(|| format!("{name} has no VMI"))?;
+        identities.insert(
+            name,
+            format!("{:?}", (vm.uid(), vm.metadata.generation, vmi.uid())),
+        );
+    }
+    Ok(identities)
+}
+
+async fn ensure_intact(
+    cluster: &Cluster<'_>,
+    before: &BTreeMap<String, String>,
+) -> anyhow::Result<()> {
+    let mut now = identities(cluster).await?;
+    now.retain(|name, _| before.contains_key(name));
+    anyhow::ensure!(now == *before, "machines were {before:?} and are {now:?}");
+    let data = secrets(cluster)
+        .await?
+        .get(NAME)
+        .await?
+        .data
+        .unwrap_or_default();
+    let is_intact = data
+        .get(NAME)
+        .is_some_and(|value| value.0 == DATA.as_bytes());
+    anyhow::ensure!(is_intact, "the guest's Secret holds {data:?}");
+    Ok(())
+}
+
+async fn secrets(cluster: &Cluster<'_>) -> anyhow::Result<Api<Secret>> {
+    Ok(Api::namespaced(cluster.guest().await?, "default"))
+}

@@ -1,0 +1,130 @@
+//! Group `smoke`: the one pass through a real guest that CI runs.
+//!
+//! It must pass on a busy machine. Timeouts only detect hangs, and nothing asserts on speed.
+
+use anyhow::Context as _;
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt;
+use serde_json::json;
+
+use crate::audit::{Mark, Write};
+use crate::cluster::{Cluster, READY};
+use crate::prober::Prober;
+use crate::stage::Stage;
+use crate::suite::Scenario;
+use crate::wait::until;
+use crate::{bridge, guest, install, life, scenario};
+
+/// The scenarios, in order.
+pub fn scenarios() -> Vec<Scenario> {
+    vec![
+        scenario!(install::helm_installs_with_least_rights, foundation),
+        scenario!(create, foundation),
+        scenario!(restart, faults),
+        scenario!(drain, faults),
+        scenario!(replace, faults),
+        scenario!(delete),
+        scenario!(bridge::smoke::capk_provider, faults),
+    ]
+}
+
+const fn cluster(stage: &Stage) -> Cluster<'_> {
+    Cluster::new(stage, "smoke", "smoke")
+}
+
+/// Three control-plane machines and a worker become Ready and run a Pod.
+async fn create(stage: &Stage) -> anyhow::Result<()> {
+    let cluster = cluster(stage);
+    cluster.apply(1, &json!({})).await?;
+    cluster.ready().await?;
+    cluster.nodes_ready(4).await?;
+    let hosts = cluster.control_plane_hosts().await?;
+    anyhow::ensure!(hosts.len() == 3, "the control plane runs on {hosts:?}");
+    cluster.guest_deploys("web", 1, None).await
+}
+
+/// A control-plane machine restarts with a new IP and rejoins as the same etcd member.
+async fn restart(stage: &Stage) -> anyhow::Result<()> {
+    let cluster = cluster(stage);
+    cluster.is_whole_with(3, 1).await?;
+    let machine = cluster.control_plane().await?.pop().context("no machine")?;
+    guest::restart(&cluster, &[machine]).await
+}
+
+/// Draining the etcd leader's host fails no request.
+async fn drain(stage: &Stage) -> anyhow::Result<()> {
+    life::drain::drain_leaders_host(&cluster(stage)).await
+}
+
+/// A spec change replaces the control plane without a failed request. Each old machine is taken out
+/// of the endpoint before it is removed from etcd.
+async fn replace(stage: &Stage) -> anyhow::Result<()> {
+    let cluster = cluster(stage);
+    let mut launchers = cluster.launchers().await?;
+    let mut old = Vec::new();
+    for machine in cluster.control_plane().await? {
+        let pod = launchers.remove(&machine).context("no launcher Pod")?;
+        old.push((cluster.member_id(&machine).await?, pod.name_any(), machine));
+    }
+    let mark = Mark::now(stage)?;
+    let prober = Prober::start(cluster.guest_config().await?);
+    let change = json!({ "controlPlane": { "machine": { "memory": "9Gi" } } });
+    cluster.edit(&change).await?;
+    for (.., machine) in &old {
+        until(&format!("{machine} is deleted"), READY * 2, || async {
+            Ok((!cluster.vms().await?.contains_key(machine)).then_some(()))
+        })
+        .await?;
+    }
+    cluster.is_whole_with(3, 1).await?;
+    let requests = prober.stop().await?;
+    let writes = mark.writes(stage)?;
+    for (member, pod, machine) in &old {
+        // The operator patches a launcher Pod only to change its endpoint label.
+        let patch = writes
+            .iter()
+            .rfind(|w| w.verb == "patch" && w.name() == pod);
+        let left = patch
+            .with_context(|| format!("{machine} never left the endpoint"))?
+            .at();
+        let removed = removal_time(&cluster, *member).await?;
+        anyhow::ensure!(
+            left < removed,
+            "{machine} was removed from etcd at {removed}, but left the endpoint only at {left}"
+        );
+    }
+    requests.has_lost_nothing()
+}
+
+/// When etcd logged the removal of a member. Local machines share the audit log's clock.
+async fn removal_time(cluster: &Cluster<'_>, member: u64) -> anyhow::Result<Timestamp> {
+    // The first replacement joined before any old member was removed.
+    let machines = cluster.control_plane().await?;
+    let witness = cluster.target(machines.first().context("no machine")?);
+    let logs = "/var/log/pods/kube-system_etcd-*/etcd/*.log";
+    let script = format!("grep -h 'removed member.*{member:x}' {logs}");
+    let lines = cluster
+        .stage
+        .on_console(witness, &["sh", "-c", &script])
+        .await?;
+    let (time, _) = lines
+        .split_once(' ')
+        .context("no timestamp in etcd's log")?;
+    Ok(time.parse()?)
+}
+
+/// Deletion leaves nothing, and RBAC denied none of the operator's writes during the whole pass.
+async fn delete(stage: &Stage) -> anyhow::Result<()> {
+    let cluster = cluster(stage);
+    cluster.delete().await?;
+    guest::nothing_is_left(&cluster).await?;
+    if stage.infra().is_ok() {
+        let denied: Vec<_> = Mark::START
+            .refused(stage)?
+            .iter()
+            .map(Write::line)
+            .collect();
+        anyhow::ensure!(denied.is_empty(), "denied: {denied:?}");
+    }
+    Ok(())
+}
