@@ -3,10 +3,12 @@
 mod alerts;
 mod argocd;
 mod chart;
+mod debian;
 mod docs;
 mod layers;
 mod length;
 mod licences;
+mod scripts;
 
 use std::process::ExitCode;
 
@@ -32,6 +34,10 @@ enum Gate {
     Layers,
     /// No file is so long that a reader gets lost in it.
     Length,
+    /// Shell scripts pass shellcheck.
+    Shellcheck,
+    /// GitHub workflows pass actionlint.
+    Workflows,
     /// Committed generated files are what `cargo xtask gen` writes.
     Generated,
     /// Licences, sources and doubled versions of dependencies.
@@ -54,6 +60,8 @@ impl Gate {
             Self::Fmt => process::run(project.cargo().args(["fmt", "--all", "--check"])),
             Self::Layers => layers::check(project),
             Self::Length => length::check(project),
+            Self::Shellcheck => scripts::shell(project),
+            Self::Workflows => scripts::workflows(project),
             Self::Generated => generate::check(project),
             Self::Licences => licences::check(project),
             Self::Chart => chart::check(project),

@@ -35,7 +35,12 @@ impl Project {
 
     /// The same `cargo` that runs us, started in the checkout.
     pub fn cargo(&self) -> Command {
-        let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+        self.command(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
+    }
+
+    /// A command that starts in the checkout.
+    pub fn command(&self, program: impl AsRef<std::ffi::OsStr>) -> Command {
+        let mut command = Command::new(program);
         command.current_dir(&self.root);
         // What `cargo run` tells us of our own package is nothing to other builds: build scripts that look at
         // it would run again each time, and everything after them.

@@ -7,8 +7,6 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
-use guestcluster_infra::cache::{Cache, KeyBuilder};
-use guestcluster_infra::progress::Progress;
 use serde_json::Value;
 
 use crate::process;
@@ -18,11 +16,6 @@ use crate::project::Project;
 pub const RULES: &str = "charts/guestcluster-operator/files/alerts.yaml";
 const TESTS: &str = "tests/alerts";
 const PAGE: &str = "docs/alerts.md";
-
-/// Debian's package of Prometheus, which is unpacked and not installed: it would start a server.
-const PACKAGE: &str = "prometheus";
-/// The one program of the package that is kept.
-const PROGRAM: &str = "./usr/bin/promtool";
 
 /// Runs the checks.
 pub fn check(project: &Project) -> Result<()> {
@@ -42,7 +35,7 @@ pub fn check(project: &Project) -> Result<()> {
     if !wrong.is_empty() {
         bail!("{}", wrong.join("\n  "));
     }
-    let promtool = promtool()?;
+    let promtool = super::debian::program("prometheus", "promtool")?;
     process::quiet(Command::new(&promtool).args(["check", "rules"]).arg(&file))?;
     process::quiet(Command::new(&promtool).args(["test", "rules"]).args(tests))?;
     process::say(&format!(
@@ -140,52 +133,6 @@ fn test_files(project: &Project) -> Result<Vec<PathBuf>> {
 pub fn read_yaml(file: &Path) -> Result<Value> {
     let text = fs::read_to_string(file).with_context(|| format!("read {}", file.display()))?;
     serde_saphyr::from_str(&text).with_context(|| format!("{} is no YAML", file.display()))
-}
-
-/// Prometheus' tool, fetched once.
-fn promtool() -> Result<PathBuf> {
-    let key = KeyBuilder::default()
-        .input("package", PACKAGE)
-        .input("program", PROGRAM)
-        .key();
-    let progress = Progress::detect();
-    let folder = Cache::open()?.ensure("promtool", &key, &progress, |folder| {
-        let step = progress.step("fetch promtool");
-        process::quiet(Command::new("apt-get").args(["-q", "update"]))?;
-        let mut fetch = Command::new("apt-get");
-        fetch.args(["-q", "download", PACKAGE]).current_dir(folder);
-        process::quiet(&mut fetch)?;
-        let mut files = fs::read_dir(folder)?.flatten().map(|entry| entry.path());
-        let package = files.next().context("apt-get downloaded no package")?;
-        unpack(&package, folder)?;
-        fs::remove_file(&package).with_context(|| format!("remove {}", package.display()))?;
-        step.done("");
-        Ok(())
-    })?;
-    Ok(folder.join(PROGRAM))
-}
-
-/// Takes the one program out of a package.
-fn unpack(package: &Path, folder: &Path) -> Result<()> {
-    let archive = folder.join("files.tar");
-    let file =
-        fs::File::create(&archive).with_context(|| format!("create {}", archive.display()))?;
-    process::run(
-        Command::new("dpkg-deb")
-            .arg("--fsys-tarfile")
-            .arg(package)
-            .stdout(file),
-    )?;
-    process::quiet(
-        Command::new("tar")
-            .arg("--extract")
-            .arg("--file")
-            .arg(&archive)
-            .arg("--directory")
-            .arg(folder)
-            .arg(PROGRAM),
-    )?;
-    fs::remove_file(&archive).with_context(|| format!("remove {}", archive.display()))
 }
 
 #[cfg(test)]

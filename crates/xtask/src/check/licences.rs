@@ -42,6 +42,9 @@ fn program(project: &Project) -> Result<PathBuf> {
             "install",
             "cargo-deny",
             "--quiet",
+            // Optimising takes minutes and saves seconds.
+            "--debug",
+            "--config=profile.dev.debug=false",
             "--locked",
             "--version",
             VERSION,

@@ -1,0 +1,58 @@
+//! Single binaries from Debian packages. A package is unpacked, not installed, so it starts no service.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result};
+use guestcluster_infra::cache::{Cache, KeyBuilder};
+use guestcluster_infra::progress::Progress;
+
+use crate::process;
+
+/// `/usr/bin/NAME` of a package, downloaded into the cache on first use.
+pub fn program(package: &str, name: &str) -> Result<PathBuf> {
+    let path = format!("./usr/bin/{name}");
+    let key = KeyBuilder::default()
+        .input("package", package)
+        .input("program", &path)
+        .key();
+    let progress = Progress::detect();
+    let folder = Cache::open()?.ensure(name, &key, &progress, |folder| {
+        let step = progress.step(format!("fetch {name}"));
+        process::quiet(Command::new("apt-get").args(["-q", "update"]))?;
+        let mut fetch = Command::new("apt-get");
+        fetch.args(["-q", "download", package]).current_dir(folder);
+        process::quiet(&mut fetch)?;
+        let mut files = fs::read_dir(folder)?.flatten().map(|entry| entry.path());
+        let archive = files.next().context("apt-get downloaded no package")?;
+        unpack(&archive, &path, folder)?;
+        fs::remove_file(&archive).with_context(|| format!("remove {}", archive.display()))?;
+        step.done("");
+        Ok(())
+    })?;
+    Ok(folder.join(&path))
+}
+
+/// Takes the one program out of a package.
+fn unpack(package: &Path, path: &str, folder: &Path) -> Result<()> {
+    let archive = folder.join("files.tar");
+    let file =
+        fs::File::create(&archive).with_context(|| format!("create {}", archive.display()))?;
+    process::run(
+        Command::new("dpkg-deb")
+            .arg("--fsys-tarfile")
+            .arg(package)
+            .stdout(file),
+    )?;
+    process::quiet(
+        Command::new("tar")
+            .arg("--extract")
+            .arg("--file")
+            .arg(&archive)
+            .arg("--directory")
+            .arg(folder)
+            .arg(path),
+    )?;
+    fs::remove_file(&archive).with_context(|| format!("remove {}", archive.display()))
+}
