@@ -31,6 +31,25 @@ pub fn bench(project: &Project) -> Result<PathBuf> {
     suite(project, "guestcluster-bench")
 }
 
+/// The operator for tests: a dev build, which takes a fraction of the time of a release build. It
+/// is linked statically because its Pods have no shared libraries.
+pub fn dev_operator(project: &Project) -> Result<PathBuf> {
+    const NAME: &str = "guestcluster-operator";
+    process::say("build the operator (static dev build)");
+    let mut command = project.cargo();
+    command.args([
+        "rustc", "--quiet", "--locked", "-p", NAME, "--bin", NAME, "--",
+    ]);
+    process::run(command.args(["-Ctarget-feature=+crt-static", "-Cstrip=debuginfo"]))?;
+    // The next `cargo test` overwrites cargo's file with a dynamically linked one. The copy is
+    // renamed into place because Pods may be running the previous one.
+    let built = project.target_folder()?.join("debug").join(NAME);
+    let [partial, copy] = ["partial", "static"].map(|suffix| built.with_extension(suffix));
+    std::fs::copy(&built, &partial)?;
+    std::fs::rename(&partial, &copy)?;
+    Ok(copy)
+}
+
 fn suite(project: &Project, program: &str) -> Result<PathBuf> {
     infra(project)?;
     // The plugin for kubectl lies beside the suite, which runs it.
@@ -44,6 +63,8 @@ fn binaries(project: &Project, names: &[&str]) -> Result<()> {
     process::say(&format!("build {}", names.join(", ")));
     let mut command = project.cargo();
     command.args(["build", "--quiet", "--locked", "--workspace"]);
+    // An example turns on the features of dev-dependencies, so the libraries are shared with the tests.
+    command.arg("--examples");
     for name in names {
         command.args(["--bin", name]);
     }

@@ -7,7 +7,7 @@ use clap::Args;
 
 use crate::project::Project;
 use crate::tally::Tally;
-use crate::{build, operator, process};
+use crate::{build, process};
 
 /// Lets something go wrong at the writes of a guest's life: the operator dies, is refused, waits in
 /// vain, sees nothing new or stands still. The infrastructure is real, machines and guest are on
@@ -44,13 +44,13 @@ pub fn run(project: &Project, options: &Options) -> Result<ExitCode> {
 }
 
 /// Fills the short table for `cargo xtask test` and counts its cells.
-pub fn counted(project: &Project) -> Result<Tally> {
-    process::follow_tests(&mut command(project)?)
+pub fn counted(project: &Project, infra: &str) -> Result<Tally> {
+    process::follow_tests(command(project)?.args(["--infra", infra]))
 }
 
 fn command(project: &Project) -> Result<Command> {
     let mut command = Command::new(build::crash(project)?);
     command.current_dir(project.root());
-    command.arg("--operator").arg(operator::build(project)?);
+    command.arg("--operator").arg(build::dev_operator(project)?);
     Ok(command)
 }

@@ -1,17 +1,17 @@
 //! `cargo xtask e2e`: the end-to-end suite.
 
 use std::path::PathBuf;
-use std::process::{Command, ExitCode};
+use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::Args;
 
 use crate::project::Project;
 use crate::tally::Tally;
-use crate::{build, operator, process};
+use crate::{build, process};
 
 /// Runs groups of end-to-end scenarios on the local infrastructure, which is brought up if it is not
-/// and stays up. Ends with `N passed, N failed`. Needs root.
+/// and stays up. Ends with `N passed, N failed, N skipped`. Needs root.
 #[derive(Args)]
 pub struct Options {
     /// Groups (`guest`), or single scenarios as GROUP/SCENARIO; all if none is named.
@@ -38,8 +38,8 @@ pub struct Options {
 
 /// Runs the verb.
 pub fn run(project: &Project, options: &Options) -> Result<ExitCode> {
-    let mut command = Command::new(build::e2e(project)?);
-    command.current_dir(project.root()).args(&options.names);
+    let mut command = project.command(build::e2e(project)?);
+    command.args(&options.names);
     if options.list {
         command.arg("--list");
     } else if let (Some(kubeconfig), Some(image)) = (&options.kubeconfig, &options.image) {
@@ -50,7 +50,7 @@ pub fn run(project: &Project, options: &Options) -> Result<ExitCode> {
     } else {
         command
             .args(["--infra", &options.infra, "--operator"])
-            .arg(operator::build(project)?);
+            .arg(build::dev_operator(project)?);
     }
     if options.full {
         command.arg("--full");
@@ -65,10 +65,10 @@ pub fn run(project: &Project, options: &Options) -> Result<ExitCode> {
 }
 
 /// Runs groups for `cargo xtask test` and counts their scenarios.
-pub fn counted(project: &Project, names: &[&str], full: bool) -> Result<Tally> {
-    let mut command = Command::new(build::e2e(project)?);
-    command.current_dir(project.root()).args(names);
-    command.arg("--operator").arg(operator::build(project)?);
+pub fn counted(project: &Project, infra: &str, names: &[String], full: bool) -> Result<Tally> {
+    let mut command = project.command(build::e2e(project)?);
+    command.args(["--infra", infra]).args(names);
+    command.arg("--operator").arg(build::dev_operator(project)?);
     if full {
         command.arg("--full");
     }

@@ -1,10 +1,11 @@
 //! Counting of tests over everything that runs them.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::AddAssign;
 
 /// How many tests passed and failed. Shown, it names what failed and ends with the closing line
-/// `N passed, N failed`.
+/// `N passed, N failed, N skipped`.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     /// Tests that passed.
@@ -13,38 +14,64 @@ pub struct Tally {
     pub failed: u64,
     /// What is known of those that failed, a line each.
     failures: Vec<String>,
+    /// Tests that did not run.
+    skipped: u64,
+    /// Name and prerequisite of each skipped test that is marked `needs …`.
+    waiting: Vec<(String, String)>,
 }
 
 impl Tally {
     /// One failure: something that should have run did not.
     pub fn failure(why: String) -> Self {
         Self {
-            passed: 0,
             failed: 1,
             failures: vec![why],
+            ..Self::default()
         }
     }
 
     /// Counts what a line of output says: one that closes a test binary (`test result: ok. 3 passed;
     /// 0 failed; …`) or one of our suites (`3 passed, 0 failed`), or one that names a failure.
     pub fn read(&mut self, line: &str) {
-        if let Some((passed, failed)) = counts(line) {
+        if let Some((passed, failed, skipped)) = counts(line) {
+            self.skipped += skipped;
             self.passed += passed;
             self.failed += failed;
         }
         self.failures.extend(named(line).map(str::to_owned));
+        let test = line.strip_prefix("test ").unwrap_or_default();
+        if let Some((name, need)) = test.split_once(" ... ignored, needs ") {
+            self.waiting.push((name.to_owned(), need.to_owned()));
+        }
+    }
+
+    /// The prerequisites of the skipped tests.
+    pub fn needs(&self) -> BTreeSet<String> {
+        self.waiting.iter().map(|(_, need)| need.clone()).collect()
+    }
+
+    /// Returns the tests that were skipped for `need`, and stops counting them: the caller runs them.
+    pub fn take_waiting(&mut self, need: &str) -> Vec<String> {
+        let taken = self.waiting.extract_if(.., |(_, needed)| needed == need);
+        let names: Vec<_> = taken.map(|(name, _)| name).collect();
+        self.skipped = self.skipped.saturating_sub(names.len() as u64);
+        names
     }
 }
 
-/// How many passed and failed, in a closing line.
-fn counts(line: &str) -> Option<(u64, u64)> {
-    let (counts, separator) = match line.strip_prefix("test result: ") {
-        Some(rest) => (rest.split_once(". ")?.1, ';'),
-        None => (line, ','),
+/// How many passed, failed and were skipped, in a closing line.
+fn counts(line: &str) -> Option<(u64, u64, u64)> {
+    let (counts, separator, skipped) = match line.strip_prefix("test result: ") {
+        Some(rest) => (rest.split_once(". ")?.1, ';', " ignored"),
+        None => (line, ',', " skipped"),
     };
     let mut counts = counts.split(separator);
     let mut count = |suffix| counts.next()?.trim().strip_suffix(suffix)?.parse().ok();
-    Some((count(" passed")?, count(" failed")?))
+    Some((
+        count(" passed")?,
+        count(" failed")?,
+        count(skipped).unwrap_or(0),
+    ))
 }
 
 /// The failure that a line names, as cargo's tests (`test a ... FAILED`) and our suites (`failed: a`)
@@ -58,6 +85,8 @@ impl AddAssign for Tally {
     fn add_assign(&mut self, other: Self) {
         self.passed += other.passed;
         self.failed += other.failed;
+        self.skipped += other.skipped;
+        self.waiting.extend(other.waiting);
         self.failures.extend(other.failures);
     }
 }
@@ -67,7 +96,14 @@ impl fmt::Display for Tally {
         for failure in &self.failures {
             writeln!(f, "failed: {failure}")?;
         }
-        write!(f, "{} passed, {} failed", self.passed, self.failed)
+        for (name, need) in &self.waiting {
+            writeln!(f, "skipped: {name} (needs {need})")?;
+        }
+        write!(
+            f,
+            "{} passed, {} failed, {} skipped",
+            self.passed, self.failed, self.skipped
+        )
     }
 }
 
@@ -76,10 +112,24 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_test_stays_skipped_unless_it_is_taken_to_run() {
+        let mut tally = Tally::default();
+        tally.read("test a ... ignored, needs tools");
+        tally.read("test b ... ignored, needs root");
+        tally.read("test c ... ignored, takes minutes");
+        tally.read("test result: ok. 0 passed; 0 failed; 3 ignored");
+        assert_eq!(tally.take_waiting("tools"), ["a"]);
+        assert_eq!(
+            tally.to_string(),
+            "skipped: b (needs root)\n0 passed, 0 failed, 2 skipped"
+        );
+    }
+
+    #[test]
     fn closing_lines_of_cargo_and_of_our_own_suites_are_counted() {
         let cargo = "test result: FAILED. 3 passed; 1 failed; 2 ignored; 0 measured; 0 filtered out; finished in 0.00s";
-        assert_eq!(counts(cargo), Some((3, 1)));
-        assert_eq!(counts("12 passed, 0 failed"), Some((12, 0)));
+        assert_eq!(counts(cargo), Some((3, 1, 2)));
+        assert_eq!(counts("12 passed, 0 failed"), Some((12, 0, 0)));
     }
 
     #[test]
@@ -108,11 +158,11 @@ mod tests {
         }
         let mut suite = Tally::default();
         suite.read("failed: life/three: it burns");
-        suite.read("4 passed, 1 failed");
+        suite.read("4 passed, 1 failed, 3 skipped");
         tally += suite;
         assert_eq!(
             tally.to_string(),
-            "failed: two\nfailed: life/three: it burns\n5 passed, 2 failed"
+            "failed: two\nfailed: life/three: it burns\n5 passed, 2 failed, 3 skipped"
         );
     }
 }

@@ -1,46 +1,77 @@
-//! `cargo xtask test`: everything that must hold.
+//! `cargo xtask test`: the CI tests, or everything in shards.
+
+mod crates;
+mod shard;
 
 use std::process::ExitCode;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use clap::Args;
-use guestcluster_infra::progress::Progress;
-use guestcluster_infra::tools;
+use guestcluster_infra::up;
 
 use crate::project::Project;
 use crate::tally::Tally;
-use crate::{crash, e2e, process};
+use crate::{build, crash, e2e, process};
+use shard::Shard;
 
-/// The end-to-end groups that a CI run has time for.
-const GROUPS: &[&str] = &["install", "guest", "life", "layers"];
+/// The tests use a local infrastructure of their own, so a developer's stays untouched.
+const INFRA: &str = "test";
+/// Estimated minutes of the jobs that are no e2e group.
+const CRATES_MINUTES: u32 = 15;
+const CRASH_MINUTES: u32 = 7;
 
-/// Runs unit tests, laws and snapshots of all crates, then the end-to-end suite and the short crash
-/// tables on the local infrastructure. The last line is `N passed, N failed`. Needs root.
+/// Runs the tests of all crates and the e2e group `smoke`. The last line is
+/// `N passed, N failed, N skipped`. Needs root.
 #[derive(Args)]
 pub struct Options {
-    /// Also run what takes longer than a CI run may: tests that boot machines alone, all end-to-end
-    /// groups with their long scenarios, and the longer form of those that have one.
+    /// Also run all other e2e scenarios, the crash tables, the tests that boot machines, and the
+    /// kubeadm of older Kubernetes minors. Takes hours unless sharded.
     #[arg(long)]
     full: bool,
-    /// Leave the end-to-end suite and the crash tables out.
+    /// Run only the K-th of N shares of --full, counted from 1.
+    #[arg(long, value_name = "K/N", requires = "full")]
+    shard: Option<Shard>,
+    /// Print the jobs of --full with their estimated minutes, and run nothing.
+    #[arg(long, requires = "full")]
+    list: bool,
+    /// Run only the tests of the crates.
     #[arg(long, conflicts_with = "full")]
     no_e2e: bool,
 }
 
-/// Runs the verb.
+/// Tests that depend on no other job.
+#[derive(Debug)]
+enum Job {
+    Crates,
+    E2e(Vec<String>),
+    CrashTables,
+}
+
+/// Runs the subcommand.
 pub fn run(project: &Project, options: &Options) -> Result<ExitCode> {
-    let mut tally = crates(project, options)?;
-    if !options.no_e2e {
-        process::say("end-to-end suite");
-        let groups = if options.full { &[] } else { GROUPS };
-        tally += e2e::counted(project, groups, options.full).unwrap_or_else(|error| {
-            Tally::failure(format!("the end-to-end suite could not run: {error:#}"))
-        });
-        // Last: what they measure is no time, and a table that fails leaves its infrastructure up.
-        process::say("crash tables");
-        tally += crash::counted(project).unwrap_or_else(|error| {
-            Tally::failure(format!("the crash tables could not be filled: {error:#}"))
-        });
+    let jobs = if options.full {
+        let jobs = full_jobs(project, options.shard)?;
+        for (minutes, job) in &jobs {
+            println!("{minutes:3} min  {job:?}");
+        }
+        jobs.into_iter().map(|(_, job)| job).collect()
+    } else if options.no_e2e {
+        vec![Job::Crates]
+    } else {
+        vec![Job::Crates, Job::E2e(vec!["smoke".to_owned()])]
+    };
+    if options.list {
+        return Ok(ExitCode::SUCCESS);
+    }
+    let mut tally = Tally::default();
+    for job in jobs {
+        let outcome = match &job {
+            Job::Crates => crates::run(project, options.full),
+            Job::E2e(names) => isolated(|| e2e::counted(project, INFRA, names, options.full)),
+            Job::CrashTables => isolated(|| crash::counted(project, INFRA)),
+        };
+        tally += outcome
+            .unwrap_or_else(|error| Tally::failure(format!("{job:?} could not run: {error:#}")));
     }
     println!("{tally}");
     Ok(if tally.failed == 0 {
@@ -50,16 +81,35 @@ pub fn run(project: &Project, options: &Options) -> Result<ExitCode> {
     })
 }
 
-/// The tests that cargo knows; those that need real programs find them by these variables.
-fn crates(project: &Project, options: &Options) -> Result<Tally> {
-    let programs = tools::ensure(&Progress::detect())?.programs;
-    process::say("tests of all crates");
-    let mut command = project.cargo();
-    command.env("GUESTCLUSTER_TOOLS", &programs.bin);
-    command.env("GUESTCLUSTER_KUBEADM", programs.path("kubeadm"));
-    if options.full {
-        command.env("GUESTCLUSTER_TEST_MACHINES", "1");
+/// The jobs of `--full`, or of one shard of it, with their estimated minutes.
+fn full_jobs(project: &Project, shard: Option<Shard>) -> Result<Vec<(u32, Job)>> {
+    let mut jobs = vec![(CRATES_MINUTES, Job::Crates)];
+    let mut suite = project.command(build::e2e(project)?);
+    for line in process::output(suite.args(["--list", "--parts", "--full"]))?.lines() {
+        let (minutes, names) = line
+            .split_once(' ')
+            .context("an e2e part has no scenario")?;
+        jobs.push((
+            minutes.parse()?,
+            Job::E2e(names.split(' ').map(str::to_owned).collect()),
+        ));
     }
-    command.args(["test", "--workspace", "--locked", "--no-fail-fast"]);
-    process::follow_tests(&mut command)
+    jobs.push((CRASH_MINUTES, Job::CrashTables));
+    let needed = shard::needed(&jobs)?;
+    process::say(&format!(
+        "use at least {needed} shards to stay within 30 minutes each"
+    ));
+    Ok(match shard {
+        Some(shard) => shard.select(jobs),
+        None => jobs,
+    })
+}
+
+/// Gives a job a fresh infrastructure, so that its result does not depend on the rest of its shard.
+fn isolated(job: impl FnOnce() -> Result<Tally>) -> Result<Tally> {
+    let runtime = tokio::runtime::Runtime::new()?;
+    runtime.block_on(up::down(INFRA))?;
+    let tally = job();
+    runtime.block_on(up::down(INFRA))?;
+    tally
 }

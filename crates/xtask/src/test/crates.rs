@@ -1,0 +1,84 @@
+//! The tests that cargo runs.
+//!
+//! libtest cannot skip a test at run time. A test with a prerequisite is therefore marked
+//! `#[ignore = "needs X"]`, and a second pass runs those whose X is available.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use anyhow::Result;
+use guestcluster_infra::cache::{Cache, KeyBuilder};
+use guestcluster_infra::progress::Progress;
+use guestcluster_infra::{host_packages, tools};
+
+use crate::process;
+use crate::project::Project;
+use crate::tally::Tally;
+
+const TEST: [&str; 4] = ["test", "--workspace", "--locked", "--no-fail-fast"];
+
+/// Runs both passes.
+pub fn run(project: &Project, full: bool) -> Result<Tally> {
+    process::say("tests of all crates");
+    let mut tally = process::follow_tests(project.cargo().args(TEST))?;
+    let mut command = project.cargo();
+    let mut names = Vec::new();
+    for need in tally.needs() {
+        if provide(&need, full, &mut command)? {
+            names.extend(tally.take_waiting(&need));
+        }
+    }
+    if !names.is_empty() {
+        process::say("tests with prerequisites");
+        command.args(TEST).args(["--tests", "--quiet", "--"]);
+        command.args(["--format=pretty", "--ignored", "--exact"]);
+        tally += process::follow_tests(command.args(names))?;
+    }
+    Ok(tally)
+}
+
+/// Makes a prerequisite available to `tests`. Returns false if this run cannot have it.
+fn provide(need: &str, full: bool, tests: &mut Command) -> Result<bool> {
+    let progress = Progress::detect();
+    let is_root = host_packages::require_root("run tests").is_ok();
+    if let Some(minor) = need.strip_prefix("kubeadm v1.").filter(|_| full) {
+        let installed = kubeadm(minor, &progress)
+            .map(|path| tests.env(format!("GUESTCLUSTER_KUBEADM_1_{minor}"), path))
+            .inspect_err(|error| eprintln!("cannot install {need}: {error:#}"));
+        return Ok(installed.is_ok());
+    }
+    Ok(match need {
+        "tools" => {
+            let programs = tools::ensure(&progress)?.programs;
+            tests.env("GUESTCLUSTER_TOOLS", &programs.bin);
+            tests.env("GUESTCLUSTER_KUBEADM", programs.path("kubeadm"));
+            true
+        }
+        "root" => is_root,
+        "machines" => is_root && full,
+        "cloud-init" => std::env::var_os("GUESTCLUSTER_CLOUD_INIT").is_some(),
+        _ => false,
+    })
+}
+
+/// The kubeadm of an older minor, from conda-forge. Building each from source would take minutes.
+fn kubeadm(minor: &str, progress: &Progress) -> Result<PathBuf> {
+    let package = format!("kubernetes-node=1.{minor}");
+    let key = KeyBuilder::default().input("package", &package).key();
+    let folder = Cache::open()?.ensure("kubeadm", &key, progress, |folder| {
+        let scratch = folder.join("scratch");
+        let mut install = Command::new("micromamba");
+        install.env("CONDA_PKGS_DIRS", scratch.join("packages"));
+        install.args([
+            "create",
+            "--yes",
+            "--no-deps",
+            "--channel=conda-forge",
+            &package,
+        ]);
+        process::quiet(install.arg("--prefix").arg(scratch.join("env")))?;
+        std::fs::copy(scratch.join("env/bin/kubeadm"), folder.join("kubeadm"))?;
+        Ok(std::fs::remove_dir_all(scratch)?)
+    })?;
+    Ok(folder.join("kubeadm"))
+}
