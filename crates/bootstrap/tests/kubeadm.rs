@@ -1,7 +1,7 @@
 //! What is rendered, judged by the real programs.
 //!
 //! `GUESTCLUSTER_KUBEADM` names a kubeadm program and `GUESTCLUSTER_CLOUD_INIT` a cloud-init
-//! program; without them the tests that need them say so and pass.
+//! program. `GUESTCLUSTER_KUBEADM_1_31` and so on name the kubeadm of older minors.
 
 #![allow(
     clippy::unwrap_used,
@@ -39,13 +39,12 @@ const COMPONENTS: [&str; 4] = [
     "etcd",
 ];
 
-/// The program that a variable names; says so if there is none.
-fn program(variable: &str) -> Option<PathBuf> {
+/// The binary that a variable names.
+fn program(variable: &str) -> PathBuf {
     let given = std::env::var_os(variable).map(PathBuf::from);
-    if given.is_none() {
-        eprintln!("skipped: {variable} names no program");
-    }
     given
+        .ok_or(format!("{variable} is not set; run `cargo xtask test`"))
+        .unwrap()
 }
 
 fn run(program: &Path, arguments: &[&str]) -> String {
@@ -99,14 +98,34 @@ fn every_machine() -> Vec<MachineConfig> {
 }
 
 #[test]
+#[ignore = "needs tools"]
 fn b1_kubeadm_accepts_every_configuration() {
-    let Some(kubeadm) = program("GUESTCLUSTER_KUBEADM") else {
-        return;
+    assert_accepts(&program("GUESTCLUSTER_KUBEADM"));
+}
+
+macro_rules! older_minor {
+    ($name:ident, $minor:literal, $need:literal) => {
+        #[test]
+        #[ignore = $need]
+        fn $name() {
+            let kubeadm = program(concat!("GUESTCLUSTER_KUBEADM_1_", $minor));
+            assert_eq!(version(&kubeadm).minor(), $minor);
+            assert_accepts(&kubeadm);
+        }
     };
+}
+
+older_minor!(accepted_by_v1_31, 31, "needs kubeadm v1.31");
+older_minor!(accepted_by_v1_32, 32, "needs kubeadm v1.32");
+older_minor!(accepted_by_v1_33, 33, "needs kubeadm v1.33");
+older_minor!(accepted_by_v1_34, 34, "needs kubeadm v1.34");
+older_minor!(accepted_by_v1_35, 35, "needs kubeadm v1.35");
+
+fn assert_accepts(kubeadm: &Path) {
     let guest = Guest::fixed();
-    let config = folder("accepts").join("kubeadm.yaml");
+    let config = folder(&format!("accepts-{}", version(kubeadm))).join("kubeadm.yaml");
     for mut machine in every_machine() {
-        machine.cluster.version = version(&kubeadm);
+        machine.cluster.version = version(kubeadm);
         let document = render(&machine, &guest.secrets(&machine)).unwrap();
         fs::write(
             &config,
@@ -114,7 +133,7 @@ fn b1_kubeadm_accepts_every_configuration() {
         )
         .unwrap();
         let said = run(
-            &kubeadm,
+            kubeadm,
             &["config", "validate", "--config", config.to_str().unwrap()],
         );
         assert!(
@@ -127,10 +146,9 @@ fn b1_kubeadm_accepts_every_configuration() {
 /// kubeadm reads authorities and keys, finds them good, signs with them and leaves them as they
 /// are: those that other tools made in the older key formats, and our own.
 #[test]
+#[ignore = "needs tools"]
 fn b2_kubeadm_signs_with_the_authorities_it_is_given() {
-    let Some(kubeadm) = program("GUESTCLUSTER_KUBEADM") else {
-        return;
-    };
+    let kubeadm = program("GUESTCLUSTER_KUBEADM");
     let validity = Validity::starting(NOW, AUTHORITY_LIFETIME);
     let own = ClusterPki::generate(validity, SigningAlgorithm::Es256).unwrap();
     let brought = Guest::fixed();
@@ -251,10 +269,9 @@ fn written(kubeadm: &Path, mut machine: MachineConfig) -> BTreeMap<String, Value
 /// The control plane outlives the tenant's Pods because its own are node-critical, whose evictions
 /// the kubelet refuses, and because they request CPU and memory: by kubeadm alone next to none.
 #[test]
+#[ignore = "needs tools"]
 fn a8_static_pods_are_node_critical_and_request_what_a_converged_machine_keeps_for_them() {
-    let Some(kubeadm) = program("GUESTCLUSTER_KUBEADM") else {
-        return;
-    };
+    let kubeadm = program("GUESTCLUSTER_KUBEADM");
     let role = || Role::Init {
         etcd_disk: false,
         components: guest::components(),
@@ -306,10 +323,9 @@ fn a8_static_pods_are_node_critical_and_request_what_a_converged_machine_keeps_f
 
 /// A phase that is skipped under a name that kubeadm does not know would fail the boot.
 #[test]
+#[ignore = "needs tools"]
 fn a8_kubeadm_knows_the_phases_that_a_converged_machine_skips() {
-    let Some(kubeadm) = program("GUESTCLUSTER_KUBEADM") else {
-        return;
-    };
+    let kubeadm = program("GUESTCLUSTER_KUBEADM");
     for phase in [
         ["init", "phase", "mark-control-plane", "--help"].as_slice(),
         &[
@@ -326,10 +342,9 @@ fn a8_kubeadm_knows_the_phases_that_a_converged_machine_skips() {
 }
 
 #[test]
+#[ignore = "needs cloud-init"]
 fn b1_cloud_init_accepts_every_document() {
-    let Some(cloud_init) = program("GUESTCLUSTER_CLOUD_INIT") else {
-        return;
-    };
+    let cloud_init = program("GUESTCLUSTER_CLOUD_INIT");
     let guest = Guest::fixed();
     let file = folder("cloud-init").join("user-data");
     for machine in every_machine() {

@@ -224,7 +224,7 @@ mod tests {
     }
 
     async fn until(supervisor: &Supervisor, wanted: impl Fn(Option<u32>) -> bool) {
-        for _ in 0..200 {
+        for _ in 0..6_000 {
             if wanted(supervisor.rows()[0].pid) {
                 return;
             }

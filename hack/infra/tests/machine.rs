@@ -1,6 +1,6 @@
 //! Real machines: booted, restarted with other addresses, frozen, cut off, unplugged, and swept away.
 //!
-//! Needs root, and to be asked for; says so and passes otherwise. Everything runs below its own
+//! Needs root; `cargo xtask test --full` runs them. Everything runs below its own
 //! infrastructure names, beside any other.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
@@ -11,7 +11,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use guestcluster_infra::machine::{self, Machine, MachineSpec, PowerState, sweep};
-use support::{Rig, inside_a_process_namespace, skip_unless_possible};
+use support::{Rig, inside_a_process_namespace, prepare};
 use user_data::Role;
 
 #[path = "machine/support.rs"]
@@ -21,10 +21,9 @@ mod user_data;
 
 /// A control plane goes through everything that can happen to a VM, on one disk.
 #[test]
+#[ignore = "needs machines"]
 fn a_control_plane_survives_what_happens_to_vms() {
-    if skip_unless_possible() {
-        return;
-    }
+    prepare();
     assert!(
         inside_a_process_namespace("life_of_a_control_plane")
             .status()
@@ -141,10 +140,9 @@ async fn frozen(rig: &Rig, spec: &MachineSpec, machine: &Machine) {
 
 /// A runner that is killed takes its machines with it; the sweep removes the rest.
 #[tokio::test]
+#[ignore = "needs machines"]
 async fn a_killed_run_leaves_nothing_after_a_sweep() {
-    if skip_unless_possible() {
-        return;
-    }
+    prepare();
     let folder = Path::new("/var/tmp/guestcluster-mt-kill");
     sweep("mt-kill").await.unwrap();
     machine::delete_disk(folder).unwrap();
@@ -190,9 +188,7 @@ async fn machines_until_killed() {
 #[test]
 #[ignore = "prints figures; takes the whole box for a minute"]
 fn three_and_three() {
-    if skip_unless_possible() {
-        return;
-    }
+    prepare();
     assert!(
         inside_a_process_namespace("guest_of_six")
             .status()

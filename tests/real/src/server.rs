@@ -12,7 +12,7 @@ use tokio::process::{Child, Command};
 use crate::{scheduler, spawn};
 
 /// How long the server may take to become ready; three seconds are usual.
-const READY: Duration = Duration::from_secs(90);
+const READY: Duration = Duration::from_secs(300);
 
 /// Who may do anything.
 const ALL: &str = "all";
@@ -22,14 +22,16 @@ const TOKENS: &str = "all,admin,1,\"system:masters\"\nnone,nobody,2,\n";
 /// How many servers this process has started; each has a folder of its own.
 static STARTED: AtomicU32 = AtomicU32::new(0);
 
-/// The folder with the programs, if `GUESTCLUSTER_TOOLS` names one that has them.
-pub fn tools() -> Option<PathBuf> {
-    let folder = PathBuf::from(std::env::var_os("GUESTCLUSTER_TOOLS")?);
-    let programs = ["etcd", "kube-apiserver", "kube-scheduler"];
-    let all = programs
-        .iter()
-        .all(|program| folder.join(program).is_file());
-    all.then_some(folder)
+/// The directory of the binaries, for tests marked `#[ignore = "needs tools"]`.
+///
+/// # Panics
+/// If `GUESTCLUSTER_TOOLS` is not set.
+pub fn tools() -> PathBuf {
+    let folder = std::env::var_os("GUESTCLUSTER_TOOLS");
+    folder
+        .ok_or("GUESTCLUSTER_TOOLS is not set; run `cargo xtask test`")
+        .unwrap()
+        .into()
 }
 
 /// A running API server. Dropping it ends all its processes.

@@ -25,10 +25,9 @@ use serde_json::json;
 use server::Api;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs tools"]
 async fn every_exported_object_is_accepted_as_it_is() {
-    let Some(api) = Api::start("tenant-a").await else {
-        return;
-    };
+    let api = Api::start("tenant-a").await;
     api.define("cluster-api-crds", |definition| definition)
         .await;
     let mut refused = Vec::new();

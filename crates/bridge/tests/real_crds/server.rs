@@ -19,12 +19,9 @@ pub struct Api {
 }
 
 impl Api {
-    /// Starts it with a namespace; `None` where there are no programs.
-    pub async fn start(namespace: &str) -> Option<Self> {
-        let Some(tools) = guestcluster_real::tools() else {
-            eprintln!("skipped: GUESTCLUSTER_TOOLS names no folder with the programs");
-            return None;
-        };
+    /// Starts it with a namespace.
+    pub async fn start(namespace: &str) -> Self {
+        let tools = guestcluster_real::tools();
         let server = Server::start(&tools, Path::new(env!("CARGO_TARGET_TMPDIR"))).await;
         let api = Self {
             client: server.admin(),
@@ -33,7 +30,7 @@ impl Api {
         };
         let body = json!({ "metadata": { "name": namespace } });
         api.send("POST", "/api/v1/namespaces", &body).await.unwrap();
-        Some(api)
+        api
     }
 
     /// Installs the definitions in a folder, changed by `change`, and waits until they hold.

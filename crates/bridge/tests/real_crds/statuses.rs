@@ -7,10 +7,9 @@ use super::server::Api;
 use super::world::World;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs tools"]
 async fn every_status_is_kept_as_it_was_said() {
-    let Some(api) = Api::start("ns").await else {
-        return;
-    };
+    let api = Api::start("ns").await;
     let mut wrong = Vec::new();
     for dialect in [Dialect::V1Beta1, Dialect::V1Beta2] {
         api.speak(dialect).await;

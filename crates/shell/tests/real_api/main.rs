@@ -16,11 +16,9 @@ use std::path::Path;
 use guestcluster_real::Server;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs tools"]
 async fn the_shell_keeps_its_promises_on_a_real_api_server() {
-    let Some(tools) = guestcluster_real::tools() else {
-        eprintln!("skipped: GUESTCLUSTER_TOOLS names no folder with the programs");
-        return;
-    };
+    let tools = guestcluster_real::tools();
     let server = Server::start(&tools, Path::new(env!("CARGO_TARGET_TMPDIR"))).await;
     scenarios::run(&server).await;
 }

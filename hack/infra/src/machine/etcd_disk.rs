@@ -149,11 +149,8 @@ mod tests {
 
     /// Mounting takes root, and loop devices: a box that has neither boots no machines.
     #[tokio::test]
+    #[ignore = "needs root"]
     async fn a_full_disk_refuses_writes_until_it_is_freed_and_takes_nothing_of_the_box() {
-        if !nix::unistd::geteuid().is_root() {
-            eprintln!("skipped: needs root");
-            return;
-        }
         let folder = std::env::temp_dir().join(format!("etcd-disk-{}", std::process::id()));
         fs::create_dir_all(&folder).unwrap();
         let disk = EtcdDisk::new(&folder, folder.join("mount"));

@@ -23,9 +23,6 @@ use guestcluster_infra::tools::Release;
 
 use crate::user_data::{Role, document, service_address};
 
-/// The environment variable that lets these tests run: they take root and minutes.
-const ENABLE: &str = "GUESTCLUSTER_TEST_MACHINES";
-
 /// Firmware UUID of every machine of these tests.
 pub const UUID: &str = "0f8a9c5e-7d43-4a0b-9d51-3b1f6e2a7c10";
 
@@ -41,21 +38,10 @@ pub const NODE_REPORTED: &str = "curl -sf --cacert /etc/kubernetes/pki/ca.crt \
 /// The API server on the machine is ready.
 pub const API_READY: &str = "curl -skf https://10.96.0.10:6443/readyz";
 
-/// True, with the reason on standard error, when machines cannot run here.
-pub fn skip_unless_possible() -> bool {
-    if !nix::unistd::geteuid().is_root() {
-        eprintln!("skipped: machines need root");
-        return true;
-    }
-    if std::env::var_os(ENABLE).is_none() {
-        eprintln!(
-            "skipped: set {ENABLE}=1 to boot machines (builds the node image first if it is not built)"
-        );
-        return true;
-    }
-    // Here, and not in the process namespace below: it may have to be built.
+/// Builds the node image before a test enters its PID namespace.
+pub fn prepare() {
+    assert!(nix::unistd::geteuid().is_root(), "machines need root");
     image();
-    false
 }
 
 /// The node image, from the cache.

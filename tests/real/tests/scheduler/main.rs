@@ -32,11 +32,9 @@ const SEED: u64 = 5;
 const WORLDS: usize = 50;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs tools"]
 async fn a_host_takes_a_machine_if_the_real_scheduler_says_so() {
-    let Some(tools) = guestcluster_real::tools() else {
-        eprintln!("skipped: GUESTCLUSTER_TOOLS names no folder with the programs");
-        return;
-    };
+    let tools = guestcluster_real::tools();
     let worlds = worlds::random(SEED, WORLDS);
     let mut server = Server::start(&tools, Path::new(env!("CARGO_TARGET_TMPDIR"))).await;
     objects::make(&server.admin(), &worlds).await;

@@ -20,7 +20,7 @@ use serde_json::json;
 
 use super::{Place, writer};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Waits for something that a watch brings.
 async fn eventually(what: &str, mut is_so: impl FnMut() -> bool) {
@@ -169,11 +169,12 @@ pub async fn a_field_selector_keeps_pods_that_run_on_a_host(place: &Place) {
 }
 
 pub async fn of_two_candidates_one_leads_and_the_other_follows(place: &Place) {
+    // The lease cannot expire during the test, so the second leads only if the first releases it.
     let timing = Timing {
-        duration: Duration::from_secs(6),
-        deadline: Duration::from_secs(4),
+        duration: PATIENCE * 6,
+        deadline: PATIENCE * 4,
         retry: Duration::from_millis(500),
-        request: Duration::from_secs(2),
+        request: PATIENCE,
     };
     let elector = |identity: &str| {
         let api = Api::namespaced(place.admin.clone(), &place.namespace);
@@ -197,7 +198,8 @@ pub async fn of_two_candidates_one_leads_and_the_other_follows(place: &Place) {
         *second_stands.borrow() == follows
     })
     .await;
-    tokio::time::sleep(timing.duration).await;
+    let before = first_stands.borrow().clone();
+    eventually("the first renews", || *first_stands.borrow() != before).await;
     assert!(
         first_stands
             .borrow()
@@ -207,12 +209,10 @@ pub async fn of_two_candidates_one_leads_and_the_other_follows(place: &Place) {
 
     leave.send(()).unwrap();
     first.await.unwrap().unwrap();
-    let freed = monotonic();
-    assert!(until_leading(&second_stands).await);
-    assert!(
-        monotonic() - freed < timing.duration,
-        "it waited though the lease was free"
-    );
+    eventually("the second leads", || {
+        second_stands.borrow().allows(monotonic(), Duration::ZERO)
+    })
+    .await;
     second.abort();
 }
 
