@@ -44,11 +44,11 @@ pub const SERVICE_ADDRESS: &str = "guestcluster.dev/service-address";
 /// Our annotation on a KubevirtCluster: the port on hosts to which somebody leads those who call its endpoint.
 pub const SERVICE_NODE_PORT: &str = "guestcluster.dev/service-node-port";
 
-/// Our annotation on the Secret that a machine booted from: UID of the instance that joined with it.
+/// Our annotation on a user-data Secret, or on the KubevirtMachine if that is shared: UID of the VMI that joined.
 pub const JOINED: &str = "guestcluster.dev/joined-instance";
-/// Our annotation on the same Secret: the address by which its guest knows a member of etcd.
+/// Our annotation next to [`JOINED`]: the address by which its guest knows a member of etcd.
 pub const KNOWN_ADDRESS: &str = "guestcluster.dev/known-address";
-/// Our annotation on the same Secret: what is left in it is what its machine needs at each start. Those that
+/// Our annotation on a user-data Secret: what is left in it is what its machine needs at each start. Those that
 /// were scrubbed before there was this annotation may hold more, or nothing, from which no machine starts.
 pub const FOR_EACH_START: &str = "guestcluster.dev/for-each-start";
 

@@ -24,8 +24,10 @@ mod extras;
 mod home;
 mod machine;
 mod quorum;
+mod readiness;
 mod report;
 mod room;
+mod secret;
 pub mod seen;
 mod trouble;
 pub mod user_data;
@@ -43,6 +45,7 @@ pub use home::{placement, stands_apart};
 pub use machine::REFUSED;
 pub use report::is_progress;
 pub use seen::{Dialect, Guest, Infra, Machine, Refusal, Seen, UserData, infra_secret};
+pub use trouble::{DISK_POLL, pending_disks};
 
 /// What to do for a Cluster and what to say of it.
 pub fn plan(seen: &Seen, now: Timestamp) -> Plan {
@@ -61,9 +64,9 @@ pub fn asks_guest(seen: &Seen) -> bool {
         let status = one.object.status.as_ref();
         let is_linked = status.is_some_and(|status| status.nodeupdated);
         let instance = one.instance.as_ref();
-        let runs = instance.is_some_and(|instance| machine::is_on(one, instance));
+        let runs = instance.is_some_and(|instance| readiness::is_on(one, instance));
         let leaves = eviction::must_leave(seen, one);
-        let boots = !is_linked || !machine::was_ready(one);
+        let boots = !is_linked || !readiness::was_ready(one);
         let is_lost = address::changed(one).is_some();
         !one.is_deleting() && (leaves || runs && (boots || is_lost || eviction::is_told(one)))
     })

@@ -26,10 +26,16 @@ mod moves;
 mod nodes;
 #[path = "serve/places.rs"]
 mod places;
+#[path = "serve/readiness.rs"]
+mod readiness;
 #[path = "serve/refusals.rs"]
 mod refusals;
 #[path = "serve/silence.rs"]
 mod silence;
+#[path = "serve/templates.rs"]
+mod templates;
+#[path = "serve/user_data.rs"]
+mod user_data;
 #[path = "serve/world.rs"]
 mod world;
 

@@ -71,6 +71,11 @@ where
     Option::deserialize(deserializer).map(Option::unwrap_or_default)
 }
 
+/// CAPK treats an empty string as unset.
+fn non_empty<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    Ok(Option::<String>::deserialize(deserializer)?.filter(|text| !text.is_empty()))
+}
+
 /// The part of a Service that a template says.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServiceTemplateSpec {
@@ -83,7 +88,11 @@ pub struct ServiceTemplateSpec {
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 pub struct TemplateMeta {
     /// Namespace, if it is not that of the infrastructure.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(
+        default,
+        deserialize_with = "non_empty",
+        skip_serializing_if = "Option::is_none"
+    )]
     pub namespace: Option<String>,
     /// Labels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -170,6 +179,7 @@ pub struct KubevirtMachineSpec {
     #[serde(
         default,
         rename = "providerID",
+        deserialize_with = "non_empty",
         skip_serializing_if = "Option::is_none"
     )]
     pub provider_id: Option<String>,

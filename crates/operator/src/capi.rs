@@ -13,6 +13,7 @@ mod elsewhere;
 mod execute;
 mod extras;
 mod guests;
+mod lookups;
 mod memory;
 mod merge;
 mod observe;

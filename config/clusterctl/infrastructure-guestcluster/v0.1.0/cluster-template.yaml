@@ -47,6 +47,9 @@ spec:
         name: "${CLUSTER_NAME}-control-plane"
   kubeadmConfigSpec:
     initConfiguration:
+      timeouts:
+        # kubeadm init waits for the API server under this timeout, by default one minute.
+        kubernetesAPICallSeconds: 300
       nodeRegistration:
         criSocket: "${CRI_PATH:=unix:///run/containerd/containerd.sock}"
     joinConfiguration:

@@ -108,7 +108,16 @@ pub enum Action {
         /// Address by which its guest knows it, if a start would change that.
         address: Option<IpAddr>,
     },
-    /// Deletes it.
+    /// Records a join on the KubevirtMachine, because its user-data Secret is shared.
+    RecordJoin {
+        /// The machine.
+        machine: String,
+        /// UID of the VMI that joined.
+        joined: String,
+        /// The address etcd knows the machine by, if a restart would change it.
+        address: Option<IpAddr>,
+    },
+    /// Deletes a user-data Secret.
     DeleteUserData {
         /// The machine.
         machine: String,
@@ -168,6 +177,7 @@ impl Action {
             | Self::RemoveFinalizer(Owner::Machine(name)) => Some(name),
             Self::WriteUserData { machine, .. }
             | Self::ScrubUserData { machine, .. }
+            | Self::RecordJoin { machine, .. }
             | Self::DeleteUserData { machine, .. }
             | Self::CreateVm { machine, .. }
             | Self::SetInfraSecret { machine, .. }
@@ -206,6 +216,7 @@ impl Action {
             Self::ForgetFailure { .. } => "ForgetFailure",
             Self::WriteUserData { .. } => "WriteUserData",
             Self::ScrubUserData { .. } => "ScrubUserData",
+            Self::RecordJoin { .. } => "RecordJoin",
             Self::DeleteUserData { .. } => "DeleteUserData",
             Self::CreateVm { .. } => "CreateVm",
             Self::DeleteVm(_) => "DeleteVm",

@@ -5,12 +5,13 @@
 
 use std::net::IpAddr;
 
+use guestcluster_foreign::kubevirt::{InstanceInterface, VirtualMachineInstance};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
 use super::action::Plan;
-use super::quorum;
 use super::seen::{Machine, Seen};
+use super::{quorum, secret};
 
 /// How soon it is looked at again who serves.
 const LOOK: SignedDuration = SignedDuration::from_secs(10);
@@ -29,7 +30,7 @@ pub(super) struct Loss {
 /// A network of its user's own keeps the address, and behind masquerade it is always the one that KubeVirt made up.
 pub(super) fn is_new_at_each_start(machine: &Machine) -> bool {
     let spec = &machine.object.spec.virtual_machine_template.spec;
-    let first = spec.pointer("/template/spec/domain/devices/interfaces/0/name");
+    let first = first_interface(machine);
     let networks = spec
         .pointer("/template/spec/networks")
         .and_then(Value::as_array);
@@ -118,17 +119,43 @@ fn first_known(machine: &Machine) -> Option<IpAddr> {
 }
 
 fn noted(machine: &Machine) -> Option<IpAddr> {
-    machine.user_data.as_ref()?.address
+    secret::recorded_join(machine)?.address
 }
 
 /// Addresses of the interface that comes first, by which the guest's kubeadm goes.
 fn current(machine: &Machine) -> impl Iterator<Item = IpAddr> {
-    let instance = machine.instance.as_ref();
-    let status = instance.and_then(|one| one.status.as_ref());
-    let first = status.and_then(|status| status.interfaces.first());
-    let all = first.into_iter();
-    let all = all.flat_map(|one| one.ip_address.iter().chain(&one.ip_addresses));
-    all.filter_map(|address| routed(address))
+    let name = first_interface(machine).and_then(Value::as_str);
+    let mut interfaces = machine.instance.iter().flat_map(attached);
+    let first = interfaces.find(|one| name.is_none() || one.name.as_deref() == name);
+    first.into_iter().flat_map(of_interface)
+}
+
+fn first_interface(machine: &Machine) -> Option<&Value> {
+    let spec = &machine.object.spec.virtual_machine_template.spec;
+    spec.pointer("/template/spec/domain/devices/interfaces/0/name")
+}
+
+/// Routable addresses of both families on all attached interfaces.
+pub(super) fn all(vmi: &VirtualMachineInstance) -> Vec<IpAddr> {
+    attached(vmi).flat_map(of_interface).collect()
+}
+
+/// Unnamed interfaces are created inside the guest, for example by its CNI.
+fn attached(vmi: &VirtualMachineInstance) -> impl Iterator<Item = &InstanceInterface> {
+    let interfaces = vmi.status.iter().flat_map(|status| &status.interfaces);
+    interfaces.filter(|one| one.name.is_some())
+}
+
+fn of_interface(interface: &InstanceInterface) -> impl Iterator<Item = IpAddr> {
+    let primary = interface.ip_address.as_ref();
+    let others = interface
+        .ip_addresses
+        .iter()
+        .filter(move |ip| Some(*ip) != primary);
+    primary
+        .into_iter()
+        .chain(others)
+        .filter_map(|ip| routed(ip))
 }
 
 /// An address that others can reach. While a guest has no other its agent tells of those that it gave itself.

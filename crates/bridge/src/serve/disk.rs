@@ -5,6 +5,7 @@
 
 use serde_json::Value;
 
+use super::secret::recorded_join;
 use super::seen::Machine;
 
 /// Volumes that begin anew with each instance.
@@ -26,8 +27,7 @@ pub(super) fn is_new_at_each_start(machine: &Machine) -> bool {
 
 /// Whether a machine that has joined was started anew from such a disk.
 pub(super) fn is_lost(machine: &Machine) -> bool {
-    let joined = machine.user_data.as_ref();
-    let joined = joined.and_then(|secret| secret.joined.as_deref());
+    let joined = recorded_join(machine).map(|join| join.vmi);
     let runs = machine.instance.as_ref();
     let runs = runs.and_then(|instance| instance.metadata.uid.as_deref());
     // Of a machine that another provider made it is not known with which instance it joined.

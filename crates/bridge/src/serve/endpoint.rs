@@ -69,25 +69,25 @@ pub(super) fn plan(seen: &Seen, infra: &KubevirtCluster, plan: &mut Plan) -> Res
         };
         return Err(Verdict::fails(NOT_PROVISIONED, Severity::Info, why));
     };
-    let Some(found) = found(live) else {
-        let why = "the Service waits for the address of its load balancer";
-        return Err(Verdict::fails(NOT_PROVISIONED, Severity::Info, why));
-    };
-    let Some(known) = known else {
-        return tell(infra, &found, plan);
-    };
-    match own_address(infra) {
-        Some(own) if own != found && is_address(&found) => return Err(moved_to(own, &found)),
-        None if known.host == found && is_address(&found) => {
+    match (known, own_address(infra), found(live)) {
+        // A user-supplied host does not depend on the load balancer, so it is not in this arm.
+        (None, _, None) | (_, Some(_), None) => {
+            let why = "the Service waits for the address of its load balancer";
+            return Err(Verdict::fails(NOT_PROVISIONED, Severity::Info, why));
+        }
+        (None, _, Some(found)) => return tell(infra, &found, plan),
+        (_, Some(own), Some(found)) if own != found && is_address(&found) => {
+            return Err(moved_to(own, &found));
+        }
+        (Some(known), None, Some(found)) if known.host == found && is_address(&found) => {
             plan.actions.push(Action::KeepAddress(found));
         }
         _ => {}
     }
-    if known.port > 0 {
-        Ok(())
-    } else {
-        // The host alone is a half of an endpoint that Cluster API does not take.
-        tell(infra, &known.host, plan)
+    match known {
+        // Cluster API does not accept a host without a port.
+        Some(known) if known.port <= 0 => tell(infra, &known.host, plan),
+        _ => Ok(()),
     }
 }
 

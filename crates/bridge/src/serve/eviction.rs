@@ -18,10 +18,11 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::action::{Action, Plan, Target};
 use super::condition::{Severity, Verdict, find};
-use super::machine::{is_held_off, runs, was_ready};
+use super::machine::is_held_off;
+use super::readiness::{fails_only_our_probe, is_on, is_ready, was_ready};
 use super::room::{self, Room};
 use super::seen::{Infra, Machine, Seen};
-use super::{address, disk, quorum, trouble};
+use super::{address, disk, quorum, secret, trouble};
 
 /// How soon Pods that are leaving are looked at again.
 const LOOK: SignedDuration = SignedDuration::from_secs(2);
@@ -205,10 +206,9 @@ fn without_room(
 /// One whose Node nobody has ever seen has not joined, or has under a name that nobody knows, with Pods that
 /// nobody would evict. A Node that was there and is gone took its Pods with it.
 fn has_joined(seen: &Seen, machine: &Machine, now: Timestamp) -> bool {
-    let secret = machine.user_data.as_ref();
-    let joined = secret.and_then(|secret| secret.joined.as_ref());
+    let joined = secret::recorded_join(machine).map(|join| join.vmi);
     let boots = machine.instance.as_ref().is_some_and(|instance| {
-        let own = instance.metadata.uid.as_ref();
+        let own = instance.metadata.uid.as_deref();
         let is_first = joined.is_none_or(|joined| Some(joined) == own);
         is_first && is_young(instance, now)
     });
@@ -293,10 +293,11 @@ pub(super) fn host(instance: &VirtualMachineInstance) -> Option<&str> {
     instance.status.as_ref()?.node_name.as_deref()
 }
 
+/// Only the VMI shows KubeVirt's cluster-wide default.
 fn strategy(machine: &Machine) -> Option<&str> {
+    let effective = machine.instance.as_ref()?.spec.eviction_strategy.as_deref();
     let spec = &machine.object.spec.virtual_machine_template.spec;
-    let strategy = spec.pointer("/template/spec/evictionStrategy");
-    strategy.and_then(|strategy| strategy.as_str())
+    effective.or_else(|| spec.pointer("/template/spec/evictionStrategy")?.as_str())
 }
 
 /// Its user has left evictions to KubeVirt, which can move it without a shutdown.
@@ -306,9 +307,14 @@ fn moves_alive(machine: &Machine, instance: &VirtualMachineInstance) -> bool {
 }
 
 /// Whether a machine runs and is said to be ready. One that failed serves none the less until it is replaced.
-fn serves(machine: &Machine) -> bool {
+fn serves(seen: &Seen, machine: &Machine) -> bool {
     let stays = |instance: &&VirtualMachineInstance| instance.metadata.deletion_timestamp.is_none();
     let instance = machine.instance.as_ref().filter(stays);
+    let runs = |vmi| {
+        let uses_other_port =
+            fails_only_our_probe(machine, vmi) && quorum::is_listed(seen, machine);
+        is_on(machine, vmi) && (is_ready(vmi) || uses_other_port)
+    };
     (was_ready(machine) || has_failed(machine)) && instance.is_some_and(runs)
 }
 

@@ -2,15 +2,17 @@
 
 mod running;
 
-use guestcluster_foreign::kubevirt::{VirtualMachine, VirtualMachineInstance};
+use guestcluster_foreign::kubevirt::VirtualMachine;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
 
 use super::action::{Action, Owner, Plan, Target};
 use super::condition::{Severity, Verdict};
+use super::readiness::is_on;
 use super::report::{Report, say};
-use super::seen::{Dialect, Infra, Machine, Refusal, Seen, UserData, infra_secret};
-use super::{address, condition, eviction, trouble, virtual_machine};
+use super::secret::{self, bootstrap};
+use super::seen::{Dialect, Infra, Machine, Refusal, Seen, infra_secret};
+use super::{condition, eviction, trouble, virtual_machine};
 use crate::capi;
 
 /// The longest name of a machine: it is the value of labels.
@@ -37,7 +39,7 @@ pub(super) fn plan(seen: &Seen, machine: &Machine, now: Timestamp, plan: &mut Pl
     }
     if machine.is_deleting() {
         if is_ours && !super::is_moved(seen, &machine.object) {
-            let stays = leave(machine, now, plan);
+            let stays = leave(seen, machine, now, plan);
             if let Some(verdict) = stays {
                 say(seen, machine, (&Report::off(verdict), now), plan);
             }
@@ -59,7 +61,7 @@ pub(super) fn plan(seen: &Seen, machine: &Machine, now: Timestamp, plan: &mut Pl
 
 /// The virtual machine goes, then its first-boot document, then our hold on the object. Until the
 /// instance is gone the guest's Node may still be alive, and Cluster API must not take it for dead.
-fn leave(machine: &Machine, now: Timestamp, plan: &mut Plan) -> Option<Verdict> {
+fn leave(seen: &Seen, machine: &Machine, now: Timestamp, plan: &mut Plan) -> Option<Verdict> {
     let waits = |message: String| Some(Verdict::fails("Deleting", Severity::Info, message));
     if let Some(vm) = machine.vm.as_ref().filter(|vm| is_of(machine, vm)) {
         if vm.metadata.deletion_timestamp.is_some() {
@@ -78,12 +80,7 @@ fn leave(machine: &Machine, now: Timestamp, plan: &mut Plan) -> Option<Verdict> 
     if machine.instance.is_some() && machine.vm.is_none() {
         return waits("the instance of the virtual machine shuts down".to_owned());
     }
-    if let Some(secret) = &machine.user_data {
-        plan.actions.push(Action::DeleteUserData {
-            machine: machine.name().to_owned(),
-            secret: user_data_target(machine, secret),
-        });
-    }
+    plan.actions.extend(secret::delete(seen, machine));
     plan.actions.push(Action::RemoveFinalizer(Owner::Machine(
         machine.name().to_owned(),
     )));
@@ -172,9 +169,13 @@ fn live(seen: &Seen, machine: &Machine, now: Timestamp, plan: &mut Plan) -> Repo
         };
     }
     let instance = machine.instance.as_ref().filter(|i| is_on(machine, i));
-    scrub(seen, (machine, instance), now, plan);
+    secret::scrub(seen, (machine, instance), now, plan);
+    secret::restore(seen, machine, now, plan);
     if let Some(instance) = instance {
         return running::plan(seen, (machine, instance), now, plan);
+    }
+    if !trouble::pending_disks(machine).is_empty() {
+        plan.look_again_at(now + trouble::DISK_POLL);
     }
     let off = Report::off(trouble::why_off(machine, vm));
     // One that does not serve must leave its host like any other.
@@ -258,84 +259,12 @@ fn create(seen: &Seen, machine: &Machine, now: Timestamp, plan: &mut Plan) -> Re
     if is_held_off(refused, now, plan) {
         return Report::off(told);
     }
-    let secret = capi::user_data_secret(bootstrap);
-    plan.actions.push(Action::WriteUserData {
-        machine: machine.name().to_owned(),
-        namespace: machine.vm_namespace().to_owned(),
-        bootstrap: bootstrap.to_owned(),
-        ssh_keys: ssh_keys(seen),
-    });
+    plan.actions.push(secret::write(seen, machine, bootstrap));
     plan.actions.push(Action::CreateVm {
         machine: machine.name().to_owned(),
-        body: virtual_machine::render(seen, machine, &secret),
+        body: virtual_machine::render(seen, machine, &capi::user_data_secret(bootstrap)),
     });
     Report::off(told)
-}
-
-/// Keys and tokens have done their work once Cluster API knows the Node. A document that was scrubbed before
-/// is mended even while its machine is off, since that may be why. What is to be known of the one that has joined
-/// is noted with it.
-fn scrub(
-    seen: &Seen,
-    (machine, instance): (&Machine, Option<&VirtualMachineInstance>),
-    now: Timestamp,
-    plan: &mut Plan,
-) {
-    let is_known = machine.node_ref().is_some();
-    let address = address::to_note(seen, machine, now);
-    let is_done = |secret: &UserData| secret.is_scrubbed && secret.address == address;
-    let secret = machine.user_data.as_ref();
-    let Some(secret) = secret.filter(|secret| is_known && !is_done(secret)) else {
-        return;
-    };
-    let joined = secret.joined.clone();
-    if let Some(joined) = joined.or_else(|| instance?.uid()) {
-        plan.actions.push(Action::ScrubUserData {
-            machine: machine.name().to_owned(),
-            secret: user_data_target(machine, secret),
-            joined,
-            address,
-        });
-    }
-}
-
-/// What was preset by a person; no key is made, and nobody may log in, unless asked for.
-fn ssh_keys(seen: &Seen) -> Option<String> {
-    let infra = seen.infra.as_ref()?;
-    infra
-        .spec
-        .ssh_keys
-        .data_secret_name
-        .clone()
-        .filter(|name| !name.is_empty())
-}
-
-/// Whether it was said to be ready.
-pub(super) fn was_ready(machine: &Machine) -> bool {
-    machine
-        .object
-        .status
-        .as_ref()
-        .is_some_and(|status| status.ready)
-}
-
-fn bootstrap(machine: &Machine) -> Option<&str> {
-    let owner = machine.owner.as_ref()?;
-    owner
-        .spec
-        .bootstrap
-        .data_secret_name
-        .as_deref()
-        .filter(|name| !name.is_empty())
-}
-
-fn user_data_target(machine: &Machine, secret: &UserData) -> Target {
-    Target {
-        namespace: machine.vm_namespace().to_owned(),
-        name: secret.name.clone(),
-        uid: secret.uid.clone(),
-        resource_version: secret.resource_version.clone(),
-    }
 }
 
 /// Whether a virtual machine says that it belongs to this KubevirtMachine.
@@ -343,30 +272,4 @@ fn is_of(machine: &Machine, vm: &VirtualMachine) -> bool {
     let namespace = machine.object.metadata.namespace.as_deref();
     vm.labels().get(capi::MACHINE_NAME).map(String::as_str) == Some(machine.name())
         && vm.labels().get(capi::MACHINE_NAMESPACE).map(String::as_str) == namespace
-}
-
-/// It can boot. A control-plane machine is not ready before its API server listens, and that it never
-/// will unless it is helped to boot.
-pub(super) fn is_on(machine: &Machine, instance: &VirtualMachineInstance) -> bool {
-    let phase = instance
-        .status
-        .as_ref()
-        .and_then(|status| status.phase.as_deref());
-    let boots = machine.is_control_plane() && phase == Some("Running");
-    runs(instance) || boots && address(instance).is_some()
-}
-
-fn address(instance: &VirtualMachineInstance) -> Option<&str> {
-    let first = instance.status.as_ref()?.interfaces.first()?;
-    first
-        .ip_address
-        .as_deref()
-        .filter(|address| !address.is_empty())
-}
-
-/// It runs, is ready and has an address.
-pub(super) fn runs(instance: &VirtualMachineInstance) -> bool {
-    let mut conditions = instance.status.iter().flat_map(|status| &status.conditions);
-    let ready = conditions.any(|one| one.type_ == "Ready" && one.status == "True");
-    ready && address(instance).is_some()
 }

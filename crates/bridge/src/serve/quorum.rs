@@ -59,8 +59,12 @@ pub(super) fn is_only_member(seen: &Seen, machine: &Machine) -> Result<bool, Str
 
 /// Whether a machine's own API server is known to answer, at an address that the machine has.
 pub(super) fn answers(seen: &Seen, machine: &Machine, now: Timestamp) -> bool {
-    let is_known = servers(seen).is_ok_and(|servers| is_named(machine, servers));
-    is_known && !has_just_started(machine, now)
+    is_listed(seen, machine) && !has_just_started(machine, now)
+}
+
+/// Whether the guest lists the machine among its API servers.
+pub(super) fn is_listed(seen: &Seen, machine: &Machine) -> bool {
+    servers(seen).is_ok_and(|servers| is_named(machine, servers))
 }
 
 /// Addresses of the API servers that answer; if they are not known, why.

@@ -7,9 +7,9 @@ use serde::Serialize;
 use super::action::{Action, Plan};
 use super::condition::{Conditions, Severity, Verdict, find, is_true};
 use super::eviction::{HOST_LEFT, Leaving};
-use super::machine::is_on;
+use super::readiness::is_on;
 use super::seen::{Dialect, Machine, Seen};
-use super::{address, trouble};
+use super::{address, secret, trouble, virtual_machine};
 
 /// Type of the condition that tells of the virtual machine.
 const PROVISIONED: &str = "VMProvisioned";
@@ -96,15 +96,10 @@ pub(super) fn say(
     } else if let Some(latched) = is_true(&before.conditions, BOOTSTRAPPED).then(Verdict::holds) {
         conditions.say(BOOTSTRAPPED, &latched);
     }
-    if let Some(instance) = machine
-        .instance
-        .as_ref()
-        .filter(|_| report.bootstrapped.is_some())
-    {
-        conditions.say(MIGRATABLE, &trouble::migratable(instance));
-    }
-    if let Some(leaving) = &report.leaving {
-        conditions.say(HOST_LEFT, &leaving.verdict());
+    for (type_, verdict) in informational(seen, machine, report) {
+        if let Some(verdict) = verdict {
+            conditions.say(type_, &verdict);
+        }
     }
     conditions.note("Paused", (false, "NotPaused"), "");
     let is_ready = report.is_ready && machine.object.spec.provider_id.is_some();
@@ -142,7 +137,28 @@ pub(super) fn say(
     plan.machines.insert(machine.name().to_owned(), status);
 }
 
-/// Every address of a running machine, as Cluster API shows them; none while it is off.
+/// Conditions that do not affect `Ready` and are present only where they apply.
+fn informational(
+    seen: &Seen,
+    machine: &Machine,
+    report: &Report,
+) -> [(&'static str, Option<Verdict>); 4] {
+    let running = machine
+        .instance
+        .as_ref()
+        .filter(|_| report.bootstrapped.is_some());
+    [
+        (MIGRATABLE, running.map(trouble::migratable)),
+        (HOST_LEFT, report.leaving.as_ref().map(Leaving::verdict)),
+        (
+            "ResourcePolicyApplied",
+            virtual_machine::ignored_policy(machine),
+        ),
+        ("UserDataAvailable", secret::restore_failure(seen, machine)),
+    ]
+}
+
+/// The addresses of a running machine; `None` while it is off or reports no IP.
 fn addresses(machine: &Machine) -> Option<Vec<MachineAddress>> {
     let instance = machine
         .instance
@@ -153,15 +169,10 @@ fn addresses(machine: &Machine) -> Option<Vec<MachineAddress>> {
         address: address.to_owned(),
     };
     let mut all = vec![address("Hostname", machine.name())];
-    let interfaces = instance.status.iter().flat_map(|status| &status.interfaces);
-    // Those without a name are the guest's own, such as bridges, which come and go with its Pods.
-    for ip in interfaces
-        .filter(|i| i.name.is_some())
-        .filter_map(|i| i.ip_address.as_deref())
-        .filter(|ip| !ip.is_empty())
-    {
-        all.push(address("InternalIP", ip));
-        all.push(address("ExternalIP", ip));
+    let ips = Some(address::all(instance)).filter(|ips| !ips.is_empty())?;
+    for ip in ips.iter().map(ToString::to_string) {
+        all.push(address("InternalIP", &ip));
+        all.push(address("ExternalIP", &ip));
     }
     all.push(address("InternalDNS", machine.name()));
     Some(all)

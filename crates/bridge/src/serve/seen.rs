@@ -7,6 +7,7 @@ use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_api::labels::Role;
 use guestcluster_foreign::capi;
 use guestcluster_foreign::capk::{KubevirtCluster, KubevirtMachine, SecretReference};
+use guestcluster_foreign::cdi::DataVolume;
 use guestcluster_foreign::core::{LauncherPod, SlimService};
 use guestcluster_foreign::kubevirt::{VirtualMachine, VirtualMachineInstance};
 use guestcluster_planner::foresight::Foresight;
@@ -15,6 +16,7 @@ use kube::ResourceExt;
 
 use super::action::Target;
 use super::extras::ExtraKind;
+use super::user_data::Content;
 use crate::capi::{CONTROL_PLANE_MACHINE, MACHINE_FINALIZER, provider_id};
 
 /// The schema that the cluster's API server has for the provider's kinds. Both are called v1alpha1.
@@ -93,6 +95,10 @@ pub struct Machine {
     pub launcher: Option<LauncherPod>,
     /// The Secret that it boots from.
     pub user_data: Option<UserData>,
+    /// Why that Secret could not be restored for an existing VM.
+    pub restore_refused: Option<Refusal>,
+    /// The DataVolumes named by [`pending_disks`](super::pending_disks), as far as they could be read.
+    pub data_volumes: Vec<DataVolume>,
     /// What the API server or the webhooks of KubeVirt last said against making or deleting it, or why its
     /// first-boot document could not be written.
     pub refused: Option<Refusal>,
@@ -122,6 +128,10 @@ pub struct UserData {
     pub joined: Option<String>,
     /// Address by which its guest knows a member of etcd that would have another one after a start.
     pub address: Option<IpAddr>,
+    /// The machine it was last written for, which `joined` and `address` describe.
+    pub machine: Option<String>,
+    /// What kind of data it holds; `None` if it could not be read.
+    pub content: Option<Content>,
 }
 
 /// What a guest says of itself.

@@ -2,12 +2,17 @@
 
 use guestcluster_foreign::core::LauncherPod;
 use guestcluster_foreign::kubevirt::{VirtualMachine, VirtualMachineInstance, VmCondition};
+use k8s_openapi::jiff::SignedDuration;
 use kube::ResourceExt;
 
 use super::condition::{Severity, Verdict};
 use super::disk;
 use super::seen::Machine;
+use super::virtual_machine::disk_name;
 use crate::capi;
+
+/// How often pending DataVolumes are read. They carry no label of their Cluster to watch them by.
+pub const DISK_POLL: SignedDuration = SignedDuration::from_secs(20);
 
 /// Why a machine will not come back by itself, if so: a person declared it lost, it forgot who it is, or
 /// its run strategy starts it no more.
@@ -60,12 +65,21 @@ pub(super) fn why_off(machine: &Machine, vm: &VirtualMachine) -> Verdict {
         .printable_status
         .as_deref()
         .unwrap_or("not seen by KubeVirt yet");
-    let detail = status.conditions.iter().find_map(complaint);
+    let import = stalled_import(machine);
+    let cannot_pull = import.as_ref().is_some_and(|(cannot_pull, _)| *cannot_pull);
+    let detail = import
+        .map(|(_, message)| message)
+        .or_else(|| status.conditions.iter().find_map(complaint));
     let message = |what: &str| match &detail {
         Some(detail) => format!("{what}: {detail}"),
         None => what.to_owned(),
     };
     let (reason, severity, what) = match word {
+        _ if cannot_pull => (
+            "DVImagePullFailed",
+            Severity::Error,
+            "cannot pull a disk image",
+        ),
         "Provisioning" => ("DVNotReady", Severity::Info, "its disks are being filled"),
         "WaitingForVolumeBinding" => (
             "DVPending",
@@ -83,6 +97,43 @@ pub(super) fn why_off(machine: &Machine, vm: &VirtualMachine) -> Verdict {
         other => ("VMNotReady", Severity::Info, other),
     };
     Verdict::fails(reason, severity, message(what))
+}
+
+/// Names of the machine's DataVolumes, while its VM waits for them.
+pub fn pending_disks(machine: &Machine) -> Vec<String> {
+    let status = machine
+        .vm
+        .as_ref()
+        .and_then(|vm| vm.status.as_ref()?.printable_status.as_deref());
+    if !matches!(
+        status,
+        Some("Provisioning" | "WaitingForVolumeBinding" | "DataVolumeError")
+    ) {
+        return Vec::new();
+    }
+    let templates = &machine.object.spec.virtual_machine_template.spec["dataVolumeTemplates"];
+    let templates = templates.as_array().into_iter().flatten();
+    let names = templates.filter_map(|one| one["metadata"]["name"].as_str());
+    names.map(|name| disk_name(machine.name(), name)).collect()
+}
+
+/// Whether an image pull failed, and CDI's message, which KubeVirt does not copy to the VM.
+fn stalled_import(machine: &Machine) -> Option<(bool, String)> {
+    let stalled = machine.data_volumes.iter().filter_map(|disk| {
+        let status = disk
+            .status
+            .as_ref()
+            .filter(|one| one.phase.as_deref() != Some("Succeeded"))?;
+        let mut conditions = status.conditions.iter();
+        let running = conditions.find(|one| one.type_ == "Running" && one.status == "False")?;
+        let message = running.message.as_ref().filter(|text| !text.is_empty())?;
+        let cannot_pull = running.reason.as_deref() == Some("ImagePullFailed");
+        Some((
+            cannot_pull,
+            format!("DataVolume {}: {message}", disk.name_any()),
+        ))
+    });
+    stalled.max_by_key(|(cannot_pull, _)| *cannot_pull)
 }
 
 /// What KubeVirt complains of, in its own words.

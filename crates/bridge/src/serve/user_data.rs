@@ -15,6 +15,11 @@ const MOST: u64 = 16 << 20;
 /// The line by which a document says that cloud-init is to read it; it may follow one that makes it a
 /// template.
 const CLOUD_CONFIG: &str = "#cloud-config";
+/// The API server's limit on the data of a Secret.
+const MAX_SECRET_BYTES: usize = 1 << 20;
+/// The cloud-init setting that [`with_network_updates`] adds.
+pub(crate) const NETWORK_UPDATES: &str =
+    "updates:\n  network:\n    when: [boot-new-instance, boot]\n";
 /// Name of the user who may log in.
 const USER: &str = "capk";
 /// A document without content for whoever reads YAML or a script.
@@ -50,6 +55,53 @@ pub enum Error {
     /// It says that it is for cloud-init and is not.
     #[error("the first-boot document begins with {CLOUD_CONFIG} and is no YAML mapping: {0}")]
     NoCloudConfig(String),
+}
+
+/// The non-secret properties of user-data that planning depends on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Content {
+    /// It is cloud-config, as opposed to Ignition, Talos configuration or a script.
+    pub is_cloud_config: bool,
+    /// [`scrubbed`] would not change it.
+    pub is_scrubbed: bool,
+}
+
+impl Content {
+    /// Inspects user-data.
+    pub fn of(document: &[u8]) -> Self {
+        Self {
+            is_cloud_config: text(document).is_ok_and(|text| is_cloud_config(&text)),
+            is_scrubbed: scrubbed(document).is_ok_and(|left| left == document),
+        }
+    }
+}
+
+/// Makes cloud-init configure the network on every boot.
+///
+/// By default it binds DHCP to the MAC of the first boot, and every new launcher Pod brings another MAC.
+/// Config-drive network data cannot help: it needs the MAC or the exact interface name.
+///
+/// User-data that sets `updates` itself, or is not parseable cloud-config, is returned unchanged.
+pub fn with_network_updates(document: &[u8]) -> Vec<u8> {
+    let changed = || {
+        let text = text(document).ok().filter(|text| is_cloud_config(text))?;
+        let mut config = parse(&text)
+            .ok()
+            .filter(|config| !config.contains_key("updates"))?;
+        config.extend(parse(NETWORK_UPDATES).ok()?);
+        // Prefer appending: cloud-init reads YAML 1.1, so rewriting could change scalars such as 0644.
+        let appended = format!(
+            "{}\n{NETWORK_UPDATES}",
+            text.strip_suffix('\n').unwrap_or(&text)
+        );
+        if parse(&appended).is_ok_and(|read| read == config) {
+            return Some(appended.into_bytes());
+        }
+        change(document, |old| *old = config).ok()
+    };
+    // Packed user-data may only fit into its Secret while it is packed.
+    let fits = |changed: &Vec<u8>| changed.len() <= MAX_SECRET_BYTES;
+    changed().filter(fits).unwrap_or_else(|| document.to_vec())
 }
 
 /// The document with a user who may log in with this key, as `authorized_keys` has it. One that is not
@@ -115,22 +167,28 @@ fn change(
     if !is_cloud_config(&text) {
         return Ok(document.to_vec());
     }
-    let broken = |error: &dyn std::fmt::Display| Error::NoCloudConfig(error.to_string());
-    // As cloud-init reads it.
-    let options = serde_saphyr::options! { duplicate_keys: DuplicateKeyPolicy::LastWins };
-    let config = serde_saphyr::from_str_with_options(&text, options);
-    let mut config: Value = config.map_err(|error| broken(&error))?;
-    let map = config
-        .as_object_mut()
-        .ok_or_else(|| broken(&"it is another kind of value"))?;
-    edit(map);
+    let mut config = parse(&text)?;
+    edit(&mut config);
     // Comments are not kept, but for those at the head: they say how the rest is to be read.
     let head: Vec<&str> = text
         .lines()
         .take_while(|line| line.starts_with('#'))
         .collect();
-    let body = serde_saphyr::to_string(&config).map_err(|error| broken(&error))?;
+    let body = serde_saphyr::to_string(&config)
+        .map_err(|error| Error::NoCloudConfig(error.to_string()))?;
     Ok(format!("{}\n{body}", head.join("\n")).into_bytes())
+}
+
+/// Parses cloud-config. As in cloud-init, the last of duplicate keys wins.
+fn parse(text: &str) -> Result<serde_json::Map<String, Value>, Error> {
+    let options = serde_saphyr::options! { duplicate_keys: DuplicateKeyPolicy::LastWins };
+    match serde_saphyr::from_str_with_options(text, options) {
+        Ok(Value::Object(config)) => Ok(config),
+        Ok(_) => Err(Error::NoCloudConfig(
+            "it is another kind of value".to_owned(),
+        )),
+        Err(error) => Err(Error::NoCloudConfig(error.to_string())),
+    }
 }
 
 /// A document as it is read, which cloud-init lets its author pack.

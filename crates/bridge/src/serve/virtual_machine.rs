@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use guestcluster_api::labels::{self, Role, TENANT, ZONE};
 use serde_json::{Map, Value, json};
 
+use super::condition::{Severity, Verdict};
 use super::endpoint::API_PORT;
 use super::home;
 use super::seen::{Machine, Seen};
@@ -61,9 +62,9 @@ pub fn render(seen: &Seen, machine: &Machine, user_data: &str) -> Value {
     attach_user_data(body, user_data);
     if machine.is_control_plane() {
         keep_apart(body, seen, home::stands_apart(machine));
-        if has_pod_network(body) {
-            object(body).entry("readinessProbe").or_insert_with(answers);
-        }
+    }
+    if gets_our_probe(machine) {
+        body["readinessProbe"] = answers();
     }
     if let Some(zone) = machine.failure_domain() {
         bind_to_zone(body, zone);
@@ -87,6 +88,40 @@ pub fn render(seen: &Seen, machine: &Machine, user_data: &str) -> Value {
     })
 }
 
+/// Whether [`render`] adds a readiness probe for the API server.
+pub(super) fn gets_our_probe(machine: &Machine) -> bool {
+    let body = &machine.object.spec.virtual_machine_template.spec["template"]["spec"];
+    machine.is_control_plane() && has_pod_network(body) && body["readinessProbe"].is_null()
+}
+
+/// Why [`RESOURCE_POLICY`] has no effect, if it is set and has none.
+pub(super) fn ignored_policy(machine: &Machine) -> Option<Verdict> {
+    let template = &machine.object.spec.virtual_machine_template;
+    let policy = template
+        .metadata
+        .as_ref()?
+        .annotations
+        .as_ref()?
+        .get(RESOURCE_POLICY)?;
+    let size = super::capacity::of_machine(&template.spec);
+    let why = if policy != GUARANTEED {
+        "the only supported value is Guaranteed"
+    } else if size.contains_key("cpu") && size.contains_key("memory") {
+        return None;
+    } else if template.spec["instancetype"].is_object() {
+        "the instancetype owns CPU and memory; choose one with dedicatedCPUPlacement and remove the annotation"
+    } else {
+        "set CPU and memory in the template's domain"
+    };
+    let message = format!("{RESOURCE_POLICY}: {policy} is ignored: {why}");
+    Some(Verdict::fails("PolicyIgnored", Severity::Warning, message))
+}
+
+/// Name of the DataVolume created for a machine from an entry of `dataVolumeTemplates`.
+pub(super) fn disk_name(machine: &str, template: &str) -> String {
+    format!("{machine}-{template}")
+}
+
 /// Labels that every machine has.
 fn own_labels(seen: &Seen, machine: &Machine) -> BTreeMap<String, String> {
     let role = machine.role();
@@ -106,7 +141,7 @@ fn own_labels(seen: &Seen, machine: &Machine) -> BTreeMap<String, String> {
 
 /// Disks are named after their machine, so that the machines of a pool do not share them.
 fn name_disks(spec: &mut Value, machine: &str) {
-    let prefixed = |name: &str| format!("{machine}-{name}");
+    let prefixed = |name: &str| disk_name(machine, name);
     let mut renamed = Vec::new();
     for disk in list(&mut spec["dataVolumeTemplates"]) {
         let name = disk.pointer_mut("/metadata/name");

@@ -2,7 +2,7 @@
 //! address then.
 
 use guestcluster_bridge::capi;
-use guestcluster_bridge::serve::{Action, Dialect, Machine, asks_guest};
+use guestcluster_bridge::serve::{Action, Dialect, Machine, Refusal, asks_guest};
 use serde_json::json;
 
 use super::kinds;
@@ -11,14 +11,10 @@ use super::world::{World, condition};
 /// Has a machine start again from its disk, at this address.
 fn starts_again(world: &mut World, name: &str, address: &str) {
     world.serves(name, false);
-    let instance = machine(world, name).instance.as_mut().unwrap();
+    let instance = world.machine(name).instance.as_mut().unwrap();
     instance.metadata.uid = Some("another".to_owned());
     let interface = &mut instance.status.as_mut().unwrap().interfaces[0];
     interface.ip_address = Some(address.to_owned());
-}
-
-fn machine<'a>(world: &'a mut World, name: &str) -> &'a mut Machine {
-    world.seen.machines.get_mut(name).unwrap()
 }
 
 /// What Cluster API shows as `InfrastructureReady` of the Machine.
@@ -54,7 +50,7 @@ fn a_member_of_etcd_that_came_back_under_another_address_is_reported() {
 #[test]
 fn a_member_that_capk_made_is_known_by_the_address_that_it_told_last() {
     let mut world = World::settled(Dialect::V1Beta1, 3, 0);
-    is_taken_over(machine(&mut world, "c-cp-1"));
+    is_taken_over(world.machine("c-cp-1"));
     starts_again(&mut world, "c-cp-1", "10.0.0.9");
     assert_eq!(kinds(&world.step()), ["ScrubUserData"]);
     for _ in 0..3 {
@@ -66,7 +62,8 @@ fn a_member_that_capk_made_is_known_by_the_address_that_it_told_last() {
 #[test]
 fn an_address_that_could_not_be_noted_is_not_forgotten() {
     let mut world = World::settled(Dialect::V1Beta1, 3, 0);
-    machine(&mut world, "c-cp-1").user_data = None;
+    world.machine("c-cp-1").user_data = None;
+    world.machine("c-cp-1").restore_refused = Some(Refusal::default());
     starts_again(&mut world, "c-cp-1", "10.0.0.9");
     for _ in 0..3 {
         assert_eq!(world.step(), []);
@@ -112,7 +109,7 @@ type Change = fn(&mut Machine);
 
 #[test]
 fn a_machine_whose_guest_knows_no_other_address_is_not_reported() {
-    let unconcerned: [(&str, &str, Change); 5] = [
+    let unconcerned: [(&str, &str, Change); 6] = [
         ("a worker", "c-w-1", |_| ()),
         ("the same address by luck", "c-cp-1", |machine| {
             let status = machine.instance.as_mut().unwrap().status.as_mut();
@@ -121,6 +118,10 @@ fn a_machine_whose_guest_knows_no_other_address_is_not_reported() {
         ("it is still to get one", "c-cp-1", |machine| {
             let status = machine.instance.as_mut().unwrap().status.as_mut();
             status.unwrap().interfaces[0].ip_address = Some("fe80::1".to_owned());
+        }),
+        ("the agent reports only a CNI bridge", "c-cp-1", |machine| {
+            let status = machine.instance.as_mut().unwrap().status.as_mut();
+            status.unwrap().interfaces[0].name = None;
         }),
         ("a network of its own", "c-cp-1", |machine| {
             let template = &mut machine.object.spec.virtual_machine_template.spec;
@@ -132,7 +133,7 @@ fn a_machine_whose_guest_knows_no_other_address_is_not_reported() {
     for (case, name, change) in unconcerned {
         let mut world = World::settled(Dialect::V1Beta1, 1, 1);
         starts_again(&mut world, name, "10.0.0.9");
-        change(machine(&mut world, name));
+        change(world.machine(name));
         for _ in 0..3 {
             assert_eq!(world.step(), [], "{case}");
             assert!(is_ready(&world, name), "{case}");
@@ -150,7 +151,7 @@ fn is_masked(machine: &mut Machine) {
 #[test]
 fn a_member_behind_masquerade_starts_on_another_host() {
     let mut world = World::settled(Dialect::V1Beta1, 1, 0);
-    is_masked(machine(&mut world, "c-cp-1"));
+    is_masked(world.machine("c-cp-1"));
     world.must_leave("c-cp-1");
     world.step();
     assert_eq!(kinds(&world.step()), ["SetDrain"]);
@@ -172,7 +173,7 @@ fn a_machine_is_known_by_the_address_at_which_it_joined() {
     world.is_known("c-cp-2");
     while !world.step().is_empty() {}
     assert!(is_ready(&world, "c-cp-2"));
-    let noted = machine(&mut world, "c-cp-2").user_data.clone();
+    let noted = world.machine("c-cp-2").user_data.clone();
     assert_eq!(noted.unwrap().address, "10.0.0.9".parse().ok());
 }
 
@@ -183,12 +184,12 @@ fn a_pause_puts_the_report_off() {
         |world, is_on| {
             let paused = (capi::PAUSED.to_owned(), String::new());
             let annotations = is_on.then(|| [paused].into());
-            machine(world, "c-cp-1").object.metadata.annotations = annotations;
+            world.machine("c-cp-1").object.metadata.annotations = annotations;
         },
     ];
     for pause in pauses {
         let mut world = World::settled(Dialect::V1Beta2, 3, 0);
-        is_taken_over(machine(&mut world, "c-cp-1"));
+        is_taken_over(world.machine("c-cp-1"));
         pause(&mut world, true);
         starts_again(&mut world, "c-cp-1", "10.0.0.9");
         assert_eq!(world.step(), []);

@@ -119,7 +119,7 @@ fn what_the_definitions_let_a_user_leave_out_may_be_left_out() {
 
 #[test]
 fn a_load_balancer_without_an_address_is_not_available() {
-    let mut world = with_endpoint("api.example.org", 6443);
+    let mut world = with_endpoint("", 6443);
     world.step();
     world.step();
     let message = world.cluster_message();
@@ -281,4 +281,13 @@ fn a_service_keeps_its_type_where_the_endpoint_would_lead_nowhere_with_another()
     assert_eq!(world.step(), []);
     let message = world.cluster_message();
     assert!(message.contains("spec.controlPlaneEndpoint"), "{message}");
+}
+
+#[test]
+fn a_user_supplied_endpoint_does_not_wait_for_the_load_balancer() {
+    let mut world = with_endpoint("api.example.org", 6443);
+    world.step();
+    assert_ne!(world.cluster_reason(), "", "the Service comes first");
+    assert_eq!(world.step(), []);
+    assert!(world.seen.infra.unwrap().status.unwrap().ready);
 }

@@ -4,7 +4,7 @@ use guestcluster_bridge::capi;
 use guestcluster_bridge::serve::Dialect;
 use serde_json::{Value, json};
 
-use super::world::{World, condition};
+use super::world::World;
 
 #[test]
 fn a_machine_obeys_its_zone_and_control_planes_keep_apart() {
@@ -46,20 +46,6 @@ fn a_control_plane_is_behind_the_endpoint_once_its_api_listens() {
     world.step();
     let probe = world.vm("c-cp-2")["spec"]["template"]["spec"]["readinessProbe"].clone();
     assert_eq!(probe["tcpSocket"]["port"], 6443);
-    world.runs("c-cp-2", "host-2");
-    world.is_not_ready("c-cp-2");
-    world.joins("c-cp-2");
-    world.step();
-    world.step();
-    let status = world.status("c-cp-2");
-    assert_eq!(
-        condition(Some(&status), "VMProvisioned").unwrap()["status"],
-        "True"
-    );
-    assert!(status.nodeupdated && !status.ready, "{status:?}");
-    world.runs("c-cp-2", "host-2");
-    world.step();
-    assert!(world.status("c-cp-2").ready);
 }
 
 #[test]

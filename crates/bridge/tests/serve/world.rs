@@ -1,15 +1,20 @@
 //! A world in which each write takes effect at once, and everything else when the test says so.
 
+#[path = "world/secrets.rs"]
+mod secrets;
+
 use std::collections::BTreeMap;
 
 use guestcluster_bridge::capi;
 use guestcluster_bridge::serve::{
-    Action, Dialect, ExtraKind, Guest, Machine, Owner, Refusal, Seen, Target, UserData, plan,
+    Action, Dialect, ExtraKind, Guest, Machine, Owner, Refusal, Seen, Target, plan,
 };
 use guestcluster_foreign::capi as core;
 use guestcluster_foreign::capk::{KubevirtCluster, KubevirtMachine, KubevirtMachineStatus};
 use guestcluster_foreign::core::SlimService;
-use guestcluster_foreign::kubevirt::{VirtualMachine, VirtualMachineInstance};
+use guestcluster_foreign::kubevirt::{
+    VirtualMachine, VirtualMachineInstance, VirtualMachineInstanceStatus,
+};
 use guestcluster_planner::observed::{GuestNode, GuestPod, Probe};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -154,30 +159,10 @@ impl World {
                 let infra = self.seen.infra.as_mut().unwrap();
                 infra.status.as_mut().unwrap().failure_domains = None;
             }
-            Action::WriteUserData {
-                machine, bootstrap, ..
-            } => {
-                self.machine(machine).user_data = Some(UserData {
-                    name: capi::user_data_secret(bootstrap),
-                    uid: "secret".to_owned(),
-                    resource_version: "1".to_owned(),
-                    is_scrubbed: false,
-                    joined: None,
-                    address: None,
-                });
-            }
-            Action::ScrubUserData {
-                machine,
-                joined,
-                address,
-                ..
-            } => {
-                let secret = self.machine(machine).user_data.as_mut().unwrap();
-                secret.is_scrubbed = true;
-                secret.joined = Some(joined.clone());
-                secret.address = *address;
-            }
-            Action::DeleteUserData { machine, .. } => self.machine(machine).user_data = None,
+            Action::WriteUserData { .. }
+            | Action::ScrubUserData { .. }
+            | Action::RecordJoin { .. }
+            | Action::DeleteUserData { .. } => secrets::apply(&mut self.seen, action),
             Action::CreateVm { machine, body } => self.create(machine, body),
             Action::DeleteVm(target) => {
                 let vm = self.machine(&target.name).vm.as_mut().unwrap();
@@ -231,7 +216,17 @@ impl World {
         );
     }
 
-    fn machine(&mut self, name: &str) -> &mut Machine {
+    pub fn vmi_status(&mut self, name: &str) -> &mut VirtualMachineInstanceStatus {
+        let instance = self.machine(name).instance.as_mut().unwrap();
+        instance.status.as_mut().unwrap()
+    }
+
+    /// The VMI spec in a machine's template.
+    pub fn template(&mut self, name: &str) -> &mut Value {
+        &mut self.machine(name).object.spec.virtual_machine_template.spec["template"]["spec"]
+    }
+
+    pub fn machine(&mut self, name: &str) -> &mut Machine {
         self.seen.machines.get_mut(name).unwrap()
     }
 
@@ -326,10 +321,10 @@ impl World {
         }
     }
 
+    /// The readiness probe of the launcher Pod fails.
     pub fn is_not_ready(&mut self, name: &str) {
-        let instance = self.machine(name).instance.as_mut().unwrap();
-        let status = instance.status.as_mut().unwrap();
-        status.conditions.retain(|one| one.type_ != "Ready");
+        self.vmi_status(name).conditions[0] =
+            read(json!({ "type": "Ready", "status": "False", "reason": "ContainersNotReady" }));
     }
 
     pub fn joins(&mut self, name: &str) {
@@ -367,14 +362,7 @@ impl World {
     }
 
     pub fn must_leave(&mut self, name: &str) {
-        let status = self
-            .machine(name)
-            .instance
-            .as_mut()
-            .unwrap()
-            .status
-            .as_mut()
-            .unwrap();
+        let status = self.vmi_status(name);
         status.evacuation_node_name.clone_from(&status.node_name);
     }
 
@@ -480,6 +468,6 @@ fn address(machine: &Machine) -> String {
     status.unwrap().interfaces[0].ip_address.clone().unwrap()
 }
 
-fn read<T: DeserializeOwned>(value: Value) -> T {
+pub fn read<T: DeserializeOwned>(value: Value) -> T {
     serde_json::from_value(value).unwrap()
 }

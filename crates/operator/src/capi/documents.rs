@@ -16,7 +16,7 @@ use crate::error::Error;
 use crate::secret_body::secret_body;
 
 /// Key of the document in the Secret that a machine boots from, as KubeVirt wants it.
-const USER_DATA: &str = "userdata";
+pub(super) const USER_DATA: &str = "userdata";
 /// Key of the document in a bootstrap Secret, by Cluster API's contract.
 const BOOTSTRAP: &str = "value";
 /// Key of the public key in a Secret of SSH keys.
@@ -72,14 +72,14 @@ impl Context {
         (bootstrap, ssh_keys): (&str, Option<&str>),
     ) -> Result<(Value, SecretData), Error> {
         let data = self.secrets.read(&key.namespace, bootstrap).await?;
-        let document = entry(&data, (bootstrap, BOOTSTRAP))?;
+        let document = user_data::with_network_updates(entry(&data, (bootstrap, BOOTSTRAP))?);
         let document = match ssh_keys {
-            None => document.to_vec(),
+            None => document,
             Some(name) => {
                 let keys = self.secrets.read(&key.namespace, name).await?;
                 let public =
                     String::from_utf8_lossy(entry(&keys, (name, PUBLIC_KEY))?).into_owned();
-                user_data::with_user(document, &public)
+                user_data::with_user(&document, &public)
                     .map_err(|error| first_boot(machine, &error))?
             }
         };

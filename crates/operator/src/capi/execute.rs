@@ -1,6 +1,6 @@
 //! Actions of a plan, carried out one by one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use guestcluster_bridge::capi as names;
@@ -9,7 +9,7 @@ use guestcluster_foreign::capk::{KubevirtCluster, KubevirtMachine};
 use guestcluster_foreign::core::SlimService;
 use guestcluster_foreign::kubevirt::{VirtualMachine, VirtualMachineInstance};
 use guestcluster_shell::NamespacedName;
-use guestcluster_shell::clock::monotonic;
+use guestcluster_shell::clock::{Instant, monotonic};
 use guestcluster_shell::error::{Class, Classify};
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
@@ -42,11 +42,17 @@ impl Context {
             match Box::pin(self.carry_out(key, (seen, action), memory)).await {
                 Ok(()) => done.push(action.kind()),
                 Err(error) => {
-                    // A secret that stays is no reason for its machine to stay.
-                    if !matches!(action, Action::ScrubUserData { .. }) {
+                    // Upkeep of an existing VM's Secret must not block its eviction.
+                    let is_upkeep = is_secret_upkeep(seen, action);
+                    if !is_upkeep {
                         failed.insert(action.machine());
                     }
-                    if !remember(action, &error, memory) {
+                    let refused = if is_upkeep {
+                        &mut memory.restore_refused
+                    } else {
+                        &mut memory.refused
+                    };
+                    if !remember(action, &error, refused) {
                         failure.get_or_insert(error);
                     }
                 }
@@ -114,9 +120,21 @@ impl Context {
                 let object = machine_of(seen, machine)?;
                 self.set(key, object, ("providerID", json!(id))).await
             }
-            Action::WriteUserData { .. } | Action::ScrubUserData { .. } => {
+            Action::WriteUserData { machine, .. } | Action::ScrubUserData { machine, .. } => {
                 let site = self.site_of(key, (seen, action))?;
-                self.write_user_data(key, (&site, action)).await
+                self.write_user_data(key, (&site, action)).await?;
+                memory.restore_refused.remove(machine);
+                Ok(())
+            }
+            Action::RecordJoin {
+                machine,
+                joined,
+                address,
+            } => {
+                let record = json!({ names::JOINED: joined, names::KNOWN_ADDRESS: address });
+                let patch = json!({ "metadata": { "annotations": record } });
+                self.merge(key, machine_of(seen, machine)?, (names::JOINED, patch))
+                    .await
             }
             Action::DeleteUserData { secret, .. } => {
                 let site = self.site_of(key, (seen, action))?;
@@ -262,8 +280,20 @@ fn machine_of<'a>(seen: &'a Seen, name: &str) -> Result<&'a KubevirtMachine, Err
     machine.ok_or_else(|| gone("KubevirtMachine", name))
 }
 
+fn is_secret_upkeep(seen: &Seen, action: &Action) -> bool {
+    let machine = action.machine().and_then(|name| seen.machines.get(name));
+    matches!(
+        action,
+        Action::WriteUserData { .. } | Action::ScrubUserData { .. }
+    ) && machine.is_some_and(|machine| machine.vm.is_some())
+}
+
 /// Keeps what is in the way of a virtual machine or the Service, which their status tells. Whether it was that.
-fn remember(action: &Action, error: &Error, memory: &mut Memory) -> bool {
+fn remember(
+    action: &Action,
+    error: &Error,
+    refused: &mut BTreeMap<String, (Instant, String)>,
+) -> bool {
     let is_refusal = matches!(error.class(), Class::Rejected | Class::Denied);
     let is_told = match action {
         Action::CreateVm { .. }
@@ -278,7 +308,7 @@ fn remember(action: &Action, error: &Error, memory: &mut Memory) -> bool {
     };
     if is_told {
         let whose = action.machine().unwrap_or_default().to_owned();
-        memory.refused.insert(whose, (monotonic(), error.explain()));
+        refused.insert(whose, (monotonic(), error.explain()));
     }
     is_told
 }
@@ -300,9 +330,9 @@ mod tests {
             ssh_keys: Some("keys".to_owned()),
         };
         let mut memory = Memory::default();
-        assert!(!remember(&write, &Error::NotLeading, &mut memory));
+        assert!(!remember(&write, &Error::NotLeading, &mut memory.refused));
         let missing = Error::NoSecret("keys".to_owned());
-        assert!(remember(&write, &missing, &mut memory));
+        assert!(remember(&write, &missing, &mut memory.refused));
         assert!(memory.refused["w"].1.contains("keys"));
     }
 }

@@ -8,6 +8,8 @@ use guestcluster_planner::observed::Probe;
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::Instant;
 
+use super::lookups::Lookups;
+
 /// Since when words wait to be told of a machine, or, without a name, of the cluster itself.
 pub type Untold = BTreeMap<Option<String>, Instant>;
 
@@ -25,6 +27,10 @@ pub struct Memory {
     /// Why a virtual machine could last not be made or deleted, or its first-boot document not be made, by its
     /// name, and when; by no name what was said against the Service.
     pub refused: BTreeMap<String, (Instant, String)>,
+    /// When and why the user-data Secret of an existing VM could not be restored, by machine.
+    pub restore_refused: BTreeMap<String, (Instant, String)>,
+    /// Cached reads, by machine.
+    pub lookups: BTreeMap<String, Lookups>,
 }
 
 /// What is known of all Clusters.

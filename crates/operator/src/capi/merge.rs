@@ -60,7 +60,7 @@ impl Context {
         self.merge(key, object, (field, patch)).await
     }
 
-    async fn merge<K: Namespaced>(
+    pub(super) async fn merge<K: Namespaced>(
         &self,
         key: &NamespacedName,
         object: &K,

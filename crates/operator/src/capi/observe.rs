@@ -13,7 +13,7 @@ use guestcluster_planner::foresight::Foresight;
 use guestcluster_planner::maintenance;
 use guestcluster_planner::observed::Probe;
 use guestcluster_shell::NamespacedName;
-use guestcluster_shell::clock::monotonic;
+use guestcluster_shell::clock::{Instant, monotonic};
 use k8s_openapi::api::core::v1::Secret;
 use kube::core::PartialObjectMeta;
 use kube::{Resource, ResourceExt};
@@ -56,13 +56,14 @@ impl Context {
                 .map(|object| (object.name_any(), machine(object)))
                 .collect(),
             emptied: self.emptied(),
-            refused: refusal(memory, ""),
+            refused: memory.refused.get("").map(refusal),
             ..Seen::default()
         };
         if let Some(infra) = &infra {
             self.endpoint(key, infra, &mut seen);
         }
         seen.infra = infra;
+        self.look_up(key, &mut seen, &mut memory.lookups).await;
         if serve::asks_guest(&seen) {
             seen.guest = self.guest(key, memory).await;
         }
@@ -127,7 +128,8 @@ impl Context {
             object: object.clone(),
             owner: owner.map(|owner| (*owner).clone()),
             place: infra_of(&around.site),
-            refused: refusal(memory, &object.name_any()),
+            refused: memory.refused.get(&object.name_any()).map(refusal),
+            restore_refused: memory.restore_refused.get(&object.name_any()).map(refusal),
             ..Machine::default()
         };
         let Ok(site) = &around.site else {
@@ -308,12 +310,11 @@ impl Around {
     }
 }
 
-fn refusal(memory: &Memory, machine: &str) -> Option<Refusal> {
-    let (at, why) = memory.refused.get(machine)?;
-    Some(Refusal {
+fn refusal((at, why): &(Instant, String)) -> Refusal {
+    Refusal {
         why: why.clone(),
         is_due: monotonic().saturating_duration_since(*at) >= REFUSED.unsigned_abs(),
-    })
+    }
 }
 
 fn user_data(secret: &PartialObjectMeta<Secret>) -> UserData {
@@ -329,5 +330,7 @@ fn user_data(secret: &PartialObjectMeta<Secret>) -> UserData {
             .annotations()
             .get(names::KNOWN_ADDRESS)
             .and_then(|address| address.parse().ok()),
+        machine: secret.labels().get(names::MACHINE_NAME).cloned(),
+        content: None,
     }
 }

@@ -42,7 +42,7 @@ pub(super) fn has_come(seen: &Seen, machine: &Machine, now: Timestamp) -> Result
     let may_go = |one: &&Machine| is_replaced || quorum::holds_without(seen, one, now).is_ok();
     let next = || {
         let may_go = waiting().filter(may_go);
-        may_go.min_by_key(|one| (!is_drained(one), serves(one)))
+        may_go.min_by_key(|one| (!is_drained(one), serves(seen, one)))
     };
     match told.or_else(next) {
         Some(next) if next.name() != machine.name() => {
@@ -80,7 +80,7 @@ fn is_away(seen: &Seen, machine: &Machine, other: &Machine, now: Timestamp) -> b
     }
     // What is said of a paused one stays as it was.
     let returns = is_told(other) && !must_leave(seen, other) && !is_paused(other);
-    other.object.spec.provider_id.is_some() && (returns || !serves(other))
+    other.object.spec.provider_id.is_some() && (returns || !serves(seen, other))
 }
 
 fn is_paused(machine: &Machine) -> bool {

@@ -4,12 +4,12 @@ use guestcluster_foreign::kubevirt::VirtualMachineInstance;
 use guestcluster_planner::observed::{GuestNode, Probe};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use super::{runs, was_ready};
 use crate::capi;
 use crate::serve::action::{Action, Plan};
 use crate::serve::address;
 use crate::serve::condition::{Severity, Verdict, is_true};
 use crate::serve::eviction::{self, Leaving};
+use crate::serve::readiness::{fails_only_our_probe, is_ready, was_ready};
 use crate::serve::report::{BOOTSTRAPPED, Report};
 use crate::serve::seen::{Machine, Seen};
 
@@ -58,8 +58,9 @@ pub(super) fn plan(
     }
     // After each start but the first the guest is asked whether we keep Pods off its Node still.
     let is_heard = !is_silent || was_ready(machine) || !was_linked(machine);
+    let runs = is_ready(instance) || fails_only_our_probe(machine, instance);
     Report {
-        is_ready: is_up && is_heard && runs(instance) && provisioned.fault.is_none(),
+        is_ready: is_up && is_heard && runs && provisioned.fault.is_none(),
         provisioned,
         bootstrapped: Some(bootstrapped),
         is_linked,
@@ -88,7 +89,10 @@ fn bootstrapped(
         .as_ref()
         .map(|s| s.conditions.as_slice());
     let was = is_true(before.unwrap_or_default(), BOOTSTRAPPED);
-    if was || node.is_some() || check == Some("none") {
+    // CAPK checks cloud-config only. Talos relies on that: it has no Node until the Machine is ready.
+    let content = machine.user_data.as_ref().and_then(|secret| secret.content);
+    let is_skipped = check == Some("none") || content.is_some_and(|one| !one.is_cloud_config);
+    if was || node.is_some() || is_skipped {
         return Verdict::holds();
     }
     let why = match &seen.guest {

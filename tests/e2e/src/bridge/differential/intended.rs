@@ -61,6 +61,11 @@ pub(super) const INTENDED: &[Intended] = &[
     differs("Secret", "", KEYS),
     differs(
         "Secret",
+        "data.userdata.updates",
+        "the network comes up after a restart with a new MAC",
+    ),
+    differs(
+        "Secret",
         "data.userdata.users",
         "nobody logs in unless a Secret is named, and the image's own user stays",
     ),

@@ -1,0 +1,182 @@
+//! Lifecycle of the user-data Secret.
+//!
+//! Machines with the same `bootstrap.dataSecretName` share one Secret. While it is shared it is neither
+//! scrubbed nor deleted, and joins are recorded on the KubevirtMachines instead of on the Secret.
+
+use std::net::IpAddr;
+
+use guestcluster_foreign::kubevirt::VirtualMachineInstance;
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt;
+
+use super::action::{Action, Plan, Target};
+use super::address;
+use super::condition::{Severity, Verdict};
+use super::machine::is_held_off;
+use super::seen::{Machine, Seen, UserData};
+use crate::capi;
+
+/// What was recorded when a machine joined.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) struct Join<'a> {
+    /// UID of the VMI.
+    pub vmi: &'a str,
+    /// The address etcd knows it by, if a restart would change it.
+    pub address: Option<IpAddr>,
+}
+
+/// The machine's own record, never that of a machine it shares the Secret with.
+pub(super) fn recorded_join(machine: &Machine) -> Option<Join<'_>> {
+    join_on_machine(machine).or_else(|| {
+        let secret = machine.user_data.as_ref()?;
+        let is_own = secret
+            .machine
+            .as_ref()
+            .is_none_or(|name| name == machine.name());
+        Some(Join {
+            vmi: secret.joined.as_deref().filter(|_| is_own)?,
+            address: secret.address,
+        })
+    })
+}
+
+fn join_on_machine(machine: &Machine) -> Option<Join<'_>> {
+    let annotations = machine.object.annotations();
+    Some(Join {
+        vmi: annotations.get(capi::JOINED)?,
+        address: annotations
+            .get(capi::KNOWN_ADDRESS)
+            .and_then(|ip| ip.parse().ok()),
+    })
+}
+
+/// Name of the machine's bootstrap Secret.
+pub(super) fn bootstrap(machine: &Machine) -> Option<&str> {
+    let name = &machine.owner.as_ref()?.spec.bootstrap.data_secret_name;
+    name.as_deref().filter(|name| !name.is_empty())
+}
+
+/// Copies the bootstrap Secret. An SSH user is added only if the KubevirtCluster names a key.
+pub(super) fn write(seen: &Seen, machine: &Machine, bootstrap: &str) -> Action {
+    let keys = seen
+        .infra
+        .as_ref()
+        .and_then(|infra| infra.spec.ssh_keys.data_secret_name.clone());
+    Action::WriteUserData {
+        machine: machine.name().to_owned(),
+        namespace: machine.vm_namespace().to_owned(),
+        bootstrap: bootstrap.to_owned(),
+        ssh_keys: keys.filter(|name| !name.is_empty()),
+    }
+}
+
+/// Records the join and scrubs the Secret once the Machine has a Node. A Secret that was scrubbed
+/// incorrectly is fixed even without a VMI, since it may be why the VM does not start.
+pub(super) fn scrub(
+    seen: &Seen,
+    (machine, vmi): (&Machine, Option<&VirtualMachineInstance>),
+    now: Timestamp,
+    plan: &mut Plan,
+) {
+    let recorded = recorded_join(machine).map(|join| join.vmi);
+    let vmi = recorded.or_else(|| vmi?.metadata.uid.as_deref());
+    let Some(vmi) = vmi.filter(|_| machine.node_ref().is_some()) else {
+        return;
+    };
+    let address = address::to_note(seen, machine, now);
+    let is_shared = is_shared(seen, machine);
+    if join_on_machine(machine).map_or(is_shared, |old| old.address != address) {
+        plan.actions.push(Action::RecordJoin {
+            machine: machine.name().to_owned(),
+            joined: vmi.to_owned(),
+            address,
+        });
+    }
+    let is_recorded = recorded_join(machine) == Some(Join { vmi, address });
+    if let Some(secret) = machine.user_data.as_ref().filter(|_| !is_shared)
+        && !(is_scrubbed(secret) && is_recorded)
+    {
+        plan.actions.push(Action::ScrubUserData {
+            machine: machine.name().to_owned(),
+            secret: target(machine, secret),
+            joined: vmi.to_owned(),
+            address,
+        });
+    }
+}
+
+/// Rewrites the Secret of an existing VM if it is missing, or shared and scrubbed.
+pub(super) fn restore(seen: &Seen, machine: &Machine, now: Timestamp, plan: &mut Plan) {
+    let Some(source) = bootstrap(machine).filter(|_| needs_restore(seen, machine)) else {
+        return;
+    };
+    let is_planned = plan.actions.iter().any(
+        |action| matches!(action, Action::WriteUserData { bootstrap, .. } if bootstrap == source),
+    );
+    if !is_planned && !is_held_off(machine.restore_refused.as_ref(), now, plan) {
+        plan.actions.push(write(seen, machine, source));
+    }
+}
+
+/// Why the Secret could not be restored.
+pub(super) fn restore_failure(seen: &Seen, machine: &Machine) -> Option<Verdict> {
+    let refused = machine
+        .restore_refused
+        .as_ref()
+        .filter(|_| needs_restore(seen, machine))?;
+    let message = format!(
+        "cannot restore the user-data Secret, which the VM needs to start: {}",
+        refused.why
+    );
+    Some(Verdict::fails("RestoreFailed", Severity::Warning, message))
+}
+
+/// Deletes the Secret with its last user.
+pub(super) fn delete(seen: &Seen, machine: &Machine) -> Option<Action> {
+    let secret = machine.user_data.as_ref()?;
+    (!is_shared(seen, machine)).then(|| Action::DeleteUserData {
+        machine: machine.name().to_owned(),
+        secret: target(machine, secret),
+    })
+}
+
+fn needs_restore(seen: &Seen, machine: &Machine) -> bool {
+    let secret = machine.user_data.as_ref();
+    secret.is_none_or(|secret| is_scrubbed(secret) && is_shared(seen, machine))
+}
+
+/// CAPK restores the data but keeps our annotations, so the content must agree with them.
+fn is_scrubbed(secret: &UserData) -> bool {
+    secret.is_scrubbed && secret.content.is_none_or(|content| content.is_scrubbed)
+}
+
+/// Whether another machine still needs the same Secret.
+fn is_shared(seen: &Seen, machine: &Machine) -> bool {
+    fn source(machine: &Machine) -> Option<&str> {
+        bootstrap(machine).or_else(|| {
+            machine
+                .user_data
+                .as_ref()?
+                .name
+                .strip_suffix(capi::USER_DATA)
+        })
+    }
+    let Some(own) = source(machine) else {
+        return false;
+    };
+    seen.machines.values().any(|other| {
+        source(other) == Some(own)
+            && other.name() != machine.name()
+            && other.vm_namespace() == machine.vm_namespace()
+            && (!other.is_deleting() || other.vm.is_some())
+    })
+}
+
+fn target(machine: &Machine, secret: &UserData) -> Target {
+    Target {
+        namespace: machine.vm_namespace().to_owned(),
+        name: secret.name.clone(),
+        uid: secret.uid.clone(),
+        resource_version: secret.resource_version.clone(),
+    }
+}
