@@ -7,6 +7,7 @@ mod crash;
 mod demo;
 mod e2e;
 mod generate;
+mod image;
 mod infra;
 mod operator;
 mod process;
@@ -47,6 +48,8 @@ enum Verb {
     Crash(crash::Options),
     /// Measure, and print figures.
     Bench(bench::Options),
+    /// Build a bootable node image and its containerDisk archive.
+    Image(image::Options),
     /// Build, bring up, look at, break and take down the local infrastructure.
     Infra(infra::Options),
     /// Check format, lints, layers, sizes, generated files, docs and licences.
@@ -74,6 +77,7 @@ fn run(verb: Verb) -> Result<ExitCode> {
         Verb::E2e(options) => e2e::run(&project, &options),
         Verb::Crash(options) => crash::run(&project, &options),
         Verb::Bench(options) => bench::run(&project, &options),
+        Verb::Image(options) => image::run(&options),
         Verb::Infra(options) => infra::run(&project, options),
         Verb::Check(options) => Ok(check::run(&project, &options)),
         Verb::Gen => generate::write(&project),

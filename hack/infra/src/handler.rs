@@ -5,7 +5,7 @@
 //! watch, update and patch instances, but not get one.
 
 use std::collections::HashMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,13 +23,15 @@ use crate::data_centre::{DataCentre, instance_resource};
 use crate::guests::Order;
 use crate::hosts::Host;
 use crate::informer::Change;
-use crate::machine::{PowerState, imported_image};
+use crate::machine::{DiskSource, PowerState, imported_image};
 use crate::node_image::NodeImage;
 
+mod hardware;
 mod migratable;
 mod migration;
 mod mover;
 mod plan;
+mod seed;
 mod status;
 
 pub use plan::bytes;
@@ -176,7 +178,7 @@ impl Keeper {
             None
         } else {
             let whole = whole(&instance);
-            let secrets = self.secrets(&namespace, &plan::secrets(&whole)).await?;
+            let secrets = self.secrets(&namespace, &seed::secrets(&whole)).await?;
             let around = plan::Surroundings {
                 namespace: &namespace,
                 address,
@@ -276,12 +278,16 @@ impl Keeper {
             .context("the root disk has no image to boot from")
     }
 
-    /// The folder of the disk that a claim is bound to.
-    fn disk(&self, namespace: &str, claim: &str) -> Option<PathBuf> {
+    /// The volume that a PVC is bound to.
+    fn disk(&self, namespace: &str, claim: &str) -> Option<DiskSource> {
         let claim = self.centre.claims.find(namespace, claim)?;
         let bound = claim.status.as_ref()?.phase.as_deref() == Some("Bound");
         let volume = claim.spec.as_ref()?.volume_name.clone().filter(|_| bound)?;
-        Some(self.centre.run.disk(&volume))
+        let requests = claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?;
+        Some(DiskSource::Pvc {
+            folder: self.centre.run.disk(&volume),
+            bytes: plan::bytes(&requests.get("storage")?.0)?,
+        })
     }
 
     async fn write(&mut self, change: impl Fn(&mut DynamicObject) -> bool) -> bool {

@@ -8,14 +8,15 @@ use crate::build_command::{bound, run};
 use crate::progress::Progress;
 
 /// How a package shows that it is installed.
-enum Evidence {
+pub enum Evidence {
     /// A program in the search path.
     Program(&'static str),
     /// A file.
     File(&'static str),
 }
 
-struct Package {
+/// A Debian package.
+pub struct Package {
     name: &'static str,
     evidence: Evidence,
 }
@@ -40,7 +41,8 @@ const PACKAGES: &[Package] = &[
     package("strace", Evidence::Program("strace")),
 ];
 
-const fn package(name: &'static str, evidence: Evidence) -> Package {
+/// The package `name`, which counts as installed when `evidence` exists.
+pub const fn package(name: &'static str, evidence: Evidence) -> Package {
     Package { name, evidence }
 }
 
@@ -48,7 +50,12 @@ const fn package(name: &'static str, evidence: Evidence) -> Package {
 ///
 /// Fails, saying what to do, when something is missing and the caller is not root or the host has no apt-get.
 pub fn ensure(progress: &Progress) -> Result<()> {
-    let missing: Vec<&str> = PACKAGES
+    install(PACKAGES, progress)
+}
+
+/// Like [`ensure`], for packages that only some subcommands need.
+pub fn install(packages: &[Package], progress: &Progress) -> Result<()> {
+    let missing: Vec<&str> = packages
         .iter()
         .filter(|package| !present(&package.evidence))
         .map(|package| package.name)

@@ -1,8 +1,7 @@
 //! The machine host: boots real machines from a node image, on disks that persist.
 //!
-//! A machine is a set of Linux namespaces with its own root file system, network and control groups, in
-//! which systemd runs as pid 1, cloud-init reads the first-boot document, and containerd and the kubelet
-//! do what they do on any node. Nothing in it knows that there is no hypervisor.
+//! The node image's format selects the back end: Linux namespaces with systemd as PID 1, or a QEMU VM.
+//! Either way a machine has its own network namespace and cgroups.
 //!
 //! # Guarantees
 //! - A machine's mounts and processes die with its pid 1; the machine host then removes its network
@@ -16,28 +15,26 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Output, Stdio};
+use std::process::Output;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use tokio::io::{AsyncBufReadExt, BufReader};
-use tokio::process::{Child, Command};
+use tokio::process::Child;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
-use crate::addresses::ROUTER;
 use crate::network::{Binding, Network};
-use crate::process;
-use boot::Boot;
+use crate::node_image::ImageFormat;
 use cgroup::Group;
 pub use disk::{delete_disk, import_image, imported_image};
 use etcd_disk::EtcdDisk;
 pub use limits::raise_limits;
+pub use qemu::{Accelerator, install_qemu};
 pub use slow_disk::SlowDisk;
-pub use spec::{MachineSpec, PowerState, Seed, SeedFormat};
+pub use spec::{Disk, DiskSource, Firmware, Hardware, MachineSpec, PowerState, Seed, SeedFormat};
 pub use sweep::sweep;
 
 mod boot;
@@ -47,6 +44,8 @@ mod etcd_disk;
 pub mod helper;
 mod kernel_files;
 mod limits;
+mod namespaces;
+mod qemu;
 mod root;
 mod slow_disk;
 mod spec;
@@ -61,6 +60,7 @@ pub struct MachineHost {
     network: Arc<Network>,
     group: Group,
     helper: PathBuf,
+    accelerator: Accelerator,
 }
 
 impl MachineHost {
@@ -76,7 +76,17 @@ impl MachineHost {
             network,
             group,
             helper,
+            accelerator: Accelerator::default(),
         })
+    }
+
+    /// Sets how QEMU runs machines.
+    #[must_use]
+    pub fn with_accelerator(self, accelerator: Accelerator) -> Self {
+        Self {
+            accelerator,
+            ..self
+        }
     }
 
     /// Starts a machine; returns once its init runs.
@@ -100,9 +110,20 @@ impl MachineHost {
             "machine {} is running already",
             spec.id
         );
-        let started = self.boot(spec, &parts).await;
+        let (backend, started) = match &spec.image.format {
+            ImageFormat::Layers(image) => (
+                Backend::Namespaces {
+                    helper: self.helper.clone(),
+                },
+                namespaces::start(&self.helper, spec, image, &parts).await,
+            ),
+            ImageFormat::Qcow2(image) => (
+                Backend::Qemu,
+                qemu::start(self.accelerator, spec, image, &parts).await,
+            ),
+        };
         match started {
-            Ok((child, pid)) => Ok(Machine::watch(spec, self.helper.clone(), parts, child, pid)),
+            Ok((child, pid)) => Ok(Machine::watch(spec, backend, parts, child, pid)),
             Err(error) => {
                 // The first error is the one to tell.
                 let _ = parts.remove().await;
@@ -110,40 +131,12 @@ impl MachineHost {
             }
         }
     }
+}
 
-    async fn boot(&self, spec: &MachineSpec, parts: &Parts) -> Result<(Child, Pid)> {
-        disk::prepare(&spec.disk, &spec.image).await?;
-        if let Some(etcd_disk) = &spec.etcd_disk {
-            disk::create_folder(etcd_disk)?;
-        }
-        disk::write_seed(&spec.disk, &spec.seed)?;
-        let document = document_path(&spec.run);
-        prepare_run(&spec.run)?;
-        parts.etcd.attach().await?;
-        boot_document(spec, parts).write(&document)?;
-        parts.group.create(spec.cpus, spec.memory_bytes)?;
-        attach(spec, parts).await?;
-        let mut child = Command::new(&self.helper)
-            .arg("launch")
-            .arg(&document)
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .spawn()
-            .context("cannot start the helper program")?;
-        let output = child
-            .stdout
-            .take()
-            .context("the helper program has no output")?;
-        let said = BufReader::new(output)
-            .lines()
-            .next_line()
-            .await?
-            .unwrap_or_default();
-        match said.parse() {
-            Ok(pid) => Ok((child, Pid::from_raw(pid))),
-            Err(_) => anyhow::bail!("{said}"),
-        }
-    }
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Backend {
+    Namespaces { helper: PathBuf },
+    Qemu,
 }
 
 /// A machine that was started.
@@ -151,7 +144,7 @@ impl MachineHost {
 pub struct Machine {
     id: String,
     pid: Pid,
-    helper: PathBuf,
+    backend: Backend,
     run: PathBuf,
     group: Group,
     etcd: EtcdDisk,
@@ -161,7 +154,7 @@ pub struct Machine {
 impl Machine {
     fn watch(
         spec: &MachineSpec,
-        helper: PathBuf,
+        backend: Backend,
         parts: Parts,
         mut child: Child,
         pid: Pid,
@@ -169,17 +162,21 @@ impl Machine {
         let (end, ended) = watch::channel(None);
         let (group, etcd) = (parts.group.clone(), parts.etcd.clone());
         let id = spec.id.clone();
+        let power_state = match backend {
+            Backend::Namespaces { .. } => PowerState::from_exit_code,
+            Backend::Qemu => qemu::power_state,
+        };
         tokio::spawn(async move {
             let code = child.wait().await.ok().and_then(|status| status.code());
             if let Err(error) = parts.remove().await {
                 tracing::warn!(machine = id, "left behind: {error:#}");
             }
-            end.send_replace(Some(PowerState::from_exit_code(code)));
+            end.send_replace(Some(power_state(code)));
         });
         Self {
             id: spec.id.clone(),
             pid,
-            helper,
+            backend,
             run: spec.run.clone(),
             group,
             etcd,
@@ -187,7 +184,7 @@ impl Machine {
         }
     }
 
-    /// Process ID of its init, in the runner's process namespace.
+    /// Process ID of its init or QEMU, in the runner's process namespace.
     pub fn pid(&self) -> i32 {
         self.pid.as_raw()
     }
@@ -216,11 +213,10 @@ impl Machine {
         if self.ended().is_some() {
             return Ok(());
         }
-        // systemd's own meaning of this signal: start poweroff.target.
-        let pid = self.pid.to_string();
-        process::run(Command::new("kill").args(["-s", "RTMIN+4", &pid]))
-            .await
-            .map(drop)
+        match self.backend {
+            Backend::Namespaces { .. } => namespaces::power_off(self.pid).await,
+            Backend::Qemu => qemu::power_off(self.pid).await,
+        }
     }
 
     /// Pulls the plug and waits until it is dead. Works on a frozen machine too.
@@ -268,6 +264,7 @@ impl Machine {
     /// # Errors
     /// When the disk cannot be written.
     pub fn set_disk_full(&self, full: bool) -> Result<()> {
+        self.check_disk_faults()?;
         if full {
             self.etcd.fill()
         } else {
@@ -285,7 +282,17 @@ impl Machine {
     /// # Errors
     /// When no etcd runs in the machine, or strace cannot trace it.
     pub async fn slow_disk(&self, delay: Duration) -> Result<SlowDisk> {
+        self.check_disk_faults()?;
         SlowDisk::begin(self.group.clone(), delay).await
+    }
+
+    fn check_disk_faults(&self) -> Result<()> {
+        ensure!(
+            self.backend != Backend::Qemu,
+            "machine {} runs in QEMU: disk faults need the namespace back end",
+            self.id
+        );
+        Ok(())
     }
 
     /// The file with everything its console said, over all starts with the same run folder.
@@ -298,19 +305,17 @@ impl Machine {
     /// On a frozen machine it does not end before the machine is thawed.
     ///
     /// # Errors
-    /// When the helper cannot be run. A program that fails, or a machine that is gone, shows in the
+    /// When the helper or the guest agent is unavailable. A program that fails, or a machine that is gone, shows in the
     /// output's status and standard error.
-    pub async fn exec<S: AsRef<std::ffi::OsStr>>(&self, argv: &[S]) -> Result<Output> {
-        Command::new(&self.helper)
-            .arg("exec")
-            .arg(document_path(&self.run))
-            .arg(self.pid.to_string())
-            .args(argv)
-            .stdin(Stdio::null())
-            .kill_on_drop(true)
-            .output()
-            .await
-            .with_context(|| format!("cannot run a program in machine {}", self.id))
+    pub async fn exec<S: AsRef<str>>(&self, argv: &[S]) -> Result<Output> {
+        let argv: Vec<&str> = argv.iter().map(AsRef::as_ref).collect();
+        match &self.backend {
+            Backend::Namespaces { helper } => {
+                namespaces::exec(helper, &self.run, self.pid, &argv).await
+            }
+            Backend::Qemu => qemu::exec(self.pid, &argv).await,
+        }
+        .with_context(|| format!("cannot run a program in machine {}", self.id))
     }
 }
 
@@ -345,48 +350,6 @@ async fn attach(spec: &MachineSpec, parts: &Parts) -> Result<()> {
     }
 }
 
-fn boot_document(spec: &MachineSpec, parts: &Parts) -> Boot {
-    let state = |name: &str| Path::new("/var/lib").join(name);
-    let own = disk::STATE.map(|name| (spec.disk.join(name), state(name)));
-    Boot {
-        hostname: spec.hostname.clone(),
-        cpus: spec.cpus,
-        memory_bytes: spec.memory_bytes,
-        machine_id: spec
-            .seed
-            .machine_id()
-            .unwrap_or_else(|| format!("{:032x}", rand::random::<u128>())),
-        network: Path::new("/run/netns").join(&parts.namespace),
-        cgroups: parts.group.folders(),
-        lower: vec![spec.image.layer.clone(), spec.image.base.clone()],
-        upper: spec.disk.join("upper"),
-        work: spec.disk.join("work"),
-        state: own
-            .into_iter()
-            .chain([(parts.etcd.data(), state("etcd"))])
-            .collect(),
-        root: spec.run.join("root"),
-        files: spec.run.join("files"),
-        console: console_path(&spec.run),
-        name_server: ROUTER,
-    }
-}
-
-/// Makes the run folder, with nothing in it of an earlier start but the console log.
-fn prepare_run(run: &Path) -> Result<()> {
-    delete_disk(&run.join("files"))?;
-    for folder in ["root", "files"] {
-        let folder = run.join(folder);
-        fs::create_dir_all(&folder)
-            .with_context(|| format!("cannot create {}", folder.display()))?;
-    }
-    Ok(())
-}
-
 fn console_path(run: &Path) -> PathBuf {
     run.join("console.log")
-}
-
-fn document_path(run: &Path) -> PathBuf {
-    run.join("boot.json")
 }

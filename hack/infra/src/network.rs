@@ -30,6 +30,7 @@ mod ip;
 mod masquerade;
 mod pool;
 mod severed;
+pub mod tap;
 
 /// The network of one local infrastructure.
 #[derive(Debug)]

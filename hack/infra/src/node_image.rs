@@ -4,11 +4,14 @@
 //! It is three folders instead of a disk: a machine of the local infrastructure mounts the first two on top of each
 //! other and takes the third as its `/var/lib/containerd`. What a machine on this host needs and a virtual machine does
 //! not (cgroup v1, conntrack limits) is settled in the image, so that user data is the same for both.
+//!
+//! [`bootable`] builds a disk image for real VMs from the same parts, without those workarounds.
 
+pub mod bootable;
 mod containers;
 mod debian;
 mod layer;
-mod oci;
+pub mod oci;
 mod programs;
 mod store;
 mod tree;
@@ -36,6 +39,35 @@ pub struct NodeImage {
     pub digest: String,
     /// `registry.local/guest/node:<version>@<digest>`.
     pub reference: String,
+    /// Its files, which determine the back end that boots it.
+    pub format: ImageFormat,
+}
+
+#[cfg(test)]
+impl NodeImage {
+    /// An image without files, for tests that boot nothing.
+    pub(crate) fn fake(kubernetes: &str, digest: &str) -> Self {
+        Self {
+            kubernetes: kubernetes.into(),
+            digest: digest.into(),
+            reference: format!("{REPOSITORY}:{kubernetes}@{digest}"),
+            format: ImageFormat::Qcow2(PathBuf::new()),
+        }
+    }
+}
+
+/// How a node image is stored.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub enum ImageFormat {
+    /// Directories, for the namespace back end.
+    Layers(Layers),
+    /// A bootable disk, for the QEMU back end.
+    Qcow2(PathBuf),
+}
+
+/// The directories of a node image for the namespace back end.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct Layers {
     /// The root of a Debian system: the lower of a machine's read-only folders.
     pub base: PathBuf,
     /// What the image adds to the root: the upper of a machine's read-only folders.
@@ -70,9 +102,11 @@ pub fn ensure(release: Release, progress: &Progress) -> Result<NodeImage> {
         kubernetes: recipe.kubernetes.to_owned(),
         reference: format!("{REPOSITORY}:{}@{digest}", recipe.kubernetes),
         digest,
-        base: recipe.debian.root,
-        layer: folder.join(LAYER_FOLDER),
-        containerd: folder.join(STORE_FOLDER),
+        format: ImageFormat::Layers(Layers {
+            base: recipe.debian.root,
+            layer: folder.join(LAYER_FOLDER),
+            containerd: folder.join(STORE_FOLDER),
+        }),
     })
 }
 
@@ -134,7 +168,12 @@ impl Recipe {
             let names = containers::References::of_kubeadm(programs, version)?;
             proxies.push((names.get("kube-proxy")?.to_owned(), programs));
         }
-        let images = containers::write(&scratch, (programs, debian), (&references, &proxies))?;
+        let images = containers::write(
+            &scratch,
+            (programs, debian),
+            (&references, &proxies),
+            containers::KubeProxy::Wrapped,
+        )?;
         step.done(&mebibytes(fs::metadata(&images.archive)?.len()));
 
         let step = progress.step("unpack the container images");

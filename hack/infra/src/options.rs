@@ -6,6 +6,7 @@ use anyhow::Context;
 use serde::{Deserialize, Serialize};
 
 use crate::addresses::MAX_HOSTS;
+use crate::machine::Accelerator;
 use crate::node_image::NodeImage;
 use crate::run_dir::RunDir;
 
@@ -26,6 +27,11 @@ pub struct RunnerOptions {
     pub image: Option<NodeImage>,
     /// The node image of the minor after it, to upgrade guests to, if it is wanted; none on paper.
     pub next_image: Option<NodeImage>,
+    /// The bootable node image. Machines whose root disk holds it run in QEMU.
+    pub vm_image: Option<NodeImage>,
+    /// How QEMU runs those machines.
+    #[serde(default)]
+    pub accelerator: Accelerator,
     /// The helper that starts machines.
     pub machine_helper: PathBuf,
     /// The static binary that Pods of the operator's image run.
@@ -62,7 +68,10 @@ impl RunnerOptions {
 
     /// Every node image that can be pulled; none on paper.
     pub fn images(&self) -> impl Iterator<Item = &NodeImage> {
-        self.image.iter().chain(&self.next_image)
+        self.image
+            .iter()
+            .chain(&self.next_image)
+            .chain(&self.vm_image)
     }
 
     /// The path of one of the programs.

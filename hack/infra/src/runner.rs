@@ -235,10 +235,10 @@ impl SetUp {
     fn data_centre(&self, network: Network, clients: Clients) -> anyhow::Result<Arc<DataCentre>> {
         let network = Arc::new(network);
         let machine_host = match self.options.image {
-            Some(_) => Some(MachineHost::new(
-                network.clone(),
-                &self.options.machine_helper,
-            )?),
+            Some(_) => Some(
+                MachineHost::new(network.clone(), &self.options.machine_helper)?
+                    .with_accelerator(self.options.accelerator),
+            ),
             None => None,
         };
         let guests = Guests::new(machine_host, network.clone());

@@ -25,7 +25,7 @@ use nix::unistd::Pid;
 use crate::cluster_api::{Order, Provider};
 use crate::control::{Control, ExecOutput, Request, StartUp};
 use crate::faults::{Fault, Target};
-use crate::machine::{HELPER, delete_disk, raise_limits, sweep};
+use crate::machine::{Accelerator, HELPER, delete_disk, install_qemu, raise_limits, sweep};
 use crate::options::RunnerOptions;
 use crate::progress::{Progress, Step};
 use crate::run_dir::RunDir;
@@ -50,6 +50,8 @@ pub struct UpOptions {
     pub paper: bool,
     /// Have the node image of the next minor too, which guests can be upgraded to.
     pub upgrades: bool,
+    /// Also offer the bootable node image, whose machines run in QEMU.
+    pub qemu: Option<Accelerator>,
     /// The static binary that Pods of the operator's image run; can be set later.
     pub operator_binary: Option<PathBuf>,
 }
@@ -61,6 +63,7 @@ impl Default for UpOptions {
             hosts: 4,
             paper: false,
             upgrades: false,
+            qemu: None,
             operator_binary: None,
         }
     }
@@ -232,6 +235,10 @@ fn prepare(options: UpOptions, progress: &Progress) -> anyhow::Result<RunnerOpti
     };
     let image = built(Release::Current, !options.paper)?;
     let next_image = built(Release::Next, !options.paper && options.upgrades)?;
+    let vm_image = options.qemu.map(|_| {
+        install_qemu(progress)?;
+        node_image::bootable::ensure(progress)
+    });
     let operator_binary = options
         .operator_binary
         .map(|binary| static_binary::check(&binary))
@@ -244,6 +251,8 @@ fn prepare(options: UpOptions, progress: &Progress) -> anyhow::Result<RunnerOpti
         cdi_crds: tools.cdi_crds,
         image,
         next_image,
+        vm_image: vm_image.transpose()?,
+        accelerator: options.qemu.unwrap_or_default(),
         machine_helper: own_program(HELPER)?,
         operator_binary,
     };

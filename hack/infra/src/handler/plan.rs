@@ -4,11 +4,11 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use base64::Engine;
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::migratable::claim_of;
-use crate::machine::{MachineSpec, Seed, SeedFormat};
+use super::hardware::hardware;
+use super::seed::seed;
+use crate::machine::{DiskSource, MachineSpec};
 use crate::network::{Binding, Port};
 use crate::node_image::NodeImage;
 
@@ -23,33 +23,26 @@ pub struct Surroundings<'a> {
     pub address: Ipv4Addr,
     /// The node image on a disk; an error says that nothing on it boots.
     pub image: &'a dyn Fn(&Path) -> anyhow::Result<NodeImage>,
-    /// The folder of the disk behind a claim; none while the claim is not bound.
-    pub disk: &'a dyn Fn(&str) -> Option<PathBuf>,
+    /// The volume behind a PVC; none while the PVC is not bound.
+    pub disk: &'a dyn Fn(&str) -> Option<DiskSource>,
     /// The Secrets of its namespace.
     pub secret: SecretReader<'a>,
     /// The folder of this run.
     pub run: PathBuf,
 }
 
-/// The names of the Secrets that `instance` boots with.
-pub fn secrets(instance: &Value) -> Vec<String> {
-    let source = cloud_init(instance).map(|(_, source)| source);
-    let names = ["/secretRef/name", "/networkDataSecretRef/name"].map(|path| {
-        source
-            .and_then(|source| source.pointer(path)?.as_str())
-            .map(str::to_owned)
-    });
-    names.into_iter().flatten().collect()
-}
-
 /// The machine for `instance`, an object of KubeVirt's API.
 ///
-/// The first disk with a claim is its root disk and the second its etcd disk, as they are listed.
+/// The first disk with a PVC is the root disk. The etcd disk is the one with the serial `etcd`.
 pub fn machine(instance: &Value, around: &Surroundings<'_>) -> anyhow::Result<MachineSpec> {
     let name = text(instance, "/metadata/name").context("the instance has no name")?;
     let hostname = text(instance, "/spec/hostname").unwrap_or(name);
-    let mut disks = disks(instance, around.disk)?.into_iter();
-    let disk = disks
+    let hardware = hardware(instance, around)?;
+    let mut disks = hardware.disks.iter().filter_map(|disk| match &disk.source {
+        DiskSource::Pvc { folder, .. } => Some((folder.clone(), disk.serial.as_deref())),
+        DiskSource::CloudInit | DiskSource::Unsupported(_) => None,
+    });
+    let (disk, _) = disks
         .next()
         .context("the instance has no disk with a claim to boot from")?;
     Ok(MachineSpec {
@@ -63,7 +56,8 @@ pub fn machine(instance: &Value, around: &Surroundings<'_>) -> anyhow::Result<Ma
             .map_or_else(|| mac_of(around.address), str::to_owned),
         image: (around.image)(&disk)?,
         disk,
-        etcd_disk: disks.next(),
+        etcd_disk: disks.find_map(|(folder, serial)| (serial == Some("etcd")).then_some(folder)),
+        hardware,
         seed: seed(instance, hostname, around)?,
         run: around.run.clone(),
     })
@@ -117,6 +111,8 @@ pub fn bytes(quantity: &str) -> Option<u64> {
         .unwrap_or(quantity.len());
     let (number, suffix) = quantity.split_at(split);
     let factor: u64 = match suffix {
+        // The API server writes a fractional size such as 1.1Gi in thousandths.
+        "m" => return Some(number.parse::<u64>().ok()?.div_ceil(1000)),
         "" => 1,
         "k" => 1000,
         "M" => 1_000_000,
@@ -131,110 +127,28 @@ pub fn bytes(quantity: &str) -> Option<u64> {
     number.parse::<u64>().ok()?.checked_mul(factor)
 }
 
-fn disks(
-    instance: &Value,
-    folder: &dyn Fn(&str) -> Option<PathBuf>,
-) -> anyhow::Result<Vec<PathBuf>> {
-    let list = |path: &str| instance.pointer(path).and_then(Value::as_array);
-    let volumes = list("/spec/volumes").map_or(&[][..], Vec::as_slice);
-    let listed = list("/spec/domain/devices/disks").map_or(&[][..], Vec::as_slice);
-    listed
-        .iter()
-        .filter_map(|disk| volumes.iter().find(|volume| volume["name"] == disk["name"]))
-        .filter_map(claim_of)
-        .map(|claim| folder(claim).with_context(|| format!("claim {claim} is not bound")))
-        .collect()
-}
-
-/// The source of the cloud-init documents, and their format.
-fn cloud_init(instance: &Value) -> Option<(SeedFormat, &Value)> {
-    let volumes = instance.pointer("/spec/volumes")?.as_array()?;
-    volumes.iter().find_map(|volume| {
-        let no_cloud = volume.get("cloudInitNoCloud");
-        let drive = volume.get("cloudInitConfigDrive");
-        let no_cloud = no_cloud.map(|source| (SeedFormat::NoCloud, source));
-        no_cloud.or(drive.map(|source| (SeedFormat::ConfigDrive, source)))
-    })
-}
-
-fn seed(instance: &Value, hostname: &str, around: &Surroundings<'_>) -> anyhow::Result<Seed> {
-    let (namespace, secret) = (around.namespace, around.secret);
-    let (format, source) = cloud_init(instance)
-        .context("the instance has no cloudInitNoCloud or cloudInitConfigDrive volume")?;
-    let read = |inline: &str, encoded: &str, reference: &str, keys: &[&str]| {
-        if let Some(name) = text(source, reference) {
-            let value = secret(name, keys);
-            return value.with_context(|| format!("secret {name} has no {}", keys.join(" or ")));
-        }
-        if let Some(plain) = text(source, inline) {
-            return Ok(plain.as_bytes().to_vec());
-        }
-        let coded = text(source, encoded).context("nothing is stated")?;
-        Ok(base64::engine::general_purpose::STANDARD.decode(coded)?)
-    };
-    let user_data = read(
-        "/userData",
-        "/userDataBase64",
-        "/secretRef/name",
-        &["userdata", "userData"],
-    )
-    .context("cloud-init user-data")?;
-    let network = read(
-        "/networkData",
-        "/networkDataBase64",
-        "/networkDataSecretRef/name",
-        &["networkdata", "networkData"],
-    );
-    let uuid = text(instance, "/spec/domain/firmware/uuid")
-        .context("the instance has no firmware UUID")?;
-    // As KubeVirt writes them.
-    let meta_data = match format {
-        SeedFormat::NoCloud => json!({"instance-id": uuid, "local-hostname": hostname}),
-        SeedFormat::ConfigDrive => {
-            let name = text(instance, "/metadata/name").unwrap_or(hostname);
-            let id = format!("{name}.{namespace}");
-            json!({"instance_id": id, "hostname": hostname, "uuid": uuid})
-        }
-    };
-    Ok(Seed {
-        format,
-        user_data,
-        meta_data: meta_data.to_string(),
-        network_config: network.ok().and_then(|bytes| String::from_utf8(bytes).ok()),
-    })
-}
-
 /// The address that KubeVirt would take over from the Pod's interface: any, but one per Pod.
 fn mac_of(address: Ipv4Addr) -> String {
     let [_, _, high, low] = address.octets();
     format!("02:67:63:4d:{high:02x}:{low:02x}")
 }
 
-fn text<'a>(value: &'a Value, path: &str) -> Option<&'a str> {
+/// The string at a JSON pointer.
+pub fn text<'a>(value: &'a Value, path: &str) -> Option<&'a str> {
     value.pointer(path).and_then(Value::as_str)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Surroundings, bytes, machine, secrets};
+    use super::{Surroundings, bytes, machine};
+    use crate::handler::seed::secrets;
+    use crate::machine::{DiskSource, Firmware};
     use crate::network::{Binding, Port};
     use crate::node_image::NodeImage;
     use rstest::rstest;
     use serde_json::{Value, json};
     use std::net::Ipv4Addr;
     use std::path::PathBuf;
-
-    fn image() -> NodeImage {
-        let folder = || PathBuf::from("/image");
-        NodeImage {
-            kubernetes: "v1.36.3".into(),
-            digest: "sha256:0".into(),
-            reference: "registry.local/guest/node:v1.36.3@sha256:0".into(),
-            base: folder(),
-            layer: folder(),
-            containerd: folder(),
-        }
-    }
 
     fn instance() -> Value {
         json!({
@@ -244,7 +158,7 @@ mod tests {
                     "cpu": {"sockets": 1, "cores": 2, "threads": 1},
                     "memory": {"guest": "4Gi"},
                     "firmware": {"uuid": "d6a1f3e2-b0c9-4b1e-8f3c-0123456789ab"},
-                    "devices": {"disks": [{"name": "root"}, {"name": "seed"}, {"name": "etcd"}]},
+                    "devices": {"disks": [{"name": "root"}, {"name": "seed"}, {"name": "etcd", "serial": "etcd"}]},
                 },
                 "volumes": [
                     {"name": "seed", "cloudInitNoCloud": {"secretRef": {"name": "s"}}},
@@ -261,8 +175,13 @@ mod tests {
             &Surroundings {
                 namespace: "guests",
                 address: Ipv4Addr::new(10, 244, 1, 10),
-                image: &|_| Ok(image()),
-                disk: &|claim| bound.then(|| PathBuf::from(claim)),
+                image: &|_| Ok(NodeImage::fake("v1.36.3", "sha256:0")),
+                disk: &|claim| {
+                    bound.then(|| DiskSource::Pvc {
+                        folder: claim.into(),
+                        bytes: 1 << 30,
+                    })
+                },
                 secret: &|_, keys| (keys[0] == "userdata").then(|| b"#cloud-config".to_vec()),
                 run: "/run".into(),
             },
@@ -283,6 +202,26 @@ mod tests {
                 .contains("d6a1f3e2-b0c9-4b1e-8f3c-0123456789ab")
         );
         assert_eq!(secrets(&instance()), ["s"]);
+    }
+
+    #[test]
+    fn a_data_disk_is_not_used_for_etcd() {
+        let mut instance = instance();
+        instance["spec"]["domain"]["devices"]["disks"][2]["serial"] = json!("data");
+        let machine = plan(&instance, true).unwrap();
+        assert_eq!(machine.etcd_disk, None);
+        assert_eq!(machine.hardware.disks[1].source, DiskSource::CloudInit);
+        assert_eq!(machine.hardware.disks[2].serial.as_deref(), Some("data"));
+    }
+
+    #[rstest]
+    #[case(json!({}), Firmware::Bios)]
+    #[case(json!({"efi": {}}), Firmware::SecureBoot)]
+    #[case(json!({"efi": {"secureBoot": false}}), Firmware::Efi)]
+    fn efi_defaults_to_secure_boot(#[case] bootloader: Value, #[case] expected: Firmware) {
+        let mut instance = instance();
+        instance["spec"]["domain"]["firmware"]["bootloader"] = bootloader;
+        assert_eq!(plan(&instance, true).unwrap().hardware.firmware, expected);
     }
 
     #[test]

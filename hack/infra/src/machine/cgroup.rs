@@ -163,6 +163,14 @@ impl Group {
         Ok(())
     }
 
+    /// Moves a process into the group.
+    pub(super) fn add(&self, pid: u32) -> Result<()> {
+        let mut folders = self.folders().into_iter();
+        folders.try_for_each(|(_, folder)| {
+            write_if_there(&folder.join("cgroup.procs"), &pid.to_string())
+        })
+    }
+
     /// Whether any process is in the group.
     pub(super) fn populated(&self) -> bool {
         self.unified().any(|folder| event(&folder, "populated 1"))

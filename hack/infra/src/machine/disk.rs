@@ -7,6 +7,7 @@
 //! | `containerd` | the image store, at first hard links to the node image's |
 //! | `kubelet` | its state |
 //! | `etcd.img` | the file system of etcd's state, here or on a disk of its own |
+//! | `disk.qcow2` | the whole disk of a QEMU machine, instead of the four entries above |
 //!
 //! A disk starts with the name of its image: importing and cloning cost nothing until the first boot.
 
@@ -19,7 +20,7 @@ use anyhow::{Context, Result};
 use tokio::process::Command;
 
 use super::{Seed, SeedFormat};
-use crate::node_image::NodeImage;
+use crate::node_image::{Layers, NodeImage};
 use crate::process;
 
 /// Folders of a disk that are mounted at `/var/lib/<name>`: containerd's snapshots are overlays, which
@@ -30,30 +31,6 @@ pub(super) const STATE: [&str; 2] = ["containerd", "kubelet"];
 const SEEDS: &str = "upper/var/lib/cloud/seed";
 /// Which source cloud-init uses: on a VM the label of the disk with the documents tells, and here is no disk.
 const SOURCE: &str = "upper/etc/cloud/cloud.cfg.d/91-source.cfg";
-
-impl SeedFormat {
-    /// The name of the source, and its documents below [`SEEDS`]: user-data, meta-data and network configuration.
-    fn files(self) -> (&'static str, [&'static str; 3]) {
-        match self {
-            Self::NoCloud => (
-                "NoCloud",
-                [
-                    "nocloud/user-data",
-                    "nocloud/meta-data",
-                    "nocloud/network-config",
-                ],
-            ),
-            Self::ConfigDrive => (
-                "ConfigDrive",
-                [
-                    "config_drive/openstack/latest/user_data",
-                    "config_drive/openstack/latest/meta_data.json",
-                    "config_drive/openstack/latest/network_data.json",
-                ],
-            ),
-        }
-    }
-}
 
 /// The file that names the image.
 const IMAGE: &str = "image";
@@ -80,7 +57,7 @@ pub fn imported_image(disk: &Path) -> Result<Option<String>> {
 }
 
 /// Makes the disk bootable: its folders, and at the first boot the image's container images.
-pub(super) async fn prepare(disk: &Path, image: &NodeImage) -> Result<()> {
+pub(super) async fn prepare(disk: &Path, image: &Layers) -> Result<()> {
     for folder in ["upper", "work", "kubelet"] {
         create_folder(&disk.join(folder))?;
     }
@@ -97,13 +74,33 @@ pub(super) async fn prepare(disk: &Path, image: &NodeImage) -> Result<()> {
 
 /// Puts the first-boot documents where cloud-init looks for them, in place of those of the last boot.
 pub(super) fn write_seed(disk: &Path, seed: &Seed) -> Result<()> {
-    let (source, files) = seed.format.files();
-    let [user_data, meta_data, network] = files.map(|file| disk.join(SEEDS).join(file));
-    for file in [&user_data, &disk.join(SOURCE)] {
-        create_folder(file.parent().unwrap_or(disk))?;
-    }
-    let list = format!("datasource_list: [{source}, None]\n");
-    write(&disk.join(SOURCE), list.as_bytes())?;
+    let (source, folder) = match seed.format {
+        SeedFormat::NoCloud => ("NoCloud", "nocloud"),
+        SeedFormat::ConfigDrive => ("ConfigDrive", "config_drive"),
+    };
+    let config = disk.join(SOURCE);
+    create_folder(config.parent().unwrap_or(disk))?;
+    write(
+        &config,
+        format!("datasource_list: [{source}, None]\n").as_bytes(),
+    )?;
+    write_seed_files(&disk.join(SEEDS).join(folder), seed)
+}
+
+/// Writes user-data, meta-data and network-data to `folder`, in the layout of their data source.
+pub(super) fn write_seed_files(folder: &Path, seed: &Seed) -> Result<()> {
+    let (folder, files) = match seed.format {
+        SeedFormat::NoCloud => (
+            folder.to_owned(),
+            ["user-data", "meta-data", "network-config"],
+        ),
+        SeedFormat::ConfigDrive => (
+            folder.join("openstack/latest"),
+            ["user_data", "meta_data.json", "network_data.json"],
+        ),
+    };
+    create_folder(&folder)?;
+    let [user_data, meta_data, network] = files.map(|file| folder.join(file));
     write(&user_data, &seed.user_data)?;
     // It holds keys and tokens.
     fs::set_permissions(user_data, fs::Permissions::from_mode(0o600))?;
@@ -259,14 +256,7 @@ mod tests {
     fn a_disk_knows_the_image_that_was_imported_into_it() {
         let disk = scratch("image");
         assert_eq!(imported_image(&disk).unwrap(), None);
-        let image = NodeImage {
-            kubernetes: "v1.37.2".into(),
-            digest: "sha256:abc".into(),
-            reference: "registry.local/guest/node:v1.37.2@sha256:abc".into(),
-            base: "/".into(),
-            layer: "/".into(),
-            containerd: "/".into(),
-        };
+        let image = NodeImage::fake("v1.37.2", "sha256:abc");
         import_image(&disk, &image).unwrap();
         assert_eq!(imported_image(&disk).unwrap(), Some("sha256:abc".into()));
         delete_disk(&disk).unwrap();

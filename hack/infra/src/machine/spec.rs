@@ -31,10 +31,72 @@ pub struct MachineSpec {
     pub disk: PathBuf,
     /// The folder of a disk for `/var/lib/etcd`, if it has one of its own.
     pub etcd_disk: Option<PathBuf>,
+    /// Virtual hardware, which only the QEMU back end provides.
+    pub hardware: Hardware,
     /// First-boot documents.
     pub seed: Seed,
     /// A folder of this run of the machine: console log and what it is started with.
     pub run: PathBuf,
+}
+
+/// The firmware and devices of a VMI.
+#[derive(Debug, Clone, Default)]
+pub struct Hardware {
+    /// SMBIOS UUID.
+    pub uuid: String,
+    /// SMBIOS serial number.
+    pub serial: Option<String>,
+    /// Firmware.
+    pub firmware: Firmware,
+    /// Disks, in the VMI's order.
+    pub disks: Vec<Disk>,
+    /// Whether the NIC has a queue per vCPU.
+    pub multiqueue: bool,
+    /// Whether there is a virtio RNG.
+    pub rng: bool,
+    /// The launcher Pod's DNS search domains, longest first, which DHCP passes on.
+    pub search_domains: Vec<String>,
+}
+
+/// The firmware that a VMI boots with.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Firmware {
+    /// BIOS.
+    #[default]
+    Bios,
+    /// EFI without Secure Boot.
+    Efi,
+    /// EFI with Secure Boot.
+    SecureBoot,
+}
+
+/// A disk of a VMI.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Disk {
+    /// Its content.
+    pub source: DiskSource,
+    /// Whether it is on the virtio bus.
+    pub virtio: bool,
+    /// The serial number that the guest sees.
+    pub serial: Option<String>,
+    /// Its `bootOrder`.
+    pub boot_order: Option<u64>,
+}
+
+/// The volume behind a disk.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum DiskSource {
+    /// A PVC.
+    Pvc {
+        /// The directory of its PV.
+        folder: PathBuf,
+        /// Its requested size.
+        bytes: u64,
+    },
+    /// The cloud-init ISO.
+    CloudInit,
+    /// A volume type that no back end provides, by volume name.
+    Unsupported(String),
 }
 
 /// In which of cloud-init's formats the first-boot documents are.

@@ -15,7 +15,7 @@ use super::{Network, inside, namespaces, port_name};
 /// The address that every masqueraded machine has inside.
 pub const INSIDE: Ipv4Addr = Ipv4Addr::new(10, 0, 2, 2);
 /// Its router: the Pod.
-const GATEWAY: Ipv4Addr = Ipv4Addr::new(10, 0, 2, 1);
+pub(super) const GATEWAY: Ipv4Addr = Ipv4Addr::new(10, 0, 2, 1);
 /// The same in every Pod, so that a machine that has moved still knows its router.
 const GATEWAY_MAC: &str = "02:67:63:00:00:02";
 /// The Pod's end of the wire to the machine.

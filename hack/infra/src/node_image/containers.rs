@@ -83,12 +83,22 @@ const SINGLE: &[(&str, &str, &[&str])] = &[
     ("etcd", "usr/local/bin/etcd", &["etcdctl", "etcdutl"]),
 ];
 
+/// How the kube-proxy image starts its binary.
+#[derive(Clone, Copy)]
+pub(super) enum KubeProxy {
+    /// Directly.
+    Stock,
+    /// Through a script that disables conntrack tuning, which fails in a network namespace.
+    Wrapped,
+}
+
 /// Writes all images into one archive in `scratch`, which is created. There may be several of kube-proxy, each with
 /// its name and where its program is.
 pub(super) fn write(
     scratch: &Path,
     (built, debian): (&Programs, &Path),
     (references, proxies): (&References, &[(String, &Programs)]),
+    kube_proxy: KubeProxy,
 ) -> Result<Written> {
     fs::create_dir(scratch).with_context(|| format!("create {}", scratch.display()))?;
     let mut layout = Layout::new(scratch);
@@ -113,11 +123,14 @@ pub(super) fn write(
 
     for (reference, built) in proxies {
         let mut files = Files::default();
-        files.copy(
-            "usr/local/bin/kube-proxy",
-            sources().join("kube-proxy/kube-proxy"),
-        );
-        files.copy("usr/local/libexec/kube-proxy", built.path("kube-proxy"));
+        let entrypoint = match kube_proxy {
+            KubeProxy::Stock => built.path("kube-proxy"),
+            KubeProxy::Wrapped => {
+                files.copy("usr/local/libexec/kube-proxy", built.path("kube-proxy"));
+                sources().join("kube-proxy/kube-proxy")
+            }
+        };
+        files.copy("usr/local/bin/kube-proxy", entrypoint);
         let proxy = layout.layer(&files)?;
         let layers = [&busybox, &network, &proxy];
         layout.image(reference, "/usr/local/bin/kube-proxy", &layers)?;

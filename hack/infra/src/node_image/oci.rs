@@ -1,7 +1,6 @@
-//! Writes container images as an OCI image layout in one archive (OCI image specification 1.1), which containerd
-//! imports.
+//! Writes OCI image archives (image specification 1.1) without a container engine.
 //!
-//! Guarantees: the same content gives the same bytes and so the same digests (no times, no owners, fixed order); a
+//! Guarantees: the same content gives the same bytes and so the same digests (no timestamps, fixed order); a
 //! layer that several images share is in the archive once.
 
 use std::collections::BTreeMap;
@@ -15,10 +14,52 @@ use serde_json::{Value, json};
 use tar::{Builder, EntryType, Header};
 
 use super::tree::{Hashed, Hasher};
+use crate::cache::remove_folder;
+
+/// Writes an archive with one single-layer image and returns its manifest digest.
+///
+/// `reference` is `NAME:TAG`. `config` holds the image's execution parameters, such as `Entrypoint` and `User`.
+pub fn write_archive(
+    archive: &Path,
+    reference: &str,
+    files: &Files,
+    config: &Value,
+) -> Result<String> {
+    let tag = tag(reference)?;
+    let scratch = archive.with_extension("partial");
+    fs::create_dir_all(&scratch).with_context(|| format!("create {}", scratch.display()))?;
+    let mut layout = Layout::new(&scratch);
+    let written = layout.layer(files).and_then(|layer| {
+        let manifest = layout.add_image(reference, config, &[&layer])?;
+        layout.manifests[0]["annotations"]["org.opencontainers.image.ref.name"] = json!(tag);
+        layout.write(archive)?;
+        Ok(manifest.digest())
+    });
+    remove_folder(&scratch)?;
+    written
+}
+
+/// Returns the tag of a `NAME:TAG` reference, and rejects any other form.
+pub fn tag(reference: &str) -> Result<&str> {
+    let valid = |part: &str, punctuation: &str| {
+        !part.is_empty()
+            && part
+                .chars()
+                .all(|c| c.is_ascii_alphanumeric() || punctuation.contains(c))
+    };
+    reference
+        .rsplit_once(':')
+        .filter(|(name, tag)| valid(name, "._-/:") && valid(tag, "._-"))
+        .map(|(_, tag)| tag)
+        .with_context(|| format!("image reference {reference:?} must have the form NAME:TAG"))
+}
 
 /// The files of a layer, by their path in the container without the leading slash.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Files(BTreeMap<String, Entry>);
+pub struct Files {
+    entries: BTreeMap<String, Entry>,
+    owner: u64,
+}
 
 #[derive(Clone, Debug)]
 enum Entry {
@@ -29,14 +70,22 @@ enum Entry {
 }
 
 impl Files {
+    /// An empty layer whose entries get this UID and GID instead of root's.
+    pub fn owned_by(owner: u64) -> Self {
+        Self {
+            owner,
+            ..Self::default()
+        }
+    }
+
     /// Adds a folder with a mode of its own. Folders above other entries need no mention.
-    pub(super) fn folder(&mut self, path: &str, mode: u32) {
-        self.0.insert(path.to_owned(), Entry::Folder { mode });
+    pub fn folder(&mut self, path: &str, mode: u32) {
+        self.entries.insert(path.to_owned(), Entry::Folder { mode });
     }
 
     /// Adds a copy of a file.
-    pub(super) fn copy(&mut self, path: &str, source: impl Into<PathBuf>) {
-        self.0.insert(
+    pub fn copy(&mut self, path: &str, source: impl Into<PathBuf>) {
+        self.entries.insert(
             path.to_owned(),
             Entry::Copy {
                 source: source.into(),
@@ -45,13 +94,14 @@ impl Files {
     }
 
     /// Adds a file with this text.
-    pub(super) fn text(&mut self, path: &str, text: &str) {
-        self.0.insert(path.to_owned(), Entry::Text(text.to_owned()));
+    pub fn text(&mut self, path: &str, text: &str) {
+        self.entries
+            .insert(path.to_owned(), Entry::Text(text.to_owned()));
     }
 
     /// Adds a symbolic link.
-    pub(super) fn link(&mut self, path: &str, target: &str) {
-        self.0.insert(
+    pub fn link(&mut self, path: &str, target: &str) {
+        self.entries.insert(
             path.to_owned(),
             Entry::Link {
                 target: target.to_owned(),
@@ -61,8 +111,8 @@ impl Files {
 
     /// Adds the folders that lie above entries and were not mentioned: an archive names them before their content.
     fn with_parents(&self) -> BTreeMap<String, Entry> {
-        let mut all = self.0.clone();
-        for path in self.0.keys() {
+        let mut all = self.entries.clone();
+        for path in self.entries.keys() {
             for (end, _) in path.match_indices('/') {
                 all.entry(path[..end].to_owned())
                     .or_insert(Entry::Folder { mode: 0o755 });
@@ -84,6 +134,10 @@ impl Descriptor {
         format!("sha256:{}", self.hashed.digest)
     }
 
+    fn path(&self) -> String {
+        format!("blobs/sha256/{}", self.hashed.digest)
+    }
+
     fn json(&self) -> Value {
         json!({"mediaType": self.media_type, "digest": self.digest(), "size": self.hashed.size})
     }
@@ -100,6 +154,8 @@ pub(super) struct Layout {
     scratch: PathBuf,
     blobs: BTreeMap<String, PathBuf>,
     manifests: Vec<Value>,
+    /// The entries of `manifest.json`, which `docker load` reads instead of the index.
+    docker_manifests: Vec<Value>,
 }
 
 impl Layout {
@@ -109,16 +165,17 @@ impl Layout {
             scratch: scratch.to_owned(),
             blobs: BTreeMap::new(),
             manifests: Vec::new(),
+            docker_manifests: Vec::new(),
         }
     }
 
-    /// Writes a layer, uncompressed: it is unpacked on this machine right away.
+    /// Writes an uncompressed layer. Registry clients compress it when they push.
     pub(super) fn layer(&mut self, files: &Files) -> Result<Descriptor> {
         let path = self.scratch.join(format!("blob-{}", self.blobs.len()));
         let file = File::create(&path).with_context(|| format!("create {}", path.display()))?;
         let mut archive = Builder::new(Hasher::new(BufWriter::new(file)));
         for (path, entry) in files.with_parents() {
-            append(&mut archive, &path, &entry)
+            append(&mut archive, &path, &entry, files.owner)
                 .with_context(|| format!("add {path} to a layer"))?;
         }
         let mut hasher = archive.into_inner()?;
@@ -127,7 +184,7 @@ impl Layout {
             media_type: LAYER,
             hashed: hasher.finish(),
         };
-        self.blobs.insert(descriptor.hashed.digest.clone(), path);
+        self.blobs.entry(descriptor.path()).or_insert(path);
         Ok(descriptor)
     }
 
@@ -138,10 +195,20 @@ impl Layout {
         entrypoint: &str,
         layers: &[&Descriptor],
     ) -> Result<()> {
+        let config = json!({"Entrypoint": [entrypoint], "Env": [format!("PATH={SEARCH_PATH}")]});
+        self.add_image(reference, &config, layers).map(drop)
+    }
+
+    fn add_image(
+        &mut self,
+        reference: &str,
+        config: &Value,
+        layers: &[&Descriptor],
+    ) -> Result<Descriptor> {
         let config = json!({
             "architecture": architecture(),
             "os": "linux",
-            "config": {"Entrypoint": [entrypoint], "Env": [format!("PATH={SEARCH_PATH}")]},
+            "config": config,
             "rootfs": {"type": "layers", "diff_ids": digests(layers)},
         });
         let config = self.blob(CONFIG, &config)?;
@@ -151,12 +218,18 @@ impl Layout {
             "config": config.json(),
             "layers": layers.iter().map(|layer| layer.json()).collect::<Vec<_>>(),
         });
-        let mut manifest = self.blob(MANIFEST, &manifest)?.json();
+        let descriptor = self.blob(MANIFEST, &manifest)?;
+        let mut manifest = descriptor.json();
         manifest["platform"] = json!({"architecture": architecture(), "os": "linux"});
         // containerd's own annotation: the specification has room for a tag only, not for a whole reference.
         manifest["annotations"] = json!({"io.containerd.image.name": reference});
         self.manifests.push(manifest);
-        Ok(())
+        self.docker_manifests.push(json!({
+            "Config": config.path(),
+            "RepoTags": [reference],
+            "Layers": layers.iter().map(|layer| layer.path()).collect::<Vec<_>>(),
+        }));
+        Ok(descriptor)
     }
 
     fn blob(&mut self, media_type: &'static str, content: &Value) -> Result<Descriptor> {
@@ -169,7 +242,7 @@ impl Layout {
         };
         let path = self.scratch.join(format!("blob-{}", self.blobs.len()));
         fs::write(&path, text)?;
-        self.blobs.insert(descriptor.hashed.digest.clone(), path);
+        self.blobs.entry(descriptor.path()).or_insert(path);
         Ok(descriptor)
     }
 
@@ -180,18 +253,15 @@ impl Layout {
         let file =
             File::create(archive).with_context(|| format!("create {}", archive.display()))?;
         let mut tar = Builder::new(BufWriter::new(file));
-        append(
-            &mut tar,
-            "oci-layout",
-            &Entry::Text(r#"{"imageLayoutVersion":"1.0.0"}"#.to_owned()),
-        )?;
-        append(&mut tar, "index.json", &Entry::Text(index.clone()))?;
-        for (digest, source) in self.blobs {
-            append(
-                &mut tar,
-                &format!("blobs/sha256/{digest}"),
-                &Entry::Copy { source },
-            )?;
+        for (path, text) in [
+            ("oci-layout", r#"{"imageLayoutVersion":"1.0.0"}"#.to_owned()),
+            ("index.json", index.clone()),
+            ("manifest.json", json!(self.docker_manifests).to_string()),
+        ] {
+            append(&mut tar, path, &Entry::Text(text), 0)?;
+        }
+        for (path, source) in self.blobs {
+            append(&mut tar, &path, &Entry::Copy { source }, 0)?;
         }
         io::Write::flush(&mut tar.into_inner()?)?;
         Ok(index)
@@ -213,12 +283,18 @@ fn architecture() -> &'static str {
     }
 }
 
-fn append<W: io::Write>(archive: &mut Builder<W>, path: &str, entry: &Entry) -> Result<()> {
+fn append<W: io::Write>(
+    archive: &mut Builder<W>,
+    path: &str,
+    entry: &Entry,
+    owner: u64,
+) -> Result<()> {
     let header = |kind: EntryType, mode: u32, size: u64| {
-        // Times, owners and groups stay 0.
         let mut header = Header::new_gnu();
         header.set_entry_type(kind);
         header.set_mode(mode);
+        header.set_uid(owner);
+        header.set_gid(owner);
         header.set_size(size);
         header
     };
@@ -253,111 +329,4 @@ fn append<W: io::Write>(archive: &mut Builder<W>, path: &str, entry: &Entry) -> 
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use std::io::Read;
-
-    fn write(name: &str) -> (String, BTreeMap<String, Vec<u8>>) {
-        let scratch =
-            std::env::temp_dir().join(format!("guestcluster-oci-{name}-{}", std::process::id()));
-        fs::create_dir_all(&scratch).unwrap();
-        let mut files = Files::default();
-        files.text("etc/motd", "hello");
-        files.link("bin", "usr/bin");
-        files.folder("tmp", 0o1777);
-        let mut layout = Layout::new(&scratch);
-        let layer = layout.layer(&files).unwrap();
-        layout
-            .image("registry.example/one:1", "/one", &[&layer])
-            .unwrap();
-        layout
-            .image("registry.example/two:1", "/two", &[&layer])
-            .unwrap();
-        let archive = scratch.join("archive.tar");
-        let index = layout.write(&archive).unwrap();
-        let mut entries = BTreeMap::new();
-        for entry in tar::Archive::new(File::open(&archive).unwrap())
-            .entries()
-            .unwrap()
-        {
-            let mut entry = entry.unwrap();
-            let mut content = Vec::new();
-            entry.read_to_end(&mut content).unwrap();
-            entries.insert(entry.path().unwrap().display().to_string(), content);
-        }
-        fs::remove_dir_all(scratch).unwrap();
-        (index, entries)
-    }
-
-    #[test]
-    fn every_blob_is_named_by_the_digest_of_its_content() {
-        let (_, entries) = write("digests");
-        let blobs: Vec<_> = entries
-            .iter()
-            .filter(|(name, _)| name.starts_with("blobs/"))
-            .collect();
-        assert_eq!(
-            blobs.len(),
-            5,
-            "two configurations, two manifests and the layer that they share"
-        );
-        for (name, content) in blobs {
-            let mut hasher = Hasher::new(io::sink());
-            io::Write::write_all(&mut hasher, content).unwrap();
-            assert_eq!(*name, format!("blobs/sha256/{}", hasher.finish().digest));
-        }
-    }
-
-    #[test]
-    fn the_index_leads_to_the_layers_of_each_image() {
-        let (index, entries) = write("index");
-        let index: Value = serde_json::from_str(&index).unwrap();
-        assert_eq!(
-            index["manifests"][1]["annotations"]["io.containerd.image.name"],
-            "registry.example/two:1"
-        );
-        let blob = |digest: &Value| -> Value {
-            let name = digest.as_str().unwrap().replace("sha256:", "blobs/sha256/");
-            serde_json::from_slice(&entries[&name]).unwrap()
-        };
-        let manifest = blob(&index["manifests"][1]["digest"]);
-        let config = blob(&manifest["config"]["digest"]);
-        assert_eq!(config["config"]["Entrypoint"][0], "/two");
-        assert_eq!(
-            config["rootfs"]["diff_ids"][0],
-            manifest["layers"][0]["digest"]
-        );
-    }
-
-    #[test]
-    fn folders_come_before_what_is_in_them_and_keep_their_modes() {
-        let (index, entries) = write("folders");
-        let (again, _) = write("again");
-        assert_eq!(index, again, "the same content gives the same digests");
-        let layer = entries
-            .values()
-            .find(|content| content.len() > 1024)
-            .unwrap();
-        let names: Vec<(String, u32)> = tar::Archive::new(layer.as_slice())
-            .entries()
-            .unwrap()
-            .map(|entry| {
-                let entry = entry.unwrap();
-                (
-                    entry.path().unwrap().display().to_string(),
-                    entry.header().mode().unwrap(),
-                )
-            })
-            .collect();
-        assert_eq!(
-            names,
-            [
-                ("bin", 0o777),
-                ("etc", 0o755),
-                ("etc/motd", 0o644),
-                ("tmp", 0o1777)
-            ]
-            .map(|(name, mode)| (name.to_owned(), mode))
-        );
-    }
-}
+mod tests;

@@ -56,7 +56,8 @@ pub(super) fn describe(root: &Path) -> Result<String> {
     list(root)?.into_iter().map(line).collect()
 }
 
-fn digest(file: &Path) -> Result<String> {
+/// The SHA-256 of a file, in hexadecimal.
+pub(super) fn digest(file: &Path) -> Result<String> {
     let mut hasher = Hasher::new(io::sink());
     let mut content = File::open(file).with_context(|| format!("read {}", file.display()))?;
     io::copy(&mut content, &mut hasher)?;

@@ -151,17 +151,6 @@ mod tests {
     use rstest::rstest;
     use serde_json::json;
 
-    fn image(kubernetes: &str, digest: &str) -> NodeImage {
-        NodeImage {
-            kubernetes: kubernetes.into(),
-            digest: digest.into(),
-            reference: format!("registry.local/guest/node:{kubernetes}@{digest}"),
-            base: "/".into(),
-            layer: "/".into(),
-            containerd: "/".into(),
-        }
-    }
-
     #[rstest]
     #[case("docker://registry.local/guest/node@sha256:abc", Some("v1.36.3"))]
     #[case(
@@ -180,8 +169,8 @@ mod tests {
     #[case("docker://quay.example/node@sha256:abc", None)]
     fn only_what_was_built_can_be_pulled(#[case] url: &str, #[case] version: Option<&str>) {
         let built = [
-            image("v1.36.3", "sha256:abc"),
-            image("v1.37.2", "sha256:def"),
+            NodeImage::fake("v1.36.3", "sha256:abc"),
+            NodeImage::fake("v1.37.2", "sha256:def"),
         ];
         let pulled = match pull(url, &built.each_ref()) {
             Pulled::Image(image) => Some(image.kubernetes.as_str()),

@@ -172,6 +172,7 @@ impl Rig {
             image: image(),
             disk: self.folder.join("disks").join(name),
             etcd_disk: None,
+            hardware: guestcluster_infra::machine::Hardware::default(),
             seed: Seed {
                 format: SeedFormat::NoCloud,
                 user_data: b"#cloud-config\n{}\n".to_vec(),

@@ -1,0 +1,135 @@
+//! The node image for real VMs: a qcow2 disk with a kernel, GRUB, stock cloud-init and netplan.
+//!
+//! The OS and the disk are cached separately, so new Kubernetes binaries do not reinstall Debian packages.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use serde_json::json;
+
+use super::containers::{self, KubeProxy, References};
+use super::debian::{self, Debian};
+use super::{
+    DIGEST_FILE, ImageFormat, NodeImage, REPOSITORY, Recipe, STORE_FOLDER, oci, store, tree,
+};
+use crate::build_command::{Confined, run};
+use crate::cache::{Cache, KeyBuilder, remove_folder};
+use crate::host_packages::{self, Evidence, package};
+use crate::progress::{Progress, mebibytes};
+use crate::tools::{self, Release};
+
+/// The disk's virtual size. cloud-init grows the root file system to the size of the PVC.
+pub const DISK_BYTES: u64 = 4 << 30;
+/// File name of the disk.
+pub const DISK_FILE: &str = "node.qcow2";
+/// The user that KubeVirt runs QEMU as.
+const QEMU_UID: u64 = 107;
+
+/// Builds the image unless it is cached. Building needs root and a Debian mirror.
+pub fn ensure(progress: &Progress) -> Result<NodeImage> {
+    ensure!(
+        cfg!(target_arch = "x86_64"),
+        "the bootable node image can only be built on x86-64"
+    );
+    host_packages::ensure(progress)?;
+    let cache = Cache::open()?;
+    let debian = debian::ensure(&cache, progress)?;
+    let os = ensure_os(&cache, &debian, progress)?;
+    let recipe = Recipe {
+        kubernetes: Release::Current.version(),
+        before: None,
+        programs: tools::ensure_node(Release::Current, progress)?,
+        debian,
+    };
+    let key = KeyBuilder::default()
+        .input("shared", recipe.key()?.to_string())
+        .input("packages", fs::read(os.join("var/lib/dpkg/status"))?)
+        .input("files", tree::describe(&sources())?)
+        .input("recipe", include_str!("bootable.rs"))
+        .key();
+    let folder = cache.ensure("vm-images", &key, progress, |folder| {
+        build_disk(folder, &recipe, &os, progress)
+    })?;
+    let digest = fs::read_to_string(folder.join(DIGEST_FILE)).context("read the image's digest")?;
+    Ok(NodeImage {
+        kubernetes: recipe.kubernetes.to_owned(),
+        reference: format!("{REPOSITORY}:{}-vm@{digest}", recipe.kubernetes),
+        digest,
+        format: ImageFormat::Qcow2(std::path::absolute(folder.join(DISK_FILE))?),
+    })
+}
+
+/// Wraps a disk as a containerDisk OCI archive and returns the manifest digest.
+pub fn write_container_disk(archive: &Path, reference: &str, disk: &Path) -> Result<String> {
+    let mut files = oci::Files::owned_by(QEMU_UID);
+    files.copy(&format!("disk/{DISK_FILE}"), disk);
+    oci::write_archive(archive, reference, &files, &json!({}))
+}
+
+fn sources() -> PathBuf {
+    super::sources().with_file_name("vm-image")
+}
+
+/// The Debian root with the packages that only a VM needs.
+fn ensure_os(cache: &Cache, debian: &Debian, progress: &Progress) -> Result<PathBuf> {
+    let script = sources().join("install-os.sh");
+    let key = KeyBuilder::default()
+        .input("debian", &debian.packages)
+        .input("script", fs::read(&script)?)
+        .key();
+    let folder = cache.ensure("vm-roots", &key, progress, |folder| {
+        host_packages::require_root("build a node image")?;
+        let step = progress.step("install the kernel and boot loader");
+        run(Confined::Host
+            .command("sh")
+            .arg(&script)
+            .arg(&debian.root)
+            .arg(folder.join("root")))?;
+        step.done(&mebibytes(tree::size(folder)?));
+        Ok(())
+    })?;
+    Ok(folder.join("root"))
+}
+
+fn build_disk(folder: &Path, recipe: &Recipe, os: &Path, progress: &Progress) -> Result<()> {
+    host_packages::require_root("build a node image")?;
+    let packages = [
+        package("qemu-utils", Evidence::Program("qemu-img")),
+        package("fdisk", Evidence::Program("sfdisk")),
+        package("mtools", Evidence::Program("mformat")),
+    ];
+    host_packages::install(&packages, progress)?;
+    let (programs, scratch) = (&recipe.programs, folder.join("scratch"));
+    fs::create_dir(&scratch)?;
+
+    // The namespace image's store cannot be reused: its kube-proxy image is wrapped.
+    let step = progress.step("unpack the container images");
+    let references = References::of_kubeadm(programs, recipe.kubernetes)?;
+    let proxy = [(references.get("kube-proxy")?.to_owned(), programs)];
+    let blobs = scratch.join("images");
+    let images = containers::write(
+        &blobs,
+        (programs, &recipe.debian.root),
+        (&references, &proxy),
+        KubeProxy::Stock,
+    )?;
+    store::import(&scratch.join(STORE_FOLDER), &images.archive, programs)?;
+    remove_folder(&blobs)?;
+    step.done("");
+
+    let step = progress.step(format!("write the bootable disk of {}", recipe.kubernetes));
+    let disk = folder.join(DISK_FILE);
+    run(Confined::Host
+        .command("sh")
+        .arg(sources().join("write-disk.sh"))
+        .args([os, &programs.bin, &scratch, &disk])
+        .args([&DISK_BYTES.to_string(), &references.pause]))?;
+    remove_folder(&scratch)?;
+    fs::write(
+        folder.join(DIGEST_FILE),
+        format!("sha256:{}", tree::digest(&disk)?),
+    )?;
+    step.done(&mebibytes(fs::metadata(disk)?.len()));
+    Ok(())
+}
