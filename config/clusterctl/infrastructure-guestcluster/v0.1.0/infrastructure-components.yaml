@@ -609,10 +609,7 @@ spec:
           readOnlyRootFilesystem: true
       priorityClassName: system-cluster-critical
       securityContext:
-        fsGroup: 65532
-        runAsGroup: 65532
         runAsNonRoot: true
-        runAsUser: 65532
         seccompProfile:
           type: RuntimeDefault
       serviceAccountName: guestcluster-operator
