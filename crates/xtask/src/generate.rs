@@ -2,8 +2,8 @@
 //! and a diff shows what a change of the code means to users.
 
 mod argocd;
-mod clusterctl;
-mod crd;
+pub mod clusterctl;
+pub mod crd;
 mod rbac;
 mod reference;
 

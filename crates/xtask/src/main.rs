@@ -5,6 +5,7 @@ mod build;
 mod check;
 mod crash;
 mod demo;
+mod dist;
 mod e2e;
 mod generate;
 mod image;
@@ -56,6 +57,8 @@ enum Verb {
     Check(check::Options),
     /// Write the generated files: CRD, chart templates and reference pages.
     Gen,
+    /// Build the release artifacts: image archive, chart, install.yaml and kubectl plugin.
+    Dist(dist::Options),
 }
 
 fn main() -> ExitCode {
@@ -80,6 +83,7 @@ fn run(verb: Verb) -> Result<ExitCode> {
         Verb::Image(options) => image::run(&options),
         Verb::Infra(options) => infra::run(&project, options),
         Verb::Check(options) => Ok(check::run(&project, &options)),
+        Verb::Dist(options) => dist::run(&project, &options),
         Verb::Gen => generate::write(&project),
     }
 }

@@ -17,14 +17,19 @@ const TARGET: &str = "x86_64-unknown-linux-gnu";
 
 /// Builds the binary and makes sure that it needs nothing around it.
 pub fn build(project: &Project) -> Result<PathBuf> {
-    process::say("build the operator as one static binary");
+    build_static(project, PACKAGE, PACKAGE)
+}
+
+/// Builds `package` optimised and statically linked, and returns its binary `name`.
+pub fn build_static(project: &Project, package: &str, name: &str) -> Result<PathBuf> {
+    process::say(&format!("build {name} as one static binary"));
     let mut command = project.cargo();
     command.args([
         "build",
         "--release",
         "--locked",
         "--package",
-        PACKAGE,
+        package,
         "--target",
         TARGET,
     ]);
@@ -34,14 +39,14 @@ pub fn build(project: &Project) -> Result<PathBuf> {
         .target_folder()?
         .join(TARGET)
         .join("release")
-        .join(PACKAGE);
+        .join(name);
     ensure_static(&binary)?;
     Ok(binary)
 }
 
 /// Fails when a program asks for an interpreter, the loader of shared libraries: an image made from
 /// `scratch` has none.
-fn ensure_static(binary: &Path) -> Result<()> {
+pub fn ensure_static(binary: &Path) -> Result<()> {
     let bytes = fs::read(binary).with_context(|| format!("read {}", binary.display()))?;
     let asks = asks_for_interpreter(&bytes)
         .with_context(|| format!("{} is no 64-bit ELF program", binary.display()))?;

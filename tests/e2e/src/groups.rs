@@ -15,6 +15,7 @@ pub fn all() -> Vec<Group> {
         Group::new("compat", crate::compat::scenarios, 5)
             .installs_operator()
             .prepare(crate::compat::prepare),
+        Group::new("dist", crate::dist::scenarios, 4).installs_operator(),
         Group::new("guest", crate::guest::scenarios, 20),
         Group::new("life", crate::life::scenarios, 20)
             .split_at("a_frozen_member_is_replaced", 19)

@@ -7,6 +7,7 @@ pub mod bridge;
 pub mod cluster;
 pub mod compat;
 pub mod crash;
+pub mod dist;
 pub mod groups;
 pub mod guest;
 pub mod inside;

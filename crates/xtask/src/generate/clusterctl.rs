@@ -24,8 +24,8 @@ pub const COMPONENTS: &str = concat!(
     "/infrastructure-components.yaml"
 );
 
-const NAMESPACE: &str = "guestcluster-system";
-const RELEASE: &str = "guestcluster-operator";
+pub const NAMESPACE: &str = "guestcluster-system";
+pub const RELEASE: &str = "guestcluster-operator";
 /// The label by which clusterctl knows whose an object is.
 const PROVIDER: (&str, &str) = ("cluster.x-k8s.io/provider", "infrastructure-guestcluster");
 /// The contract that the definitions serve, and their version that does.
@@ -118,7 +118,7 @@ fn shorten(value: &mut Value) {
 }
 
 /// Takes out, at any depth, what Helm says of itself.
-fn disown(value: &mut Value) {
+pub fn disown(value: &mut Value) {
     match value {
         Value::Object(fields) => {
             fields.retain(|name, _| !OF_HELM.contains(&name.as_str()));

@@ -1,0 +1,133 @@
+//! `cargo xtask dist`: builds the release artifacts.
+
+mod chart;
+mod reference;
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode};
+
+use anyhow::{Context, Result};
+use clap::Args;
+use guestcluster_infra::node_image::oci;
+use serde_json::json;
+
+use crate::project::Project;
+use crate::{operator, process};
+use chart::Helm;
+use reference::ImageReference;
+
+const DEFAULT_IMAGE: &str = "registry.local/guestcluster/operator";
+const ARCHIVE: &str = "guestcluster-operator.oci.tar";
+const CHART: &str = concat!("guestcluster-operator-", env!("CARGO_PKG_VERSION"), ".tgz");
+const MANIFEST: &str = "install.yaml";
+const PLUGIN: &str = "kubectl-guestcluster";
+const CHECKSUMS: &str = "SHA256SUMS";
+const ARTIFACTS: [&str; 4] = [ARCHIVE, CHART, MANIFEST, PLUGIN];
+
+/// Numeric, so that the kubelet can verify `runAsNonRoot` although the Pod sets no user.
+const IMAGE_USER: &str = "65532:65532";
+
+/// Writes the operator's OCI image archive, the chart package, install.yaml, the kubectl plugin and
+/// their checksums. Needs no container engine.
+#[derive(Args)]
+pub struct Options {
+    /// Where you will push the image; the chart and install.yaml refer to it. The default tag is the
+    /// project's version.
+    #[arg(long, value_name = "REGISTRY/NAME[:TAG]", default_value = DEFAULT_IMAGE)]
+    image: ImageReference,
+    /// Output directory; default: target/dist.
+    #[arg(long, value_name = "DIR")]
+    out: Option<PathBuf>,
+    /// A chart value for install.yaml, as in `helm --set`; may be repeated.
+    #[arg(long, value_name = "KEY=VALUE")]
+    set: Vec<String>,
+    /// Package this static operator binary instead of building one.
+    #[arg(long, value_name = "FILE")]
+    operator: Option<PathBuf>,
+    /// Package this kubectl plugin instead of building one.
+    #[arg(long, value_name = "FILE")]
+    plugin: Option<PathBuf>,
+}
+
+/// Runs the subcommand.
+pub fn run(project: &Project, options: &Options) -> Result<ExitCode> {
+    let out = options.out.clone();
+    let out = out.unwrap_or_else(|| project.path("target/dist"));
+    // A failed run must not leave a mix of old and new artifacts.
+    let staging = out.join(format!(".staging-{}", std::process::id()));
+    fs::create_dir_all(&staging).with_context(|| format!("create {}", out.display()))?;
+    let result = build(project, options, &staging).and_then(|()| publish(&staging, &out));
+    let removed = fs::remove_dir_all(&staging);
+    result?;
+    removed.with_context(|| format!("remove {}", staging.display()))?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn build(project: &Project, options: &Options, staging: &Path) -> Result<()> {
+    // The chart comes first, so that a wrong value fails before the long build.
+    let helm = Helm::find()?;
+    helm.package(project, &options.image, staging)?;
+    let manifest = helm.install_manifest(&staging.join(CHART), &options.set)?;
+    fs::write(staging.join(MANIFEST), manifest).context("write install.yaml")?;
+
+    let binary = match &options.operator {
+        Some(binary) => operator::ensure_static(binary).map(|()| binary.clone())?,
+        None => operator::build(project)?,
+    };
+    write_image(&binary, &options.image, staging)?;
+
+    let plugin = match &options.plugin {
+        Some(binary) => binary.clone(),
+        None => operator::build_static(project, "guestcluster-cli", PLUGIN)?,
+    };
+    copy_executable(&plugin, &staging.join(PLUGIN))?;
+
+    let mut sha256sum = Command::new("sha256sum");
+    let sums = process::output(sha256sum.current_dir(staging).args(ARTIFACTS))?;
+    fs::write(staging.join(CHECKSUMS), sums).context("write the checksums")
+}
+
+/// The same content as the Dockerfile's image: the binary and nothing else.
+fn write_image(binary: &Path, image: &ImageReference, staging: &Path) -> Result<()> {
+    const NAME: &str = "guestcluster-operator";
+    copy_executable(binary, &staging.join(NAME))?;
+    let mut files = oci::Files::default();
+    files.copy(NAME, staging.join(NAME));
+    let config = json!({
+        "Entrypoint": [format!("/{NAME}")],
+        "User": IMAGE_USER,
+        "ExposedPorts": { "8081/tcp": {} },
+    });
+    oci::write_archive(&staging.join(ARCHIVE), &image.to_string(), &files, &config).map(drop)
+}
+
+/// Binaries downloaded from a CI system often lack the executable bit.
+fn copy_executable(from: &Path, to: &Path) -> Result<()> {
+    fs::copy(from, to)
+        .and_then(|_| fs::set_permissions(to, fs::Permissions::from_mode(0o755)))
+        .with_context(|| format!("copy {}", from.display()))
+}
+
+fn publish(staging: &Path, out: &Path) -> Result<()> {
+    for name in ARTIFACTS.into_iter().chain([CHECKSUMS]) {
+        let target = out.join(name);
+        fs::rename(staging.join(name), &target)
+            .with_context(|| format!("write {}", target.display()))?;
+        println!("{}", target.display());
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_dockerfile_sets_the_same_user() {
+        let dockerfile = Project::of_this_checkout().unwrap().path("Dockerfile");
+        let dockerfile = fs::read_to_string(dockerfile).unwrap();
+        assert!(dockerfile.contains(&format!("\nUSER {IMAGE_USER}\n")));
+    }
+}
