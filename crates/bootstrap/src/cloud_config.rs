@@ -1,12 +1,15 @@
 //! The `#cloud-config` document itself.
 
-use std::fmt;
+use std::collections::BTreeMap;
+use std::fmt::{self, Write as _};
 
+use base64::{Engine, engine::general_purpose::STANDARD};
 use guestcluster_pki::SecretData;
 use serde::Serialize;
+use serde_json::Value;
 use zeroize::Zeroizing;
 
-use crate::Error;
+use crate::{Error, NodeFile};
 
 /// Key of the document in its Secret, as KubeVirt reads it.
 pub const USER_DATA_KEY: &str = "userdata";
@@ -38,7 +41,9 @@ impl UserData {
 pub(crate) struct File {
     pub(crate) path: String,
     pub(crate) owner: &'static str,
-    pub(crate) permissions: &'static str,
+    pub(crate) permissions: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    encoding: Option<&'static str>,
     pub(crate) content: Zeroizing<String>,
 }
 
@@ -51,14 +56,25 @@ impl File {
         Self {
             path: path.to_owned(),
             owner: "root:root",
-            permissions: PUBLIC,
+            permissions: PUBLIC.to_owned(),
+            encoding: None,
             content: Zeroizing::new(content.to_owned()),
+        }
+    }
+
+    /// Base64 keeps YAML from interpreting any of the bytes.
+    pub(crate) fn encoded(file: &NodeFile) -> Self {
+        Self {
+            permissions: file.permissions.clone(),
+            encoding: Some("b64"),
+            content: Zeroizing::new(STANDARD.encode(file.content.as_slice())),
+            ..Self::public(&file.path, "")
         }
     }
 
     pub(crate) fn secret(path: &str, content: &str) -> Self {
         Self {
-            permissions: SECRET,
+            permissions: SECRET.to_owned(),
             ..Self::public(path, content)
         }
     }
@@ -77,6 +93,8 @@ pub(crate) struct CloudConfig<'a> {
     manage_etc_hosts: &'static str,
     write_files: Vec<File>,
     runcmd: Vec<Vec<&'a str>>,
+    #[serde(flatten)]
+    modules: BTreeMap<&'static str, Value>,
 }
 
 impl<'a> CloudConfig<'a> {
@@ -88,7 +106,12 @@ impl<'a> CloudConfig<'a> {
             manage_etc_hosts: "localhost",
             write_files,
             runcmd: vec![command],
+            modules: BTreeMap::new(),
         }
+    }
+
+    pub(crate) fn with(self, modules: BTreeMap<&'static str, Value>) -> Self {
+        Self { modules, ..self }
     }
 
     /// JSON is YAML, and nothing that stands in it can break out of a string.
@@ -96,9 +119,20 @@ impl<'a> CloudConfig<'a> {
         let json = serde_json::to_string_pretty(self)
             .map(Zeroizing::new)
             .map_err(|error| Error::Unwritable(error.to_string()))?;
-        Ok(UserData(Zeroizing::new(format!(
-            "#cloud-config\n{}\n",
-            json.as_str()
-        ))))
+        let mut text = Zeroizing::new(String::with_capacity(json.len() + 64));
+        text.push_str("#cloud-config\n");
+        for character in json.chars() {
+            // JSON leaves these unescaped, but YAML rejects them or reads them as line breaks.
+            if matches!(
+                character,
+                '\u{7f}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{fffe}' | '\u{ffff}'
+            ) {
+                let _ = write!(text, "\\u{:04x}", u32::from(character));
+            } else {
+                text.push(character);
+            }
+        }
+        text.push('\n');
+        Ok(UserData(text))
     }
 }

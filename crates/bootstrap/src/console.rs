@@ -11,6 +11,8 @@ const STARTED: &str = " started";
 const SUCCEEDED: &str = "bootstrap succeeded";
 const RESTARTED: &str = "machine restarted";
 const FAILED: &str = "bootstrap failed: ";
+const WARNING: &str = "warning: ";
+const IMAGE_VERSION: &str = "the image contains Kubernetes ";
 const OUTPUT: &str = "| ";
 
 /// How the boot of a machine went, by its console.
@@ -34,6 +36,36 @@ pub enum Boot {
         /// The last lines of kubeadm's output, without secrets; empty if it was not kubeadm.
         output: Vec<String>,
     },
+}
+
+impl Boot {
+    /// The image's Kubernetes version, if the bootstrap failed because of it.
+    pub fn mismatched_version(&self) -> Option<&str> {
+        let Self::Failed { step, .. } = self else {
+            return None;
+        };
+        step.strip_prefix(IMAGE_VERSION)
+    }
+}
+
+/// The warning in a console line, if it is one.
+pub fn warning(line: &str) -> Option<&str> {
+    line.split_once(PREFIX)?.1.strip_prefix(WARNING)
+}
+
+/// The lines of a console log that are worth keeping: those of the scripts, or the last lines if the
+/// scripts never ran. cloud-init and systemd keep writing after the scripts have ended.
+pub fn excerpt(log: &str) -> Vec<String> {
+    const MAX_LINES: usize = 30;
+    let mut lines: Vec<&str> = log
+        .lines()
+        .filter_map(|line| line.get(line.find(PREFIX)?..))
+        .collect();
+    if lines.is_empty() {
+        lines.extend(log.lines());
+    }
+    let last = lines.iter().skip(lines.len().saturating_sub(MAX_LINES));
+    last.map(|line| line.trim_end().to_owned()).collect()
 }
 
 /// Reads a console log, or the end of one. The last word of the scripts counts.

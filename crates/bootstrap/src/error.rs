@@ -4,7 +4,7 @@
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// Not a release that is supported.
-    #[error("`{0}` is no supported Kubernetes version: give v1.34.x to v1.37.x, such as v1.36.3")]
+    #[error("`{0}` is no supported Kubernetes version: give v1.31.x to v1.37.x, such as v1.36.3")]
     UnsupportedVersion(String),
     /// A name that cannot be a host name and a Node name.
     #[error(
@@ -62,4 +62,14 @@ pub enum Error {
     /// The document cannot be written as JSON.
     #[error("the document cannot be written: {0}")]
     Unwritable(String),
+    /// The node settings do not fit into a Secret.
+    #[error(
+        "files, commands and keys take {size} bytes in the user-data (base64-encoded), and the limit is {limit} bytes: put large files into the node image"
+    )]
+    TooLarge {
+        /// Encoded size in bytes.
+        size: usize,
+        /// The most that fits.
+        limit: usize,
+    },
 }

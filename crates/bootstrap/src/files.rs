@@ -3,7 +3,8 @@
 use guestcluster_pki::{CertificateAuthority, ClusterPki};
 
 use crate::{
-    Error, MachineConfig, Reservation, Secrets, Size, cloud_config::File, kubeadm, patches,
+    Error, KubeletOptions, MachineConfig, Options, Secrets, Size, cloud_config::File, kubeadm,
+    patches,
 };
 
 /// Makes the machine a node; its argument is `init` or `join`.
@@ -12,7 +13,9 @@ pub(crate) const BOOTSTRAP: &str = "/usr/local/lib/guestcluster/bootstrap";
 pub(crate) const RESTART: &str = "/usr/local/lib/guestcluster/restart";
 const CONSOLE: &str = "/usr/local/lib/guestcluster/console";
 const ETCD_DISK: &str = "/usr/local/lib/guestcluster/etcd-disk";
+const RESOLV_CONF_SCRIPT: &str = "/usr/local/lib/guestcluster/resolv-conf";
 
+const RESOLV_CONF: &str = "/etc/kubernetes/resolv.conf";
 const KUBEADM_CONFIG: &str = "/run/kubeadm/kubeadm.yaml";
 const UNITS: &str = "/etc/systemd/system";
 const PKI: &str = "/etc/kubernetes/pki";
@@ -51,15 +54,17 @@ pub fn converged_files(size: Size) -> Vec<PlainFile> {
         content: file.content.to_string(),
         path: file.path,
     };
-    patches::files(Reservation::of(size)).map(plain).into()
+    let files = patches::files(&KubeletOptions::default(), Some(size), None);
+    files.into_iter().map(plain).collect()
 }
 
 /// Files without secrets for the first boot.
-pub(crate) fn machine(config: &MachineConfig) -> Vec<File> {
+pub(crate) fn machine(config: &MachineConfig, options: &Options) -> Vec<File> {
     let mut files = restart();
     files.push(File::public(
         BOOTSTRAP,
-        include_str!("scripts/bootstrap.sh"),
+        &include_str!("scripts/bootstrap.sh")
+            .replace("SPEC_VERSION", &config.cluster.version.to_string()),
     ));
     files.push(unit(
         "guestcluster-restart.service",
@@ -74,9 +79,15 @@ pub(crate) fn machine(config: &MachineConfig) -> Vec<File> {
         let text = include_str!("units/address.service").replace("ADDRESS", &address.to_string());
         files.push(unit("guestcluster-address.service", &text));
     }
-    if let Some(size) = config.converged {
-        files.extend(patches::files(Reservation::of(size)));
-    }
+    files.push(File::public(
+        RESOLV_CONF_SCRIPT,
+        include_str!("scripts/resolv-conf.sh"),
+    ));
+    files.extend(patches::files(
+        &options.kubelet,
+        config.converged,
+        Some(RESOLV_CONF),
+    ));
     if config.role.has_etcd_disk() {
         files.push(File::public(
             ETCD_DISK,
@@ -103,14 +114,18 @@ pub(crate) fn restart() -> Vec<File> {
 }
 
 /// Files with secrets, or that come with them.
-pub(crate) fn secret(config: &MachineConfig, secrets: &Secrets<'_>) -> Result<Vec<File>, Error> {
+pub(crate) fn secret(
+    config: &MachineConfig,
+    options: &Options,
+    secrets: &Secrets<'_>,
+) -> Result<Vec<File>, Error> {
     let mut files = match secrets {
         Secrets::ControlPlane { pki, .. } => key_material(pki),
         Secrets::Worker { .. } => Vec::new(),
     };
     files.push(File::secret(
         KUBEADM_CONFIG,
-        &kubeadm::documents(config, secrets)?,
+        &kubeadm::documents(config, options, secrets)?,
     ));
     Ok(files)
 }

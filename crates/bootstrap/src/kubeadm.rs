@@ -6,8 +6,8 @@ use guestcluster_pki::BootstrapToken;
 use serde_json::{Value, json};
 
 use crate::{
-    API_SERVER_PORT, Binding, ClusterConfig, Components, Error, MachineConfig, Role, Secrets,
-    patches,
+    API_SERVER_PORT, Binding, ClusterConfig, Components, Error, MachineConfig, Options, Role,
+    Secrets, Version, patches,
 };
 
 /// Keys of certificates. Ten are made at init; with RSA that is a second of CPU or more.
@@ -31,6 +31,9 @@ const DISCOVERY_TIMEOUT: &str = "10m0s";
 /// machines that join at once wait for each other.
 const ETCD_TIMEOUT: &str = "5m0s";
 
+/// kubeadm calls the API server before it waits for its health, and allows only a minute by default.
+const API_CALL_TIMEOUT: &str = "5m0s";
+
 /// Arguments that let etcd live behind a Service address: connections arrive at the machine's own
 /// address, which is not known beforehand, and leave from it, so that a peer's source address is
 /// never one of its certificate's names. Peers still need a certificate of the etcd authority.
@@ -38,10 +41,9 @@ const ETCD_TIMEOUT: &str = "5m0s";
 /// Members that somebody else made, in a guest that was adopted, do compare the two, unless the caller's
 /// certificate has no names at all (etcd's `checkCertSAN`). kubeadm makes one such for each machine, for
 /// health checks, so that members call each other with that one.
-const ETCD_ARGUMENTS: [(&str, &str); 5] = [
+const ETCD_ARGUMENTS: [(&str, &str); 4] = [
     ("listen-client-urls", "https://0.0.0.0:2379"),
     ("listen-peer-urls", "https://0.0.0.0:2380"),
-    ("peer-skip-client-san-verification", "true"),
     (
         "peer-client-cert-file",
         "/etc/kubernetes/pki/etcd/healthcheck-client.crt",
@@ -52,19 +54,36 @@ const ETCD_ARGUMENTS: [(&str, &str); 5] = [
     ),
 ];
 
+/// Up to v1.33 kubeadm installs etcd 3.5, which knows only the experimental name.
+const fn skip_peer_san_flag(version: Version) -> &'static str {
+    if version.minor() < 34 {
+        "experimental-peer-skip-client-san-verification"
+    } else {
+        "peer-skip-client-san-verification"
+    }
+}
+
 /// The file for `kubeadm init --config` or `kubeadm join --config`: YAML documents, each JSON.
-pub(crate) fn documents(config: &MachineConfig, secrets: &Secrets<'_>) -> Result<String, Error> {
+pub(crate) fn documents(
+    config: &MachineConfig,
+    options: &Options,
+    secrets: &Secrets<'_>,
+) -> Result<String, Error> {
     let documents = match (&config.role, secrets) {
         (Role::Init { components, .. }, Secrets::ControlPlane { token, .. }) => {
-            vec![init(config, token), cluster(&config.cluster, components)]
+            vec![
+                init(config, options, token),
+                cluster(&config.cluster, components, options),
+            ]
         }
         (Role::JoinControlPlane { .. }, Secrets::ControlPlane { pki, token }) => {
             let hash = pki.kubernetes.certificate().public_key_hash().to_string();
-            vec![join(config, token, &hash)]
+            vec![join(config, options, token, &hash)]
         }
         (Role::JoinWorker, Secrets::Worker { authority, token }) => {
             vec![join(
                 config,
+                options,
                 token,
                 &authority.public_key_hash().to_string(),
             )]
@@ -90,11 +109,20 @@ pub fn cluster_configuration(
     config: &ClusterConfig,
     components: &Components,
 ) -> Result<String, Error> {
-    serde_json::to_string_pretty(&cluster(config, components))
+    cluster_configuration_with(config, components, &Options::default())
+}
+
+/// [`cluster_configuration`] with the control plane's optional settings.
+pub fn cluster_configuration_with(
+    config: &ClusterConfig,
+    components: &Components,
+    options: &Options,
+) -> Result<String, Error> {
+    serde_json::to_string_pretty(&cluster(config, components, options))
         .map_err(|error| Error::Unwritable(error.to_string()))
 }
 
-fn init(config: &MachineConfig, token: &BootstrapToken) -> Value {
+fn init(config: &MachineConfig, options: &Options, token: &BootstrapToken) -> Value {
     let mut document = json!({
         "apiVersion": API_VERSION,
         "kind": "InitConfiguration",
@@ -105,7 +133,9 @@ fn init(config: &MachineConfig, token: &BootstrapToken) -> Value {
             "groups": [BootstrapToken::GROUP],
         }],
         "localAPIEndpoint": local_endpoint(config),
-        "nodeRegistration": node_registration(config),
+        "nodeRegistration": node_registration(config, options),
+        "patches": { "directory": patches::DIRECTORY },
+        "timeouts": { "kubernetesAPICall": API_CALL_TIMEOUT },
     });
     if config.converged.is_some() {
         converge(&mut document, "mark-control-plane");
@@ -113,9 +143,15 @@ fn init(config: &MachineConfig, token: &BootstrapToken) -> Value {
     document
 }
 
-fn cluster(cluster: &ClusterConfig, components: &Components) -> Value {
+fn cluster(cluster: &ClusterConfig, components: &Components, options: &Options) -> Value {
+    let mut api_server = options.api_server.args();
+    api_server.extend(components.api_server.clone());
     let mut etcd = components.etcd.clone();
     etcd.extend(ETCD_ARGUMENTS.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    etcd.insert(
+        skip_peer_san_flag(cluster.version).to_owned(),
+        "true".to_owned(),
+    );
     let mut document = json!({
         "apiVersion": API_VERSION,
         "kind": "ClusterConfiguration",
@@ -130,19 +166,30 @@ fn cluster(cluster: &ClusterConfig, components: &Components) -> Value {
         },
         "apiServer": {
             "certSANs": components.cert_sans,
-            "extraArgs": arguments(&components.api_server),
+            "extraArgs": arguments(&api_server),
         },
         "controllerManager": { "extraArgs": arguments(&components.controller_manager) },
         "scheduler": { "extraArgs": arguments(&components.scheduler) },
         "etcd": { "local": { "extraArgs": arguments(&etcd) } },
     });
+    if let Some(volumes) = options.api_server.volumes() {
+        document["apiServer"]["extraVolumes"] = volumes;
+    }
+    if let Some(repository) = &options.image_repository {
+        document["imageRepository"] = json!(repository);
+    }
     if let Some(period) = &components.certificate_validity_period {
         document["certificateValidityPeriod"] = json!(period);
     }
     document
 }
 
-fn join(config: &MachineConfig, token: &BootstrapToken, authority_hash: &str) -> Value {
+fn join(
+    config: &MachineConfig,
+    options: &Options,
+    token: &BootstrapToken,
+    authority_hash: &str,
+) -> Value {
     let mut document = json!({
         "apiVersion": API_VERSION,
         "kind": "JoinConfiguration",
@@ -151,8 +198,13 @@ fn join(config: &MachineConfig, token: &BootstrapToken, authority_hash: &str) ->
             "token": token.expose().as_str(),
             "caCertHashes": [authority_hash],
         }},
-        "nodeRegistration": node_registration(config),
-        "timeouts": { "discovery": DISCOVERY_TIMEOUT, "etcdAPICall": ETCD_TIMEOUT },
+        "nodeRegistration": node_registration(config, options),
+        "patches": { "directory": patches::DIRECTORY },
+        "timeouts": {
+            "discovery": DISCOVERY_TIMEOUT,
+            "etcdAPICall": ETCD_TIMEOUT,
+            "kubernetesAPICall": API_CALL_TIMEOUT,
+        },
     });
     if config.role.is_control_plane() {
         document["controlPlane"] = json!({ "localAPIEndpoint": local_endpoint(config) });
@@ -167,7 +219,6 @@ fn join(config: &MachineConfig, token: &BootstrapToken, authority_hash: &str) ->
 /// every Node has that, a Service of type `LoadBalancer` reaches none. Roles are labelled once the
 /// Node exists.
 fn converge(document: &mut Value, mark: &str) {
-    document["patches"] = json!({ "directory": patches::DIRECTORY });
     document["skipPhases"] = json!([mark]);
 }
 
@@ -177,8 +228,8 @@ fn local_endpoint(config: &MachineConfig) -> Value {
     json!({ "advertiseAddress": config.service_address, "bindPort": API_SERVER_PORT })
 }
 
-fn node_registration(config: &MachineConfig) -> Value {
-    let mut kubelet = BTreeMap::new();
+fn node_registration(config: &MachineConfig, options: &Options) -> Value {
+    let mut kubelet = options.kubelet.extra_args.clone();
     kubelet.insert(
         "provider-id".to_owned(),
         format!("kubevirt://{}", config.name),

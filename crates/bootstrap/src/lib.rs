@@ -14,13 +14,14 @@
 //!   made.
 //! - No secret reaches the console; files with secrets belong to root and are readable by no one
 //!   else; workers get no private key at all.
-//! - No user and no SSH key is added.
+//! - No user and no SSH key is added unless [`Options`] ask for it.
 //!
 //! # Assumes
 //! The image carries cloud-init, systemd, containerd, kubelet and kubeadm of the wanted version,
 //! and iproute2; for an etcd disk also util-linux and e2fsprogs. A control-plane machine (with
 //! masquerade: every machine) has a Service of its own whose cluster address is known.
 
+mod api_server;
 mod check;
 mod cloud_config;
 mod config;
@@ -28,10 +29,12 @@ pub mod console;
 mod error;
 mod files;
 mod kubeadm;
+mod options;
 mod patches;
 mod reservation;
 mod version;
 
+pub use api_server::ApiServerOptions;
 pub use check::{argument, is_domain, is_kubelet_label, node_label, node_taint};
 use cloud_config::CloudConfig;
 pub use cloud_config::{USER_DATA_KEY, UserData};
@@ -41,22 +44,58 @@ pub use config::{
 };
 pub use error::Error;
 pub use files::{PlainFile, converged_files, kernel_files};
-pub use kubeadm::{ENCRYPTION_ALGORITHM, TOKEN_LIFETIME, cluster_configuration};
-pub use patches::DIRECTORY as PATCHES;
+pub use kubeadm::{
+    ENCRYPTION_ALGORITHM, TOKEN_LIFETIME, cluster_configuration, cluster_configuration_with,
+};
+pub use options::{MAX_OPTIONS_BYTES, NodeFile, Options, PROXY_ENV, SSH_USER};
+pub use patches::{DIRECTORY as PATCHES, KubeletOptions};
 pub use reservation::{Amount, Reservation, Size};
 pub use version::Version;
 
+/// NoCloud network-data. Without it cloud-init binds DHCP to the first MAC address, and KubeVirt
+/// assigns a new one with every launcher Pod.
+///
+/// Only netplan matches by pattern. cloud-init's other renderers take the key as the interface name,
+/// so the keys are the two names that the interface has on a q35 machine.
+pub const NETWORK_DATA: &str = "\
+version: 2
+ethernets:
+  enp1s0:
+    match: {name: 'en*'}
+    dhcp4: true
+  eth0:
+    match: {name: 'eth*'}
+    dhcp4: true
+";
+
 /// The document for the first boot of a machine.
 pub fn render(config: &MachineConfig, secrets: &Secrets<'_>) -> Result<UserData, Error> {
+    render_with(config, &Options::default(), secrets)
+}
+
+/// [`render`] with optional settings.
+pub fn render_with(
+    config: &MachineConfig,
+    options: &Options,
+    secrets: &Secrets<'_>,
+) -> Result<UserData, Error> {
     check::check(config)?;
-    let mut write_files = files::machine(config);
-    write_files.extend(files::secret(config, secrets)?);
+    options.check_size()?;
+    let needs_key = options.api_server.encryption_at_rest && config.role.is_control_plane();
+    if needs_key != options.api_server.encryption_key.is_some() {
+        return Err(Error::WrongSecrets(config.name.clone()));
+    }
+    let mut write_files = files::machine(config, options);
+    write_files.extend(options.write_files());
+    write_files.extend(files::secret(config, options, secrets)?);
     let verb = match config.role {
         Role::Init { .. } => "init",
         Role::JoinControlPlane { .. } | Role::JoinWorker => "join",
     };
     let command = vec!["/bin/sh", files::BOOTSTRAP, verb];
-    CloudConfig::new(&config.name, write_files, command).to_user_data()
+    CloudConfig::new(&config.name, write_files, command)
+        .with(options.modules())
+        .to_user_data()
 }
 
 /// The document that takes the first one's place once the machine has joined: free of keys and

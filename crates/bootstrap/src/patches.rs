@@ -1,44 +1,96 @@
-//! What kubeadm patches on a converged machine: the kubelet's configuration and static Pods.
+//! kubeadm patches: the kubelet's configuration, and the static Pods of a converged machine.
+
+use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::{Amount, Reservation, cloud_config::File};
+use crate::{Amount, Reservation, Size, cloud_config::File};
 
 /// Where kubeadm is told to look for patches.
 pub const DIRECTORY: &str = "/etc/kubernetes/patches";
 
-pub(crate) fn files(reservation: Reservation) -> [File; 3] {
-    let patch = |target: &str, patch: &Value| {
+/// The kubelet's default thresholds. Setting any threshold disables those that are not listed.
+const DEFAULT_EVICTION: [(&str, &str); 5] = [
+    ("memory.available", "100Mi"),
+    ("nodefs.available", "10%"),
+    ("nodefs.inodesFree", "5%"),
+    ("imagefs.available", "15%"),
+    ("imagefs.inodesFree", "5%"),
+];
+
+/// Kubelet settings.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KubeletOptions {
+    /// Size of a machine that runs workloads. It determines the default [`Reservation`].
+    pub reserve_for: Option<Size>,
+    /// `maxPods`.
+    pub max_pods: Option<i32>,
+    /// Overrides of `kubeReserved`.
+    pub kube_reserved: BTreeMap<String, String>,
+    /// `systemReserved`.
+    pub system_reserved: BTreeMap<String, String>,
+    /// Overrides of `evictionHard`.
+    pub eviction_hard: BTreeMap<String, String>,
+    /// Flags by name.
+    pub extra_args: BTreeMap<String, String>,
+}
+
+impl KubeletOptions {
+    /// The settings as a patch of KubeletConfiguration.
+    pub fn patch(&self) -> Value {
+        let mut patch = json!({});
+        if self.reserve_for.is_some() || !self.eviction_hard.is_empty() {
+            patch["evictionHard"] = DEFAULT_EVICTION.into_iter().collect();
+        }
+        if let Some(reservation) = self.reserve_for.map(Reservation::of) {
+            patch["kubeReserved"] = amounts(reservation.system);
+            patch["evictionHard"]["memory.available"] =
+                json!(format!("{}Mi", reservation.eviction));
+        }
+        for (field, overrides) in [
+            ("kubeReserved", &self.kube_reserved),
+            ("systemReserved", &self.system_reserved),
+            ("evictionHard", &self.eviction_hard),
+        ] {
+            for (key, value) in overrides {
+                patch[field][key] = json!(value);
+            }
+        }
+        if let Some(max_pods) = self.max_pods {
+            patch["maxPods"] = json!(max_pods);
+        }
+        patch
+    }
+}
+
+/// The patches of a machine. `converged` is its size if it runs both control plane and workloads.
+pub(crate) fn files(
+    kubelet: &KubeletOptions,
+    converged: Option<Size>,
+    resolv_conf: Option<&str>,
+) -> Vec<File> {
+    let file = |target: &str, patch: &Value| {
         let path = format!("{DIRECTORY}/{target}+strategic.json");
         File::public(&path, &format!("{patch:#}\n"))
     };
-    let pod = |container: &str, amount: Amount| {
-        let container = json!({ "name": container, "resources": { "requests": amounts(amount) } });
-        json!({ "spec": { "containers": [container] } })
+    let pod = |name: &str, amount: Amount| {
+        let container = json!({ "name": name, "resources": { "requests": amounts(amount) } });
+        file(name, &json!({ "spec": { "containers": [container] } }))
     };
-    [
-        patch("kubeletconfiguration", &kubelet(reservation)),
-        patch(
-            "kube-apiserver",
-            &pod("kube-apiserver", reservation.api_server),
-        ),
-        patch("etcd", &pod("etcd", reservation.etcd)),
-    ]
-}
-
-/// The kubelet takes thresholds that are not written for none, unlike a list that is not written
-/// at all: its defaults for disks are repeated (k8s.io/kubernetes, pkg/kubelet/eviction).
-fn kubelet(reservation: Reservation) -> Value {
-    json!({
-        "kubeReserved": amounts(reservation.system),
-        "evictionHard": {
-            "memory.available": format!("{}Mi", reservation.eviction),
-            "nodefs.available": "10%",
-            "nodefs.inodesFree": "5%",
-            "imagefs.available": "15%",
-            "imagefs.inodesFree": "5%",
-        },
-    })
+    let kubelet = KubeletOptions {
+        reserve_for: converged.or(kubelet.reserve_for),
+        ..kubelet.clone()
+    };
+    let mut patch = kubelet.patch();
+    if let Some(path) = resolv_conf {
+        patch["resolvConf"] = json!(path);
+    }
+    let mut files = vec![file("kubeletconfiguration", &patch)];
+    if let Some(reservation) = converged.map(Reservation::of) {
+        files.push(pod("kube-apiserver", reservation.api_server));
+        files.push(pod("etcd", reservation.etcd));
+    }
+    files
 }
 
 fn amounts(amount: Amount) -> Value {

@@ -1,4 +1,5 @@
-//! What a machine that is control plane and worker at once keeps free of the tenant's Pods.
+//! Resources kept free of the tenant's Pods. Workers get the system reservation and the eviction
+//! threshold; converged machines also get requests for the API server and etcd.
 //!
 //! kubeadm gives every static Pod of the control plane the priority `system-node-critical`: the
 //! kubelet evicts none of them, makes room for them when they start, and lets the kernel kill them

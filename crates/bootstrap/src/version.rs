@@ -14,9 +14,8 @@ pub struct Version {
 }
 
 impl Version {
-    /// Minors whose kubeadm accepts what is rendered: all of them read `v1beta4` and know etcd's
-    /// `peer-skip-client-san-verification` under that name.
-    pub const SUPPORTED_MINORS: RangeInclusive<u16> = 34..=37;
+    /// Minors whose kubeadm reads `v1beta4`.
+    pub const SUPPORTED_MINORS: RangeInclusive<u16> = 31..=37;
 
     /// The 36 of v1.36.3.
     pub const fn minor(self) -> u16 {

@@ -8,13 +8,14 @@
 #[path = "support/guest.rs"]
 mod guest;
 
-use std::{
-    fs,
-    os::unix::fs::PermissionsExt,
-    path::{Path, PathBuf},
-    process::Command,
-};
+#[path = "support/fake_machine.rs"]
+mod fake_machine;
+#[path = "scripts/options.rs"]
+mod options;
 
+use std::fs;
+
+use fake_machine::FakeMachine;
 use guest::{Guest, TOKEN, machine};
 use guestcluster_bootstrap::{
     Binding, Role, UserData,
@@ -23,107 +24,6 @@ use guestcluster_bootstrap::{
 };
 
 const SUCCESS: &str = "run/cluster-api/bootstrap-success.complete";
-
-/// A machine whose root is a folder, and whose programs are a line of shell each.
-struct FakeMachine {
-    root: PathBuf,
-}
-
-impl FakeMachine {
-    fn new(name: &str) -> Self {
-        let root = Path::new(env!("CARGO_TARGET_TMPDIR"))
-            .join("scripts")
-            .join(name);
-        let _ = fs::remove_dir_all(&root);
-        for folder in ["bin", "dev", "run", "var/log", "etc"] {
-            fs::create_dir_all(root.join(folder)).unwrap();
-        }
-        let machine = Self { root };
-        for program in ["systemctl", "modprobe", "sysctl", "kubeadm"] {
-            machine.program(program, "exit 0");
-        }
-        machine
-    }
-
-    /// Every call is written down before the line runs.
-    fn program(&self, name: &str, line: &str) {
-        let path = self.root.join("bin").join(name);
-        let calls = self.root.join("calls");
-        let text = format!(
-            "#!/bin/sh\necho {name} \"$@\" >>{}\n{line}\n",
-            calls.display()
-        );
-        fs::write(&path, text).unwrap();
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
-    }
-
-    /// What cloud-init does: write the files, run the commands.
-    fn boot(&self, document: &UserData) -> bool {
-        let document = guest::parse(document.expose());
-        for file in document["write_files"].as_array().unwrap() {
-            let path = self
-                .root
-                .join(file["path"].as_str().unwrap().trim_start_matches('/'));
-            fs::create_dir_all(path.parent().unwrap()).unwrap();
-            fs::write(path, self.relocated(file["content"].as_str().unwrap())).unwrap();
-        }
-        let mut command = document["runcmd"][0].as_array().unwrap().iter();
-        let command: Vec<String> = command
-            .by_ref()
-            .map(|part| self.relocated(part.as_str().unwrap()))
-            .collect();
-        self.run(&command[1..])
-    }
-
-    /// What systemd does at a later boot: `/run` is empty, the unit runs.
-    fn restart(&self) -> bool {
-        fs::remove_dir_all(self.root.join("run")).unwrap();
-        let _ = fs::remove_file(self.root.join("dev/console"));
-        self.run(&[self.relocated("/usr/local/lib/guestcluster/restart")])
-    }
-
-    fn run(&self, script: &[String]) -> bool {
-        let path = format!("{}:/usr/bin:/bin", self.root.join("bin").display());
-        let output = Command::new("/bin/sh")
-            .args(script)
-            .env("PATH", path)
-            .output()
-            .unwrap();
-        output.status.success()
-    }
-
-    /// Absolute paths of the machine moved below its root. Block devices are files here.
-    fn relocated(&self, text: &str) -> String {
-        let root = self.root.display();
-        [
-            "/usr/local/",
-            "/var/",
-            "/run/",
-            "/etc/",
-            "/dev/console",
-            "/dev/disk/",
-        ]
-        .iter()
-        .fold(text.to_owned(), |text, path| {
-            // The root may hold one of these paths itself, so it is put in last.
-            text.replace(path, &format!("\u{1}{path}"))
-        })
-        .replace('\u{1}', &root.to_string())
-        .replace("[ -b ", "[ -e ")
-    }
-
-    fn console(&self) -> String {
-        fs::read_to_string(self.root.join("dev/console")).unwrap_or_default()
-    }
-
-    fn calls(&self) -> String {
-        fs::read_to_string(self.root.join("calls")).unwrap_or_default()
-    }
-
-    fn has(&self, path: &str) -> bool {
-        self.root.join(path).exists()
-    }
-}
 
 fn document(role: Role) -> UserData {
     let guest = Guest::fixed();

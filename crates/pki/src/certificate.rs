@@ -102,6 +102,20 @@ impl Certificate {
         })
     }
 
+    /// Reads a bundle of one or more certificates.
+    pub fn from_pem_bundle(text: &str) -> Result<Vec<Self>, Error> {
+        let parts = text.split_inclusive("-----END CERTIFICATE-----");
+        let blocks = parts.filter(|part| part.contains("-----"));
+        let certificates: Vec<Self> = blocks.map(Self::from_pem).collect::<Result<_, _>>()?;
+        if certificates.is_empty() {
+            return Err(Error::NotPem {
+                item: "the certificate",
+                expected: "CERTIFICATE",
+            });
+        }
+        Ok(certificates)
+    }
+
     /// Reads one certificate in DER, as a TLS handshake shows it.
     pub fn from_der(der: &[u8]) -> Result<Self, Error> {
         Self::from_pem(&pem::encode("CERTIFICATE", der))

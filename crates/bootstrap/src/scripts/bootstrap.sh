@@ -4,6 +4,8 @@ set -eu
 . /usr/local/lib/guestcluster/console
 
 verb=$1
+version=SPEC_VERSION
+inputs=/run/guestcluster
 state=/var/lib/guestcluster
 config=/run/kubeadm/kubeadm.yaml
 log=/var/log/guestcluster-bootstrap.log
@@ -18,10 +20,40 @@ tell_output() {
         while IFS= read -r line; do say "| $line"; done
 }
 
+# cloud-init keeps copies of the user-data, which scrubbing its Secret does not reach.
+remove_secrets() {
+    cache=/var/lib/cloud/instance
+    rm -rf "$config" "$inputs" "$cache/obj.pkl" "$cache/cloud-config.txt" "$cache"/user-data.txt* \
+        /run/cloud-init/instance-data-sensitive.json /run/cloud-init/combined-cloud-config.json
+}
+
+# The proxy is set only here: kubeadm would pass it on to the control plane's Pods.
+run_commands() (
+    [ -e "$inputs/$1" ] || exit 0
+    say "$1 started"
+    set -a
+    [ ! -e /etc/guestcluster/proxy.env ] || . /etc/guestcluster/proxy.env
+    /bin/sh -e "$inputs/$1" >>"$log" 2>&1
+)
+
+minor() {
+    echo "$1" | sed -n 's/^v1[.]\([0-9][0-9]*\)[.].*/\1/p'
+}
+
+# Only a warning: the Service may be down for a moment, and kubeadm retries for longer.
+check_cluster_ip() {
+    [ -e "$inputs/cluster-ip" ] && command -v bash >/dev/null || return 0
+    read -r address <"$inputs/cluster-ip"
+    for _ in 1 2 3; do
+        if timeout 5 bash -c ": </dev/tcp/${address%:*}/${address#*:}" 2>/dev/null; then return 0; fi
+    done
+    say "warning: the VM cannot connect to ClusterIP $address. With Cilium, set socketLB.hostNamespaceOnly=true"
+}
+
 finish() {
     status=$?
     trap - EXIT
-    rm -f "$config"
+    remove_secrets
     if [ "$status" -ne 0 ]; then
         tell_output
         say "bootstrap failed: $step"
@@ -31,7 +63,7 @@ finish() {
 
 # cloud-init runs this again for a new instance id on an old disk: kubeadm must not.
 if [ -e "$state/started" ]; then
-    rm -f "$config"
+    remove_secrets
     exec /bin/sh /usr/local/lib/guestcluster/restart
 fi
 trap finish EXIT
@@ -40,7 +72,7 @@ mkdir -p "$state"
 (umask 077 && : >"$log")
 
 systemctl daemon-reload
-systemctl enable guestcluster-restart.service kubelet.service
+systemctl enable guestcluster-restart.service
 
 # What kubeadm and pod networks need of the kernel. Where it cannot be set from here it may be
 # set already; if not, kubeadm's own checks say so.
@@ -55,6 +87,23 @@ if [ -e /etc/systemd/system/guestcluster-etcd-disk.service ]; then
     step='mounting the etcd disk'
     systemctl enable --now guestcluster-etcd-disk.service
 fi
+
+for step in restart-containerd preKubeadmCommands; do
+    run_commands "$step"
+done
+
+# After the commands, which may install Kubernetes.
+step='enabling the kubelet'
+systemctl enable kubelet.service
+
+# A kubelet must not be newer than the API server.
+installed=$(kubelet --version 2>/dev/null | cut -d ' ' -f 2)
+if [ -n "$(minor "$installed")" ] && [ "$(minor "$installed")" -gt "$(minor "$version")" ]; then
+    step="the image contains Kubernetes $installed"
+    exit 1
+fi
+
+check_cluster_ip
 
 step="kubeadm $verb"
 say "$step started"
@@ -74,4 +123,8 @@ fi
 
 : >"$state/succeeded"
 mark_success
+if ! run_commands postKubeadmCommands; then
+    tell_output
+    say 'warning: postKubeadmCommands failed'
+fi
 say 'bootstrap succeeded'

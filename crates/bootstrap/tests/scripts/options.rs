@@ -1,0 +1,220 @@
+//! Optional settings, and the checks that run before kubeadm.
+
+use std::fs;
+
+use guestcluster_bootstrap::console::{self, Boot};
+use guestcluster_bootstrap::{
+    Binding, Error, KubeletOptions, MAX_OPTIONS_BYTES, NodeFile, Options, Role, UserData,
+    cluster_configuration, render_with,
+};
+
+use crate::fake_machine::FakeMachine;
+use crate::guest::{self, Guest, machine};
+
+fn render(role: Role, options: &Options) -> Result<UserData, Error> {
+    let config = machine(Binding::Bridge, role);
+    render_with(&config, options, &Guest::fixed().secrets(&config))
+}
+
+fn worker(edit: impl FnOnce(&mut Options)) -> UserData {
+    let mut options = Options::default();
+    edit(&mut options);
+    render(Role::JoinWorker, &options).unwrap()
+}
+
+#[test]
+fn bytes_arrive_unchanged() {
+    let (machine, bytes) = (FakeMachine::new("bytes"), (0..=255).collect::<Vec<u8>>());
+    let key = "ssh-ed25519 AAAA a\u{85}b\u{2028}c\u{7f}é🔑";
+    let document = worker(|options| {
+        options
+            .files
+            .push(NodeFile::new("/etc/blob", "0640", bytes.clone()));
+        options.ssh_authorized_keys.push(key.to_owned());
+    });
+    assert!(machine.boot(&document));
+    assert_eq!(fs::read(machine.root.join("etc/blob")).unwrap(), bytes);
+    assert!(!document.expose().contains(['\u{85}', '\u{2028}', '\u{7f}']));
+    assert_eq!(
+        guest::parse(document.expose())["users"][0]["ssh_authorized_keys"][0],
+        key
+    );
+}
+
+#[test]
+fn whatever_passes_the_size_check_fits_into_a_secret() {
+    let init = |bytes| {
+        let options = Options {
+            files: vec![NodeFile::new("/a", "0644", vec![0; bytes])],
+            ..Options::default()
+        };
+        render(
+            Role::Init {
+                etcd_disk: true,
+                components: guest::components(),
+            },
+            &options,
+        )
+    };
+    let most = MAX_OPTIONS_BYTES / 4 * 3;
+    assert!(init(most - 1000).unwrap().expose().len() < 1 << 20);
+    assert!(matches!(init(most), Err(Error::TooLarge { size, limit }) if size > limit));
+}
+
+#[test]
+fn commands_run_around_kubeadm_and_only_they_see_the_proxy() {
+    let machine = FakeMachine::new("commands");
+    machine.program("note", "exit 0");
+    machine.program("kubeadm", "note \"kubeadm[$HTTPS_PROXY]\"");
+    assert!(machine.boot(&worker(|options| {
+        options
+            .proxy
+            .insert("HTTPS_PROXY".to_owned(), "http://proxy.invalid".to_owned());
+        options.pre_kubeadm_commands = vec![
+            "word='$a \"b\"'".to_owned(),
+            "note \"$word\" $https_proxy".to_owned(),
+        ];
+        options.post_kubeadm_commands = vec!["note after".to_owned(), "false".to_owned()];
+    })));
+    let calls = machine.calls();
+    let notes: Vec<_> = calls
+        .lines()
+        .filter_map(|line| line.strip_prefix("note "))
+        .collect();
+    assert_eq!(
+        [notes[0], notes[2]],
+        ["$a \"b\" http://proxy.invalid", "after"]
+    );
+    assert!(!notes[1].contains("proxy.invalid"));
+    assert!(calls.contains("try-restart containerd"));
+    assert!(
+        machine
+            .console()
+            .contains("warning: postKubeadmCommands failed")
+    );
+    assert_eq!(console::read(&machine.console()), Boot::Succeeded);
+}
+
+#[test]
+fn a_failed_command_stops_the_bootstrap_and_survives_later_console_output() {
+    let machine = FakeMachine::new("failed-command");
+    let commands = ["echo broken", "false", "echo unreachable"].map(str::to_owned);
+    assert!(!machine.boot(&worker(
+        |options| options.pre_kubeadm_commands = commands.into()
+    )));
+    let log = machine.console() + &"cloud-init: host key\r\n".repeat(100);
+    let (step, output) = ("preKubeadmCommands".to_owned(), vec!["broken".to_owned()]);
+    assert_eq!(
+        console::read(&console::excerpt(&log).join("\n")),
+        Boot::Failed { step, output }
+    );
+    assert!(!machine.calls().contains("kubeadm"));
+}
+
+#[test]
+fn only_an_image_of_a_newer_minor_fails() {
+    for (installed, fails) in [
+        ("v1.37.0", true),
+        ("v1.36.9", false),
+        ("v1.35.1", false),
+        ("", false),
+    ] {
+        let machine = FakeMachine::new("version");
+        machine.program("kubelet", &format!("echo Kubernetes {installed}"));
+        assert_eq!(machine.boot(&worker(|_| {})), !fails);
+        assert_eq!(
+            console::read(&machine.console()).mismatched_version(),
+            fails.then_some(installed)
+        );
+    }
+}
+
+#[test]
+fn an_unreachable_cluster_ip_names_the_cilium_setting() {
+    for (exit, warns) in [("exit 124", true), ("exit 0", false)] {
+        let machine = FakeMachine::new("cluster-ip");
+        machine.program("timeout", exit);
+        assert!(machine.boot(&worker(
+            |options| options.cluster_ip_probe = "127.0.0.1:1".parse().ok()
+        )));
+        assert!(machine.calls().contains("/dev/tcp/127.0.0.1/1"));
+        assert_eq!(
+            machine.console().contains("socketLB.hostNamespaceOnly"),
+            warns
+        );
+    }
+}
+
+#[test]
+fn cloud_inits_copy_of_the_user_data_is_removed() {
+    let machine = FakeMachine::new("cache");
+    let cache = machine.root.join("var/lib/cloud/instance");
+    fs::create_dir_all(cache.join("sem")).unwrap();
+    for file in [
+        "obj.pkl",
+        "user-data.txt",
+        "user-data.txt.i",
+        "cloud-config.txt",
+    ] {
+        fs::write(cache.join(file), "key").unwrap();
+    }
+    assert!(machine.boot(&worker(|_| {})));
+    let left: Vec<_> = fs::read_dir(cache)
+        .unwrap()
+        .map(|entry| entry.unwrap().file_name())
+        .collect();
+    assert_eq!(left, ["sem"]);
+}
+
+#[test]
+fn the_kubelet_does_not_get_the_infrastructures_search_domains() {
+    let machine = FakeMachine::new("resolv");
+    assert!(machine.boot(&worker(|_| {})));
+    let lease = "nameserver 10.96.0.10\nsearch a.svc.cluster.local svc.cluster.local cluster.local example.com\n";
+    // The second run is that of a kubelet which starts before DHCP has answered.
+    for resolv_conf in [lease, ""] {
+        fs::write(machine.root.join("etc/resolv.conf"), resolv_conf).unwrap();
+        assert!(machine.run(&[machine.relocated("/usr/local/lib/guestcluster/resolv-conf")]));
+        let written = fs::read_to_string(machine.root.join("etc/kubernetes/resolv.conf"));
+        assert_eq!(
+            written.unwrap(),
+            "nameserver 10.96.0.10\nsearch example.com\n"
+        );
+    }
+}
+
+#[test]
+fn one_eviction_threshold_does_not_disable_the_others() {
+    let eviction_hard = [("nodefs.available".to_owned(), "5%".to_owned())].into();
+    let patch = KubeletOptions {
+        eviction_hard,
+        ..KubeletOptions::default()
+    }
+    .patch();
+    assert_eq!(patch["evictionHard"]["nodefs.available"], "5%");
+    assert_eq!(patch["evictionHard"]["memory.available"], "100Mi");
+}
+
+#[test]
+fn a_control_plane_is_not_rendered_without_its_encryption_key() {
+    let mut options = Options::default();
+    options.api_server.encryption_at_rest = true;
+    let rendered = render(Role::JoinControlPlane { etcd_disk: false }, &options);
+    assert!(matches!(rendered, Err(Error::WrongSecrets(_))));
+}
+
+#[test]
+fn etcd_gets_the_flag_name_of_its_release() {
+    for (version, flag) in [
+        ("v1.33.6", "\"experimental-peer-skip"),
+        ("v1.34.0", "\"peer-skip"),
+    ] {
+        let mut cluster = machine(Binding::Bridge, Role::JoinWorker).cluster;
+        cluster.version = version.parse().unwrap();
+        assert!(
+            cluster_configuration(&cluster, &guest::components())
+                .unwrap()
+                .contains(flag)
+        );
+    }
+}
