@@ -2,7 +2,7 @@
 replicas: 2
 
 image:
-  # Build it with the Dockerfile of the project and push it where your hosts can pull from.
+  # Build it with `cargo xtask dist` or the Dockerfile, and push it where your hosts can pull from.
   repository: registry.local/guestcluster/operator
   # Default: the chart's appVersion.
   tag: ""

@@ -46,15 +46,19 @@ CEL paths of the machine and of the labels that its Pod gets.
         size(term.?labelSelector.?matchExpressions.orValue([])) == 0 &&
         ['guestcluster.dev/cluster', 'guestcluster.dev/role'].all(key,
         key in term.?labelSelector.?matchLabels.orValue({})) &&
-        term.?labelSelector.?matchLabels.orValue({}).all(key, key in variables.shared &&
-        term.labelSelector.matchLabels[key] == variables.podLabels[?key].orValue('')))
+        term.?labelSelector.?matchLabels.orValue({}).all(key,
+        key == 'kubevirt.io' ? term.labelSelector.matchLabels[key] == 'virt-launcher' : (key in variables.shared &&
+        term.labelSelector.matchLabels[key] == variables.podLabels[?key].orValue(''))))
       messageExpression: >-
         variables.name + " may share a host with another control-plane machine of its cluster: write a required
         podAntiAffinity with topologyKey kubernetes.io/hostname and the matchLabels guestcluster.dev/cluster and
         guestcluster.dev/role of its own; or label it guestcluster.dev/profile: lab"
-    - expression: "!variables.controlPlane || {{ .spec }}.domain.?cpu.?dedicatedCpuPlacement.orValue(false)"
+    - expression: >-
+        !variables.controlPlane || {{ .spec }}.domain.?cpu.?dedicatedCpuPlacement.orValue(false) ||
+        variables.podLabels[?'guestcluster.dev/cpu'].orValue('') == 'shared'
       messageExpression: >-
-        variables.name + " is a control plane without CPUs of its own: write domain.cpu.dedicatedCpuPlacement: true"
+        variables.name + " is a control plane without CPUs of its own: write domain.cpu.dedicatedCpuPlacement: true,
+        or label it guestcluster.dev/cpu: shared"
     - expression: >-
         !variables.controlPlane || ['cpu', 'memory'].all(key, key in variables.requests && key in variables.limits &&
         quantity(string(variables.requests[key])).compareTo(quantity(string(variables.limits[key]))) == 0)

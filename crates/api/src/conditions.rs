@@ -259,4 +259,14 @@ reasons! {
     NotDeleting,
     /// Not known yet.
     Pending,
+    /// Warning: the installed KubeVirt is not a tested release. Reconciliation continues.
+    KubeVirtUntested,
+    /// The installed CDI cannot verify the checksum of `image.http`: upgrade it to v1.65 or later.
+    CdiUnsupported,
+    /// The image's namespace lacks the label `guestcluster.dev/shared-images=true`.
+    ImageNotShared,
+    /// The node image contains a different Kubernetes minor version than `spec.version`.
+    ImageVersionMismatch,
+    /// User-data cannot be rendered: a file's Secret or ConfigMap is missing or unlabelled, or the files are too large.
+    UserDataInvalid,
 }

@@ -40,6 +40,19 @@ pub const LEFT_ENDPOINT: &str = "guestcluster.dev/left-endpoint";
 pub const MIGRATION_RULED_OUT: &str = "guestcluster.dev/migration-ruled-out";
 /// On a namespace: it holds guest clusters and nothing else.
 pub const GUESTS_NAMESPACE: &str = "guestcluster.dev/guests";
+/// On a namespace: `true` lets every guest clone its PVCs and DataSources.
+pub const SHARED_IMAGES: &str = "guestcluster.dev/shared-images";
+/// On a Secret or ConfigMap: `true` lets the namespace's guests copy its content to their nodes.
+pub const NODE_FILES: &str = "guestcluster.dev/node-files";
+/// `shared` on VMs without dedicated CPUs. The admission policy requires it of such control planes.
+pub const CPU: &str = "guestcluster.dev/cpu";
+/// Value of [`CPU`].
+pub const CPU_SHARED: &str = "shared";
+/// KubeVirt's label for the role of a Pod. CDI copies our labels to its importer Pods, so only this
+/// one identifies a launcher Pod.
+pub const KUBEVIRT_APP: &str = "kubevirt.io";
+/// Value of [`KUBEVIRT_APP`].
+pub const KUBEVIRT_LAUNCHER: &str = "virt-launcher";
 /// `service` on VMs whose address inside the guest is that of their Service (masquerade binding).
 pub const STABLE_ADDRESS: &str = "guestcluster.dev/stable-address";
 /// Value of [`STABLE_ADDRESS`].
@@ -52,7 +65,7 @@ pub const PROFILE: &str = "guestcluster.dev/profile";
 pub const PROFILE_LAB: &str = "lab";
 /// Digest of the source that a golden disk image was imported from.
 pub const IMAGE: &str = "guestcluster.dev/image";
-/// `root` or `etcd` on a machine's disks; [`DISK_GOLDEN`] on an imported image.
+/// `root`, `etcd` or `data` on a machine's disks; [`DISK_GOLDEN`] on an imported image.
 pub const DISK: &str = "guestcluster.dev/disk";
 /// Value of [`DISK`] on an image that was imported once, and of which machines' disks are clones.
 pub const DISK_GOLDEN: &str = "golden";
@@ -62,7 +75,7 @@ pub const RETAINED: &str = "guestcluster.dev/retained";
 pub const SECRET: &str = "guestcluster.dev/secret";
 /// Values of [`SECRET`].
 pub mod secret_purpose {
-    /// A certificate authority or the service-account key pair.
+    /// A CA, the service-account key pair or the encryption key.
     pub const AUTHORITY: &str = "authority";
     /// The administrator's kubeconfig.
     pub const KUBECONFIG: &str = "kubeconfig";

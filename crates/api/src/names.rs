@@ -49,6 +49,11 @@ pub fn etcd_disk(machine: &str) -> String {
     format!("{machine}-etcd")
 }
 
+/// An extra data disk of a machine.
+pub fn data_disk(machine: &str, disk: &str) -> String {
+    format!("{machine}-data-{disk}")
+}
+
 /// Golden claim of an image source in a namespace; `digest` is the hexadecimal digest of the source.
 pub fn golden_image(digest: &str) -> String {
     format!("guest-image-{}", digest.get(..16).unwrap_or(digest))
@@ -71,6 +76,10 @@ pub mod secrets {
     /// Key pair that signs service-account tokens.
     pub fn service_account(cluster: &str) -> String {
         format!("{cluster}-sa")
+    }
+    /// Key that encrypts the guest's Secrets in etcd. Cluster API has no counterpart.
+    pub fn encryption(cluster: &str) -> String {
+        format!("{cluster}-encryption")
     }
     /// Administrator's kubeconfig, key `value`.
     pub fn kubeconfig(cluster: &str) -> String {

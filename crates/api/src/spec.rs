@@ -4,28 +4,44 @@
 //! to write instead. Defaults stand in the schema, so that a stored object says what it means and a
 //! newer operator with other defaults changes nothing for clusters that exist.
 
+#![allow(
+    dead_code,
+    reason = "`KubeSchema` copies GuestClusterSpec, and with `serde(remote)` nothing reads the copy"
+)]
+
 mod capacity;
+mod control_plane;
 mod device;
+mod disk;
+mod image;
 mod machine;
 mod maintenance;
 mod network;
+mod node;
+mod rollout;
+mod schema;
 
 use std::collections::BTreeMap;
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 pub use capacity::{CapacityPolicy, CapacityScope, CoLocation, Repair};
+pub use control_plane::{Audit, Component, ControlPlane, Oidc};
 pub use device::{Device, DeviceKind};
-pub use machine::{
-    AccessMode, Disk, Image, ImageHttp, ImagePvc, Machine, Numa, Placement, Taint, Toleration,
-};
+pub use disk::{AccessMode, DataDisk, Disk, VolumeMode};
+pub use image::{Image, ImageDataSource, ImageHttp, ImagePvc, PullMethod};
+pub use machine::{Firmware, Machine, Numa, Placement, Taint, Toleration};
 pub use maintenance::{Maintenance, Migration};
 pub use network::{Binding, Cni, Endpoint, EndpointType, GuestNetwork, MachineNetwork};
+pub use node::{KeyRef, Kubelet, NodeConfig, NodeFile, Proxy, RegistryMirror};
+pub use rollout::Rollout;
+use schema::{is_default, without_default_replicas};
 
 /// A Kubernetes cluster made of KubeVirt virtual machines.
-#[derive(CustomResource, KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[derive(CustomResource, KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[kube(
     group = "guestcluster.dev",
     version = "v1alpha1",
@@ -51,9 +67,10 @@ pub use network::{Binding, Cni, Endpoint, EndpointType, GuestNetwork, MachineNet
     .message("each worker pool needs a name of its own"))]
 #[x_kube(validation = Rule::new("self.topology != 'Converged' || self.workers.size() == 0")
     .message("topology Converged has no worker pools, since every control-plane machine is a worker too: remove workers, or write topology: Dedicated"))]
-#[x_kube(validation = Rule::new("self.profile != 'Lab' || self.controlPlane.replicas == 1")
+#[x_kube(validation = Rule::new("self.profile != 'Lab' || !has(self.controlPlane.replicas) || self.controlPlane.replicas == 1")
     .message("profile Lab has one control-plane machine: write controlPlane.replicas: 1, or profile: Production"))]
-#[serde(rename_all = "camelCase")]
+#[serde(rename_all = "camelCase", remote = "Self")]
+#[schemars(!remote, rename = "GuestClusterSpec")]
 pub struct GuestClusterSpec {
     /// Label value, quota and policy key of the owner. Default: the namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -64,14 +81,31 @@ pub struct GuestClusterSpec {
         .message("tenant cannot be changed: it is a label of every machine"))]
     pub tenant: Option<String>,
 
-    /// Kubernetes version of the guest, such as `v1.36.3`; v1.34 to v1.37 are supported.
+    /// Kubernetes version of the guest, such as `v1.36.3`; v1.31 to v1.37 are accepted.
     #[schemars(length(max = 20))]
-    #[x_kube(validation = Rule::new("self.matches('^v1[.](34|35|36|37)[.](0|[1-9][0-9]*)$')")
-        .message("version must be a supported Kubernetes release, written like v1.36.3; supported are v1.34, v1.35, v1.36 and v1.37"))]
+    #[x_kube(validation = Rule::new("self.matches('^v1[.]3[1-7][.](0|[1-9][0-9]*)$')")
+        .message("version must be a supported Kubernetes release, written like v1.36.3; v1.31 to v1.37 are accepted"))]
     pub version: String,
 
     /// Where the machines' root disks come from; imported once per namespace and cloned per machine.
     pub image: Image,
+
+    /// Registry and path from which the control-plane, kube-proxy and CoreDNS images are pulled. Default:
+    /// kubeadm's. A change replaces the control-plane machines.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(
+        length(max = 253),
+        pattern("^[a-z0-9][-a-z0-9.]*(:[0-9]+)?(/[a-z0-9][-a-z0-9._]*)*$")
+    )]
+    pub image_repository: Option<String>,
+
+    /// Operating system and kubelet settings of all machines. A change replaces them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub node: NodeConfig,
+
+    /// Once this time (RFC 3339) has passed, machines created before it are replaced in a rollout.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollout_after: Option<Time>,
 
     /// Where workloads run: `Dedicated`, on worker machines apart from the control plane; or
     /// `Converged`, on the control-plane machines, each of which keeps room for its API server and
@@ -89,6 +123,7 @@ pub struct GuestClusterSpec {
 
     /// The machines that run the guest's API servers and etcd.
     #[serde(default)]
+    #[schemars(transform = without_default_replicas)]
     pub control_plane: ControlPlane,
 
     /// Worker pools.
@@ -133,6 +168,25 @@ pub struct GuestClusterSpec {
     pub paused: bool,
 }
 
+impl Serialize for GuestClusterSpec {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Self::serialize(self, serializer)
+    }
+}
+
+/// Wraps the derived implementation to default `controlPlane.replicas` by profile.
+impl<'de> Deserialize<'de> for GuestClusterSpec {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let value = serde_json::Value::deserialize(deserializer)?;
+        let has_replicas = value.pointer("/controlPlane/replicas").is_some();
+        let mut spec = Self::deserialize(value).map_err(de::Error::custom)?;
+        if spec.profile == Profile::Lab && !has_replicas {
+            spec.control_plane.replicas = 1;
+        }
+        Ok(spec)
+    }
+}
+
 /// Where workloads run.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Topology {
@@ -153,93 +207,8 @@ pub enum Profile {
     Lab,
 }
 
-/// The machines that run the guest's API servers and etcd.
-#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
-#[serde(rename_all = "camelCase")]
-pub struct ControlPlane {
-    /// Number of control-plane machines: 1, 3 or 5, each on a host of its own.
-    #[serde(default = "three")]
-    #[x_kube(validation = Rule::new("self in [1, 3, 5]")
-        .message("replicas must be 1, 3 or 5: etcd needs an odd number of members; write 3 to survive the loss of one host, 5 for two"))]
-    pub replicas: i32,
-
-    /// Size and disks of each machine.
-    #[serde(default)]
-    pub machine: Machine,
-
-    /// Which hosts may carry them.
-    #[serde(default)]
-    pub placement: Placement,
-
-    /// How the guest's API is reached.
-    #[serde(default)]
-    pub endpoint: Endpoint,
-
-    /// How long the certificates of a machine live, in hours or minutes such as `8760h` (kubeadm's
-    /// `certificateValidityPeriod`). A machine is replaced when a third of that is left.
-    #[serde(default = "a_year")]
-    #[schemars(length(max = 10))]
-    #[x_kube(validation = Rule::new("self.matches('^[1-9][0-9]*[hm]$') && duration(self) >= duration('2m') && duration(self) <= duration('87600h')")
-        .message("certificateValidityPeriod must be hours or minutes up to ten years, written like 8760h"))]
-    pub certificate_validity_period: String,
-
-    /// Extra arguments of kube-apiserver.
-    #[serde(default)]
-    #[x_kube(validation = Rule::new("!has(self.extraArgs) || !self.extraArgs.exists(k, k in ['advertise-address', 'bind-address', 'etcd-servers', 'secure-port', 'service-cluster-ip-range'])")
-        .message("the operator sets addresses, port and ranges of the API server: leave these arguments out"))]
-    pub api_server: Component,
-    /// Extra arguments of kube-controller-manager.
-    #[serde(default)]
-    #[x_kube(validation = Rule::new("!has(self.extraArgs) || !self.extraArgs.exists(k, k in ['allocate-node-cidrs', 'cluster-cidr', 'service-cluster-ip-range'])")
-        .message("the controller manager has its ranges from spec.network: leave these arguments out"))]
-    pub controller_manager: Component,
-    /// Extra arguments of kube-scheduler.
-    #[serde(default)]
-    pub scheduler: Component,
-    /// Extra arguments of etcd.
-    #[serde(default)]
-    #[x_kube(validation = Rule::new("!has(self.extraArgs) || !self.extraArgs.exists(k, k in ['client-cert-auth', 'peer-client-cert-auth', 'listen-client-urls', 'listen-peer-urls', 'advertise-client-urls', 'initial-advertise-peer-urls', 'initial-cluster', 'initial-cluster-state', 'name', 'data-dir', 'peer-skip-client-san-verification', 'peer-client-cert-file', 'peer-client-key-file'])")
-        .message("the operator sets etcd's addresses, name, data folder and how peers know each other so that members survive a restart: leave these arguments out"))]
-    pub etcd: Component,
-
-    /// How long the drain of a machine may wait for Pods to go, in seconds; 0 waits as long as their
-    /// PodDisruptionBudgets ask.
-    #[serde(default)]
-    #[schemars(range(min = 0, max = 86_400))]
-    pub drain_timeout_seconds: i32,
-}
-
-impl Default for ControlPlane {
-    fn default() -> Self {
-        Self {
-            replicas: three(),
-            machine: Machine::default(),
-            placement: Placement::default(),
-            endpoint: Endpoint::default(),
-            certificate_validity_period: a_year(),
-            api_server: Component::default(),
-            controller_manager: Component::default(),
-            scheduler: Component::default(),
-            etcd: Component::default(),
-            drain_timeout_seconds: 0,
-        }
-    }
-}
-
-/// A component of the control plane.
-#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
-#[serde(rename_all = "camelCase")]
-pub struct Component {
-    /// Arguments by name, without leading dashes.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(extend("maxProperties" = 64))]
-    #[x_kube(validation = Rule::new("!self.exists(k, k.startsWith('-'))")
-        .message("arguments are written without leading dashes: v, not --v"))]
-    pub extra_args: BTreeMap<String, String>,
-}
-
 /// A pool of worker machines.
-#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct WorkerPool {
     /// Name of the pool, part of its machines' names.
@@ -254,6 +223,9 @@ pub struct WorkerPool {
     #[serde(default)]
     #[x_kube(validation = Rule::new("!has(self.etcdDisk)").message("workers have no etcd: remove etcdDisk"))]
     pub machine: Machine,
+    /// Node settings for this pool, merged over `spec.node`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub node: NodeConfig,
     /// Devices of its host that each machine holds. They are counted like CPUs and memory wherever
     /// room is. A machine that holds any never moves while it runs: where its host is emptied, it is
     /// shut down and starts on another host that has such devices free. A change replaces the
@@ -293,38 +265,9 @@ pub struct WorkerPool {
     pub drain_timeout_seconds: i32,
 }
 
-/// How far a pool may stray from its size while its machines are replaced.
-#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
-#[x_kube(validation = Rule::new("self.maxSurge + self.maxUnavailable >= 1")
-    .message("a rollout that may neither add a machine nor miss one replaces none: write maxSurge: 1, or maxUnavailable: 1 where no host has room for one more"))]
-#[serde(rename_all = "camelCase")]
-pub struct Rollout {
-    /// Machines that there may be beyond `replicas`.
-    #[serde(default = "one")]
-    #[schemars(range(min = 0, max = 500))]
-    pub max_surge: i32,
-    /// Machines that may be missing from `replicas`.
-    #[serde(default)]
-    #[schemars(range(min = 0, max = 500))]
-    pub max_unavailable: i32,
-}
-
-impl Default for Rollout {
-    fn default() -> Self {
-        Self {
-            max_surge: one(),
-            max_unavailable: 0,
-        }
-    }
-}
-
 /// The longest that a label's value may be. Without a limit, a rule over all values counts as too dear.
 fn label_value() -> serde_json::Value {
     serde_json::json!({ "type": "string", "maxLength": 63 })
-}
-
-const fn one() -> i32 {
-    1
 }
 
 /// What is applied into the guest and kept there.
@@ -334,6 +277,10 @@ pub struct Addons {
     /// The guest's pod network: `Flannel` (VXLAN), or `None` to bring your own.
     #[serde(default)]
     pub cni: Cni,
+    /// A copy of flannel's image in a registry of your own. A change is applied in place.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 500), pattern("^[-A-Za-z0-9._:/@]+$"))]
+    pub flannel_image: Option<String>,
 }
 
 /// What deletion may do.
@@ -356,12 +303,4 @@ pub enum DiskPolicy {
     Delete,
     /// Their claims stay, labelled, without an owner.
     Retain,
-}
-
-fn a_year() -> String {
-    "8760h".to_owned()
-}
-
-const fn three() -> i32 {
-    3
 }

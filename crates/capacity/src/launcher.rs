@@ -15,8 +15,8 @@ const PROCESSES: Quantity = mebibytes(25 + 100 + 25 + 40 + 30);
 const VCPU: Quantity = mebibytes(8);
 /// For the I/O thread, of which there is always one.
 const IO_THREAD: Quantity = mebibytes(8);
-/// For a machine with pinned CPUs, so that its hard limit is not met by chance.
-const PINNED: Quantity = mebibytes(100);
+/// For a Guaranteed Pod, so that its hard limit is not met by chance.
+const GUARANTEED: Quantity = mebibytes(100);
 /// Flash of the firmware on arm64.
 const ARM64: Quantity = mebibytes(128);
 /// For devices of the host, however many: the guest's memory is mapped for them as a whole.
@@ -26,12 +26,14 @@ const PAGE_TABLE_SHARE: u64 = 512;
 /// Container `guest-console-log`, at its limits, which are its requests in a Pod of a pinned
 /// machine.
 const CONSOLE_LOG: (Quantity, Quantity) = (Quantity::from_milli(15), Quantity::units(60_000_000));
+/// The same container in a Burstable Pod.
+const BURSTABLE_CONSOLE_LOG: (Quantity, Quantity) =
+    (Quantity::from_milli(5), Quantity::units(35_000_000));
 /// What KubeVirt adds for its own files.
 const EPHEMERAL: Quantity = Quantity::units(50_000_000);
 
-/// A machine as its launcher Pod sees it: pinned CPUs; memory of the guest stated as request and
-/// limit too, which makes the Pod Guaranteed; no graphics, no container disk, and no probe that runs a
-/// command.
+/// A machine as its launcher Pod sees it: Guaranteed unless its CPUs are overcommitted; no graphics, no
+/// container disk, and no probe that runs a command.
 ///
 /// Disks from claims, the cloud-init volume and probes over the network add no container and no
 /// memory.
@@ -52,8 +54,10 @@ const EPHEMERAL: Quantity = Quantity::units(50_000_000);
 ///   Pods run out long before.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Launcher {
-    /// vCPUs, each on a CPU of its own.
+    /// vCPUs.
     pub cpus: u64,
+    /// The CPU request, if it is less than `cpus`. The Pod is then Burstable.
+    pub overcommitted_cpu: Option<Quantity>,
     /// Memory of the guest, in bytes.
     pub memory: Quantity,
     /// One more CPU for QEMU's own threads.
@@ -73,6 +77,7 @@ impl Launcher {
     pub const fn new(cpus: u64, memory: Quantity) -> Self {
         Self {
             cpus,
+            overcommitted_cpu: None,
             memory,
             isolate_emulator_thread: false,
             hugepages: None,
@@ -84,7 +89,11 @@ impl Launcher {
 
     /// What the Pod requests.
     pub fn requests(&self) -> Requests {
-        let mut cpu = Quantity::units(self.cpus + u64::from(self.isolate_emulator_thread));
+        let whole = Quantity::units(self.cpus + u64::from(self.isolate_emulator_thread));
+        let (mut cpu, console_log) = match self.overcommitted_cpu {
+            Some(cpu) => (cpu, BURSTABLE_CONSOLE_LOG),
+            None => (whole, CONSOLE_LOG),
+        };
         let mut memory = self.memory_overhead();
         let mut requests = self.devices.clone();
         match &self.hugepages {
@@ -92,8 +101,8 @@ impl Launcher {
             None => memory += self.memory,
         }
         if self.console_log {
-            cpu += CONSOLE_LOG.0;
-            memory += CONSOLE_LOG.1;
+            cpu += console_log.0;
+            memory += console_log.1;
         }
         requests
             .with(CPU, cpu)
@@ -105,7 +114,10 @@ impl Launcher {
     /// Memory that KubeVirt adds to the guest's own in the Pod's main container, in bytes.
     pub fn memory_overhead(&self) -> Quantity {
         let mut overhead = self.page_tables() + PROCESSES + VCPU * self.cpus.max(1);
-        overhead += IO_THREAD + PINNED;
+        overhead += IO_THREAD;
+        if self.overcommitted_cpu.is_none() {
+            overhead += GUARANTEED;
+        }
         if self.arm64 {
             overhead += ARM64;
         }

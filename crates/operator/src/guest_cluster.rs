@@ -9,6 +9,7 @@
 //! - What a cluster of that name left behind outside its namespace goes once that cluster is gone.
 
 mod execute;
+mod node_files;
 mod observe;
 mod report;
 mod strays;

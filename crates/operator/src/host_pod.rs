@@ -3,11 +3,12 @@
 
 use std::collections::BTreeMap;
 
+use guestcluster_api::labels;
 use guestcluster_capacity::{InitContainer, NotAQuantity, PodShape, Requests};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use kube::Resource;
 use kube::api::ObjectMeta;
+use kube::{Resource, ResourceExt};
 use serde::Deserialize;
 
 use crate::stores::slim;
@@ -33,14 +34,22 @@ pub struct HostPod {
     pub requests: Requests,
 }
 
-/// Takes from a Pod's metadata all but its name and labels of ours.
+/// Takes from a Pod's metadata all but its name and labels of ours. Only a launcher Pod keeps those,
+/// so that no importer Pod counts as a machine.
 pub fn slim_pod(pod: &mut HostPod) {
+    let is_launcher = pod
+        .labels()
+        .get(labels::KUBEVIRT_APP)
+        .is_some_and(|app| app == labels::KUBEVIRT_LAUNCHER);
     slim(pod);
     let meta = &mut pod.metadata;
     meta.uid = None;
     meta.annotations = None;
     meta.creation_timestamp = None;
-    meta.labels = meta.labels.take().filter(|labels| !labels.is_empty());
+    meta.labels = meta
+        .labels
+        .take()
+        .filter(|labels| is_launcher && !labels.is_empty());
 }
 
 type Amounts = BTreeMap<String, Quantity>;

@@ -25,6 +25,12 @@ pub struct Memory {
     pub taken: BTreeMap<String, (String, Instant)>,
     /// Authorities' Secrets as last read: version, and what is wrong with it.
     pub authorities: BTreeMap<String, (String, Option<String>)>,
+    /// Golden images that the API server rejected: why, and when.
+    pub rejected_images: BTreeMap<String, (String, Instant)>,
+    /// Why user-data cannot be rendered, by pool.
+    pub user_data_errors: BTreeMap<String, String>,
+    /// For which generation of the spec that was checked, and when.
+    pub user_data_checked: Option<(i64, Instant)>,
     /// Consoles by machine.
     pub consoles: BTreeMap<String, Console>,
     /// Certificates of machines, and when they were asked for.

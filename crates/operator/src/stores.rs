@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use guestcluster_api::{GuestCluster, HostMaintenance, labels};
-use guestcluster_foreign::cdi::DataVolume;
+use guestcluster_foreign::cdi::{Cdi, DataVolume, StorageProfile};
 use guestcluster_foreign::core::{HostNode, LauncherPod, SlimService, SlimVolume};
 use guestcluster_foreign::kubevirt::{
     KubeVirt, MigrationPolicy, VirtualMachine, VirtualMachineInstance,
@@ -65,6 +65,10 @@ pub struct Stores {
     pub namespaces: Store<PartialObjectMeta<Namespace>>,
     /// The KubeVirt installation.
     pub kubevirts: Store<KubeVirt>,
+    /// The CDI installation.
+    pub cdis: Store<Cdi>,
+    /// CDI's defaults for each StorageClass.
+    pub storage_profiles: Store<StorageProfile>,
 }
 
 impl Stores {

@@ -10,9 +10,9 @@
 //! | PersistentVolume | its claim and hosts alone, of everybody | the cluster of its claim |
 //! | PersistentVolumeClaim, Secret | metadata, of clusters | its cluster |
 //! | Service, EndpointSlice | slim, of clusters | its cluster |
-//! | Pod | slim, of clusters | its cluster, and maintenances |
+//! | launcher Pod | slim, of clusters | its cluster, and maintenances |
 //! | Pod on a host | its requests alone, of everybody | the forecast, and whom it has news for |
-//! | Node, StorageClass, ServiceCIDR, KubeVirt | slim | all clusters, those that wait for something first; a Node: maintenances too |
+//! | Node, StorageClass, StorageProfile, ServiceCIDR, KubeVirt, CDI | slim | all clusters, those that wait for something first; a Node: maintenances too |
 //! | Namespace | metadata | clusters in it |
 
 mod triggers;
@@ -220,7 +220,7 @@ impl Line<'_> {
             secrets: self.owned(Triggers::child, true),
             services: self.owned(Triggers::child, true),
             slices: self.owned(Triggers::child, true),
-            launchers: self.owned::<LauncherPod>(Triggers::launcher, true),
+            launchers: self.launchers(),
             host_pods: self.host_pods(),
             hosts: self.hosts(),
             storage_classes: self.surroundings(true),
@@ -229,6 +229,8 @@ impl Line<'_> {
                 triggers.namespace(namespace);
             }),
             kubevirts: self.surroundings::<KubeVirt>(installed.kubevirt),
+            cdis: self.surroundings(false),
+            storage_profiles: self.surroundings(installed.cdi),
         }
     }
 
@@ -242,6 +244,20 @@ impl Line<'_> {
             .indexed_by(labels::CLUSTER_UID)
             .slim(slim);
         self.put_up(watch, gates, wake)
+    }
+
+    fn launchers(&mut self) -> Store<LauncherPod> {
+        let selector = format!(
+            "{},{}={}",
+            labels::CLUSTER,
+            labels::KUBEVIRT_APP,
+            labels::KUBEVIRT_LAUNCHER
+        );
+        let watch = Watch::new(self.all())
+            .labels(&selector)
+            .indexed_by(labels::CLUSTER_UID)
+            .slim(slim);
+        self.put_up(watch, true, Triggers::launcher)
     }
 
     /// Disks, and golden images, which belong to no cluster.

@@ -11,7 +11,9 @@ pub struct Requirements {
     pub node_selector: BTreeMap<String, String>,
     /// Taints that it bears.
     pub tolerations: Vec<Toleration>,
-    /// Whole CPUs, pinned; looked at by [`refusal`] alone, since a launcher Pod requests as many.
+    /// CPUs are not pinned, so the host needs no CPU manager.
+    pub shared_cpu: bool,
+    /// Requested CPUs; looked at by [`refusal`] alone, since a launcher Pod requests as many.
     pub cpu: Quantity,
     /// Memory in bytes, without what huge pages hold; looked at by [`refusal`] alone.
     pub memory: Quantity,
@@ -109,9 +111,17 @@ fn needed(resource: &str, quantity: Quantity) -> String {
     amount(resource, quantity, Rounding::Up)
 }
 
-/// Labels that KubeVirt gives to hosts which run VMs with pinned CPUs. The second came with v1.8;
-/// older releases write `cpumanager`, which newer ones write as well.
-const KUBEVIRT_LABELS: [&str; 2] = ["kubevirt.io/schedulable", "cpumanager"];
+/// KubeVirt's label on hosts that run VMs.
+const SCHEDULABLE: &str = "kubevirt.io/schedulable";
+/// KubeVirt's label on hosts that can pin CPUs.
+const CPU_MANAGER: &str = "cpumanager";
+
+impl Refusal {
+    /// Whether the host lacks the CPU manager that dedicated CPUs need.
+    pub fn is_missing_cpu_manager(&self) -> bool {
+        *self == Self::NotForVms(CPU_MANAGER)
+    }
+}
 
 /// The taint as which the scheduler treats a cordon (`NodeUnschedulable`).
 const CORDON: (&str, &str) = ("node.kubernetes.io/unschedulable", "NoSchedule");
@@ -150,8 +160,11 @@ pub(crate) fn unsuitable(host: &Host, needs: &Requirements) -> Option<Refusal> {
         return Some(Refusal::Cordoned);
     }
     let is_true = |label: &str| host.labels.get(label).is_some_and(|value| value == "true");
-    if let Some(label) = KUBEVIRT_LABELS.into_iter().find(|label| !is_true(label)) {
-        return Some(Refusal::NotForVms(label));
+    if !is_true(SCHEDULABLE) {
+        return Some(Refusal::NotForVms(SCHEDULABLE));
+    }
+    if !needs.shared_cpu && !is_true(CPU_MANAGER) {
+        return Some(Refusal::NotForVms(CPU_MANAGER));
     }
     if let Some((key, value)) = needs
         .node_selector

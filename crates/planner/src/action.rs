@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 
 use crate::departure::Departure;
 use crate::observed::{GuestPod, Launcher};
+use crate::wanted::Wanted;
 
 /// What to do now, what holds back more, and when to look again.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -152,16 +153,27 @@ pub enum Authority {
     FrontProxy,
     /// Service-account token signing keys.
     ServiceAccount,
+    /// The key for encryption at rest.
+    EncryptionKey,
 }
 
 impl Authority {
-    /// All four.
+    /// The four that every guest has.
     pub const ALL: [Self; 4] = [
         Self::Kubernetes,
         Self::Etcd,
         Self::FrontProxy,
         Self::ServiceAccount,
     ];
+
+    /// Those that this guest needs.
+    pub fn required(wanted: &Wanted) -> impl Iterator<Item = Self> {
+        let key = wanted
+            .control_plane
+            .encryption_at_rest
+            .then_some(Self::EncryptionKey);
+        Self::ALL.into_iter().chain(key)
+    }
 
     /// Name of its Secret.
     pub fn secret(self, cluster: &str) -> String {
@@ -171,6 +183,7 @@ impl Authority {
             Self::Etcd => secrets::etcd(cluster),
             Self::FrontProxy => secrets::proxy(cluster),
             Self::ServiceAccount => secrets::service_account(cluster),
+            Self::EncryptionKey => secrets::encryption(cluster),
         }
     }
 }

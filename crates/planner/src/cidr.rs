@@ -4,6 +4,8 @@ use std::fmt;
 use std::net::Ipv4Addr;
 use std::str::FromStr;
 
+use ipnet::Ipv4Net;
+
 /// An IPv4 range such as `10.200.0.0/16`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Cidr {
@@ -17,6 +19,19 @@ pub struct Cidr {
 pub struct NotACidr(String);
 
 impl Cidr {
+    /// The fewest CIDRs that cover exactly the same addresses, sorted.
+    pub fn aggregate(cidrs: impl IntoIterator<Item = Self>) -> Vec<Self> {
+        let nets = cidrs
+            .into_iter()
+            .filter_map(|cidr| Ipv4Net::new(cidr.first.into(), cidr.prefix).ok());
+        let nets = Ipv4Net::aggregate(&nets.collect()).into_iter();
+        nets.map(|net| Self {
+            first: net.network().into(),
+            prefix: net.prefix_len(),
+        })
+        .collect()
+    }
+
     /// Whether the two share an address.
     pub fn overlaps(self, other: Self) -> bool {
         let mask = mask(self.prefix.min(other.prefix));

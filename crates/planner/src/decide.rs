@@ -13,6 +13,7 @@ mod policy;
 mod replace;
 pub(crate) mod rollout;
 mod room;
+mod storage;
 
 use std::collections::BTreeMap;
 
@@ -26,8 +27,10 @@ use crate::observed::Observed;
 use crate::ordinals::Ordinals;
 use crate::wanted::Wanted;
 
-pub(crate) use acceptance::parts;
-pub use acceptance::{Objection, host_refusals, objection};
+pub use acceptance::{
+    Objection, TESTED_KUBEVIRT, cdi_ignores_checksums, host_refusals, minor_release, objection,
+};
+pub(crate) use acceptance::{parts, warning};
 pub(crate) use deletion::remaining;
 pub(crate) use depart::{CALM, MIGRATION_LIMIT, WAITS, repairs};
 
@@ -75,7 +78,7 @@ const STEPS: &[(&str, Step)] = &[
     ("depart", depart::step),
     ("acceptance", acceptance::step),
     ("authorities", foundation::authorities),
-    ("image", foundation::image),
+    ("image", storage::images),
     ("policy", policy::step),
     ("endpoint", foundation::endpoint),
     ("kubeconfig", foundation::kubeconfig),
@@ -163,6 +166,13 @@ impl Draft {
             message,
             needs_person: false,
         });
+    }
+
+    /// Adds a hold that several machines may run into.
+    pub(crate) fn hold_once(&mut self, hold: Hold) {
+        if !self.plan.holds.contains(&hold) {
+            self.plan.holds.push(hold);
+        }
     }
 
     pub(crate) fn hold_for_person(&mut self, reason: Reason, message: impl Into<String>) {

@@ -85,6 +85,8 @@ pub struct MachineView<'a> {
     pub service: Option<&'a Service>,
     /// Its root disk.
     pub root_disk: Option<&'a Disk>,
+    /// All its disks, by name.
+    pub disks: Vec<(&'a str, &'a Disk)>,
     /// Its VM.
     pub vm: Option<&'a Vm>,
     /// Its instance.
@@ -109,6 +111,9 @@ pub struct MachineView<'a> {
     pub waits_for_host: bool,
     /// It cannot reach the guest's API, however well it is: nobody gets through at the endpoint.
     pub is_cut_off: bool,
+    /// The guest is not initialised, and this outdated machine has not begun its bootstrap. No rollout
+    /// would replace it, because a rollout needs a guest that answers.
+    pub never_started: bool,
 }
 
 /// How long a machine that came back before it joined may keep silent. Its console usually tells
@@ -173,13 +178,30 @@ impl MachineView<'_> {
         if self.is_given_up() {
             return true;
         }
-        let over = match console::read(&self.console.join("\n")) {
+        let over = match self.boot() {
             Boot::Failed { .. } => true,
             Boot::Silent if self.has_restarted() => self.boot_age > SILENCE,
             Boot::Silent | Boot::Running { .. } => self.boot_age > BOOT,
             Boot::Succeeded | Boot::Restarted => false,
         };
-        self.is_outside() && (over || self.has_lost_disk())
+        self.is_outside() && (over || self.never_started || self.has_lost_disk())
+    }
+
+    /// The state of the bootstrap, according to the console.
+    pub fn boot(&self) -> Boot {
+        console::read(&self.console.join("\n"))
+    }
+
+    /// Warnings, and as many of the last lines as fit into a condition. The error comes last.
+    fn console_tail(&self) -> String {
+        const MAX_BYTES: usize = 1500;
+        let mut remaining: usize = self.console.iter().map(String::len).sum();
+        let kept = self.console.iter().filter(|line| {
+            let fits = remaining <= MAX_BYTES;
+            remaining -= line.len();
+            fits || console::warning(line).is_some()
+        });
+        kept.cloned().collect::<Vec<_>>().join("\n")
     }
 
     /// It runs as another instance than the one in which it first booted.
@@ -308,18 +330,23 @@ impl MachineView<'_> {
     /// What keeps it from serving: the last words of its console, or KubeVirt's.
     pub fn trouble(&self) -> Option<String> {
         if self.boot_failed() && !self.console.is_empty() {
-            return Some(self.console.join("\n"));
+            return Some(self.console_tail());
         }
-        let disk = self
-            .root_disk
-            .filter(|disk| disk.phase.as_deref() != Some("Succeeded"));
+        if self.never_started {
+            return Some("the spec changed before it started".to_owned());
+        }
+        let mut pending = self.disks.iter().filter(|(_, disk)| !disk.is_populated());
+        let disk = pending.find_map(|(name, disk)| {
+            Some(format!("DataVolume {name}: {}", disk.message.as_ref()?))
+        });
         let word = self.vm.and_then(|vm| vm.printable_status.as_deref());
         self.vm
             .and_then(|vm| vm.failure.as_deref())
-            .or_else(|| disk.and_then(|disk| disk.message.as_deref()))
+            .or(disk.as_deref())
             .or_else(|| self.instance.and_then(|i| i.unschedulable.as_deref()))
             .or_else(|| word.filter(|word| TROUBLE.contains(word)))
             .or_else(|| self.node.and_then(|node| node.trouble.as_deref()))
+            .or_else(|| self.console.iter().find_map(|line| console::warning(line)))
             .map(str::to_owned)
     }
 

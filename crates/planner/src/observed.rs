@@ -53,7 +53,7 @@ pub struct Observed {
     pub services: BTreeMap<String, Service>,
     /// EndpointSlices of this cluster, by name.
     pub slices: BTreeMap<String, Slice>,
-    /// DataVolumes of this cluster, and the golden image, by name.
+    /// DataVolumes of this cluster, and its golden images, by name.
     pub disks: BTreeMap<String, Disk>,
     /// Claims of this cluster, by name.
     pub claims: BTreeMap<String, Meta>,
@@ -70,9 +70,13 @@ pub struct Observed {
     pub migration_policies: Option<BTreeMap<String, MigrationPolicy>>,
     /// Names that our next objects need and that others hold, with what holds them.
     pub taken: BTreeMap<String, String>,
+    /// Why the API server rejected a golden image's DataVolume, by name.
+    pub rejected_images: BTreeMap<String, String>,
+    /// Why user-data cannot be rendered, by pool.
+    pub user_data_errors: BTreeMap<String, String>,
     /// Machines of former clusters of this name whose disks were kept.
     pub retained: BTreeSet<String>,
-    /// Other clusters of the namespace use the golden image too.
+    /// Other clusters of the namespace use one of the golden images. They delete the rest as stale.
     pub image_shared: bool,
     /// Golden images of the namespace that no cluster's specification names any more.
     pub stale_images: BTreeMap<String, Meta>,
@@ -151,6 +155,12 @@ pub struct Infra {
     pub service_ranges: Vec<Cidr>,
     /// Installed KubeVirt release; `None` if there is none.
     pub kubevirt: Option<String>,
+    /// Installed CDI release, if known.
+    pub cdi: Option<String>,
+    /// The namespace that `spec.image` names is labelled as a source of shared images.
+    pub image_namespace_shared: bool,
+    /// The volume modes for which CDI knows an access mode, by StorageClass.
+    pub storage_profiles: BTreeMap<String, BTreeSet<String>>,
     /// StorageClasses by name.
     pub storage_classes: BTreeSet<String>,
     /// The default StorageClass.
@@ -231,10 +241,17 @@ pub struct Disk {
     pub meta: Meta,
     /// `Succeeded` when the claim holds its data.
     pub phase: Option<String>,
-    /// What the importer complains of.
+    /// CDI's error, or else its progress.
     pub message: Option<String>,
     /// Digest of the template that its machine was made from.
     pub template_hash: Option<String>,
+}
+
+impl Disk {
+    /// The PVC holds its data.
+    pub fn is_populated(&self) -> bool {
+        self.phase.as_deref() == Some("Succeeded")
+    }
 }
 
 /// A PersistentVolume.

@@ -107,6 +107,13 @@ pub const RULES: &[Rule] = &[
         "clone disks from the golden image",
     ),
     rule(
+        "cdi.kubevirt.io",
+        &["cdis", "storageprofiles"],
+        WATCH,
+        "the installed CDI release, and StorageClasses without a default access mode",
+    ),
+    rule("", &["configmaps"], &["get"], "content of node files"),
+    rule(
         "",
         &["persistentvolumeclaims"],
         &["get", "list", "watch", "patch"],

@@ -3,17 +3,24 @@
 
 mod disk;
 mod flannel;
+mod hash;
+mod image;
 mod machine;
 mod migration;
+mod node;
 mod service;
 
-pub use disk::{etcd_disk, golden, golden_name, retained_labels, root_disk};
+pub use disk::{etcd_disk, machine_disks, retained_labels, root_disk};
 pub use flannel::{cni_digest, flannel};
-pub use machine::{configuration_digest, firmware_uuid, template_hash, vm};
+pub use hash::{configuration_digest, template_hash};
+pub use image::{golden, golden_for, golden_name, golden_name_for, golden_names};
+pub(crate) use image::{legacy_golden_name, local_pvc};
+pub use machine::{firmware_uuid, vm};
 pub use migration::{
     can_migrate, migration, migration_name, migration_policy, migration_policy_digest,
     passes_within,
 };
+pub use node::{bootstrap_options, node_file};
 pub use service::{
     address_service, address_slice, endpoint_digest, endpoint_service, former_address_service,
     former_endpoint_service,

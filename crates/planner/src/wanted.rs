@@ -1,18 +1,15 @@
 //! From what a user wrote to what it means: names, numbers and ranges that cannot be wrong.
 
 mod pool;
+mod validation;
 
-use std::collections::BTreeSet;
-use std::net::IpAddr;
-
+use guestcluster_api::GuestCluster;
 use guestcluster_api::labels::{self, Role};
 use guestcluster_api::names;
 use guestcluster_api::spec::{
     Binding, CapacityPolicy, CapacityScope, Cni, CoLocation, ControlPlane, DiskPolicy, Endpoint,
     GuestNetwork, Image, Profile, Topology,
 };
-use guestcluster_api::{GuestCluster, GuestClusterSpec};
-use guestcluster_bootstrap::{argument, is_domain};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::cidr::Cidr;
@@ -52,6 +49,12 @@ pub struct Wanted {
     pub version: String,
     /// Source of the root disks.
     pub image: Image,
+    /// kubeadm's `imageRepository`.
+    pub image_repository: Option<String>,
+    /// Replaces flannel's default image.
+    pub flannel_image: Option<String>,
+    /// Machines created before this time are replaced once it has passed.
+    pub rollout_after: Option<Timestamp>,
     /// Where workloads run.
     pub topology: Topology,
     /// What the guest is for.
@@ -145,9 +148,7 @@ impl Wanted {
             ));
             SignedDuration::ZERO
         });
-        check_names(&spec.control_plane.endpoint, &mut errors);
-        check_shape(spec, &mut errors);
-        check_arguments(&spec.control_plane, &mut errors);
+        validation::check(spec, &mut errors);
         let pools = pool::pools(spec, &mut errors);
         let identity = identity(cluster);
         if identity.name.len() > names::MAX_CLUSTER || identity.name.contains('.') {
@@ -165,6 +166,9 @@ impl Wanted {
             identity,
             version: spec.version.clone(),
             image: spec.image.clone(),
+            image_repository: spec.image_repository.clone(),
+            flannel_image: spec.addons.flannel_image.clone(),
+            rollout_after: spec.rollout_after.as_ref().map(|time| time.0),
             topology: spec.topology,
             profile: spec.profile,
             control_plane: spec.control_plane.clone(),
@@ -207,6 +211,14 @@ impl Wanted {
         &self.control_plane.endpoint
     }
 
+    /// Identifies the images that kube-proxy and CoreDNS should run: `[repository:]version`.
+    pub fn addons_revision(&self) -> String {
+        match &self.image_repository {
+            Some(repository) => format!("{repository}:{}", self.version),
+            None => self.version.clone(),
+        }
+    }
+
     /// Control-plane machines wanted.
     pub fn control_plane_size(&self) -> u32 {
         self.pool(names::CONTROL_PLANE_POOL)
@@ -237,72 +249,5 @@ fn identity(cluster: &GuestCluster) -> Identity {
             .flatten()
             .any(|f| f == labels::FINALIZER),
         created: meta.creation_timestamp.as_ref().map(|time| time.0),
-    }
-}
-
-/// A name that kubeadm would leave out of certificates would have machines replaced without end.
-fn check_names(endpoint: &Endpoint, errors: &mut Vec<String>) {
-    let names = endpoint.cert_sans.iter().map(|name| ("certSANs", name));
-    let host = endpoint.host.iter().map(|name| ("host", name));
-    for (field, name) in host.chain(names) {
-        let rest = name.strip_prefix("*.").unwrap_or(name);
-        let is_name = is_domain(rest) && rest.contains(|c: char| c.is_ascii_lowercase());
-        if !is_name && name.parse::<IpAddr>().is_err() {
-            errors.push(format!(
-                "spec.controlPlane.endpoint.{field}: {name:?} is neither an IP address nor a DNS name"
-            ));
-        }
-    }
-}
-
-/// One argument that no component takes would keep every machine from being made.
-fn check_arguments(control_plane: &ControlPlane, errors: &mut Vec<String>) {
-    let components = [
-        ("apiServer", &control_plane.api_server),
-        ("controllerManager", &control_plane.controller_manager),
-        ("scheduler", &control_plane.scheduler),
-        ("etcd", &control_plane.etcd),
-    ];
-    for (component, given) in components {
-        let checked = given
-            .extra_args
-            .iter()
-            .map(|(name, value)| argument(name, value));
-        let path = format!("spec.controlPlane.{component}.extraArgs");
-        errors.extend(checked.filter_map(|one| Some(format!("{path}: {}", one.err()?))));
-    }
-}
-
-/// Which machines there may be beside each other.
-fn check_shape(spec: &GuestClusterSpec, errors: &mut Vec<String>) {
-    let mut refuse = |is_wrong: bool, sentence: &str| {
-        if is_wrong {
-            errors.push(sentence.to_owned());
-        }
-    };
-    let replicas = spec.control_plane.replicas;
-    refuse(
-        ![1, 3, 5].contains(&replicas),
-        "spec.controlPlane.replicas: must be 1, 3 or 5",
-    );
-    refuse(
-        spec.profile == Profile::Lab && replicas != 1,
-        "spec.controlPlane.replicas: profile Lab has one machine: write 1",
-    );
-    refuse(
-        spec.topology == Topology::Converged && !spec.workers.is_empty(),
-        "spec.workers: topology Converged has no worker pools: remove them",
-    );
-    for pool in &spec.workers {
-        let names = pool.devices.iter().map(|one| &one.device_name);
-        let names: BTreeSet<_> = names.collect();
-        let counted = pool.devices.iter().all(|one| (1..=16).contains(&one.count));
-        refuse(
-            names.len() < pool.devices.len() || !counted,
-            &format!(
-                "spec.workers[{}].devices: write each device once, with a count from 1 to 16",
-                pool.name
-            ),
-        );
     }
 }

@@ -33,7 +33,7 @@ fn rich() -> ClusterBuilder {
         machine.etcd_disk = Some(Disk {
             size: "10Gi".to_owned(),
             storage_class_name: Some("fast".to_owned()),
-            access_mode: None,
+            ..Disk::default()
         });
         let worker = &mut spec.workers[0];
         worker.machine.hugepages = Some("1Gi".to_owned());
@@ -242,7 +242,10 @@ fn a_machine_that_can_live_migrate() {
         let modes = &disk.body["spec"]["storage"]["accessModes"];
         assert_eq!(*modes, json!(["ReadWriteMany"]));
     }
-    assert_eq!(render::golden(&migratable), render::golden(&plain));
+    assert_ne!(
+        render::golden_name(&migratable),
+        render::golden_name(&plain)
+    );
     let hash = |wanted: &Wanted| render::template_hash(wanted, pool(wanted, "general"));
     assert_ne!(hash(&migratable), hash(&plain));
 }
@@ -283,6 +286,7 @@ fn a_claim_of_the_users_own_is_cloned_as_it_is() {
         spec.image.registry = None;
         spec.image.pvc = Some(ImagePvc {
             name: "my-image".to_owned(),
+            namespace: None,
         });
     });
     let wanted = wanted(&own.build());

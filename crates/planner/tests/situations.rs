@@ -9,6 +9,10 @@ mod deletion;
 mod devices;
 #[path = "situations/growth.rs"]
 mod growth;
+#[path = "situations/images.rs"]
+mod images;
+#[path = "situations/infrastructure.rs"]
+mod infrastructure;
 #[path = "situations/limits.rs"]
 mod limits;
 #[path = "situations/refusals.rs"]
@@ -17,6 +21,10 @@ mod refusals;
 mod restraint;
 #[path = "situations/room.rs"]
 mod room;
+#[path = "situations/settings.rs"]
+mod settings;
+#[path = "support/spec.rs"]
+mod spec;
 #[path = "situations/storage.rs"]
 mod storage;
 #[path = "situations/strangers.rs"]

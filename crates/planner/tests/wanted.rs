@@ -157,6 +157,7 @@ fn a_rollout_adds_one_machine_and_a_drain_waits_unless_it_is_said_otherwise() {
         spec.workers[0].rollout = Rollout {
             max_surge: 0,
             max_unavailable: 2,
+            ..Rollout::default()
         };
         spec.workers[0].drain_timeout_seconds = 300;
     });

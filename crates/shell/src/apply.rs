@@ -46,6 +46,7 @@ pub type Result<T> = std::result::Result<T, Error>;
 pub struct Writer {
     manager: &'static str,
     timeout: Duration,
+    strict: bool,
 }
 
 /// What a create-only call found.
@@ -91,7 +92,20 @@ pub struct Target<'a> {
 impl Writer {
     /// A writer for a field manager. `timeout` bounds each single call.
     pub fn new(manager: &'static str, timeout: Duration) -> Self {
-        Self { manager, timeout }
+        Self {
+            manager,
+            timeout,
+            strict: false,
+        }
+    }
+
+    /// A writer whose creates fail on fields that the server does not know, instead of dropping them.
+    #[must_use]
+    pub fn strict(&self) -> Self {
+        Self {
+            strict: true,
+            ..self.clone()
+        }
     }
 
     /// The longest that one call can take.
@@ -248,9 +262,14 @@ impl Writer {
             ..PostParams::default()
         };
         let bytes = serde_json::to_vec(body).map_err(kube::Error::SerdeError)?;
-        let request = Request::new(api.resource_url())
+        let mut request = Request::new(api.resource_url())
             .create(&params, bytes)
             .map_err(kube::Error::BuildRequest)?;
+        if self.strict {
+            // kube's `PostParams` has no field validation.
+            let uri = format!("{}&fieldValidation=Strict", request.uri()).parse::<http::Uri>();
+            *request.uri_mut() = uri.map_err(|error| kube::Error::HttpError(error.into()))?;
+        }
         api.clone().into_client().request(request).await
     }
 }

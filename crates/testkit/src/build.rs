@@ -1,11 +1,7 @@
 //! Builders: a cluster's specification and an infrastructure cluster, in domain words.
 
-use std::collections::BTreeMap;
-
 use guestcluster_api::spec::{
-    AccessMode, Addons, Binding, CapacityPolicy, CapacityScope, Cni, Component, ControlPlane,
-    Deletion, DiskPolicy, Endpoint, EndpointType, GuestNetwork, Image, Machine, Maintenance,
-    Placement, Profile, Repair, Rollout, Topology, WorkerPool,
+    AccessMode, Binding, Cni, ControlPlane, DiskPolicy, EndpointType, Image, WorkerPool,
 };
 use guestcluster_api::{GuestCluster, GuestClusterSpec, labels};
 use guestcluster_planner::observed::{Host, Infra, Quantity};
@@ -20,7 +16,6 @@ pub fn start() -> Timestamp {
 /// A GuestCluster in namespace `tenant-a` with one control-plane machine and no worker.
 pub fn cluster(name: &str) -> ClusterBuilder {
     let spec = GuestClusterSpec {
-        tenant: None,
         version: "v1.36.3".to_owned(),
         image: Image {
             registry: Some(format!(
@@ -29,29 +24,11 @@ pub fn cluster(name: &str) -> ClusterBuilder {
             )),
             ..Image::default()
         },
-        topology: Topology::default(),
-        profile: Profile::default(),
         control_plane: ControlPlane {
             replicas: 1,
-            machine: Machine::default(),
-            placement: Placement::default(),
-            endpoint: Endpoint::default(),
-            certificate_validity_period: "8760h".to_owned(),
-            api_server: Component::default(),
-            controller_manager: Component::default(),
-            scheduler: Component::default(),
-            etcd: Component::default(),
-            drain_timeout_seconds: 0,
+            ..ControlPlane::default()
         },
-        workers: Vec::new(),
-        network: GuestNetwork::default(),
-        addons: Addons::default(),
-        deletion: Deletion::default(),
-        capacity_policy: CapacityPolicy::default(),
-        capacity_scope: CapacityScope::default(),
-        repair: Repair::default(),
-        maintenance: Maintenance::default(),
-        paused: false,
+        ..GuestClusterSpec::default()
     };
     let mut cluster = GuestCluster::new(name, spec);
     let meta = &mut cluster.metadata;
@@ -80,14 +57,7 @@ impl ClusterBuilder {
         self.0.spec.workers.push(WorkerPool {
             name: pool.to_owned(),
             replicas,
-            machine: Machine::default(),
-            devices: Vec::new(),
-            labels: BTreeMap::new(),
-            max_per_host: None,
-            taints: Vec::new(),
-            placement: Placement::default(),
-            rollout: Rollout::default(),
-            drain_timeout_seconds: 0,
+            ..WorkerPool::default()
         });
         self
     }

@@ -1,4 +1,4 @@
-//! Machines: size, disks, image and the hosts that may carry them.
+//! Machines: size, virtual hardware and the hosts that may carry them.
 
 use std::collections::BTreeMap;
 
@@ -6,63 +6,51 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Source of the root disks: exactly one of the three.
-#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
-#[x_kube(validation = Rule::new("[has(self.registry), has(self.pvc), has(self.http)].filter(x, x).size() == 1")
-    .message("image needs exactly one source: write one of registry, pvc or http"))]
-#[serde(rename_all = "camelCase")]
-pub struct Image {
-    /// A container disk in a registry, with tag or digest.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 500))]
-    #[x_kube(validation = Rule::new("self.matches('^[^@]+@sha256:[0-9a-f]{64}$') || self.matches('^[^@]*/[^/:@]+:[A-Za-z0-9_][A-Za-z0-9_.-]*$')")
-        .message("image.registry needs a registry and a tag or digest, such as registry.example.com/guest/node:v1.36.3@sha256:<64 hexadecimal digits>"))]
-    pub registry: Option<String>,
-    /// A claim in this namespace that holds the disk.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub pvc: Option<ImagePvc>,
-    /// A file served over HTTP.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub http: Option<ImageHttp>,
-}
+use super::schema::{cpu_count, int_or_digits, is_default};
+use super::{DataDisk, Disk};
 
-/// A claim that holds a disk image.
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq)]
-#[serde(rename_all = "camelCase")]
-pub struct ImagePvc {
-    /// Name of the PersistentVolumeClaim, in the GuestCluster's namespace.
-    #[schemars(length(min = 1, max = 253))]
-    pub name: String,
-}
-
-/// A disk image served over HTTP.
-#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
-#[serde(rename_all = "camelCase")]
-pub struct ImageHttp {
-    /// Where it is.
-    #[schemars(length(min = 1, max = 1000))]
-    #[x_kube(validation = Rule::new("self.startsWith('https://') || self.startsWith('http://')")
-        .message("image.http.url must start with https:// or http://"))]
-    pub url: String,
-    /// Its digest, `sha256:<64 hexadecimal digits>`.
-    #[schemars(length(max = 71))]
-    #[x_kube(validation = Rule::new("self.matches('^sha256:[0-9a-f]{64}$')")
-        .message("image.http.checksum must be sha256:<64 hexadecimal digits>"))]
-    pub checksum: String,
-}
-
-/// Size and disks of one machine. CPUs are pinned and memory is reserved: what is written here is
-/// what the machine has.
+/// Size and disks of one machine. Memory is always reserved; CPUs are pinned by default.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[x_kube(validation = Rule::new("!has(self.numa) || has(self.hugepages)")
     .message("numa needs hugepages as well: set hugepages to 2Mi or 1Gi"))]
+#[x_kube(validation = Rule::new("!has(self.dedicatedCPU) || self.dedicatedCPU || !(has(self.numa) || self.isolateEmulatorThread)")
+    .message("numa and isolateEmulatorThread need dedicated CPUs: remove them, or remove dedicatedCPU: false"))]
+#[x_kube(validation = Rule::new("!has(self.cpuOvercommit) || (has(self.dedicatedCPU) && !self.dedicatedCPU)")
+    .message("dedicated CPUs cannot be overcommitted: set dedicatedCPU: false, or remove cpuOvercommit"))]
 #[serde(rename_all = "camelCase")]
 pub struct Machine {
-    /// Whole CPUs, each of its own.
-    #[serde(default = "four")]
-    #[x_kube(validation = Rule::new("self >= 1 && self <= 256")
-        .message("cpu must be a whole number from 1 to 256: CPUs are pinned, so fractions and zero cannot be given"))]
+    /// Number of vCPUs, as `4` or `"4"`.
+    #[serde(default = "four", deserialize_with = "int_or_digits")]
+    #[schemars(schema_with = "cpu_count")]
+    #[x_kube(validation = Rule::new("int(self) >= 1 && int(self) <= 256")
+        .message("cpu must be a whole number from 1 to 256"))]
     pub cpu: i32,
+    /// Pin each vCPU to a host CPU (the default). Set to false on hosts without the static CPU manager;
+    /// the launcher Pod stays Guaranteed unless `cpuOvercommit` is set.
+    #[serde(
+        rename = "dedicatedCPU",
+        default = "enabled",
+        skip_serializing_if = "Clone::clone"
+    )]
+    pub dedicated_cpu: bool,
+    /// vCPUs per requested host CPU: with 4, a machine of 8 vCPUs requests 2 CPUs. Workers only; needs
+    /// `dedicatedCPU: false`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 32))]
+    pub cpu_overcommit: Option<f64>,
+    /// `host-passthrough`, `host-model` or a libvirt model such as `EPYC-Rome`. Default: KubeVirt's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(
+        length(max = 63),
+        pattern("^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$")
+    )]
+    pub cpu_model: Option<String>,
+    /// `BIOS` (the default), or `EFI` without Secure Boot.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub firmware: Firmware,
+    /// Give the network interface one queue per vCPU.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub network_multiqueue: bool,
     /// Memory, such as `8Gi`.
     #[serde(default = "eight_gibibytes")]
     #[schemars(length(max = 20))]
@@ -75,6 +63,13 @@ pub struct Machine {
     /// A disk of its own for etcd; default: on the root disk.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub etcd_disk: Option<Disk>,
+    /// Extra blank disks, attached unformatted. They are deleted when their machine is replaced.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 8))]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["name".to_string()]))]
+    #[x_kube(validation = Rule::new("self.all(d, d.name != 'etcd')")
+        .message("the disk name etcd is reserved for etcdDisk: choose another name"))]
+    pub data_disks: Vec<DataDisk>,
     /// Back the memory with huge pages of this size: `2Mi` or `1Gi`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 3))]
@@ -90,21 +85,62 @@ pub struct Machine {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub priority_class_name: Option<String>,
+    /// Extra labels on the VM, the VMI and the launcher Pod.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("maxProperties" = 32))]
+    pub labels: BTreeMap<String, String>,
+    /// Extra annotations on the VM, the VMI and the launcher Pod.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("maxProperties" = 32, "additionalProperties" = { "type": "string", "maxLength": 4096 }))]
+    pub annotations: BTreeMap<String, String>,
+}
+
+impl Machine {
+    /// Every disk of the machine, the root disk first.
+    pub fn disks(&self) -> impl Iterator<Item = &Disk> {
+        let data = self.data_disks.iter().map(|data| &data.disk);
+        std::iter::once(&self.root_disk)
+            .chain(&self.etcd_disk)
+            .chain(data)
+    }
+}
+
+/// The firmware that boots a machine.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "UPPERCASE")]
+pub enum Firmware {
+    /// SeaBIOS.
+    #[default]
+    Bios,
+    /// OVMF, without Secure Boot.
+    Efi,
 }
 
 impl Default for Machine {
     fn default() -> Self {
         Self {
             cpu: four(),
+            dedicated_cpu: enabled(),
+            cpu_overcommit: None,
+            cpu_model: None,
+            firmware: Firmware::default(),
+            network_multiqueue: false,
             memory: eight_gibibytes(),
             root_disk: Disk::default(),
             etcd_disk: None,
+            data_disks: Vec::new(),
             hugepages: None,
             numa: None,
             isolate_emulator_thread: false,
             priority_class_name: None,
+            labels: BTreeMap::new(),
+            annotations: BTreeMap::new(),
         }
     }
+}
+
+const fn enabled() -> bool {
+    true
 }
 
 const fn four() -> i32 {
@@ -120,61 +156,6 @@ fn eight_gibibytes() -> String {
 pub enum Numa {
     /// As the host has them.
     Passthrough,
-}
-
-/// A persistent disk.
-#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
-#[serde(rename_all = "camelCase")]
-pub struct Disk {
-    /// Size, such as `20Gi`.
-    #[serde(default = "twenty_gibibytes")]
-    #[schemars(length(max = 20))]
-    #[x_kube(validation = Rule::new("isQuantity(self) && quantity(self).compareTo(quantity('1Gi')) >= 0")
-        .message("size must be a quantity of at least 1Gi, written like 20Gi"))]
-    pub size: String,
-    /// StorageClass; default: the cluster's default class.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 253))]
-    pub storage_class_name: Option<String>,
-    /// Who may have the disk attached at the same time.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub access_mode: Option<AccessMode>,
-}
-
-/// Who may have the disk attached at the same time: one host, or several (`ReadWriteMany`), which the
-/// StorageClass must offer. Live migration needs `ReadWriteMany` on every disk of a machine, and
-/// `network.machine.binding: Masquerade`. Default: what CDI's StorageProfile of the class says, which
-/// most often is `ReadWriteOnce`.
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AccessMode {
-    /// One host.
-    ReadWriteOnce,
-    /// Several hosts, as a live migration needs for the moment at which the machine moves.
-    ReadWriteMany,
-}
-
-impl AccessMode {
-    /// As claims are told.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::ReadWriteOnce => "ReadWriteOnce",
-            Self::ReadWriteMany => "ReadWriteMany",
-        }
-    }
-}
-
-impl Default for Disk {
-    fn default() -> Self {
-        Self {
-            size: twenty_gibibytes(),
-            storage_class_name: None,
-            access_mode: None,
-        }
-    }
-}
-
-fn twenty_gibibytes() -> String {
-    "20Gi".to_owned()
 }
 
 /// Which hosts may carry a machine.

@@ -132,7 +132,8 @@ pub struct Endpoint {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 316))]
     pub load_balancer_class: Option<String>,
-    /// `loadBalancerSourceRanges` of the Service: who may reach the API.
+    /// `loadBalancerSourceRanges` of the Service: who may reach the API. The operator adds the
+    /// infrastructure's pod CIDRs, because the guest's machines use the endpoint too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64), inner(length(max = 43)))]
     #[x_kube(validation = Rule::new("self.all(r, isCIDR(r))")

@@ -1,7 +1,7 @@
 //! What kubeadm keeps in a guest: its configuration and its add-ons.
 
 use guestcluster_api::labels;
-use guestcluster_planner::render;
+use guestcluster_planner::{Wanted, render};
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment};
 use k8s_openapi::api::core::v1::{ConfigMap, PodTemplateSpec};
 use kube::api::{Patch, PatchParams};
@@ -14,10 +14,14 @@ use crate::error::Error;
 
 const NAMESPACE: &str = "kube-system";
 const CONFIGURATION: &str = "kubeadm-config";
+const DEFAULT_REPOSITORY: &str = "registry.k8s.io";
 
 /// CoreDNS that kubeadm installs, by minor of Kubernetes (`CoreDNSVersion` in kubeadm's
 /// `constants.go`). From one to the next the default Corefile stays valid.
-const CORE_DNS: [(&str, &str); 4] = [
+const CORE_DNS: [(&str, &str); 7] = [
+    ("v1.31.", "v1.11.3"),
+    ("v1.32.", "v1.11.3"),
+    ("v1.33.", "v1.12.0"),
     ("v1.34.", "v1.12.1"),
     ("v1.35.", "v1.13.1"),
     ("v1.36.", "v1.14.2"),
@@ -50,12 +54,34 @@ impl GuestApi<'_> {
     /// Brings kube-proxy and CoreDNS to a version. One that somebody has removed or replaced by an
     /// image of another name is theirs; a registry of their own is kept.
     pub async fn upgrade_addons(&self, version: &str) -> Result<(), Error> {
+        self.set_addon_images(version, None, version).await
+    }
+
+    /// [`upgrade_addons`](Self::upgrade_addons), following `spec.imageRepository` too.
+    pub async fn sync_addons(&self, wanted: &Wanted) -> Result<(), Error> {
+        let (_, applied) = self.configuration(&self.client().await?).await?;
+        // Removing the field restores the default.
+        let default = applied
+            .filter(|revision| revision.contains(':'))
+            .map(|_| DEFAULT_REPOSITORY);
+        let repository = wanted.image_repository.as_deref().or(default);
+        self.set_addon_images(&wanted.version, repository, &wanted.addons_revision())
+            .await
+    }
+
+    async fn set_addon_images(
+        &self,
+        version: &str,
+        repository: Option<&str>,
+        revision: &str,
+    ) -> Result<(), Error> {
         let client = self.client().await?;
         let proxies = Api::<DaemonSet>::namespaced(client.clone(), NAMESPACE);
         let proxy = self.calls.read(&proxies, "kube-proxy").await;
         if let Some(proxy) = proxy.map_err(Error::Guest)? {
             let template = proxy.spec.map(|spec| spec.template);
-            if let Some(patch) = image_patch(template.as_ref(), ("kube-proxy", version)) {
+            if let Some(patch) = image_patch(template.as_ref(), ("kube-proxy", version), repository)
+            {
                 let patched = self.calls.patch(&proxies, "kube-proxy", patch).await;
                 patched.map_err(Error::Guest)?;
             }
@@ -67,12 +93,12 @@ impl GuestApi<'_> {
         let server = self.calls.read(&servers, "coredns").await;
         if let (Some((_, tag)), Some(server)) = (core_dns, server.map_err(Error::Guest)?) {
             let template = server.spec.map(|spec| spec.template);
-            if let Some(patch) = image_patch(template.as_ref(), ("coredns", tag)) {
+            if let Some(patch) = image_patch(template.as_ref(), ("coredns", tag), repository) {
                 let patched = self.calls.patch(&servers, "coredns", patch).await;
                 patched.map_err(Error::Guest)?;
             }
         }
-        let map = json!({ "metadata": { "annotations": { labels::ADDONS: version } } });
+        let map = json!({ "metadata": { "annotations": { labels::ADDONS: revision } } });
         self.apply_configuration(labels::managers::GUEST_ADDONS, map)
             .await
     }
@@ -93,7 +119,11 @@ impl GuestApi<'_> {
 }
 
 /// The patch that sets an image's tag where the image of that name has another one.
-fn image_patch(template: Option<&PodTemplateSpec>, (name, tag): (&str, &str)) -> Option<Value> {
+fn image_patch(
+    template: Option<&PodTemplateSpec>,
+    (name, tag): (&str, &str),
+    repository: Option<&str>,
+) -> Option<Value> {
     let containers = &template?.spec.as_ref()?.containers;
     let mut numbered = containers.iter().enumerate();
     let (number, image) = numbered.find_map(|(number, container)| {
@@ -102,7 +132,14 @@ fn image_patch(template: Option<&PodTemplateSpec>, (name, tag): (&str, &str)) ->
         let is_named = repository.rsplit('/').next() == Some(name);
         is_named.then_some((number, image))
     })?;
-    let wanted = format!("{}:{tag}", image.rsplit_once(':')?.0);
+    let wanted = match (repository, name) {
+        (None, _) => format!("{}:{tag}", image.rsplit_once(':')?.0),
+        // kubeadm nests CoreDNS only in its default repository.
+        (Some(DEFAULT_REPOSITORY), "coredns") => {
+            format!("{DEFAULT_REPOSITORY}/coredns/coredns:{tag}")
+        }
+        (Some(repository), _) => format!("{repository}/{name}:{tag}"),
+    };
     let path = format!("/spec/template/spec/containers/{number}/image");
     (image != wanted).then(|| {
         json!([
@@ -124,7 +161,7 @@ mod tests {
     #[test]
     fn an_addon_keeps_its_registry_and_gets_the_version() {
         let own = template("mirror.example.com:5000/k8s/kube-proxy:v1.36.3");
-        let patch = image_patch(Some(&own), ("kube-proxy", "v1.37.2")).unwrap();
+        let patch = image_patch(Some(&own), ("kube-proxy", "v1.37.2"), None).unwrap();
         assert_eq!(
             patch[1]["value"],
             "mirror.example.com:5000/k8s/kube-proxy:v1.37.2"
@@ -132,10 +169,32 @@ mod tests {
     }
 
     #[test]
+    fn coredns_follows_the_image_repository_as_kubeadm_names_it() {
+        let old = template("old.example.com/coredns:v1");
+        let image = |repository| {
+            image_patch(Some(&old), ("coredns", "v1"), Some(repository)).unwrap()[1]["value"].take()
+        };
+        assert_eq!(
+            image("new.example.com/k8s"),
+            "new.example.com/k8s/coredns:v1"
+        );
+        assert_eq!(
+            image(DEFAULT_REPOSITORY),
+            "registry.k8s.io/coredns/coredns:v1"
+        );
+    }
+
+    #[test]
     fn what_is_right_or_somebody_elses_is_left_alone() {
         let right = template("registry.k8s.io/coredns/coredns:v1.14.6");
-        assert_eq!(image_patch(Some(&right), ("coredns", "v1.14.6")), None);
+        assert_eq!(
+            image_patch(Some(&right), ("coredns", "v1.14.6"), None),
+            None
+        );
         let other = template("quay.io/cilium/proxy:v1");
-        assert_eq!(image_patch(Some(&other), ("kube-proxy", "v1.37.2")), None);
+        assert_eq!(
+            image_patch(Some(&other), ("kube-proxy", "v1.37.2"), None),
+            None
+        );
     }
 }

@@ -14,7 +14,7 @@ use guestcluster_pki::ServiceAccountKeys;
 use guestcluster_planner::action::{Action, Authority, Kind};
 use guestcluster_planner::observed::GuestPod;
 use guestcluster_shell::clock::monotonic;
-use guestcluster_shell::error::{Classify, Error as CallError};
+use guestcluster_shell::error::{Class, Classify, Error as CallError};
 use guestcluster_shell::metrics::ActionOutcome;
 use kube::{Api, ResourceExt};
 use tracing::warn;
@@ -32,6 +32,9 @@ pub(super) const ACTION: Duration = Duration::from_secs(8);
 
 /// How long a visit waits for a service-account key. Other clusters may have work meanwhile.
 const KEY: Duration = Duration::from_millis(250);
+
+/// How long to wait before retrying a golden image that the API server rejected.
+const IMAGE_RETRY: Duration = Duration::from_secs(15);
 
 /// What became of a plan.
 pub(super) struct Done<'a> {
@@ -60,8 +63,29 @@ impl Context {
             waits_for_key: false,
             outcome: Ok(()),
         };
+        let images = || round.plan.actions.iter().filter_map(created_image);
+        memory
+            .rejected_images
+            .retain(|name, _| images().any(|image| image == name));
         for action in &round.plan.actions {
-            match self.timed(round, action, memory).await {
+            let image = created_image(action);
+            let rejected = image.and_then(|name| memory.rejected_images.get(name));
+            if rejected
+                .is_some_and(|(_, at)| monotonic().saturating_duration_since(*at) < IMAGE_RETRY)
+            {
+                continue;
+            }
+            let result = self.timed(round, action, memory).await;
+            // Only new machines need the image, and the next plan reports why they wait.
+            if let (Some(name), Err(error)) = (image, &result)
+                && matches!(error.class(), Class::Denied | Class::Rejected)
+            {
+                memory
+                    .rejected_images
+                    .insert(name.clone(), (error.explain(), monotonic()));
+                continue;
+            }
+            match result {
                 Ok(Step::Done) => done.actions.push(action),
                 Ok(Step::WaitsForKey) => {
                     done.waits_for_key = true;
@@ -219,7 +243,7 @@ impl Context {
                 guest.write_configuration(digest, &text).await
             }
             Action::MoveEndpoint { server } => guest.move_endpoint(server).await,
-            Action::UpgradeAddons { version } => guest.upgrade_addons(version).await,
+            Action::UpgradeAddons { .. } => guest.sync_addons(round.subject.wanted).await,
             Action::SetDrain { node, uid, since } => guest.set_drain(node, uid, *since).await,
             Action::DeleteNode { node, uid } => guest.delete_node(node, uid).await,
             Action::Evict { pods, .. } => evict(&guest, pods, memory).await,
@@ -278,6 +302,14 @@ impl Context {
     fn clusters(&self, round: &Round<'_>) -> Api<GuestCluster> {
         Api::namespaced(self.client.clone(), &round.subject.key.namespace)
     }
+}
+
+/// The name of the golden image that the action creates.
+fn created_image(action: &Action) -> Option<&String> {
+    let Action::Create(object) = action else {
+        return None;
+    };
+    (object.body["metadata"]["labels"][labels::DISK] == labels::DISK_GOLDEN).then_some(&object.name)
 }
 
 /// Asks for evictions, and remembers what was refused.

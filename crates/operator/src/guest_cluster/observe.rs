@@ -5,6 +5,7 @@ mod authorities;
 mod certificates;
 mod consoles;
 mod convert;
+mod infra;
 mod probes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,10 +14,10 @@ use std::sync::Arc;
 use guestcluster_api::{GuestCluster, labels};
 use guestcluster_foreign::core::{ClaimRef, LauncherPod, SlimVolume};
 use guestcluster_foreign::kubevirt::VirtualMachineInstance;
-use guestcluster_planner::observed::{Disk, Holding, Host, Infra, Meta, Observed, Usage, Volume};
+use guestcluster_planner::chain;
+use guestcluster_planner::observed::{Disk, Holding, Host, Meta, Observed, Usage, Volume};
 use guestcluster_planner::wanted::Settings;
 use guestcluster_planner::{Wanted, render};
-use guestcluster_planner::{chain, maintenance};
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::monotonic;
 use kube::api::ObjectMeta;
@@ -40,9 +41,14 @@ impl Context {
     /// Looks at a cluster. Never fails: what cannot be asked is unknown, which is a value.
     pub(super) async fn observe(&self, subject: &Subject<'_>, memory: &mut Memory) -> Observed {
         let mut seen = from_stores(&self.stores, subject);
-        seen.infra = infra(&self.stores, &self.settings, subject);
+        seen.infra = infra::infra(&self.stores, &self.settings, subject);
         seen.fleet = self.forecast.view(subject.key);
         seen.taken = memory.taken(monotonic());
+        let rejected = memory.rejected_images.iter();
+        seen.rejected_images = rejected
+            .map(|(name, (why, _))| (name.clone(), why.clone()))
+            .collect();
+        seen.user_data_errors = self.check_user_data(subject.wanted, memory).await;
         seen.damaged_secrets = self.check_authorities(subject, &seen, memory).await;
         Box::pin(self.probe(subject, &mut seen, memory)).await;
         seen.consoles = self.read_consoles(subject, &seen, memory).await;
@@ -58,10 +64,12 @@ fn from_stores(stores: &Stores, subject: &Subject<'_>) -> Observed {
         let pods = launchers.get(&instance.name_any());
         convert::instance(instance, pods.and_then(|pods| launcher_of(instance, pods)))
     };
-    let golden = NamespacedName::new(&key.namespace, &render::golden_name(subject.wanted));
     let mut disks = convert::by_name(&of_cluster(&stores.disks, key, uid), convert::disk);
-    if let Some(image) = stores.disks.get(&golden) {
-        disks.insert(image.name_any(), convert::disk(&image));
+    for name in render::golden_names(subject.wanted) {
+        let image = stores
+            .disks
+            .get(&NamespacedName::new(&key.namespace, &name));
+        disks.extend(image.map(|image| (name, convert::disk(&image))));
     }
     let slices = of_cluster(&stores.slices, key, uid);
     // Kubernetes makes slices of its own for the endpoint Service, and gives them its labels.
@@ -159,7 +167,7 @@ fn launchers(
 
 /// Whether another cluster of the namespace, which stays, uses the same golden image.
 fn image_shared(stores: &Stores, subject: &Subject<'_>) -> bool {
-    let golden = render::golden_name(subject.wanted);
+    let golden = render::golden_names(subject.wanted);
     stores.clusters.fold(false, |shared, other| {
         let meta = other.meta();
         let neighbour = meta.namespace.as_deref() == Some(&*subject.key.namespace)
@@ -168,7 +176,7 @@ fn image_shared(stores: &Stores, subject: &Subject<'_>) -> bool {
         shared
             || neighbour
                 && Wanted::parse(other, &Settings::default())
-                    .is_ok_and(|other| render::golden_name(&other) == golden)
+                    .is_ok_and(|other| !render::golden_names(&other).is_disjoint(&golden))
     })
 }
 
@@ -210,65 +218,14 @@ fn stale_images(stores: &Stores, namespace: &str) -> BTreeMap<String, Meta> {
     }
     stores.clusters.fold(images, |mut stale, cluster| {
         let wanted = Wanted::parse(cluster, &Settings::default());
-        match wanted.map(|wanted| render::golden_name(&wanted)) {
-            Ok(name) if here(cluster.meta()) => drop(stale.remove(&name)),
+        match wanted.map(|wanted| render::golden_names(&wanted)) {
+            Ok(used) if here(cluster.meta()) => stale.retain(|name, _| !used.contains(name)),
             // What cannot be read may name any of them.
             Err(_) if here(cluster.meta()) => stale.clear(),
             _ => {}
         }
         stale
     })
-}
-
-fn infra(stores: &Stores, settings: &Settings, subject: &Subject<'_>) -> Infra {
-    let (key, uid) = (subject.key, &*subject.wanted.identity.uid);
-    let ranges = |texts: &mut dyn Iterator<Item = &String>| {
-        texts
-            .filter_map(|text| text.parse().ok())
-            .collect::<BTreeSet<_>>()
-    };
-    let hosts = stores.hosts.all();
-    let mut pods = ranges(&mut hosts.iter().flat_map(|host| &host.spec.pod_cidrs));
-    pods.extend(&settings.infra_pod_ranges);
-    let mut services = stores
-        .service_ranges
-        .fold(BTreeSet::new(), |mut all, range| {
-            all.extend(ranges(&mut range.spec.cidrs.iter()));
-            all
-        });
-    services.extend(&settings.infra_service_ranges);
-    let classes = stores.storage_classes.all();
-    let is_default = |annotations: &BTreeMap<String, String>| {
-        annotations
-            .get("storageclass.kubernetes.io/is-default-class")
-            .is_some_and(|v| v == "true")
-    };
-    let for_guests = stores
-        .namespaces
-        .get(&NamespacedName::new("", &key.namespace))
-        .is_some_and(|namespace| {
-            namespace
-                .labels()
-                .get(labels::GUESTS_NAMESPACE)
-                .is_some_and(|v| v == "true")
-        });
-    Infra {
-        namespace_for_guests: for_guests,
-        pod_ranges: pods.into_iter().collect(),
-        service_ranges: services.into_iter().collect(),
-        kubevirt: stores.kubevirts.fold(None, |found, kubevirt| {
-            found.or_else(|| kubevirt.status.as_ref()?.observed_kube_virt_version.clone())
-        }),
-        storage_classes: classes.iter().map(|class| class.name_any()).collect(),
-        default_storage_class: classes
-            .iter()
-            .find(|class| is_default(class.annotations()))
-            .map(|class| class.name_any()),
-        hosts: self::hosts(stores),
-        usage: usage(stores),
-        emptied: maintenance::emptied(stores.maintenances.all().iter().map(AsRef::as_ref)),
-        holdings: holdings(stores, key, uid),
-    }
 }
 
 #[cfg(test)]

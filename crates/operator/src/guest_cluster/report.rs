@@ -74,7 +74,9 @@ impl Context {
             return Ok(None);
         }
         // After actions the next round follows at once and sees more.
-        let hurried = !done.actions.is_empty() && done.outcome.is_ok();
+        let before = round.subject.cluster.status.as_ref();
+        let must_persist = before.is_some_and(|before| counts_remediation(before, round.status));
+        let hurried = !done.actions.is_empty() && done.outcome.is_ok() && !must_persist;
         self.report_status(round.subject, round.status, (memory, hurried))
             .await
     }
@@ -189,6 +191,20 @@ fn decide(
     })
 }
 
+/// A remediation is counted only by the reconcile that starts it. If that status were dropped, failed
+/// machines would be replaced without backoff.
+fn counts_remediation(before: &GuestClusterStatus, after: &GuestClusterStatus) -> bool {
+    let latest = |status: &GuestClusterStatus| {
+        let workers = status.workers.iter().map(|pool| &pool.last_repair);
+        workers
+            .chain([&status.control_plane.last_repair])
+            .flatten()
+            .max()
+            .cloned()
+    };
+    latest(before) != latest(after)
+}
+
 /// Whether what differs is something that must not wait.
 fn is_awaited(before: &GuestClusterStatus, after: &GuestClusterStatus) -> bool {
     let verdict = |status: &GuestClusterStatus, type_: ConditionType| {
@@ -204,6 +220,7 @@ fn is_awaited(before: &GuestClusterStatus, after: &GuestClusterStatus) -> bool {
     };
     before.initialised != after.initialised
         || before.observed_generation != after.observed_generation
+        || counts_remediation(before, after)
         || ordinals(before) != ordinals(after)
         || AWAITED
             .iter()
@@ -257,6 +274,10 @@ mod tests {
     }
 
     #[rstest]
+    #[case::a_remediation(
+        with(|s| s.control_plane.last_repair = Some(Time(Timestamp::UNIX_EPOCH))),
+        Decision::Write
+    )]
     #[case::the_same_at_another_time(status("False", 99), Decision::Skip)]
     #[case::the_guest_is_ready(status("True", 0), Decision::Write)]
     #[case::the_guest_has_answered(with(|s| s.initialised = true), Decision::Write)]

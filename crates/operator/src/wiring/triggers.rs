@@ -100,7 +100,11 @@ impl Triggers {
     }
 
     pub(super) fn namespace<K: Resource>(&self, namespace: &K) {
-        self.of_namespace(&namespace.name_any());
+        let name = namespace.name_any();
+        self.of_namespace(&name);
+        for cluster in self.keys(|cluster| cluster.spec.image.namespace() == Some(&name)) {
+            self.queues.clusters.add(cluster);
+        }
     }
 
     /// All clusters: those that wait for something soon, the others one by one.

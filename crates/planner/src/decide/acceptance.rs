@@ -1,6 +1,8 @@
 //! Whether the specification can be carried out on this infrastructure cluster, judged before
 //! anything is made.
 
+use std::ops::RangeInclusive;
+
 use guestcluster_api::labels;
 use guestcluster_api::{GuestClusterStatus, Reason};
 use guestcluster_placement::{Refusal, refusal};
@@ -8,6 +10,7 @@ use guestcluster_placement::{Refusal, refusal};
 use super::{Context, Draft, Flow};
 use crate::cidr::Cidr;
 use crate::observed::Observed;
+use crate::render;
 use crate::wanted::{Pool, Wanted};
 
 /// Why the specification cannot be carried out here.
@@ -20,7 +23,7 @@ pub struct Objection {
 }
 
 /// KubeVirt releases that the project is tested with.
-const KUBEVIRT: [&str; 2] = ["v1.8.", "v1.9."];
+pub const TESTED_KUBEVIRT: RangeInclusive<(u32, u32)> = (1, 8)..=(1, 9);
 
 pub(super) fn step(context: &Context<'_>, draft: &mut Draft) -> Flow {
     match objection(context.wanted, context.seen, context.previous) {
@@ -44,6 +47,73 @@ pub fn objection(
         .or_else(|| version_skew(wanted, status))
         .or_else(|| ranges(wanted, seen))
         .or_else(|| storage_classes(wanted, seen))
+        .or_else(|| image_namespace(wanted, seen))
+}
+
+/// Something that the user should know, and that stops nothing.
+pub(crate) fn warning(wanted: &Wanted, seen: &Observed) -> Option<Objection> {
+    older_image(wanted, seen).or_else(|| untested_kubevirt(seen))
+}
+
+fn untested_kubevirt(seen: &Observed) -> Option<Objection> {
+    let release = seen.infra.kubevirt.as_deref()?;
+    let is_tested = minor_release(release).is_some_and(|minor| TESTED_KUBEVIRT.contains(&minor));
+    (!is_tested).then(|| Objection {
+        reason: Reason::KubeVirtUntested,
+        message: format!(
+            "KubeVirt {release} is untested with this operator; reconciliation continues"
+        ),
+    })
+}
+
+/// An older kubelet joins and works. A newer one fails its bootstrap.
+fn older_image(wanted: &Wanted, seen: &Observed) -> Option<Objection> {
+    seen.guest.known()?.nodes.iter().find_map(|(name, node)| {
+        if minor_release(&node.kubelet_version)? >= minor_release(&wanted.version)? {
+            return None;
+        }
+        let vm = seen.vms.get(name)?;
+        let current = render::template_hash(wanted, wanted.pool(vm.meta.pool.as_ref()?)?);
+        (vm.template_hash == Some(current)).then(|| Objection {
+            reason: Reason::ImageVersionMismatch,
+            message: version_mismatch(wanted, name, &node.kubelet_version),
+        })
+    })
+}
+
+pub(super) fn version_mismatch(wanted: &Wanted, machine: &str, installed: &str) -> String {
+    format!(
+        "The image of {machine} contains Kubernetes {installed}, but spec.version is {}: change \
+         spec.image or spec.version",
+        wanted.version
+    )
+}
+
+/// Major and minor of a release such as `v1.9.0-rc.2`.
+pub fn minor_release(release: &str) -> Option<(u32, u32)> {
+    let mut numbers = release.trim_start_matches('v').split('.').map(str::parse);
+    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
+}
+
+/// Whether this CDI release is known to lack checksums for HTTP sources.
+pub fn cdi_ignores_checksums(release: &str) -> bool {
+    minor_release(release).is_some_and(|minor| minor < (1, 65))
+}
+
+/// The operator may clone any PVC, so it must check on the tenant's behalf. A DataSource can point into
+/// any namespace, so it needs the label even in the guest's own.
+fn image_namespace(wanted: &Wanted, seen: &Observed) -> Option<Objection> {
+    let own = &wanted.identity.namespace;
+    let namespace = wanted.image.namespace().unwrap_or(own);
+    let needs_label = namespace != own || wanted.image.data_source.is_some();
+    (needs_label && !seen.infra.image_namespace_shared).then(|| Objection {
+        reason: Reason::ImageNotShared,
+        message: format!(
+            "Namespace {namespace} does not share its images: an administrator must run \
+             `kubectl label namespace {namespace} {}=true`",
+            labels::SHARED_IMAGES
+        ),
+    })
 }
 
 fn namespace(wanted: &Wanted, seen: &Observed) -> Option<Objection> {
@@ -102,7 +172,7 @@ pub(crate) fn parts(version: &str) -> Option<(u32, u32, u32)> {
 fn kubevirt(seen: &Observed) -> Option<Objection> {
     let message = match seen.infra.kubevirt.as_deref() {
         None => "no KubeVirt installation was found: install KubeVirt v1.8 or v1.9".to_owned(),
-        Some(release) if KUBEVIRT.iter().any(|prefix| release.starts_with(prefix)) => return None,
+        Some(release) if minor_release(release)? >= *TESTED_KUBEVIRT.start() => return None,
         Some(release) => format!("KubeVirt {release} is not supported: install v1.8 or v1.9"),
     };
     Some(Objection {
@@ -159,11 +229,7 @@ fn storage_classes(wanted: &Wanted, seen: &Observed) -> Option<Objection> {
     };
     let missing =
         |pool: &Pool| {
-            let disks = [
-                Some(&pool.machine.root_disk),
-                pool.machine.etcd_disk.as_ref(),
-            ];
-            disks.into_iter().flatten().find_map(|disk| match &disk.storage_class_name {
+            pool.machine.disks().find_map(|disk| match &disk.storage_class_name {
             Some(class) if !infra.storage_classes.contains(class) => Some(format!(
                 "StorageClass {class} of pool {} does not exist; {}",
                 pool.name,

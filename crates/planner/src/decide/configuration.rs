@@ -45,7 +45,7 @@ pub(super) fn addons(context: &Context<'_>, draft: &mut Draft) -> Flow {
     let machines = rollout::counted(context, names::CONTROL_PLANE_POOL);
     let new = machines.iter().filter(is_new).count();
     let whole = u32::try_from(new).is_ok_and(|new| new == wanted.control_plane_size());
-    if whole && new == machines.len() && guest.addons.as_ref() != Some(&wanted.version) {
+    if whole && new == machines.len() && guest.addons != Some(wanted.addons_revision()) {
         draft.act(Action::UpgradeAddons {
             version: wanted.version.clone(),
         });

@@ -5,7 +5,7 @@ use guestcluster_api::Reason;
 use guestcluster_api::spec::DiskPolicy;
 
 use super::replace::delete;
-use super::{Context, Draft, Flow, addresses};
+use super::{Context, Draft, Flow, addresses, storage};
 use crate::action::{Action, Kind, Victim};
 use crate::observed::{Disk, Instance, Meta, Observed};
 use crate::render;
@@ -99,7 +99,8 @@ fn each<'a>(
 /// Deletes or keeps the disks; says how many still stand in the way.
 fn remove_disks(context: &Context<'_>, draft: &mut Draft, why: &str) -> usize {
     let (wanted, seen) = (context.wanted, context.seen);
-    let golden = render::golden_name(wanted);
+    let golden = render::golden_names(wanted);
+    storage::delete_stale_images(context, draft);
     let keeps = wanted.disks == DiskPolicy::Retain;
     let mut left = 0;
     for (name, disk) in &seen.disks {
@@ -107,7 +108,7 @@ fn remove_disks(context: &Context<'_>, draft: &mut Draft, why: &str) -> usize {
             continue;
         }
         left += 1;
-        if keeps && *name != golden {
+        if keeps && !golden.contains(name) {
             retain(context, draft, (name, disk));
         } else {
             delete(draft, (Kind::DataVolume, name, &disk.meta), why);
@@ -161,6 +162,6 @@ pub(crate) fn remaining(wanted: &Wanted, seen: &Observed) -> Vec<String> {
 /// Whether a disk goes with the cluster. An image that another cluster's machines are cloned from
 /// stays, and a user's own claim is never ours.
 fn is_ours(wanted: &Wanted, seen: &Observed, disk: &str) -> bool {
-    let is_image = *disk == render::golden_name(wanted);
-    !is_image || (!seen.image_shared && wanted.image.pvc.is_none())
+    let is_image = render::golden_names(wanted).contains(disk);
+    !is_image || (!seen.image_shared && render::local_pvc(wanted).is_none())
 }

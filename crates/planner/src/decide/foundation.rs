@@ -1,25 +1,28 @@
-//! What a cluster needs before its machines: authorities, image, endpoint, kubeconfig; and the pod
+//! What a cluster needs before its machines: authorities, endpoint, kubeconfig; and the pod
 //! network once it answers.
+
+use std::borrow::Cow;
 
 use guestcluster_api::Reason;
 use guestcluster_api::labels::secret_purpose;
 use guestcluster_api::names;
 use guestcluster_api::spec::{Cni, EndpointType};
 
-use super::replace::delete;
-use super::{Context, Draft, Flow};
-use crate::action::{Action, Authority, Kind, Victim};
-use crate::observed::Disk;
+use super::{Context, Draft, Flow, storage};
+use crate::action::{Action, Authority, Hold, Kind, Victim};
+use crate::cidr::Cidr;
 use crate::render;
+use crate::wanted::{Pool, Wanted};
 
 /// What a machine that is made now would lack to join. Whoever takes one away before its successor comes
 /// asks this first: the steps below come later in a plan, when it would be gone.
-pub(super) fn lacking(context: &Context<'_>) -> Option<String> {
+pub(super) fn lacking(context: &Context<'_>, pool: &str) -> Option<String> {
     let seen = context.seen;
-    let authorities = Authority::ALL.map(|one| one.secret(&context.wanted.identity.name));
+    let mut authorities =
+        Authority::required(context.wanted).map(|one| one.secret(&context.wanted.identity.name));
     let is_sound =
         |name: &String| seen.secrets.contains_key(name) && !seen.damaged_secrets.contains_key(name);
-    if let Some(name) = authorities.iter().find(|name| !is_sound(name)) {
+    if let Some(name) = authorities.find(|name| !is_sound(name)) {
         return Some(format!("Secret {name} is gone or damaged"));
     }
     if context.endpoint().is_none() {
@@ -29,14 +32,22 @@ pub(super) fn lacking(context: &Context<'_>) -> Option<String> {
     if seen.is_endpoint_dark() && seen.has_workers() {
         return Some("nobody gets through at the endpoint".to_owned());
     }
-    let image = render::golden_name(context.wanted);
-    let is_there = seen.disks.get(&image).is_some_and(is_filled);
-    let is_ours = context.wanted.image.pvc.is_none();
-    (is_ours && !is_there).then(|| format!("DataVolume {image} is not imported yet"))
+    let blocker = creation_blocker(context, context.wanted.pool(pool)?);
+    blocker.map(|hold| hold.message)
 }
 
-fn is_filled(disk: &Disk) -> bool {
-    disk.phase.as_deref() == Some("Succeeded")
+/// What keeps the pool from getting a new machine.
+pub(super) fn creation_blocker(context: &Context<'_>, pool: &Pool) -> Option<Hold> {
+    user_data_blocker(context, pool).or_else(|| storage::image_blocker(context, pool))
+}
+
+fn user_data_blocker(context: &Context<'_>, pool: &Pool) -> Option<Hold> {
+    let error = context.seen.user_data_errors.get(&pool.name)?;
+    Some(Hold {
+        reason: Reason::UserDataInvalid,
+        message: format!("Cannot render user-data for pool {}: {error}", pool.name),
+        needs_person: true,
+    })
 }
 
 /// A missing authority is made only while nothing depends on it. Afterwards a new one would not
@@ -50,8 +61,7 @@ pub(super) fn authorities(context: &Context<'_>, draft: &mut Draft) -> Flow {
         );
         return Flow::Stop;
     }
-    let missing = Authority::ALL
-        .into_iter()
+    let missing = Authority::required(context.wanted)
         .filter(|authority| {
             !context
                 .seen
@@ -87,25 +97,44 @@ pub(super) fn authorities(context: &Context<'_>, draft: &mut Draft) -> Flow {
     Flow::Next
 }
 
-/// The golden image, unless the user brings a claim of their own.
-pub(super) fn image(context: &Context<'_>, draft: &mut Draft) -> Flow {
-    let ours = context.wanted.image.pvc.is_none();
-    if ours
-        && !context
-            .seen
-            .disks
-            .contains_key(&render::golden_name(context.wanted))
+/// The spec with the machines' own addresses added to `sourceRanges`: kubelets and flannel use the
+/// endpoint too. This exposes nothing new, because Pods can reach the Service's ClusterIP anyway.
+fn admitting_machines<'a>(context: &Context<'a>) -> Cow<'a, Wanted> {
+    let (wanted, seen) = (context.wanted, context.seen);
+    if wanted
+        .endpoint()
+        .source_ranges
+        .as_ref()
+        .is_none_or(Vec::is_empty)
     {
-        draft.act(Action::Create(render::golden(context.wanted)));
+        return Cow::Borrowed(wanted);
     }
-    // A clone that is under way needs its image, whatever the specification says by now.
-    if context.initialised() && context.seen.disks.values().all(is_filled) {
-        for (name, meta) in &context.seen.stale_images {
-            let why = "no cluster of the namespace uses this image any more";
-            delete(draft, (Kind::DataVolume, name, meta), why);
+    let pods = seen
+        .infra
+        .pod_ranges
+        .iter()
+        .chain(&wanted.settings.infra_pod_ranges);
+    // A CNI with its own IPAM may assign addresses outside the known CIDRs.
+    let addresses = seen
+        .instances
+        .values()
+        .filter_map(|vmi| vmi.address.as_ref());
+    let machines = addresses.filter_map(|address| format!("{address}/32").parse().ok());
+    let mut wanted = wanted.clone();
+    let ranges = wanted
+        .control_plane
+        .endpoint
+        .source_ranges
+        .get_or_insert_default();
+    for cidr in Cidr::aggregate(pods.copied().chain(machines))
+        .iter()
+        .map(Cidr::to_string)
+    {
+        if !ranges.contains(&cidr) {
+            ranges.push(cidr);
         }
     }
-    Flow::Next
+    Cow::Owned(wanted)
 }
 
 pub(super) fn endpoint(context: &Context<'_>, draft: &mut Draft) -> Flow {
@@ -114,12 +143,13 @@ pub(super) fn endpoint(context: &Context<'_>, draft: &mut Draft) -> Flow {
         return Flow::Stop;
     }
     let service = context.seen.services.get(&name);
-    let digest = render::endpoint_digest(context.wanted);
+    let wanted = admitting_machines(context);
+    let digest = render::endpoint_digest(&wanted);
     if let Some(address) = former_address(context).filter(|_| service.is_none()) {
         let service = render::former_endpoint_service(context.wanted, &address);
         draft.act(Action::Create(service));
     } else if service.and_then(|service| service.render.as_ref()) != Some(&digest) {
-        draft.act(Action::Apply(render::endpoint_service(context.wanted)));
+        draft.act(Action::Apply(render::endpoint_service(&wanted)));
     }
     if context.endpoint().is_some() {
         return Flow::Next;

@@ -8,14 +8,16 @@ use std::collections::BTreeMap;
 use guestcluster_api::Reason;
 use guestcluster_api::labels::Role;
 use guestcluster_api::names;
+use guestcluster_api::spec::DataDisk;
 use k8s_openapi::jiff::SignedDuration;
 
-use super::foundation::is_taken;
-use super::replace::delete;
-use super::{Context, Draft, Flow, addresses, configuration, depart, host_refusals, rollout, room};
-use crate::action::{Action, FirstBoot, Kind, UserData};
+use super::foundation::{creation_blocker, is_taken};
+use super::{
+    Context, Draft, Flow, addresses, configuration, depart, host_refusals, rollout, room, storage,
+};
+use crate::action::{Action, FirstBoot, UserData};
 use crate::machines::{MachineView, Phase};
-use crate::observed::{Disk, Probe};
+use crate::observed::Probe;
 use crate::render;
 use crate::wanted::Pool;
 
@@ -192,7 +194,7 @@ fn fitting(context: &Context<'_>, draft: &mut Draft, (pool, existing): (&Pool, u
     } else {
         format!(": {}", reasons.join("; "))
     };
-    let (need, cure) = match pool.replicas {
+    let (need, mut cure) = match pool.replicas {
         1 => (
             "the control-plane machine needs a host".to_owned(),
             "Add a host".to_owned(),
@@ -202,6 +204,9 @@ fn fitting(context: &Context<'_>, draft: &mut Draft, (pool, existing): (&Pool, u
             format!("There will be {size}; add hosts or lower spec.controlPlane.replicas"),
         ),
     };
+    if refusals.iter().any(|(_, why)| why.is_missing_cpu_manager()) {
+        cure.push_str(". For hosts without the CPU manager, set machine.dedicatedCPU: false");
+    }
     draft.hold(
         Reason::TooFewHosts,
         format!("{need}, and {eligible} of {hosts} can take one{detail}. {cure}"),
@@ -242,24 +247,21 @@ fn make(context: &Context<'_>, draft: &mut Draft, (pool, name): (&Pool, &String)
     if is_taken(context, draft, name) || is_taken(context, draft, &names::root_disk(name)) {
         return;
     }
+    let has_document = machine.is_some_and(|machine| machine.user_data.is_some());
+    if !has_document && let Some(hold) = creation_blocker(context, pool) {
+        draft.hold_once(hold);
+        return;
+    }
     let service = machine.and_then(|machine| machine.service);
     let has_service_address = wanted.has_service_address(pool.role);
     if has_service_address && service.is_none() {
         draft.act(Action::Create(render::address_service(wanted, pool, name)));
     }
-    let disks = [
-        Some(render::root_disk(wanted, pool, name)),
-        render::etcd_disk(wanted, pool, name),
-    ];
-    for disk in disks.into_iter().flatten() {
-        if !context.seen.disks.contains_key(&disk.name) {
-            draft.act(Action::Create(disk));
-        }
-    }
-    if machine.is_some_and(|machine| is_cloned_in_vain(context, draft, (pool, machine))) {
+    storage::create_disks(context, draft, pool, name);
+    if machine.is_some_and(|machine| storage::delete_outdated_disks(context, draft, pool, machine))
+    {
         return;
     }
-    let has_document = machine.is_some_and(|machine| machine.user_data.is_some());
     // A machine of a guest that exists comes back whatever the guest says now: a person deleted its
     // VM, and it may be the one that the guest waits for.
     let comes_back = has_document && context.initialised();
@@ -297,6 +299,20 @@ fn as_made(context: &Context<'_>, pool: &Pool, name: &str) -> Pool {
         // Of what size and class it was is not asked: it is there.
         machine.etcd_disk = Some(machine.root_disk.clone());
     }
+    let prefix = names::data_disk(name, "");
+    let disks = context
+        .machines
+        .get(name)
+        .into_iter()
+        .flat_map(|view| &view.disks);
+    for disk in disks.filter_map(|(disk, _)| disk.strip_prefix(&prefix)) {
+        if machine.data_disks.iter().all(|data| data.name != disk) {
+            machine.data_disks.push(DataDisk {
+                name: disk.to_owned(),
+                ..DataDisk::default()
+            });
+        }
+    }
     pool
 }
 
@@ -305,29 +321,6 @@ fn as_made(context: &Context<'_>, pool: &Pool, name: &str) -> Pool {
 fn is_given_up(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
     let missed = machine.role == Role::ControlPlane && context.seen.etcd.known().is_none();
     machine.phase() == Phase::Failed && !(missed && context.initialised())
-}
-
-/// The specification has changed since the machine's root disk was made, and nothing has booted from
-/// it: it is made anew.
-fn is_cloned_in_vain(
-    context: &Context<'_>,
-    draft: &mut Draft,
-    (pool, machine): (&Pool, &MachineView<'_>),
-) -> bool {
-    let wanted = render::template_hash(context.wanted, pool);
-    let is_old = |disk: &&Disk| disk.template_hash.as_ref().is_some_and(|h| *h != wanted);
-    // A name that status still calls fresh would be used again.
-    let told = machine
-        .previous
-        .is_some_and(|p| p.phase != Phase::Wanted.as_str());
-    let unused = machine.user_data.is_none() && !machine.joined_before() && told;
-    let Some(disk) = machine.root_disk.filter(is_old).filter(|_| unused) else {
-        return false;
-    };
-    let name = names::root_disk(&machine.name);
-    let why = "it was cloned for an earlier specification";
-    delete(draft, (Kind::DataVolume, &name, &disk.meta), why);
-    true
 }
 
 /// Whether a machine that has booted still has the disk that it booted from. On an empty one etcd

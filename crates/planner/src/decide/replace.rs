@@ -13,10 +13,11 @@
 //!    address is what etcd knows it by.
 //! 5. One machine at a time, and the next only after a pause that grows.
 
-use guestcluster_api::Reason;
 use guestcluster_api::labels::{self, Role};
 use guestcluster_api::names;
+use guestcluster_api::{ConditionType, Reason};
 
+use super::acceptance::version_mismatch;
 use super::depart::{is_drained, is_withdrawn, may_follow, spares};
 use super::{Context, Draft, Flow, rollout};
 use crate::action::{Action, Kind, Victim};
@@ -42,6 +43,13 @@ pub(super) fn step(context: &Context<'_>, draft: &mut Draft) -> Flow {
 }
 
 fn give_up(context: &Context<'_>, draft: &mut Draft, machine: &MachineView<'_>) {
+    // The replacement of an outdated machine may succeed, so it is never delayed.
+    let pool = context.wanted.pool(&machine.pool);
+    let is_current = pool.is_some_and(|pool| !rollout::is_outdated(context, pool, machine));
+    if is_current && let Some(message) = image_mismatch(context, machine) {
+        draft.hold_for_person(Reason::ImageVersionMismatch, message);
+        return;
+    }
     let detail = machine.trouble();
     draft.hold(
         Reason::BootstrapFailed,
@@ -55,9 +63,6 @@ fn give_up(context: &Context<'_>, draft: &mut Draft, machine: &MachineView<'_>) 
     if !told || draft.has_disruption() || !may_go(context, draft, machine) {
         return;
     }
-    // One that was made from another specification has a successor that may fare better.
-    let pool = context.wanted.pool(&machine.pool);
-    let is_current = pool.is_some_and(|pool| !rollout::is_outdated(context, pool, machine));
     if is_current && !may_follow(context, draft, machine) {
         return;
     }
@@ -65,6 +70,24 @@ fn give_up(context: &Context<'_>, draft: &mut Draft, machine: &MachineView<'_>) 
         let why = format!("the first boot of {} failed", machine.name);
         delete(draft, (Kind::VirtualMachine, &machine.name, &vm.meta), &why);
     }
+}
+
+/// The machine failed because of its image's version, so a replacement would fail too.
+fn image_mismatch(context: &Context<'_>, machine: &MachineView<'_>) -> Option<String> {
+    if machine.console.is_empty() {
+        // After a restart, the operator has not read the console yet.
+        let mut conditions = context.previous.conditions.iter();
+        let stalled = conditions.find(|c| {
+            c.type_ == ConditionType::Stalled.as_str()
+                && c.reason == Reason::ImageVersionMismatch.as_str()
+        });
+        return stalled.map(|condition| condition.message.clone());
+    }
+    Some(version_mismatch(
+        context.wanted,
+        &machine.name,
+        machine.boot().mismatched_version()?,
+    ))
 }
 
 /// Takes away what is left of a machine that was given up, once nothing of it runs.

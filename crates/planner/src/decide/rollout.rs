@@ -42,6 +42,8 @@ pub(crate) fn counted<'c, 'a>(context: &'c Context<'a>, pool: &str) -> Vec<&'c M
 enum Cause {
     /// It was made from another specification than today's.
     Template,
+    /// It was created before `spec.rolloutAfter`.
+    Requested,
     /// A third of its certificates' life is left.
     Expiring,
     /// Its certificate does not vouch for this name.
@@ -57,6 +59,7 @@ impl Cause {
     fn note(&self) -> String {
         match self {
             Self::Template => String::new(),
+            Self::Requested => " (created before spec.rolloutAfter)".to_owned(),
             Self::Expiring => " (certificates end soon)".to_owned(),
             Self::Unnamed(name) => format!(" (certificates do not vouch for {name})"),
             Self::Told(server) => format!(" (they look for the guest API at {server})"),
@@ -80,6 +83,9 @@ fn cause(context: &Context<'_>, pool: &Pool, machine: &MachineView<'_>) -> Optio
     if made.is_some_and(|hash| *hash != render::template_hash(context.wanted, pool)) {
         return Some(Cause::Template);
     }
+    if predates_rollout_after(context, machine) {
+        return Some(Cause::Requested);
+    }
     if is_expiring(context, machine) {
         return Some(Cause::Expiring);
     }
@@ -88,6 +94,17 @@ fn cause(context: &Context<'_>, pool: &Pool, machine: &MachineView<'_>) -> Optio
     unnamed
         .or_else(|| told().map(|server| Cause::Told(server.to_owned())))
         .or_else(|| depart::is_displaced(context, machine).then_some(Cause::Displaced))
+}
+
+/// A VM can be recreated on its old disk, so the machine dates from its user-data.
+fn predates_rollout_after(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
+    let (Some(after), Some(vm)) = (context.wanted.rollout_after, machine.vm) else {
+        return false;
+    };
+    let created = machine
+        .user_data
+        .map_or(vm.meta.created, |secret| secret.meta.created);
+    after <= context.now && created.is_some_and(|created| created < after)
 }
 
 /// A third of its certificates' life is left: certificates live on machines, so that new ones come
@@ -129,7 +146,9 @@ pub(crate) fn target(context: &Context<'_>, pool: &Pool) -> Target {
     }
     let replacing = Target { outdated, ..plain };
     let target = choose(context, (pool, &machines), (replacing, &count));
-    let lacking = target.deletes_first.then(|| foundation::lacking(context));
+    let lacking = target
+        .deletes_first
+        .then(|| foundation::lacking(context, &pool.name));
     match lacking.flatten() {
         None => target,
         Some(why) => Target {

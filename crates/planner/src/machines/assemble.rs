@@ -5,13 +5,17 @@ use std::collections::BTreeMap;
 use guestcluster_api::labels::Role;
 use guestcluster_api::names;
 use guestcluster_api::status::GuestClusterStatus;
+use guestcluster_bootstrap::console::Boot;
 use guestcluster_placement::Rollout;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::{MachineView, is_member_of, recorded};
-use crate::home;
-use crate::observed::{Meta, Observed, Secret, Vm};
+use crate::observed::{Disk, Meta, Observed, Secret, Vm};
 use crate::wanted::Wanted;
+use crate::{home, render};
+
+/// An outdated VM that is silent for this long probably cannot boot its image.
+const SILENT_BOOT_TIMEOUT: SignedDuration = SignedDuration::from_mins(5);
 
 /// All machines of the cluster, by name. An object tells its machine by label, never by name.
 pub fn machines<'a>(
@@ -82,7 +86,7 @@ impl<'a> Facts<'_, 'a> {
         if ordinal.is_none() && !meta.adopted {
             return None;
         }
-        Some(MachineView {
+        let mut view = MachineView {
             ordinal,
             name: name.to_owned(),
             pool: pool.clone(),
@@ -95,6 +99,7 @@ impl<'a> Facts<'_, 'a> {
             user_data: self.user_data(name, meta),
             service,
             root_disk: seen.disks.get(&names::root_disk(name)),
+            disks: self.disks(name),
             vm: seen.vms.get(name),
             instance,
             node: guest.and_then(|guest| guest.nodes.get(name)),
@@ -109,7 +114,33 @@ impl<'a> Facts<'_, 'a> {
             host_is_dead: host.is_some() && !is_housed,
             waits_for_host: instance.is_some() && !is_housed && !self.has_home(name, pool),
             is_cut_off: !control_plane && seen.is_endpoint_dark(),
-        })
+            never_started: false,
+        };
+        view.never_started = !self.begun && self.is_outdated_and_stuck(&view);
+        Some(view)
+    }
+
+    fn is_outdated_and_stuck(&self, machine: &MachineView<'_>) -> bool {
+        let (Some(vm), Some(pool)) = (machine.vm, self.wanted.pool(&machine.pool)) else {
+            return false;
+        };
+        let has_run =
+            machine.host().is_some() || machine.previous.is_some_and(|p| p.boot_instance.is_some());
+        let is_silent =
+            machine.boot_age > SILENT_BOOT_TIMEOUT && machine.boot() == Boot::Silent && !vm.ready;
+        let is_outdated = |hash: &String| *hash != render::template_hash(self.wanted, pool);
+        (!has_run || is_silent) && vm.template_hash.as_ref().is_some_and(is_outdated)
+    }
+
+    fn disks(&self, machine: &str) -> Vec<(&'a str, &'a Disk)> {
+        let prefix = format!("{machine}-");
+        let named = self
+            .seen
+            .disks
+            .range(prefix.clone()..)
+            .take_while(|(name, _)| name.starts_with(&prefix));
+        let own = named.filter(|(_, disk)| disk.meta.machine.as_deref() == Some(machine));
+        own.map(|(name, disk)| (name.as_str(), disk)).collect()
     }
 
     /// A machine's first-boot Secret. That of an adopted machine has the name that Cluster API gave it.

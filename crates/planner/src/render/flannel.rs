@@ -125,7 +125,7 @@ fn daemon_set(wanted: &Wanted, endpoint: Endpoint<'_>, digest: &str) -> Value {
                     "serviceAccountName": NAME,
                     "terminationGracePeriodSeconds": 2,
                     "tolerations": [{ "operator": "Exists" }],
-                    "containers": [flanneld(wanted, endpoint), cni_config()],
+                    "containers": [flanneld(wanted, endpoint), cni_config(wanted)],
                     "volumes": [
                         host_path("run", "/run/flannel"),
                         host_path("cni", "/etc/cni/net.d"),
@@ -161,7 +161,7 @@ fn flanneld(wanted: &Wanted, (host, port): Endpoint<'_>) -> Value {
     }
     json!({
         "name": "flanneld",
-        "image": IMAGE,
+        "image": image(wanted),
         "imagePullPolicy": "IfNotPresent",
         "command": ["/opt/bin/flanneld"],
         "args": ["--ip-masq", "--kube-subnet-mgr"],
@@ -175,10 +175,14 @@ fn flanneld(wanted: &Wanted, (host, port): Endpoint<'_>) -> Value {
     })
 }
 
-fn cni_config() -> Value {
+fn image(wanted: &Wanted) -> &str {
+    wanted.flannel_image.as_deref().unwrap_or(IMAGE)
+}
+
+fn cni_config(wanted: &Wanted) -> Value {
     json!({
         "name": "cni-config",
-        "image": IMAGE,
+        "image": image(wanted),
         "imagePullPolicy": "IfNotPresent",
         "command": ["/bin/sh", "-c", WRITE_CNI_CONFIG],
         "resources": { "requests": { "cpu": "5m", "memory": "8Mi" } },

@@ -2,10 +2,11 @@
 
 use guestcluster_api::labels::{self, Role};
 use guestcluster_api::names;
-use guestcluster_api::spec::{DeviceKind, Machine, Profile, Topology};
+use guestcluster_api::spec::{DeviceKind, Firmware, Machine, Profile};
+use guestcluster_bootstrap::NETWORK_DATA;
 use serde_json::{Map, Value, json};
 
-use super::{digest, machine_labels, metadata, role_selector};
+use super::{digest, machine_labels, metadata, role_selector, template_hash};
 use crate::action::{Kind, Object};
 use crate::wanted::{Pool, Wanted};
 
@@ -23,63 +24,14 @@ pub fn firmware_uuid(wanted: &Wanted, machine: &str) -> String {
     format!("{}-a{}-{}", parts.join("-"), &hash[17..20], &hash[20..])
 }
 
-/// Digest of all that makes a machine of this pool what it is. It is taken over the specification,
-/// never over the rendered object, so that another release of the operator with other defaults
-/// finds no machine outdated.
-pub fn template_hash(wanted: &Wanted, pool: &Pool) -> String {
-    let mut template = json!({
-        "version": wanted.version,
-        "image": wanted.image,
-        "machine": pool.machine,
-        "placement": pool.placement,
-        "network": wanted.network.machine,
-    });
-    // What a pool has none of is not written: machines older than this field keep their hash.
-    if pool.has_devices() {
-        template["devices"] = json!(pool.devices);
-    }
-    if pool.role == Role::ControlPlane {
-        let control_plane = &wanted.control_plane;
-        template["components"] = json!([
-            control_plane.api_server,
-            control_plane.controller_manager,
-            control_plane.scheduler,
-            control_plane.etcd,
-        ]);
-        // What is as it always was is not written: machines older than these fields keep their hash.
-        if wanted.topology != Topology::default() {
-            template["topology"] = json!(wanted.topology);
-        }
-        if wanted.profile != Profile::default() {
-            template["profile"] = json!(wanted.profile);
-        }
-    }
-    digest(&template.to_string(), 16)
-}
-
-/// Digest of kubeadm's configuration in the guest, taken over what it is rendered from.
-pub fn configuration_digest(wanted: &Wanted, endpoint: &(String, u16), names: &[String]) -> String {
-    let control_plane = &wanted.control_plane;
-    let configuration = json!({
-        "version": wanted.version,
-        "endpoint": endpoint,
-        "certSANs": names,
-        "certificateValidityPeriod": control_plane.certificate_validity_period,
-        "network": wanted.network,
-        "components": [
-            control_plane.api_server,
-            control_plane.controller_manager,
-            control_plane.scheduler,
-            control_plane.etcd,
-        ],
-    });
-    digest(&configuration.to_string(), 16)
-}
-
 /// The VirtualMachine of a machine: written once, when the machine is made. Where a person deleted it
 /// and it comes back on its disk, the disk tells which template the machine was made from.
 pub fn vm(wanted: &Wanted, pool: &Pool, (machine, made_from): (&str, Option<&str>)) -> Object {
-    let mut labels = machine_labels(wanted, pool, machine);
+    let mut labels = pool.machine.labels.clone();
+    labels.extend(machine_labels(wanted, pool, machine));
+    if !pool.machine.dedicated_cpu {
+        labels.insert(labels::CPU.to_owned(), labels::CPU_SHARED.to_owned());
+    }
     if wanted.is_masqueraded() {
         labels.insert(
             labels::STABLE_ADDRESS.to_owned(),
@@ -100,7 +52,7 @@ pub fn vm(wanted: &Wanted, pool: &Pool, (machine, made_from): (&str, Option<&str
             labels::ENDPOINT_SERVING.to_owned(),
         );
     }
-    let body = json!({
+    let mut body = json!({
         "apiVersion": Kind::VirtualMachine.api_version(),
         "kind": Kind::VirtualMachine.name(),
         "metadata": metadata(wanted, machine, &own_labels),
@@ -116,6 +68,10 @@ pub fn vm(wanted: &Wanted, pool: &Pool, (machine, made_from): (&str, Option<&str
             },
         },
     });
+    for (key, value) in &pool.machine.annotations {
+        body["metadata"]["annotations"][key] = json!(value);
+        body["spec"]["template"]["metadata"]["annotations"][key] = json!(value);
+    }
     Object {
         kind: Kind::VirtualMachine,
         name: machine.to_owned(),
@@ -153,18 +109,25 @@ fn template_spec(wanted: &Wanted, pool: &Pool, machine: &str) -> Value {
     Value::Object(spec)
 }
 
+/// Excludes CDI's importer Pods, which inherit the labels of their disk and must run on its host.
+fn launcher_selector(wanted: &Wanted, role: Role) -> Value {
+    let mut selector = role_selector(wanted, role);
+    selector[labels::KUBEVIRT_APP] = json!(labels::KUBEVIRT_LAUNCHER);
+    selector
+}
+
 /// No two control-plane machines of a cluster on one host: required, not wished for.
 fn anti_affinity(wanted: &Wanted) -> Value {
     json!({ "podAntiAffinity": { "requiredDuringSchedulingIgnoredDuringExecution": [{
         "topologyKey": "kubernetes.io/hostname",
-        "labelSelector": { "matchLabels": role_selector(wanted, Role::ControlPlane) },
+        "labelSelector": { "matchLabels": launcher_selector(wanted, Role::ControlPlane) },
     }]}})
 }
 
 /// Zones are spread over where hosts have them, and workers over hosts; a preference, so that the
 /// loss of a zone does not hinder recovery.
 fn spread(wanted: &Wanted, pool: &Pool) -> Value {
-    let mut selector = role_selector(wanted, pool.role);
+    let mut selector = launcher_selector(wanted, pool.role);
     let constraint = |key: &str, selector: &Value| {
         json!({
             "maxSkew": 1,
@@ -201,8 +164,13 @@ fn domain(wanted: &Wanted, pool: &Pool, name: &str) -> Value {
         "sockets": 1,
         "cores": machine.cpu,
         "threads": 1,
-        "dedicatedCpuPlacement": true,
     });
+    if machine.dedicated_cpu {
+        cpu["dedicatedCpuPlacement"] = json!(true);
+    }
+    if let Some(model) = &machine.cpu_model {
+        cpu["model"] = json!(model);
+    }
     if machine.isolate_emulator_thread {
         cpu["isolateEmulatorThread"] = json!(true);
     }
@@ -216,13 +184,25 @@ fn domain(wanted: &Wanted, pool: &Pool, name: &str) -> Value {
     // Requests are stated beside the guest's memory: KubeVirt's memoryOvercommit setting would
     // otherwise ask for less, and a pinned machine's limit would lie below its own size. The CPU
     // limit is stated because KubeVirt v1.8 looks there alone when it chooses how to migrate.
-    let resources = json!({ "cpu": machine.cpu.to_string(), "memory": machine.memory });
+    let size = json!({ "cpu": machine.cpu.to_string(), "memory": machine.memory });
+    let resources = match pool.overcommitted_cpu() {
+        None => json!({ "requests": size, "limits": size }),
+        // No memory limit: KubeVirt adds its safety margin only to Guaranteed Pods.
+        Some(request) => json!({
+            "requests": { "cpu": format!("{}m", request.milli()), "memory": machine.memory },
+            "limits": { "cpu": size["cpu"] },
+        }),
+    };
     let uuid = firmware_uuid(wanted, name);
+    let mut firmware = json!({ "uuid": uuid, "serial": uuid });
+    if machine.firmware == Firmware::Efi {
+        firmware["bootloader"] = json!({ "efi": { "secureBoot": false } });
+    }
     json!({
         "cpu": cpu,
         "memory": memory,
-        "resources": { "requests": resources, "limits": resources },
-        "firmware": { "uuid": uuid, "serial": uuid },
+        "resources": resources,
+        "firmware": firmware,
         "devices": devices(wanted, pool),
     })
 }
@@ -230,10 +210,15 @@ fn domain(wanted: &Wanted, pool: &Pool, name: &str) -> Value {
 fn devices(wanted: &Wanted, pool: &Pool) -> Value {
     let mut devices = json!({
         "autoattachGraphicsDevice": false,
+        // Bootstrap failures are read from this log, which a cluster-wide setting may turn off.
+        "logSerialConsole": true,
         "rng": {},
         "disks": disks(&pool.machine),
         "interfaces": [interface(wanted)],
     });
+    if pool.machine.network_multiqueue {
+        devices["networkInterfaceMultiqueue"] = json!(true);
+    }
     let (gpus, others) = (
         held(pool, DeviceKind::Gpu),
         held(pool, DeviceKind::HostDevice),
@@ -280,6 +265,10 @@ fn disks(machine: &Machine) -> Value {
     if machine.etcd_disk.is_some() {
         disks.push(json!({ "name": "etcd", "serial": "etcd", "disk": { "bus": "virtio" } }));
     }
+    for data in &machine.data_disks {
+        let name = format!("data-{}", data.name);
+        disks.push(json!({ "name": name, "serial": data.name, "disk": { "bus": "virtio" } }));
+    }
     disks.push(json!({ "name": "cloud-init", "disk": { "bus": "virtio" } }));
     Value::Array(disks)
 }
@@ -290,9 +279,16 @@ fn volumes(machine: &Machine, name: &str) -> Value {
     if machine.etcd_disk.is_some() {
         volumes.push(json!({ "name": "etcd", "dataVolume": { "name": names::etcd_disk(name) } }));
     }
+    for data in &machine.data_disks {
+        let source = json!({ "name": names::data_disk(name, &data.name) });
+        volumes.push(json!({ "name": format!("data-{}", data.name), "dataVolume": source }));
+    }
     volumes.push(json!({
         "name": "cloud-init",
-        "cloudInitNoCloud": { "secretRef": { "name": names::user_data_secret(name) } },
+        "cloudInitNoCloud": {
+            "secretRef": { "name": names::user_data_secret(name) },
+            "networkData": NETWORK_DATA,
+        },
     }));
     Value::Array(volumes)
 }

@@ -16,10 +16,7 @@ const NAMESPACE_NAME: &str = "kubernetes.io/metadata.name";
 /// Whether machines of a pool are made so that KubeVirt can migrate them. Of those that run, KubeVirt
 /// is the judge.
 pub fn can_migrate(wanted: &Wanted, pool: &Pool) -> bool {
-    let machine = &pool.machine;
-    let mut disks = [Some(&machine.root_disk), machine.etcd_disk.as_ref()]
-        .into_iter()
-        .flatten();
+    let mut disks = pool.machine.disks();
     wanted.is_masqueraded()
         && !pool.has_devices()
         && disks.all(|disk| disk.access_mode == Some(AccessMode::ReadWriteMany))

@@ -223,6 +223,16 @@ fn no(reason: Reason, message: impl Into<String>) -> Verdict {
     (Truth::False, reason, message.into())
 }
 
+/// Holds that keep new machines from being created, the lasting ones first.
+fn creation_blocker(facts: &Facts<'_>) -> Option<Verdict> {
+    let lasting = [
+        Reason::ImageVersionMismatch,
+        Reason::UserDataInvalid,
+        Reason::CdiUnsupported,
+    ];
+    held(facts, &lasting).or_else(|| held(facts, &[Reason::ImagePending]))
+}
+
 /// The message of the first hold with one of these reasons.
 fn held(facts: &Facts<'_>, reasons: &[Reason]) -> Option<Verdict> {
     let hold = facts

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use guestcluster_api::GuestClusterSpec;
 use guestcluster_api::labels::Role;
 use guestcluster_api::names;
-use guestcluster_api::spec::{Device, Machine, Placement, Rollout, Taint, WorkerPool};
-use guestcluster_bootstrap::{node_label, node_taint};
+use guestcluster_api::spec::{Device, Machine, NodeConfig, Placement, Taint, WorkerPool};
+use guestcluster_bootstrap::{Size, node_label, node_taint};
 use guestcluster_capacity::{Launcher, Quantity, Requests, resource};
 use guestcluster_placement::{Requirements, Toleration};
 use k8s_openapi::jiff::SignedDuration;
@@ -22,6 +22,8 @@ pub struct Pool {
     pub replicas: u32,
     /// Size and disks.
     pub machine: Machine,
+    /// `spec.node` merged with the pool's own settings.
+    pub node: NodeConfig,
     /// Devices of the host that each machine holds.
     pub devices: Vec<Device>,
     /// Which hosts.
@@ -48,6 +50,7 @@ impl Pool {
     pub fn requests(&self) -> Requests {
         let machine = &self.machine;
         let launcher = Launcher {
+            overcommitted_cpu: self.overcommitted_cpu(),
             isolate_emulator_thread: machine.isolate_emulator_thread,
             hugepages: machine.hugepages.clone(),
             devices: counted(&self.devices).collect(),
@@ -59,9 +62,22 @@ impl Pool {
         launcher.requests()
     }
 
+    /// The CPU request of a machine, if it is less than its vCPUs.
+    pub fn overcommitted_cpu(&self) -> Option<Quantity> {
+        overcommitted_cpu(&self.machine)
+    }
+
     /// Memory of a machine, in bytes, whatever holds it.
     pub fn memory(&self) -> Quantity {
         self.machine.memory.parse().unwrap_or_default()
+    }
+
+    /// vCPUs and memory of a machine.
+    pub fn size(&self) -> Size {
+        Size {
+            cpus: u32::try_from(self.machine.cpu).unwrap_or_default(),
+            memory: u64::try_from(self.memory().ceil()).unwrap_or_default(),
+        }
     }
 
     /// Its machines hold devices of their hosts, and never move while they run.
@@ -84,6 +100,7 @@ pub(super) fn pools(spec: &GuestClusterSpec, errors: &mut Vec<String>) -> Vec<Po
             errors,
         ),
         machine: control_plane.machine.clone(),
+        node: spec.node.merged(&control_plane.node),
         devices: Vec::new(),
         placement: control_plane.placement.clone(),
         node_labels: BTreeMap::new(),
@@ -95,7 +112,7 @@ pub(super) fn pools(spec: &GuestClusterSpec, errors: &mut Vec<String>) -> Vec<Po
     }];
     for worker in &spec.workers {
         let path = format!("spec.workers[{}]", worker.name);
-        let (max_surge, max_unavailable) = rollout(&path, &worker.rollout, errors);
+        let (max_surge, max_unavailable) = rollout(&path, worker, errors);
         check_marks(&path, worker, errors);
         pools.push(Pool {
             name: worker.name.clone(),
@@ -108,6 +125,7 @@ pub(super) fn pools(spec: &GuestClusterSpec, errors: &mut Vec<String>) -> Vec<Po
                 errors,
             ),
             machine: worker.machine.clone(),
+            node: spec.node.merged(&worker.node),
             devices: worker.devices.clone(),
             placement: worker.placement.clone(),
             node_labels: worker.labels.clone(),
@@ -140,15 +158,25 @@ fn check_marks(path: &str, worker: &WorkerPool, errors: &mut Vec<String>) {
     errors.extend(wrong);
 }
 
-fn rollout(path: &str, rollout: &Rollout, errors: &mut Vec<String>) -> (u32, u32) {
-    let bound = |number: i32| u32::try_from(number).unwrap_or_default();
-    let bounds = (bound(rollout.max_surge), bound(rollout.max_unavailable));
-    if bounds == (0, 0) {
-        errors.push(format!(
-            "{path}.rollout: maxSurge or maxUnavailable must be at least 1"
-        ));
-    }
-    bounds
+fn rollout(path: &str, worker: &WorkerPool, errors: &mut Vec<String>) -> (u32, u32) {
+    worker
+        .rollout
+        .resolve(worker.replicas.unsigned_abs())
+        .unwrap_or_else(|| {
+            errors.push(format!(
+                "{path}.rollout: maxSurge or maxUnavailable must be at least 1"
+            ));
+            (0, 0)
+        })
+}
+
+fn overcommitted_cpu(machine: &Machine) -> Option<Quantity> {
+    let ratio = machine
+        .cpu_overcommit
+        .filter(|ratio| !machine.dedicated_cpu && *ratio > 1.0)?;
+    #[allow(clippy::cast_possible_truncation, reason = "at most 256,000")]
+    let milli = (f64::from(machine.cpu) * 1000.0 / ratio) as i128;
+    Some(Quantity::from_milli(milli))
 }
 
 fn drain_timeout(seconds: i32) -> Option<SignedDuration> {
@@ -183,11 +211,25 @@ fn requirements(
             Quantity::default()
         }
     };
+    let mut placed = placed(placement);
+    // KubeVirt schedules a named model only on hosts that it has labelled with that model.
+    if let Some(model) = machine
+        .cpu_model
+        .as_ref()
+        .filter(|model| !model.starts_with("host-"))
+    {
+        placed.node_selector.insert(
+            format!("cpu-model.node.kubevirt.io/{model}"),
+            "true".to_owned(),
+        );
+    }
+    let whole = Quantity::units(u64::try_from(cpus).unwrap_or_default());
     Requirements {
-        cpu: Quantity::units(u64::try_from(cpus).unwrap_or_default()),
+        shared_cpu: !machine.dedicated_cpu,
+        cpu: overcommitted_cpu(machine).unwrap_or(whole),
         memory,
         extended,
-        ..placed(placement)
+        ..placed
     }
 }
 

@@ -32,6 +32,8 @@ impl World {
         let fleet = self.fleet_view(&infra);
         let asked = self.is_asked();
         Observed {
+            rejected_images: BTreeMap::new(),
+            user_data_errors: BTreeMap::new(),
             retained: self
                 .kept
                 .values()

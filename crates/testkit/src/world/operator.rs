@@ -205,7 +205,14 @@ impl World {
                 self.guest.names.insert(endpoint.0.clone());
             }
             Action::MoveEndpoint { server } => self.guest.server = Some(server.clone()),
-            Action::UpgradeAddons { version } => self.guest.addons = Some(version.clone()),
+            Action::UpgradeAddons { version } => {
+                let repository = self
+                    .cluster
+                    .as_ref()
+                    .and_then(|c| c.spec.image_repository.as_ref());
+                self.guest.addons =
+                    Some(repository.map_or(version.clone(), |r| format!("{r}:{version}")));
+            }
             Action::SetDrain { node, uid, since } => {
                 let known = self.guest.nodes.get_mut(node).filter(|n| n.uid == *uid);
                 let node = known.ok_or("no such Node")?;

@@ -143,6 +143,9 @@ fn type_of(schema: &Value) -> String {
             .collect();
         return values.join(", ");
     }
+    if schema["x-kubernetes-int-or-string"] == true {
+        return "integer or string".to_owned();
+    }
     let name = schema["type"].as_str().unwrap_or("any");
     match name {
         "array" => format!("list of {}", plural(&type_of(&schema["items"]))),

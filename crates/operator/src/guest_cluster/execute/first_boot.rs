@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 
 use guestcluster_api::labels::{self, Role};
+use guestcluster_api::names;
 use guestcluster_api::spec::{self, Topology};
 use guestcluster_bootstrap::{
-    Binding, ClusterConfig, Components, Endpoint, MachineConfig, Role as BootRole, Secrets, Size,
-    TOKEN_LIFETIME, Taint, cluster_configuration, render, scrubbed,
+    Binding, ClusterConfig, Components, Endpoint, MachineConfig, Options, Role as BootRole,
+    Secrets, TOKEN_LIFETIME, Taint, cluster_configuration_with, render_with, scrubbed,
 };
-use guestcluster_pki::{BootstrapToken, ClusterPki, ServiceAccountKeys};
-use guestcluster_planner::Wanted;
+use guestcluster_pki::{BootstrapToken, ClusterPki, EncryptionKey, ServiceAccountKeys};
 use guestcluster_planner::action::{Authority, FirstBoot, UserData, Victim};
 use guestcluster_planner::decide::endpoint::{asked_for, server};
 use guestcluster_planner::wanted::Pool;
+use guestcluster_planner::{Wanted, render};
 use guestcluster_shell::clock::monotonic;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::SignedDuration;
@@ -59,7 +60,9 @@ impl Context {
                 token: &token,
             },
         };
-        let document = render(&config, &secrets).map_err(|error| unfit(&recipe.machine, &error))?;
+        let options = self.machine_options(round, recipe).await?;
+        let document = render_with(&config, &options, &secrets)
+            .map_err(|error| unfit(&recipe.machine, &error))?;
         let joins = recipe.boot != FirstBoot::Init;
         if joins {
             self.create_token(round, &token, &recipe.machine).await?;
@@ -103,6 +106,38 @@ impl Context {
         let written = self.writer.apply(&api, &body).await?;
         self.ledger.wrote(round.subject.key, &written, monotonic());
         Ok(())
+    }
+
+    async fn machine_options(
+        &self,
+        round: &Round<'_>,
+        recipe: &UserData,
+    ) -> Result<Options, Error> {
+        let wanted = round.subject.wanted;
+        let pool = wanted
+            .pool(&recipe.pool)
+            .ok_or_else(|| Error::Gone(format!("there is no pool {}", recipe.pool)))?;
+        // If a source has changed since the plan, the next check reports it.
+        let options = self
+            .bootstrap_options(wanted, pool, Some(&recipe.endpoint.0))
+            .await?;
+        let mut options = options.map_err(Error::Gone)?;
+        if options.api_server.encryption_at_rest {
+            let (secret, data) = self.read_material(round, Authority::EncryptionKey).await?;
+            let key = EncryptionKey::from_secret(&data)
+                .map_err(|source| Error::DamagedSecret { secret, source })?;
+            options.api_server.encryption_key = Some(key);
+        }
+        if recipe.boot != FirstBoot::Init {
+            let service = round
+                .seen
+                .services
+                .get(&names::endpoint_service(&wanted.identity.name));
+            let ip = service.and_then(|service| service.cluster_ip.as_ref());
+            options.cluster_ip_probe =
+                ip.and_then(|ip| format!("{ip}:{}", wanted.endpoint().port).parse().ok());
+        }
+        Ok(options)
     }
 
     async fn material(&self, round: &Round<'_>, boot: FirstBoot) -> Result<Material, Error> {
@@ -195,7 +230,7 @@ fn machine_config(wanted: &Wanted, recipe: &UserData) -> Result<MachineConfig, E
         service_address: recipe.address.as_ref().map(address).transpose()?,
         labels: node_labels(pool),
         taints: taints(wanted, pool).map_err(|error| unfit(&recipe.machine, &error))?,
-        converged: is_converged(wanted, pool).then(|| size(pool)),
+        converged: is_converged(wanted, pool).then(|| pool.size()),
         role: boot_role(wanted, pool, recipe.boot),
     })
 }
@@ -264,7 +299,9 @@ pub(super) fn configuration(
         cert_sans: names.to_vec(),
         ..components(wanted)
     };
-    cluster_configuration(&cluster, &components).map_err(unfit)
+    let pool = wanted.pool(names::CONTROL_PLANE_POOL);
+    let options = pool.map(|pool| render::bootstrap_options(wanted, pool, None));
+    cluster_configuration_with(&cluster, &components, &options.unwrap_or_default()).map_err(unfit)
 }
 
 /// Labels that a kubelet may give its own Node. Those of Kubernetes' own domains, which it may
@@ -285,13 +322,6 @@ fn node_labels(pool: &Pool) -> BTreeMap<String, String> {
 
 fn is_converged(wanted: &Wanted, pool: &Pool) -> bool {
     pool.role == Role::ControlPlane && wanted.topology == Topology::Converged
-}
-
-fn size(pool: &Pool) -> Size {
-    Size {
-        cpus: u32::try_from(pool.machine.cpu).unwrap_or_default(),
-        memory: u64::try_from(pool.memory().ceil()).unwrap_or_default(),
-    }
 }
 
 fn taints(wanted: &Wanted, pool: &Pool) -> Result<Vec<Taint>, guestcluster_bootstrap::Error> {
@@ -334,6 +364,7 @@ fn components(wanted: &Wanted) -> Components {
 
 #[cfg(test)]
 mod tests {
+    use guestcluster_bootstrap::Size;
     use guestcluster_planner::wanted::Settings;
 
     use super::*;

@@ -3,7 +3,8 @@
 use guestcluster_api::labels;
 use guestcluster_pki::{
     ADMIN_LIFETIME, AUTHORITY_LIFETIME, Authority as Signer, CLUSTER_SECRET_TYPE,
-    CertificateAuthority, ClientProfile, Kubeconfig, SecretData, ServiceAccountKeys, Validity,
+    CertificateAuthority, ClientProfile, EncryptionKey, Kubeconfig, SecretData, ServiceAccountKeys,
+    Validity,
 };
 use guestcluster_planner::action::{Authority, Victim};
 use guestcluster_planner::decide::endpoint::server;
@@ -12,7 +13,9 @@ use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::api::rbac::v1::Role;
 use k8s_openapi::jiff::SignedDuration;
 use kube::core::PartialObjectMeta;
+use rand::RngCore;
 use serde_json::{Value, json};
+use zeroize::Zeroizing;
 
 use super::super::{Context, Round};
 use crate::error::Error;
@@ -39,6 +42,11 @@ impl Context {
             Authority::Kubernetes => generate(Signer::Kubernetes)?,
             Authority::Etcd => generate(Signer::Etcd)?,
             Authority::FrontProxy => generate(Signer::FrontProxy)?,
+            Authority::EncryptionKey => {
+                let mut bytes = Zeroizing::new([0; EncryptionKey::LENGTH]);
+                rand::rngs::OsRng.fill_bytes(bytes.as_mut());
+                EncryptionKey::from_entropy(bytes).to_secret()
+            }
             Authority::ServiceAccount => {
                 let missing = || Error::Malformed("no service-account key was prepared".to_owned());
                 key.ok_or_else(missing)?.to_secret()

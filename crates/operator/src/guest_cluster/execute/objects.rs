@@ -101,7 +101,7 @@ impl Context {
         K: Resource<DynamicType = ()> + Clone + DeserializeOwned + Debug,
         P: Serialize,
     {
-        let created = self.writer.create(api, body).await?;
+        let created = self.writer.strict().create(api, body).await?;
         if let Created::Existing(live) = &created {
             must_be_ours(round, live)?;
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use guestcluster_pki::{CertificateAuthority, SecretData, ServiceAccountKeys};
+use guestcluster_pki::{CertificateAuthority, EncryptionKey, SecretData, ServiceAccountKeys};
 use guestcluster_planner::Observed;
 use guestcluster_planner::action::Authority;
 use tracing::debug;
@@ -22,7 +22,7 @@ impl Context {
         memory: &mut Memory,
     ) -> BTreeMap<String, String> {
         let cluster = &subject.wanted.identity.name;
-        let changed = Authority::ALL.into_iter().filter_map(|authority| {
+        let changed = Authority::required(subject.wanted).filter_map(|authority| {
             let name = authority.secret(cluster);
             let version = seen.secrets.get(&name)?.meta.resource_version.clone();
             let known = memory
@@ -62,6 +62,7 @@ fn complaint(authority: Authority, data: &SecretData) -> Option<String> {
             CertificateAuthority::from_secret(data).map(drop)
         }
         Authority::ServiceAccount => ServiceAccountKeys::from_secret(data).map(drop),
+        Authority::EncryptionKey => EncryptionKey::from_secret(data).map(drop),
     };
     checked.err().map(|error| error.to_string())
 }

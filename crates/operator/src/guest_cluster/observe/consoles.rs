@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use guestcluster_api::names;
+use guestcluster_bootstrap::console;
 use guestcluster_planner::Observed;
 use guestcluster_planner::observed::Instance;
 use guestcluster_shell::clock::{Instant, monotonic};
@@ -19,8 +20,8 @@ use crate::memory::{Console, Memory};
 
 /// Container of a launcher Pod that writes the serial console to its log.
 const CONTAINER: &str = "guest-console-log";
-/// How many lines are read.
-const LINES: i64 = 25;
+/// How many lines are read. cloud-init and systemd write dozens after the bootstrap has ended.
+const LINES: i64 = 500;
 /// How long a machine must have run before its console is worth reading.
 const GRACE: Duration = Duration::from_secs(15);
 /// How often a console is read at most.
@@ -85,7 +86,7 @@ impl Context {
         };
         let call = format!("read the console of {pod}");
         match self.guest_calls.within(call, api.logs(pod, &params)).await {
-            Ok(log) => Some(log.lines().map(|line| line.trim_end().to_owned()).collect()),
+            Ok(log) => Some(console::excerpt(&log)),
             Err(error) => {
                 debug!(%error, "console not read");
                 None

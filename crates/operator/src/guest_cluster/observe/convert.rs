@@ -1,21 +1,23 @@
 //! From objects as the API server shows them to what a plan looks at.
 
+mod data_volume;
 mod migration;
 mod volume;
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 
 use guestcluster_api::labels;
 use guestcluster_capacity::{Host, Taint};
-use guestcluster_foreign::cdi::DataVolume;
 use guestcluster_foreign::core::{HostNode, LauncherPod, SlimService};
-use guestcluster_foreign::kubevirt::{VirtualMachine, VirtualMachineInstance, VmCondition};
+use guestcluster_foreign::kubevirt::{InstanceInterface, VirtualMachine, VirtualMachineInstance};
 use guestcluster_planner::observed::{
-    Disk, Holding, Instance, Launcher, Meta, Secret, Service, Slice, Vm,
+    Holding, Instance, Launcher, Meta, Secret, Service, Slice, Vm,
 };
 use guestcluster_planner::render;
 use kube::{Resource, ResourceExt};
 
+pub(super) use data_volume::disk;
 pub(super) use migration::{migration, migration_policy};
 pub(super) use volume::reach;
 
@@ -86,23 +88,6 @@ pub(super) fn slice(object: &SlimSlice) -> Slice {
     }
 }
 
-pub(super) fn disk(object: &DataVolume) -> Disk {
-    let status = object.status.as_ref();
-    let conditions = status.map_or(&[][..], |status| &status.conditions);
-    let complaint = |condition: &&VmCondition| {
-        condition.status == "False" && condition.message.as_ref().is_some_and(|m| !m.is_empty())
-    };
-    Disk {
-        meta: meta(object),
-        phase: status.and_then(|status| status.phase.clone()),
-        message: conditions
-            .iter()
-            .find(complaint)
-            .and_then(|c| c.message.clone()),
-        template_hash: object.labels().get(labels::TEMPLATE_HASH).cloned(),
-    }
-}
-
 pub(super) fn vm(object: &VirtualMachine) -> Vm {
     let status = object.status.as_ref();
     let conditions = status.map_or(&[][..], |status| &status.conditions);
@@ -143,7 +128,7 @@ pub(super) fn instance(
         placed: placed
             .filter(|_| status.node_name.is_some())
             .map(|time| time.0),
-        address: status.interfaces.iter().find_map(|i| i.ip_address.clone()),
+        address: pod_network_address(&status.interfaces),
         unschedulable: if status.node_name.is_some() {
             None
         } else {
@@ -156,6 +141,23 @@ pub(super) fn instance(
         evicted_from: status.evacuation_node_name.filter(|host| !host.is_empty()),
         launcher: launcher.map(self::launcher),
     }
+}
+
+/// A guest agent also reports IPv6 addresses, and unnamed interfaces inside the guest such as `cni0`.
+fn pod_network_address(interfaces: &[InstanceInterface]) -> Option<String> {
+    // The network of an adopted VM may have another name.
+    let named = interfaces
+        .iter()
+        .filter(|i| i.name.as_ref().is_some_and(|name| !name.is_empty()));
+    let interface = named.min_by_key(|i| i.name.as_deref() != Some("default"))?;
+    let mut addresses = interface.ip_address.iter().chain(&interface.ip_addresses);
+    addresses
+        .find(|address| {
+            address
+                .parse()
+                .is_ok_and(|ip: Ipv4Addr| !ip.is_link_local())
+        })
+        .cloned()
 }
 
 fn launcher(pod: &LauncherPod) -> Launcher {
@@ -257,6 +259,20 @@ mod tests {
         assert_eq!(seen.node_port, Some(30_001));
         assert_eq!(seen.load_balancer, ["10.79.0.1", "api.example.com"]);
         assert_eq!(seen.render.as_deref(), Some("d"));
+    }
+
+    #[test]
+    fn the_address_is_the_ipv4_address_on_the_pod_network() {
+        let address = |addresses: &[&str]| {
+            let interfaces = json!([
+                { "ipAddress": "10.200.0.1" },
+                { "name": "default", "ipAddress": addresses[0], "ipAddresses": addresses },
+            ]);
+            let vmi = json!({ "metadata": {}, "spec": {}, "status": { "interfaces": interfaces } });
+            instance(&object(vmi), None).address
+        };
+        assert_eq!(address(&["fe80::1", "10.77.0.9"]).unwrap(), "10.77.0.9");
+        assert_eq!(address(&["fe80::1"]), None);
     }
 
     #[test]

@@ -166,7 +166,14 @@ fn edge(before: &[Condition], after: &Condition) -> Option<Note> {
     let reason = Reason::ALL
         .iter()
         .find(|reason| reason.as_str() == after.reason)?;
+    let is_new_warning = former.reason != after.reason
+        && matches!(
+            reason,
+            Reason::KubeVirtUntested | Reason::ImageVersionMismatch
+        )
+        && type_ == ConditionType::Accepted;
     let severity = match type_ {
+        _ if is_new_warning => Severity::Warning,
         // What these two tell, the others tell better.
         ConditionType::Reconciling | ConditionType::Stalled => return None,
         ConditionType::Remediating if after.status == "True" => Severity::Warning,
@@ -205,7 +212,7 @@ fn edge(before: &[Condition], after: &Condition) -> Option<Note> {
         text,
         about: None,
     };
-    (was != after.status).then_some(note)
+    (was != after.status || is_new_warning).then_some(note)
 }
 
 #[cfg(test)]

@@ -108,7 +108,7 @@ fn lacking(context: &Context<'_>, machine: &MachineView<'_>) -> Option<String> {
         let goes_on = !rollout::target(context, pool).is_stuck;
         goes_on.then(|| format!("the control plane still runs {runs}"))
     };
-    foundation::lacking(context).or_else(older)
+    foundation::lacking(context, &machine.pool).or_else(older)
 }
 
 /// Whether another machine could join in the place of one that fails. Without that the failing one stays,

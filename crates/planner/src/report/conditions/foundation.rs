@@ -9,7 +9,7 @@ use guestcluster_api::spec::Profile;
 
 use super::{Facts, Truth, Verdict, capacity, devices, held, no, yes};
 use crate::action::Authority;
-use crate::decide::{MIGRATION_LIMIT, endpoint, objection};
+use crate::decide::{MIGRATION_LIMIT, endpoint, host_refusals, objection, warning};
 use crate::machines::MachineView;
 use crate::observed::{Migratable, Probe};
 use crate::render;
@@ -18,6 +18,9 @@ use crate::wanted::Pool;
 pub(super) fn accepted(facts: &Facts<'_>) -> Verdict {
     if let Some(objection) = objection(facts.wanted, facts.seen, facts.status) {
         return no(objection.reason, objection.message);
+    }
+    if let Some(warning) = warning(facts.wanted, facts.seen) {
+        return yes(warning.reason, warning.message);
     }
     let infra = &facts.seen.infra;
     let settings = &facts.wanted.settings;
@@ -68,7 +71,8 @@ pub(super) fn placement(facts: &Facts<'_>) -> Verdict {
         let nowhere = devices::offered_nowhere(facts, m);
         let nowhere = nowhere.map(|what| format!("; {what}"));
         let nowhere = nowhere.unwrap_or_default();
-        Some(format!("{} has no host: {why}{nowhere}", m.name))
+        let hint = cpu_manager_hint(facts, m).unwrap_or_default();
+        Some(format!("{} has no host: {why}{nowhere}{hint}", m.name))
     });
     if let Some(message) = homeless {
         return no(Reason::Unschedulable, message);
@@ -92,6 +96,13 @@ pub(super) fn placement(facts: &Facts<'_>) -> Verdict {
             counted(hosts.len(), "host")
         ),
     )
+}
+
+/// The scheduler reports only that a node selector does not match.
+fn cpu_manager_hint(facts: &Facts<'_>, machine: &MachineView<'_>) -> Option<&'static str> {
+    let refusals = host_refusals(facts.wanted.pool(&machine.pool)?, facts.seen);
+    let is_missing = refusals.iter().any(|(_, why)| why.is_missing_cpu_manager());
+    is_missing.then_some("; for hosts without the CPU manager, set machine.dedicatedCPU: false")
 }
 
 /// Of machines without devices. Numbers of machines are not told: they would change with every
@@ -196,7 +207,9 @@ pub(super) fn certificates(facts: &Facts<'_>) -> Verdict {
         return verdict;
     }
     let cluster = &facts.wanted.identity.name;
-    let mut names: Vec<String> = Authority::ALL.iter().map(|a| a.secret(cluster)).collect();
+    let mut names: Vec<String> = Authority::required(facts.wanted)
+        .map(|a| a.secret(cluster))
+        .collect();
     names.push(names::secrets::kubeconfig(cluster));
     match names
         .iter()

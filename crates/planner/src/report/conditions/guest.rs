@@ -5,15 +5,14 @@ use guestcluster_api::labels::Role;
 use guestcluster_api::spec::Topology;
 
 use super::foundation::counted;
-use super::{Facts, Truth, Verdict, held, no, yes};
+use super::{Facts, Truth, Verdict, creation_blocker, held, no, yes};
 use crate::machines::{MachineView, Phase};
 use crate::observed::{Etcd, Probe};
-use crate::render;
 
 pub(super) fn control_plane(facts: &Facts<'_>) -> Verdict {
     if !facts.status.initialised {
         return held(facts, &[Reason::BootstrapFailed])
-            .or_else(|| image_trouble(facts))
+            .or_else(|| creation_blocker(facts))
             .unwrap_or_else(|| no(Reason::NotInitialised, first_machine(facts)));
     }
     let ready = facts.status.control_plane.ready;
@@ -47,19 +46,6 @@ fn first_machine(facts: &Facts<'_>) -> String {
         None => "the first control-plane machine is not there yet".to_owned(),
         Some(machine) => machine.state(),
     }
-}
-
-fn image_trouble(facts: &Facts<'_>) -> Option<Verdict> {
-    let name = render::golden_name(facts.wanted);
-    let image = facts.seen.disks.get(&name)?;
-    let why = image
-        .message
-        .as_ref()
-        .filter(|_| image.phase.as_deref() != Some("Succeeded"))?;
-    Some(no(
-        Reason::ImagePending,
-        format!("DataVolume {name} is not imported: {why}"),
-    ))
 }
 
 pub(super) fn etcd(facts: &Facts<'_>) -> Verdict {
@@ -163,7 +149,11 @@ fn not_ready(facts: &Facts<'_>, role: Role) -> (Reason, String) {
     } else {
         Reason::Degraded
     };
-    let words: Vec<String> = others().map(MachineView::state).collect();
+    let blocker = creation_blocker(facts).map(|(_, _, message)| message);
+    let words: Vec<String> = blocker
+        .into_iter()
+        .chain(others().map(MachineView::state))
+        .collect();
     let detail = if words.is_empty() {
         String::new()
     } else {

@@ -2,7 +2,7 @@
 
 use guestcluster_api::Reason;
 
-use super::{Facts, Truth, Verdict, held, no, yes};
+use super::{Facts, Truth, Verdict, creation_blocker, held, no, yes};
 use crate::departure::Departure;
 use crate::render;
 
@@ -21,16 +21,26 @@ const CHANGES: [Reason; 8] = [
 /// What changes now, if anything does.
 pub(super) fn change(facts: &Facts<'_>) -> Option<Verdict> {
     if let Some((_, reason, message)) = held(facts, &CHANGES) {
-        return Some(yes(reason, message));
+        return Some(with_blocker(facts, yes(reason, message)));
     }
     let (machine, why) = facts.plan.departures.iter().flatten().next()?;
     let message = format!("{machine} leaves, because {}", why.words());
     Some(yes(why.reason(), message))
 }
 
+/// Adds what a rollout waits for.
+fn with_blocker(facts: &Facts<'_>, (truth, reason, message): Verdict) -> Verdict {
+    match creation_blocker(facts) {
+        Some((_, _, blocker)) if !message.contains(&blocker) => {
+            (truth, reason, format!("{message}. {blocker}"))
+        }
+        _ => (truth, reason, message),
+    }
+}
+
 pub(super) fn up_to_date(facts: &Facts<'_>) -> Verdict {
     if let Some(verdict) = held(facts, &[Reason::VersionSkew, Reason::Outdated]) {
-        return verdict;
+        return with_blocker(facts, verdict);
     }
     let hashes = facts.wanted.pools.iter().map(|pool| {
         let hash = render::template_hash(facts.wanted, pool);

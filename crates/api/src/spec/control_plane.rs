@@ -1,0 +1,207 @@
+//! The control plane and the settings of its components.
+
+use std::collections::BTreeMap;
+
+use kube::KubeSchema;
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use serde::{Deserialize, Serialize};
+
+use super::schema::is_default;
+use super::{Endpoint, Machine, NodeConfig, Placement};
+
+/// The machines that run the guest's API servers and etcd.
+#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[x_kube(validation = Rule::new("(has(self.encryptionAtRest) && self.encryptionAtRest) == (has(oldSelf.encryptionAtRest) && oldSelf.encryptionAtRest)")
+    .message("encryptionAtRest is immutable, because API servers without the key could not read Secrets during the rollout: create a new cluster"))]
+#[serde(rename_all = "camelCase")]
+pub struct ControlPlane {
+    /// Number of control-plane machines: 1, 3 or 5, each on a host of its own. Default: 3, or 1 with
+    /// `profile: Lab`.
+    #[serde(default = "three")]
+    #[x_kube(validation = Rule::new("self in [1, 3, 5]")
+        .message("replicas must be 1, 3 or 5: etcd needs an odd number of members; write 3 to survive the loss of one host, 5 for two"))]
+    pub replicas: i32,
+
+    /// Size and disks of each machine.
+    #[serde(default)]
+    // kubeadm needs 1700Mi after the kernel's share. Sizes just under 2Gi, such as 2G, work.
+    #[x_kube(validation = Rule::new("int(self.cpu) >= 2 && (!isQuantity(self.memory) || quantity(self.memory).compareTo(quantity('1750Mi')) >= 0)")
+        .message("the machine is too small for kubeadm: give a control plane at least 2 CPUs and 2Gi of memory"))]
+    #[x_kube(validation = Rule::new("!has(self.cpuOvercommit)")
+        .message("control-plane machines are always Guaranteed: remove cpuOvercommit"))]
+    pub machine: Machine,
+
+    /// Node settings for control-plane machines, merged over `spec.node`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub node: NodeConfig,
+
+    /// Which hosts may carry them.
+    #[serde(default)]
+    pub placement: Placement,
+
+    /// How the guest's API is reached.
+    #[serde(default)]
+    pub endpoint: Endpoint,
+
+    /// How long the certificates of a machine live, in hours or minutes such as `8760h` (kubeadm's
+    /// `certificateValidityPeriod`). A machine is replaced when a third of that is left.
+    #[serde(default = "a_year")]
+    #[schemars(length(max = 10))]
+    #[x_kube(validation = Rule::new("self.matches('^[1-9][0-9]*[hm]$') && duration(self) >= duration('2m') && duration(self) <= duration('87600h')")
+        .message("certificateValidityPeriod must be hours or minutes up to ten years, written like 8760h"))]
+    pub certificate_validity_period: String,
+
+    /// Audit logging to `/var/log/kubernetes/audit/audit.log` on each control-plane machine.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub audit: Option<Audit>,
+
+    /// Authentication with OpenID Connect tokens.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub oidc: Option<Oidc>,
+
+    /// Encrypt the guest's Secrets in etcd with a generated key, which is stored in the Secret
+    /// `<cluster>-encryption`. Immutable.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub encryption_at_rest: bool,
+
+    /// Extra arguments of kube-apiserver.
+    #[serde(default)]
+    #[x_kube(validation = Rule::new("!has(self.extraArgs) || !self.extraArgs.exists(k, k in ['advertise-address', 'bind-address', 'etcd-servers', 'secure-port', 'service-cluster-ip-range'])")
+        .message("the operator sets addresses, port and ranges of the API server: leave these arguments out"))]
+    pub api_server: Component,
+    /// Extra arguments of kube-controller-manager.
+    #[serde(default)]
+    #[x_kube(validation = Rule::new("!has(self.extraArgs) || !self.extraArgs.exists(k, k in ['allocate-node-cidrs', 'cluster-cidr', 'service-cluster-ip-range'])")
+        .message("the controller manager has its ranges from spec.network: leave these arguments out"))]
+    pub controller_manager: Component,
+    /// Extra arguments of kube-scheduler.
+    #[serde(default)]
+    pub scheduler: Component,
+    /// Extra arguments of etcd.
+    #[serde(default)]
+    #[x_kube(validation = Rule::new("!has(self.extraArgs) || !self.extraArgs.exists(k, k in ['client-cert-auth', 'peer-client-cert-auth', 'listen-client-urls', 'listen-peer-urls', 'advertise-client-urls', 'initial-advertise-peer-urls', 'initial-cluster', 'initial-cluster-state', 'name', 'data-dir', 'peer-skip-client-san-verification', 'peer-client-cert-file', 'peer-client-key-file'])")
+        .message("the operator sets etcd's addresses, name, data folder and how peers know each other so that members survive a restart: leave these arguments out"))]
+    pub etcd: Component,
+
+    /// How long the drain of a machine may wait for Pods to go, in seconds; 0 waits as long as their
+    /// PodDisruptionBudgets ask.
+    #[serde(default)]
+    #[schemars(range(min = 0, max = 86_400))]
+    pub drain_timeout_seconds: i32,
+}
+
+impl Default for ControlPlane {
+    fn default() -> Self {
+        Self {
+            replicas: three(),
+            machine: Machine::default(),
+            node: NodeConfig::default(),
+            placement: Placement::default(),
+            endpoint: Endpoint::default(),
+            certificate_validity_period: a_year(),
+            audit: None,
+            oidc: None,
+            encryption_at_rest: false,
+            api_server: Component::default(),
+            controller_manager: Component::default(),
+            scheduler: Component::default(),
+            etcd: Component::default(),
+            drain_timeout_seconds: 0,
+        }
+    }
+}
+
+/// A component of the control plane.
+#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct Component {
+    /// Arguments by name, without leading dashes.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("maxProperties" = 64))]
+    #[x_kube(validation = Rule::new("!self.exists(k, k.startsWith('-'))")
+        .message("arguments are written without leading dashes: v, not --v"))]
+    pub extra_args: BTreeMap<String, String>,
+}
+
+/// Audit logging of the API server.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
+pub struct Audit {
+    /// An `audit.k8s.io/v1` Policy. `apiVersion` and `kind` may be omitted.
+    #[schemars(schema_with = "audit_policy")]
+    pub policy: serde_json::Map<String, serde_json::Value>,
+}
+
+/// Catches the usual mistakes that would keep kube-apiserver from starting.
+fn audit_policy(_: &mut SchemaGenerator) -> Schema {
+    let stages = json_schema!({
+        "description": "Stages for which no event is logged.",
+        "type": "array",
+        "items": { "type": "string", "enum": ["RequestReceived", "ResponseStarted", "ResponseComplete", "Panic"] },
+    });
+    let level = json_schema!({
+        "description": "How much of a matching request is logged.",
+        "type": "string",
+        "enum": ["None", "Metadata", "Request", "RequestResponse"],
+    });
+    json_schema!({
+        "type": "object",
+        "x-kubernetes-preserve-unknown-fields": true,
+        "required": ["rules"],
+        "properties": {
+            "omitStages": stages,
+            "rules": {
+                "description": "Audit rules. The first match applies.",
+                "type": "array",
+                "minItems": 1,
+                "items": {
+                    "type": "object",
+                    "x-kubernetes-preserve-unknown-fields": true,
+                    "required": ["level"],
+                    "properties": { "level": level, "omitStages": stages },
+                },
+            },
+        },
+    })
+}
+
+/// An OpenID Connect provider.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct Oidc {
+    /// HTTPS URL of the provider, as in the `iss` claim.
+    #[serde(rename = "issuerURL")]
+    #[schemars(length(max = 1000), pattern(r"^https://[^\s?#@]+$"))]
+    pub issuer_url: String,
+    /// The audience that tokens must have.
+    #[serde(rename = "clientID")]
+    #[schemars(length(min = 1, max = 253))]
+    pub client_id: String,
+    /// Claim with the user name. Default: `sub`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub username_claim: Option<String>,
+    /// Prefix of user names; `-` for none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub username_prefix: Option<String>,
+    /// Claim with the user's groups.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub groups_claim: Option<String>,
+    /// Prefix of group names.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub groups_prefix: Option<String>,
+    /// PEM certificates of the provider's CA. Default: the machine's trust store.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 65536))]
+    pub ca: Option<String>,
+}
+
+fn a_year() -> String {
+    "8760h".to_owned()
+}
+
+const fn three() -> i32 {
+    3
+}

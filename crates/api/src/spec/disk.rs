@@ -1,0 +1,84 @@
+//! Persistent disks of a machine.
+
+use kube::KubeSchema;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// A persistent disk.
+#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct Disk {
+    /// Size, such as `20Gi`.
+    #[serde(default = "twenty_gibibytes")]
+    #[schemars(length(max = 20))]
+    #[x_kube(validation = Rule::new("isQuantity(self) && quantity(self).compareTo(quantity('1Gi')) >= 0")
+        .message("size must be a quantity of at least 1Gi, written like 20Gi"))]
+    pub size: String,
+    /// StorageClass; default: the cluster's default class.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub storage_class_name: Option<String>,
+    /// Who may have the disk attached at the same time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access_mode: Option<AccessMode>,
+    /// Volume mode of the PVC.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub volume_mode: Option<VolumeMode>,
+}
+
+/// Volume mode of the PVC. Default: what CDI's StorageProfile of the class says.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum VolumeMode {
+    /// An image file on a mounted volume.
+    Filesystem,
+    /// A raw device.
+    Block,
+}
+
+/// An extra blank disk.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
+pub struct DataDisk {
+    /// Name and serial of the disk. The guest finds it at `/dev/disk/by-id/virtio-<name>`.
+    #[schemars(length(max = 20), pattern("^[a-z]([-a-z0-9]*[a-z0-9])?$"))]
+    pub name: String,
+    /// Size and storage settings.
+    #[serde(flatten)]
+    pub disk: Disk,
+}
+
+/// Who may have the disk attached at the same time: one host, or several (`ReadWriteMany`), which the
+/// StorageClass must offer. Live migration needs `ReadWriteMany` on every disk of a machine, and
+/// `network.machine.binding: Masquerade`. Default: what CDI's StorageProfile of the class says, or
+/// `ReadWriteOnce` if the profile is empty.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AccessMode {
+    /// One host.
+    ReadWriteOnce,
+    /// Several hosts, as a live migration needs for the moment at which the machine moves.
+    ReadWriteMany,
+}
+
+impl AccessMode {
+    /// As claims are told.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::ReadWriteOnce => "ReadWriteOnce",
+            Self::ReadWriteMany => "ReadWriteMany",
+        }
+    }
+}
+
+impl Default for Disk {
+    fn default() -> Self {
+        Self {
+            size: twenty_gibibytes(),
+            storage_class_name: None,
+            access_mode: None,
+            volume_mode: None,
+        }
+    }
+}
+
+fn twenty_gibibytes() -> String {
+    "20Gi".to_owned()
+}

@@ -1,0 +1,108 @@
+//! The source of the root disks.
+
+use kube::KubeSchema;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::schema::{OBJECT_NAME, is_default};
+
+/// Source of the root disks: exactly one of `registry`, `http`, `pvc` and `dataSource`.
+#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+#[x_kube(validation = Rule::new("[has(self.registry), has(self.pvc), has(self.http), has(self.dataSource)].filter(x, x).size() == 1")
+    .message("image needs exactly one source: write one of registry, http, pvc or dataSource"))]
+#[x_kube(validation = Rule::new("has(self.registry) || has(self.http) || !(has(self.pullSecret) || has(self.caConfigMap))")
+    .message("pullSecret and caConfigMap apply only to a registry or http source: remove them"))]
+#[x_kube(validation = Rule::new("!has(self.pullMethod) || self.pullMethod == 'Pod' || (has(self.registry) && !has(self.caConfigMap))")
+    .message("pullMethod Node needs a registry source and uses the hosts' CAs: set registry and remove caConfigMap"))]
+#[serde(rename_all = "camelCase")]
+pub struct Image {
+    /// A container disk in a registry, with tag or digest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 500))]
+    #[x_kube(validation = Rule::new("self.matches('^[^@]+@sha256:[0-9a-f]{64}$') || self.matches('^[^@]*/[^/:@]+:[A-Za-z0-9_][A-Za-z0-9_.-]*$')")
+        .message("image.registry needs a registry and a tag or digest, such as registry.example.com/guest/node:v1.36.3@sha256:<64 hexadecimal digits>"))]
+    pub registry: Option<String>,
+    /// A PVC that holds the disk.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pvc: Option<ImagePvc>,
+    /// A file served over HTTP. Needs CDI v1.65 or later, which verifies the checksum.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub http: Option<ImageHttp>,
+    /// A CDI DataSource. It is copied once, so later updates of the DataSource do not reach the guest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data_source: Option<ImageDataSource>,
+    /// Secret with the credentials for `registry` or `http`, in CDI's format: the keys `accessKeyId`
+    /// (user) and `secretKey` (password). Changing it replaces no machine.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253), pattern(OBJECT_NAME))]
+    pub pull_secret: Option<String>,
+    /// ConfigMap with the CA certificates of `registry` or `http`. Changing it replaces no machine.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253), pattern(OBJECT_NAME))]
+    pub ca_config_map: Option<String>,
+    /// Who pulls from `registry`: CDI's importer (`Pod`, the default), or a host's container runtime
+    /// with its credentials, CAs and mirrors (`Node`). Changing it replaces no machine.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub pull_method: PullMethod,
+}
+
+impl Image {
+    /// The namespace that `pvc` or `dataSource` names, if any.
+    pub fn namespace(&self) -> Option<&str> {
+        let of_pvc = self.pvc.as_ref().and_then(|pvc| pvc.namespace.as_deref());
+        of_pvc.or_else(|| self.data_source.as_ref()?.namespace.as_deref())
+    }
+}
+
+/// Who pulls an image from a registry.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum PullMethod {
+    /// CDI's importer Pod.
+    #[default]
+    Pod,
+    /// The container runtime of a host.
+    Node,
+}
+
+/// A CDI DataSource that points to a disk image.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
+pub struct ImageDataSource {
+    /// Name of the DataSource.
+    #[schemars(length(min = 1, max = 253), pattern(OBJECT_NAME))]
+    pub name: String,
+    /// Default: the GuestCluster's namespace. It must have the label
+    /// `guestcluster.dev/shared-images=true`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253), pattern(OBJECT_NAME))]
+    pub namespace: Option<String>,
+}
+
+/// A PVC that holds a disk image.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct ImagePvc {
+    /// Name of the PVC.
+    #[schemars(length(min = 1, max = 253))]
+    pub name: String,
+    /// Default: the GuestCluster's namespace. Any other needs the label
+    /// `guestcluster.dev/shared-images=true`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253), pattern(OBJECT_NAME))]
+    pub namespace: Option<String>,
+}
+
+/// A disk image served over HTTP.
+#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct ImageHttp {
+    /// Where it is.
+    #[schemars(length(min = 1, max = 1000))]
+    #[x_kube(validation = Rule::new("self.startsWith('https://') || self.startsWith('http://')")
+        .message("image.http.url must start with https:// or http://"))]
+    pub url: String,
+    /// Its digest, `sha256:<64 hexadecimal digits>`.
+    #[schemars(length(max = 71))]
+    #[x_kube(validation = Rule::new("self.matches('^sha256:[0-9a-f]{64}$')")
+        .message("image.http.checksum must be sha256:<64 hexadecimal digits>"))]
+    pub checksum: String,
+}

@@ -1,0 +1,90 @@
+//! Finds the error or the progress in a DataVolume's status.
+
+use guestcluster_api::labels;
+use guestcluster_foreign::cdi::{DataVolume, DataVolumeStatus};
+use guestcluster_planner::observed::Disk;
+use kube::ResourceExt;
+
+/// Reasons of a false condition that only mean "not yet" or "done".
+const WAITING: [&str; 4] = [
+    "Pending",
+    "Completed",
+    "ContainerCreating",
+    "Scratch space required",
+];
+
+pub(in super::super) fn disk(object: &DataVolume) -> Disk {
+    let status = object.status.as_ref();
+    Disk {
+        meta: super::meta(object),
+        phase: status.and_then(|status| status.phase.clone()),
+        message: status.and_then(|status| error(status).or_else(|| progress(status))),
+        template_hash: object.labels().get(labels::TEMPLATE_HASH).cloned(),
+    }
+}
+
+/// `Running` has the importer's error. `Bound` has one only if CDI could not create the PVC.
+fn error(status: &DataVolumeStatus) -> Option<String> {
+    ["Running", "Bound", "Ready"].into_iter().find_map(|type_| {
+        let condition = status
+            .conditions
+            .iter()
+            .find(|c| c.type_ == type_ && c.status != "True")?;
+        let is_waiting = WAITING.contains(&condition.reason.as_deref().unwrap_or_default());
+        condition
+            .message
+            .clone()
+            .filter(|message| !is_waiting && !message.is_empty())
+    })
+}
+
+/// Nothing while the disk waits for its VM: then the scheduler knows the cause.
+fn progress(status: &DataVolumeStatus) -> Option<String> {
+    let idle = ["", "Succeeded", "WaitForFirstConsumer", "PendingPopulation"];
+    let mut parts = vec![
+        status
+            .phase
+            .clone()
+            .filter(|phase| !idle.contains(&phase.as_str()))?,
+    ];
+    parts.extend(
+        status
+            .progress
+            .clone()
+            .filter(|progress| progress.ends_with('%')),
+    );
+    let restarts = status.restart_count.filter(|count| *count > 0);
+    parts.extend(restarts.map(|count| format!("retry {count}")));
+    Some(parts.join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn message(phase: &str, running: &Value) -> Option<String> {
+        let bound = json!({ "type": "Bound", "status": "False", "reason": "Pending", "message": "PVC a Pending" });
+        let status =
+            json!({ "phase": phase, "progress": "42.00%", "conditions": [bound, running] });
+        let object = json!({ "metadata": {}, "spec": {}, "status": status });
+        disk(&serde_json::from_value(object).unwrap()).message
+    }
+
+    #[test]
+    fn a_pending_pvc_hides_neither_error_nor_progress() {
+        let failed = json!({ "type": "Running", "status": "False", "reason": "Error", "message": "unauthorized" });
+        assert_eq!(
+            message("ImportInProgress", &failed).unwrap(),
+            "unauthorized"
+        );
+        let running = json!({ "type": "Running", "status": "True" });
+        assert_eq!(
+            message("ImportInProgress", &running).unwrap(),
+            "ImportInProgress, 42.00%"
+        );
+        let idle = json!({ "type": "Running", "status": "False" });
+        assert_eq!(message("WaitForFirstConsumer", &idle), None);
+    }
+}

@@ -1,0 +1,96 @@
+//! Golden images: StorageProfiles, CDI releases and shared sources.
+
+use guestcluster_planner::render;
+use guestcluster_planner::wanted::{Settings, Wanted};
+use serde_json::json;
+
+use super::spec::{assert_has, condition, guest, objects, run};
+use super::{calm, until, world};
+
+#[test]
+fn read_write_once_is_the_fallback_where_the_profile_has_no_access_mode() {
+    for (profile, volume_mode, expected) in [
+        (None, None, json!(["ReadWriteOnce"])),
+        (Some("Block"), Some("Filesystem"), json!(["ReadWriteOnce"])),
+        (Some("Block"), None, json!(null)),
+    ] {
+        let machine = json!({ "rootDisk": { "volumeMode": volume_mode } });
+        let mut world = world(guest(&json!({ "controlPlane": { "machine": machine } })));
+        let profile = profile.into_iter().map(str::to_owned).collect();
+        world
+            .infra_mut()
+            .storage_profiles
+            .insert("standard".to_owned(), profile);
+        let disks = run(&mut world, "DataVolume");
+        let modes: Vec<_> = disks
+            .iter()
+            .map(|disk| &disk["spec"]["storage"]["accessModes"])
+            .collect();
+        assert_eq!(modes, [&expected; 2]);
+    }
+}
+
+#[test]
+fn an_http_image_is_imported_only_by_a_cdi_that_verifies_it() {
+    let http = json!({ "url": "https://example.com/node.qcow2", "checksum": "sha256:ab" });
+    let mut world = world(guest(
+        &json!({ "image": { "registry": null, "http": http } }),
+    ));
+    world.infra_mut().cdi = Some("v1.64.0".to_owned());
+    assert_eq!(run(&mut world, "DataVolume").len(), 0);
+    assert_has(&condition(&world.status(), "Ready"), "False CdiUnsupported");
+    world.infra_mut().cdi = Some("v1.65.0".to_owned());
+    assert_eq!(
+        run(&mut world, "DataVolume")[0]["spec"]["source"]["http"],
+        http
+    );
+    // A guest whose image is already imported is not held up.
+    world.infra_mut().cdi = Some("v1.64.0".to_owned());
+    world.edit(|guest| guest.spec.control_plane.replicas = 3);
+    until(&mut world, |world| world.running().len() == 3);
+}
+
+#[test]
+fn a_source_that_may_reach_other_namespaces_needs_the_label() {
+    for (kind, namespace, pointer) in [
+        ("pvc", "images", "/spec/source/pvc/namespace"),
+        ("dataSource", "images", "/spec/sourceRef/namespace"),
+        ("dataSource", "tenant-a", "/spec/sourceRef/namespace"),
+    ] {
+        let image = json!({ "registry": null, kind: { "name": "node", "namespace": namespace } });
+        let mut world = world(guest(&json!({ "image": image })));
+        assert_eq!(run(&mut world, "DataVolume").len(), 0);
+        assert_has(
+            &condition(&world.status(), "Accepted"),
+            "False ImageNotShared",
+        );
+        world.infra_mut().image_namespace_shared = true;
+        assert_eq!(
+            run(&mut world, "DataVolume")[0].pointer(pointer).unwrap(),
+            namespace
+        );
+        assert!(world.is_ready());
+    }
+}
+
+#[test]
+fn a_guest_of_the_first_release_keeps_its_golden_image() {
+    let name =
+        |patch| render::golden_name(&Wanted::parse(&guest(patch), &Settings::default()).unwrap());
+    let (plain, shared) = (
+        json!({}),
+        json!({ "controlPlane": { "machine": { "rootDisk": { "accessMode": "ReadWriteMany" } } } }),
+    );
+    let mut world = calm(guest(&shared));
+    world.edit(|guest| guest.spec.control_plane.replicas = 3);
+    world.reconcile(guestcluster_testkit::Mishap::None);
+    let mut seen = world.observe();
+    let image = seen.disks.remove(&name(&shared)).unwrap();
+    seen.disks.insert(name(&plain), image);
+    let disks =
+        objects(world.consider_seeing(&seen).0).filter(|object| object["kind"] == "DataVolume");
+    let sources: Vec<_> = disks
+        .map(|disk| disk["spec"]["source"]["pvc"]["name"].clone())
+        .collect();
+    assert_eq!(sources, [name(&plain), name(&plain)]);
+}
