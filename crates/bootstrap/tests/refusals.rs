@@ -166,7 +166,7 @@ fn supported_versions_are_read_and_others_are_refused() {
     }
     for text in [
         "1.36.3",
-        "v1.33.9",
+        "v1.30.9",
         "v1.38.0",
         "v1.36",
         "v1.36.03",

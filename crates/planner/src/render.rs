@@ -13,8 +13,8 @@ mod service;
 pub use disk::{etcd_disk, machine_disks, retained_labels, root_disk};
 pub use flannel::{cni_digest, flannel};
 pub use hash::{configuration_digest, template_hash};
+pub(crate) use image::local_pvc;
 pub use image::{golden, golden_for, golden_name, golden_name_for, golden_names};
-pub(crate) use image::{legacy_golden_name, local_pvc};
 pub use machine::{firmware_uuid, vm};
 pub use migration::{
     can_migrate, migration, migration_name, migration_policy, migration_policy_digest,

@@ -242,10 +242,7 @@ fn a_machine_that_can_live_migrate() {
         let modes = &disk.body["spec"]["storage"]["accessModes"];
         assert_eq!(*modes, json!(["ReadWriteMany"]));
     }
-    assert_ne!(
-        render::golden_name(&migratable),
-        render::golden_name(&plain)
-    );
+    assert_eq!(render::golden(&migratable), render::golden(&plain));
     let hash = |wanted: &Wanted| render::template_hash(wanted, pool(wanted, "general"));
     assert_ne!(hash(&migratable), hash(&plain));
 }

@@ -40,7 +40,7 @@ pub(super) fn delete_stale_images(context: &Context<'_>, draft: &mut Draft) {
     }
 }
 
-/// The PVC to clone for a pool. A pool that operator 0.1.0 created keeps its golden image, because
+/// The PVC to clone for a pool. A pool that the first release created keeps its golden image, because
 /// the source may no longer be there for another import.
 fn clone_source(context: &Context<'_>, pool: &Pool) -> String {
     let (wanted, disks) = (context.wanted, &context.seen.disks);
@@ -49,7 +49,7 @@ fn clone_source(context: &Context<'_>, pool: &Pool) -> String {
         return own;
     }
     let (legacy, hash) = (
-        render::legacy_golden_name(wanted),
+        render::golden_name(wanted),
         render::template_hash(wanted, pool),
     );
     let is_current =

@@ -35,14 +35,14 @@ pub fn golden_for(wanted: &Wanted, pool: &Pool) -> Object {
     render(wanted, disk_for(wanted, pool))
 }
 
-/// [`golden_name_for`] the pool with the smallest root disk.
+/// Name of [`golden`].
 pub fn golden_name(wanted: &Wanted) -> String {
-    name(wanted, smallest_root(wanted, |_| true))
+    name(wanted, &common_disk(wanted))
 }
 
-/// [`golden_for`] the pool with the smallest root disk.
+/// One golden image for all pools, as the first release imported it.
 pub fn golden(wanted: &Wanted) -> Object {
-    render(wanted, smallest_root(wanted, |_| true))
+    render(wanted, &common_disk(wanted))
 }
 
 /// Names of all PVCs that the guest may clone from.
@@ -51,18 +51,14 @@ pub fn golden_names(wanted: &Wanted) -> BTreeSet<String> {
         .pools
         .iter()
         .map(|pool| golden_name_for(wanted, pool));
-    of_pools.chain([legacy_golden_name(wanted)]).collect()
+    of_pools.chain([golden_name(wanted)]).collect()
 }
 
-/// The single golden image that operator 0.1.0 imported for all pools.
-pub(crate) fn legacy_golden_name(wanted: &Wanted) -> String {
-    name(
-        wanted,
-        &Disk {
-            access_mode: None,
-            ..smallest_root(wanted, |_| true).clone()
-        },
-    )
+fn common_disk(wanted: &Wanted) -> Disk {
+    Disk {
+        access_mode: None,
+        ..smallest_root(wanted, |_| true).clone()
+    }
 }
 
 fn disk_for<'a>(wanted: &'a Wanted, pool: &Pool) -> &'a Disk {

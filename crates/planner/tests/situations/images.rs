@@ -75,8 +75,10 @@ fn a_source_that_may_reach_other_namespaces_needs_the_label() {
 
 #[test]
 fn a_guest_of_the_first_release_keeps_its_golden_image() {
-    let name =
-        |patch| render::golden_name(&Wanted::parse(&guest(patch), &Settings::default()).unwrap());
+    let name = |patch| {
+        let wanted = Wanted::parse(&guest(patch), &Settings::default()).unwrap();
+        render::golden_name_for(&wanted, &wanted.pools[0])
+    };
     let (plain, shared) = (
         json!({}),
         json!({ "controlPlane": { "machine": { "rootDisk": { "accessMode": "ReadWriteMany" } } } }),

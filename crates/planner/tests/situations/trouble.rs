@@ -242,7 +242,7 @@ fn a_machine_comes_back_with_its_disk_for_etcd_whatever_is_asked_for_by_now() {
         machine.etcd_disk = Some(Disk {
             size: "10Gi".to_owned(),
             storage_class_name: None,
-            access_mode: None,
+            ..Disk::default()
         });
     });
     let mut world = calm(apart.build());
