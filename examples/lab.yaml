@@ -10,5 +10,3 @@ spec:
     registry: registry.example.com/guest/node:v1.36.3
   profile: Lab
   topology: Converged
-  controlPlane:
-    replicas: 1

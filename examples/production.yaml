@@ -36,13 +36,25 @@ spec:
       # machines join under it.
       host: payments.k8s.example.com
       certSANs: [payments.internal]
+      # Outside clients. The guest's own machines are always admitted.
       sourceRanges: [203.0.113.0/24]
+    # Immutable, so decide before you create the cluster.
+    # encryptionAtRest: true
+    audit:
+      policy:
+        omitStages: [RequestReceived]
+        rules:
+          - level: None
+            verbs: [get, list, watch]
+          - level: Metadata
     apiServer:
       extraArgs:
         profiling: "false"
   workers:
     - name: general
       replicas: 5
+      rollout:
+        maxSurge: 25%
       machine:
         cpu: 8
         memory: 32Gi
