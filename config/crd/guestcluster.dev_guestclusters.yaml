@@ -57,6 +57,12 @@ spec:
                     - Flannel
                     - None
                     type: string
+                  flannelImage:
+                    description: A copy of flannel's image in a registry of your own. A change is applied in place.
+                    maxLength: 500
+                    nullable: true
+                    pattern: ^[-A-Za-z0-9._:/@]+$
+                    type: string
                 type: object
               capacityPolicy:
                 default: Warn
@@ -90,7 +96,6 @@ spec:
                     rootDisk:
                       size: 20Gi
                   placement: {}
-                  replicas: 3
                   scheduler: {}
                 description: The machines that run the guest's API servers and etcd.
                 properties:
@@ -111,6 +116,58 @@ spec:
                     x-kubernetes-validations:
                     - message: "the operator sets addresses, port and ranges of the API server: leave these arguments out"
                       rule: "!has(self.extraArgs) || !self.extraArgs.exists(k, k in ['advertise-address', 'bind-address', 'etcd-servers', 'secure-port', 'service-cluster-ip-range'])"
+                  audit:
+                    description: Audit logging to `/var/log/kubernetes/audit/audit.log` on each control-plane machine.
+                    nullable: true
+                    properties:
+                      policy:
+                        description: An `audit.k8s.io/v1` Policy. `apiVersion` and `kind` may be omitted.
+                        properties:
+                          omitStages:
+                            description: Stages for which no event is logged.
+                            items:
+                              enum:
+                              - RequestReceived
+                              - ResponseStarted
+                              - ResponseComplete
+                              - Panic
+                              type: string
+                            type: array
+                          rules:
+                            description: Audit rules. The first match applies.
+                            items:
+                              properties:
+                                level:
+                                  description: How much of a matching request is logged.
+                                  enum:
+                                  - None
+                                  - Metadata
+                                  - Request
+                                  - RequestResponse
+                                  type: string
+                                omitStages:
+                                  description: Stages for which no event is logged.
+                                  items:
+                                    enum:
+                                    - RequestReceived
+                                    - ResponseStarted
+                                    - ResponseComplete
+                                    - Panic
+                                    type: string
+                                  type: array
+                              required:
+                              - level
+                              type: object
+                              x-kubernetes-preserve-unknown-fields: true
+                            minItems: 1
+                            type: array
+                        required:
+                        - rules
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                    required:
+                    - policy
+                    type: object
                   certificateValidityPeriod:
                     default: 8760h
                     description: "How long the certificates of a machine live, in hours or minutes such as `8760h` (kubeadm's\n`certificateValidityPeriod`). A machine is replaced when a third of that is left."
@@ -143,6 +200,9 @@ spec:
                     maximum: 86400.0
                     minimum: 0.0
                     type: integer
+                  encryptionAtRest:
+                    description: "Encrypt the guest's Secrets in etcd with a generated key, which is stored in the Secret\n`<cluster>-encryption`. Immutable."
+                    type: boolean
                   endpoint:
                     default:
                       port: 6443
@@ -188,7 +248,7 @@ spec:
                         minimum: 1.0
                         type: integer
                       sourceRanges:
-                        description: "`loadBalancerSourceRanges` of the Service: who may reach the API."
+                        description: "`loadBalancerSourceRanges` of the Service: who may reach the API. The operator adds the\ninfrastructure's pod CIDRs, because the guest's machines use the endpoint too."
                         items:
                           maxLength: 43
                           type: string
@@ -247,20 +307,93 @@ spec:
                         size: 20Gi
                     description: Size and disks of each machine.
                     properties:
+                      annotations:
+                        additionalProperties:
+                          maxLength: 4096
+                          type: string
+                        description: Extra annotations on the VM, the VMI and the launcher Pod.
+                        maxProperties: 32
+                        type: object
                       cpu:
                         default: 4
-                        description: Whole CPUs, each of its own.
-                        format: int32
-                        type: integer
+                        description: Number of vCPUs, as `4` or `"4"`.
+                        nullable: true
+                        pattern: ^[0-9]{1,3}$
+                        x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
-                        - message: "cpu must be a whole number from 1 to 256: CPUs are pinned, so fractions and zero cannot be given"
-                          rule: self >= 1 && self <= 256
+                        - message: cpu must be a whole number from 1 to 256
+                          rule: int(self) >= 1 && int(self) <= 256
+                      cpuModel:
+                        description: "`host-passthrough`, `host-model` or a libvirt model such as `EPYC-Rome`. Default: KubeVirt's."
+                        maxLength: 63
+                        nullable: true
+                        pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
+                        type: string
+                      cpuOvercommit:
+                        description: "vCPUs per requested host CPU: with 4, a machine of 8 vCPUs requests 2 CPUs. Workers only; needs\n`dedicatedCPU: false`."
+                        format: double
+                        maximum: 32.0
+                        minimum: 1.0
+                        nullable: true
+                        type: number
+                      dataDisks:
+                        description: Extra blank disks, attached unformatted. They are deleted when their machine is replaced.
+                        items:
+                          description: An extra blank disk.
+                          properties:
+                            accessMode:
+                              description: "Who may have the disk attached at the same time: one host, or several (`ReadWriteMany`), which the\nStorageClass must offer. Live migration needs `ReadWriteMany` on every disk of a machine, and\n`network.machine.binding: Masquerade`. Default: what CDI's StorageProfile of the class says, or\n`ReadWriteOnce` if the profile is empty."
+                              enum:
+                              - ReadWriteOnce
+                              - ReadWriteMany
+                              nullable: true
+                              type: string
+                            name:
+                              description: Name and serial of the disk. The guest finds it at `/dev/disk/by-id/virtio-<name>`.
+                              maxLength: 20
+                              pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
+                              type: string
+                            size:
+                              default: 20Gi
+                              description: Size, such as `20Gi`.
+                              maxLength: 20
+                              type: string
+                              x-kubernetes-validations:
+                              - message: size must be a quantity of at least 1Gi, written like 20Gi
+                                rule: isQuantity(self) && quantity(self).compareTo(quantity('1Gi')) >= 0
+                            storageClassName:
+                              description: "StorageClass; default: the cluster's default class."
+                              maxLength: 253
+                              minLength: 1
+                              nullable: true
+                              type: string
+                            volumeMode:
+                              description: "Volume mode of the PVC. Default: what CDI's StorageProfile of the class says."
+                              enum:
+                              - Filesystem
+                              - Block
+                              nullable: true
+                              type: string
+                          required:
+                          - name
+                          type: object
+                        maxItems: 8
+                        type: array
+                        x-kubernetes-list-map-keys:
+                        - name
+                        x-kubernetes-list-type: map
+                        x-kubernetes-validations:
+                        - message: "the disk name etcd is reserved for etcdDisk: choose another name"
+                          rule: self.all(d, d.name != 'etcd')
+                      dedicatedCPU:
+                        description: "Pin each vCPU to a host CPU (the default). Set to false on hosts without the static CPU manager;\nthe launcher Pod stays Guaranteed unless `cpuOvercommit` is set."
+                        type: boolean
                       etcdDisk:
                         description: "A disk of its own for etcd; default: on the root disk."
                         nullable: true
                         properties:
                           accessMode:
-                            description: "Who may have the disk attached at the same time: one host, or several (`ReadWriteMany`), which the\nStorageClass must offer. Live migration needs `ReadWriteMany` on every disk of a machine, and\n`network.machine.binding: Masquerade`. Default: what CDI's StorageProfile of the class says, which\nmost often is `ReadWriteOnce`."
+                            description: "Who may have the disk attached at the same time: one host, or several (`ReadWriteMany`), which the\nStorageClass must offer. Live migration needs `ReadWriteMany` on every disk of a machine, and\n`network.machine.binding: Masquerade`. Default: what CDI's StorageProfile of the class says, or\n`ReadWriteOnce` if the profile is empty."
                             enum:
                             - ReadWriteOnce
                             - ReadWriteMany
@@ -280,7 +413,20 @@ spec:
                             minLength: 1
                             nullable: true
                             type: string
+                          volumeMode:
+                            description: "Volume mode of the PVC. Default: what CDI's StorageProfile of the class says."
+                            enum:
+                            - Filesystem
+                            - Block
+                            nullable: true
+                            type: string
                         type: object
+                      firmware:
+                        description: "`BIOS` (the default), or `EFI` without Secure Boot."
+                        enum:
+                        - BIOS
+                        - EFI
+                        type: string
                       hugepages:
                         description: "Back the memory with huge pages of this size: `2Mi` or `1Gi`."
                         maxLength: 3
@@ -293,6 +439,12 @@ spec:
                         default: false
                         description: One more pinned CPU for the hypervisor's own thread.
                         type: boolean
+                      labels:
+                        additionalProperties:
+                          type: string
+                        description: Extra labels on the VM, the VMI and the launcher Pod.
+                        maxProperties: 32
+                        type: object
                       memory:
                         default: 8Gi
                         description: Memory, such as `8Gi`.
@@ -301,6 +453,9 @@ spec:
                         x-kubernetes-validations:
                         - message: memory must be a quantity from 1Gi to 4Ti, written like 8Gi
                           rule: isQuantity(self) && quantity(self).compareTo(quantity('1Gi')) >= 0 && quantity(self).compareTo(quantity('4Ti')) <= 0
+                      networkMultiqueue:
+                        description: Give the network interface one queue per vCPU.
+                        type: boolean
                       numa:
                         description: How a machine sees its host's memory nodes.
                         enum:
@@ -319,7 +474,7 @@ spec:
                         description: The disk that the image is cloned to.
                         properties:
                           accessMode:
-                            description: "Who may have the disk attached at the same time: one host, or several (`ReadWriteMany`), which the\nStorageClass must offer. Live migration needs `ReadWriteMany` on every disk of a machine, and\n`network.machine.binding: Masquerade`. Default: what CDI's StorageProfile of the class says, which\nmost often is `ReadWriteOnce`."
+                            description: "Who may have the disk attached at the same time: one host, or several (`ReadWriteMany`), which the\nStorageClass must offer. Live migration needs `ReadWriteMany` on every disk of a machine, and\n`network.machine.binding: Masquerade`. Default: what CDI's StorageProfile of the class says, or\n`ReadWriteOnce` if the profile is empty."
                             enum:
                             - ReadWriteOnce
                             - ReadWriteMany
@@ -339,11 +494,261 @@ spec:
                             minLength: 1
                             nullable: true
                             type: string
+                          volumeMode:
+                            description: "Volume mode of the PVC. Default: what CDI's StorageProfile of the class says."
+                            enum:
+                            - Filesystem
+                            - Block
+                            nullable: true
+                            type: string
                         type: object
                     type: object
                     x-kubernetes-validations:
                     - message: "numa needs hugepages as well: set hugepages to 2Mi or 1Gi"
                       rule: "!has(self.numa) || has(self.hugepages)"
+                    - message: "numa and isolateEmulatorThread need dedicated CPUs: remove them, or remove dedicatedCPU: false"
+                      rule: "!has(self.dedicatedCPU) || self.dedicatedCPU || !(has(self.numa) || self.isolateEmulatorThread)"
+                    - message: "dedicated CPUs cannot be overcommitted: set dedicatedCPU: false, or remove cpuOvercommit"
+                      rule: "!has(self.cpuOvercommit) || (has(self.dedicatedCPU) && !self.dedicatedCPU)"
+                    - message: "the machine is too small for kubeadm: give a control plane at least 2 CPUs and 2Gi of memory"
+                      rule: int(self.cpu) >= 2 && (!isQuantity(self.memory) || quantity(self.memory).compareTo(quantity('1750Mi')) >= 0)
+                    - message: "control-plane machines are always Guaranteed: remove cpuOvercommit"
+                      rule: "!has(self.cpuOvercommit)"
+                  node:
+                    description: Node settings for control-plane machines, merged over `spec.node`.
+                    properties:
+                      files:
+                        description: Files to write before any command runs.
+                        items:
+                          description: A file on each node.
+                          properties:
+                            configMapKeyRef:
+                              description: Content from a ConfigMap's `data` or `binaryData`.
+                              nullable: true
+                              properties:
+                                key:
+                                  description: The key.
+                                  maxLength: 253
+                                  minLength: 1
+                                  type: string
+                                name:
+                                  description: Name of the object. It must have the label `guestcluster.dev/node-files=true`.
+                                  maxLength: 253
+                                  minLength: 1
+                                  pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                                  type: string
+                              required:
+                              - key
+                              - name
+                              type: object
+                            content:
+                              description: Inline content.
+                              nullable: true
+                              type: string
+                            path:
+                              description: Absolute path.
+                              maxLength: 1024
+                              pattern: ^(/[^/]+)+$
+                              type: string
+                            permissions:
+                              description: "Octal mode, quoted. Default: `\"0600\"` for content from a Secret, otherwise `\"0644\"`."
+                              nullable: true
+                              pattern: ^[0-7]{3,4}$
+                              type: string
+                            secretKeyRef:
+                              description: Content from a Secret.
+                              nullable: true
+                              properties:
+                                key:
+                                  description: The key.
+                                  maxLength: 253
+                                  minLength: 1
+                                  type: string
+                                name:
+                                  description: Name of the object. It must have the label `guestcluster.dev/node-files=true`.
+                                  maxLength: 253
+                                  minLength: 1
+                                  pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                                  type: string
+                              required:
+                              - key
+                              - name
+                              type: object
+                          required:
+                          - path
+                          type: object
+                          x-kubernetes-validations:
+                          - message: a file needs exactly one of content, secretKeyRef and configMapKeyRef
+                            rule: "(has(self.content) ? 1 : 0) + (has(self.secretKeyRef) ? 1 : 0) + (has(self.configMapKeyRef) ? 1 : 0) == 1"
+                        maxItems: 64
+                        type: array
+                      kubelet:
+                        description: Kubelet settings.
+                        properties:
+                          evictionHard:
+                            additionalProperties:
+                              type: string
+                            description: "Hard eviction thresholds, such as `memory.available: 500Mi`. Other signals keep their defaults."
+                            maxProperties: 8
+                            type: object
+                          extraArgs:
+                            additionalProperties:
+                              type: string
+                            description: Flags by name, without leading dashes.
+                            maxProperties: 64
+                            type: object
+                          kubeReserved:
+                            additionalProperties:
+                              type: string
+                            description: Resources reserved for Kubernetes daemons. Overrides the computed reservation by key.
+                            maxProperties: 4
+                            type: object
+                          maxPods:
+                            description: Maximum number of Pods on a Node. Each Node has a /24 for its Pods.
+                            format: int32
+                            maximum: 250.0
+                            minimum: 10.0
+                            nullable: true
+                            type: integer
+                          systemReserved:
+                            additionalProperties:
+                              type: string
+                            description: Resources reserved for the operating system.
+                            maxProperties: 4
+                            type: object
+                        type: object
+                      ntpServers:
+                        description: "NTP servers. Default: those of the image."
+                        items:
+                          maxLength: 253
+                          pattern: ^[-A-Za-z0-9.:]+$
+                          type: string
+                        maxItems: 8
+                        type: array
+                      postKubeadmCommands:
+                        description: "Lines of one `sh -e` script that runs as root after kubeadm. A failure is logged to the serial\nconsole; the Node has joined by then and stays."
+                        items:
+                          type: string
+                        maxItems: 64
+                        type: array
+                      preKubeadmCommands:
+                        description: Lines of one `sh -e` script that runs as root before kubeadm. A failure fails the bootstrap.
+                        items:
+                          type: string
+                        maxItems: 64
+                        type: array
+                      proxy:
+                        description: HTTP proxy for containerd and for the commands.
+                        nullable: true
+                        properties:
+                          httpProxy:
+                            description: Proxy URL for HTTP requests.
+                            maxLength: 1000
+                            nullable: true
+                            pattern: ^https?://[-A-Za-z0-9._~:/@%+=!*,]+$
+                            type: string
+                          httpsProxy:
+                            description: Proxy URL for HTTPS requests.
+                            maxLength: 1000
+                            nullable: true
+                            pattern: ^https?://[-A-Za-z0-9._~:/@%+=!*,]+$
+                            type: string
+                          noProxy:
+                            description: "Hosts, domains and CIDRs to reach directly. Loopback and the guest's own endpoint, CIDRs and\nDNS domain are always added."
+                            items:
+                              maxLength: 253
+                              pattern: ^[-A-Za-z0-9._:/*]+$
+                              type: string
+                            maxItems: 64
+                            type: array
+                        type: object
+                      registryMirrors:
+                        description: Mirrors that containerd tries before a registry.
+                        items:
+                          description: The mirrors of one registry.
+                          properties:
+                            endpoints:
+                              description: URLs of the mirrors, in order. A URL whose path contains `/v2/` is used as the API root.
+                              items:
+                                maxLength: 1000
+                                pattern: ^https?://[-A-Za-z0-9._~:/@%+=!*,]+$
+                                type: string
+                              maxItems: 8
+                              minItems: 1
+                              type: array
+                            registry:
+                              description: Host and optional port of the registry, or `_default` for all registries.
+                              maxLength: 253
+                              pattern: ^(_default|[a-z0-9][-a-z0-9.]*(:[0-9]+)?)$
+                              type: string
+                          required:
+                          - endpoints
+                          - registry
+                          type: object
+                        maxItems: 32
+                        type: array
+                      sshAuthorizedKeys:
+                        description: "Public keys that may log in as the user `guestcluster`, who has sudo. Without keys the user is\nnot created."
+                        items:
+                          maxLength: 4096
+                          pattern: ^[^\n]*(ssh|ecdsa)-\S+ AAAA[^\n]+\n?$
+                          type: string
+                        maxItems: 32
+                        type: array
+                      trustedCAs:
+                        description: PEM certificates to add to the operating system's trust store.
+                        items:
+                          type: string
+                        maxItems: 16
+                        type: array
+                    type: object
+                  oidc:
+                    description: Authentication with OpenID Connect tokens.
+                    nullable: true
+                    properties:
+                      ca:
+                        description: "PEM certificates of the provider's CA. Default: the machine's trust store."
+                        maxLength: 65536
+                        nullable: true
+                        type: string
+                      clientID:
+                        description: The audience that tokens must have.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      groupsClaim:
+                        description: Claim with the user's groups.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      groupsPrefix:
+                        description: Prefix of group names.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      issuerURL:
+                        description: HTTPS URL of the provider, as in the `iss` claim.
+                        maxLength: 1000
+                        pattern: ^https://[^\s?#@]+$
+                        type: string
+                      usernameClaim:
+                        description: "Claim with the user name. Default: `sub`."
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      usernamePrefix:
+                        description: Prefix of user names; `-` for none.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    required:
+                    - clientID
+                    - issuerURL
+                    type: object
                   placement:
                     default: {}
                     description: Which hosts may carry them.
@@ -378,8 +783,7 @@ spec:
                         type: array
                     type: object
                   replicas:
-                    default: 3
-                    description: "Number of control-plane machines: 1, 3 or 5, each on a host of its own."
+                    description: "Number of control-plane machines: 1, 3 or 5, each on a host of its own. Default: 3, or 1 with\n`profile: Lab`."
                     format: int32
                     type: integer
                     x-kubernetes-validations:
@@ -400,6 +804,9 @@ spec:
                           rule: "!self.exists(k, k.startsWith('-'))"
                     type: object
                 type: object
+                x-kubernetes-validations:
+                - message: "encryptionAtRest is immutable, because API servers without the key could not read Secrets during the rollout: create a new cluster"
+                  rule: (has(self.encryptionAtRest) && self.encryptionAtRest) == (has(oldSelf.encryptionAtRest) && oldSelf.encryptionAtRest)
               deletion:
                 default:
                   disks: Delete
@@ -421,8 +828,35 @@ spec:
               image:
                 description: Where the machines' root disks come from; imported once per namespace and cloned per machine.
                 properties:
+                  caConfigMap:
+                    description: ConfigMap with the CA certificates of `registry` or `http`. Changing it replaces no machine.
+                    maxLength: 253
+                    minLength: 1
+                    nullable: true
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    type: string
+                  dataSource:
+                    description: A CDI DataSource. It is copied once, so later updates of the DataSource do not reach the guest.
+                    nullable: true
+                    properties:
+                      name:
+                        description: Name of the DataSource.
+                        maxLength: 253
+                        minLength: 1
+                        pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                        type: string
+                      namespace:
+                        description: "Default: the GuestCluster's namespace. It must have the label\n`guestcluster.dev/shared-images=true`."
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                        type: string
+                    required:
+                    - name
+                    type: object
                   http:
-                    description: A file served over HTTP.
+                    description: A file served over HTTP. Needs CDI v1.65 or later, which verifies the checksum.
                     nullable: true
                     properties:
                       checksum:
@@ -444,14 +878,34 @@ spec:
                     - checksum
                     - url
                     type: object
+                  pullMethod:
+                    description: "Who pulls from `registry`: CDI's importer (`Pod`, the default), or a host's container runtime\nwith its credentials, CAs and mirrors (`Node`). Changing it replaces no machine."
+                    enum:
+                    - Pod
+                    - Node
+                    type: string
+                  pullSecret:
+                    description: "Secret with the credentials for `registry` or `http`, in CDI's format: the keys `accessKeyId`\n(user) and `secretKey` (password). Changing it replaces no machine."
+                    maxLength: 253
+                    minLength: 1
+                    nullable: true
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    type: string
                   pvc:
-                    description: A claim in this namespace that holds the disk.
+                    description: A PVC that holds the disk.
                     nullable: true
                     properties:
                       name:
-                        description: Name of the PersistentVolumeClaim, in the GuestCluster's namespace.
+                        description: Name of the PVC.
                         maxLength: 253
                         minLength: 1
+                        type: string
+                      namespace:
+                        description: "Default: the GuestCluster's namespace. Any other needs the label\n`guestcluster.dev/shared-images=true`."
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                         type: string
                     required:
                     - name
@@ -467,8 +921,18 @@ spec:
                       rule: self.matches('^[^@]+@sha256:[0-9a-f]{64}$') || self.matches('^[^@]*/[^/:@]+:[A-Za-z0-9_][A-Za-z0-9_.-]*$')
                 type: object
                 x-kubernetes-validations:
-                - message: "image needs exactly one source: write one of registry, pvc or http"
-                  rule: "[has(self.registry), has(self.pvc), has(self.http)].filter(x, x).size() == 1"
+                - message: "image needs exactly one source: write one of registry, http, pvc or dataSource"
+                  rule: "[has(self.registry), has(self.pvc), has(self.http), has(self.dataSource)].filter(x, x).size() == 1"
+                - message: "pullSecret and caConfigMap apply only to a registry or http source: remove them"
+                  rule: has(self.registry) || has(self.http) || !(has(self.pullSecret) || has(self.caConfigMap))
+                - message: "pullMethod Node needs a registry source and uses the hosts' CAs: set registry and remove caConfigMap"
+                  rule: "!has(self.pullMethod) || self.pullMethod == 'Pod' || (has(self.registry) && !has(self.caConfigMap))"
+              imageRepository:
+                description: "Registry and path from which the control-plane, kube-proxy and CoreDNS images are pulled. Default:\nkubeadm's. A change replaces the control-plane machines."
+                maxLength: 253
+                nullable: true
+                pattern: ^[a-z0-9][-a-z0-9.]*(:[0-9]+)?(/[a-z0-9][-a-z0-9._]*)*$
+                type: string
               maintenance:
                 default:
                   migration: {}
@@ -542,6 +1006,194 @@ spec:
                   rule: "!isCIDR(self.podCIDR) || !isCIDR(self.serviceCIDR) || (!cidr(self.podCIDR).containsIP(cidr(self.serviceCIDR).ip()) && !cidr(self.serviceCIDR).containsIP(cidr(self.podCIDR).ip()))"
                 - message: "with binding Masquerade every machine sees itself as 10.0.2.2: choose a podCIDR and a serviceCIDR without 10.0.2.0/24"
                   rule: self.machine.binding != 'Masquerade' || [self.podCIDR, self.serviceCIDR].all(r, !isCIDR(r) || !cidr(r).containsIP('10.0.2.2'))
+              node:
+                description: Operating system and kubelet settings of all machines. A change replaces them.
+                properties:
+                  files:
+                    description: Files to write before any command runs.
+                    items:
+                      description: A file on each node.
+                      properties:
+                        configMapKeyRef:
+                          description: Content from a ConfigMap's `data` or `binaryData`.
+                          nullable: true
+                          properties:
+                            key:
+                              description: The key.
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                            name:
+                              description: Name of the object. It must have the label `guestcluster.dev/node-files=true`.
+                              maxLength: 253
+                              minLength: 1
+                              pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                              type: string
+                          required:
+                          - key
+                          - name
+                          type: object
+                        content:
+                          description: Inline content.
+                          nullable: true
+                          type: string
+                        path:
+                          description: Absolute path.
+                          maxLength: 1024
+                          pattern: ^(/[^/]+)+$
+                          type: string
+                        permissions:
+                          description: "Octal mode, quoted. Default: `\"0600\"` for content from a Secret, otherwise `\"0644\"`."
+                          nullable: true
+                          pattern: ^[0-7]{3,4}$
+                          type: string
+                        secretKeyRef:
+                          description: Content from a Secret.
+                          nullable: true
+                          properties:
+                            key:
+                              description: The key.
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                            name:
+                              description: Name of the object. It must have the label `guestcluster.dev/node-files=true`.
+                              maxLength: 253
+                              minLength: 1
+                              pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                              type: string
+                          required:
+                          - key
+                          - name
+                          type: object
+                      required:
+                      - path
+                      type: object
+                      x-kubernetes-validations:
+                      - message: a file needs exactly one of content, secretKeyRef and configMapKeyRef
+                        rule: "(has(self.content) ? 1 : 0) + (has(self.secretKeyRef) ? 1 : 0) + (has(self.configMapKeyRef) ? 1 : 0) == 1"
+                    maxItems: 64
+                    type: array
+                  kubelet:
+                    description: Kubelet settings.
+                    properties:
+                      evictionHard:
+                        additionalProperties:
+                          type: string
+                        description: "Hard eviction thresholds, such as `memory.available: 500Mi`. Other signals keep their defaults."
+                        maxProperties: 8
+                        type: object
+                      extraArgs:
+                        additionalProperties:
+                          type: string
+                        description: Flags by name, without leading dashes.
+                        maxProperties: 64
+                        type: object
+                      kubeReserved:
+                        additionalProperties:
+                          type: string
+                        description: Resources reserved for Kubernetes daemons. Overrides the computed reservation by key.
+                        maxProperties: 4
+                        type: object
+                      maxPods:
+                        description: Maximum number of Pods on a Node. Each Node has a /24 for its Pods.
+                        format: int32
+                        maximum: 250.0
+                        minimum: 10.0
+                        nullable: true
+                        type: integer
+                      systemReserved:
+                        additionalProperties:
+                          type: string
+                        description: Resources reserved for the operating system.
+                        maxProperties: 4
+                        type: object
+                    type: object
+                  ntpServers:
+                    description: "NTP servers. Default: those of the image."
+                    items:
+                      maxLength: 253
+                      pattern: ^[-A-Za-z0-9.:]+$
+                      type: string
+                    maxItems: 8
+                    type: array
+                  postKubeadmCommands:
+                    description: "Lines of one `sh -e` script that runs as root after kubeadm. A failure is logged to the serial\nconsole; the Node has joined by then and stays."
+                    items:
+                      type: string
+                    maxItems: 64
+                    type: array
+                  preKubeadmCommands:
+                    description: Lines of one `sh -e` script that runs as root before kubeadm. A failure fails the bootstrap.
+                    items:
+                      type: string
+                    maxItems: 64
+                    type: array
+                  proxy:
+                    description: HTTP proxy for containerd and for the commands.
+                    nullable: true
+                    properties:
+                      httpProxy:
+                        description: Proxy URL for HTTP requests.
+                        maxLength: 1000
+                        nullable: true
+                        pattern: ^https?://[-A-Za-z0-9._~:/@%+=!*,]+$
+                        type: string
+                      httpsProxy:
+                        description: Proxy URL for HTTPS requests.
+                        maxLength: 1000
+                        nullable: true
+                        pattern: ^https?://[-A-Za-z0-9._~:/@%+=!*,]+$
+                        type: string
+                      noProxy:
+                        description: "Hosts, domains and CIDRs to reach directly. Loopback and the guest's own endpoint, CIDRs and\nDNS domain are always added."
+                        items:
+                          maxLength: 253
+                          pattern: ^[-A-Za-z0-9._:/*]+$
+                          type: string
+                        maxItems: 64
+                        type: array
+                    type: object
+                  registryMirrors:
+                    description: Mirrors that containerd tries before a registry.
+                    items:
+                      description: The mirrors of one registry.
+                      properties:
+                        endpoints:
+                          description: URLs of the mirrors, in order. A URL whose path contains `/v2/` is used as the API root.
+                          items:
+                            maxLength: 1000
+                            pattern: ^https?://[-A-Za-z0-9._~:/@%+=!*,]+$
+                            type: string
+                          maxItems: 8
+                          minItems: 1
+                          type: array
+                        registry:
+                          description: Host and optional port of the registry, or `_default` for all registries.
+                          maxLength: 253
+                          pattern: ^(_default|[a-z0-9][-a-z0-9.]*(:[0-9]+)?)$
+                          type: string
+                      required:
+                      - endpoints
+                      - registry
+                      type: object
+                    maxItems: 32
+                    type: array
+                  sshAuthorizedKeys:
+                    description: "Public keys that may log in as the user `guestcluster`, who has sudo. Without keys the user is\nnot created."
+                    items:
+                      maxLength: 4096
+                      pattern: ^[^\n]*(ssh|ecdsa)-\S+ AAAA[^\n]+\n?$
+                      type: string
+                    maxItems: 32
+                    type: array
+                  trustedCAs:
+                    description: PEM certificates to add to the operating system's trust store.
+                    items:
+                      type: string
+                    maxItems: 16
+                    type: array
+                type: object
               paused:
                 default: false
                 description: Stop all writes of the operator for this cluster; the guest keeps running.
@@ -566,6 +1218,11 @@ spec:
                     - Report
                     type: string
                 type: object
+              rolloutAfter:
+                description: Once this time (RFC 3339) has passed, machines created before it are replaced in a rollout.
+                format: date-time
+                nullable: true
+                type: string
               tenant:
                 description: "Label value, quota and policy key of the owner. Default: the namespace."
                 maxLength: 63
@@ -588,12 +1245,12 @@ spec:
                 - message: "topology cannot be changed: a machine is what it first booted as; create a new cluster"
                   rule: self == oldSelf
               version:
-                description: Kubernetes version of the guest, such as `v1.36.3`; v1.34 to v1.37 are supported.
+                description: Kubernetes version of the guest, such as `v1.36.3`; v1.31 to v1.37 are accepted.
                 maxLength: 20
                 type: string
                 x-kubernetes-validations:
-                - message: version must be a supported Kubernetes release, written like v1.36.3; supported are v1.34, v1.35, v1.36 and v1.37
-                  rule: self.matches('^v1[.](34|35|36|37)[.](0|[1-9][0-9]*)$')
+                - message: version must be a supported Kubernetes release, written like v1.36.3; v1.31 to v1.37 are accepted
+                  rule: self.matches('^v1[.]3[1-7][.](0|[1-9][0-9]*)$')
               workers:
                 default: []
                 description: Worker pools.
@@ -665,20 +1322,93 @@ spec:
                           size: 20Gi
                       description: Size and disk of each machine.
                       properties:
+                        annotations:
+                          additionalProperties:
+                            maxLength: 4096
+                            type: string
+                          description: Extra annotations on the VM, the VMI and the launcher Pod.
+                          maxProperties: 32
+                          type: object
                         cpu:
                           default: 4
-                          description: Whole CPUs, each of its own.
-                          format: int32
-                          type: integer
+                          description: Number of vCPUs, as `4` or `"4"`.
+                          nullable: true
+                          pattern: ^[0-9]{1,3}$
+                          x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
-                          - message: "cpu must be a whole number from 1 to 256: CPUs are pinned, so fractions and zero cannot be given"
-                            rule: self >= 1 && self <= 256
+                          - message: cpu must be a whole number from 1 to 256
+                            rule: int(self) >= 1 && int(self) <= 256
+                        cpuModel:
+                          description: "`host-passthrough`, `host-model` or a libvirt model such as `EPYC-Rome`. Default: KubeVirt's."
+                          maxLength: 63
+                          nullable: true
+                          pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
+                          type: string
+                        cpuOvercommit:
+                          description: "vCPUs per requested host CPU: with 4, a machine of 8 vCPUs requests 2 CPUs. Workers only; needs\n`dedicatedCPU: false`."
+                          format: double
+                          maximum: 32.0
+                          minimum: 1.0
+                          nullable: true
+                          type: number
+                        dataDisks:
+                          description: Extra blank disks, attached unformatted. They are deleted when their machine is replaced.
+                          items:
+                            description: An extra blank disk.
+                            properties:
+                              accessMode:
+                                description: "Who may have the disk attached at the same time: one host, or several (`ReadWriteMany`), which the\nStorageClass must offer. Live migration needs `ReadWriteMany` on every disk of a machine, and\n`network.machine.binding: Masquerade`. Default: what CDI's StorageProfile of the class says, or\n`ReadWriteOnce` if the profile is empty."
+                                enum:
+                                - ReadWriteOnce
+                                - ReadWriteMany
+                                nullable: true
+                                type: string
+                              name:
+                                description: Name and serial of the disk. The guest finds it at `/dev/disk/by-id/virtio-<name>`.
+                                maxLength: 20
+                                pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
+                                type: string
+                              size:
+                                default: 20Gi
+                                description: Size, such as `20Gi`.
+                                maxLength: 20
+                                type: string
+                                x-kubernetes-validations:
+                                - message: size must be a quantity of at least 1Gi, written like 20Gi
+                                  rule: isQuantity(self) && quantity(self).compareTo(quantity('1Gi')) >= 0
+                              storageClassName:
+                                description: "StorageClass; default: the cluster's default class."
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              volumeMode:
+                                description: "Volume mode of the PVC. Default: what CDI's StorageProfile of the class says."
+                                enum:
+                                - Filesystem
+                                - Block
+                                nullable: true
+                                type: string
+                            required:
+                            - name
+                            type: object
+                          maxItems: 8
+                          type: array
+                          x-kubernetes-list-map-keys:
+                          - name
+                          x-kubernetes-list-type: map
+                          x-kubernetes-validations:
+                          - message: "the disk name etcd is reserved for etcdDisk: choose another name"
+                            rule: self.all(d, d.name != 'etcd')
+                        dedicatedCPU:
+                          description: "Pin each vCPU to a host CPU (the default). Set to false on hosts without the static CPU manager;\nthe launcher Pod stays Guaranteed unless `cpuOvercommit` is set."
+                          type: boolean
                         etcdDisk:
                           description: "A disk of its own for etcd; default: on the root disk."
                           nullable: true
                           properties:
                             accessMode:
-                              description: "Who may have the disk attached at the same time: one host, or several (`ReadWriteMany`), which the\nStorageClass must offer. Live migration needs `ReadWriteMany` on every disk of a machine, and\n`network.machine.binding: Masquerade`. Default: what CDI's StorageProfile of the class says, which\nmost often is `ReadWriteOnce`."
+                              description: "Who may have the disk attached at the same time: one host, or several (`ReadWriteMany`), which the\nStorageClass must offer. Live migration needs `ReadWriteMany` on every disk of a machine, and\n`network.machine.binding: Masquerade`. Default: what CDI's StorageProfile of the class says, or\n`ReadWriteOnce` if the profile is empty."
                               enum:
                               - ReadWriteOnce
                               - ReadWriteMany
@@ -698,7 +1428,20 @@ spec:
                               minLength: 1
                               nullable: true
                               type: string
+                            volumeMode:
+                              description: "Volume mode of the PVC. Default: what CDI's StorageProfile of the class says."
+                              enum:
+                              - Filesystem
+                              - Block
+                              nullable: true
+                              type: string
                           type: object
+                        firmware:
+                          description: "`BIOS` (the default), or `EFI` without Secure Boot."
+                          enum:
+                          - BIOS
+                          - EFI
+                          type: string
                         hugepages:
                           description: "Back the memory with huge pages of this size: `2Mi` or `1Gi`."
                           maxLength: 3
@@ -711,6 +1454,12 @@ spec:
                           default: false
                           description: One more pinned CPU for the hypervisor's own thread.
                           type: boolean
+                        labels:
+                          additionalProperties:
+                            type: string
+                          description: Extra labels on the VM, the VMI and the launcher Pod.
+                          maxProperties: 32
+                          type: object
                         memory:
                           default: 8Gi
                           description: Memory, such as `8Gi`.
@@ -719,6 +1468,9 @@ spec:
                           x-kubernetes-validations:
                           - message: memory must be a quantity from 1Gi to 4Ti, written like 8Gi
                             rule: isQuantity(self) && quantity(self).compareTo(quantity('1Gi')) >= 0 && quantity(self).compareTo(quantity('4Ti')) <= 0
+                        networkMultiqueue:
+                          description: Give the network interface one queue per vCPU.
+                          type: boolean
                         numa:
                           description: How a machine sees its host's memory nodes.
                           enum:
@@ -737,7 +1489,7 @@ spec:
                           description: The disk that the image is cloned to.
                           properties:
                             accessMode:
-                              description: "Who may have the disk attached at the same time: one host, or several (`ReadWriteMany`), which the\nStorageClass must offer. Live migration needs `ReadWriteMany` on every disk of a machine, and\n`network.machine.binding: Masquerade`. Default: what CDI's StorageProfile of the class says, which\nmost often is `ReadWriteOnce`."
+                              description: "Who may have the disk attached at the same time: one host, or several (`ReadWriteMany`), which the\nStorageClass must offer. Live migration needs `ReadWriteMany` on every disk of a machine, and\n`network.machine.binding: Masquerade`. Default: what CDI's StorageProfile of the class says, or\n`ReadWriteOnce` if the profile is empty."
                               enum:
                               - ReadWriteOnce
                               - ReadWriteMany
@@ -757,11 +1509,22 @@ spec:
                               minLength: 1
                               nullable: true
                               type: string
+                            volumeMode:
+                              description: "Volume mode of the PVC. Default: what CDI's StorageProfile of the class says."
+                              enum:
+                              - Filesystem
+                              - Block
+                              nullable: true
+                              type: string
                           type: object
                       type: object
                       x-kubernetes-validations:
                       - message: "numa needs hugepages as well: set hugepages to 2Mi or 1Gi"
                         rule: "!has(self.numa) || has(self.hugepages)"
+                      - message: "numa and isolateEmulatorThread need dedicated CPUs: remove them, or remove dedicatedCPU: false"
+                        rule: "!has(self.dedicatedCPU) || self.dedicatedCPU || !(has(self.numa) || self.isolateEmulatorThread)"
+                      - message: "dedicated CPUs cannot be overcommitted: set dedicatedCPU: false, or remove cpuOvercommit"
+                        rule: "!has(self.cpuOvercommit) || (has(self.dedicatedCPU) && !self.dedicatedCPU)"
                       - message: "workers have no etcd: remove etcdDisk"
                         rule: "!has(self.etcdDisk)"
                     maxPerHost:
@@ -779,6 +1542,194 @@ spec:
                       x-kubernetes-validations:
                       - message: "a pool's name becomes part of host names: use at most 20 lower-case letters, digits and '-', starting with a letter; 'cp' is the control plane"
                         rule: self.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$') && self != 'cp'
+                    node:
+                      description: Node settings for this pool, merged over `spec.node`.
+                      properties:
+                        files:
+                          description: Files to write before any command runs.
+                          items:
+                            description: A file on each node.
+                            properties:
+                              configMapKeyRef:
+                                description: Content from a ConfigMap's `data` or `binaryData`.
+                                nullable: true
+                                properties:
+                                  key:
+                                    description: The key.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                  name:
+                                    description: Name of the object. It must have the label `guestcluster.dev/node-files=true`.
+                                    maxLength: 253
+                                    minLength: 1
+                                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                                    type: string
+                                required:
+                                - key
+                                - name
+                                type: object
+                              content:
+                                description: Inline content.
+                                nullable: true
+                                type: string
+                              path:
+                                description: Absolute path.
+                                maxLength: 1024
+                                pattern: ^(/[^/]+)+$
+                                type: string
+                              permissions:
+                                description: "Octal mode, quoted. Default: `\"0600\"` for content from a Secret, otherwise `\"0644\"`."
+                                nullable: true
+                                pattern: ^[0-7]{3,4}$
+                                type: string
+                              secretKeyRef:
+                                description: Content from a Secret.
+                                nullable: true
+                                properties:
+                                  key:
+                                    description: The key.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                  name:
+                                    description: Name of the object. It must have the label `guestcluster.dev/node-files=true`.
+                                    maxLength: 253
+                                    minLength: 1
+                                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                                    type: string
+                                required:
+                                - key
+                                - name
+                                type: object
+                            required:
+                            - path
+                            type: object
+                            x-kubernetes-validations:
+                            - message: a file needs exactly one of content, secretKeyRef and configMapKeyRef
+                              rule: "(has(self.content) ? 1 : 0) + (has(self.secretKeyRef) ? 1 : 0) + (has(self.configMapKeyRef) ? 1 : 0) == 1"
+                          maxItems: 64
+                          type: array
+                        kubelet:
+                          description: Kubelet settings.
+                          properties:
+                            evictionHard:
+                              additionalProperties:
+                                type: string
+                              description: "Hard eviction thresholds, such as `memory.available: 500Mi`. Other signals keep their defaults."
+                              maxProperties: 8
+                              type: object
+                            extraArgs:
+                              additionalProperties:
+                                type: string
+                              description: Flags by name, without leading dashes.
+                              maxProperties: 64
+                              type: object
+                            kubeReserved:
+                              additionalProperties:
+                                type: string
+                              description: Resources reserved for Kubernetes daemons. Overrides the computed reservation by key.
+                              maxProperties: 4
+                              type: object
+                            maxPods:
+                              description: Maximum number of Pods on a Node. Each Node has a /24 for its Pods.
+                              format: int32
+                              maximum: 250.0
+                              minimum: 10.0
+                              nullable: true
+                              type: integer
+                            systemReserved:
+                              additionalProperties:
+                                type: string
+                              description: Resources reserved for the operating system.
+                              maxProperties: 4
+                              type: object
+                          type: object
+                        ntpServers:
+                          description: "NTP servers. Default: those of the image."
+                          items:
+                            maxLength: 253
+                            pattern: ^[-A-Za-z0-9.:]+$
+                            type: string
+                          maxItems: 8
+                          type: array
+                        postKubeadmCommands:
+                          description: "Lines of one `sh -e` script that runs as root after kubeadm. A failure is logged to the serial\nconsole; the Node has joined by then and stays."
+                          items:
+                            type: string
+                          maxItems: 64
+                          type: array
+                        preKubeadmCommands:
+                          description: Lines of one `sh -e` script that runs as root before kubeadm. A failure fails the bootstrap.
+                          items:
+                            type: string
+                          maxItems: 64
+                          type: array
+                        proxy:
+                          description: HTTP proxy for containerd and for the commands.
+                          nullable: true
+                          properties:
+                            httpProxy:
+                              description: Proxy URL for HTTP requests.
+                              maxLength: 1000
+                              nullable: true
+                              pattern: ^https?://[-A-Za-z0-9._~:/@%+=!*,]+$
+                              type: string
+                            httpsProxy:
+                              description: Proxy URL for HTTPS requests.
+                              maxLength: 1000
+                              nullable: true
+                              pattern: ^https?://[-A-Za-z0-9._~:/@%+=!*,]+$
+                              type: string
+                            noProxy:
+                              description: "Hosts, domains and CIDRs to reach directly. Loopback and the guest's own endpoint, CIDRs and\nDNS domain are always added."
+                              items:
+                                maxLength: 253
+                                pattern: ^[-A-Za-z0-9._:/*]+$
+                                type: string
+                              maxItems: 64
+                              type: array
+                          type: object
+                        registryMirrors:
+                          description: Mirrors that containerd tries before a registry.
+                          items:
+                            description: The mirrors of one registry.
+                            properties:
+                              endpoints:
+                                description: URLs of the mirrors, in order. A URL whose path contains `/v2/` is used as the API root.
+                                items:
+                                  maxLength: 1000
+                                  pattern: ^https?://[-A-Za-z0-9._~:/@%+=!*,]+$
+                                  type: string
+                                maxItems: 8
+                                minItems: 1
+                                type: array
+                              registry:
+                                description: Host and optional port of the registry, or `_default` for all registries.
+                                maxLength: 253
+                                pattern: ^(_default|[a-z0-9][-a-z0-9.]*(:[0-9]+)?)$
+                                type: string
+                            required:
+                            - endpoints
+                            - registry
+                            type: object
+                          maxItems: 32
+                          type: array
+                        sshAuthorizedKeys:
+                          description: "Public keys that may log in as the user `guestcluster`, who has sudo. Without keys the user is\nnot created."
+                          items:
+                            maxLength: 4096
+                            pattern: ^[^\n]*(ssh|ecdsa)-\S+ AAAA[^\n]+\n?$
+                            type: string
+                          maxItems: 32
+                          type: array
+                        trustedCAs:
+                          description: PEM certificates to add to the operating system's trust store.
+                          items:
+                            type: string
+                          maxItems: 16
+                          type: array
+                      type: object
                     placement:
                       default: {}
                       description: Which hosts may carry them.
@@ -826,22 +1777,24 @@ spec:
                       properties:
                         maxSurge:
                           default: 1
-                          description: Machines that there may be beyond `replicas`.
-                          format: int32
+                          description: "Machines that may exist beyond `replicas`: a number, or a percentage such as `25%` (rounded up)."
                           maximum: 500.0
                           minimum: 0.0
-                          type: integer
+                          nullable: true
+                          pattern: ^(100|[1-9]?[0-9])%$
+                          x-kubernetes-int-or-string: true
                         maxUnavailable:
                           default: 0
-                          description: Machines that may be missing from `replicas`.
-                          format: int32
+                          description: "Machines that may be missing from `replicas`: a number, or a percentage (rounded down)."
                           maximum: 500.0
                           minimum: 0.0
-                          type: integer
+                          nullable: true
+                          pattern: ^(100|[1-9]?[0-9])%$
+                          x-kubernetes-int-or-string: true
                       type: object
                       x-kubernetes-validations:
                       - message: "a rollout that may neither add a machine nor miss one replaces none: write maxSurge: 1, or maxUnavailable: 1 where no host has room for one more"
-                        rule: self.maxSurge + self.maxUnavailable >= 1
+                        rule: "!((self.maxSurge == 0 || self.maxSurge == '0%') && (self.maxUnavailable == 0 || self.maxUnavailable == '0%'))"
                     taints:
                       description: Taints of its Nodes.
                       items:
@@ -889,7 +1842,7 @@ spec:
             - message: "topology Converged has no worker pools, since every control-plane machine is a worker too: remove workers, or write topology: Dedicated"
               rule: self.topology != 'Converged' || self.workers.size() == 0
             - message: "profile Lab has one control-plane machine: write controlPlane.replicas: 1, or profile: Production"
-              rule: self.profile != 'Lab' || self.controlPlane.replicas == 1
+              rule: self.profile != 'Lab' || !has(self.controlPlane.replicas) || self.controlPlane.replicas == 1
           status:
             description: What the operator last saw and did.
             nullable: true

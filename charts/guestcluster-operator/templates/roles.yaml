@@ -54,6 +54,14 @@ rules:
   - apiGroups: ["cdi.kubevirt.io"]
     resources: ["datavolumes/source"]
     verbs: ["create"]
+  # the installed CDI release, and StorageClasses without a default access mode
+  - apiGroups: ["cdi.kubevirt.io"]
+    resources: ["cdis", "storageprofiles"]
+    verbs: ["get", "list", "watch"]
+  # content of node files
+  - apiGroups: [""]
+    resources: ["configmaps"]
+    verbs: ["get"]
   # volumes of disks; wait until claims are gone, label retained ones
   - apiGroups: [""]
     resources: ["persistentvolumeclaims"]
