@@ -29,6 +29,7 @@ use guestcluster_api::GuestCluster;
 pub use change::{Change, Next, Write};
 pub use copy::{Copy, KEY as COPY_KEY};
 pub use course::{Goal, Standing, instances, next, standing};
+pub use guest::shared_image_namespace;
 pub use inventory::Member;
 pub use plan::{Plan, Step};
 pub use seen::{Guest, Kind, Object, Secret, Seen};

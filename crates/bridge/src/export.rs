@@ -8,6 +8,7 @@ mod health;
 mod kubeadm;
 mod machine;
 mod network;
+pub(crate) mod node;
 mod shape;
 mod unmapped;
 mod workers;
@@ -15,7 +16,7 @@ mod workers;
 use std::collections::BTreeMap;
 
 use guestcluster_api::labels::Role;
-use guestcluster_api::{GuestCluster, names};
+use guestcluster_api::{GuestCluster, GuestClusterSpec, names};
 use guestcluster_planner::Wanted;
 use guestcluster_planner::wanted::{Pool, Settings, SpecErrors};
 use k8s_openapi::api::core::v1::Secret;
@@ -27,6 +28,9 @@ use crate::leaves::{self, Kept, Path};
 
 pub use shape::ApiVersion;
 pub use unmapped::{Fate, Unmapped};
+
+/// Annotations may total 256 KiB, and client-side apply stores an escaped copy of ours.
+const MAX_ANNOTATION_BYTES: usize = 96 << 10;
 
 /// What is asked for beside the GuestCluster itself.
 #[derive(Clone, Copy, Debug, Default)]
@@ -72,39 +76,52 @@ pub enum ExportError {
 /// If the specification is wrong, or an authority that was asked for is not there.
 pub fn export(cluster: &GuestCluster, options: &Options<'_>) -> Result<Export, ExportError> {
     let wanted = Wanted::parse(cluster, &Settings::default())?;
-    let mut objects = manifests(&wanted, cluster.spec.tenant.as_deref(), options.api_version);
+    let mut objects = manifests(&wanted, &cluster.spec, options.api_version);
     let read = import::read(&objects)?;
     let json = |spec: &_| {
         serde_json::to_value(spec).map_err(|error| ExportError::Unwritable(error.to_string()))
     };
-    let kept = leaves::difference(&json(&cluster.spec)?, &json(&read.cluster.spec)?);
+    let mut kept = leaves::difference(&json(&cluster.spec)?, &json(&read.cluster.spec)?);
+    let is_too_large = json!(kept).to_string().len() > MAX_ANNOTATION_BYTES;
+    kept.retain(|path, _| !(is_too_large && leaves::is_translated(path)));
     annotate(&mut objects[0], &kept);
     let secrets = match options.authorities {
         Some(given) => authorities(&wanted, given)?,
         None => Vec::new(),
     };
     let runs = cluster.status.is_some() && options.authorities.is_none();
+    let mut unmapped = unmapped::list(&wanted, &kept, options.api_version, runs);
+    unmapped.extend(is_too_large.then(|| unmapped::note(unmapped::TOO_LARGE)));
     Ok(Export {
         objects,
         secrets,
-        unmapped: unmapped::list(&wanted, &kept, runs),
+        unmapped,
     })
 }
 
 /// All objects but Secrets; the Cluster is the first.
-fn manifests(wanted: &Wanted, tenant: Option<&str>, version: ApiVersion) -> Vec<Value> {
+fn manifests(wanted: &Wanted, spec: &GuestClusterSpec, version: ApiVersion) -> Vec<Value> {
     let mut objects = Vec::new();
     let mut later = Vec::new();
     for pool in &wanted.pools {
-        let template = machine::template(wanted, pool, tenant);
+        let template = machine::template(wanted, pool, spec.tenant.as_deref());
         let of_template = name(&template);
-        match pool.role {
-            Role::ControlPlane => {
+        match spec
+            .workers
+            .iter()
+            .find(|worker| pool.role == Role::Worker && worker.name == pool.name)
+        {
+            None => {
                 objects.extend(network::cluster(wanted, version));
                 later.push(control_plane::kubeadm(wanted, pool, &of_template, version));
             }
-            Role::Worker => {
-                later.extend(workers::deployment(wanted, pool, &of_template, version));
+            Some(worker) => {
+                later.extend(workers::deployment(
+                    wanted,
+                    (pool, &worker.rollout),
+                    &of_template,
+                    version,
+                ));
             }
         }
         objects.push(template);
@@ -179,5 +196,5 @@ fn pool_name(wanted: &Wanted, pool: &Pool) -> String {
 }
 
 fn template_name(wanted: &Wanted, pool: &Pool, spec: &Value) -> String {
-    format!("{}-{}", pool_name(wanted, pool), shape::digest(spec))
+    format!("{}-{}", pool_name(wanted, pool), leaves::digest(spec))
 }

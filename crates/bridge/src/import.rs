@@ -3,19 +3,26 @@
 //! Both versions of Cluster API's kinds are read. What a GuestCluster cannot say is found by exporting
 //! it again: whatever the manifests say beyond that is listed.
 
+mod api_server;
+mod disks;
 mod kubeadm;
 mod machine;
+mod node;
+mod normalize;
 mod unread;
 pub(crate) mod value;
 mod workers;
 
 use std::collections::BTreeMap;
 
+use guestcluster_api::labels::Role;
 use guestcluster_api::spec::{
-    Addons, CapacityPolicy, CapacityScope, Cni, ControlPlane, Deletion, Endpoint, EndpointType,
-    GuestNetwork, Maintenance, Profile, Repair, Topology,
+    Addons, Cni, ControlPlane, Endpoint, EndpointType, GuestNetwork, Profile, Topology,
 };
 use guestcluster_api::{GuestCluster, GuestClusterSpec};
+use guestcluster_planner::Wanted;
+use guestcluster_planner::wanted::Settings;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::Value;
 
 use crate::capi;
@@ -93,6 +100,11 @@ pub(crate) fn read(objects: &[Value]) -> Result<Import, ImportError> {
     let [cluster] = clusters[..] else {
         return Err(ImportError::NotOne(clusters.len()));
     };
+    if cluster["spec"]["topology"].is_object() && cluster["spec"]["controlPlaneRef"].is_null() {
+        let why =
+            "the Cluster uses a ClusterClass: give the objects that Cluster API generated from it";
+        return Err(ImportError::Spec(why.to_owned()));
+    }
     let spec = spec(&all, cluster)?;
     let spec = restore(cluster, spec)?;
     let name = text(cluster, "/metadata/name").unwrap_or_default();
@@ -130,29 +142,69 @@ fn spec(all: &Objects<'_>, cluster: &Value) -> Result<GuestClusterSpec, ImportEr
     } else {
         Profile::Production
     };
+    let config = &kubeadm["spec"]["kubeadmConfigSpec"];
+    let hardware = machine::machine(template, Role::ControlPlane);
+    let mut control_plane = ControlPlane {
+        replicas,
+        node: node::read(
+            config,
+            (topology == Topology::Converged).then_some(&hardware),
+        ),
+        machine: hardware,
+        placement: machine::placement(instance),
+        endpoint: endpoint(infrastructure, kubeadm),
+        ..kubeadm::settings(kubeadm)
+    };
+    api_server::read(&mut control_plane);
     Ok(GuestClusterSpec {
         tenant: machine::tenant(template),
         version: text(kubeadm, "/spec/version").unwrap_or_default(),
-        image: machine::image(template),
+        image: disks::image(template),
+        image_repository: text(config, "/clusterConfiguration/imageRepository")
+            .filter(|text| !text.is_empty()),
+        rollout_after: rollout_after(all, kubeadm),
         topology,
         profile,
-        control_plane: ControlPlane {
-            replicas,
-            machine: machine::machine(template),
-            placement: machine::placement(instance),
-            endpoint: endpoint(infrastructure, kubeadm),
-            ..kubeadm::settings(kubeadm)
-        },
+        control_plane,
         workers: workers::pools(all, cluster)?,
-        network: network(cluster, instance),
-        addons: Addons { cni: Cni::None },
-        deletion: Deletion::default(),
-        capacity_policy: CapacityPolicy::default(),
-        capacity_scope: CapacityScope::default(),
-        repair: Repair::default(),
-        maintenance: Maintenance::default(),
+        network: network(cluster, config, instance),
+        addons: Addons {
+            cni: Cni::None,
+            flannel_image: None,
+        },
         paused: cluster.pointer("/spec/paused") == Some(&Value::Bool(true)),
+        ..GuestClusterSpec::default()
     })
+}
+
+/// Ours applies to all pools, so a time that only some have would replace too many machines.
+fn rollout_after(all: &Objects<'_>, kubeadm: &Value) -> Option<Time> {
+    let of = |object: &Value| {
+        value::parsed::<Option<Time>>(object, "/spec/rollout/after")
+            .or_else(|| value::parsed(object, "/spec/rolloutAfter"))
+    };
+    of(kubeadm).filter(|time| {
+        all.of_kind("MachineDeployment")
+            .all(|pool| of(pool).as_ref() == Some(time))
+    })
+}
+
+/// Whether the operator accepts a setting. One that it reserves is skipped and reported as unread.
+fn is_valid(set: impl FnOnce(&mut ControlPlane)) -> bool {
+    let parse = |cluster: &GuestCluster| Wanted::parse(cluster, &Settings::default()).err();
+    let mut cluster = GuestCluster::new("import", GuestClusterSpec::default());
+    let before = parse(&cluster);
+    set(&mut cluster.spec.control_plane);
+    parse(&cluster) == before
+}
+
+/// Whether a text can be part of host names, as the definition of GuestCluster asks.
+pub(crate) fn is_name(text: &str, longest: usize) -> bool {
+    let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    text.len() <= longest
+        && text.starts_with(|c: char| c.is_ascii_lowercase())
+        && !text.ends_with('-')
+        && text.chars().all(allowed)
 }
 
 fn endpoint(infrastructure: &Value, kubeadm: &Value) -> Endpoint {
@@ -177,15 +229,18 @@ fn endpoint(infrastructure: &Value, kubeadm: &Value) -> Endpoint {
     }
 }
 
-fn network(cluster: &Value, instance: &Value) -> GuestNetwork {
-    let at = |path: &str, own: String| {
-        text(cluster, &format!("/spec/clusterNetwork/{path}")).unwrap_or(own)
+/// As in Cluster API, kubeadm's own `networking` wins over the Cluster's.
+fn network(cluster: &Value, config: &Value, instance: &Value) -> GuestNetwork {
+    let at = |field: &str, path: &str| {
+        text(config, &format!("/clusterConfiguration/networking/{field}"))
+            .filter(|text| !text.is_empty())
+            .or_else(|| text(cluster, &format!("/spec/clusterNetwork/{path}")))
     };
     let own = GuestNetwork::default();
     GuestNetwork {
-        pod_cidr: at("pods/cidrBlocks/0", own.pod_cidr),
-        service_cidr: at("services/cidrBlocks/0", own.service_cidr),
-        dns_domain: at("serviceDomain", own.dns_domain),
+        pod_cidr: at("podSubnet", "pods/cidrBlocks/0").unwrap_or(own.pod_cidr),
+        service_cidr: at("serviceSubnet", "services/cidrBlocks/0").unwrap_or(own.service_cidr),
+        dns_domain: at("dnsDomain", "serviceDomain").unwrap_or(own.dns_domain),
         machine: machine::network(instance),
     }
 }

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
+use sha2::{Digest, Sha256};
 
 /// Path of a value, as a JSON pointer; a worker pool stands in it by name.
 pub type Path = String;
@@ -16,12 +17,48 @@ pub type Path = String;
 pub struct Kept {
     /// The value; null where there is none.
     pub is: Value,
-    /// What is read from the objects in its place; null where nothing is.
+    /// What is read from the objects in its place; null where nothing is. For a translated setting, a
+    /// digest of all translated settings as they are read.
     pub read: Value,
 }
 
+/// First digits of the digest of a document.
+pub fn digest(document: &Value) -> String {
+    let mut digits = String::new();
+    for byte in Sha256::digest(document.to_string().as_bytes())
+        .iter()
+        .take(4)
+    {
+        // Writing to a String cannot fail.
+        let _ = write!(digits, "{byte:02x}");
+    }
+    digits
+}
+
+/// Whether the path is a setting that is exported in another form: merged per pool, as files and flags.
+/// These settings are kept whole and restored together, so that none is applied twice.
+pub fn is_translated(path: &str) -> bool {
+    matches!(
+        path.split('/').skip(1).collect::<Vec<_>>()[..],
+        ["node"]
+            | ["workers", _, "node"]
+            | [
+                "controlPlane",
+                "node" | "apiServer" | "audit" | "oidc" | "encryptionAtRest"
+            ]
+    )
+}
+
+fn translated_digest(leaves: &BTreeMap<Path, Value>) -> Value {
+    let translated: Vec<_> = leaves
+        .iter()
+        .filter(|(path, _)| is_translated(path))
+        .collect();
+    json!(digest(&json!(translated)))
+}
+
 /// Every scalar and list of a document. A list of pools is taken apart, any other is one value.
-pub fn leaves(document: &Value) -> BTreeMap<Path, Value> {
+fn leaves(document: &Value) -> BTreeMap<Path, Value> {
     let mut found = BTreeMap::new();
     collect(&by_name(document.clone()).0, "", &mut found);
     found
@@ -29,7 +66,7 @@ pub fn leaves(document: &Value) -> BTreeMap<Path, Value> {
 
 fn collect(value: &Value, path: &str, found: &mut BTreeMap<Path, Value>) {
     match value {
-        Value::Object(fields) => {
+        Value::Object(fields) if !is_translated(path) => {
             for (key, value) in fields {
                 collect(value, &format!("{path}/{}", escape(key)), found);
             }
@@ -53,16 +90,26 @@ pub fn difference(wanted: &Value, read: &Value) -> BTreeMap<Path, Kept> {
         };
         (path.clone(), kept)
     });
-    pairs.filter(|(_, kept)| kept.is != kept.read).collect()
+    let mut all: BTreeMap<_, _> = pairs.filter(|(_, kept)| kept.is != kept.read).collect();
+    let digest = translated_digest(&read);
+    for (_, kept) in all.iter_mut().filter(|(path, _)| is_translated(path)) {
+        kept.read = digest.clone();
+    }
+    all
 }
 
 /// Puts back what was kept. Where the objects say something else than they did, somebody has changed
 /// them since, and what they say holds.
 pub fn restore(read: Value, kept: &BTreeMap<Path, Kept>) -> Value {
+    let digest = translated_digest(&leaves(&read));
     let (mut document, order) = by_name(read);
     for (path, kept) in kept {
-        let now = document.pointer(path).cloned().unwrap_or_default();
-        if now == kept.read {
+        let now = if is_translated(path) {
+            &digest
+        } else {
+            document.pointer(path).unwrap_or(&Value::Null)
+        };
+        if *now == kept.read {
             put(&mut document, path, kept.is.clone());
         }
     }
@@ -113,7 +160,7 @@ fn in_order(mut document: Value, order: &[String]) -> Value {
     document
 }
 
-fn escape(key: &str) -> String {
+pub fn escape(key: &str) -> String {
     key.replace('~', "~0").replace('/', "~1")
 }
 
@@ -139,8 +186,6 @@ pub fn shown(path: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]

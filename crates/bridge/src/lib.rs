@@ -17,6 +17,7 @@
 pub mod adopt;
 pub mod capi;
 pub mod export;
+mod file_content;
 pub mod import;
 mod leaves;
 pub mod serve;

@@ -41,7 +41,7 @@ pub use action::{Action, Owner, Plan, Target};
 pub use endpoint::service_namespace;
 pub use eviction::word;
 pub use extras::ExtraKind;
-pub use home::{placement, stands_apart};
+pub use home::{placement, shares_cpus, stands_apart};
 pub use machine::REFUSED;
 pub use report::is_progress;
 pub use seen::{Dialect, Guest, Infra, Machine, Refusal, Seen, UserData, infra_secret};

@@ -103,6 +103,7 @@ impl Copy {
             (kind, Probe::Known(objects.cloned().collect()))
         };
         Seen {
+            image_namespace_labels: Probe::NotAsked,
             namespace: self.namespace.clone(),
             name: self.name.clone(),
             objects: Kind::ALL.map(of_kind).into(),

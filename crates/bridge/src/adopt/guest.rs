@@ -10,7 +10,8 @@ use serde_json::Value;
 use super::seen::{Kind, Seen};
 use crate::capi;
 use crate::import::value::{number, text};
-use crate::import::{Unread, import};
+use crate::import::{Unread, import, read};
+use crate::leaves::is_translated;
 
 /// What came of reading the Cluster as a GuestCluster.
 pub(super) struct Made {
@@ -28,7 +29,12 @@ pub(super) struct Made {
 /// endpoint is one of its owner's, since it leads to CAPK's Service, which stays; and its ranges are
 /// those with which kubeadm made the guest.
 pub(super) fn make(seen: &Seen) -> Made {
-    let read = import(&manifests(seen));
+    let mut objects = manifests(seen);
+    // An export's annotation may restore `encryptionAtRest`, whose new key could not read this etcd.
+    if read(&objects).is_ok_and(|read| read.cluster.spec.control_plane.encryption_at_rest) {
+        forget_translated(&mut objects[0]);
+    }
+    let read = import(&objects);
     let (mut cluster, mut unread) = match read {
         Ok(read) => (read.cluster, read.unread),
         Err(error) => {
@@ -56,6 +62,22 @@ pub(super) fn make(seen: &Seen) -> Made {
         cluster: Some(cluster),
         unread,
     }
+}
+
+/// Makes an import read node and API server settings from the objects alone.
+fn forget_translated(cluster: &mut Value) {
+    let annotation = &mut cluster["metadata"]["annotations"][capi::KEPT];
+    if let Some(Ok(Value::Object(mut kept))) = annotation.as_str().map(serde_json::from_str) {
+        kept.retain(|path, _| !is_translated(path));
+        *annotation = Value::Object(kept).to_string().into();
+    }
+}
+
+/// The namespace that must share its images for new machines to clone theirs, if any must.
+pub fn shared_image_namespace(seen: &Seen) -> Option<String> {
+    let image = read(&manifests(seen)).ok()?.cluster.spec.image;
+    let namespace = image.namespace().unwrap_or(&seen.namespace);
+    (image.data_source.is_some() || namespace != seen.namespace).then(|| namespace.to_owned())
 }
 
 /// Manifests as a user writes them; what controllers made from them is left out.

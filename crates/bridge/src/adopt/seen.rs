@@ -199,6 +199,8 @@ pub struct Seen {
     pub secrets: Probe<Vec<Secret>>,
     /// Labels of the namespace.
     pub namespace_labels: Probe<BTreeMap<String, String>>,
+    /// Labels of the [namespace that shares the image](super::shared_image_namespace).
+    pub image_namespace_labels: Probe<BTreeMap<String, String>>,
     /// The guest, asked with the kubeconfig that its control plane publishes.
     pub guest: Probe<Guest>,
     /// How all was before an adoption changed it, if one has begun.

@@ -23,7 +23,7 @@ pub(super) fn kubeadm(wanted: &Wanted, pool: &Pool, template: &str, version: Api
         ApiVersion::V1Beta1 => Value::Object(machines),
         ApiVersion::V1Beta2 => json!({ "spec": machines }),
     };
-    json!({
+    let mut object = json!({
         "apiVersion": version.of(KIND.0),
         "kind": KIND.1,
         "metadata": metadata(wanted, &name(wanted)),
@@ -33,7 +33,9 @@ pub(super) fn kubeadm(wanted: &Wanted, pool: &Pool, template: &str, version: Api
             "machineTemplate": machines,
             "kubeadmConfigSpec": kubeadm::control_plane(wanted, pool, version),
         },
-    })
+    });
+    version.set_rollout_after(&mut object["spec"], wanted.rollout_after);
+    object
 }
 
 /// How long a drain may take; without it, as long as budgets ask.

@@ -3,15 +3,16 @@
 use std::collections::BTreeMap;
 
 use guestcluster_api::spec::Topology;
-use guestcluster_bootstrap::{
-    ENCRYPTION_ALGORITHM, PATCHES, PlainFile, Size, converged_files, kernel_files,
-};
+use guestcluster_bootstrap::{ApiServerOptions, ENCRYPTION_ALGORITHM, PATCHES};
 use guestcluster_planner::Wanted;
 use guestcluster_planner::wanted::Pool;
 use serde_json::{Map, Value, json};
 
 use super::ApiVersion;
+use super::node::Node;
 
+/// `kubeadm init` waits for the API server under this timeout, which defaults to one minute.
+const API_CALL_SECONDS: u32 = 300;
 /// Longest life of certificates, in days, that Cluster API accepts.
 const MOST_DAYS: i64 = 1095;
 /// The disk of its own for etcd, by the serial that it is attached with.
@@ -20,24 +21,17 @@ const ETCD_LABEL: &str = "etcd_disk";
 const ETCD_MOUNT: &str = "/var/lib/etcddisk";
 
 pub(super) fn control_plane(wanted: &Wanted, pool: &Pool, version: ApiVersion) -> Value {
-    let is_converged = wanted.topology == Topology::Converged;
-    let mut files = kernel_files();
-    if is_converged {
-        files.extend(converged_files(Size {
-            cpus: u32::try_from(pool.machine.cpu).unwrap_or_default(),
-            memory: u64::try_from(pool.memory().ceil()).unwrap_or_default(),
-        }));
+    let node = Node::new(wanted, pool);
+    let mut spec = node.spec();
+    spec["clusterConfiguration"] = cluster(wanted, pool, &node.options.api_server, version);
+    let mut own = per_node(&node, version);
+    if wanted.topology == Topology::Converged {
+        // Without the field kubeadm adds its control-plane taint.
+        own["nodeRegistration"]["taints"] = json!([]);
     }
-    let mut spec = node(&files);
-    spec["clusterConfiguration"] = cluster(wanted, pool, version);
-    if is_converged {
-        // No taint is not the same as none written, which is kubeadm's own.
-        let registration = json!({
-            "nodeRegistration": { "taints": [] },
-            "patches": { "directory": PATCHES },
-        });
-        spec["initConfiguration"] = registration.clone();
-        spec["joinConfiguration"] = registration;
+    if !own.is_null() {
+        spec["initConfiguration"] = own.clone();
+        spec["joinConfiguration"] = own;
     }
     if pool.machine.etcd_disk.is_some() {
         // A file system that is there is never made anew. etcd wants an empty folder, which the
@@ -51,43 +45,53 @@ pub(super) fn control_plane(wanted: &Wanted, pool: &Pool, version: ApiVersion) -
     spec
 }
 
-pub(super) fn worker(pool: &Pool, labels: &BTreeMap<String, String>, version: ApiVersion) -> Value {
-    let mut registration = Map::new();
+pub(super) fn worker(
+    wanted: &Wanted,
+    pool: &Pool,
+    labels: &BTreeMap<String, String>,
+    version: ApiVersion,
+) -> Value {
+    let mut node = Node::new(wanted, pool);
     if !labels.is_empty() {
         let labels: Vec<_> = labels
             .iter()
             .map(|(key, value)| format!("{key}={value}"))
             .collect();
-        let arguments = [("node-labels".to_owned(), labels.join(","))].into();
-        registration.insert("kubeletExtraArgs".to_owned(), version.arguments(&arguments));
+        node.options
+            .kubelet
+            .extra_args
+            .insert("node-labels".to_owned(), labels.join(","));
     }
+    let mut spec = node.spec();
+    spec["joinConfiguration"] = per_node(&node, version);
     if !pool.node_taints.is_empty() {
-        registration.insert("taints".to_owned(), json!(pool.node_taints));
-    }
-    let mut spec = node(&kernel_files());
-    if !registration.is_empty() {
-        spec["joinConfiguration"] = json!({ "nodeRegistration": registration });
+        spec["joinConfiguration"]["nodeRegistration"]["taints"] = json!(pool.node_taints);
     }
     spec
 }
 
-/// What every machine needs before kubeadm runs.
-fn node(files: &[PlainFile]) -> Value {
-    let file = |file: &PlainFile| {
-        json!({
-            "path": file.path,
-            "content": file.content,
-            "owner": "root:root",
-            "permissions": "0644",
-        })
-    };
-    json!({
-        "files": files.iter().map(file).collect::<Vec<_>>(),
-        "preKubeadmCommands": ["modprobe br_netfilter || true", "sysctl -e -q --system || true"],
-    })
+/// What InitConfiguration and JoinConfiguration have in common; null if nothing is set.
+fn per_node(node: &Node, version: ApiVersion) -> Value {
+    let mut configuration = Value::Null;
+    let arguments = &node.options.kubelet.extra_args;
+    if !arguments.is_empty() {
+        configuration["nodeRegistration"]["kubeletExtraArgs"] = version.arguments(arguments);
+    }
+    if node.has_patches() {
+        configuration["patches"]["directory"] = json!(PATCHES);
+    }
+    if version == ApiVersion::V1Beta2 {
+        configuration["timeouts"]["kubernetesAPICallSeconds"] = json!(API_CALL_SECONDS);
+    }
+    configuration
 }
 
-fn cluster(wanted: &Wanted, pool: &Pool, version: ApiVersion) -> Value {
+fn cluster(
+    wanted: &Wanted,
+    pool: &Pool,
+    features: &ApiServerOptions,
+    version: ApiVersion,
+) -> Value {
     let control_plane = &wanted.control_plane;
     let arguments = |arguments: &BTreeMap<String, String>| {
         let mut section = Map::new();
@@ -96,7 +100,14 @@ fn cluster(wanted: &Wanted, pool: &Pool, version: ApiVersion) -> Value {
         }
         section
     };
-    let mut api_server = arguments(&control_plane.api_server.extra_args);
+    let mut flags = features.args();
+    flags.extend(control_plane.api_server.extra_args.clone());
+    let mut api_server = arguments(&flags);
+    api_server.extend(
+        features
+            .volumes()
+            .map(|volumes| ("extraVolumes".to_owned(), volumes)),
+    );
     if !control_plane.endpoint.cert_sans.is_empty() {
         let names = json!(control_plane.endpoint.cert_sans);
         api_server.insert("certSANs".to_owned(), names);
@@ -124,6 +135,9 @@ fn cluster(wanted: &Wanted, pool: &Pool, version: ApiVersion) -> Value {
         if !section.is_empty() {
             document[key] = Value::Object(section);
         }
+    }
+    if let Some(repository) = &wanted.image_repository {
+        document["imageRepository"] = json!(repository);
     }
     let days = wanted.certificate_life.as_hours() / 24;
     if (1..=MOST_DAYS).contains(&days) {

@@ -3,7 +3,7 @@
 use guestcluster_api::labels::{self, Role};
 use guestcluster_planner::wanted::Pool;
 use guestcluster_planner::{Wanted, render};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::{metadata, template_name};
 use crate::capi;
@@ -17,10 +17,13 @@ const MACHINE: &str = "machine";
 const CLOUD_INIT: &str = "cloud-init";
 
 pub(super) fn template(wanted: &Wanted, pool: &Pool, tenant: Option<&str>) -> Value {
-    let mut labels = Map::new();
-    labels.insert(labels::POOL.to_owned(), json!(pool.name));
+    let mut meta = json!({ "labels": pool.machine.labels });
+    meta["labels"][labels::POOL] = json!(pool.name);
     if let Some(tenant) = tenant {
-        labels.insert(labels::TENANT.to_owned(), json!(tenant));
+        meta["labels"][labels::TENANT] = json!(tenant);
+    }
+    if !pool.machine.annotations.is_empty() {
+        meta["annotations"] = json!(pool.machine.annotations);
     }
     let vm = render::vm(wanted, pool, (MACHINE, None)).body;
     let spec = json!({ "template": { "spec": {
@@ -28,13 +31,13 @@ pub(super) fn template(wanted: &Wanted, pool: &Pool, tenant: Option<&str>) -> Va
         // SSH server, and a control plane's readiness probe says more.
         "virtualMachineBootstrapCheck": { "checkStrategy": "none" },
         "virtualMachineTemplate": {
-            "metadata": { "labels": labels },
+            "metadata": meta,
             "spec": {
                 "runStrategy": vm["spec"]["runStrategy"],
-                "dataVolumeTemplates": disks(wanted, pool),
+                "dataVolumeTemplates": disks(wanted, pool, &vm["spec"]["template"]["spec"]["volumes"]),
                 "template": {
                     // A Pod has these labels alone, and by them a pool is spread over hosts and zones.
-                    "metadata": { "labels": labels },
+                    "metadata": meta,
                     "spec": instance(wanted, pool, &vm["spec"]["template"]["spec"]),
                 },
             },
@@ -51,8 +54,11 @@ pub(super) fn template(wanted: &Wanted, pool: &Pool, tenant: Option<&str>) -> Va
 /// The instance as the planner renders it, without what belongs to one machine or to us.
 fn instance(wanted: &Wanted, pool: &Pool, rendered: &Value) -> Value {
     let mut spec = rendered.clone();
-    if let Some(domain) = spec["domain"].as_object_mut() {
-        domain.remove("firmware");
+    let firmware = spec["domain"]
+        .as_object_mut()
+        .and_then(|domain| domain.remove("firmware"));
+    if let Some(bootloader) = firmware.as_ref().and_then(|all| all.get("bootloader")) {
+        spec["domain"]["firmware"] = json!({ "bootloader": bootloader });
     }
     for list in ["/volumes", "/domain/devices/disks"] {
         if let Some(Value::Array(entries)) = spec.pointer_mut(list) {
@@ -93,30 +99,28 @@ fn selector(wanted: &Wanted, pool: &Pool) -> Value {
 }
 
 /// Disks come with the VM: CAPK knows no other way.
-fn disks(wanted: &Wanted, pool: &Pool) -> Vec<Value> {
-    let disk = |name: &str, spec: &Value, source: Value| {
-        let mut spec = spec.clone();
-        spec["source"] = source;
-        json!({ "metadata": { "name": name }, "spec": spec })
-    };
-    let root = render::root_disk(wanted, pool, MACHINE).body;
-    let mut disks = vec![disk("root", &root["spec"], image(wanted))];
-    if let Some(etcd) = render::etcd_disk(wanted, pool, MACHINE) {
-        let source = etcd.body["spec"]["source"].clone();
-        disks.push(disk("etcd", &etcd.body["spec"], source));
-    }
-    disks
+fn disks(wanted: &Wanted, pool: &Pool, volumes: &Value) -> Vec<Value> {
+    let volumes = volumes.as_array().into_iter().flatten();
+    let disks = render::machine_disks(wanted, pool, MACHINE);
+    let templates = volumes.filter_map(|volume| {
+        let disk = disks
+            .iter()
+            .find(|disk| volume["dataVolume"]["name"] == disk.name)?;
+        let mut spec = disk.body["spec"].clone();
+        if volume["name"] == "root" {
+            spec = image(wanted, pool);
+            spec["storage"] = disk.body["spec"]["storage"].clone();
+        }
+        Some(json!({ "metadata": { "name": volume["name"] }, "spec": spec }))
+    });
+    templates.collect()
 }
 
-/// Where a root disk comes from. CAPK v0.11 knows no checksum.
-fn image(wanted: &Wanted) -> Value {
-    if let Some(claim) = &wanted.image.pvc {
-        return json!({ "pvc": { "namespace": wanted.identity.namespace, "name": claim.name } });
-    }
-    let mut source = render::golden(wanted).body["spec"]["source"].clone();
-    // Indexing would put a null where there is no such source, which server-side apply refuses.
-    if let Some(http) = source.get_mut("http").and_then(Value::as_object_mut) {
+/// A DataVolume spec that reads the image directly. CAPK v0.11 has no checksum field.
+fn image(wanted: &Wanted, pool: &Pool) -> Value {
+    let mut spec = render::golden_for(wanted, pool).body["spec"].take();
+    if let Some(Value::Object(http)) = spec.pointer_mut("/source/http") {
         http.remove("checksum");
     }
-    source
+    spec
 }

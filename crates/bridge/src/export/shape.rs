@@ -1,10 +1,9 @@
 //! How the two versions of Cluster API's kinds write the same thing.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 
+use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
 
 use crate::capi;
 
@@ -54,6 +53,15 @@ impl ApiVersion {
         }
     }
 
+    /// Sets the rollout time in the spec of a KubeadmControlPlane or MachineDeployment.
+    pub(super) fn set_rollout_after(self, spec: &mut Value, time: Option<Timestamp>) {
+        let Some(time) = time else { return };
+        match self {
+            Self::V1Beta1 => spec["rolloutAfter"] = json!(time.to_string()),
+            Self::V1Beta2 => spec["rollout"]["after"] = json!(time.to_string()),
+        }
+    }
+
     /// A span of time under a key, whose name tells the unit in v1beta2.
     pub(super) fn seconds(self, key: &str, seconds: i64) -> (String, Value) {
         match self {
@@ -61,17 +69,4 @@ impl ApiVersion {
             Self::V1Beta2 => (format!("{key}Seconds"), json!(seconds)),
         }
     }
-}
-
-/// First digits of the digest of a document.
-pub(super) fn digest(document: &Value) -> String {
-    let mut digits = String::new();
-    for byte in Sha256::digest(document.to_string().as_bytes())
-        .iter()
-        .take(4)
-    {
-        // Writing to a String cannot fail.
-        let _ = write!(digits, "{byte:02x}");
-    }
-    digits
 }

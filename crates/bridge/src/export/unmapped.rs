@@ -6,6 +6,8 @@ use std::fmt;
 use guestcluster_api::spec::{Binding, EndpointType, Profile, Topology};
 use guestcluster_planner::Wanted;
 
+use super::ApiVersion;
+use super::node::Node;
 use crate::leaves::{self, Kept, Path};
 
 /// Something of a GuestCluster that Cluster API and CAPK have no place for.
@@ -46,22 +48,24 @@ impl fmt::Display for Unmapped {
 pub(super) fn list(
     wanted: &Wanted,
     kept: &BTreeMap<Path, Kept>,
+    version: ApiVersion,
     mints_anew: bool,
 ) -> Vec<Unmapped> {
     let mut list: Vec<_> = kept
         .iter()
+        .filter(|(path, _)| !leaves::is_translated(path))
         .map(|(path, kept)| of_field(path, kept))
         .collect();
-    let mut say = |applies: bool, (field, why, instead): (&str, &str, &str)| {
-        if applies {
-            list.push(Unmapped {
-                field: field.to_owned(),
-                why: why.to_owned(),
-                instead: instead.to_owned(),
-                fate: Fate::Otherwise,
-            });
+    for pool in &wanted.pools {
+        for (path, instead) in Node::new(wanted, pool).secrets {
+            let why = "the content is not in the manifests, and machines wait for its Secret";
+            let note = note((&format!("file {path}"), why, &instead));
+            if !list.contains(&note) {
+                list.push(note);
+            }
         }
-    };
+    }
+    let mut say = |applies: bool, remark: Remark| list.extend(applies.then(|| note(remark)));
     for remark in ALWAYS {
         say(true, *remark);
     }
@@ -73,10 +77,34 @@ pub(super) fn list(
     say(endpoint.type_ == EndpointType::External, EXTERNAL);
     say(wanted.is_masqueraded(), MASQUERADE);
     say(wanted.network.machine.binding == Binding::Bridge, BRIDGE);
-    say(wanted.image.pvc.is_none(), IMAGE);
+    let image = &wanted.image;
+    say(image.registry.is_some() || image.http.is_some(), IMAGE);
+    say(
+        image.pull_secret.is_some() || image.ca_config_map.is_some(),
+        IMAGE_CREDENTIALS,
+    );
+    say(
+        image
+            .namespace()
+            .is_some_and(|other| other != wanted.identity.namespace),
+        SHARED_IMAGE,
+    );
+    say(image.data_source.is_some(), DATA_SOURCE);
+    let mut disks = wanted.pools.iter().flat_map(|pool| pool.machine.disks());
+    say(disks.any(|disk| disk.access_mode.is_none()), ACCESS_MODE);
+    say(version == ApiVersion::V1Beta1, API_TIMEOUT);
     say(wanted.topology == Topology::Converged, CONVERGED);
     say(wanted.profile == Profile::Lab, LAB);
     list
+}
+
+pub(super) fn note((field, why, instead): (&str, &str, &str)) -> Unmapped {
+    Unmapped {
+        field: field.to_owned(),
+        why: why.to_owned(),
+        instead: instead.to_owned(),
+        fate: Fate::Otherwise,
+    }
 }
 
 /// Field, reason, and what to do instead.
@@ -118,8 +146,48 @@ const ALWAYS: &[Remark] = &[
         "Cluster API knows neither room for the loss of a host nor moves apart, and CAPK drains two control-plane machines at once if two hosts are drained at once",
         "drain one host of the infrastructure at a time",
     ),
+    (
+        "user-data",
+        "CAPK leaves CA keys and join tokens in the user-data Secrets",
+        "restrict access to the namespace's Secrets",
+    ),
+    (
+        "DNS search domains",
+        "Pods inherit the infrastructure's search domains from KubeVirt's DHCP server",
+        "point the kubelet's resolv-conf to a file without them",
+    ),
 ];
 
+pub(super) const TOO_LARGE: Remark = (
+    "spec.node",
+    "the settings are exported but too large for the annotation, so an import returns them per pool",
+    "keep the GuestCluster's manifest",
+);
+const IMAGE_CREDENTIALS: Remark = (
+    "spec.image",
+    "pullSecret and caConfigMap are referenced, not exported",
+    "copy them to the Cluster's namespace",
+);
+const SHARED_IMAGE: Remark = (
+    "spec.image",
+    "KubeVirt clones from another namespace as the VM's ServiceAccount",
+    "allow the default ServiceAccount of the Cluster's namespace to create datavolumes/source in the image's namespace",
+);
+const DATA_SOURCE: Remark = (
+    "spec.image.dataSource",
+    "each new machine clones whatever the DataSource points to at that time",
+    "use image.pvc to pin the image",
+);
+const ACCESS_MODE: Remark = (
+    "accessMode",
+    "disks without one get no PVC if CDI's StorageProfile is empty",
+    "set accessMode on every disk, or fill in the StorageProfile",
+);
+const API_TIMEOUT: Remark = (
+    "kubeadm timeouts",
+    "v1beta1 has no field for them, so kubeadm init waits only one minute for the API server",
+    "export v1beta2 for slow hosts",
+);
 const NEW_AUTHORITIES: Remark = (
     "authorities",
     "KubeadmControlPlane mints new authorities: kubeconfigs, service-account tokens and certificates of the guest that runs are worth nothing to the new one",
@@ -209,6 +277,21 @@ const REASONS: &[Remark] = &[
         "/image/registry",
         "a registry refuses tag and digest in one reference, so the digest alone is written",
         "nothing; the digest says which image it is",
+    ),
+    (
+        "/image/*/namespace",
+        "the manifests always name the image's namespace",
+        "nothing; it is the same image",
+    ),
+    (
+        "/workers/*/machine/cpuOvercommit",
+        "the ratio is exported as a CPU request in whole millicores",
+        "nothing; machines request the same",
+    ),
+    (
+        "/addons/flannelImage",
+        "Cluster API installs no CNI",
+        "use this image in the flannel manifest that you apply",
     ),
     (
         "/image/http/checksum",

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use guestcluster_api::labels;
+use guestcluster_api::spec::Rollout;
 use guestcluster_bootstrap::is_kubelet_label;
 use guestcluster_planner::Wanted;
 use guestcluster_planner::wanted::Pool;
@@ -21,7 +22,7 @@ fn is_passed_on(key: &str) -> bool {
 
 pub(super) fn deployment(
     wanted: &Wanted,
-    pool: &Pool,
+    (pool, rollout): (&Pool, &Rollout),
     template: &str,
     version: ApiVersion,
 ) -> [Value; 2] {
@@ -30,7 +31,7 @@ pub(super) fn deployment(
         .clone()
         .into_iter()
         .partition(|(key, _)| is_kubelet_label(key));
-    let config = kubeadm::worker(pool, &by_kubelet, version);
+    let config = kubeadm::worker(wanted, pool, &by_kubelet, version);
     let config_name = template_name(wanted, pool, &config);
     let mut labels = selector(wanted, pool);
     labels.extend(others.into_iter().filter(|(key, _)| is_passed_on(key)));
@@ -38,7 +39,7 @@ pub(super) fn deployment(
         "apiVersion": version.of(capi::CORE),
         "kind": "MachineDeployment",
         "metadata": metadata(wanted, &pool_name(wanted, pool)),
-        "spec": spec(wanted, pool, (template, &config_name, &labels), version),
+        "spec": spec(wanted, (pool, rollout), (template, &config_name, &labels), version),
     });
     let config = json!({
         "apiVersion": version.of(CONFIG.0),
@@ -61,7 +62,7 @@ pub(super) fn selector(wanted: &Wanted, pool: &Pool) -> BTreeMap<String, String>
 
 fn spec(
     wanted: &Wanted,
-    pool: &Pool,
+    (pool, rollout): (&Pool, &Rollout),
     (template, config, labels): (&str, &str, &BTreeMap<String, String>),
     version: ApiVersion,
 ) -> Value {
@@ -78,13 +79,7 @@ fn spec(
         version.reference(machine::KIND, template),
     );
     control_plane::drain(pool, version, &mut machine);
-    let strategy = json!({
-        "type": "RollingUpdate",
-        "rollingUpdate": {
-            "maxSurge": pool.max_surge,
-            "maxUnavailable": pool.max_unavailable,
-        },
-    });
+    let strategy = json!({ "type": "RollingUpdate", "rollingUpdate": rollout });
     let mut spec = json!({
         "clusterName": wanted.identity.name,
         "replicas": pool.replicas,
@@ -95,5 +90,6 @@ fn spec(
         ApiVersion::V1Beta1 => spec["strategy"] = strategy,
         ApiVersion::V1Beta2 => spec["rollout"] = json!({ "strategy": strategy }),
     }
+    version.set_rollout_after(&mut spec, wanted.rollout_after);
     spec
 }

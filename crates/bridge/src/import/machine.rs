@@ -1,15 +1,24 @@
 //! KubevirtMachineTemplate: size, disks, devices and hosts.
 
-use guestcluster_api::labels;
+use std::collections::BTreeMap;
+
+use guestcluster_api::labels::{self, Role};
 use guestcluster_api::spec::{
-    Binding, Device, DeviceKind, Disk, Image, ImageHttp, ImagePvc, Machine, MachineNetwork, Numa,
-    Placement,
+    Binding, Device, DeviceKind, Firmware, Machine, MachineNetwork, Numa, Placement,
 };
 use serde_json::Value;
 
-use super::value::{list, number, parsed, text};
+use super::value::{list, number, parsed, quantity, text};
+use super::{disks, is_valid};
+use crate::serve::virtual_machine::{GUARANTEED, RESOURCE_POLICY};
 
-const VM: &str = "/spec/template/spec/virtualMachineTemplate";
+/// KubeVirt's default `cpuAllocationRatio`, which applies to VMs without a CPU request.
+const DEFAULT_OVERCOMMIT: f64 = 10.0;
+/// The CRD's limits.
+const MAX_OVERCOMMIT: f64 = 32.0;
+const MAX_METADATA: usize = 32;
+
+pub(super) const VM: &str = "/spec/template/spec/virtualMachineTemplate";
 
 /// The specification of the instance.
 pub(super) fn instance(template: &Value) -> &Value {
@@ -24,56 +33,67 @@ pub(super) fn tenant(template: &Value) -> Option<String> {
 }
 
 /// Size and disks.
-pub(super) fn machine(template: &Value) -> Machine {
+pub(super) fn machine(template: &Value, role: Role) -> Machine {
     let own = Machine::default();
     let instance = instance(template);
     let cpu = |key: &str| number(instance, &format!("/domain/cpu/{key}")).unwrap_or(1);
     let memory = text(instance, "/domain/memory/guest")
         .or_else(|| text(instance, "/domain/resources/requests/memory"));
     let passes = instance.pointer("/domain/cpu/numa/guestMappingPassthrough");
-    let isolates = instance.pointer("/domain/cpu/isolateEmulatorThread");
-    Machine {
-        cpu: cpu("cores") * cpu("sockets") * cpu("threads"),
+    let domain = &instance["domain"];
+    let annotations = template.pointer(&format!("{VM}/metadata/annotations"));
+    let is_guaranteed = annotations.is_some_and(|all| all[RESOURCE_POLICY] == GUARANTEED);
+    let mut machine = Machine {
+        cpu: cpu("cores")
+            .saturating_mul(cpu("sockets"))
+            .saturating_mul(cpu("threads")),
+        dedicated_cpu: is_guaranteed || domain["cpu"]["dedicatedCpuPlacement"] == true,
+        cpu_model: text(domain, "/cpu/model").filter(|model| !model.is_empty()),
+        firmware: if domain["firmware"]["bootloader"]["efi"].is_object() {
+            Firmware::Efi
+        } else {
+            Firmware::Bios
+        },
+        network_multiqueue: domain["devices"]["networkInterfaceMultiqueue"] == true,
         memory: memory.unwrap_or(own.memory),
-        root_disk: disk(template, 0).unwrap_or_default(),
-        etcd_disk: disk(template, 1),
-        hugepages: text(instance, "/domain/memory/hugepages/pageSize"),
+        hugepages: text(domain, "/memory/hugepages/pageSize"),
         numa: passes.map(|_| Numa::Passthrough),
-        isolate_emulator_thread: isolates == Some(&Value::Bool(true)),
+        isolate_emulator_thread: domain["cpu"]["isolateEmulatorThread"] == true,
         priority_class_name: text(instance, "/priorityClassName"),
-    }
-}
-
-/// The root disk comes first, etcd's second.
-fn disk(template: &Value, number: usize) -> Option<Disk> {
-    let disks = list(template, &format!("{VM}/spec/dataVolumeTemplates"));
-    let spec = disks.get(number)?.get("spec")?;
-    let storage = spec.get("storage").or_else(|| spec.get("pvc"))?;
-    Some(Disk {
-        size: text(storage, "/resources/requests/storage")?,
-        storage_class_name: text(storage, "/storageClassName"),
-        access_mode: parsed(storage, "/accessModes/0"),
-    })
-}
-
-/// Where root disks come from.
-pub(super) fn image(template: &Value) -> Image {
-    let disks = list(template, &format!("{VM}/spec/dataVolumeTemplates"));
-    let source = disks.first().map(|disk| &disk["spec"]["source"]);
-    let at = |path: &str| source.and_then(|source| text(source, path));
-    let of_container = || {
-        let mut volumes = list(instance(template), "/volumes").iter();
-        volumes.find_map(|volume| text(volume, "/containerDisk/image"))
+        labels: metadata(template, "labels"),
+        annotations: metadata(template, "annotations"),
+        ..own
     };
-    let registry = at("/registry/url").or_else(of_container);
-    Image {
-        registry: registry.map(|url| url.strip_prefix("docker://").unwrap_or(&url).to_owned()),
-        pvc: at("/pvc/name").map(|name| ImagePvc { name }),
-        http: at("/http/url").map(|url| ImageHttp {
-            url,
-            checksum: String::new(),
-        }),
+    if role == Role::Worker && !machine.dedicated_cpu {
+        machine.cpu_overcommit = overcommit(machine.cpu, &domain["resources"]);
     }
+    disks::read(template, role, &mut machine);
+    machine
+}
+
+fn overcommit(vcpus: i32, resources: &Value) -> Option<f64> {
+    let request =
+        quantity(&resources["requests"]["cpu"]).or_else(|| quantity(&resources["limits"]["cpu"]));
+    let Some(request) = request else {
+        return Some(DEFAULT_OVERCOMMIT);
+    };
+    let milli = f64::from(i32::try_from(request.milli()).ok()?);
+    // Two decimals, rounded down so that machines never request less than before.
+    let ratio = (f64::from(vcpus) * 100_000.0 / milli).floor() / 100.0;
+    (ratio > 1.0).then_some(ratio.min(MAX_OVERCOMMIT))
+}
+
+/// The labels or annotations of VM and VMI, without reserved keys.
+fn metadata(template: &Value, field: &str) -> BTreeMap<String, String> {
+    let of = |object: &str| {
+        parsed::<BTreeMap<String, String>>(template, &format!("{VM}{object}/metadata/{field}"))
+    };
+    let mut all = of("");
+    all.extend(of("/spec/template"));
+    all.retain(|key, _| {
+        is_valid(|plane| plane.machine.labels = [(key.clone(), String::new())].into())
+    });
+    all.into_iter().take(MAX_METADATA).collect()
 }
 
 /// Which hosts.

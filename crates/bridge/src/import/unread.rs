@@ -3,9 +3,11 @@
 use std::fmt;
 
 use guestcluster_api::GuestCluster;
+use guestcluster_api::labels::Role;
 use serde_json::Value;
 
-use super::value::text;
+use super::normalize::{Note, normalize};
+use super::value::{quantity, text};
 use super::workers;
 use crate::export::{ApiVersion, Options, export};
 use crate::leaves;
@@ -57,23 +59,33 @@ pub(super) fn unread(given: &[Value], cluster: &GuestCluster) -> Vec<Unread> {
     };
     let mut list = Vec::new();
     for object in given {
-        let place = place(given, object);
-        let same = again
-            .iter()
-            .find(|other| self::place(&again, other) == place);
-        compare(object, same, &mut list);
+        for place in places(given, object) {
+            let same = again.iter().find(|other| {
+                other["kind"] == object["kind"] && places(&again, other).contains(&place)
+            });
+            let role = if place.is_empty() {
+                Role::ControlPlane
+            } else {
+                Role::Worker
+            };
+            for unread in compare(object, role, same) {
+                if !list.contains(&unread) {
+                    list.push(unread);
+                }
+            }
+        }
     }
     list
 }
 
-/// What an object is to its cluster, whatever its name: its kind, and the pool that refers to it.
-fn place(all: &[Value], object: &Value) -> (String, String) {
+/// The worker pools that an object belongs to. An empty name stands for the cluster or its control plane.
+fn places(all: &[Value], object: &Value) -> Vec<String> {
     let kind = text(object, "/kind").unwrap_or_default();
     let name = text(object, "/metadata/name").unwrap_or_default();
     let of_kind = |kind: &'static str| all.iter().filter(move |one| one["kind"] == kind);
     let none = Value::Null;
     let cluster = of_kind("Cluster").next().unwrap_or(&none);
-    let pool = match kind.as_str() {
+    match kind.as_str() {
         "KubevirtMachineTemplate" | "KubeadmConfigTemplate" => {
             let refers = |deployment: &&Value| {
                 let spec = &deployment["spec"]["template"]["spec"];
@@ -81,50 +93,100 @@ fn place(all: &[Value], object: &Value) -> (String, String) {
                     .iter()
                     .any(|reference| reference["kind"] == *kind && reference["name"] == *name)
             };
-            let owner = of_kind("MachineDeployment").find(refers);
-            owner.map_or_else(String::new, |owner| workers::name(cluster, owner))
+            let owners = of_kind("MachineDeployment").filter(refers);
+            let mut pools: Vec<_> = owners.map(|owner| workers::name(cluster, owner)).collect();
+            let is_control_plane = of_kind("KubeadmControlPlane").any(|plane| {
+                let machines = &plane["spec"]["machineTemplate"];
+                let reference = &machines.get("spec").unwrap_or(machines)["infrastructureRef"];
+                reference["kind"] == *kind && reference["name"] == *name
+            });
+            if is_control_plane || pools.is_empty() {
+                pools.push(String::new());
+            }
+            pools
         }
-        "MachineDeployment" | "MachineHealthCheck" => workers::name(cluster, object),
-        _ => String::new(),
-    };
-    (kind, pool)
+        "MachineDeployment" | "MachineHealthCheck" => vec![workers::name(cluster, object)],
+        _ => vec![String::new()],
+    }
 }
 
-fn compare(object: &Value, same: Option<&Value>, list: &mut Vec<Unread>) {
+fn compare(object: &Value, role: Role, exported: Option<&Value>) -> Vec<Unread> {
     let word = |path: &str| text(object, path).unwrap_or_default();
-    let title = format!("{} {}", word("/kind"), word("/metadata/name"));
-    let mut say = |path: &str, why: String| {
-        list.push(Unread {
-            object: title.clone(),
-            path: path.to_owned(),
-            why,
-        });
-    };
-    let Some(same) = same else {
-        say(
-            "",
+    let notes = if let Some(exported) = exported {
+        let mut object = object.clone();
+        let mut notes = normalize(&mut object, role);
+        notes.extend(missing("/spec", &object["spec"], &exported["spec"]));
+        notes.sort();
+        notes
+    } else {
+        vec![(
+            String::new(),
             "a GuestCluster has no counterpart of this object".to_owned(),
-        );
-        return;
+        )]
     };
-    let others = leaves::leaves(&same["spec"]);
-    for (path, value) in leaves::leaves(&object["spec"]) {
-        // Names of templates are made from what they hold.
-        let is_name = path.ends_with("Ref/name") || path.ends_with("Ref/namespace");
-        match others.get(&path) {
-            Some(other) if *other == value || is_name => {}
-            Some(other) => {
-                let (value, other) = (shown(&path, &value), shown(&path, other));
-                let why = format!("{value} is not read; a GuestCluster would have {other}");
-                say(&format!("/spec{path}"), why);
-            }
-            None if is_name => {}
-            None => {
-                let why = format!("{} is not read", shown(&path, &value));
-                say(&format!("/spec{path}"), why);
-            }
-        }
+    let unread = |(path, why)| Unread {
+        object: format!("{} {}", word("/kind"), word("/metadata/name")),
+        path,
+        why,
+    };
+    notes.into_iter().map(unread).collect()
+}
+
+/// What `given` says and `exported` does not. Lists are compared as sets.
+fn missing(path: &str, given: &Value, exported: &Value) -> Vec<Note> {
+    let is_same_quantity = || {
+        path.contains("/resources/")
+            && quantity(given).is_some_and(|one| Some(one) == quantity(exported))
+    };
+    // Names of templates are made from what they hold.
+    let is_name = path.ends_with("Ref/name") || path.ends_with("Ref/namespace");
+    let is_name = is_name
+        && !path.contains("/infraClusterSecretRef/")
+        && !path.contains("/virtualMachineTemplate/");
+    if given.is_null() || given == exported || is_name || is_same_quantity() {
+        return Vec::new();
     }
+    let not_read = |value: &Value| format!("{} is not read", shown(path, value));
+    let why = match given {
+        // In a VM an empty object switches something on, as in `tpm: {}`.
+        Value::Object(fields)
+            if fields.is_empty() && exported.is_null() && path.contains("/domain/") =>
+        {
+            not_read(given)
+        }
+        Value::Object(fields) => {
+            let of_field = |(key, value): (&String, _)| {
+                missing(
+                    &format!("{path}/{}", leaves::escape(key)),
+                    value,
+                    &exported[key],
+                )
+            };
+            return fields.iter().flat_map(of_field).collect();
+        }
+        Value::Array(entries) => {
+            let others = || exported.as_array().into_iter().flatten();
+            let is_lost = |entry: &&Value| {
+                !entry.is_null() && others().all(|other| !missing(path, entry, other).is_empty())
+            };
+            let lost: Vec<_> = entries.iter().filter(is_lost).cloned().collect();
+            // An empty list of taints is a setting: it removes kubeadm's.
+            let drops_taints = entries.is_empty()
+                && path.starts_with("/spec/kubeadmConfigSpec/")
+                && path.ends_with("/taints");
+            if lost.is_empty() && !drops_taints {
+                return Vec::new();
+            }
+            not_read(&Value::Array(lost))
+        }
+        _ if exported.is_null() => not_read(given),
+        _ => format!(
+            "{}; a GuestCluster would have {}",
+            not_read(given),
+            shown(path, exported)
+        ),
+    };
+    vec![(path.to_owned(), why)]
 }
 
 /// Fields with which a machine is set up, by whatever its user likes: passwords and tokens may be among that.

@@ -1,5 +1,6 @@
 //! Values in documents that other programs write.
 
+use guestcluster_capacity::Quantity;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -37,4 +38,29 @@ pub(super) fn seconds(value: Option<&Value>) -> i32 {
         None => 0,
     };
     seconds.try_into().unwrap_or_default()
+}
+
+/// Removes and returns the field at a path; null if there is none.
+pub(super) fn remove(document: &mut Value, path: &str) -> Value {
+    document
+        .pointer_mut(path)
+        .map(Value::take)
+        .unwrap_or_default()
+}
+
+/// The entries of a list, to be edited.
+pub(super) fn list_mut<'a>(
+    document: &'a mut Value,
+    path: &str,
+) -> impl Iterator<Item = &'a mut Value> + use<'a> {
+    document
+        .pointer_mut(path)
+        .and_then(Value::as_array_mut)
+        .into_iter()
+        .flatten()
+}
+
+/// A quantity, written as a string or a number.
+pub(super) fn quantity(value: &Value) -> Option<Quantity> {
+    value.to_string().trim_matches('"').parse().ok()
 }

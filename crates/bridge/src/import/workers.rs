@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use guestcluster_api::labels;
+use guestcluster_api::labels::{self, Role};
 use guestcluster_api::spec::{Rollout, WorkerPool};
 use serde_json::Value;
 
 use super::value::{number, parsed, text};
-use super::{ImportError, Objects, kubeadm, machine};
+use super::{ImportError, Objects, kubeadm, machine, node};
 
 /// One pool for each MachineDeployment, in their order.
 pub(super) fn pools(all: &Objects<'_>, cluster: &Value) -> Result<Vec<WorkerPool>, ImportError> {
@@ -39,10 +39,12 @@ fn pool(all: &Objects<'_>, cluster: &Value, deployment: &Value) -> Result<Worker
         &referred("/spec/bootstrap/configRef/name"),
     )?;
     let instance = machine::instance(template);
+    let hardware = machine::machine(template, Role::Worker);
     Ok(WorkerPool {
         name: name(cluster, deployment),
         replicas: number(deployment, "/spec/replicas").unwrap_or(1),
-        machine: machine::machine(template),
+        node: node::read(&config["spec"]["template"]["spec"], Some(&hardware)),
+        machine: hardware,
         devices: machine::devices(instance),
         max_per_host: None,
         labels: node_labels(config, machine),
@@ -73,14 +75,9 @@ fn node_labels(config: &Value, machine: &Value) -> BTreeMap<String, String> {
 }
 
 fn rollout(deployment: &Value) -> Rollout {
-    let own = Rollout::default();
-    let at = |key: &str| {
-        let new = format!("/spec/rollout/strategy/rollingUpdate/{key}");
-        let old = format!("/spec/strategy/rollingUpdate/{key}");
-        number(deployment, &new).or_else(|| number(deployment, &old))
-    };
-    Rollout {
-        max_surge: at("maxSurge").unwrap_or(own.max_surge),
-        max_unavailable: at("maxUnavailable").unwrap_or(own.max_unavailable),
-    }
+    let spec = &deployment["spec"];
+    parsed(
+        spec.get("rollout").unwrap_or(spec),
+        "/strategy/rollingUpdate",
+    )
 }

@@ -5,7 +5,7 @@ use guestcluster_api::spec::Placement;
 use serde::Deserialize;
 
 use super::seen::Machine;
-use super::virtual_machine::{ANTI_AFFINITY, PREFERRED};
+use super::virtual_machine::{ANTI_AFFINITY, GUARANTEED, PREFERRED, RESOURCE_POLICY};
 
 /// The hosts that its user and Cluster API allow. Of affinities only the zone is looked at.
 pub fn placement(machine: &Machine) -> Placement {
@@ -22,13 +22,30 @@ pub fn placement(machine: &Machine) -> Placement {
 
 /// Whether it shares no host with another control-plane machine of its Cluster.
 pub fn stands_apart(machine: &Machine) -> bool {
-    let template = machine
+    machine.is_control_plane() && annotation(machine, ANTI_AFFINITY) != Some(PREFERRED)
+}
+
+/// Whether it can run on hosts without the CPU manager.
+pub fn shares_cpus(machine: &Machine) -> bool {
+    let spec = &machine.object.spec.virtual_machine_template.spec;
+    if spec["instancetype"].is_object() {
+        // The instancetype is not read, but only a Guaranteed Pod can have pinned CPUs.
+        let qos = machine
+            .instance
+            .as_ref()
+            .and_then(|vmi| vmi.status.as_ref()?.qos_class.as_ref());
+        return qos.is_some_and(|class| class != "Guaranteed");
+    }
+    spec["template"]["spec"]["domain"]["cpu"]["dedicatedCpuPlacement"] != true
+        && annotation(machine, RESOURCE_POLICY) != Some(GUARANTEED)
+}
+
+fn annotation<'a>(machine: &'a Machine, key: &str) -> Option<&'a str> {
+    let meta = machine
         .object
         .spec
         .virtual_machine_template
         .metadata
-        .as_ref();
-    let annotations = template.and_then(|meta| meta.annotations.as_ref());
-    let wish = annotations.and_then(|all| all.get(ANTI_AFFINITY));
-    machine.is_control_plane() && wish.map(String::as_str) != Some(PREFERRED)
+        .as_ref()?;
+    meta.annotations.as_ref()?.get(key).map(String::as_str)
 }

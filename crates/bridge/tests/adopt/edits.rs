@@ -41,7 +41,7 @@ pub fn edits() -> Vec<(Reason, Edit)> {
             let path = "/etc/kubernetes/pki/encryption.yaml";
             api_server_reads(seen, path);
             first(seen, Kind::KubeadmControlPlane)["spec"]["kubeadmConfigSpec"]["files"] =
-                json!([{ "path": path }]);
+                json!([{ "path": path, "append": true }]);
         }),
         (Reason::SizeUnknown, |seen| {
             vm(seen)["instancetype"] = json!({ "name": "u1.large" });
@@ -222,7 +222,7 @@ pub fn edits() -> Vec<(Reason, Edit)> {
         (Reason::UserDataMissing, |seen| {
             secret(seen, "prod-w-y1-userdata").metadata.name = Some("other".to_owned());
         }),
-        (Reason::Version, |seen| version(seen, "v1.33.4")),
+        (Reason::Version, |seen| version(seen, "v1.30.4")),
         (Reason::VersionsDiffer, |seen| {
             let node = guest_of(seen).nodes.get_mut("prod-w-def").unwrap();
             "v1.35.1".clone_into(&mut node.kubelet);

@@ -47,6 +47,7 @@ pub fn at_rest() -> Seen {
             .collect(),
         secrets: Probe::Known(secrets()),
         namespace_labels: Probe::Known(BTreeMap::new()),
+        image_namespace_labels: Probe::Known(BTreeMap::new()),
         guest: Probe::Known(guest()),
         copy: Probe::Known(None),
     }

@@ -1,7 +1,7 @@
 //! Templates that rely on defaults, instancetypes and CDI.
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
-use guestcluster_bridge::serve::{Dialect, plan};
+use guestcluster_bridge::serve::{Dialect, plan, shares_cpus};
 use guestcluster_planner::foresight::Foresight;
 use serde_json::{Value, json};
 
@@ -110,5 +110,23 @@ fn a_failing_import_is_reported_with_cdis_message() {
             "{message}"
         );
         assert!(plan(&world.seen, world.now).look_again.is_some());
+    }
+}
+
+#[test]
+fn only_pinned_machines_need_a_host_with_the_cpu_manager() {
+    let mut world = World::settled(Dialect::V1Beta1, 1, 1);
+    assert!(shares_cpus(world.machine(WORKER)));
+    world.template(WORKER)["domain"]["cpu"]["dedicatedCpuPlacement"] = json!(true);
+    assert!(!shares_cpus(world.machine(WORKER)));
+    world
+        .machine(WORKER)
+        .object
+        .spec
+        .virtual_machine_template
+        .spec = json!({ "instancetype": {} });
+    for (qos, shares) in [("Guaranteed", false), ("Burstable", true)] {
+        world.vmi_status(WORKER).qos_class = Some(qos.to_owned());
+        assert_eq!(shares_cpus(world.machine(WORKER)), shares);
     }
 }

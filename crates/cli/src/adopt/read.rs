@@ -1,7 +1,9 @@
 //! Reads all that an adoption is decided from. Nothing is written, and a refusal is told.
 
 use anyhow::{Context as _, anyhow};
-use guestcluster_bridge::adopt::{COPY_KEY, Copy, Guest, Kind, Secret, Seen};
+use guestcluster_bridge::adopt::{
+    COPY_KEY, Copy, Guest, Kind, Secret, Seen, shared_image_namespace,
+};
 use guestcluster_bridge::capi;
 use guestcluster_planner::observed::Probe;
 use guestcluster_shell::error::is_absent;
@@ -41,9 +43,15 @@ pub async fn seen(client: &Client, namespace: &str, name: &str) -> anyhow::Resul
     let secrets = list(Api::<Secret>::namespaced(client.clone(), namespace), None).await;
     seen.secrets = probe(secrets).context("cannot list Secrets")?;
     let namespaces = Api::<Namespace>::all(client.clone());
-    let labels = namespaces.get_metadata(namespace).await;
-    let labels = labels.map(|found| found.metadata.labels.unwrap_or_default());
-    seen.namespace_labels = probe(labels).context("cannot get the namespace")?;
+    let labels = async |name: &str| {
+        let found = namespaces.get_metadata(name).await;
+        let labels = found.map(|found| found.metadata.labels.unwrap_or_default());
+        probe(labels).with_context(|| format!("cannot get namespace {name}"))
+    };
+    seen.namespace_labels = labels(namespace).await?;
+    if let Some(shared) = shared_image_namespace(&seen) {
+        seen.image_namespace_labels = labels(&shared).await?;
+    }
     seen.guest = match guest(client, namespace, name).await {
         Ok(guest) => Probe::Known(guest),
         Err(why) => Probe::Unreachable(format!("{why:#}")),

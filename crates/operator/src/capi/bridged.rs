@@ -150,16 +150,23 @@ impl Bridged {
             let Some(requests) = requests(&NamespacedName::of(pod.as_ref())) else {
                 continue;
             };
-            let Some((machine, _)) = known.machine(&cluster, &name) else {
+            let Some((mut machine, _)) = known.machine(&cluster, &name) else {
                 continue;
             };
+            let vmi = known
+                .here
+                .instances
+                .get(&NamespacedName::new(machine.vm_namespace(), &name));
+            machine.instance = vmi.map(Arc::unwrap_or_clone);
+            let mut requirements = placed(&serve::placement(&machine));
+            requirements.shared_cpu = serve::shares_cpus(&machine);
             let guest = cluster.to_string();
             let entry = fleet.entry((cluster, name.clone()));
             let entry = entry.or_insert_with(|| FleetMachine {
                 name: format!("{}/{name}", machine.vm_namespace()),
                 hosts: Vec::new(),
                 requests,
-                requirements: placed(&serve::placement(&machine)),
+                requirements,
                 apart: serve::stands_apart(&machine).then(|| guest.clone()),
                 tenant: machine.object.namespace().unwrap_or_default(),
                 guest,

@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::{Case, Reason, Verdict};
 use crate::adopt::seen::{Kind, title};
+use crate::import::is_name;
 use crate::import::value::{list, text};
 
 pub(super) fn check(case: &Case<'_>, verdict: &mut Verdict) {
@@ -22,15 +23,6 @@ pub(super) fn check(case: &Case<'_>, verdict: &mut Verdict) {
     versions(case, verdict);
     ranges(case, cluster, verdict);
     taken(case, verdict);
-}
-
-/// Whether a text can be part of host names, as the definition of GuestCluster asks.
-fn is_name(text: &str, longest: usize) -> bool {
-    let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-    text.len() <= longest
-        && text.starts_with(|c: char| c.is_ascii_lowercase())
-        && !text.ends_with('-')
-        && text.chars().all(allowed)
 }
 
 fn own_names(case: &Case<'_>, cluster: &Value, verdict: &mut Verdict) {
