@@ -317,7 +317,7 @@ spec:
                       cpu:
                         default: 4
                         description: Number of vCPUs, as `4` or `"4"`.
-                        nullable: true
+                        nullable: false
                         pattern: ^[0-9]{1,3}$
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
@@ -1332,7 +1332,7 @@ spec:
                         cpu:
                           default: 4
                           description: Number of vCPUs, as `4` or `"4"`.
-                          nullable: true
+                          nullable: false
                           pattern: ^[0-9]{1,3}$
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
@@ -1780,7 +1780,7 @@ spec:
                           description: "Machines that may exist beyond `replicas`: a number, or a percentage such as `25%` (rounded up)."
                           maximum: 500.0
                           minimum: 0.0
-                          nullable: true
+                          nullable: false
                           pattern: ^(100|[1-9]?[0-9])%$
                           x-kubernetes-int-or-string: true
                         maxUnavailable:
@@ -1788,7 +1788,7 @@ spec:
                           description: "Machines that may be missing from `replicas`: a number, or a percentage (rounded down)."
                           maximum: 500.0
                           minimum: 0.0
-                          nullable: true
+                          nullable: false
                           pattern: ^(100|[1-9]?[0-9])%$
                           x-kubernetes-int-or-string: true
                       type: object

@@ -23,7 +23,9 @@ use std::{
 };
 
 use guest::{Guest, machine};
-use guestcluster_bootstrap::{Binding, MachineConfig, Role, Version, render, scrubbed};
+use guestcluster_bootstrap::{
+    Binding, MachineConfig, NodeFile, Options, Role, Version, render, render_with, scrubbed,
+};
 use guestcluster_pki::{AUTHORITY_LIFETIME, ClusterPki, SigningAlgorithm, Validity};
 use serde_json::{Value, json};
 
@@ -121,12 +123,30 @@ older_minor!(accepted_by_v1_33, 33, "needs kubeadm v1.33");
 older_minor!(accepted_by_v1_34, 34, "needs kubeadm v1.34");
 older_minor!(accepted_by_v1_35, 35, "needs kubeadm v1.35");
 
+/// The options that change kubeadm's configuration or use a cloud-init module.
+fn options() -> Options {
+    let mut options = Options {
+        ssh_authorized_keys: vec!["ssh-ed25519 AAAA".to_owned()],
+        files: vec![NodeFile::new("/etc/a", "0600", [0, 255])],
+        trusted_cas: vec![Guest::fixed().pki.etcd.certificate().pem().to_owned()],
+        ntp_servers: vec!["ntp.example.com".to_owned()],
+        image_repository: Some("registry.example.com/k8s".to_owned()),
+        ..Options::default()
+    };
+    options.api_server.audit_policy = Some(serde_json::Map::new());
+    options
+        .kubelet
+        .extra_args
+        .insert("v".to_owned(), "2".to_owned());
+    options
+}
+
 fn assert_accepts(kubeadm: &Path) {
     let guest = Guest::fixed();
     let config = folder(&format!("accepts-{}", version(kubeadm))).join("kubeadm.yaml");
     for mut machine in every_machine() {
         machine.cluster.version = version(kubeadm);
-        let document = render(&machine, &guest.secrets(&machine)).unwrap();
+        let document = render_with(&machine, &options(), &guest.secrets(&machine)).unwrap();
         fs::write(
             &config,
             guest::file(document.expose(), "/run/kubeadm/kubeadm.yaml").unwrap(),
@@ -348,7 +368,7 @@ fn b1_cloud_init_accepts_every_document() {
     let guest = Guest::fixed();
     let file = folder("cloud-init").join("user-data");
     for machine in every_machine() {
-        let first = render(&machine, &guest.secrets(&machine)).unwrap();
+        let first = render_with(&machine, &options(), &guest.secrets(&machine)).unwrap();
         for document in [first, scrubbed(&machine).unwrap()] {
             fs::write(&file, document.expose()).unwrap();
             run(&cloud_init, &["schema", "-c", file.to_str().unwrap()]);

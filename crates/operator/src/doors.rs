@@ -165,9 +165,10 @@ impl Doors {
         let authority = CertificateAuthority::from_secret(&data).map_err(damaged)?;
         let profile = match door.authority {
             Authority::Etcd => ClientProfile::Etcd,
-            Authority::Kubernetes | Authority::FrontProxy | Authority::ServiceAccount => {
-                ClientProfile::Operator
-            }
+            Authority::Kubernetes
+            | Authority::FrontProxy
+            | Authority::ServiceAccount
+            | Authority::EncryptionKey => ClientProfile::Operator,
         };
         let validity = Validity::starting(time, OPERATOR_LIFETIME);
         let credentials = authority.issue_client(profile, validity).map_err(damaged)?;

@@ -76,6 +76,7 @@ const fn one() -> IntOrString {
 fn count_or_percent(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "x-kubernetes-int-or-string": true,
+        "nullable": false,
         "minimum": 0,
         "maximum": 500,
         "pattern": "^(100|[1-9]?[0-9])%$",

@@ -12,7 +12,8 @@ pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 }
 
 pub(super) fn cpu_count(_: &mut SchemaGenerator) -> Schema {
-    json_schema!({ "x-kubernetes-int-or-string": true, "pattern": "^[0-9]{1,3}$" })
+    // kube would make it nullable, and then null would no longer get the default.
+    json_schema!({ "x-kubernetes-int-or-string": true, "nullable": false, "pattern": "^[0-9]{1,3}$" })
 }
 
 pub(super) fn int_or_digits<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i32, D::Error> {

@@ -1,0 +1,156 @@
+//! The GuestCluster CRD's defaults and validation rules, on a real API server.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::path::Path;
+use std::time::Duration;
+
+use guestcluster_api::GuestCluster;
+use guestcluster_real::{Server, tools};
+use kube::api::{Patch, PatchParams, PostParams};
+use kube::{Api, CustomResourceExt};
+use serde_json::{Value, json};
+
+async fn install(server: &Server) -> Api<GuestCluster> {
+    Api::all(server.admin())
+        .create(&PostParams::default(), &GuestCluster::crd())
+        .await
+        .unwrap();
+    let api = Api::namespaced(server.admin(), "default");
+    for _ in 0..600 {
+        if apply(&api, "plain", json!({})).await.is_ok() {
+            break;
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    api
+}
+
+async fn apply(
+    api: &Api<GuestCluster>,
+    name: &str,
+    mut spec: Value,
+) -> Result<GuestCluster, String> {
+    let fields = spec.as_object_mut().unwrap();
+    fields.entry("version").or_insert(json!("v1.31.0"));
+    fields
+        .entry("image")
+        .or_insert(json!({ "pvc": { "name": "image" } }));
+    let object =
+        json!({ "apiVersion": "guestcluster.dev/v1alpha1", "kind": "GuestCluster", "spec": spec });
+    let params = PatchParams::apply("test").validation_strict();
+    api.patch(name, &params, &Patch::Apply(object))
+        .await
+        .map_err(|error| error.to_string())
+}
+
+fn machine(machine: &Value) -> Value {
+    json!({ "controlPlane": { "machine": machine } })
+}
+
+fn pool(key: &str, value: &Value) -> Value {
+    json!({ "workers": [{ "name": "a", "replicas": 8, key: value }] })
+}
+
+fn invalid_machines() -> Vec<(Value, &'static str)> {
+    vec![
+        (machine(&json!({ "cpu": 1 })), "at least 2 CPUs and 2Gi"),
+        (
+            machine(&json!({ "memory": "1700Mi" })),
+            "at least 2 CPUs and 2Gi",
+        ),
+        (machine(&json!({ "cpu": "500m" })), "whole number"),
+        (
+            machine(&json!({ "dedicatedCPU": false, "cpuOvercommit": 2 })),
+            "always Guaranteed",
+        ),
+        (
+            machine(&json!({ "dedicatedCPU": false, "isolateEmulatorThread": true })),
+            "need dedicated CPUs",
+        ),
+        (
+            machine(&json!({ "dataDisks": [{ "name": "etcd" }] })),
+            "reserved",
+        ),
+        (
+            machine(&json!({ "dataDisks": [{ "name": "a", "size": "big" }] })),
+            "at least 1Gi",
+        ),
+        (
+            pool("machine", &json!({ "cpuOvercommit": 2 })),
+            "set dedicatedCPU: false",
+        ),
+    ]
+}
+
+fn invalid_settings() -> Vec<(Value, &'static str)> {
+    vec![
+        (json!({ "version": "v1.30.9" }), "v1.31 to v1.37"),
+        (
+            json!({ "profile": "Lab", "controlPlane": { "replicas": 3 } }),
+            "replicas: 1",
+        ),
+        (json!({ "rolloutAfter": "tomorrow" }), "rolloutAfter"),
+        (
+            json!({ "image": { "pvc": { "name": "a" }, "pullSecret": "b" } }),
+            "registry or http",
+        ),
+        (
+            pool("rollout", &json!({ "maxSurge": "0%" })),
+            "write maxSurge: 1",
+        ),
+        (pool("rollout", &json!({ "maxSurge": "half" })), "maxSurge"),
+        (
+            pool("node", &json!({ "files": [{ "path": "/a" }] })),
+            "exactly one of content",
+        ),
+        (
+            json!({ "node": { "sshAuthorizedKeys": ["~/.ssh/id.pub"] } }),
+            "sshAuthorizedKeys",
+        ),
+        (
+            json!({ "controlPlane": { "audit": { "policy": { "rules": [{ "level": "All" }] } } } }),
+            "Metadata",
+        ),
+    ]
+}
+
+#[tokio::test]
+#[ignore = "needs tools"]
+async fn usual_spellings_are_accepted_and_mistakes_are_explained() {
+    let server = Server::start(&tools(), Path::new(env!("CARGO_TARGET_TMPDIR"))).await;
+    let api = install(&server).await;
+    let stored = async |name, spec| apply(&api, name, spec).await.unwrap().spec;
+
+    assert_eq!(stored("plain", json!({})).await.control_plane.replicas, 3);
+    assert_eq!(
+        stored("lab", json!({ "profile": "Lab" }))
+            .await
+            .control_plane
+            .replicas,
+        1
+    );
+    let small = stored("small", machine(&json!({ "cpu": "2", "memory": "2G" }))).await;
+    assert_eq!(small.control_plane.machine.cpu, 2);
+    let percent = stored("percent", pool("rollout", &json!({ "maxSurge": "25%" }))).await;
+    assert_eq!(percent.workers[0].rollout.resolve(8), Some((2, 0)));
+    let audit = json!({ "policy": { "rules": [{ "level": "None", "verbs": ["get"] }] } });
+    let audited = stored("audit", json!({ "controlPlane": { "audit": audit } })).await;
+    assert_eq!(json!(audited.control_plane.audit), audit);
+
+    for (spec, message) in invalid_machines().into_iter().chain(invalid_settings()) {
+        let error = apply(&api, "invalid", spec.clone()).await.unwrap_err();
+        assert!(error.contains(message), "{spec}: {error}");
+    }
+
+    let encrypted = json!({ "controlPlane": { "encryptionAtRest": true } });
+    stored("encrypted", encrypted.clone()).await;
+    for (name, spec) in [("plain", encrypted), ("encrypted", json!({}))] {
+        assert!(
+            apply(&api, name, spec)
+                .await
+                .unwrap_err()
+                .contains("immutable")
+        );
+    }
+}
