@@ -22,6 +22,12 @@ pub fn all() -> Vec<Group> {
             .split_at("a_host_dies_amid_an_upgrade", 15)
             .split_at("an_endpoint_moves_without_a_lost_request", 15),
         Group::new("layers", crate::layers::scenarios, 16),
+        Group::new("site", crate::site::scenarios, 8),
+        Group::new("settings", crate::settings::scenarios, 5),
+        // It leaves classes, devices and huge pages behind, so it gets its own infrastructure.
+        Group::new("examples", crate::examples::scenarios, 10)
+            .rig(|_| {})
+            .timeout(25),
         Group::new("moves", crate::layers::moving, 8),
         Group::new("truth", crate::truth::scenarios, 4),
         Group::new("bridge", crate::bridge::scenarios, 13)

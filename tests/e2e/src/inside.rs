@@ -43,7 +43,11 @@ struct Status {
 }
 
 impl Cluster<'_> {
-    async fn etcdctl(&self, machine: &str, arguments: &[&str]) -> anyhow::Result<String> {
+    pub(crate) async fn etcdctl(
+        &self,
+        machine: &str,
+        arguments: &[&str],
+    ) -> anyhow::Result<String> {
         let mut argv = vec![
             "etcdctl",
             "--endpoints=https://127.0.0.1:2379",

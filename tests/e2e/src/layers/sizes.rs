@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use guestcluster_api::labels::Role;
 use guestcluster_bootstrap::{Reservation, Size};
 use guestcluster_capacity::{
     InitContainer, Kubelet, PodShape, Quantity, Requests, Threshold, guest_memory, resource,
@@ -110,10 +111,14 @@ async fn are_as_counted(stage: &Stage, shapes: &[Shape]) -> anyhow::Result<()> {
         for unbound in [resource::PODS, resource::EPHEMERAL_STORAGE] {
             bound.take(&Requests::new().with(unbound, bound.of(unbound)));
         }
-        for (what, seen, counted) in [
-            ("requests", requests, &shape.requests),
-            ("has limits", limits, &bound),
-        ] {
+        let limits = shape
+            .is_guaranteed
+            .then_some(("has limits", limits, &bound));
+        for (what, seen, counted) in
+            limits
+                .into_iter()
+                .chain([("requests", requests, &shape.requests)])
+        {
             if seen != nonzero(counted) {
                 faults.push(format!(
                     "{} {what} {seen:?}, counted {counted:?}",
@@ -212,12 +217,11 @@ async fn offers_what_is_counted(
             name.starts_with(&format!("{}-{}-", cluster.name, pool.name))
         };
         let pool = wanted.pools.iter().find(of_pool);
-        let machine = &pool
-            .with_context(|| format!("{name} is of no pool"))?
-            .machine;
+        let pool = pool.with_context(|| format!("{name} is of no pool"))?;
+        let machine = &pool.machine;
         let cpus = u32::try_from(machine.cpu)?;
         let memory: Quantity = machine.memory.parse()?;
-        let kubelet = if is_converged {
+        let kubelet = if is_converged || pool.role == Role::Worker {
             let memory = u64::try_from(memory.ceil())?;
             told(Reservation::of(Size { cpus, memory }))
         } else {
@@ -228,7 +232,7 @@ async fn offers_what_is_counted(
     Ok(faults)
 }
 
-/// What our first-boot document has the kubelet of a converged machine keep.
+/// The kubelet reservations of a worker or a converged machine.
 fn told(reservation: Reservation) -> Kubelet {
     let mebibytes = |number: u64| Quantity::units(number << 20);
     Kubelet {

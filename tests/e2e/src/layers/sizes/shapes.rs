@@ -18,12 +18,15 @@ pub struct Shape {
     pub document: Value,
     /// What is counted for its launcher Pod.
     pub requests: Requests,
+    /// Whether the limits must equal the requests.
+    pub is_guaranteed: bool,
 }
 
 /// All of them; those with devices of the host only where these are permitted.
 pub fn all(devices: bool) -> anyhow::Result<Vec<Shape>> {
     let mut shapes = sizes()?;
     shapes.extend(kinds()?);
+    shapes.extend(shared_cpus()?);
     shapes.extend(beyond_the_operator()?);
     if devices {
         shapes.extend(with_devices()?);
@@ -85,6 +88,28 @@ fn kinds() -> anyhow::Result<Vec<Shape>> {
     ])
 }
 
+fn shared_cpus() -> anyhow::Result<Vec<Shape>> {
+    [
+        ("shared", json!({})),
+        (
+            "efi",
+            json!({ "firmware": "EFI", "networkMultiqueue": true }),
+        ),
+        ("overcommit-1", json!({ "cpuOvercommit": 1 })),
+        ("overcommit-3", json!({ "cpuOvercommit": 3 })),
+        (
+            "overcommit-pages",
+            json!({ "cpuOvercommit": 1.5, "hugepages": "2Mi" }),
+        ),
+    ]
+    .into_iter()
+    .map(|(name, mut machine)| {
+        machine["dedicatedCPU"] = json!(false);
+        worker(name, &machine, &json!({}))
+    })
+    .collect()
+}
+
 fn worker(name: &str, machine: &Value, spec: &Value) -> anyhow::Result<Shape> {
     let mut whole = json!({
         "workers": [{ "name": "general", "replicas": 1, "machine": machine }],
@@ -101,6 +126,7 @@ fn of_pool(name: &str, pool: &str, spec: &Value) -> anyhow::Result<Shape> {
         name: name.to_owned(),
         document: instance(name, &machine["spec"]["template"]["spec"]),
         requests: pool.requests(),
+        is_guaranteed: pool.overcommitted_cpu().is_none(),
     })
 }
 

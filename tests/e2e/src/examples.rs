@@ -1,0 +1,140 @@
+//! Group `examples`: every manifest in `examples/` works with only its image, its sizes and the names
+//! of the site replaced.
+
+mod prerequisites;
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use guestcluster_api::labels::GUESTS_NAMESPACE;
+use guestcluster_api::names;
+use serde_json::{Value, json};
+
+use crate::cluster::{Cluster, READY};
+use crate::scenario;
+use crate::site::{apply, ensure_fields, kubectl};
+use crate::stage::Stage;
+use crate::suite::Scenario;
+use crate::wait::until;
+
+/// Replaces `endpoint.host`. The infrastructure's name server resolves it.
+const ENDPOINT_HOST: &str = "api.site.test";
+
+/// The scenarios.
+pub fn scenarios() -> Vec<Scenario> {
+    vec![scenario!(every_example_becomes_ready, faults)]
+}
+
+async fn every_example_becomes_ready(stage: &Stage) -> anyhow::Result<()> {
+    let files = files(&stage.file("examples"))?;
+    anyhow::ensure!(!files.is_empty(), "no examples found");
+    let mut failures = Vec::new();
+    for file in files {
+        println!("  {}", file.display());
+        for object in serde_saphyr::from_multiple(&std::fs::read_to_string(&file)?)? {
+            if let Err(error) = check(stage, object).await {
+                println!("    {error:#}");
+                failures.push(format!("{}: {error:#}", file.display()));
+            }
+        }
+    }
+    anyhow::ensure!(failures.is_empty(), "{failures:#?}");
+    Ok(())
+}
+
+fn files(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    let mut found = Vec::new();
+    for entry in std::fs::read_dir(directory)? {
+        let path = entry?.path();
+        if path.is_dir() {
+            found.extend(files(&path)?);
+        } else if path.extension().is_none_or(|extension| extension != "md") {
+            found.push(path);
+        }
+    }
+    found.sort();
+    Ok(found)
+}
+
+async fn check(stage: &Stage, object: Value) -> anyhow::Result<()> {
+    let name = object["metadata"]["name"].as_str().context("no name")?;
+    let namespace = object["metadata"]["namespace"].as_str().unwrap_or_default();
+    let cluster = Cluster::new(stage, namespace, name);
+    match object["kind"].as_str().context("no kind")? {
+        "GuestCluster" => run_guest(&cluster, object.clone()).await,
+        "HostMaintenance" => {
+            apply(stage, &object).await?;
+            let wait = format!("wait hm/{name} --for=condition=Ready --timeout=120s");
+            let ready = kubectl(stage, &wait).await;
+            kubectl(stage, &format!("delete hm/{name}")).await?;
+            ready.map(drop)
+        }
+        "Namespace" => apply(stage, &object).await,
+        "Secret" | "ConfigMap" => {
+            cluster.namespace().await?;
+            apply(stage, &object).await
+        }
+        // Argo CD is not installed. Its guests would be refused without this label.
+        "Application" => ensure_fields(
+            &object["spec"]["syncPolicy"]["managedNamespaceMetadata"]["labels"],
+            &json!({ GUESTS_NAMESPACE: "true" }),
+        ),
+        kind => anyhow::bail!("this test cannot check a {kind}: add a case for it"),
+    }
+}
+
+async fn run_guest(cluster: &Cluster<'_>, mut object: Value) -> anyhow::Result<()> {
+    let stage = cluster.stage;
+    cluster.namespace().await?;
+    // The API server must accept the file as it is, too. Only the demo has a placeholder.
+    if object["spec"]["image"]["registry"] != "IMAGE" {
+        let dry_run = ["create", "--dry-run=server", "-f", "-"];
+        stage.kubectl_with(&dry_run, &object.to_string()).await?;
+    }
+    localise(&mut object["spec"], &stage.image()?);
+    prerequisites::provide(stage, &serde_json::from_value(object["spec"].clone())?).await?;
+    apply(stage, &object).await?;
+    let outcome = async {
+        if object["spec"]["controlPlane"]["endpoint"]["host"].is_string() {
+            publish_endpoint(cluster).await?;
+        }
+        cluster.settle().await
+    }
+    .await;
+    if outcome.is_err() {
+        stage.describe_failure().await;
+    }
+    cluster
+        .edit(&json!({ "deletion": { "protected": false, "disks": "Delete" } }))
+        .await?;
+    outcome.and(cluster.delete().await)
+}
+
+/// Everything that the test changes in an example.
+fn localise(spec: &mut Value, image: &str) {
+    spec["image"] = json!({ "registry": image });
+    if let Some(host) = spec.pointer_mut("/controlPlane/endpoint/host") {
+        *host = json!(ENDPOINT_HOST);
+    }
+    let pools = spec.get_mut("workers").and_then(Value::as_array_mut);
+    for pool in pools.into_iter().flatten() {
+        pool["replicas"] = json!(1);
+    }
+}
+
+/// Points the endpoint's name at its load balancer, as the site's DNS would.
+async fn publish_endpoint(cluster: &Cluster<'_>) -> anyhow::Result<()> {
+    let service = format!("service/{}", names::endpoint_service(cluster.name));
+    let address = until("the load balancer has an address", READY, || async {
+        let service = cluster.infra_object(&service).await?;
+        Ok(service["status"]["loadBalancer"]["ingress"][0]["ip"]
+            .as_str()
+            .map(str::to_owned))
+    })
+    .await?;
+    let hosts = cluster.stage.infra()?.run_dir().site_hosts();
+    Ok(std::fs::write(
+        hosts,
+        format!("{address} {ENDPOINT_HOST}\n"),
+    )?)
+}
