@@ -41,7 +41,7 @@ spec:
         refer to that one"
     # A virtual machine is written once. One that was refused is made from what is written next.
     - expression: >-
-        object.kind != 'KubevirtMachine' || request.operation == 'CREATE' || !has(oldObject.spec.providerID) ||
+        object.kind != 'KubevirtMachine' || request.operation == 'CREATE' || oldObject.spec.?providerID.orValue('') == '' ||
         object.spec.virtualMachineTemplate == oldObject.spec.virtualMachineTemplate
       messageExpression: >-
         variables.name + " runs, and a change would have no effect on it: make a KubevirtMachineTemplate of another name,

@@ -30,9 +30,8 @@ pub(super) struct Made {
 /// those with which kubeadm made the guest.
 pub(super) fn make(seen: &Seen) -> Made {
     let mut objects = manifests(seen);
-    // An export's annotation may restore `encryptionAtRest`, whose new key could not read this etcd.
-    if read(&objects).is_ok_and(|read| read.cluster.spec.control_plane.encryption_at_rest) {
-        forget_translated(&mut objects[0]);
+    if let Some(cluster) = objects.first_mut() {
+        forget_translated(cluster);
     }
     let read = import(&objects);
     let (mut cluster, mut unread) = match read {
@@ -64,7 +63,8 @@ pub(super) fn make(seen: &Seen) -> Made {
     }
 }
 
-/// Makes an import read node and API server settings from the objects alone.
+/// Makes an import read node and API server settings from the objects alone. An export's annotation could
+/// restore `encryptionAtRest`, whose new key cannot read this etcd, or name ConfigMaps of another namespace.
 fn forget_translated(cluster: &mut Value) {
     let annotation = &mut cluster["metadata"]["annotations"][capi::KEPT];
     if let Some(Ok(Value::Object(mut kept))) = annotation.as_str().map(serde_json::from_str) {

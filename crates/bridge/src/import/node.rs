@@ -174,7 +174,7 @@ fn kubelet_args(config: &Value) -> BTreeMap<String, String> {
     all.retain(|name, value| {
         !is_jinja(value)
             && is_valid(|plane| {
-                plane.node.kubelet.extra_args = [(name.clone(), value.clone())].into()
+                plane.node.kubelet.extra_args = [(name.clone(), value.clone())].into();
             })
     });
     all

@@ -3,7 +3,7 @@
 
 use guestcluster_api::labels::Role;
 use guestcluster_api::spec::Machine;
-use guestcluster_bootstrap::SSH_USER;
+use guestcluster_bootstrap::{SSH_USER, Version};
 use serde_json::{Value, json};
 
 use super::machine::{self, VM};
@@ -25,7 +25,17 @@ pub(super) fn normalize(object: &mut Value, role: Role) -> Vec<Note> {
     }
     match object["kind"].as_str() {
         Some("KubevirtMachineTemplate") => machine_template(object, role),
-        Some("KubeadmControlPlane") => bootstrap(object, "/spec/kubeadmConfigSpec"),
+        Some("KubeadmControlPlane") => {
+            let mut notes = bootstrap(object, "/spec/kubeadmConfigSpec");
+            let path = "/spec/version";
+            let version = text(object, path).unwrap_or_default().parse::<Version>();
+            notes.extend(
+                version
+                    .err()
+                    .map(|error| (path.to_owned(), error.to_string())),
+            );
+            notes
+        }
         Some("KubeadmConfigTemplate") => bootstrap(object, "/spec/template/spec"),
         _ => Vec::new(),
     }

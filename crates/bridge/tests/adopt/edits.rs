@@ -346,7 +346,7 @@ pub fn warnings() -> Vec<(Reason, Edit)> {
 }
 
 /// The VM in the template of the control plane.
-fn vm(seen: &mut Seen) -> &mut Value {
+pub fn vm(seen: &mut Seen) -> &mut Value {
     &mut first(seen, Kind::KubevirtMachineTemplate)["spec"]["template"]["spec"]["virtualMachineTemplate"]
         ["spec"]
 }
@@ -372,7 +372,7 @@ fn networking(seen: &mut Seen, field: &str, range: &str) {
     first(seen, Kind::Cluster)["spec"]["clusterNetwork"][of]["cidrBlocks"] = json!([range]);
 }
 
-fn version(seen: &mut Seen, version: &str) {
+pub fn version(seen: &mut Seen, version: &str) {
     first(seen, Kind::KubeadmControlPlane)["spec"]["version"] = json!(version);
     first(seen, Kind::MachineDeployment)["spec"]["template"]["spec"]["version"] = json!(version);
     for node in guest_of(seen).nodes.values_mut() {

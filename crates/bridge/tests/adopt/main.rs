@@ -10,6 +10,7 @@ mod course;
 mod disturbances;
 mod edits;
 mod server;
+mod settings;
 mod world;
 
 use std::collections::BTreeSet;

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use guestcluster_api::GuestClusterSpec;
 use serde_json::{Value, json};
 
 /// Another value for each field of the full specification, and for both images besides.
@@ -126,6 +127,25 @@ pub fn others() -> BTreeMap<&'static str, Value> {
         others.extend(disk(base));
     }
     others
+}
+
+/// The customized spec without a field, or with another text if the field is required.
+pub fn customized_otherwise(path: &str) -> Value {
+    let path = path
+        .replace("0/secretKeyRef", "1/secretKeyRef")
+        .replace("0/configMapKeyRef", "2/configMapKeyRef");
+    let (parent, key) = path.rsplit_once('/').unwrap();
+    let mut spec = super::support::customized();
+    let old = spec
+        .pointer_mut(parent)
+        .and_then(|parent| parent.as_object_mut()?.remove(key));
+    let old = old.unwrap_or_else(|| panic!("{path} needs a value in customized()"));
+    if serde_json::from_value::<GuestClusterSpec>(spec.clone()).is_err() {
+        spec.pointer_mut(parent).unwrap()[key] = old
+            .as_str()
+            .map_or(json!([]), |text| json!(format!("{text}2")));
+    }
+    spec
 }
 
 /// Paths of all fields that the schema knows.

@@ -7,6 +7,7 @@
 )]
 
 mod fields;
+mod settings;
 #[path = "../support/mod.rs"]
 mod support;
 
@@ -67,8 +68,15 @@ fn import_after_export_is_the_same_cluster_with_nothing_unread() {
     }
 }
 
-/// Lists that one value stands for, and what the full specification cannot hold beside it.
-const APART: [&str; 3] = ["/image/pvc/name", "/image/http/url", "/image/http/checksum"];
+/// Fields that exclude each other, which have a test of their own, and fields that the CRD forbids.
+const APART: [&str; 6] = [
+    "/image/pvc/",
+    "/image/http/",
+    "/image/dataSource/",
+    "/image/pullMethod",
+    "/workers/0/machine/etcd",
+    "/controlPlane/machine/cpuOvercommit",
+];
 
 #[test]
 fn each_field_of_a_cluster_is_exported_or_listed() {
@@ -76,12 +84,18 @@ fn each_field_of_a_cluster_is_exported_or_listed() {
     let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"];
     let mut known = BTreeSet::new();
     fields(schema, "", &mut known);
-    known.retain(|path| {
-        !APART.contains(&path.as_str()) && !path.contains("/workers/0/machine/etcd")
-    });
+    known.retain(|path| !APART.iter().any(|prefix| path.starts_with(prefix)));
     let others = others();
-    let tried: BTreeSet<_> = others.keys().map(|path| (*path).to_owned()).collect();
-    assert_eq!(known, tried, "each field needs another value here");
+    for path in known
+        .iter()
+        .filter(|path| !others.contains_key(path.as_str()))
+    {
+        changes_what_is_said(
+            path,
+            &support::customized(),
+            &fields::customized_otherwise(path),
+        );
+    }
     for (path, other) in &others {
         let mut changed = full();
         // What belongs together changes together.
@@ -105,6 +119,26 @@ fn each_source_of_an_image_is_exported_or_listed() {
             "/image/pvc/name",
             json!({ "pvc": { "name": "a" } }),
             json!({ "pvc": { "name": "b" } }),
+        ),
+        (
+            "/image/pvc/namespace",
+            json!({ "pvc": { "name": "a" } }),
+            json!({ "pvc": { "name": "a", "namespace": "b" } }),
+        ),
+        (
+            "/image/dataSource/name",
+            json!({ "dataSource": { "name": "a" } }),
+            json!({ "dataSource": { "name": "b" } }),
+        ),
+        (
+            "/image/dataSource/namespace",
+            json!({ "dataSource": { "name": "a" } }),
+            json!({ "dataSource": { "name": "a", "namespace": "b" } }),
+        ),
+        (
+            "/image/pullMethod",
+            json!({ "registry": "r/n:1" }),
+            json!({ "registry": "r/n:1", "pullMethod": "Node" }),
         ),
         (
             "/image/http/url",
@@ -212,7 +246,7 @@ fn an_endpoint_is_written_with_host_and_port_or_not_at_all() {
             "cloudinitvolume",
             "cloudInitNoCloud",
             "failureDomain\"",
-            "firmware",
+            "uuid",
         ] {
             assert!(!text.contains(trap), "{name} has {trap}");
         }

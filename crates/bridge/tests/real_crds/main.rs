@@ -12,6 +12,8 @@
 )]
 
 mod server;
+#[path = "../import/shapes.rs"]
+mod shapes;
 mod statuses;
 #[path = "../support/mod.rs"]
 mod support;
@@ -19,8 +21,11 @@ mod support;
 #[allow(dead_code, reason = "other tests use the rest")]
 mod world;
 
+use guestcluster_api::GuestCluster;
 use guestcluster_bridge::export::{ApiVersion, Options, export};
+use guestcluster_bridge::import::import;
 use guestcluster_bridge::serve::Dialect;
+use kube::CustomResourceExt;
 use serde_json::json;
 use server::Api;
 
@@ -64,5 +69,22 @@ async fn an_unknown_field_is_refused(api: &Api) {
         object["spec"]["nobodyKnowsThis"] = json!(1);
         let error = api.try_out(&object).await.unwrap_err().to_string();
         assert!(error.contains("nobodyKnowsThis"), "{error}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs tools"]
+async fn imported_guest_clusters_are_admitted_from_v1_31() {
+    let api = Api::start("tenant-a").await;
+    api.install(&json!(GuestCluster::crd())).await;
+    for (name, manifests) in shapes::shapes().iter().filter(|(name, _)| *name != "class") {
+        let mut guest = import(&manifests.0).unwrap().cluster;
+        if guest.spec.version.starts_with("v1.2") {
+            assert!(api.try_out(&json!(guest)).await.is_err(), "{name}");
+            guest.spec.version = "v1.31.0".to_owned();
+        }
+        api.try_out(&json!(guest))
+            .await
+            .unwrap_or_else(|error| panic!("{name}: {error}"));
     }
 }

@@ -40,14 +40,21 @@ impl Api {
             .unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
         for file in files {
             let text = std::fs::read_to_string(file.unwrap().path()).unwrap();
-            let definition = change(serde_saphyr::from_str(&text).unwrap());
-            let name = definition["metadata"]["name"].as_str().unwrap();
-            let path = format!("{DEFINITIONS}/{name}");
-            self.send("APPLY", &format!("{path}?{APPLY}"), &definition)
-                .await
-                .unwrap();
-            self.wait_until_served(&path).await;
+            self.install(&change(serde_saphyr::from_str(&text).unwrap()))
+                .await;
         }
+    }
+
+    /// Installs one CRD and waits until it is served.
+    pub async fn install(&self, crd: &Value) {
+        let path = format!(
+            "{DEFINITIONS}/{}",
+            crd["metadata"]["name"].as_str().unwrap()
+        );
+        self.send("APPLY", &format!("{path}?{APPLY}"), crd)
+            .await
+            .unwrap();
+        self.wait_until_served(&path).await;
     }
 
     /// Installs CAPK's in one of their schemas.

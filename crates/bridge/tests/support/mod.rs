@@ -1,6 +1,7 @@
 //! Specifications that together fill every field.
 
 use guestcluster_api::{GuestCluster, GuestClusterSpec};
+use json_patch::merge;
 use serde_json::{Value, json};
 
 /// A cluster of that specification, in namespace `tenant-a`.
@@ -11,7 +12,7 @@ pub fn cluster(spec: &Value) -> GuestCluster {
     cluster
 }
 
-/// Every field but the sources of images besides a registry.
+/// The core fields; [`customized`] adds the optional ones.
 pub fn full() -> Value {
     json!({
         "tenant": "acme",
@@ -49,6 +50,77 @@ pub fn full() -> Value {
         "repair": { "coLocation": "Report" },
         "maintenance": { "migration": { "bandwidthPerMigration": "1Gi" } },
         "paused": true,
+    })
+}
+
+/// A CA certificate.
+pub const CA: &str = include_str!("../../../bootstrap/tests/fixtures/authority-p256.crt");
+
+/// [`full`] with shared CPUs and every optional machine, node and API server setting.
+pub fn customized() -> Value {
+    let mut spec = full();
+    let pool = |name: &str| {
+        json!({
+            "node": node(name),
+            "machine": {
+                "dedicatedCPU": false, "numa": null, "isolateEmulatorThread": false,
+                "cpuModel": "EPYC", "firmware": "EFI", "networkMultiqueue": true,
+                "rootDisk": { "volumeMode": "Block" },
+                "dataDisks": [{
+                    "name": "etcd-backup", "size": "5Gi", "storageClassName": "bulk",
+                    "accessMode": "ReadWriteMany", "volumeMode": "Block",
+                }],
+                "labels": { "team": name }, "annotations": { "example.com/note": "a b" },
+            },
+        })
+    };
+    merge(&mut spec["controlPlane"], &pool("cp"));
+    merge(&mut spec["workers"][0], &pool("general"));
+    let worker = json!({ "machine": { "cpuOvercommit": 3 }, "rollout": { "maxSurge": "25%" } });
+    merge(&mut spec["workers"][0], &worker);
+    let cluster = json!({
+        "image": { "pullSecret": "login", "caConfigMap": "registry-ca" },
+        "imageRepository": "r.example/k8s",
+        "rolloutAfter": "2026-01-02T03:04:05Z",
+        "addons": { "flannelImage": "r.example/flannel:v1" },
+        "node": node("all"),
+        "controlPlane": {
+            "machine": { "etcdDisk": { "volumeMode": "Filesystem" } },
+            "audit": { "policy": { "omitStages": ["Panic"], "rules": [{ "level": "Metadata", "omitStages": ["Panic"] }] } },
+            "oidc": {
+                "issuerURL": "https://id.example", "clientID": "prod", "ca": CA,
+                "usernameClaim": "email", "usernamePrefix": "-", "groupsClaim": "groups", "groupsPrefix": "id:",
+            },
+            "encryptionAtRest": true,
+        },
+    });
+    merge(&mut spec, &cluster);
+    spec
+}
+
+/// Values differ by name, so that a pool's override is visible.
+fn node(name: &str) -> Value {
+    let n = name.len();
+    let source = json!({ "name": name, "key": "data" });
+    json!({
+        "sshAuthorizedKeys": [format!("ssh-ed25519 AAAA {name}")],
+        "files": [
+            { "path": format!("/etc/{name}/inline"), "content": "{{ private }}", "permissions": "0755" },
+            { "path": format!("/etc/{name}/secret"), "secretKeyRef": source },
+            { "path": format!("/etc/{name}/config"), "configMapKeyRef": source },
+            { "path": format!("/etc/{name}/empty"), "content": "" },
+        ],
+        "preKubeadmCommands": [format!("echo before {name}")],
+        "postKubeadmCommands": [format!("echo after {name}")],
+        "registryMirrors": [{ "registry": format!("{name}.example"), "endpoints": ["https://m.example"] }],
+        "trustedCAs": [CA],
+        "proxy": { "httpProxy": "http://p.example", "httpsProxy": "http://s.example", "noProxy": [name] },
+        "ntpServers": [format!("{name}.ntp.example")],
+        "kubelet": {
+            "maxPods": 50 + n, "kubeReserved": { "cpu": format!("{n}") },
+            "systemReserved": { "memory": format!("{n}Gi") },
+            "evictionHard": { "nodefs.available": format!("{n}%") }, "extraArgs": { "v": format!("{n}") },
+        },
     })
 }
 
@@ -97,6 +169,41 @@ fn placement() -> Value {
 pub fn variants() -> Vec<(&'static str, Value)> {
     let edits: &[(&str, &[(&str, Value)])] = &[
         ("full", &[]),
+        (
+            "shared pvc",
+            &[(
+                "/image",
+                json!({ "pvc": { "name": "a", "namespace": "images" } }),
+            )],
+        ),
+        (
+            "own pvc",
+            &[(
+                "/image",
+                json!({ "pvc": { "name": "a", "namespace": "tenant-a" } }),
+            )],
+        ),
+        (
+            "data source",
+            &[(
+                "/image",
+                json!({ "dataSource": { "name": "a", "namespace": "images" } }),
+            )],
+        ),
+        (
+            "node pull",
+            &[(
+                "/image",
+                json!({ "registry": "r.example/n:v1", "pullMethod": "Node" }),
+            )],
+        ),
+        (
+            "odd overcommit",
+            &[(
+                "/workers/0/machine",
+                json!({ "dedicatedCPU": false, "cpuOvercommit": 1.234 }),
+            )],
+        ),
         (
             "image pvc",
             &[("/image", json!({ "pvc": { "name": "golden" } }))],
@@ -219,8 +326,14 @@ pub fn variants() -> Vec<(&'static str, Value)> {
             (*name, spec)
         })
         .collect();
-    let least = json!({ "version": "v1.34.0", "image": { "registry": "r.example/g/n:v1" } });
-    variants.push(("least", least));
+    let least = json!({ "version": "v1.31.0", "image": { "registry": "r.example/g/n:v1" } });
+    let mut large = least.clone();
+    large["node"] = json!({ "files": [{ "path": "/large", "content": "line\n".repeat(3000) }] });
+    variants.extend([
+        ("least", least),
+        ("large file", large),
+        ("customized", customized()),
+    ]);
     variants
 }
 

@@ -1,0 +1,158 @@
+//! Node and API server settings in exported KubeadmConfigs.
+
+use std::fmt::Write as _;
+
+use guestcluster_api::GuestClusterSpec;
+use guestcluster_bridge::export::{ApiVersion, Export};
+use guestcluster_bridge::import::import;
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+
+use super::support::{cluster, customized, full};
+use super::{acted_on, exported};
+
+fn export(spec: &Value) -> Export {
+    exported(&cluster(spec), ApiVersion::V1Beta2)
+}
+
+fn control_plane(export: &mut Export) -> &mut Value {
+    let mut all = export.objects.iter_mut();
+    &mut all
+        .find(|one| one["kind"] == "KubeadmControlPlane")
+        .unwrap()["spec"]["kubeadmConfigSpec"]
+}
+
+fn file(export: &mut Export, path: &str) -> Value {
+    let mut files = control_plane(export)["files"].as_array().unwrap().iter();
+    files.find(|file| file["path"] == path).unwrap().clone()
+}
+
+fn notes(export: &Export) -> String {
+    export.unmapped.iter().map(ToString::to_string).collect()
+}
+
+fn with_file(content: &str) -> Export {
+    let mut spec = full();
+    spec["node"] = json!({ "files": [{ "path": "/f", "content": content }] });
+    export(&spec)
+}
+
+/// What the objects say without our annotation.
+fn read_back(export: &Export) -> GuestClusterSpec {
+    import(&acted_on(export)).unwrap().cluster.spec
+}
+
+#[test]
+fn machines_survive_a_new_mac_and_a_slow_api_server() {
+    let mut export = export(&full());
+    let network = file(
+        &mut export,
+        "/etc/cloud/cloud.cfg.d/90-guestcluster-network.cfg",
+    );
+    let setting: Value = serde_saphyr::from_str(network["content"].as_str().unwrap()).unwrap();
+    assert_eq!(setting["updates"]["network"]["when"][1], "boot");
+    assert_eq!(
+        control_plane(&mut export)["initConfiguration"]["timeouts"]["kubernetesAPICallSeconds"],
+        300
+    );
+    assert!(notes(&exported(&cluster(&full()), ApiVersion::V1Beta1)).contains("only one minute"));
+}
+
+#[test]
+fn settings_are_in_the_objects_and_not_only_in_the_annotation() {
+    let (spec, read) = (
+        cluster(&customized()).spec,
+        read_back(&export(&customized())),
+    );
+    assert_eq!(read.control_plane.machine, spec.control_plane.machine);
+    assert_eq!(read.control_plane.audit, spec.control_plane.audit);
+    assert_eq!(read.control_plane.oidc, spec.control_plane.oidc);
+    assert_eq!(read.rollout_after, spec.rollout_after);
+    assert_eq!(read.image_repository, spec.image_repository);
+    let (pool, node) = (&read.workers[0], spec.node.merged(&spec.workers[0].node));
+    assert_eq!(pool.machine, spec.workers[0].machine);
+    assert_eq!(pool.rollout, spec.workers[0].rollout);
+    assert_eq!(pool.node.kubelet, node.kubelet);
+    assert_eq!(pool.node.trusted_cas, node.trusted_cas);
+    assert_eq!(pool.node.ssh_authorized_keys, node.ssh_authorized_keys);
+    assert_eq!(pool.node.ntp_servers, node.ntp_servers);
+    assert_eq!(
+        pool.node.pre_kubeadm_commands,
+        ["echo before all\necho before general"]
+    );
+}
+
+#[test]
+fn content_that_yaml_or_jinja_would_change_is_encoded() {
+    for (content, encoding) in [
+        ("plain\n", None),
+        ("", None),
+        ("no newline", Some("base64")),
+        ("two\n\n", Some("base64")),
+        (" indented\n", Some("base64")),
+        ("${#array}\n", Some("base64")),
+        ("a\r\nb\u{85}c\n", Some("base64")),
+        (&"line\n".repeat(3000), Some("gzip+base64")),
+    ] {
+        let mut export = with_file(content);
+        assert_eq!(
+            file(&mut export, "/f")["encoding"].as_str(),
+            encoding,
+            "{content:?}"
+        );
+        assert_eq!(
+            read_back(&export).control_plane.node.files[0]
+                .content
+                .as_deref(),
+            Some(content)
+        );
+    }
+}
+
+#[test]
+fn an_oversized_file_is_reported_with_size_and_limit() {
+    let mut noise = String::new();
+    for byte in (0..1600_u32).flat_map(|n| Sha256::digest(n.to_be_bytes())) {
+        write!(noise, "{byte:02x}").unwrap();
+    }
+    let mut export = with_file(&noise);
+    assert_eq!(
+        file(&mut export, "/f")["contentFrom"]["secret"]["name"],
+        "prod-cp-files"
+    );
+    let notes = notes(&export);
+    assert!(
+        notes.contains("102400 bytes") && notes.contains("limit is 10240"),
+        "{notes}"
+    );
+    assert!(notes.contains("too large for the annotation"), "{notes}");
+}
+
+#[test]
+fn notes_name_the_secrets_to_create_and_show_no_content() {
+    let notes = notes(&export(&customized()));
+    for expected in [
+        "an EncryptionConfiguration",
+        "a copy from the ConfigMap",
+        "pullSecret",
+    ] {
+        assert!(notes.contains(expected), "{expected}: {notes}");
+    }
+    assert!(
+        !notes.contains("private") && !notes.contains("echo"),
+        "{notes}"
+    );
+}
+
+#[test]
+fn an_edit_after_the_export_is_kept_and_no_command_runs_twice() {
+    let mut export = export(&customized());
+    control_plane(&mut export)["ntp"]["servers"] = json!(["edited.example"]);
+    let spec = import(&export.objects).unwrap().cluster.spec;
+    let node = spec.node.merged(&spec.control_plane.node);
+    assert_eq!(node.ntp_servers, ["edited.example"]);
+    assert_eq!(
+        node.pre_kubeadm_commands,
+        ["echo before all\necho before cp"]
+    );
+}
