@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::pool_name;
 use crate::file_content::{MAX_INLINE, encode};
 use crate::leaves::digest;
-use crate::serve::user_data::NETWORK_UPDATES;
+use crate::serve::user_data::UNPIN_MAC;
 
 /// Path prefix of the trusted CAs.
 pub(crate) const TRUSTED_CA: &str = "/etc/guestcluster/trusted-ca-";
@@ -22,7 +22,8 @@ pub(crate) const HOOKS: [&str; 2] = ["preKubeadmCommands", "postKubeadmCommands"
 /// The rule that gives a user unrestricted sudo.
 pub(crate) const SUDO: &str = "ALL=(ALL) NOPASSWD:ALL";
 
-const KERNEL: [&str; 2] = [
+const BASE_COMMANDS: [&str; 3] = [
+    UNPIN_MAC,
     "modprobe br_netfilter || true",
     "sysctl -e -q --system || true",
 ];
@@ -34,7 +35,7 @@ const RESTART_CONTAINERD: &str =
 
 /// Whether an export adds this command for something that the operator does by itself.
 pub(crate) fn is_generated(command: &str) -> bool {
-    KERNEL.contains(&command) || [INSTALL_CAS, RESTART_CONTAINERD].contains(&command)
+    BASE_COMMANDS.contains(&command) || [INSTALL_CAS, RESTART_CONTAINERD].contains(&command)
 }
 
 /// Path of the script with the user's commands, and the command that runs it. A script keeps the
@@ -52,10 +53,6 @@ pub(crate) fn kubelet_patch_path() -> String {
 /// Files that do not depend on node settings. `converged` is the size of a Converged machine.
 pub(crate) fn base_files(converged: Option<Size>) -> Vec<PlainFile> {
     let mut files = kernel_files();
-    files.push(PlainFile {
-        path: "/etc/cloud/cloud.cfg.d/90-guestcluster-network.cfg".to_owned(),
-        content: NETWORK_UPDATES.to_owned(),
-    });
     files.extend(converged.into_iter().flat_map(converged_files));
     files
 }
@@ -125,7 +122,7 @@ impl Node {
     /// The part of a KubeadmConfig's spec that is not kubeadm's own configuration.
     pub(super) fn spec(&self) -> Value {
         let options = &self.options;
-        let mut before = KERNEL.to_vec();
+        let mut before = BASE_COMMANDS.to_vec();
         let has_cas = !options.trusted_cas.is_empty();
         before.extend(has_cas.then_some(INSTALL_CAS));
         if has_cas

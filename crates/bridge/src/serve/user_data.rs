@@ -17,9 +17,14 @@ const MOST: u64 = 16 << 20;
 const CLOUD_CONFIG: &str = "#cloud-config";
 /// The API server's limit on the data of a Secret.
 const MAX_SECRET_BYTES: usize = 1 << 20;
-/// The cloud-init setting that [`with_network_updates`] adds.
-pub(crate) const NETWORK_UPDATES: &str =
-    "updates:\n  network:\n    when: [boot-new-instance, boot]\n";
+/// Removes the MAC from cloud-init's fallback network configuration, for netplan, networkd, NetworkManager
+/// and sysconfig. Configuration from network data or from the image is left alone.
+pub(crate) const UNPIN_MAC: &str = "grep -qs 'network configuration from fallback' /var/log/cloud-init.log && \
+    sed -Ei '/^ *(match:|macaddress:|set-name:|MACAddress=|mac-address=|HWADDR=)/d; \
+    s/^id=cloud-init (.*)/&\\ninterface-name=\\1/' \
+    /etc/netplan/50-cloud-init.yaml /etc/systemd/network/10-cloud-init-* \
+    /etc/NetworkManager/system-connections/cloud-init-* /etc/sysconfig/network-scripts/ifcfg-* \
+    2>/dev/null || true";
 /// Name of the user who may log in.
 const USER: &str = "capk";
 /// A document without content for whoever reads YAML or a script.
@@ -76,26 +81,39 @@ impl Content {
     }
 }
 
-/// Makes cloud-init configure the network on every boot.
+/// Adds a boot command that makes the network configuration independent of the MAC.
 ///
-/// By default it binds DHCP to the MAC of the first boot, and every new launcher Pod brings another MAC.
-/// Config-drive network data cannot help: it needs the MAC or the exact interface name.
+/// cloud-init binds DHCP to the MAC of the first boot, and every new launcher Pod brings another MAC.
+/// Config-drive network data needs the MAC or the exact interface name, and `updates.network.when: [boot]`
+/// crashes the ConfigDrive datasource (seen with cloud-init 22.4).
 ///
-/// User-data that sets `updates` itself, or is not parseable cloud-config, is returned unchanged.
-pub fn with_network_updates(document: &[u8]) -> Vec<u8> {
+/// User-data that is not parseable cloud-config is returned unchanged.
+pub fn with_unpinned_mac(document: &[u8]) -> Vec<u8> {
+    let command = json!([
+        "cloud-init-per",
+        "instance",
+        "unpin-mac",
+        "sh",
+        "-c",
+        UNPIN_MAC
+    ]);
     let changed = || {
         let text = text(document).ok().filter(|text| is_cloud_config(text))?;
-        let mut config = parse(&text)
-            .ok()
-            .filter(|config| !config.contains_key("updates"))?;
-        config.extend(parse(NETWORK_UPDATES).ok()?);
-        // Prefer appending: cloud-init reads YAML 1.1, so rewriting could change scalars such as 0644.
-        let appended = format!(
-            "{}\n{NETWORK_UPDATES}",
-            text.strip_suffix('\n').unwrap_or(&text)
-        );
-        if parse(&appended).is_ok_and(|read| read == config) {
-            return Some(appended.into_bytes());
+        let mut config = parse(&text).ok()?;
+        match config.entry("bootcmd").or_insert(Value::Null) {
+            Value::Array(commands) => commands.insert(0, command.clone()),
+            empty @ Value::Null => *empty = json!([command]),
+            _ => return None,
+        }
+        // Prefer editing the text: cloud-init reads YAML 1.1, so rewriting could change scalars such as 0644.
+        let key = "\nbootcmd:\n";
+        let (head, tail) = text
+            .split_once(key)
+            .unwrap_or((text.strip_suffix('\n').unwrap_or(&text), ""));
+        let indent = &tail[..tail.len() - tail.trim_start_matches(' ').len()];
+        let edited = format!("{head}{key}{indent}- {command}\n{tail}");
+        if parse(&edited).is_ok_and(|read| read == config) {
+            return Some(edited.into_bytes());
         }
         change(document, |old| *old = config).ok()
     };

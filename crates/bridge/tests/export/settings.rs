@@ -43,14 +43,10 @@ fn read_back(export: &Export) -> GuestClusterSpec {
 }
 
 #[test]
-fn machines_survive_a_new_mac_and_a_slow_api_server() {
+fn machines_unpin_their_mac_and_wait_for_a_slow_api_server() {
     let mut export = export(&full());
-    let network = file(
-        &mut export,
-        "/etc/cloud/cloud.cfg.d/90-guestcluster-network.cfg",
-    );
-    let setting: Value = serde_saphyr::from_str(network["content"].as_str().unwrap()).unwrap();
-    assert_eq!(setting["updates"]["network"]["when"][1], "boot");
+    let first = control_plane(&mut export)["preKubeadmCommands"][0].to_string();
+    assert!(first.contains("macaddress"), "{first}");
     assert_eq!(
         control_plane(&mut export)["initConfiguration"]["timeouts"]["kubernetesAPICallSeconds"],
         300

@@ -1,6 +1,10 @@
 //! The user-data Secret: shared, lost, and restored by CAPK.
 
-use guestcluster_bridge::serve::user_data::{Content, scrubbed, with_network_updates};
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use guestcluster_bridge::serve::user_data::{Content, scrubbed, with_unpinned_mac};
 use guestcluster_bridge::serve::{Dialect, Refusal, UserData};
 use serde_json::{Value, json};
 
@@ -131,7 +135,7 @@ fn data_that_capk_restored_is_scrubbed_again() {
     let mut world = World::settled(Dialect::V1Beta1, 1, 0);
     secret(&mut world, "c-cp-1").content = Some(Content::of(restored));
     assert_eq!(kinds(&world.step()), ["ScrubUserData"]);
-    let left = scrubbed(&with_network_updates(restored)).unwrap();
+    let left = scrubbed(&with_unpinned_mac(restored)).unwrap();
     secret(&mut world, "c-cp-1").content = Some(Content::of(&left));
     assert_eq!(world.step(), []);
 }
@@ -140,34 +144,69 @@ fn parsed(document: &[u8]) -> Value {
     serde_saphyr::from_str(std::str::from_utf8(document).unwrap()).unwrap()
 }
 
+/// The netplan file is what cloud-init 22.4 writes without network data.
 #[test]
-fn cloud_init_configures_the_network_on_every_boot() {
-    let updates = json!({ "network": { "when": ["boot-new-instance", "boot"] } });
+fn the_boot_command_unpins_only_the_fallback_configuration() {
+    let by_name = "network:\n    ethernets:\n        enp1s0:\n            dhcp4: true\n";
+    let by_mac = format!(
+        "{by_name}            match:\n                macaddress: 02:00:00:00:00:01\n            set-name: enp1s0\n"
+    );
+    let root = Path::new(env!("CARGO_TARGET_TMPDIR")).join("unpin-mac");
+    for directory in ["etc/netplan", "var/log"] {
+        fs::create_dir_all(root.join(directory)).unwrap();
+    }
+    let config = parsed(&with_unpinned_mac(b"#cloud-config\nruncmd: []\n"));
+    let relative = config["bootcmd"][0][5].as_str().unwrap().replace(" /", " ");
+    for (source, expected) in [("fallback", by_name), ("ds", &by_mac)] {
+        let netplan = root.join("etc/netplan/50-cloud-init.yaml");
+        fs::write(&netplan, &by_mac).unwrap();
+        let log = format!("Applying network configuration from {source} bringup=False");
+        fs::write(root.join("var/log/cloud-init.log"), log).unwrap();
+        let run = Command::new("sh")
+            .args(["-c", &relative])
+            .current_dir(&root)
+            .status();
+        assert!(run.unwrap().success());
+        assert_eq!(fs::read_to_string(netplan).unwrap(), expected);
+    }
+}
+
+#[test]
+fn the_boot_command_is_the_only_change() {
     for document in [
         "## template: jinja\n#cloud-config\nruncmd: [a]\n",
+        "#cloud-config\nbootcmd: [a]\n",
+        "#cloud-config\nbootcmd:\n  - a\nruncmd: [b]\n",
         "#cloud-config\n{\"runcmd\": [\"a\"]}",
         "#cloud-config\nfinal_message: |+\n  kept\n\n",
         "#cloud-config\nfinal_message: |\n  no newline",
         "#cloud-config\n  runcmd: [a]\n...\n",
     ] {
         let mut expected = parsed(document.as_bytes());
-        expected["updates"] = updates.clone();
-        let changed = with_network_updates(document.as_bytes());
-        assert_eq!(parsed(&changed), expected, "{document}");
-        assert_eq!(parsed(&scrubbed(&changed).unwrap())["updates"], updates);
+        expected
+            .as_object_mut()
+            .unwrap()
+            .entry("bootcmd")
+            .or_insert(json!([]));
+        let mut changed = parsed(&with_unpinned_mac(document.as_bytes()));
+        assert_eq!(
+            changed["bootcmd"].as_array_mut().unwrap().remove(0)[2],
+            "unpin-mac"
+        );
+        assert_eq!(changed, expected, "{document}");
     }
 }
 
 #[test]
-fn network_updates_leave_the_authors_text_alone() {
+fn the_boot_command_leaves_the_authors_text_alone() {
     let octal = b"#cloud-config\nwrite_files:\n- {path: /a, permissions: 0644} # comment\n";
-    assert!(with_network_updates(octal).starts_with(octal));
+    assert!(with_unpinned_mac(octal).starts_with(octal));
     for document in [
-        &b"#cloud-config\nupdates: {network: {when: [hotplug]}}\n"[..],
+        &b"#cloud-config\nbootcmd: not a list\n"[..],
         b"## template: jinja\n#cloud-config\n{% if a %}\nruncmd: [a]\n{% endif %}\n",
         b"version: v1alpha1\n",
         &[0xff],
     ] {
-        assert_eq!(with_network_updates(document), document);
+        assert_eq!(with_unpinned_mac(document), document);
     }
 }

@@ -72,7 +72,7 @@ impl Context {
         (bootstrap, ssh_keys): (&str, Option<&str>),
     ) -> Result<(Value, SecretData), Error> {
         let data = self.secrets.read(&key.namespace, bootstrap).await?;
-        let document = user_data::with_network_updates(entry(&data, (bootstrap, BOOTSTRAP))?);
+        let document = user_data::with_unpinned_mac(entry(&data, (bootstrap, BOOTSTRAP))?);
         let document = match ssh_keys {
             None => document,
             Some(name) => {

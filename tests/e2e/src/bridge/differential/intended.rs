@@ -61,7 +61,7 @@ pub(super) const INTENDED: &[Intended] = &[
     differs("Secret", "", KEYS),
     differs(
         "Secret",
-        "data.userdata.updates",
+        "data.userdata.bootcmd",
         "the network comes up after a restart with a new MAC",
     ),
     differs(
