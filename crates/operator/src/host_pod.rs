@@ -266,6 +266,14 @@ mod tests {
     }
 
     #[test]
+    fn an_importer_pod_belongs_to_no_machine() {
+        let labels = json!({ labels::MACHINE: "a-cp-1", "app": "containerized-data-importer" });
+        let mut pod = serde_json::from_value(json!({ "metadata": { "labels": labels } })).unwrap();
+        slim_pod(&mut pod);
+        assert_eq!(pod.metadata.labels, None);
+    }
+
+    #[test]
     fn an_amount_that_cannot_be_read_is_an_error_and_not_nothing() {
         let spec = json!({ "containers": [{ "name": "c", "resources": requests("much", "1") }] });
         let object = json!({ "metadata": {}, "spec": spec });

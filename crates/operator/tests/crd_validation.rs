@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use guestcluster_api::GuestCluster;
 use guestcluster_real::{Server, tools};
+use guestcluster_shell::apply::Writer;
 use kube::api::{Patch, PatchParams, PostParams};
 use kube::{Api, CustomResourceExt};
 use serde_json::{Value, json};
@@ -36,8 +37,10 @@ async fn apply(
     fields
         .entry("image")
         .or_insert(json!({ "pvc": { "name": "image" } }));
-    let object =
-        json!({ "apiVersion": "guestcluster.dev/v1alpha1", "kind": "GuestCluster", "spec": spec });
+    let object = json!({
+        "apiVersion": "guestcluster.dev/v1alpha1", "kind": "GuestCluster",
+        "metadata": { "name": name }, "spec": spec,
+    });
     let params = PatchParams::apply("test").validation_strict();
     api.patch(name, &params, &Patch::Apply(object))
         .await
@@ -153,4 +156,21 @@ async fn usual_spellings_are_accepted_and_mistakes_are_explained() {
                 .contains("immutable")
         );
     }
+}
+
+/// An older CDI would otherwise drop an image's checksum in the same way.
+#[tokio::test]
+#[ignore = "needs tools"]
+async fn a_strict_create_fails_on_a_field_that_the_crd_lacks() {
+    let server = Server::start(&tools(), Path::new(env!("CARGO_TARGET_TMPDIR"))).await;
+    let api = install(&server).await;
+    let mut object = json!(GuestCluster::new(
+        "new",
+        api.get("plain").await.unwrap().spec
+    ));
+    object["spec"]["checksum"] = json!("a");
+    let writer = Writer::new("test", Duration::from_secs(60));
+    let error = writer.strict().create(&api, &object).await.unwrap_err();
+    assert!(error.to_string().contains("unknown field"), "{error}");
+    writer.create(&api, &object).await.unwrap();
 }

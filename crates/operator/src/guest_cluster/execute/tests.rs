@@ -391,3 +391,24 @@ async fn a_stray_policy_goes_once_its_maker_is_certainly_gone(
     let deletes = (Method::DELETE, POLICY.to_owned());
     assert_eq!(asked.lock().unwrap().contains(&deletes), goes);
 }
+
+#[tokio::test]
+async fn a_rejected_image_is_remembered_and_does_not_stop_the_plan() {
+    let (client, asked) = client(|method| match *method {
+        Method::POST => failure(StatusCode::UNPROCESSABLE_ENTITY, "Invalid"),
+        _ => failure(StatusCode::NOT_FOUND, "NotFound"),
+    });
+    let wanted = Wanted::parse(&cluster(), &Settings::default()).unwrap();
+    let image = Action::Create(guestcluster_planner::render::golden(&wanted));
+    let actions = vec![image.clone(), image, delete()];
+    let (_, memory, outcome) = execute(&context(&client, Leader::Alone), actions).await;
+    outcome.unwrap();
+    assert!(memory.rejected_images.contains_key("image"));
+    let methods: Vec<_> = asked
+        .lock()
+        .unwrap()
+        .iter()
+        .map(|(method, _)| method.clone())
+        .collect();
+    assert_eq!(methods, [Method::POST, Method::DELETE]);
+}

@@ -1,5 +1,6 @@
 //! The infrastructure cluster, as one guest's plan sees it.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -73,7 +74,7 @@ fn default_class<K: Resource>(classes: &[Arc<K>]) -> Option<String> {
             .filter(|class| is_true(class.annotations(), annotation));
         Some(
             defaults
-                .max_by_key(|class| class.creation_timestamp())?
+                .min_by_key(|class| (Reverse(class.creation_timestamp()), class.name_any()))?
                 .name_any(),
         )
     })
