@@ -12,6 +12,7 @@ use crate::{build, process};
 
 /// Runs groups of end-to-end scenarios on the local infrastructure, which is brought up if it is not
 /// and stays up. Ends with `N passed, N failed, N skipped`. Needs root.
+#[expect(clippy::struct_excessive_bools, reason = "command-line flags")]
 #[derive(Args)]
 pub struct Options {
     /// Groups (`guest`), or single scenarios as GROUP/SCENARIO; all if none is named.
@@ -34,6 +35,9 @@ pub struct Options {
     /// Reuse a group's dedicated infrastructure (INFRA-own) and leave it up, for debugging.
     #[arg(long)]
     keep: bool,
+    /// Run the VMs of group `vm` with KVM instead of software emulation.
+    #[arg(long, conflicts_with = "kubeconfig")]
+    kvm: bool,
 }
 
 /// Runs the verb.
@@ -56,6 +60,7 @@ pub fn run(project: &Project, options: &Options) -> Result<ExitCode> {
         command.arg("--full");
     }
     command.args(options.keep.then_some("--keep"));
+    command.args(options.kvm.then_some("--kvm"));
     let status = command.status()?;
     Ok(if status.success() {
         ExitCode::SUCCESS

@@ -9,8 +9,9 @@ root=$scratch/root raw=$scratch/disk.raw
 # Partition offsets in MiB. The root partition is last so that it can grow.
 esp_start=1 root_start=32
 
-cp --archive --reflink=auto "$os" "$root"
-cp --recursive --no-preserve=mode "$here/root/." "$root"
+# Hard links into the cache: the steps below must replace files, never write into them.
+cp --archive --link "$os" "$root"
+cp --recursive --remove-destination --no-preserve=mode "$here/root/." "$root"
 for file in hosts crictl.yaml systemd/system/containerd.service systemd/system/kubelet.service.d/10-kubeadm.conf; do
 	install -D -m 644 "$here/../node-image/root/etc/$file" "$root/etc/$file"
 done

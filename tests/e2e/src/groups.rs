@@ -30,6 +30,10 @@ pub fn all() -> Vec<Group> {
             .timeout(25),
         Group::new("moves", crate::layers::moving, 8),
         Group::new("truth", crate::truth::scenarios, 4),
+        Group::new("vm", crate::vm::scenarios, 20)
+            .rig(crate::vm::rig)
+            .prepare(crate::vm::prepare)
+            .timeout(25),
         Group::new("bridge", crate::bridge::scenarios, 13)
             .split_at("a_guest_is_repaired_drained_and_upgraded", 19)
             .split_at("a_guest_has_names_keys_and_an_endpoint_of_its_own", 17)

@@ -22,4 +22,5 @@ pub mod smoke;
 pub mod stage;
 pub mod suite;
 pub mod truth;
+pub mod vm;
 pub mod wait;

@@ -9,6 +9,7 @@ use anyhow::Context as _;
 use clap::Parser;
 use guestcluster_e2e::stage::{Place, Stage};
 use guestcluster_e2e::suite::{self, Group, Outcome};
+use guestcluster_infra::machine::Accelerator;
 use guestcluster_infra::progress::Progress;
 use guestcluster_infra::up::{Infra, UpOptions, down, up};
 
@@ -45,6 +46,9 @@ struct Arguments {
     /// Reuse a group's dedicated infrastructure (INFRA-own) and leave it up, for debugging.
     #[arg(long)]
     keep: bool,
+    /// Run the VMs of group `vm` with KVM instead of software emulation.
+    #[arg(long, conflicts_with = "kubeconfig")]
+    kvm: bool,
     /// The infrastructure whose network namespace this process is in, and the group to run there.
     #[arg(long, hide = true, num_args = 2)]
     inside: Vec<String>,
@@ -109,7 +113,13 @@ async fn run_locally(
     shared: &UpOptions,
 ) -> anyhow::Result<Outcome> {
     group.build(&arguments.project, &Progress::detect())?;
-    match group.dedicated(shared) {
+    let mut dedicated = group.dedicated(shared);
+    if arguments.kvm
+        && let Some(options) = &mut dedicated
+    {
+        options.qemu = options.qemu.and(Some(Accelerator::Kvm));
+    }
+    match dedicated {
         None => enter(group, shared).await,
         Some(options) if arguments.keep => enter(group, &options).await,
         Some(options) => {

@@ -1,0 +1,177 @@
+//! Group `vm`: a one-machine guest in QEMU, with a real kernel, disks, DHCP and stock cloud-init.
+//!
+//! Durations are printed, not asserted.
+
+mod lifecycle;
+mod node;
+mod workload;
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result};
+use guestcluster_infra::host_packages::{self, Evidence, package};
+use guestcluster_infra::machine::Accelerator;
+use guestcluster_infra::progress::Progress;
+use guestcluster_infra::up::UpOptions;
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{Api, LogParams};
+use serde_json::{Value, json};
+
+use crate::cluster::{Cluster, merge};
+use crate::scenario;
+use crate::stage::Stage;
+use crate::suite::Scenario;
+use crate::wait::until;
+
+/// Timeout of one step under software emulation.
+const STEP_TIMEOUT: Duration = Duration::from_secs(900);
+/// Frequent polling would take CPU time from the emulator.
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
+
+/// The scenarios, in order.
+pub fn scenarios() -> Vec<Scenario> {
+    vec![
+        scenario!(lifecycle::a_guest_becomes_ready, faults, foundation),
+        scenario!(
+            workload::a_pod_runs_and_resolves_a_service,
+            faults,
+            foundation
+        ),
+        scenario!(node::disks_match_the_spec, faults),
+        scenario!(node::cloud_init_applies_ssh_keys_ntp_and_cas, faults),
+        scenario!(node::dhcp_search_domains_do_not_reach_pods, faults),
+        scenario!(node::cloud_init_keeps_no_private_keys, faults),
+        scenario!(lifecycle::data_survives_a_new_mac_and_ip, faults),
+        scenario!(lifecycle::deletion_stops_qemu, faults),
+        scenario!(node::efi_boots_with_masquerade_and_multiqueue, faults, long),
+    ]
+}
+
+/// Adds the QEMU back end to the group's infrastructure.
+pub fn rig(options: &mut UpOptions) {
+    options.qemu = Some(Accelerator::default());
+}
+
+/// Installs the SSH client.
+pub fn prepare(_project: &Path, progress: &Progress) -> Result<()> {
+    host_packages::install(
+        &[package("openssh-client", Evidence::Program("ssh"))],
+        progress,
+    )
+}
+
+/// A guest and its only machine.
+struct Vm<'a> {
+    cluster: Cluster<'a>,
+    machine: String,
+    /// When the scenario started.
+    started: Instant,
+}
+
+impl<'a> Vm<'a> {
+    /// The guest that most scenarios share.
+    fn lab(stage: &'a Stage) -> Self {
+        Self::new(stage, "lab")
+    }
+
+    fn new(stage: &'a Stage, name: &'a str) -> Self {
+        Self {
+            cluster: Cluster::new(stage, "tenant-vm", name),
+            machine: format!("{name}-cp-1"),
+            started: Instant::now(),
+        }
+    }
+
+    async fn apply(&self, extra: &Value) -> Result<()> {
+        let image = self.cluster.stage.infra()?.options().vm_image.as_ref();
+        let image = image.context("the infrastructure has no QEMU back end")?;
+        // Under emulation these components miss their lease renewals and exit.
+        let no_election = json!({ "extraArgs": { "leader-elect": "false" } });
+        let mut spec = json!({
+            "version": image.kubernetes,
+            "image": { "registry": image.reference },
+            "profile": "Lab",
+            "topology": "Converged",
+            "workers": [],
+            "controlPlane": {
+                "replicas": 1,
+                "machine": { "cpu": 2, "memory": "4Gi" },
+                "controllerManager": no_election,
+                "scheduler": no_election,
+            },
+        });
+        merge(&mut spec, extra);
+        self.cluster.apply(0, &spec).await
+    }
+
+    /// Runs a script through the guest agent, which needs no network.
+    async fn shell(&self, script: &str) -> Result<String> {
+        let target = self.cluster.target(&self.machine);
+        let output = self
+            .cluster
+            .stage
+            .on_console(target, &["sh", "-ec", script])
+            .await?;
+        Ok(output.trim().to_owned())
+    }
+
+    /// Fails unless `script` prints exactly `expected`.
+    async fn prints(&self, script: &str, expected: &str) -> Result<()> {
+        let output = self.shell(script).await?;
+        anyhow::ensure!(
+            output == expected,
+            "`{script}` printed {output:?}, expected {expected:?}"
+        );
+        Ok(())
+    }
+
+    /// Polls until `check` succeeds, then prints the time since the scenario started.
+    async fn wait<T, F>(&self, what: &str, check: impl Fn() -> F) -> Result<T>
+    where
+        F: Future<Output = Result<T>>,
+    {
+        let value = until(what, STEP_TIMEOUT, || async {
+            let result = check().await;
+            if result.is_err() {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+            result.map(Some)
+        })
+        .await?;
+        println!("  {:>4} s  {what}", self.started.elapsed().as_secs());
+        Ok(value)
+    }
+
+    /// The name and IP of the current launcher Pod.
+    async fn launcher(&self) -> Result<(String, String)> {
+        let pod = self.cluster.launchers().await?.remove(&self.machine);
+        pod.and_then(|pod| pod.metadata.name.zip(pod.status?.pod_ip))
+            .with_context(|| format!("{} has no running launcher Pod", self.machine))
+    }
+
+    /// Waits for `text` in the launcher Pod's console log. Fails early if the bootstrap fails.
+    async fn wait_for_console(&self, text: &str) -> Result<()> {
+        let pods = Api::<Pod>::namespaced(self.cluster.stage.client(), self.cluster.namespace);
+        let params = LogParams {
+            container: Some("guest-console-log".to_owned()),
+            ..Default::default()
+        };
+        let tail = |log: &str| {
+            let lines: Vec<_> = log.lines().collect();
+            lines[lines.len().saturating_sub(50)..].join("\n")
+        };
+        let check = || async {
+            let log = pods.logs(&self.launcher().await?.0, &params).await?;
+            anyhow::ensure!(
+                log.contains(text) || log.contains("bootstrap failed"),
+                "the console ends with:\n{}",
+                tail(&log)
+            );
+            Ok(log)
+        };
+        let log = self.wait(text, check).await?;
+        anyhow::ensure!(log.contains(text), "bootstrap failed:\n{}", tail(&log));
+        Ok(())
+    }
+}

@@ -1,0 +1,154 @@
+//! Machine and node settings that namespace machines cannot show.
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+use guestcluster_infra::addresses::ROUTER;
+use guestcluster_infra::network::{INSIDE, tap};
+use serde_json::{Value, json};
+
+use super::{Vm, workload};
+use crate::stage::Stage;
+
+pub(super) const DATA_DISK: &str = "/dev/disk/by-id/virtio-data";
+
+/// Debian's networkd ignores search domains from DHCP. This makes it use them, as many other images do.
+const USE_DHCP_DOMAINS: &str = r"for file in /run/systemd/network/*.network; do
+  mkdir -p /etc${file#/run}.d
+  printf '[DHCPv4]\nUseDomains=yes\n' > /etc${file#/run}.d/domains.conf
+done
+systemctl restart systemd-networkd
+timeout 120 sh -c 'until grep -q svc /etc/resolv.conf; do sleep 1; done'";
+
+/// The part of the shared guest's spec that this module checks.
+pub(super) async fn settings(stage: &Stage) -> Result<Value> {
+    let key = ssh_key(stage)?;
+    if !Path::new(&key).exists() {
+        let arguments = ["-q", "-t", "ed25519", "-N", "", "-C", "e2e", "-f", &key];
+        stage.run(Path::new("ssh-keygen"), &arguments, "").await?;
+    }
+    let ca = stage.infra()?.run_dir().pki().join("ca.crt");
+    Ok(json!({
+        "controlPlane": { "machine": {
+            "rootDisk": { "size": "30Gi" },
+            "etcdDisk": { "size": "8Gi" },
+            "dataDisks": [{ "name": "data", "size": "3Gi" }],
+        } },
+        "node": {
+            "sshAuthorizedKeys": [fs::read_to_string(format!("{key}.pub"))?],
+            "preKubeadmCommands": [USE_DHCP_DOMAINS],
+            "ntpServers": [ROUTER],
+            "trustedCAs": [fs::read_to_string(ca)?],
+        },
+    }))
+}
+
+fn ssh_key(stage: &Stage) -> Result<String> {
+    Ok(stage
+        .infra()?
+        .run_dir()
+        .pki()
+        .join("ssh")
+        .display()
+        .to_string())
+}
+
+/// The root file system grows to its PVC, etcd is on its own disk, and the data disk is blank.
+pub async fn disks_match_the_spec(stage: &Stage) -> Result<()> {
+    let vm = Vm::lab(stage);
+    let root: u64 = vm.shell("findmnt -bno SIZE /").await?.parse()?;
+    ensure!(root > 28 << 30, "the root file system has {root} bytes");
+    vm.prints(
+        "lsblk -no SERIAL $(findmnt -no SOURCE -T /var/lib/etcd/member)",
+        "etcd",
+    )
+    .await?;
+    let data: u64 = vm
+        .shell(&format!("lsblk -bno SIZE {DATA_DISK}"))
+        .await?
+        .parse()?;
+    ensure!(data >> 30 == 3, "the data disk has {data} bytes");
+    vm.prints(&format!("wipefs --no-act {DATA_DISK}"), "").await
+}
+
+/// The key logs in, timesyncd uses the server, and a certificate from the CA verifies.
+pub async fn cloud_init_applies_ssh_keys_ntp_and_cas(stage: &Stage) -> Result<()> {
+    let vm = Vm::lab(stage);
+    vm.prints("cloud-init status --wait | tail -n 1", "status: done")
+        .await?;
+    let (key, login) = (
+        ssh_key(stage)?,
+        format!("guestcluster@{}", vm.launcher().await?.1),
+    );
+    let arguments = [
+        "-Fnone",
+        "-oBatchMode=yes",
+        "-oIdentityAgent=none",
+        "-oStrictHostKeyChecking=no",
+        "-oUserKnownHostsFile=/dev/null",
+        "-i",
+        &key,
+        &login,
+        "sudo -n whoami",
+    ];
+    let user = stage.run(Path::new("ssh"), &arguments, "").await?;
+    ensure!(user.trim() == "root", "sudo over SSH ran as {user:?}");
+    vm.prints(
+        "timedatectl show-timesync --value -p ServerName",
+        &ROUTER.to_string(),
+    )
+    .await?;
+    // The trusted CA is the one that signed the infrastructure's API server certificate.
+    vm.shell(&format!(
+        "curl -sS --max-time 60 https://{ROUTER}:6443/livez"
+    ))
+    .await
+    .map(drop)
+}
+
+/// The VM takes MTU and search domains from DHCP. Its Pods must not search the infrastructure's namespace.
+pub async fn dhcp_search_domains_do_not_reach_pods(stage: &Stage) -> Result<()> {
+    let vm = Vm::lab(stage);
+    vm.prints("cat /sys/class/net/enp1s0/mtu", &tap::MTU.to_string())
+        .await?;
+    let domain = format!("{}.svc.cluster.local", vm.cluster.namespace);
+    let own = vm.shell("cat /run/systemd/resolve/resolv.conf").await?;
+    ensure!(
+        own.contains(&domain),
+        "the VM does not search {domain}: {own}"
+    );
+    let log = workload::wait_for_log(&vm).await?;
+    ensure!(
+        log.contains("search ") && !log.contains(&domain),
+        "the Pod's resolv.conf: {log}"
+    );
+    Ok(())
+}
+
+/// The CA keys of the user-data are gone from cloud-init's cache and logs.
+pub async fn cloud_init_keeps_no_private_keys(stage: &Stage) -> Result<()> {
+    let search =
+        "grep -rl 'PRIVATE KEY' /var/lib/cloud /run/cloud-init /var/log/cloud-init* || [ $? = 1 ]";
+    Vm::lab(stage).prints(search, "").await
+}
+
+/// A second machine shape, followed only up to the start of kubeadm.
+pub async fn efi_boots_with_masquerade_and_multiqueue(stage: &Stage) -> Result<()> {
+    let vm = Vm::new(stage, "efi");
+    vm.apply(&json!({
+        "controlPlane": { "machine": { "firmware": "EFI", "networkMultiqueue": true } },
+        "network": { "machine": { "binding": "Masquerade" } },
+    }))
+    .await?;
+    vm.wait_for_console("kubeadm init started").await?;
+    vm.prints("cat /sys/firmware/efi/fw_platform_size", "64")
+        .await?;
+    vm.prints("cd /sys/class/net/enp1s0/queues; echo rx-*", "rx-0 rx-1")
+        .await?;
+    let connect = format!(
+        "curl -ksS --max-time 60 -o /dev/null -w '%{{local_ip}}' https://{ROUTER}:6443/livez"
+    );
+    vm.prints(&connect, &INSIDE.to_string()).await?;
+    vm.cluster.delete().await
+}
