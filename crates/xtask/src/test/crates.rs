@@ -3,13 +3,15 @@
 //! libtest cannot skip a test at run time. A test with a prerequisite is therefore marked
 //! `#[ignore = "needs X"]`, and a second pass runs those whose X is available.
 
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::Result;
 use guestcluster_infra::cache::{Cache, KeyBuilder};
 use guestcluster_infra::progress::Progress;
-use guestcluster_infra::{host_packages, tools};
+use guestcluster_infra::{host_packages, node_image, tools};
 
 use crate::process;
 use crate::project::Project;
@@ -56,9 +58,38 @@ fn provide(need: &str, full: bool, tests: &mut Command) -> Result<bool> {
         }
         "root" => is_root,
         "machines" => is_root && full,
-        "cloud-init" => std::env::var_os("GUESTCLUSTER_CLOUD_INIT").is_some(),
+        "cloud-init" if is_root => {
+            let script = cloud_init(&progress)?;
+            tests.env("GUESTCLUSTER_CLOUD_INIT", &script);
+            // The host may lack a shared library of the image's Python.
+            process::quiet(Command::new(script).arg("--version")).is_ok()
+        }
         _ => false,
     })
+}
+
+/// A script that runs the node image's cloud-init. Installed on the host, the package would
+/// reconfigure the host at its next boot.
+fn cloud_init(progress: &Progress) -> Result<PathBuf> {
+    let image = node_image::ensure(tools::Release::Current, progress)?;
+    let node_image::ImageFormat::Layers(layers) = image.format else {
+        anyhow::bail!("the node image has no root directory");
+    };
+    let script = format!(
+        "#!/bin/sh\nPYTHONPATH='{0}/usr/lib/python3/dist-packages' \
+         exec '{0}/usr/bin/python3' -B '{0}/usr/bin/cloud-init' \"$@\"\n",
+        layers.base.display()
+    );
+    let key = KeyBuilder::default().input("script", &script).key();
+    let folder = Cache::open()?.ensure("cloud-init", &key, progress, |folder| {
+        let file = folder.join("cloud-init");
+        std::fs::write(&file, script)?;
+        Ok(std::fs::set_permissions(
+            file,
+            Permissions::from_mode(0o755),
+        )?)
+    })?;
+    Ok(folder.join("cloud-init"))
 }
 
 /// The kubeadm of an older minor, from conda-forge. Building each from source would take minutes.
