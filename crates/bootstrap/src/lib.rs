@@ -56,15 +56,16 @@ pub use version::Version;
 /// assigns a new one with every launcher Pod.
 ///
 /// Only netplan matches by pattern. cloud-init's other renderers take the key as the interface name,
-/// so the keys are the two names that the interface has on a q35 machine.
+/// so the keys are the two names that the interface has on a q35 machine. The driver excludes
+/// passed-through NICs.
 pub const NETWORK_DATA: &str = "\
 version: 2
 ethernets:
   enp1s0:
-    match: {name: 'en*'}
+    match: {name: 'en*', driver: virtio_net}
     dhcp4: true
   eth0:
-    match: {name: 'eth*'}
+    match: {name: 'eth*', driver: virtio_net}
     dhcp4: true
 ";
 

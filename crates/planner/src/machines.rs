@@ -111,8 +111,7 @@ pub struct MachineView<'a> {
     pub waits_for_host: bool,
     /// It cannot reach the guest's API, however well it is: nobody gets through at the endpoint.
     pub is_cut_off: bool,
-    /// The guest is not initialised, and this outdated machine has not begun its bootstrap. No rollout
-    /// would replace it, because a rollout needs a guest that answers.
+    /// It has not begun its bootstrap, and a replacement stands a better chance.
     pub never_started: bool,
 }
 
@@ -332,9 +331,6 @@ impl MachineView<'_> {
         if self.boot_failed() && !self.console.is_empty() {
             return Some(self.console_tail());
         }
-        if self.never_started {
-            return Some("the spec changed before it started".to_owned());
-        }
         let mut pending = self.disks.iter().filter(|(_, disk)| !disk.is_populated());
         let disk = pending.find_map(|(name, disk)| {
             Some(format!("DataVolume {name}: {}", disk.message.as_ref()?))
@@ -347,6 +343,9 @@ impl MachineView<'_> {
             .or_else(|| word.filter(|word| TROUBLE.contains(word)))
             .or_else(|| self.node.and_then(|node| node.trouble.as_deref()))
             .or_else(|| self.console.iter().find_map(|line| console::warning(line)))
+            .or(self
+                .never_started
+                .then_some("the spec changed before it started"))
             .map(str::to_owned)
     }
 

@@ -12,8 +12,8 @@ use super::schema::{OBJECT_NAME, is_default};
     .message("image needs exactly one source: write one of registry, http, pvc or dataSource"))]
 #[x_kube(validation = Rule::new("has(self.registry) || has(self.http) || !(has(self.pullSecret) || has(self.caConfigMap))")
     .message("pullSecret and caConfigMap apply only to a registry or http source: remove them"))]
-#[x_kube(validation = Rule::new("!has(self.pullMethod) || self.pullMethod == 'Pod' || (has(self.registry) && !has(self.caConfigMap))")
-    .message("pullMethod Node needs a registry source and uses the hosts' CAs: set registry and remove caConfigMap"))]
+#[x_kube(validation = Rule::new("!has(self.pullMethod) || self.pullMethod == 'Pod' || (has(self.registry) && !has(self.caConfigMap) && !has(self.pullSecret))")
+    .message("pullMethod Node needs a registry source and uses the hosts' credentials and CAs: set registry, and remove pullSecret and caConfigMap"))]
 #[serde(rename_all = "camelCase")]
 pub struct Image {
     /// A container disk in a registry, with tag or digest.
@@ -32,7 +32,8 @@ pub struct Image {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_source: Option<ImageDataSource>,
     /// Secret with the credentials for `registry` or `http`, in CDI's format: the keys `accessKeyId`
-    /// (user) and `secretKey` (password). Changing it replaces no machine.
+    /// (user) and `secretKey` (password). Anyone who can edit a GuestCluster can use any such Secret in
+    /// its namespace. Changing it replaces no machine.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), pattern(OBJECT_NAME))]
     pub pull_secret: Option<String>,

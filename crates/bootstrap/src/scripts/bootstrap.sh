@@ -96,9 +96,12 @@ done
 step='enabling the kubelet'
 systemctl enable kubelet.service
 
-# A kubelet must not be newer than the API server.
+# A kubelet must not be newer than the API server. From v1.34 on, etcd gets a flag that the etcd of
+# an older kubeadm does not know.
 installed=$(kubelet --version 2>/dev/null | cut -d ' ' -f 2)
-if [ -n "$(minor "$installed")" ] && [ "$(minor "$installed")" -gt "$(minor "$version")" ]; then
+has=$(minor "$installed")
+wants=$(minor "$version")
+if [ -n "$has" ] && [ $((has > wants || (has < 34 && wants >= 34))) -eq 1 ]; then
     step="the image contains Kubernetes $installed"
     exit 1
 fi

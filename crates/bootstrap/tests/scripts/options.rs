@@ -112,9 +112,10 @@ fn a_failed_command_stops_the_bootstrap_and_survives_later_console_output() {
 }
 
 #[test]
-fn only_an_image_of_a_newer_minor_fails() {
+fn only_an_image_that_cannot_work_fails() {
     for (installed, fails) in [
         ("v1.37.0", true),
+        ("v1.33.6", true),
         ("v1.36.9", false),
         ("v1.35.1", false),
         ("", false),

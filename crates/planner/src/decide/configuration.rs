@@ -3,7 +3,7 @@
 
 use guestcluster_api::names;
 
-use super::{Context, Draft, Flow, endpoint, rollout};
+use super::{Context, Draft, Flow, endpoint, minor_release, rollout};
 use crate::action::Action;
 use crate::machines::{MachineView, Phase};
 use crate::render;
@@ -39,8 +39,20 @@ pub(super) fn addons(context: &Context<'_>, draft: &mut Draft) -> Flow {
         return Flow::Next;
     };
     let is_new = |m: &&&MachineView<'_>| {
-        let version = m.node.map(|node| &node.kubelet_version);
-        m.phase() == Phase::Ready && version == Some(&wanted.version) && !m.adopted
+        let runs_it = m.node.is_some_and(|node| {
+            // The image's kubelet may be of another patch than the API server beside it.
+            let is_current = || {
+                wanted.pool(&m.pool).is_some_and(|pool| {
+                    m.vm.is_some_and(|vm| {
+                        vm.template_hash == Some(render::template_hash(wanted, pool))
+                    })
+                })
+            };
+            let version = &node.kubelet_version;
+            *version == wanted.version
+                || (minor_release(version) == minor_release(&wanted.version) && is_current())
+        });
+        m.phase() == Phase::Ready && runs_it && !m.adopted
     };
     let machines = rollout::counted(context, names::CONTROL_PLANE_POOL);
     let new = machines.iter().filter(is_new).count();

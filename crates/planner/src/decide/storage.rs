@@ -27,7 +27,11 @@ pub(super) fn images(context: &Context<'_>, draft: &mut Draft) -> Flow {
         }
     }
     // A clone in progress needs its source, whatever the spec says by now.
-    if context.initialised() && seen.disks.values().all(Disk::is_populated) {
+    // A running guest also keeps its old image until the new one is imported.
+    let is_pending = |disk: &Disk| {
+        !disk.is_populated() && (disk.meta.machine.is_some() || context.initialised())
+    };
+    if !seen.disks.values().any(is_pending) {
         delete_stale_images(context, draft);
     }
     Flow::Next
@@ -40,23 +44,17 @@ pub(super) fn delete_stale_images(context: &Context<'_>, draft: &mut Draft) {
     }
 }
 
-/// The PVC to clone for a pool. A pool that the first release created keeps its golden image, because
-/// the source may no longer be there for another import.
+/// The PVC to clone for a pool. A running guest falls back on the common golden image, which is all
+/// that the first release imported: the source may no longer be there for another import.
 fn clone_source(context: &Context<'_>, pool: &Pool) -> String {
-    let (wanted, disks) = (context.wanted, &context.seen.disks);
-    let own = render::golden_name_for(wanted, pool);
-    if disks.contains_key(&own) {
+    let is_populated = |name: &String| context.seen.disks.get(name).is_some_and(Disk::is_populated);
+    let own = render::golden_name_for(context.wanted, pool);
+    if is_populated(&own) || !context.initialised() {
         return own;
     }
-    let (legacy, hash) = (
-        render::golden_name(wanted),
-        render::template_hash(wanted, pool),
-    );
-    let is_current =
-        |disk: &Disk| disk.is_populated() && disk.template_hash.as_ref() == Some(&hash);
-    let is_in_use =
-        disks.get(&legacy).is_some_and(Disk::is_populated) && disks.values().any(is_current);
-    if is_in_use { legacy } else { own }
+    Some(render::golden_name(context.wanted))
+        .filter(is_populated)
+        .unwrap_or(own)
 }
 
 /// The CDI release, if it would import `image.http` without verifying it.

@@ -16,6 +16,7 @@ use crate::{home, render};
 
 /// An outdated VM that is silent for this long probably cannot boot its image.
 const SILENT_BOOT_TIMEOUT: SignedDuration = SignedDuration::from_mins(5);
+const UNSCHEDULABLE_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
 
 /// All machines of the cluster, by name. An object tells its machine by label, never by name.
 pub fn machines<'a>(
@@ -54,6 +55,10 @@ fn has_begun(seen: &Observed, previous: &GuestClusterStatus) -> bool {
     let joined = |secret: &Secret| secret.scrubbed && leads(&secret.meta);
     let adopted = |vm: &Vm| vm.meta.adopted && leads(&vm.meta);
     previous.initialised || seen.secrets.values().any(joined) || seen.vms.values().any(adopted)
+}
+
+fn has_run(machine: &MachineView<'_>) -> bool {
+    machine.host().is_some() || machine.previous.is_some_and(|p| p.boot_instance.is_some())
 }
 
 /// What a view is put together from.
@@ -116,20 +121,38 @@ impl<'a> Facts<'_, 'a> {
             is_cut_off: !control_plane && seen.is_endpoint_dark(),
             never_started: false,
         };
-        view.never_started = !self.begun && self.is_outdated_and_stuck(&view);
+        view.never_started =
+            (!self.begun && self.is_outdated_and_stuck(&view)) || self.is_stranded(&view);
         Some(view)
     }
 
+    /// Its volumes were bound to a host that then filled up, and another host has room.
+    fn is_stranded(&self, machine: &MachineView<'_>) -> bool {
+        let pending = machine.instance.filter(|vmi| vmi.unschedulable.is_some());
+        let since = pending.and_then(|vmi| vmi.meta.created);
+        let is_pinned = |(name, disk): &(&str, &Disk)| {
+            let volume = self
+                .seen
+                .volumes
+                .as_ref()
+                .and_then(|volumes| volumes.get(*name));
+            disk.is_populated() && volume.is_some_and(|volume| volume.reach.is_some())
+        };
+        since.is_some_and(|since| self.now.duration_since(since) > UNSCHEDULABLE_TIMEOUT)
+            && !has_run(machine)
+            && !machine.waits_for_host
+            && machine.disks.iter().any(is_pinned)
+    }
+
+    /// No rollout replaces such a machine before the guest is initialised.
     fn is_outdated_and_stuck(&self, machine: &MachineView<'_>) -> bool {
         let (Some(vm), Some(pool)) = (machine.vm, self.wanted.pool(&machine.pool)) else {
             return false;
         };
-        let has_run =
-            machine.host().is_some() || machine.previous.is_some_and(|p| p.boot_instance.is_some());
         let is_silent =
             machine.boot_age > SILENT_BOOT_TIMEOUT && machine.boot() == Boot::Silent && !vm.ready;
         let is_outdated = |hash: &String| *hash != render::template_hash(self.wanted, pool);
-        (!has_run || is_silent) && vm.template_hash.as_ref().is_some_and(is_outdated)
+        (!has_run(machine) || is_silent) && vm.template_hash.as_ref().is_some_and(is_outdated)
     }
 
     fn disks(&self, machine: &str) -> Vec<(&'a str, &'a Disk)> {

@@ -1,7 +1,9 @@
 //! Behaviour of real storage, networks and KubeVirt releases that the operator must allow for.
 
 use guestcluster_planner::Action;
+use guestcluster_planner::observed::{Instance, Probe, Reach, Volume};
 use guestcluster_testkit::{Fault, World};
+use k8s_openapi::jiff::SignedDuration;
 use serde_json::{Value, json};
 
 use super::spec::{assert_has, condition, guest, merge, objects, run};
@@ -205,7 +207,7 @@ fn a_newer_image_stalls_the_guest_until_the_spec_changes() {
 fn an_older_image_is_a_warning() {
     let world = calm(prod().build());
     let mut seen = world.observe();
-    if let guestcluster_planner::observed::Probe::Known(guest) = &mut seen.guest {
+    if let Probe::Known(guest) = &mut seen.guest {
         guest
             .nodes
             .get_mut("prod-general-1")
@@ -251,4 +253,65 @@ fn flannels_image_is_changed_in_place() {
             .count(),
         2
     );
+}
+
+#[test]
+fn a_new_machine_pinned_to_a_full_host_is_given_up() {
+    let mut world = machine(&json!({}));
+    until(&mut world, |world| !world.observe().vms.is_empty());
+    for (minutes, reach, phase) in [
+        (11, Some(Reach::default()), "Failed"),
+        (9, Some(Reach::default()), "Creating"),
+        (11, None, "Creating"),
+    ] {
+        let mut seen = world.observe();
+        let mut vmi = Instance {
+            unschedulable: Some("volume node affinity conflict".to_owned()),
+            ..Instance::default()
+        };
+        vmi.meta.created = Some(world.now() - SignedDuration::from_mins(minutes));
+        seen.instances.insert("prod-cp-1".to_owned(), vmi);
+        seen.disks.get_mut("prod-cp-1-root").unwrap().phase = Some("Succeeded".to_owned());
+        seen.volumes = Some(
+            [(
+                "prod-cp-1-root".to_owned(),
+                Volume {
+                    reach,
+                    ..Volume::default()
+                },
+            )]
+            .into(),
+        );
+        assert_eq!(
+            world.consider_seeing(&seen).1.control_plane.machines[0].phase,
+            phase
+        );
+    }
+}
+
+#[test]
+fn workers_that_never_started_do_not_block_a_rollout_without_surge() {
+    let mut world = calm(guest(&json!({})));
+    world.set(Fault::ClonesHang, true);
+    for cpu in [4, 2] {
+        let rollout = json!({ "maxSurge": 0, "maxUnavailable": 1 });
+        let pool =
+            json!({ "name": "a", "replicas": 2, "rollout": rollout, "machine": { "cpu": cpu } });
+        world.edit(|guest| merge(guest, &json!({ "workers": [pool] })));
+        assert_eq!(run(&mut world, "VirtualMachine").len(), 2);
+    }
+}
+
+#[test]
+fn addons_follow_a_control_plane_whose_kubelet_is_an_older_patch() {
+    let world = calm(prod().build());
+    let mut seen = world.observe();
+    if let Probe::Known(guest) = &mut seen.guest {
+        guest.addons = None;
+        guest.nodes.get_mut("prod-cp-1").unwrap().kubelet_version = "v1.36.0".to_owned();
+    }
+    assert!(matches!(
+        world.consider_seeing(&seen).0.actions[..],
+        [Action::UpgradeAddons { .. }]
+    ));
 }

@@ -23,7 +23,7 @@ fn pool(key: &str, value: &Value) -> Value {
 #[rstest]
 #[case(pool("machine", &json!({ "cpu": "4", "dedicatedCPU": true, "firmware": "BIOS", "dataDisks": [] })), [false, false])]
 #[case(json!({ "node": { "kubelet": {} }, "controlPlane": { "encryptionAtRest": false } }), [false, false])]
-#[case(json!({ "image": { "pullSecret": "a", "pullMethod": "Node" } }), [false, false])]
+#[case(json!({ "image": { "pullSecret": "a", "caConfigMap": "b" } }), [false, false])]
 #[case(json!({ "node": { "ntpServers": ["a"] } }), [true, true])]
 #[case(pool("node", &json!({ "kubelet": { "maxPods": 50 } })), [false, true])]
 #[case(pool("machine", &json!({ "dedicatedCPU": false })), [false, true])]

@@ -302,7 +302,10 @@ fn of_pool<'c, 'a>(
         let left = machines.iter().filter(serves).count() - usize::from(serves(&&m));
         // Of machines that do not serve none is missed, once one that is as wanted does.
         let is_cured = machines.iter().filter(serves).any(|m| !outdated(m));
-        left >= target.replicas.saturating_sub(target.max_unavailable) || is_cured && !serves(&&m)
+        let never_joined = m.phase() == Phase::Creating;
+        never_joined
+            || left >= target.replicas.saturating_sub(target.max_unavailable)
+            || is_cured && !serves(&&m)
     };
     let ok =
         why == Departure::Surplus || pool.role == Role::ControlPlane || stays_available(machine);
