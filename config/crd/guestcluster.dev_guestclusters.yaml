@@ -885,7 +885,7 @@ spec:
                     - Node
                     type: string
                   pullSecret:
-                    description: "Secret with the credentials for `registry` or `http`, in CDI's format: the keys `accessKeyId`\n(user) and `secretKey` (password). Changing it replaces no machine."
+                    description: "Secret with the credentials for `registry` or `http`, in CDI's format: the keys `accessKeyId`\n(user) and `secretKey` (password). Anyone who can edit a GuestCluster can use any such Secret in\nits namespace. Changing it replaces no machine."
                     maxLength: 253
                     minLength: 1
                     nullable: true
@@ -925,8 +925,8 @@ spec:
                   rule: "[has(self.registry), has(self.pvc), has(self.http), has(self.dataSource)].filter(x, x).size() == 1"
                 - message: "pullSecret and caConfigMap apply only to a registry or http source: remove them"
                   rule: has(self.registry) || has(self.http) || !(has(self.pullSecret) || has(self.caConfigMap))
-                - message: "pullMethod Node needs a registry source and uses the hosts' CAs: set registry and remove caConfigMap"
-                  rule: "!has(self.pullMethod) || self.pullMethod == 'Pod' || (has(self.registry) && !has(self.caConfigMap))"
+                - message: "pullMethod Node needs a registry source and uses the hosts' credentials and CAs: set registry, and remove pullSecret and caConfigMap"
+                  rule: "!has(self.pullMethod) || self.pullMethod == 'Pod' || (has(self.registry) && !has(self.caConfigMap) && !has(self.pullSecret))"
               imageRepository:
                 description: "Registry and path from which the control-plane, kube-proxy and CoreDNS images are pulled. Default:\nkubeadm's. A change replaces the control-plane machines."
                 maxLength: 253
