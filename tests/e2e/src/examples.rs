@@ -91,7 +91,7 @@ async fn run_guest(cluster: &Cluster<'_>, mut object: Value) -> anyhow::Result<(
         let dry_run = ["create", "--dry-run=server", "-f", "-"];
         stage.kubectl_with(&dry_run, &object.to_string()).await?;
     }
-    localise(&mut object["spec"], &stage.image()?);
+    localise(&mut object["spec"], stage)?;
     prerequisites::provide(stage, &serde_json::from_value(object["spec"].clone())?).await?;
     apply(stage, &object).await?;
     let outcome = async {
@@ -110,9 +110,12 @@ async fn run_guest(cluster: &Cluster<'_>, mut object: Value) -> anyhow::Result<(
     outcome.and(cluster.delete().await)
 }
 
-/// Everything that the test changes in an example.
-fn localise(spec: &mut Value, image: &str) {
-    spec["image"] = json!({ "registry": image });
+/// Everything that the test changes in an example. With `--full`, the control plane keeps its size.
+fn localise(spec: &mut Value, stage: &Stage) -> anyhow::Result<()> {
+    spec["image"] = json!({ "registry": stage.image()? });
+    if !stage.full && spec["profile"] != "Lab" {
+        spec["controlPlane"]["replicas"] = json!(1);
+    }
     if let Some(host) = spec.pointer_mut("/controlPlane/endpoint/host") {
         *host = json!(ENDPOINT_HOST);
     }
@@ -120,6 +123,7 @@ fn localise(spec: &mut Value, image: &str) {
     for pool in pools.into_iter().flatten() {
         pool["replicas"] = json!(1);
     }
+    Ok(())
 }
 
 /// Points the endpoint's name at its load balancer, as the site's DNS would.
