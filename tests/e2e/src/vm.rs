@@ -39,12 +39,16 @@ pub fn scenarios() -> Vec<Scenario> {
             foundation
         ),
         scenario!(node::disks_match_the_spec, faults),
-        scenario!(node::cloud_init_applies_ssh_keys_ntp_and_cas, faults),
+        scenario!(node::cloud_init_applies_ssh_keys_and_ntp, faults),
         scenario!(node::dhcp_search_domains_do_not_reach_pods, faults),
         scenario!(node::cloud_init_keeps_no_private_keys, faults),
         scenario!(lifecycle::data_survives_a_new_mac_and_ip, faults),
         scenario!(lifecycle::deletion_stops_qemu, faults),
-        scenario!(node::efi_boots_with_masquerade_and_multiqueue, faults, long),
+        scenario!(
+            node::efi_masquerade_multiqueue_and_trusted_cas_work,
+            faults,
+            long
+        ),
     ]
 }
 
@@ -131,16 +135,13 @@ impl<'a> Vm<'a> {
     where
         F: Future<Output = Result<T>>,
     {
-        let value = until(what, STEP_TIMEOUT, || async {
-            let result = check().await;
-            if result.is_err() {
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
-            result.map(Some)
-        })
-        .await?;
-        println!("  {:>4} s  {what}", self.started.elapsed().as_secs());
+        let value = poll(what, check).await?;
+        self.report(what);
         Ok(value)
+    }
+
+    fn report(&self, what: &str) {
+        println!("  {:>4} s  {what}", self.started.elapsed().as_secs());
     }
 
     /// The name and IP of the current launcher Pod.
@@ -170,8 +171,23 @@ impl<'a> Vm<'a> {
             );
             Ok(log)
         };
-        let log = self.wait(text, check).await?;
+        let log = poll(text, check).await?;
         anyhow::ensure!(log.contains(text), "bootstrap failed:\n{}", tail(&log));
+        self.report(text);
         Ok(())
     }
+}
+
+async fn poll<T, F>(what: &str, check: impl Fn() -> F) -> Result<T>
+where
+    F: Future<Output = Result<T>>,
+{
+    until(what, STEP_TIMEOUT, || async {
+        let result = check().await;
+        if result.is_err() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        result.map(Some)
+    })
+    .await
 }

@@ -29,8 +29,8 @@ const OVMF: &str = "/usr/share/ovmf/OVMF.fd";
 const DISK_FILE: &str = "disk.qcow2";
 /// The cloud-init disk in the run directory.
 const SEED_ISO: &str = "cloud-init.iso";
-/// QEMU's own memory. The translation cache alone takes up to 1 GiB.
-const MEMORY_OVERHEAD: u64 = 2 << 30;
+/// QEMU's own memory. The translation cache alone takes up to 2 GiB.
+const MEMORY_OVERHEAD: u64 = 3 << 30;
 
 /// How QEMU executes guest code.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 use guestcluster_infra::addresses::ROUTER;
+use guestcluster_infra::machine::Accelerator;
 use guestcluster_infra::network::{INSIDE, tap};
 use serde_json::{Value, json};
 
@@ -28,7 +29,12 @@ pub(super) async fn settings(stage: &Stage) -> Result<Value> {
         let arguments = ["-q", "-t", "ed25519", "-N", "", "-C", "e2e", "-f", &key];
         stage.run(Path::new("ssh-keygen"), &arguments, "").await?;
     }
-    let ca = stage.infra()?.run_dir().pki().join("ca.crt");
+    let mut commands = vec![USE_DHCP_DOMAINS.to_owned()];
+    if stage.infra()?.options().accelerator == Accelerator::Tcg {
+        commands.push(fs::read_to_string(
+            stage.file("tests/e2e/src/vm/emulation.sh"),
+        )?);
+    }
     Ok(json!({
         "controlPlane": { "machine": {
             "rootDisk": { "size": "30Gi" },
@@ -37,9 +43,8 @@ pub(super) async fn settings(stage: &Stage) -> Result<Value> {
         } },
         "node": {
             "sshAuthorizedKeys": [fs::read_to_string(format!("{key}.pub"))?],
-            "preKubeadmCommands": [USE_DHCP_DOMAINS],
+            "preKubeadmCommands": commands,
             "ntpServers": [ROUTER],
-            "trustedCAs": [fs::read_to_string(ca)?],
         },
     }))
 }
@@ -72,8 +77,8 @@ pub async fn disks_match_the_spec(stage: &Stage) -> Result<()> {
     vm.prints(&format!("wipefs --no-act {DATA_DISK}"), "").await
 }
 
-/// The key logs in, timesyncd uses the server, and a certificate from the CA verifies.
-pub async fn cloud_init_applies_ssh_keys_ntp_and_cas(stage: &Stage) -> Result<()> {
+/// The key logs in, and timesyncd uses the server.
+pub async fn cloud_init_applies_ssh_keys_and_ntp(stage: &Stage) -> Result<()> {
     let vm = Vm::lab(stage);
     vm.prints("cloud-init status --wait | tail -n 1", "status: done")
         .await?;
@@ -98,13 +103,7 @@ pub async fn cloud_init_applies_ssh_keys_ntp_and_cas(stage: &Stage) -> Result<()
         "timedatectl show-timesync --value -p ServerName",
         &ROUTER.to_string(),
     )
-    .await?;
-    // The trusted CA is the one that signed the infrastructure's API server certificate.
-    vm.shell(&format!(
-        "curl -sS --max-time 60 https://{ROUTER}:6443/livez"
-    ))
     .await
-    .map(drop)
 }
 
 /// The VM takes MTU and search domains from DHCP. Its Pods must not search the infrastructure's namespace.
@@ -134,11 +133,13 @@ pub async fn cloud_init_keeps_no_private_keys(stage: &Stage) -> Result<()> {
 }
 
 /// A second machine shape, followed only up to the start of kubeadm.
-pub async fn efi_boots_with_masquerade_and_multiqueue(stage: &Stage) -> Result<()> {
+pub async fn efi_masquerade_multiqueue_and_trusted_cas_work(stage: &Stage) -> Result<()> {
     let vm = Vm::new(stage, "efi");
+    let ca = fs::read_to_string(stage.infra()?.run_dir().pki().join("ca.crt"))?;
     vm.apply(&json!({
         "controlPlane": { "machine": { "firmware": "EFI", "networkMultiqueue": true } },
         "network": { "machine": { "binding": "Masquerade" } },
+        "node": { "trustedCAs": [ca] },
     }))
     .await?;
     vm.wait_for_console("kubeadm init started").await?;
@@ -146,8 +147,9 @@ pub async fn efi_boots_with_masquerade_and_multiqueue(stage: &Stage) -> Result<(
         .await?;
     vm.prints("cd /sys/class/net/enp1s0/queues; echo rx-*", "rx-0 rx-1")
         .await?;
+    // The trusted CA signed the certificate of the infrastructure's API server.
     let connect = format!(
-        "curl -ksS --max-time 60 -o /dev/null -w '%{{local_ip}}' https://{ROUTER}:6443/livez"
+        "curl -sS --max-time 60 -o /dev/null -w '%{{local_ip}}' https://{ROUTER}:6443/livez"
     );
     vm.prints(&connect, &INSIDE.to_string()).await?;
     vm.cluster.delete().await

@@ -15,7 +15,8 @@ const EMULATED_CPU: &str = "Nehalem,model=54";
 pub(super) fn build(spec: &MachineSpec, accelerator: Accelerator) -> Result<Vec<String>> {
     let hardware = &spec.hardware;
     let (accelerator, cpu) = match accelerator {
-        Accelerator::Tcg => ("tcg", EMULATED_CPU),
+        // A control plane overflows the default translation cache of 1 GiB.
+        Accelerator::Tcg => ("tcg,tb-size=2000", EMULATED_CPU),
         Accelerator::Kvm => ("kvm", "host"),
     };
     let mut line = CommandLine {

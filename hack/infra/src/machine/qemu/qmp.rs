@@ -16,7 +16,7 @@ pub(super) const MONITOR_SOCKET: &str = "monitor.sock";
 pub(super) const AGENT_SOCKET: &str = "agent.sock";
 
 const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Waits until the monitor executes commands, which it does only after all devices are set up.
 pub(super) async fn wait_for_monitor(qemu: Pid) -> Result<()> {

@@ -1,0 +1,37 @@
+#!/bin/sh
+# preKubeadmCommands for a node under software emulation.
+#
+# QEMU flushes its TLB and jump cache at every process switch, and Go's short sleeps cause thousands of those per
+# second. Without coarser timers and longer time slices, the API server misses its own startup deadlines.
+set -eu
+
+for unit in containerd kubelet; do
+	mkdir -p /etc/systemd/system/$unit.service.d
+	cat > /etc/systemd/system/$unit.service.d/emulation.conf <<'UNIT'
+[Service]
+TimerSlackNSec=20ms
+CPUSchedulingPolicy=batch
+Environment=GOGC=400
+ExecStartPre=/bin/sh -ec 'cd /sys/kernel/debug/sched; echo 80000000 > latency_ns; echo 10000000 > min_granularity_ns'
+UNIT
+done
+
+# QEMU reuses translated code only at the same address.
+echo 'kernel.randomize_va_space = 0' > /etc/sysctl.d/emulation.conf
+sysctl -q -p /etc/sysctl.d/emulation.conf
+
+# Less garbage collection in the control plane.
+for pod in etcd kube-apiserver kube-controller-manager kube-scheduler; do
+	echo "spec: {containers: [{name: $pod, env: [{name: GOGC, value: '400'}]}]}" \
+		> /etc/kubernetes/patches/$pod-emulation.yaml
+done
+
+# kubeadm derives the startup probes from this timeout too.
+sed -i 's/"timeouts": {/& "controlPlaneComponentHealthCheck": "10m0s",/' /run/kubeadm/kubeadm.yaml
+
+# At shutdown the API server can outlast systemd's 90 s, which leaves a slow VM too little of its grace period.
+mkdir -p /etc/systemd/system/cri-containerd-.scope.d
+printf '[Scope]\nTimeoutStopSec=20\n' > /etc/systemd/system/cri-containerd-.scope.d/emulation.conf
+
+systemctl daemon-reload
+systemctl restart containerd
