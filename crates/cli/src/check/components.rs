@@ -1,5 +1,6 @@
 //! Checks that Kubernetes, KubeVirt, CDI and the operator are installed in suitable versions.
 
+use guestcluster_planner::decide::{TESTED_KUBEVIRT, cdi_ignores_checksums, minor_release};
 use kube::ResourceExt;
 use kube::api::DynamicObject;
 
@@ -11,10 +12,8 @@ type Minor = (u32, u32);
 
 /// The chart's `kubeVersion`.
 const MIN_KUBERNETES: Minor = (1, 34);
-const MIN_KUBEVIRT: Minor = (1, 8);
-const MAX_KUBEVIRT: Minor = (1, 9);
-/// Older releases drop the checksum of an HTTP source.
-const MIN_CDI_FOR_HTTP: Minor = (1, 65);
+const MIN_KUBEVIRT: Minor = *TESTED_KUBEVIRT.start();
+const MAX_KUBEVIRT: Minor = *TESTED_KUBEVIRT.end();
 
 pub fn kubernetes(cluster: &Snapshot) -> Read<Outcome> {
     let version = cluster.version.as_ref()?;
@@ -44,13 +43,14 @@ pub fn kubevirt(cluster: &Snapshot) -> Read<Outcome> {
 }
 
 pub fn cdi(cluster: &Snapshot) -> Read<Outcome> {
-    let wanted = format!("CDI {} or later", show(MIN_CDI_FOR_HTTP));
+    let wanted = "CDI v1.65 or later";
     let cdi = cluster.cdis.as_ref()?.first();
-    let version = match deployed(cdi, "CDI", "observedVersion", &wanted) {
+    let version = match deployed(cdi, "CDI", "observedVersion", wanted) {
         Ok(version) => version,
         Err(outcome) => return Ok(outcome),
     };
-    Ok(if minor(version, &wanted)? < MIN_CDI_FOR_HTTP {
+    minor(version, wanted)?;
+    Ok(if cdi_ignores_checksums(version) {
         Outcome::warn(
             format!("{version} cannot verify the checksum of image.http"),
             format!("upgrade to {wanted}, or use image.registry or image.pvc"),
@@ -111,11 +111,9 @@ fn too_old(version: &str, wanted: &str) -> Outcome {
     )
 }
 
-/// Accepts vendor suffixes, as in `v1.34.2+k3s1`. Some distributions report a digest instead.
+/// Some distributions report a digest instead of a version.
 fn minor(version: &str, wanted: &str) -> Read<Minor> {
-    let mut numbers = version.trim_start_matches('v').split(['.', '-', '+']);
-    let mut next = || numbers.next()?.parse().ok();
-    next().zip(next()).ok_or_else(|| {
+    minor_release(version).ok_or_else(|| {
         Unknown::new(
             format!("cannot interpret version {version:?}"),
             format!("make sure that it is based on {wanted}"),
