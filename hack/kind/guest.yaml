@@ -11,8 +11,8 @@ spec:
   profile: Lab
   controlPlane:
     replicas: 1
-    machine: {cpu: 2, memory: 3Gi, dedicatedCPU: false}
+    machine: {cpu: 2, memory: 3Gi, dedicatedCPU: false, rootDisk: {size: 10Gi}}
   workers:
     - name: general
       replicas: 1
-      machine: {cpu: 1, memory: 2Gi, dedicatedCPU: false}
+      machine: {cpu: 1, memory: 2Gi, dedicatedCPU: false, rootDisk: {size: 10Gi}}
