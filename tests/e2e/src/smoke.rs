@@ -36,7 +36,10 @@ const fn cluster(stage: &Stage) -> Cluster<'_> {
 async fn create(stage: &Stage) -> anyhow::Result<()> {
     let cluster = cluster(stage);
     cluster.apply(1, &json!({})).await?;
-    cluster.ready().await?;
+    until("the guest is Ready", READY * 3, || async {
+        cluster.has_settled().await.map(Some)
+    })
+    .await?;
     cluster.nodes_ready(4).await?;
     let hosts = cluster.control_plane_hosts().await?;
     anyhow::ensure!(hosts.len() == 3, "the control plane runs on {hosts:?}");
