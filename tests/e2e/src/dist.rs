@@ -94,7 +94,7 @@ async fn check_reports_what_is_missing(stage: &Stage) -> Result<()> {
     shell(stage, impersonate).await?;
     let found = unpassed_checks(stage, "--kubeconfig nobody.kubeconfig").await?;
     ensure!(
-        found["kubevirt"] == "unknown" && found["operator"] == "unknown",
+        found["hosts"] == "unknown" && found["operator"] == "unknown",
         "{found}"
     );
     Ok(())
@@ -140,8 +140,9 @@ async fn create_and_delete_guest(stage: &Stage, name: &str) -> Result<()> {
     guest.ready().await?;
     guest.nodes_ready(1).await?;
     let found = unpassed_checks(stage, &format!("-n {NAMESPACE}")).await?;
+    // The local infrastructure imitates CDI 1.64, which cannot verify `image.http`.
     ensure!(
-        found == json!({}),
+        found == json!({ "cdi": "warn" }),
         "a guest runs, but check reports {found}"
     );
     guest.delete().await

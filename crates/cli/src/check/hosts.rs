@@ -50,7 +50,10 @@ pub fn cpu_manager(cluster: &Snapshot, shared_cpu: bool) -> Read<Outcome> {
     let hosts = vm_hosts(cluster)?.into_iter();
     let (with, without): (Vec<_>, Vec<_>) = hosts.partition(|host| has_label(host, "cpumanager"));
     match (with.is_empty(), without.is_empty()) {
-        (true, true) => Err(Unknown::new("no host can run VMs", "fix `hosts` first")),
+        (true, true) => Err(Unknown::new(
+            "no host can run VMs",
+            "resolve the `hosts` finding first",
+        )),
         (false, true) => Ok(Outcome::pass("enabled on every host")),
         (false, false) => Ok(Outcome::warn(
             format!("not enabled on {}", names(without)),

@@ -36,7 +36,7 @@ pub fn primary_network(cluster: &Snapshot) -> Read<Outcome> {
     if namespaces.is_empty() {
         return Err(Unknown::new(
             "no namespace to check",
-            "fix `namespace` first",
+            "resolve the `namespace` finding first",
         ));
     }
     let isolated: Vec<_> = namespaces

@@ -96,7 +96,12 @@ fn select<'a>(classes: &'a [DynamicObject], requested: Option<&str>) -> Option<&
 /// The class's name and the first property set of its profile, which CDI uses by default.
 fn pvc_defaults<'a>(cluster: &'a Snapshot, requested: Option<&str>) -> Read<(String, &'a Value)> {
     let name = select(cluster.storage_classes.as_ref()?, requested)
-        .ok_or_else(|| Unknown::new("no StorageClass to check", "fix `storage-class` first"))?
+        .ok_or_else(|| {
+            Unknown::new(
+                "no StorageClass to check",
+                "resolve the `storage-class` finding first",
+            )
+        })?
         .name_any();
     let mut profiles = cluster.storage_profiles.as_ref()?.iter();
     let Some(profile) = profiles.find(|profile| profile.name_any() == name) else {
