@@ -2,6 +2,8 @@
 //!
 //! The test writes the owner references, labels and status that Cluster API's controllers would.
 
+mod user_data;
+
 use anyhow::Context as _;
 use guestcluster_api::labels::CAPI_CLUSTER;
 use guestcluster_infra::tools::KUBERNETES_VERSION;
@@ -69,6 +71,7 @@ pub(crate) async fn capk_provider(stage: &Stage) -> anyhow::Result<()> {
     );
     let vmi = first(stage, "vmi").await?;
     anyhow::ensure!(vmi["status"]["phase"] == "Running", "{}", vmi["status"]);
+    user_data::lifecycle(stage, &single).await?;
     delete(stage).await
 }
 
