@@ -141,6 +141,9 @@ pub async fn a_version_mismatch_is_a_lasting_condition(stage: &Stage) -> anyhow:
     cluster
         .apply(0, &single(&json!({ "version": WRONG })))
         .await?;
+    // The mismatch is found only once a machine has booted.
+    let stalled = "-n version-mismatch wait gc/g --for=condition=Stalled --timeout=280s";
+    kubectl(stage, stalled).await?;
     cluster
         .condition_says("Ready", "False", REASON, &[WRONG, KUBERNETES_VERSION])
         .await?;
