@@ -142,7 +142,7 @@ fn table() -> Vec<Wrong> {
         ),
         wrong(
             "lab with three control-plane machines",
-            json!({ "profile": "Lab" }),
+            json!({ "profile": "Lab", "controlPlane": { "replicas": 3 } }),
             "write controlPlane.replicas: 1",
         ),
         wrong(
