@@ -241,7 +241,7 @@ fn flannels_image_is_changed_in_place() {
         merge(
             guest,
             &json!({ "addons": { "flannelImage": "example.com/flannel:1" } }),
-        )
+        );
     });
     let [Action::ApplyCni { objects, .. }] = &world.consider().0.actions[..] else {
         panic!("expected ApplyCni alone")

@@ -189,7 +189,7 @@ fn a_missing_file_holds_up_only_its_pool() {
             .spec
             .workers
             .iter_mut()
-            .for_each(|pool| pool.replicas += 1)
+            .for_each(|pool| pool.replicas += 1);
     });
     world.reconcile(Mishap::None);
     let mut seen = world.observe();
