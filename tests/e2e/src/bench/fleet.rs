@@ -74,7 +74,7 @@ pub(crate) async fn apply(stage: &Stage, guests: std::ops::Range<usize>) -> anyh
             "spec": {
                 "version": "v1.36.3",
                 "image": { "registry": image },
-                "controlPlane": { "machine": { "cpu": 1, "memory": "2Gi" } },
+                "controlPlane": { "machine": { "cpu": 2, "memory": "2Gi" } },
                 "workers": [{
                     "name": "general",
                     "replicas": 3,

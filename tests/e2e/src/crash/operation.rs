@@ -91,7 +91,7 @@ impl Operation {
 
     /// Does what a person does.
     pub async fn begin(self, cluster: &Cluster<'_>) -> anyhow::Result<()> {
-        let machine = |memory: &str| json!({ "cpu": 1, "memory": memory });
+        let machine = |memory: &str| json!({ "cpu": 2, "memory": memory });
         let worker =
             |memory| json!([{ "name": "general", "replicas": 1, "machine": machine(memory) }]);
         let edit = |spec: Value| async move { cluster.edit(&spec).await };
