@@ -2,6 +2,7 @@
 
 mod departure;
 mod first_boot;
+mod machine_config;
 mod mint;
 mod objects;
 #[cfg(test)]
@@ -24,7 +25,7 @@ use super::{Context, Round};
 use crate::error::Error;
 use crate::guest_api::GuestApi;
 use crate::memory::Memory;
-use first_boot::configuration;
+use machine_config::configuration;
 
 /// The longest that one action may take, its calls together. A leader that is alive has more time
 /// left than this at any moment.
