@@ -8,6 +8,7 @@ use std::time::Duration;
 use guestcluster_api::GuestCluster;
 use guestcluster_real::{Server, tools};
 use guestcluster_shell::apply::Writer;
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::api::{Patch, PatchParams, PostParams};
 use kube::{Api, CustomResourceExt};
 use serde_json::{Value, json};
@@ -173,4 +174,34 @@ async fn a_strict_create_fails_on_a_field_that_the_crd_lacks() {
     let error = writer.strict().create(&api, &object).await.unwrap_err();
     assert!(error.to_string().contains("unknown field"), "{error}");
     writer.create(&api, &object).await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "needs tools"]
+async fn a_control_plane_stored_below_the_minimum_size_stays_editable() {
+    let server = Server::start(&tools(), Path::new(env!("CARGO_TARGET_TMPDIR"))).await;
+    let api = install(&server).await;
+    let crds = Api::<CustomResourceDefinition>::all(server.admin());
+    let current = json!(GuestCluster::crd()).to_string();
+    let lenient = current.replace("int(self.cpu) >= 2", "true");
+    let small = machine(&json!({ "cpu": 1 }));
+    for (crd, name, accepts) in [(lenient, "stored", true), (current, "new", false)] {
+        let patch = Patch::Merge(serde_json::from_str::<Value>(&crd).unwrap());
+        crds.patch(GuestCluster::crd_name(), &PatchParams::default(), &patch)
+            .await
+            .unwrap();
+        let mut attempt = 0;
+        while apply(&api, &format!("{name}-{attempt}"), small.clone())
+            .await
+            .is_ok()
+            != accepts
+        {
+            attempt += 1;
+            assert!(attempt < 600, "the CRD did not take effect");
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        let mut edited = small.clone();
+        edited["paused"] = json!(!accepts);
+        apply(&api, "stored", edited).await.unwrap();
+    }
 }
