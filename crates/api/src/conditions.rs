@@ -1,46 +1,46 @@
-//! Condition types and their reasons: closed lists, from which the reference page is generated.
+//! Condition types and reasons. The reference page is generated from these lists.
 
-/// Types of conditions on a GuestCluster; all are present from the first visit on.
+/// Condition types of a GuestCluster. All are set from the first reconcile on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ConditionType {
-    /// The guest serves as specified: the sum of the others.
+    /// The guest is available as specified. Summarizes the other conditions.
     Ready,
-    /// Work towards the specification is under way (kstatus: abnormal when True).
+    /// The operator is working towards the spec (kstatus: abnormal when True).
     Reconciling,
-    /// Nothing will change without a person (kstatus: abnormal when True).
+    /// Progress needs manual intervention (kstatus: abnormal when True).
     Stalled,
-    /// The specification can be carried out on this infrastructure cluster.
+    /// The spec is valid and the infrastructure cluster supports it.
     Accepted,
-    /// Were any host to die, every machine of this guest would find another one.
+    /// The N+1 check passes: if any one host fails, every machine fits on another.
     CapacityAvailable,
-    /// Machines stand on hosts as the specification demands.
+    /// Machine placement satisfies the spec.
     PlacementHealthy,
-    /// Machines can move to another host while they run (False on the default network and disks).
+    /// The machines can live-migrate (False with the default network binding).
     LiveMigratable,
-    /// No one storage host or zone takes etcd's quorum with it (False does not keep a cluster from being Ready).
+    /// etcd's disks are spread over storage hosts and zones. Does not affect Ready.
     StorageSpread,
-    /// All authorities and the kubeconfig exist and are sound.
+    /// The CAs and the kubeconfig exist and are valid.
     CertificatesReady,
-    /// The guest API has an address.
+    /// The API endpoint has an address.
     EndpointReady,
-    /// Enough API servers of the guest answer.
+    /// Enough of the guest's API servers are healthy.
     ControlPlaneAvailable,
-    /// Every etcd member is started and a leader is known.
+    /// Every etcd member has started and there is a leader.
     EtcdHealthy,
-    /// All workers are Ready Nodes.
+    /// All worker Nodes are Ready.
     WorkersAvailable,
-    /// Every machine is made from the specification as it is now.
+    /// Every machine matches the current spec.
     UpToDate,
-    /// A machine that failed is being replaced, or would be (abnormal when True).
+    /// A failed machine is being replaced, or is waiting to be (abnormal when True).
     Remediating,
-    /// `spec.paused` holds back all writes.
+    /// Reconciliation is paused by `spec.paused`.
     Paused,
     /// The cluster is being deleted.
     Deleting,
 }
 
 impl ConditionType {
-    /// All types, in the order in which status lists them.
+    /// All types, in status order.
     pub const ALL: [Self; 17] = [
         Self::Ready,
         Self::Reconciling,
@@ -61,7 +61,7 @@ impl ConditionType {
         Self::Deleting,
     ];
 
-    /// The value of `type`.
+    /// Returns the value of the condition's `type`.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Ready => "Ready",
@@ -84,36 +84,30 @@ impl ConditionType {
         }
     }
 
-    /// One sentence for the reference page.
+    /// Returns the description for the reference page.
     pub const fn meaning(self) -> &'static str {
         match self {
-            Self::Ready => "The guest serves as specified: the sum of the others.",
-            Self::Reconciling => "Work towards the specification is under way.",
-            Self::Stalled => "Nothing will change without a person.",
-            Self::Accepted => {
-                "The specification can be carried out on this infrastructure cluster."
-            }
+            Self::Ready => "The guest is available as specified. Summarizes the other conditions.",
+            Self::Reconciling => "The operator is working towards the spec.",
+            Self::Stalled => "Progress needs manual intervention.",
+            Self::Accepted => "The spec is valid and the infrastructure cluster supports it.",
             Self::CapacityAvailable => {
-                "Were any host to die, every machine of this guest would find another one."
+                "The N+1 check passes: if any one host fails, every machine fits on another."
             }
-            Self::PlacementHealthy => "Machines stand on hosts as the specification demands.",
-            Self::LiveMigratable => {
-                "Machines can move to another host while they run; False is no trouble, and does not \
-                 keep a cluster from being Ready."
-            }
+            Self::PlacementHealthy => "Machine placement satisfies the spec.",
+            Self::LiveMigratable => "The machines can live-migrate. Does not affect Ready.",
             Self::StorageSpread => {
-                "No one storage host takes two of etcd's disks with it, and no zone etcd's quorum; \
-                 Unknown where volumes do not tell where they lie. False does not keep a cluster from \
-                 being Ready: the guest serves, and one loss may end that."
+                "No storage host holds two etcd disks, and no zone holds enough to break quorum. \
+                 Unknown if the PVs have no node affinity. Does not affect Ready."
             }
-            Self::CertificatesReady => "All authorities and the kubeconfig exist and are sound.",
-            Self::EndpointReady => "The guest API has an address.",
-            Self::ControlPlaneAvailable => "Enough API servers of the guest answer.",
-            Self::EtcdHealthy => "Every etcd member is started and a leader is known.",
-            Self::WorkersAvailable => "All workers are Ready Nodes.",
-            Self::UpToDate => "Every machine is made from the specification as it is now.",
-            Self::Remediating => "A machine that failed is being replaced, or would be.",
-            Self::Paused => "spec.paused holds back all writes.",
+            Self::CertificatesReady => "The CAs and the kubeconfig exist and are valid.",
+            Self::EndpointReady => "The API endpoint has an address.",
+            Self::ControlPlaneAvailable => "Enough of the guest's API servers are healthy.",
+            Self::EtcdHealthy => "Every etcd member has started and there is a leader.",
+            Self::WorkersAvailable => "All worker Nodes are Ready.",
+            Self::UpToDate => "Every machine matches the current spec.",
+            Self::Remediating => "A failed machine is being replaced, or is waiting to be.",
+            Self::Paused => "Reconciliation is paused by spec.paused.",
             Self::Deleting => "The cluster is being deleted.",
         }
     }
@@ -121,7 +115,7 @@ impl ConditionType {
 
 macro_rules! reasons {
     ($($(#[doc = $doc:literal])+ $name:ident,)+) => {
-        /// Why a condition has its status.
+        /// Condition reasons of a GuestCluster.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Reason { $($(#[doc = $doc])+ $name,)+ }
 
@@ -129,12 +123,12 @@ macro_rules! reasons {
             /// All reasons, in the order of the reference page.
             pub const ALL: &'static [Self] = &[$(Self::$name,)+];
 
-            /// The value of `reason`.
+            /// Returns the value of the condition's `reason`.
             pub const fn as_str(self) -> &'static str {
                 match self { $(Self::$name => stringify!($name),)+ }
             }
 
-            /// Its explanation for the reference page.
+            /// Returns the description for the reference page.
             pub const fn meaning(self) -> &'static str {
                 match self { $(Self::$name => concat!($($doc),+),)+ }
             }
@@ -143,117 +137,120 @@ macro_rules! reasons {
 }
 
 reasons! {
-    /// Everything that the specification asks for is there and answers.
+    /// Everything in the spec exists and is healthy.
     Available,
-    /// Machines are being made or are booting.
+    /// Machines are being created or are booting.
     Provisioning,
-    /// Nothing is left to do.
+    /// No work is pending.
     Settled,
-    /// The specification says something that cannot be: the message says what to write.
+    /// The spec is invalid. The message names the field and the fix.
     InvalidSpec,
-    /// The namespace does not carry the label that gives it to guest clusters.
+    /// The namespace lacks the label `guestcluster.dev/guests=true`.
     NamespaceNotForGuests,
-    /// A range of the guest overlaps one of the infrastructure cluster.
+    /// A guest CIDR overlaps a CIDR of the infrastructure cluster.
     RangeOverlap,
-    /// Ranges of the infrastructure cluster are not known: set them in the chart's values.
+    /// The infrastructure cluster's CIDRs are unknown: set them in the chart values.
     InfraRangesUnknown,
-    /// A named StorageClass does not exist.
+    /// A StorageClass in the spec does not exist.
     StorageClassNotFound,
-    /// KubeVirt is missing or not of a supported release.
+    /// KubeVirt is not installed, or its version is not supported.
     KubeVirtUnsupported,
-    /// Fewer hosts may take control-plane machines than are asked for.
+    /// There are fewer eligible hosts than control-plane replicas.
     TooFewHosts,
-    /// An object of the name that a machine needs belongs to somebody else.
+    /// An object that the guest needs already exists and has another owner.
     NameTaken,
-    /// A machine has no host yet.
+    /// A machine cannot be scheduled onto any host.
     Unschedulable,
     /// Control-plane machines share a host.
     HostShared,
-    /// A host carries more machines of the tenant than `maxPerHost` allows.
+    /// A host runs more of the tenant's machines than `maxPerHost` allows.
     TenantCapExceeded,
-    /// Whichever host dies, the guest's machines find another one.
+    /// The N+1 check passes for every host.
     SurvivesHostLoss,
-    /// A host's death would leave machines without a host: the message names them and the cure.
+    /// The N+1 check fails. The message names the machines that would fit nowhere, and the fix.
     HostLossNotSurvived,
-    /// The loss of a zone would leave machines of the guest without a host.
+    /// If a zone fails, some machines would fit on no remaining host.
     ZoneLossNotSurvived,
-    /// Whether the loss of a host is survived has not been worked out, or no answer was found.
+    /// The N+1 analysis has not finished or was inconclusive.
     CapacityUnknown,
-    /// `spec.capacityPolicy` says that nobody wants to know.
+    /// `spec.capacityPolicy` is `Ignore`.
     CapacityIgnored,
-    /// Machines stand on hosts as specified.
+    /// Machines are spread over hosts as specified.
     Spread,
-    /// Machines stand on hosts as specified, and by its profile the guest does not survive the loss of the host of its control plane.
+    /// Placement is valid, but a `Lab` guest does not survive the loss of its control-plane host.
     LabProfile,
-    /// Every machine that KubeVirt has judged can move to another host while it runs.
+    /// Every machine that KubeVirt has evaluated can live-migrate.
     Migratable,
-    /// A machine cannot move to another host while it runs: where its host is emptied it is shut down, and starts elsewhere on its disk.
+    /// A machine cannot live-migrate. A host drain restarts it on another host with the same disks.
     NotMigratable,
-    /// The disks of etcd are spread as far as hosts and zones allow.
+    /// etcd's disks are spread as far as hosts and zones allow.
     DisksSpread,
-    /// Several disks of etcd can be reached from one host alone, and are lost with it: the message names disks, volumes, host and cure.
+    /// Several etcd disks are local to the same host. The message names them and the fix.
     StorageHostShared,
-    /// One zone takes etcd's quorum with it, although hosts lie in more zones: the message names disks, volumes, zone and cure.
+    /// Losing one zone's disks would break etcd quorum, although more zones are available. The
+    /// message names the disks and the fix.
     StorageZoneShared,
-    /// Volumes do not tell from which hosts they can be reached, so that nobody knows what is lost together.
+    /// The PVs have no node affinity, so their failure domains are unknown.
     StorageUnknown,
-    /// A Secret of the cluster is damaged or was replaced by something else.
+    /// A certificate Secret is corrupt or was replaced.
     CertificateDamaged,
-    /// Certificates are being made.
+    /// Certificates are being issued.
     CertificatesPending,
     /// The endpoint Service has no address yet.
     EndpointPending,
-    /// The guest serves, but nobody gets through to it at its endpoint.
+    /// The API servers are healthy but unreachable through the endpoint.
     EndpointUnreachable,
-    /// No disk image yet, or its import failed.
+    /// The node image is still being imported, or the import failed.
     ImagePending,
-    /// No machine has initialised the control plane yet.
+    /// `kubeadm init` has not completed yet.
     NotInitialised,
-    /// The guest's API does not answer.
+    /// The guest's API is unreachable.
     GuestUnreachable,
-    /// Fewer machines are ready than asked for.
+    /// Fewer machines are ready than desired.
     Degraded,
-    /// A machine's first boot failed: the message carries its last console lines.
+    /// A machine failed to bootstrap. The message includes its last console lines.
     BootstrapFailed,
     /// etcd has no leader or a member is missing.
     EtcdUnhealthy,
-    /// There are more machines than asked for: they leave one by one.
+    /// Scaling down: surplus machines are removed one at a time.
     Surplus,
-    /// Machines were made from an earlier specification: they are replaced one by one.
+    /// A rollout is replacing outdated machines.
     Outdated,
-    /// A machine leaves its host, which is being drained.
+    /// A machine is being evicted from a draining host.
     Evicted,
-    /// A machine has been leaving a host that is being drained for more than ten minutes: the message says what holds it and how to call the drain off.
+    /// An eviction has taken more than ten minutes. The message says what blocks it and how to
+    /// cancel the drain.
     EvictionStuck,
-    /// A machine stays on a host that is being emptied, because no other takes it: the message says why.
+    /// A machine stays on a draining host because it fits on no other. The message says why.
     NoOtherHost,
-    /// A machine leaves the host that it shares with another control-plane machine.
+    /// A control-plane machine is being moved off a host that it shares with another.
     MovedApart,
-    /// A machine that serves no more is being replaced.
+    /// An unhealthy machine is being replaced.
     Unhealthy,
-    /// A machine whose VM somebody deleted is being replaced.
+    /// A machine whose VM was deleted is being replaced.
     Lost,
-    /// A Pod in the guest may not be evicted now: the message names it and what holds it.
+    /// A guest Pod cannot be evicted. The message names the Pod and what blocks it.
     DrainBlocked,
-    /// A host is dead, and what ran on it may still run: the message says what is awaited.
+    /// A host is unreachable and its VMs may still be running. Waiting for it to be fenced.
     AwaitingFence,
-    /// Too few members of etcd answer: nothing is changed until a quorum is back.
+    /// etcd has lost quorum. Nothing is changed until quorum returns.
     QuorumLost,
-    /// Machines fail one after another, or most of a pool at once: no new one cures that without a person.
+    /// Remediation has stopped because machines keep failing, or most of a pool failed at once.
+    /// Needs manual intervention.
     RepairLimit,
-    /// A person has taken a machine out of the operator's hands.
+    /// A machine's VM has the annotation `guestcluster.dev/unmanaged=true`.
     HandedOver,
-    /// The version asked for cannot follow the one that runs.
+    /// The running Kubernetes version cannot be upgraded directly to `spec.version`.
     VersionSkew,
-    /// A person stopped a machine; it stays stopped.
+    /// A user stopped a machine. The operator leaves it stopped.
     StoppedByUser,
-    /// Writes are paused by the specification.
+    /// `spec.paused` is true.
     PausedByUser,
     /// Not paused.
     NotPaused,
-    /// Deletion waits: `spec.deletion.protected` is set.
+    /// Deletion is blocked by `spec.deletion.protected`.
     Protected,
-    /// Objects of the cluster are being deleted.
+    /// The cluster's objects are being deleted.
     DeletingObjects,
     /// Not being deleted.
     NotDeleting,

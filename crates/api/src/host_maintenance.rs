@@ -1,8 +1,8 @@
-//! `HostMaintenance`: one host, emptied of guests and kept empty.
+//! The `HostMaintenance` CRD, which drains guest machines from a host.
 
 #![allow(
     clippy::duplicated_attributes,
-    reason = "columns of one type say it each"
+    reason = "several printer columns have the same type"
 )]
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
@@ -10,7 +10,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Empties one host of guests and keeps it empty until the object is deleted.
+/// Drains guest machines from a host and keeps it cordoned until this object is deleted.
 #[derive(CustomResource, KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[kube(
     group = "guestcluster.dev",
@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
     category = "guestcluster",
     status = "HostMaintenanceStatus",
     derive = "PartialEq",
-    doc = "Empties one host of guests and keeps it empty until the object is deleted.",
+    doc = "Drains guest machines from a host and keeps it cordoned until this object is deleted.",
     printcolumn(name = "Host", type_ = "string", json_path = ".spec.nodeName"),
     printcolumn(name = "Phase", type_ = "string", json_path = ".status.phase"),
     printcolumn(name = "Progress", type_ = "string", json_path = ".status.summary"),
@@ -44,155 +44,156 @@ use serde::{Deserialize, Serialize};
 )]
 #[serde(rename_all = "camelCase")]
 pub struct HostMaintenanceSpec {
-    /// Name of the Node that is to be emptied.
+    /// Name of the Node to drain. Immutable.
     #[schemars(length(min = 1, max = 253))]
     #[x_kube(validation = Rule::new("self == oldSelf")
-        .message("nodeName cannot be changed: delete this object, which ends the maintenance, and create another one for the other host"))]
+        .message("nodeName is immutable: delete this HostMaintenance and create one for the other host"))]
     pub node_name: String,
 
-    /// Why, for people.
+    /// Free-form description of the maintenance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub reason: Option<String>,
 
-    /// When the host should be empty. Afterwards the condition `Overdue` is True; nothing is forced.
+    /// Time (RFC 3339) by which the drain should finish. After it, the `Overdue` condition is True;
+    /// nothing is forced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline: Option<Time>,
 
-    /// Begin nothing further. A machine that has not left the host comes back into service; the host
-    /// stays cordoned.
+    /// Start no further evictions. Machines still on the host return to service, and the host stays
+    /// cordoned.
     #[serde(default)]
     pub paused: bool,
 
-    /// Whether the host may be emptied when some machine would find no other one: `Enforce`, no;
-    /// `Warn`, control-plane machines that etcd can spare wait for a host, all others stay;
-    /// `Ignore`, every machine goes, and waits if need be until a host takes it.
+    /// What to do if a machine fits on no other host. `Enforce`: do not start the drain. `Warn`:
+    /// evict it only if it is a control-plane machine and etcd keeps quorum without it. `Ignore`:
+    /// evict it and leave it pending until a host has capacity.
     #[serde(default)]
     pub capacity_policy: CapacityPolicy,
 }
 
-/// Whether a host may be emptied when some machine would find no other one.
+/// What a drain does if a machine fits on no other host.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum CapacityPolicy {
-    /// No.
+    /// Do not start the drain.
     #[default]
     Enforce,
-    /// Only control-plane machines that etcd can spare may be without a host for a while.
+    /// Evict it only if it is a control-plane machine and etcd keeps quorum without it.
     Warn,
-    /// Any machine may be without a host for a while.
+    /// Evict it and leave it pending.
     Ignore,
 }
 
-/// What the operator last saw and did.
+/// Observed state of the HostMaintenance.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct HostMaintenanceStatus {
-    /// Generation of the specification that this status speaks of.
+    /// The `metadata.generation` that this status reflects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// How far it is: Pending (nothing has begun yet), Blocked (it cannot begin), Draining, Paused or
-    /// Done (no guest's machine is on the host).
+    /// `Pending`, `Blocked` (the drain cannot start), `Draining`, `Paused` or `Done` (no guest
+    /// machines remain on the host).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub phase: Option<MaintenancePhase>,
     /// Conditions `Ready`, `Reconciling`, `Stalled` and `Overdue`.
     #[serde(default)]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".to_string()]))]
     pub conditions: Vec<Condition>,
-    /// Such as `3/7 moved`.
+    /// Progress, such as `3/7 moved`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
-    /// Machines of guests that were on the host since the maintenance began.
+    /// Guest machines that have been on the host since the maintenance started.
     #[serde(default)]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["namespace".to_string(), "name".to_string()]))]
     pub machines: Vec<MaintenanceMachine>,
-    /// Virtual machines on the host that belong to no guest cluster: they are not touched.
+    /// Number of VMs on the host that belong to no guest cluster. The operator does not evict them.
     #[serde(default)]
     pub foreign: i32,
 }
 
-/// How far a maintenance is.
+/// Phase of the drain: `Pending`, `Blocked` (it cannot start), `Draining`, `Paused` or `Done`.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MaintenancePhase {
-    /// Nothing has begun yet.
+    /// The drain has not started.
     Pending,
-    /// It cannot begin: a condition says why.
+    /// The drain cannot start. The conditions say why.
     Blocked,
-    /// Machines leave the host.
+    /// Machines are being evicted.
     Draining,
-    /// Nothing further is begun, because the specification says so.
+    /// `spec.paused` is true.
     Paused,
-    /// No guest's machine is on the host.
+    /// No guest machines remain on the host.
     Done,
 }
 
-/// One machine of the host.
+/// A guest machine affected by the drain.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct MaintenanceMachine {
-    /// Namespace of its guest.
+    /// Namespace of the GuestCluster.
     pub namespace: String,
-    /// Name of its GuestCluster.
+    /// Name of the GuestCluster.
     pub guest: String,
-    /// Name.
+    /// Name of the machine.
     pub name: String,
     /// `control-plane` or `worker`.
     pub role: String,
-    /// Where it is on its way: Waiting (for its turn), Leaving, Stuck (it stays: the message says what
-    /// would help), Starting (off the host, not running yet), NoHost (off the host, and no other takes
-    /// it now), Moved or Gone (it exists no more).
+    /// Eviction state: `Waiting` (queued), `Leaving` (being evicted), `Stuck` (blocked; see
+    /// `message`), `Starting` (evicted, not running yet), `NoHost` (evicted, unschedulable),
+    /// `Moved` or `Gone` (deleted).
     pub state: MaintenanceState,
-    /// The host that it runs on now.
+    /// Host that the machine now runs on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
-    /// What it waits for.
+    /// What the eviction is waiting for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
 }
 
-/// Where a machine is on its way off a host.
+/// Eviction state of a machine.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MaintenanceState {
-    /// On the host; others go first.
+    /// Queued behind other machines.
     Waiting,
-    /// On the host, and being prepared to leave or stopping.
+    /// Being drained or stopped.
     Leaving,
-    /// On the host, and stays there until somebody helps.
+    /// Blocked; needs manual intervention.
     Stuck,
-    /// Off the host; it does not run yet.
+    /// Evicted, but not running yet.
     Starting,
-    /// Off the host; no other takes it now.
+    /// Evicted, but unschedulable.
     NoHost,
-    /// It runs on another host, and nothing of it is left on this one.
+    /// Running on another host, with nothing left on this one.
     Moved,
-    /// It exists no more.
+    /// Deleted.
     Gone,
 }
 
 impl MaintenanceState {
-    /// It is on the host still.
+    /// Returns true if the machine is still on the host.
     pub const fn is_on_host(self) -> bool {
         matches!(self, Self::Waiting | Self::Leaving | Self::Stuck)
     }
 }
 
-/// Types of conditions on a HostMaintenance.
+/// Condition types of a HostMaintenance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MaintenanceCondition {
-    /// No guest's machine is on the host.
+    /// No guest machines remain on the host.
     Ready,
-    /// The host is being emptied (kstatus: abnormal when True).
+    /// The drain is pending or in progress (kstatus: abnormal when True).
     Reconciling,
-    /// Nothing will change without a person (kstatus: abnormal when True).
+    /// Progress needs manual intervention (kstatus: abnormal when True).
     Stalled,
-    /// The deadline has passed and the host is not empty (abnormal when True).
+    /// The deadline has passed and the drain is not done (abnormal when True).
     Overdue,
 }
 
 impl MaintenanceCondition {
-    /// All types, in the order in which status lists them.
+    /// All types, in status order.
     pub const ALL: [Self; 4] = [Self::Ready, Self::Reconciling, Self::Stalled, Self::Overdue];
 
-    /// The value of `type`.
+    /// Returns the value of the condition's `type`.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Ready => "Ready",
@@ -202,41 +203,41 @@ impl MaintenanceCondition {
         }
     }
 
-    /// One sentence for the reference page.
+    /// Returns the description for the reference page.
     pub const fn meaning(self) -> &'static str {
         match self {
-            Self::Ready => "No guest's machine is on the host.",
-            Self::Reconciling => "The host is being emptied, or will be.",
-            Self::Stalled => "Nothing will change without a person.",
-            Self::Overdue => "The deadline has passed and the host is not empty.",
+            Self::Ready => "No guest machines remain on the host.",
+            Self::Reconciling => "The drain is pending or in progress.",
+            Self::Stalled => "Progress needs manual intervention.",
+            Self::Overdue => "The deadline has passed and the drain is not done.",
         }
     }
 }
 
-/// Why a condition of a HostMaintenance has its status.
+/// Condition reasons of a HostMaintenance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MaintenanceReason {
-    /// The host carries no guest's machine.
+    /// The host is drained.
     Emptied,
-    /// The host carries no guest's machine, and some that left it have no other host yet.
+    /// The host is drained, but some evicted machines are unschedulable.
     EmptiedWithoutHome,
-    /// Machines leave the host.
+    /// Machines are being evicted.
     Draining,
-    /// Every machine that is left stays until somebody helps.
+    /// All remaining evictions need manual intervention.
     MachinesStuck,
-    /// There is no Node of that name.
+    /// The Node in `spec.nodeName` does not exist.
     HostNotFound,
-    /// An older HostMaintenance has the host.
+    /// An older HostMaintenance targets the same host.
     HostTaken,
-    /// Some machine would find no other host.
+    /// Some machines fit on no other host.
     CapacityShort,
-    /// It is not known yet whether all machines would find another host.
+    /// It is not yet known whether all machines fit elsewhere.
     CapacityUnknown,
-    /// The specification says so.
+    /// `spec.paused` is true.
     PausedByUser,
-    /// Nothing is left to do.
+    /// No work is pending.
     Settled,
-    /// No deadline was given, or it is still to come, or it was met.
+    /// No deadline has been missed.
     InTime,
     /// The deadline has passed.
     DeadlinePassed,
@@ -259,7 +260,7 @@ impl MaintenanceReason {
         Self::DeadlinePassed,
     ];
 
-    /// The value of `reason`.
+    /// Returns the value of the condition's `reason`.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Emptied => "Emptied",
@@ -277,24 +278,22 @@ impl MaintenanceReason {
         }
     }
 
-    /// Its explanation for the reference page.
+    /// Returns the description for the reference page.
     pub const fn meaning(self) -> &'static str {
         match self {
-            Self::Emptied => "The host carries no guest's machine.",
+            Self::Emptied => "The host is drained.",
             Self::EmptiedWithoutHome => {
-                "The host carries no guest's machine, and some that left it have no other host yet."
+                "The host is drained, but some evicted machines are unschedulable."
             }
-            Self::Draining => "Machines leave the host.",
-            Self::MachinesStuck => "Every machine that is left stays until somebody helps.",
-            Self::HostNotFound => "There is no Node of that name.",
-            Self::HostTaken => "An older HostMaintenance has the host.",
-            Self::CapacityShort => "Some machine would find no other host.",
-            Self::CapacityUnknown => {
-                "It is not known yet whether all machines would find another host."
-            }
-            Self::PausedByUser => "The specification says so.",
-            Self::Settled => "Nothing is left to do.",
-            Self::InTime => "No deadline was given, or it is still to come, or it was met.",
+            Self::Draining => "Machines are being evicted.",
+            Self::MachinesStuck => "All remaining evictions need manual intervention.",
+            Self::HostNotFound => "The Node in `spec.nodeName` does not exist.",
+            Self::HostTaken => "An older HostMaintenance targets the same host.",
+            Self::CapacityShort => "Some machines fit on no other host.",
+            Self::CapacityUnknown => "It is not yet known whether all machines fit elsewhere.",
+            Self::PausedByUser => "`spec.paused` is true.",
+            Self::Settled => "No work is pending.",
+            Self::InTime => "No deadline has been missed.",
             Self::DeadlinePassed => "The deadline has passed.",
         }
     }

@@ -1,13 +1,13 @@
-//! Labels, annotations, finalizers and field managers: every key that we write on an object.
+//! Labels, annotations, finalizers and field managers.
 
-/// The API group of our kinds, and the prefix of every key below.
+/// The API group of our CRDs, and the prefix of our keys.
 pub const GROUP: &str = "guestcluster.dev";
 
 /// Name of the GuestCluster that an object belongs to.
 pub const CLUSTER: &str = "guestcluster.dev/cluster";
-/// UID of that GuestCluster, so that two clusters of one name never meet.
+/// UID of the GuestCluster, which distinguishes clusters with the same name.
 pub const CLUSTER_UID: &str = "guestcluster.dev/cluster-uid";
-/// Namespace of that GuestCluster, on objects of ours that are in none.
+/// Namespace of the GuestCluster, on cluster-scoped objects.
 pub const NAMESPACE: &str = "guestcluster.dev/namespace";
 /// Tenant of the cluster: `spec.tenant`, or the namespace.
 pub const TENANT: &str = "guestcluster.dev/tenant";
@@ -17,28 +17,27 @@ pub const ROLE: &str = "guestcluster.dev/role";
 pub const POOL: &str = "guestcluster.dev/pool";
 /// Name of the machine: VM, Service, Secrets, disks, guest Node and etcd member share it.
 pub const MACHINE: &str = "guestcluster.dev/machine";
-/// Digest of the rendered machine; a VM whose value differs from today's render is outdated.
+/// Hash of the rendered machine. A VM whose hash differs from the current one is outdated.
 pub const TEMPLATE_HASH: &str = "guestcluster.dev/template-hash";
-/// Annotation on a VM: `true` takes its machine out of the operator's hands until it is removed.
-/// Nothing of the machine is written, replaced or counted as trouble meanwhile.
+/// VM annotation: while `true`, the machine is not updated, replaced or reported as unhealthy.
 pub const UNMANAGED: &str = "guestcluster.dev/unmanaged";
-/// On VM, instance, launcher Pod and first-boot Secret: `"true"` on a machine that Cluster API made and
-/// that was adopted as it ran. On a GuestCluster: it is paused for an adoption, or for the way back. On a
-/// namespace: an adoption made it one of guests.
+/// Marks the objects of an adoption from Cluster API:
+/// - VM, VMI, launcher Pod, user-data Secret: the machine was adopted while running.
+/// - GuestCluster: it is paused for an adoption or its undo.
+/// - Namespace: the adoption added [`GUESTS_NAMESPACE`].
 pub const ADOPTED: &str = "guestcluster.dev/adopted";
-/// On the copy with which an adoption began: the take-over has begun, and Cluster API's objects go.
+/// On an adoption's backup Secret: the takeover has started deleting the Cluster API objects.
 pub const LEAVING: &str = "guestcluster.dev/leaving";
-/// `serving` on control-plane launcher Pods that the endpoint Service may select. Taking the label
-/// off a Pod takes its machine out of the endpoint without touching the machine.
+/// `serving` on the launcher Pods that back the endpoint Service. Removing the label takes a
+/// control-plane machine out of the endpoint without stopping it.
 pub const ENDPOINT: &str = "guestcluster.dev/endpoint";
 /// Value of [`ENDPOINT`].
 pub const ENDPOINT_SERVING: &str = "serving";
-/// Annotation on a launcher Pod: when its machine was taken out of the endpoint (RFC 3339).
+/// Launcher Pod annotation: when the machine was removed from the endpoint (RFC 3339).
 pub const LEFT_ENDPOINT: &str = "guestcluster.dev/left-endpoint";
-/// Annotation on a launcher Pod: its machine is not moved out of it while it runs, since that took
-/// too long.
+/// Launcher Pod annotation: live migration timed out and is not retried.
 pub const MIGRATION_RULED_OUT: &str = "guestcluster.dev/migration-ruled-out";
-/// On a namespace: it holds guest clusters and nothing else.
+/// On a namespace: `true` reserves it for guest clusters.
 pub const GUESTS_NAMESPACE: &str = "guestcluster.dev/guests";
 /// On a namespace: `true` lets every guest clone its PVCs and DataSources.
 pub const SHARED_IMAGES: &str = "guestcluster.dev/shared-images";
@@ -63,15 +62,15 @@ pub const STABLE_ADDRESS_SERVICE: &str = "service";
 pub const PROFILE: &str = "guestcluster.dev/profile";
 /// Value of [`PROFILE`].
 pub const PROFILE_LAB: &str = "lab";
-/// Digest of the source that a golden disk image was imported from.
+/// Hash of a golden image's source.
 pub const IMAGE: &str = "guestcluster.dev/image";
 /// `root`, `etcd` or `data` on a machine's disks; [`DISK_GOLDEN`] on an imported image.
 pub const DISK: &str = "guestcluster.dev/disk";
-/// Value of [`DISK`] on an image that was imported once, and of which machines' disks are clones.
+/// Value of [`DISK`] on the imported image that root disks are cloned from.
 pub const DISK_GOLDEN: &str = "golden";
-/// On a claim that outlived its cluster because of `deletion.disks: Retain`.
+/// On a PVC that outlived its cluster because of `deletion.disks: Retain`.
 pub const RETAINED: &str = "guestcluster.dev/retained";
-/// What a Secret of ours holds: see [`secret_purpose`].
+/// Purpose of a Secret: see [`secret_purpose`].
 pub const SECRET: &str = "guestcluster.dev/secret";
 /// Values of [`SECRET`].
 pub mod secret_purpose {
@@ -79,22 +78,21 @@ pub mod secret_purpose {
     pub const AUTHORITY: &str = "authority";
     /// The administrator's kubeconfig.
     pub const KUBECONFIG: &str = "kubeconfig";
-    /// First-boot document of one machine.
+    /// A machine's user-data.
     pub const USER_DATA: &str = "user-data";
-    /// What the way back to Cluster API needs, and nobody else.
+    /// The backup for undoing an adoption.
     pub const ADOPTION: &str = "adoption";
 }
-/// Annotation on a user-data Secret: id of the bootstrap token that it carries.
+/// Annotation on a user-data Secret: the ID of its bootstrap token.
 pub const TOKEN_ID: &str = "guestcluster.dev/token-id";
-/// Annotation on a kubeconfig's and on a user-data Secret: `host:port` of the guest's API under which
-/// its reader looks for it.
+/// Annotation on kubeconfig and user-data Secrets: the API endpoint (`host:port`) they point to.
 pub const SERVER: &str = "guestcluster.dev/server";
-/// Annotation on a kubeconfig's Secret: when it is to be made anew (RFC 3339).
+/// Annotation on a kubeconfig Secret: when to renew it (RFC 3339).
 pub const RENEW_AT: &str = "guestcluster.dev/renew-at";
-/// Annotation on a user-data Secret: `true` once keys and tokens have been taken out of it.
+/// Annotation on a user-data Secret: `true` once keys and tokens have been removed.
 pub const SCRUBBED: &str = "guestcluster.dev/scrubbed";
 
-/// Who manages an object.
+/// The standard `managed-by` label.
 pub const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 /// Value of [`MANAGED_BY`].
 pub const OPERATOR: &str = "guestcluster-operator";
@@ -103,43 +101,42 @@ pub const CAPI_CLUSTER: &str = "cluster.x-k8s.io/cluster-name";
 /// Cluster API's role label.
 pub const CAPI_ROLE: &str = "cluster.x-k8s.io/role";
 
-/// In the guest: the host on which a Node's machine runs.
+/// On a guest Node: the host that runs its VM.
 pub const NODE_HOST: &str = "guestcluster.dev/host";
-/// In the guest: the zone of that host, if it is in one.
+/// On a guest Node: the zone of its host, if any.
 pub const NODE_ZONE: &str = "guestcluster.dev/zone";
-/// In the guest: the VirtualMachine of a Node, in the namespace of its GuestCluster.
+/// On a guest Node: the name of its VirtualMachine.
 pub const NODE_VM: &str = "guestcluster.dev/vm";
-/// In the guest: the pool of a Node's machine.
+/// On a guest Node: its pool.
 pub const NODE_POOL: &str = "guestcluster.dev/pool";
 
-/// Kubernetes' own label for the zone of a Node, on hosts and in guests.
+/// The standard zone label, on hosts and guest Nodes.
 pub const ZONE: &str = "topology.kubernetes.io/zone";
 
-/// In the guest, an annotation on kubeadm's configuration: the version that the add-ons were brought to.
+/// Annotation on the guest's `kubeadm-config`: the version that the add-ons were upgraded to.
 pub const ADDONS: &str = "guestcluster.dev/addons";
-/// In the guest, an annotation on a Node that we cordoned: when its drain began (RFC 3339).
+/// Annotation on a guest Node that we cordoned: when its drain started (RFC 3339).
 pub const NODE_DRAIN: &str = "guestcluster.dev/drain-began";
 
-/// Annotation on a Node of the infrastructure cluster: the HostMaintenance that cordoned it, and that
-/// uncordons it at its end.
+/// Annotation on a host: the HostMaintenance that cordoned it and will uncordon it.
 pub const CORDONED_BY: &str = "guestcluster.dev/cordoned-by";
 
 /// Our finalizer on a GuestCluster and on a HostMaintenance.
 pub const FINALIZER: &str = "guestcluster.dev/cleanup";
 
-/// Field managers, one per place that writes.
+/// Field managers for server-side apply.
 pub mod managers {
     /// Objects in the infrastructure cluster.
     pub const OPERATOR: &str = "guestcluster-operator";
-    /// Status of our own kinds.
+    /// Status of our CRDs.
     pub const STATUS: &str = "guestcluster-operator/status";
     /// Objects inside a guest.
     pub const GUEST: &str = "guestcluster-operator/guest";
-    /// Objects of Clusters of Cluster API.
+    /// Objects of Cluster API clusters.
     pub const PROVIDER: &str = "guestcluster-operator/capk-provider";
-    /// Status of the kinds of Cluster API's provider.
+    /// Status of the CAPK kinds.
     pub const PROVIDER_STATUS: &str = "guestcluster-operator/capk-provider-status";
-    /// Notes on the add-ons inside a guest.
+    /// The add-on version annotation inside a guest.
     pub const GUEST_ADDONS: &str = "guestcluster-operator/addons";
 }
 
@@ -153,7 +150,7 @@ pub enum Role {
 }
 
 impl Role {
-    /// The value of the label [`ROLE`].
+    /// Returns the value of the [`ROLE`] label.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::ControlPlane => "control-plane",

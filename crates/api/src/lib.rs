@@ -1,5 +1,4 @@
-//! What users write and read: the kinds `GuestCluster` and `HostMaintenance`, their conditions and reasons, and every label,
-//! annotation, finalizer, field-manager and object name that the project uses.
+//! The `GuestCluster` and `HostMaintenance` CRDs, with their conditions, labels and object names.
 
 pub mod conditions;
 pub mod host_maintenance;

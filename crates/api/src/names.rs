@@ -1,26 +1,25 @@
-//! Names of objects, all functions of cluster, pool and ordinal. Lengths are checked once, at
-//! admission: a cluster's name has at most [`MAX_CLUSTER`] letters and a pool's at most
-//! [`MAX_POOL`], so that every name below is a valid host name and label value (63 letters).
+//! Object names, derived from cluster, pool and ordinal. Admission enforces [`MAX_CLUSTER`] and
+//! [`MAX_POOL`], which keep machine names within the 63 characters of a hostname or label value.
 
-/// Longest name of a GuestCluster.
+/// Maximum length of a GuestCluster name.
 pub const MAX_CLUSTER: usize = 30;
-/// Longest name of a pool.
+/// Maximum length of a pool name.
 pub const MAX_POOL: usize = 20;
-/// Pool name of the control plane; users cannot take it.
+/// Reserved pool name of the control plane.
 pub const CONTROL_PLANE_POOL: &str = "cp";
 
-/// `<cluster>-<pool>-<n>`: VM, address Service, root disk, guest Node, host name and etcd member.
-/// `ordinal` counts up per pool and is never used twice.
+/// Returns `<cluster>-<pool>-<n>`, the name of a machine's VM, address Service, Node and etcd
+/// member. Ordinals increase per pool and are never reused.
 pub fn machine(cluster: &str, pool: &str, ordinal: u32) -> String {
     format!("{cluster}-{pool}-{ordinal}")
 }
 
-/// The ordinal in `name`, if it is the name of a machine of this cluster and pool.
+/// Parses the ordinal from the name of a machine in this cluster and pool.
 pub fn ordinal(cluster: &str, pool: &str, name: &str) -> Option<u32> {
     let rest = name.strip_prefix(cluster)?.strip_prefix('-')?;
     let digits = rest.strip_prefix(pool)?.strip_prefix('-')?;
-    let plain = digits.bytes().all(|b| b.is_ascii_digit()) && !digits.starts_with('0');
-    plain.then(|| digits.parse().ok()).flatten()
+    let canonical = digits.bytes().all(|b| b.is_ascii_digit()) && !digits.starts_with('0');
+    canonical.then(|| digits.parse().ok()).flatten()
 }
 
 /// The guest API's endpoint Service.
@@ -28,18 +27,18 @@ pub fn endpoint_service(cluster: &str) -> String {
     format!("{cluster}-api")
 }
 
-/// KubeVirt's MigrationPolicy for the machines of a cluster. It is in no namespace: neither part has a
-/// dot, so that no two clusters share a name, and both together stay far below 253 letters.
+/// The guest's MigrationPolicy, which is cluster-scoped. Neither part can contain a dot, so the
+/// name is unique.
 pub fn migration_policy(namespace: &str, cluster: &str) -> String {
     format!("{namespace}.{cluster}")
 }
 
-/// First-boot document of a machine.
+/// A machine's user-data Secret.
 pub fn user_data_secret(machine: &str) -> String {
     format!("{machine}-user-data")
 }
 
-/// Root disk of a machine: a DataVolume and its claim.
+/// A machine's root DataVolume and PVC.
 pub fn root_disk(machine: &str) -> String {
     format!("{machine}-root")
 }
@@ -54,22 +53,22 @@ pub fn data_disk(machine: &str, disk: &str) -> String {
     format!("{machine}-data-{disk}")
 }
 
-/// Golden claim of an image source in a namespace; `digest` is the hexadecimal digest of the source.
+/// The golden image PVC. `digest` is the hex digest of the image source.
 pub fn golden_image(digest: &str) -> String {
     format!("guest-image-{}", digest.get(..16).unwrap_or(digest))
 }
 
 /// Secrets with Cluster API's names and formats.
 pub mod secrets {
-    /// Certificate authority of the guest's API.
+    /// The Kubernetes CA.
     pub fn ca(cluster: &str) -> String {
         format!("{cluster}-ca")
     }
-    /// Certificate authority of etcd.
+    /// The etcd CA.
     pub fn etcd(cluster: &str) -> String {
         format!("{cluster}-etcd")
     }
-    /// Certificate authority of the front proxy.
+    /// The front-proxy CA.
     pub fn proxy(cluster: &str) -> String {
         format!("{cluster}-proxy")
     }
@@ -92,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn machine_names_round_trip_and_foreign_names_do_not_parse() {
+    fn parses_ordinal_of_own_machines_only() {
         assert_eq!(ordinal("prod", "cp", &machine("prod", "cp", 12)), Some(12));
         for foreign in [
             "prod-cp-",
@@ -107,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_names_fit_a_label_value() {
+    fn longest_names_fit_label_value() {
         let name = machine(&"c".repeat(MAX_CLUSTER), &"p".repeat(MAX_POOL), 99_999);
         assert!(name.len() <= 63 && root_disk(&name).len() <= 63, "{name}");
     }

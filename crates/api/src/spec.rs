@@ -1,8 +1,7 @@
-//! The specification: what a user writes.
+//! The GuestCluster spec.
 //!
-//! Whatever a schema or a CEL rule can refuse is refused at admission, with a sentence that says what
-//! to write instead. Defaults stand in the schema, so that a stored object says what it means and a
-//! newer operator with other defaults changes nothing for clusters that exist.
+//! The schema and CEL rules reject invalid specs at admission. Defaults live in the schema, so they
+//! are stored with the object and a newer operator's defaults do not affect existing clusters.
 
 #![allow(
     dead_code,
@@ -61,33 +60,38 @@ use schema::{is_default, without_default_replicas};
     printcolumn(name = "Endpoint", type_ = "string", json_path = ".status.endpoint"),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     validation = Rule::new("self.metadata.name.size() <= 30 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")
-        .message("the name becomes part of host names: use at most 30 lower-case letters, digits and '-', without dots, starting with a letter"),
+        .message("the name is used in hostnames: it must have at most 30 lowercase letters, digits or \
+             '-', start with a letter and end with a letter or digit"),
 )]
 #[x_kube(validation = Rule::new("self.workers.all(w, self.workers.exists_one(o, o.name == w.name))")
-    .message("each worker pool needs a name of its own"))]
+    .message("worker pool names must be unique"))]
 #[x_kube(validation = Rule::new("self.topology != 'Converged' || self.workers.size() == 0")
-    .message("topology Converged has no worker pools, since every control-plane machine is a worker too: remove workers, or write topology: Dedicated"))]
+    .message("topology Converged cannot have worker pools: remove workers, or set topology: Dedicated"))]
 #[x_kube(validation = Rule::new("self.profile != 'Lab' || !has(self.controlPlane.replicas) || self.controlPlane.replicas == 1")
-    .message("profile Lab has one control-plane machine: write controlPlane.replicas: 1, or profile: Production"))]
+    .message("profile Lab allows only one control-plane machine: set controlPlane.replicas: 1, or \
+         profile: Production"))]
 #[serde(rename_all = "camelCase", remote = "Self")]
 #[schemars(!remote, rename = "GuestClusterSpec")]
 pub struct GuestClusterSpec {
-    /// Label value, quota and policy key of the owner. Default: the namespace.
+    /// Tenant that owns the cluster, used for labels, quotas and policies. Default: the namespace.
+    /// Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     #[x_kube(validation = Rule::new("self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')")
-        .message("tenant becomes a label value: use lower-case letters, digits and '-'"))]
+        .message("tenant must consist of lowercase letters, digits or '-', and start and end with a \
+             letter or digit"))]
     #[x_kube(validation = Rule::new("self == oldSelf")
-        .message("tenant cannot be changed: it is a label of every machine"))]
+        .message("tenant is immutable, because it is a label on every machine"))]
     pub tenant: Option<String>,
 
-    /// Kubernetes version of the guest, such as `v1.36.3`; v1.31 to v1.37 are accepted.
+    /// Kubernetes version of the guest, such as `v1.36.3`. Supported: v1.31 to v1.37.
     #[schemars(length(max = 20))]
     #[x_kube(validation = Rule::new("self.matches('^v1[.]3[1-7][.](0|[1-9][0-9]*)$')")
-        .message("version must be a supported Kubernetes release, written like v1.36.3; v1.31 to v1.37 are accepted"))]
+        .message("version must be a Kubernetes release from v1.31 to v1.37, such as v1.36.3"))]
     pub version: String,
 
-    /// Where the machines' root disks come from; imported once per namespace and cloned per machine.
+    /// Node image, from exactly one of `registry`, `http`, `pvc` and `dataSource`. It is imported
+    /// once per namespace and cloned for each root disk.
     pub image: Image,
 
     /// Registry and path from which the control-plane, kube-proxy and CoreDNS images are pulled. Default:
@@ -107,17 +111,16 @@ pub struct GuestClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout_after: Option<Time>,
 
-    /// Where workloads run: `Dedicated`, on worker machines apart from the control plane; or
-    /// `Converged`, on the control-plane machines, each of which keeps room for its API server and
-    /// etcd.
+    /// Where workloads run. `Dedicated`: on worker machines. `Converged`: on the control-plane
+    /// machines, with resources reserved for the API server and etcd. Immutable.
     #[serde(default)]
     #[x_kube(validation = Rule::new("self == oldSelf")
-        .message("topology cannot be changed: a machine is what it first booted as; create a new cluster"))]
+        .message("topology is immutable: create a new cluster"))]
     pub topology: Topology,
 
-    /// What the guest is for: `Production`, with control-plane machines on hosts of their own; or
-    /// `Lab`, with one control-plane machine, which may share its host with any other and whose
-    /// loss the guest does not survive. A change replaces the control-plane machines.
+    /// Availability profile. `Production`: each control-plane machine runs on a different host.
+    /// `Lab`: a single control-plane machine on any host, without high availability. A change
+    /// replaces the control-plane machines.
     #[serde(default)]
     pub profile: Profile,
 
@@ -132,38 +135,39 @@ pub struct GuestClusterSpec {
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".to_string()]))]
     pub workers: Vec<WorkerPool>,
 
-    /// Ranges and the machines' network.
+    /// CIDRs, DNS domain and VM network binding. Immutable.
     #[serde(default)]
     pub network: GuestNetwork,
 
-    /// What is applied into the guest and kept there.
+    /// Add-ons that the operator installs and maintains in the guest.
     #[serde(default)]
     pub addons: Addons,
 
-    /// What deletion may do.
+    /// Deletion protection and disk retention.
     #[serde(default)]
     pub deletion: Deletion,
 
-    /// What follows if the loss of a host would leave machines without a host: `Enforce`, no machine
-    /// is added that would make it so; `Warn`, it is added and the condition `CapacityAvailable`
-    /// tells; or `Ignore`. Machines that exist are never touched because of it.
+    /// What to do if the N+1 check fails, meaning that a host failure would leave machines
+    /// unschedulable. `Enforce`: add no machine that would fail the check. `Warn`: only report it
+    /// in the `CapacityAvailable` condition. `Ignore`: do neither. Existing machines are never
+    /// affected.
     #[serde(default)]
     pub capacity_policy: CapacityPolicy,
 
-    /// Whose loss `capacityPolicy` is about: `Host`, that of any one host; or `Zone`, that of all hosts
-    /// with one value of the label `topology.kubernetes.io/zone` as well.
+    /// Failure domain of the N+1 check. `Host`: any one host. `Zone`: also all hosts with the same
+    /// `topology.kubernetes.io/zone` label.
     #[serde(default)]
     pub capacity_scope: CapacityScope,
 
-    /// What the operator may mend by itself.
+    /// Automatic correction of placement problems.
     #[serde(default)]
     pub repair: Repair,
 
-    /// How machines are moved off their hosts.
+    /// Settings for host drains.
     #[serde(default)]
     pub maintenance: Maintenance,
 
-    /// Stop all writes of the operator for this cluster; the guest keeps running.
+    /// Pause reconciliation of this cluster. The guest keeps running.
     #[serde(default)]
     pub paused: bool,
 }
@@ -197,13 +201,13 @@ pub enum Topology {
     Converged,
 }
 
-/// What a guest is for.
+/// Availability profile of a guest.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Profile {
-    /// Serving: no two of its control-plane machines share a host.
+    /// Each control-plane machine runs on a different host.
     #[default]
     Production,
-    /// Trying out, on one host if need be.
+    /// A single control-plane machine; one host is enough.
     Lab,
 }
 
@@ -211,96 +215,97 @@ pub enum Profile {
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct WorkerPool {
-    /// Name of the pool, part of its machines' names.
+    /// Name of the pool. Its machines are named `<cluster>-<pool>-<n>`.
     #[schemars(length(min = 1, max = 20))]
     #[x_kube(validation = Rule::new("self.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$') && self != 'cp'")
-        .message("a pool's name becomes part of host names: use at most 20 lower-case letters, digits and '-', starting with a letter; 'cp' is the control plane"))]
+        .message("pool name must have at most 20 lowercase letters, digits or '-', start with a letter \
+             and end with a letter or digit; 'cp' is reserved for the control plane"))]
     pub name: String,
     /// Number of machines.
     #[schemars(range(min = 0, max = 500))]
     pub replicas: i32,
-    /// Size and disk of each machine.
+    /// CPU, memory and disks of each machine.
     #[serde(default)]
     #[x_kube(validation = Rule::new("!has(self.etcdDisk)").message("workers have no etcd: remove etcdDisk"))]
     pub machine: Machine,
     /// Node settings for this pool, merged over `spec.node`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub node: NodeConfig,
-    /// Devices of its host that each machine holds. They are counted like CPUs and memory wherever
-    /// room is. A machine that holds any never moves while it runs: where its host is emptied, it is
-    /// shut down and starts on another host that has such devices free. A change replaces the
-    /// machines.
+    /// GPUs and other host devices assigned to each machine. They count in capacity checks like CPU
+    /// and memory. Machines with devices cannot live-migrate: a host drain restarts them on a host
+    /// with free devices. A change replaces the machines.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["deviceName".to_string()]))]
     #[x_kube(validation = Rule::new("self.all(d, self.exists_one(o, o.deviceName == d.deviceName))")
-        .message("each device stands once in a pool: write count for several of it"))]
+        .message("deviceName must be unique within a pool: use count to request several"))]
     pub devices: Vec<Device>,
-    /// How many machines of the tenant, of whatever guest and role, one host may carry; the lowest
-    /// number that a pool of the tenant names holds for all. The scheduler knows no such limit: what
-    /// is above it is told of, and foresight counts no host beyond it.
+    /// Maximum number of the tenant's machines on one host, across all guests and roles. The lowest
+    /// value among the tenant's pools applies. The scheduler does not enforce it: violations are
+    /// reported in `PlacementHealthy`, and the N+1 analysis respects the limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 500))]
     pub max_per_host: Option<i32>,
-    /// Labels of its Nodes.
+    /// Labels for the pool's Nodes.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32, "additionalProperties" = label_value()))]
     #[x_kube(validation = Rule::new("self.all(k, self[k].matches('^(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?$'))")
-        .message("a label's value has letters, digits, '-', '_' and '.', and begins and ends with a letter or digit: write team-a instead of \"team a\""))]
+        .message("label values must consist of letters, digits, '-', '_' or '.', and start and end \
+             with a letter or digit, such as team-a"))]
     pub labels: BTreeMap<String, String>,
-    /// Taints of its Nodes.
+    /// Taints for the pool's Nodes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub taints: Vec<Taint>,
-    /// Which hosts may carry them.
+    /// Hosts that the pool's VMs may be scheduled on.
     #[serde(default)]
     pub placement: Placement,
-    /// How far the pool may stray from its size while its machines are replaced.
+    /// Rolling update limits.
     #[serde(default)]
     pub rollout: Rollout,
-    /// How long the drain of a machine may wait for Pods to go, in seconds; 0 waits as long as their
-    /// PodDisruptionBudgets ask.
+    /// Maximum time to wait for a guest Node to drain, in seconds. With 0, PodDisruptionBudgets can
+    /// block the drain indefinitely.
     #[serde(default)]
     #[schemars(range(min = 0, max = 86_400))]
     pub drain_timeout_seconds: i32,
 }
 
-/// The longest that a label's value may be. Without a limit, a rule over all values counts as too dear.
+/// Without `maxLength`, a CEL rule over all values exceeds the cost budget.
 fn label_value() -> serde_json::Value {
     serde_json::json!({ "type": "string", "maxLength": 63 })
 }
 
-/// What is applied into the guest and kept there.
+/// Add-ons that the operator installs and maintains in the guest.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Addons {
-    /// The guest's pod network: `Flannel` (VXLAN), or `None` to bring your own.
+    /// CNI of the guest: `Flannel` (VXLAN), or `None` to install your own.
     #[serde(default)]
     pub cni: Cni,
-    /// A copy of flannel's image in a registry of your own. A change is applied in place.
+    /// Overrides the flannel image, for example with a mirror. A change is applied in place.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 500), pattern("^[-A-Za-z0-9._:/@]+$"))]
     pub flannel_image: Option<String>,
 }
 
-/// What deletion may do.
+/// Deletion protection and disk retention.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Deletion {
-    /// Refuse deletion of the cluster, and of its namespace, until this is false again.
+    /// Block deletion of the cluster and its namespace.
     #[serde(default)]
     pub protected: bool,
-    /// What becomes of the machines' disks when the cluster is deleted.
+    /// Whether to `Delete` or `Retain` the machines' PVCs when the cluster is deleted.
     #[serde(default)]
     pub disks: DiskPolicy,
 }
 
-/// What becomes of disks.
+/// What happens to disks when their cluster is deleted.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DiskPolicy {
-    /// They go with the cluster.
+    /// Delete the PVCs.
     #[default]
     Delete,
-    /// Their claims stay, labelled, without an owner.
+    /// Keep the PVCs, labelled and without an owner.
     Retain,
 }

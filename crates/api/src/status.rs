@@ -1,18 +1,18 @@
-//! The status: what a user reads.
+//! The GuestCluster status.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// What the operator last saw and did.
+/// Observed state of the GuestCluster.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct GuestClusterStatus {
-    /// Generation of the specification that this status speaks of.
+    /// The `metadata.generation` that this status reflects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// Conditions, one per type.
+    /// Current conditions. `Ready` summarizes the others.
     #[serde(default)]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".to_string()]))]
     pub conditions: Vec<Condition>,
@@ -22,39 +22,39 @@ pub struct GuestClusterStatus {
     /// Lowest Kubernetes version that a control-plane machine runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// Set once the first control-plane machine has answered; never unset.
+    /// True once the first API server has responded. Never reset.
     #[serde(default)]
     pub initialised: bool,
-    /// The control plane.
+    /// Status of the control plane.
     #[serde(default)]
     pub control_plane: ControlPlaneStatus,
-    /// The worker pools.
+    /// Status of each worker pool.
     #[serde(default)]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".to_string()]))]
     pub workers: Vec<PoolStatus>,
-    /// Whether the guest survives the loss of a host, and of a zone.
+    /// Result of the N+1 analysis.
     #[serde(default, skip_serializing_if = "CapacityStatus::is_empty")]
     pub capacity: CapacityStatus,
-    /// `ready/wanted` over all pools.
+    /// `ready/desired` workers across all pools.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub workers_summary: Option<String>,
 }
 
-/// Whether the guest survives the loss of a host.
+/// Result of the N+1 analysis.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct CapacityStatus {
-    /// Whichever host dies, every machine of the guest finds another one; absent if not known.
+    /// Whether every machine fits elsewhere if any one host fails. Absent if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub survives_host_loss: Option<bool>,
-    /// The host whose loss would leave most of its machines without a host.
+    /// The host whose failure would leave the most machines unschedulable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub worst_host: Option<String>,
-    /// Whichever zone is lost, every machine of the guest finds a host in another one; absent if not
-    /// known, or not asked by `spec.capacityScope`.
+    /// Whether every machine fits elsewhere if any one zone fails. Absent if unknown, or unless
+    /// `spec.capacityScope` is `Zone`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub survives_zone_loss: Option<bool>,
-    /// The zone whose loss would leave most of its machines without a host.
+    /// The zone whose failure would leave the most machines unschedulable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub worst_zone: Option<String>,
 }
@@ -69,32 +69,32 @@ impl CapacityStatus {
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct ControlPlaneStatus {
-    /// Machines that exist.
+    /// Number of machines.
     #[serde(default)]
     pub replicas: i32,
-    /// Machines whose API server answers and whose Node is Ready.
+    /// Number of machines with a healthy API server and a Ready Node.
     #[serde(default)]
     pub ready: i32,
-    /// `ready/wanted`.
+    /// `ready/desired` machines.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
-    /// Highest ordinal ever given; written before a machine's first object.
+    /// Highest machine ordinal assigned so far. Recorded before the machine is created.
     #[serde(default)]
     pub last_ordinal: u32,
-    /// Machines that were replaced because they failed, since the last hour without one.
+    /// Number of recent remediations. Resets after an hour without one.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub repairs: u32,
-    /// When the last of them was given up.
+    /// Time of the last remediation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_repair: Option<Time>,
-    /// When the first of its machines' certificates ends.
+    /// Earliest expiry of a control-plane machine's certificates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificates_expire: Option<Time>,
-    /// How many of etcd's disks are lost together with one storage host or zone, as the condition
-    /// `StorageSpread` says; absent if not known.
+    /// Number of etcd disks that share a storage host or zone; see the `StorageSpread` condition.
+    /// Absent if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disks_sharing_storage: Option<i32>,
-    /// The machines.
+    /// Status of each machine.
     #[serde(default)]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".to_string()]))]
     pub machines: Vec<MachineStatus>,
@@ -106,22 +106,22 @@ pub struct ControlPlaneStatus {
 pub struct PoolStatus {
     /// Name of the pool.
     pub name: String,
-    /// Machines that exist.
+    /// Number of machines.
     #[serde(default)]
     pub replicas: i32,
-    /// Machines whose Node is Ready.
+    /// Number of machines with a Ready Node.
     #[serde(default)]
     pub ready: i32,
-    /// Highest ordinal ever given; written before a machine's first object.
+    /// Highest machine ordinal assigned so far. Recorded before the machine is created.
     #[serde(default)]
     pub last_ordinal: u32,
-    /// Machines that were replaced because they failed, since the last hour without one.
+    /// Number of recent remediations. Resets after an hour without one.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub repairs: u32,
-    /// When the last of them was given up.
+    /// Time of the last remediation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_repair: Option<Time>,
-    /// The machines.
+    /// Status of each machine.
     #[serde(default)]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".to_string()]))]
     pub machines: Vec<MachineStatus>,
@@ -133,27 +133,25 @@ pub struct PoolStatus {
 pub struct MachineStatus {
     /// Name of the machine, its VM and its Node.
     pub name: String,
-    /// Host that it runs on.
+    /// Host that runs the VM.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host: Option<String>,
-    /// Kubernetes version of its kubelet.
+    /// Kubelet version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// Its etcd member, in hexadecimal as etcdctl prints it.
+    /// etcd member ID, in hexadecimal as etcdctl prints it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub etcd_member: Option<String>,
-    /// UID of the instance in which it first booted. A machine that runs as another instance before
-    /// it joined was restarted in the middle of its first boot.
+    /// UID of the machine's first VMI. Used to detect a restart during bootstrap.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub boot_instance: Option<String>,
-    /// Where it is in its life: Wanted (its name is reserved), Creating, Booting, Joined, Ready,
-    /// Unhealthy, Stopped, Failed or Leaving.
+    /// Lifecycle phase: `Wanted` (name reserved), `Creating`, `Booting`, `Joined`, `Ready`,
+    /// `Unhealthy`, `Stopped`, `Failed` or `Leaving`.
     pub phase: String,
-    /// Why it is being taken away, from the decision until it is gone: Lost, Unhealthy, Outdated,
-    /// Displaced or Surplus.
+    /// Why the machine is being removed: `Lost`, `Unhealthy`, `Outdated`, `Displaced` or `Surplus`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leaving: Option<String>,
-    /// Since when it has been Unhealthy.
+    /// When the machine became unhealthy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unhealthy_since: Option<Time>,
 }

@@ -29,7 +29,7 @@ pub struct ApiServerOptions {
 }
 
 impl ApiServerOptions {
-    /// Flags by name. The user's `extraArgs` override them.
+    /// Returns the flags by name. The user's `extraArgs` override them.
     pub fn args(&self) -> BTreeMap<String, String> {
         let mut args = self.oidc_args.clone();
         let mut set = |name: &str, value: &str| args.insert(name.to_owned(), value.to_owned());
@@ -49,7 +49,7 @@ impl ApiServerOptions {
         args
     }
 
-    /// kubeadm's `apiServer.extraVolumes`, if any are needed.
+    /// Returns kubeadm's `apiServer.extraVolumes`, if any are needed.
     pub fn volumes(&self) -> Option<Value> {
         self.audit_policy.as_ref().map(|_| {
             json!([{
@@ -61,7 +61,7 @@ impl ApiServerOptions {
         })
     }
 
-    /// The files that the flags refer to.
+    /// Returns the files that the flags refer to.
     pub fn files(&self) -> Vec<NodeFile> {
         let mut files = Vec::new();
         if let Some(policy) = &self.audit_policy {

@@ -1,4 +1,4 @@
-//! The `#cloud-config` document itself.
+//! Serializes `#cloud-config` user-data.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
@@ -11,10 +11,10 @@ use zeroize::Zeroizing;
 
 use crate::{Error, NodeFile};
 
-/// Key of the document in its Secret, as KubeVirt reads it.
+/// The Secret key from which KubeVirt reads user-data.
 pub const USER_DATA_KEY: &str = "userdata";
 
-/// The text of a document. May hold secrets, so it is wiped when dropped and never shown.
+/// Rendered user-data. It may hold secrets, so it is zeroized on drop and redacted in `Debug`.
 #[derive(Clone)]
 pub struct UserData(Zeroizing<String>);
 
@@ -25,12 +25,12 @@ impl fmt::Debug for UserData {
 }
 
 impl UserData {
-    /// The document itself.
+    /// Returns the text, including secrets.
     pub fn expose(&self) -> &str {
         &self.0
     }
 
-    /// `data` of its Secret.
+    /// Returns the `data` of the user-data Secret.
     pub fn to_secret(&self) -> SecretData {
         SecretData::from_iter([(USER_DATA_KEY, self.expose())])
     }
@@ -47,16 +47,15 @@ pub(crate) struct File {
     pub(crate) content: Zeroizing<String>,
 }
 
-/// Readable by root alone.
-const SECRET: &str = "0600";
-const PUBLIC: &str = "0644";
+const SECRET_MODE: &str = "0600";
+const PUBLIC_MODE: &str = "0644";
 
 impl File {
     pub(crate) fn public(path: &str, content: &str) -> Self {
         Self {
             path: path.to_owned(),
             owner: "root:root",
-            permissions: PUBLIC.to_owned(),
+            permissions: PUBLIC_MODE.to_owned(),
             encoding: None,
             content: Zeroizing::new(content.to_owned()),
         }
@@ -74,22 +73,21 @@ impl File {
 
     pub(crate) fn secret(path: &str, content: &str) -> Self {
         Self {
-            permissions: SECRET.to_owned(),
+            permissions: SECRET_MODE.to_owned(),
             ..Self::public(path, content)
         }
     }
 }
 
-/// What cloud-init does at the first boot, and only then.
+/// The cloud-init configuration, applied at first boot only.
 #[derive(Serialize)]
 pub(crate) struct CloudConfig<'a> {
     hostname: &'a str,
-    /// Some distributions would name the machine by a domain name, which then is not the name
-    /// of its Node.
+    /// Some distributions prefer the FQDN, which would not match the Node name.
     prefer_fqdn_over_hostname: bool,
     preserve_hostname: bool,
-    /// The machine finds its own name without a name server: kubelet looks it up each time it
-    /// registers, and waits for seconds where no server answers.
+    /// Resolves the hostname without DNS. The kubelet looks it up at each registration and stalls
+    /// for seconds if DNS is unreachable.
     manage_etc_hosts: &'static str,
     write_files: Vec<File>,
     runcmd: Vec<Vec<&'a str>>,
@@ -114,7 +112,7 @@ impl<'a> CloudConfig<'a> {
         Self { modules, ..self }
     }
 
-    /// JSON is YAML, and nothing that stands in it can break out of a string.
+    /// Serializes as JSON, which is valid YAML and quotes every string.
     pub(crate) fn to_user_data(&self) -> Result<UserData, Error> {
         let json = serde_json::to_string_pretty(self)
             .map(Zeroizing::new)

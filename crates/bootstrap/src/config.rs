@@ -1,5 +1,4 @@
-//! What a document is rendered from. Everything but [`Secrets`] is public and may be compared,
-//! logged and kept in a plan.
+//! Inputs for rendering user-data. All except [`Secrets`] are safe to log and to keep in a plan.
 
 use std::{collections::BTreeMap, fmt, net::Ipv4Addr};
 
@@ -11,45 +10,43 @@ use crate::{Size, Version};
 /// Port of the API server on a control-plane machine.
 pub const API_SERVER_PORT: u16 = 6443;
 
-/// One machine.
+/// Bootstrap configuration of a machine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct MachineConfig {
-    /// The cluster it belongs to.
+    /// Cluster-wide settings.
     pub cluster: ClusterConfig,
-    /// Its name: host name, Node name, etcd member name and name of its VirtualMachine.
+    /// Hostname, and name of the Node, etcd member and VirtualMachine.
     pub name: String,
-    /// Cluster address, in the infrastructure cluster, of the machine's own Service. Required
-    /// for the control plane and with [`Binding::Masquerade`], otherwise none.
+    /// ClusterIP of the machine's address Service. Required for the control plane and with
+    /// [`Binding::Masquerade`]; otherwise it must be `None`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub service_address: Option<Ipv4Addr>,
-    /// Labels that the kubelet gives its Node when it registers.
+    /// Labels that the Node registers with.
     pub labels: BTreeMap<String, String>,
-    /// Taints that the kubelet gives its Node when it registers: exactly these, so the usual
-    /// [`Taint::control_plane`] must be among them where it is wanted.
+    /// Taints that the Node registers with. [`Taint::control_plane`] is not added implicitly.
     pub taints: Vec<Taint>,
-    /// Its size, if it is a control-plane machine that carries workloads as well: then room is kept
-    /// for the control plane (see [`Reservation`](crate::Reservation)), and kubeadm does not mark
-    /// its Node, neither with a taint nor with labels.
+    /// The size of a control-plane machine that also runs workloads. It gets a
+    /// [`Reservation`](crate::Reservation), and kubeadm neither taints nor labels its Node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub converged: Option<Size>,
-    /// What it is to become.
+    /// How the machine enters the cluster.
     pub role: Role,
 }
 
-/// What all machines of a guest share.
+/// Settings shared by all machines of a guest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterConfig {
     /// Name of the cluster.
     pub name: String,
-    /// Version of Kubernetes, which the image must carry.
+    /// Kubernetes version, which the node image must contain.
     pub version: Version,
-    /// Where the guest's API is reached.
+    /// The control-plane endpoint.
     pub endpoint: Endpoint,
-    /// IPv4 range of Pods, such as `10.200.0.0/16`.
+    /// Pod CIDR, such as `10.200.0.0/16`.
     pub pod_cidr: String,
-    /// IPv4 range of Services, such as `10.201.0.0/16`.
+    /// Service CIDR, such as `10.201.0.0/16`.
     pub service_cidr: String,
     /// Domain of Services, such as `cluster.local`.
     pub dns_domain: String,
@@ -75,29 +72,28 @@ impl fmt::Display for Endpoint {
 /// How KubeVirt attaches a machine to the pod network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum Binding {
-    /// The machine has the address of its Pod. It changes at a restart, which only the control
-    /// plane minds: there the Service address takes its place.
+    /// The VM uses its launcher Pod's IP. That changes on restart, so control-plane machines
+    /// advertise their Service's IP.
     Bridge,
-    /// Every machine has the same private address and is reached through its Pod's. Then every
-    /// machine, worker or not, must name itself by its Service address, or the API server would
-    /// look for all kubelets on its own machine.
+    /// Every VM has the same private IP behind NAT. Each must use its Service's IP as Node IP, or
+    /// the API server would reach its own kubelet for every Node.
     Masquerade,
 }
 
-/// What a machine is to become.
+/// How a machine enters the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "kind", rename_all_fields = "camelCase")]
 pub enum Role {
-    /// The first control-plane machine, once in the life of a guest.
+    /// The first control-plane machine, which runs `kubeadm init`.
     Init {
-        /// Whether etcd has a disk of its own, attached with the serial `etcd`.
+        /// Whether etcd has a separate disk, attached with the serial `etcd`.
         etcd_disk: bool,
-        /// Settings of the control plane; later machines take them from the guest.
+        /// Control-plane settings. Joining machines read them from `kubeadm-config`.
         components: Components,
     },
-    /// A further control-plane machine.
+    /// An additional control-plane machine.
     JoinControlPlane {
-        /// Whether etcd has a disk of its own, attached with the serial `etcd`.
+        /// Whether etcd has a separate disk, attached with the serial `etcd`.
         etcd_disk: bool,
     },
     /// A worker.
@@ -122,10 +118,9 @@ impl Role {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Components {
-    /// Names and addresses of the API server's certificate besides those that kubeadm adds
-    /// itself (machine, Service addresses, endpoint).
+    /// Extra SANs for the API server. kubeadm adds the machine, Service IPs and endpoint itself.
     pub cert_sans: Vec<String>,
-    /// How long certificates live, as kubeadm reads durations; `None` is kubeadm's year.
+    /// Certificate lifetime as a Go duration. Default: one year.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate_validity_period: Option<String>,
     /// Arguments of kube-apiserver.
@@ -146,12 +141,12 @@ pub struct Taint {
     /// Value.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
-    /// What it does.
+    /// Effect.
     pub effect: TaintEffect,
 }
 
 impl Taint {
-    /// The taint that keeps ordinary Pods off the control plane.
+    /// Returns the standard control-plane taint.
     pub fn control_plane() -> Self {
         Self {
             key: "node-role.kubernetes.io/control-plane".to_owned(),
@@ -164,11 +159,11 @@ impl Taint {
 /// What a taint does to Pods that do not tolerate it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum TaintEffect {
-    /// They are not placed here.
+    /// Do not schedule them.
     NoSchedule,
-    /// They are placed elsewhere if possible.
+    /// Avoid scheduling them.
     PreferNoSchedule,
-    /// They are evicted, too.
+    /// Also evict running Pods.
     NoExecute,
 }
 
@@ -189,22 +184,22 @@ impl std::str::FromStr for TaintEffect {
     }
 }
 
-/// What only the machine may see.
+/// The credentials in a machine's user-data.
 #[derive(Clone, Copy, Debug)]
 pub enum Secrets<'a> {
     /// For [`Role::Init`] and [`Role::JoinControlPlane`].
     ControlPlane {
         /// All of the guest's key material.
         pki: &'a ClusterPki,
-        /// For `Init` kubeadm makes it valid for a minute, since nobody uses it; for a join it must
-        /// be valid already.
+        /// Bootstrap token. For a join it must already exist in the guest. For `Init` it is unused
+        /// and expires after a minute.
         token: &'a BootstrapToken,
     },
     /// For [`Role::JoinWorker`].
     Worker {
-        /// The guest's Kubernetes authority (its certificate alone), which the worker must meet.
+        /// The Kubernetes CA certificate, pinned during discovery.
         authority: &'a Certificate,
-        /// Must be valid already.
+        /// Bootstrap token, which must already exist in the guest.
         token: &'a BootstrapToken,
     },
 }

@@ -1,10 +1,9 @@
-//! What the scripts write to the machine's console, and how to read it.
+//! Parses the bootstrap scripts' output from the serial console.
 //!
-//! The console is the only way to hear of a machine whose node never came to be: there is no
-//! user to log in as. Lines of the scripts begin with [`PREFIX`], so that they stand out between
-//! those of the kernel and of systemd.
+//! The console is the only source of information about a machine that never joined. [`PREFIX`]
+//! separates the scripts' lines from those of the kernel and systemd.
 
-/// What every line of the scripts begins with.
+/// Prefix of every line that the scripts log.
 pub const PREFIX: &str = "guestcluster: ";
 
 const STARTED: &str = " started";
@@ -15,23 +14,23 @@ const WARNING: &str = "warning: ";
 const IMAGE_VERSION: &str = "the image contains Kubernetes ";
 const OUTPUT: &str = "| ";
 
-/// How the boot of a machine went, by its console.
+/// Bootstrap state according to the console log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Boot {
-    /// None of the scripts has said anything.
+    /// The scripts have logged nothing.
     Silent,
-    /// A step is under way, for example `kubeadm init`.
+    /// A step is in progress, for example `kubeadm init`.
     Running {
-        /// Which.
+        /// The current step.
         step: String,
     },
-    /// The machine has become a node.
+    /// The machine has joined.
     Succeeded,
-    /// The machine was a node already and has started again.
+    /// The machine had already joined and has rebooted.
     Restarted,
-    /// The machine will not become a node.
+    /// Bootstrap failed permanently.
     Failed {
-        /// At which step, or why.
+        /// The failed step, or the cause.
         step: String,
         /// The last lines of kubeadm's output, without secrets; empty if it was not kubeadm.
         output: Vec<String>,
@@ -39,7 +38,7 @@ pub enum Boot {
 }
 
 impl Boot {
-    /// The image's Kubernetes version, if the bootstrap failed because of it.
+    /// Returns the image's Kubernetes version if it caused the failure.
     pub fn mismatched_version(&self) -> Option<&str> {
         let Self::Failed { step, .. } = self else {
             return None;
@@ -48,13 +47,13 @@ impl Boot {
     }
 }
 
-/// The warning in a console line, if it is one.
+/// Extracts the warning from a console line, if any.
 pub fn warning(line: &str) -> Option<&str> {
     line.split_once(PREFIX)?.1.strip_prefix(WARNING)
 }
 
-/// The lines of a console log that are worth keeping: those of the scripts, or the last lines if the
-/// scripts never ran. cloud-init and systemd keep writing after the scripts have ended.
+/// Returns the scripts' last lines, or the tail of the log if they never ran. A plain tail would
+/// miss them, because cloud-init and systemd keep logging.
 pub fn excerpt(log: &str) -> Vec<String> {
     const MAX_LINES: usize = 30;
     let mut lines: Vec<&str> = log
@@ -68,28 +67,28 @@ pub fn excerpt(log: &str) -> Vec<String> {
     last.map(|line| line.trim_end().to_owned()).collect()
 }
 
-/// Reads a console log, or the end of one. The last word of the scripts counts.
+/// Parses a console log or its tail. The last status line wins.
 pub fn read(log: &str) -> Boot {
     let mut boot = Boot::Silent;
     let mut output = Vec::new();
     for line in log.lines() {
-        // Kernel messages may stand before ours on the same line.
-        let Some((_, said)) = line.split_once(PREFIX) else {
+        // A kernel message may precede ours on the same line.
+        let Some((_, message)) = line.split_once(PREFIX) else {
             continue;
         };
-        let said = said.trim_end();
-        if let Some(line) = said.strip_prefix(OUTPUT) {
+        let message = message.trim_end();
+        if let Some(line) = message.strip_prefix(OUTPUT) {
             output.push(line.to_owned());
-        } else if let Some(step) = said.strip_prefix(FAILED) {
+        } else if let Some(step) = message.strip_prefix(FAILED) {
             boot = Boot::Failed {
                 step: step.to_owned(),
                 output: std::mem::take(&mut output),
             };
-        } else if said == SUCCEEDED {
+        } else if message == SUCCEEDED {
             boot = Boot::Succeeded;
-        } else if said == RESTARTED {
+        } else if message == RESTARTED {
             boot = Boot::Restarted;
-        } else if let Some(step) = said.strip_suffix(STARTED) {
+        } else if let Some(step) = message.strip_suffix(STARTED) {
             boot = Boot::Running {
                 step: step.to_owned(),
             };

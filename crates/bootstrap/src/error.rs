@@ -1,66 +1,64 @@
-//! Why a document cannot be rendered.
+//! Errors from rendering user-data.
 
-/// What is wrong with the inputs, and what would do.
+/// Why user-data cannot be rendered.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// Not a release that is supported.
-    #[error("`{0}` is no supported Kubernetes version: give v1.31.x to v1.37.x, such as v1.36.3")]
+    /// The Kubernetes version is malformed or unsupported.
+    #[error("unsupported Kubernetes version `{0}`: use v1.31.x to v1.37.x, such as v1.36.3")]
     UnsupportedVersion(String),
-    /// A name that cannot be a host name and a Node name.
+    /// A name is not a valid DNS label.
     #[error(
         "{what} `{name}` must be 1 to 63 lower-case letters, digits or `-`, starting and ending with a letter or digit"
     )]
     BadName {
-        /// Which name.
+        /// The field.
         what: &'static str,
-        /// As given.
+        /// The rejected name.
         name: String,
     },
-    /// A value that has another form.
+    /// A value is malformed.
     #[error("{what} `{value}` is not {expected}")]
     BadValue {
-        /// Which value.
+        /// The field.
         what: &'static str,
-        /// As given.
+        /// The rejected value.
         value: String,
-        /// What it must be.
+        /// The expected format.
         expected: &'static str,
     },
     /// A control-plane machine, or any machine with masquerade, without a stable address.
-    #[error(
-        "machine `{0}` needs the address of its Service: its own address changes at each restart"
-    )]
+    #[error("machine `{0}` needs a Service address, because its Pod IP changes on restart")]
     MissingServiceAddress(String),
-    /// A stable address where none is used.
-    #[error("machine `{0}` is a worker with bridge binding: it takes no Service address")]
+    /// A bridged worker has a Service address.
+    #[error("machine `{0}` is a bridged worker and must not have a Service address")]
     NeedlessServiceAddress(String),
-    /// A worker that is said to carry workloads beside a control plane.
+    /// A worker is marked as converged.
     #[error("machine `{0}` is a worker: only a control-plane machine can be converged")]
     ConvergedWorker(String),
-    /// Pods and services of the guest share addresses.
-    #[error("the pod range {pods} and the service range {services} overlap")]
+    /// The pod and service CIDRs overlap.
+    #[error("pod CIDR {pods} overlaps service CIDR {services}")]
     OverlappingRanges {
-        /// Pods.
+        /// The pod CIDR.
         pods: String,
-        /// Services.
+        /// The service CIDR.
         services: String,
     },
     /// A label that the API server forbids kubelets to set on their own Node.
-    #[error("a kubelet may not give its own Node the label `{0}`: set it once the Node exists")]
+    #[error("a kubelet may not set the label `{0}` on its own Node: set it after the Node joins")]
     ForbiddenLabel(String),
-    /// An extra argument that would undo what the rendering relies on.
-    #[error("the argument `{argument}` of {component} is set by the operator and cannot be given")]
+    /// An extra argument overrides one that the operator manages.
+    #[error("{component} argument `{argument}` is managed by the operator: remove it")]
     ReservedArgument {
-        /// Which program.
+        /// The control-plane component.
         component: &'static str,
-        /// Which argument.
+        /// The flag name.
         argument: String,
     },
     /// A worker's secrets for a control-plane machine, or the other way round.
-    #[error("the secrets given do not belong to the role of machine `{0}`")]
+    #[error("the credentials do not match the role of machine `{0}`")]
     WrongSecrets(String),
-    /// The document cannot be written as JSON.
-    #[error("the document cannot be written: {0}")]
+    /// Serialization failed.
+    #[error("cannot serialize user-data: {0}")]
     Unwritable(String),
     /// The node settings do not fit into a Secret.
     #[error(
@@ -69,7 +67,7 @@ pub enum Error {
     TooLarge {
         /// Encoded size in bytes.
         size: usize,
-        /// The most that fits.
+        /// Maximum size in bytes.
         limit: usize,
     },
 }

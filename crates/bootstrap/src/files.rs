@@ -1,4 +1,4 @@
-//! The files that a machine is given.
+//! The `write_files` entries of a machine's user-data.
 
 use guestcluster_pki::{CertificateAuthority, ClusterPki};
 
@@ -7,9 +7,9 @@ use crate::{
     patches,
 };
 
-/// Makes the machine a node; its argument is `init` or `join`.
+/// Runs kubeadm. Its argument is `init` or `join`.
 pub(crate) const BOOTSTRAP: &str = "/usr/local/lib/guestcluster/bootstrap";
-/// Says at every later boot what became of the first.
+/// Reports the bootstrap result on every later boot.
 pub(crate) const RESTART: &str = "/usr/local/lib/guestcluster/restart";
 const CONSOLE: &str = "/usr/local/lib/guestcluster/console";
 const ETCD_DISK: &str = "/usr/local/lib/guestcluster/etcd-disk";
@@ -20,7 +20,7 @@ const KUBEADM_CONFIG: &str = "/run/kubeadm/kubeadm.yaml";
 const UNITS: &str = "/etc/systemd/system";
 const PKI: &str = "/etc/kubernetes/pki";
 
-/// What kubeadm and pod networks need of the kernel, at every boot.
+/// Kernel modules and sysctls that kubeadm and CNIs need.
 const KERNEL: [(&str, &str); 2] = [
     ("/etc/modules-load.d/guestcluster.conf", "br_netfilter\n"),
     (
@@ -29,16 +29,16 @@ const KERNEL: [(&str, &str); 2] = [
     ),
 ];
 
-/// A file that anybody may read, as another maker of first-boot documents needs it.
+/// A world-readable file, for use with another bootstrap provider.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlainFile {
-    /// Where it is written.
+    /// Absolute path.
     pub path: String,
-    /// What it holds.
+    /// File content.
     pub content: String,
 }
 
-/// What kubeadm and pod networks need of the kernel.
+/// Returns the kernel module and sysctl files that kubeadm and CNIs need.
 pub fn kernel_files() -> Vec<PlainFile> {
     let plain = |(path, content): (&str, &str)| PlainFile {
         path: path.to_owned(),
@@ -47,8 +47,7 @@ pub fn kernel_files() -> Vec<PlainFile> {
     KERNEL.map(plain).into()
 }
 
-/// kubeadm's patches, in [`PATCHES`](crate::PATCHES), that keep room on a converged machine of that
-/// size.
+/// Returns the kubeadm patches that reserve resources on a converged machine.
 pub fn converged_files(size: Size) -> Vec<PlainFile> {
     let plain = |file: File| PlainFile {
         content: file.content.to_string(),
@@ -58,7 +57,7 @@ pub fn converged_files(size: Size) -> Vec<PlainFile> {
     files.into_iter().map(plain).collect()
 }
 
-/// Files without secrets for the first boot.
+/// Returns the first-boot files that hold no secrets.
 pub(crate) fn machine(config: &MachineConfig, options: &Options) -> Vec<File> {
     let mut files = restart();
     files.push(File::public(
@@ -105,7 +104,7 @@ pub(crate) fn machine(config: &MachineConfig, options: &Options) -> Vec<File> {
     files
 }
 
-/// Files for the document that takes the first one's place.
+/// Returns the files of scrubbed user-data.
 pub(crate) fn restart() -> Vec<File> {
     vec![
         File::public(CONSOLE, include_str!("scripts/console.sh")),
@@ -113,7 +112,7 @@ pub(crate) fn restart() -> Vec<File> {
     ]
 }
 
-/// Files with secrets, or that come with them.
+/// Returns the PKI files and the kubeadm configuration, which holds the token.
 pub(crate) fn secret(
     config: &MachineConfig,
     options: &Options,
@@ -135,16 +134,16 @@ fn unit(name: &str, content: &str) -> File {
 }
 
 fn key_material(pki: &ClusterPki) -> Vec<File> {
-    let authority = |name: &str, authority: &CertificateAuthority| {
+    let ca = |name: &str, ca: &CertificateAuthority| {
         [
-            File::public(&format!("{PKI}/{name}.crt"), authority.certificate().pem()),
-            File::secret(&format!("{PKI}/{name}.key"), authority.key().expose_pem()),
+            File::public(&format!("{PKI}/{name}.crt"), ca.certificate().pem()),
+            File::secret(&format!("{PKI}/{name}.key"), ca.key().expose_pem()),
         ]
     };
     let mut files = Vec::new();
-    files.extend(authority("ca", &pki.kubernetes));
-    files.extend(authority("etcd/ca", &pki.etcd));
-    files.extend(authority("front-proxy-ca", &pki.front_proxy));
+    files.extend(ca("ca", &pki.kubernetes));
+    files.extend(ca("etcd/ca", &pki.etcd));
+    files.extend(ca("front-proxy-ca", &pki.front_proxy));
     files.push(File::public(
         &format!("{PKI}/sa.pub"),
         pki.service_account.public_pem(),

@@ -10,37 +10,32 @@ use crate::{
     Secrets, Version, patches,
 };
 
-/// Keys of certificates. Ten are made at init; with RSA that is a second of CPU or more.
+/// Key algorithm of certificates. `kubeadm init` generates ten keys, which takes a second or more
+/// with RSA.
 pub const ENCRYPTION_ALGORITHM: &str = "ECDSA-P256";
 
 const API_VERSION: &str = "kubeadm.k8s.io/v1beta4";
 
-/// How long the token of a join is valid, in seconds; whoever makes it extends it while its machine
-/// is on its way.
+/// TTL of a join token in seconds. The issuer extends it until the machine has joined.
 pub const TOKEN_LIFETIME: i64 = 15 * 60;
 
-/// How long the token of `kubeadm init` lives. Nobody uses it: kubeadm would make one of its own,
-/// valid for a day, if none were given.
+/// The init token is unused, but without it kubeadm would create one that is valid for a day.
 const INIT_TOKEN_LIFETIME: &str = "1m0s";
 
-/// How long a join waits for the endpoint to answer and to vouch for itself. This wait comes
-/// before anything is changed on the machine, so it may be long.
+/// Discovery runs before anything changes on the machine, so a long timeout is safe.
 const DISCOVERY_TIMEOUT: &str = "10m0s";
 
-/// How long a control-plane join waits for etcd. etcd takes one learner at a time, so two
-/// machines that join at once wait for each other.
+/// etcd accepts one learner at a time, so concurrent joins wait for each other.
 const ETCD_TIMEOUT: &str = "5m0s";
 
 /// kubeadm calls the API server before it waits for its health, and allows only a minute by default.
 const API_CALL_TIMEOUT: &str = "5m0s";
 
-/// Arguments that let etcd live behind a Service address: connections arrive at the machine's own
-/// address, which is not known beforehand, and leave from it, so that a peer's source address is
-/// never one of its certificate's names. Peers still need a certificate of the etcd authority.
+/// Lets etcd run behind a Service. Traffic uses the Pod IP, which is not known in advance and is
+/// never a SAN of the peer certificate. Peers still need a certificate from the etcd CA.
 ///
-/// Members that somebody else made, in a guest that was adopted, do compare the two, unless the caller's
-/// certificate has no names at all (etcd's `checkCertSAN`). kubeadm makes one such for each machine, for
-/// health checks, so that members call each other with that one.
+/// Adopted members do check the source IP, unless the client certificate has no SANs (etcd's
+/// `checkCertSAN`). kubeadm's health-check certificate has none, so peers dial with it.
 const ETCD_ARGUMENTS: [(&str, &str); 4] = [
     ("listen-client-urls", "https://0.0.0.0:2379"),
     ("listen-peer-urls", "https://0.0.0.0:2380"),
@@ -63,7 +58,7 @@ const fn skip_peer_san_flag(version: Version) -> &'static str {
     }
 }
 
-/// The file for `kubeadm init --config` or `kubeadm join --config`: YAML documents, each JSON.
+/// Renders the `--config` file for `kubeadm init` or `kubeadm join`.
 pub(crate) fn documents(
     config: &MachineConfig,
     options: &Options,
@@ -80,12 +75,18 @@ pub(crate) fn documents(
             let hash = pki.kubernetes.certificate().public_key_hash().to_string();
             vec![join(config, options, token, &hash)]
         }
-        (Role::JoinWorker, Secrets::Worker { authority, token }) => {
+        (
+            Role::JoinWorker,
+            Secrets::Worker {
+                authority: ca,
+                token,
+            },
+        ) => {
             vec![join(
                 config,
                 options,
                 token,
-                &authority.public_key_hash().to_string(),
+                &ca.public_key_hash().to_string(),
             )]
         }
         (Role::Init { .. } | Role::JoinControlPlane { .. }, Secrets::Worker { .. })
@@ -101,10 +102,7 @@ pub(crate) fn documents(
     Ok(texts.join("\n---\n") + "\n")
 }
 
-/// kubeadm's ClusterConfiguration, as `kubeadm-config` in the guest holds it for later joins.
-///
-/// # Errors
-/// If it cannot be written as JSON.
+/// Renders the ClusterConfiguration that joining machines read from `kubeadm-config`.
 pub fn cluster_configuration(
     config: &ClusterConfig,
     components: &Components,
@@ -138,7 +136,7 @@ fn init(config: &MachineConfig, options: &Options, token: &BootstrapToken) -> Va
         "timeouts": { "kubernetesAPICall": API_CALL_TIMEOUT },
     });
     if config.converged.is_some() {
-        converge(&mut document, "mark-control-plane");
+        skip_mark_control_plane(&mut document, "mark-control-plane");
     }
     document
 }
@@ -184,19 +182,14 @@ fn cluster(cluster: &ClusterConfig, components: &Components, options: &Options) 
     document
 }
 
-fn join(
-    config: &MachineConfig,
-    options: &Options,
-    token: &BootstrapToken,
-    authority_hash: &str,
-) -> Value {
+fn join(config: &MachineConfig, options: &Options, token: &BootstrapToken, ca_hash: &str) -> Value {
     let mut document = json!({
         "apiVersion": API_VERSION,
         "kind": "JoinConfiguration",
         "discovery": { "bootstrapToken": {
             "apiServerEndpoint": config.cluster.endpoint.to_string(),
             "token": token.expose().as_str(),
-            "caCertHashes": [authority_hash],
+            "caCertHashes": [ca_hash],
         }},
         "nodeRegistration": node_registration(config, options),
         "patches": { "directory": patches::DIRECTORY },
@@ -210,20 +203,19 @@ fn join(
         document["controlPlane"] = json!({ "localAPIEndpoint": local_endpoint(config) });
     }
     if config.converged.is_some() {
-        converge(&mut document, "control-plane-join/mark-control-plane");
+        skip_mark_control_plane(&mut document, "control-plane-join/mark-control-plane");
     }
     document
 }
 
-/// Besides the taint, kubeadm would give the Node a label that keeps load balancers off it; where
-/// every Node has that, a Service of type `LoadBalancer` reaches none. Roles are labelled once the
-/// Node exists.
-fn converge(document: &mut Value, mark: &str) {
-    document["skipPhases"] = json!([mark]);
+/// Besides the taint, this phase adds a label that excludes the Node from load balancers, which
+/// would leave a converged guest without backends. Role labels are set after the join.
+fn skip_mark_control_plane(document: &mut Value, phase: &str) {
+    document["skipPhases"] = json!([phase]);
 }
 
-/// kubeadm writes this address into static pods, etcd members and certificates: it must outlive
-/// restarts, which only the Service address does.
+/// kubeadm writes this address into static Pods, etcd members and certificates. Only the Service IP
+/// survives restarts.
 fn local_endpoint(config: &MachineConfig) -> Value {
     json!({ "advertiseAddress": config.service_address, "bindPort": API_SERVER_PORT })
 }

@@ -66,7 +66,7 @@ impl fmt::Debug for NodeFile {
 }
 
 impl NodeFile {
-    /// A file with this mode and content.
+    /// Creates a file with this mode and content.
     pub fn new(path: &str, permissions: &str, content: impl Into<Vec<u8>>) -> Self {
         Self {
             path: path.to_owned(),
@@ -87,7 +87,7 @@ impl Options {
         Ok(())
     }
 
-    /// containerd's mirror and proxy configuration.
+    /// Returns containerd's mirror and proxy configuration.
     pub fn containerd_files(&self) -> Vec<NodeFile> {
         let mirrors = self.registry_mirrors.iter();
         let mut files: Vec<_> = mirrors
@@ -136,7 +136,7 @@ impl Options {
         files.iter().chain(&self.files).map(File::encoded).collect()
     }
 
-    /// Settings of cloud-init's own modules, which know each distribution's paths.
+    /// Configures cloud-init's own modules, which know each distribution's paths.
     pub(crate) fn modules(&self) -> BTreeMap<&'static str, Value> {
         let mut modules = BTreeMap::new();
         if !self.ssh_authorized_keys.is_empty() {

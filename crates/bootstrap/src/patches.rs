@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::{Amount, Reservation, Size, cloud_config::File};
 
-/// Where kubeadm is told to look for patches.
+/// kubeadm's patch directory.
 pub const DIRECTORY: &str = "/etc/kubernetes/patches";
 
 /// The kubelet's default thresholds. Setting any threshold disables those that are not listed.
@@ -36,7 +36,7 @@ pub struct KubeletOptions {
 }
 
 impl KubeletOptions {
-    /// The settings as a patch of KubeletConfiguration.
+    /// Returns the settings as a KubeletConfiguration patch.
     pub fn patch(&self) -> Value {
         let mut patch = json!({});
         if self.reserve_for.is_some() || !self.eviction_hard.is_empty() {
@@ -63,7 +63,7 @@ impl KubeletOptions {
     }
 }
 
-/// The patches of a machine. `converged` is its size if it runs both control plane and workloads.
+/// Returns a machine's patches. `converged` is its size if it runs control plane and workloads.
 pub(crate) fn files(
     kubelet: &KubeletOptions,
     converged: Option<Size>,

@@ -25,7 +25,7 @@ pub struct Size {
     pub memory: u64,
 }
 
-/// An amount of both resources.
+/// A quantity of CPU and memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Amount {
     /// Thousandths of a CPU.
@@ -34,7 +34,7 @@ pub struct Amount {
     pub mebibytes: u64,
 }
 
-/// What is kept on one machine, and for whom.
+/// Resources reserved on a machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reservation {
     /// kubelet, containerd and the operating system.
@@ -48,7 +48,7 @@ pub struct Reservation {
 }
 
 impl Reservation {
-    /// What a machine of that size keeps.
+    /// Computes the reservation for a machine size.
     pub fn of(size: Size) -> Self {
         let millicpu = u64::from(size.cpus) * 1000;
         let mebibytes = size.memory >> 20;
@@ -76,7 +76,7 @@ mod tests {
 
     use super::*;
 
-    fn of(cpus: u32, gibibytes: u64) -> [(u64, u64); 4] {
+    fn reserved(cpus: u32, gibibytes: u64) -> [(u64, u64); 4] {
         let memory = gibibytes << 30;
         let reservation = Reservation::of(Size { cpus, memory });
         let pair = |amount: Amount| (amount.millicpu, amount.mebibytes);
@@ -89,44 +89,44 @@ mod tests {
     }
 
     #[test]
-    fn machines_keep_what_the_documentation_says() {
+    fn matches_documented_values() {
         assert_eq!(
-            of(2, 4),
+            reserved(2, 4),
             [(120, 384), (250, 512), (200, 256), (0, 128)],
             "small"
         );
         assert_eq!(
-            of(4, 8),
+            reserved(4, 8),
             [(140, 512), (500, 1024), (250, 512), (0, 256)],
             "default"
         );
         assert_eq!(
-            of(16, 64),
+            reserved(16, 64),
             [(260, 2304), (2000, 8192), (1000, 4096), (0, 1024)],
             "large"
         );
         assert_eq!(
-            of(256, 4096),
+            reserved(256, 4096),
             [(2660, 4096), (4000, 16_384), (2000, 8192), (0, 1024)],
             "largest"
         );
     }
 
-    /// kubeadm's least for a control plane: 2 CPUs and 1,700 MB.
-    const LEAST: Size = Size {
+    /// kubeadm's minimum for a control plane.
+    const MIN_SIZE: Size = Size {
         cpus: 2,
         memory: 1_700_000_000,
     };
 
     proptest! {
         #[test]
-        fn at_least_half_of_a_machine_is_left_for_workloads(
-            cpus in LEAST.cpus..=256,
-            memory in LEAST.memory..=(4 << 40),
+        fn leaves_half_for_workloads(
+            cpus in MIN_SIZE.cpus..=256,
+            memory in MIN_SIZE.memory..=(4 << 40),
         ) {
             let Reservation { system, api_server, etcd, eviction } =
                 Reservation::of(Size { cpus, memory });
-            // The controller manager's and the scheduler's 300m are kubeadm's.
+            // kubeadm requests 300m for the controller manager and the scheduler.
             let millicpu = system.millicpu + api_server.millicpu + etcd.millicpu + 300;
             let mebibytes = system.mebibytes + api_server.mebibytes + etcd.mebibytes + eviction;
             prop_assert!(millicpu <= u64::from(cpus) * 500);
@@ -134,9 +134,9 @@ mod tests {
         }
 
         #[test]
-        fn a_larger_machine_keeps_no_less(
-            cpus in LEAST.cpus..=255,
-            memory in LEAST.memory..=(2 << 40),
+        fn grows_with_machine_size(
+            cpus in MIN_SIZE.cpus..=255,
+            memory in MIN_SIZE.memory..=(2 << 40),
         ) {
             let (small, large) = (Size { cpus, memory }, Size { cpus: cpus + 1, memory: memory * 2 });
             let (small, large) = (Reservation::of(small), Reservation::of(large));

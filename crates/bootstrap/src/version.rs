@@ -1,4 +1,4 @@
-//! Kubernetes versions that can be rendered.
+//! Supported Kubernetes versions.
 
 use std::{fmt, ops::RangeInclusive, str::FromStr};
 
@@ -17,12 +17,12 @@ impl Version {
     /// Minors whose kubeadm reads `v1beta4`.
     pub const SUPPORTED_MINORS: RangeInclusive<u16> = 31..=37;
 
-    /// The 36 of v1.36.3.
+    /// Returns the minor version.
     pub const fn minor(self) -> u16 {
         self.minor
     }
 
-    /// The 3 of v1.36.3.
+    /// Returns the patch version.
     pub const fn patch(self) -> u16 {
         self.patch
     }

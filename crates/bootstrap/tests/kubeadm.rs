@@ -1,15 +1,12 @@
-//! What is rendered, judged by the real programs.
+//! Validates rendered user-data with the real kubeadm and cloud-init.
 //!
-//! `GUESTCLUSTER_KUBEADM` names a kubeadm program and `GUESTCLUSTER_CLOUD_INIT` a cloud-init
-//! program. `GUESTCLUSTER_KUBEADM_1_31` and so on name the kubeadm of older minors.
+//! `GUESTCLUSTER_KUBEADM` and `GUESTCLUSTER_CLOUD_INIT` point to the binaries, and
+//! `GUESTCLUSTER_KUBEADM_1_31` and so on to older kubeadm releases.
 
-#![allow(
-    clippy::unwrap_used,
-    reason = "a failed step of a test is a failed test"
-)]
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 #![allow(
     clippy::disallowed_methods,
-    reason = "tests are told by the environment what is there"
+    reason = "binary paths come from the environment"
 )]
 
 #[path = "support/guest.rs"]
@@ -26,7 +23,7 @@ use guest::{Guest, machine};
 use guestcluster_bootstrap::{
     Binding, MachineConfig, NodeFile, Options, Role, Version, render, render_with, scrubbed,
 };
-use guestcluster_pki::{AUTHORITY_LIFETIME, ClusterPki, SigningAlgorithm, Validity};
+use guestcluster_pki::{CA_LIFETIME, ClusterPki, SigningAlgorithm, Validity};
 use serde_json::{Value, json};
 
 const NOW: i64 = 1_796_000_000;
@@ -41,35 +38,31 @@ const COMPONENTS: [&str; 4] = [
     "etcd",
 ];
 
-/// The binary that a variable names.
-fn program(variable: &str) -> PathBuf {
-    let given = std::env::var_os(variable).map(PathBuf::from);
-    given
-        .ok_or(format!("{variable} is not set; run `cargo xtask test`"))
+fn binary(variable: &str) -> PathBuf {
+    let path = std::env::var_os(variable).map(PathBuf::from);
+    path.ok_or(format!("{variable} is not set; run `cargo xtask test`"))
         .unwrap()
 }
 
-fn run(program: &Path, arguments: &[&str]) -> String {
-    let output = Command::new(program).args(arguments).output().unwrap();
+fn run(binary: &Path, arguments: &[&str]) -> String {
+    let output = Command::new(binary).args(arguments).output().unwrap();
     let text = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
     let text = text.concat();
     assert!(
         output.status.success(),
         "{} {arguments:?}:\n{text}",
-        program.display()
+        binary.display()
     );
     text
 }
 
-/// A fresh folder for one test.
-fn folder(name: &str) -> PathBuf {
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
-    let _ = fs::remove_dir_all(&folder);
-    fs::create_dir_all(&folder).unwrap();
-    folder
+fn temp_dir(name: &str) -> PathBuf {
+    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
+    let _ = fs::remove_dir_all(&dir);
+    fs::create_dir_all(&dir).unwrap();
+    dir
 }
 
-/// The version of a kubeadm program, which must be a supported one.
 fn version(kubeadm: &Path) -> Version {
     run(kubeadm, &["version", "-o", "short"])
         .trim()
@@ -102,7 +95,7 @@ fn every_machine() -> Vec<MachineConfig> {
 #[test]
 #[ignore = "needs tools"]
 fn b1_kubeadm_accepts_every_configuration() {
-    assert_accepts(&program("GUESTCLUSTER_KUBEADM"));
+    assert_accepts(&binary("GUESTCLUSTER_KUBEADM"));
 }
 
 macro_rules! older_minor {
@@ -110,7 +103,7 @@ macro_rules! older_minor {
         #[test]
         #[ignore = $need]
         fn $name() {
-            let kubeadm = program(concat!("GUESTCLUSTER_KUBEADM_1_", $minor));
+            let kubeadm = binary(concat!("GUESTCLUSTER_KUBEADM_1_", $minor));
             assert_eq!(version(&kubeadm).minor(), $minor);
             assert_accepts(&kubeadm);
         }
@@ -143,68 +136,67 @@ fn options() -> Options {
 
 fn assert_accepts(kubeadm: &Path) {
     let guest = Guest::fixed();
-    let config = folder(&format!("accepts-{}", version(kubeadm))).join("kubeadm.yaml");
+    let config = temp_dir(&format!("accepts-{}", version(kubeadm))).join("kubeadm.yaml");
     for mut machine in every_machine() {
         machine.cluster.version = version(kubeadm);
-        let document = render_with(&machine, &options(), &guest.secrets(&machine)).unwrap();
+        let user_data = render_with(&machine, &options(), &guest.secrets(&machine)).unwrap();
         fs::write(
             &config,
-            guest::file(document.expose(), "/run/kubeadm/kubeadm.yaml").unwrap(),
+            guest::file(user_data.expose(), "/run/kubeadm/kubeadm.yaml").unwrap(),
         )
         .unwrap();
-        let said = run(
+        let output = run(
             kubeadm,
             &["config", "validate", "--config", config.to_str().unwrap()],
         );
         assert!(
-            !said.to_lowercase().contains("warning"),
-            "{machine:?}: {said}"
+            !output.to_lowercase().contains("warning"),
+            "{machine:?}: {output}"
         );
     }
 }
 
-/// kubeadm reads authorities and keys, finds them good, signs with them and leaves them as they
-/// are: those that other tools made in the older key formats, and our own.
+/// Covers both generated CAs and imported ones in older key formats.
 #[test]
 #[ignore = "needs tools"]
-fn b2_kubeadm_signs_with_the_authorities_it_is_given() {
-    let kubeadm = program("GUESTCLUSTER_KUBEADM");
-    let validity = Validity::starting(NOW, AUTHORITY_LIFETIME);
-    let own = ClusterPki::generate(validity, SigningAlgorithm::Es256).unwrap();
-    let brought = Guest::fixed();
-    let own = Guest {
-        pki: own,
-        token: brought.token.clone(),
+fn b2_kubeadm_signs_with_provided_cas() {
+    let kubeadm = binary("GUESTCLUSTER_KUBEADM");
+    let validity = Validity::starting(NOW, CA_LIFETIME);
+    let generated = ClusterPki::generate(validity, SigningAlgorithm::Es256).unwrap();
+    let imported = Guest::fixed();
+    let generated = Guest {
+        pki: generated,
+        token: imported.token.clone(),
     };
-    for guest in [brought, own] {
+    for guest in [imported, generated] {
         let role = Role::Init {
             etcd_disk: false,
             components: guest::components(),
         };
         let mut machine = machine(Binding::Bridge, role);
         machine.cluster.version = version(&kubeadm);
-        let document = render(&machine, &guest.secrets(&machine)).unwrap();
-        assert_kubeadm_signs(&kubeadm, document.expose());
+        let user_data = render(&machine, &guest.secrets(&machine)).unwrap();
+        assert_kubeadm_signs(&kubeadm, user_data.expose());
     }
 }
 
-fn assert_kubeadm_signs(kubeadm: &Path, document: &str) {
-    let root = folder("signs");
-    let place = |path: &str| root.join(path.trim_start_matches('/'));
-    for file in guest::parse(document)["write_files"].as_array().unwrap() {
-        let path = place(file["path"].as_str().unwrap());
+fn assert_kubeadm_signs(kubeadm: &Path, user_data: &str) {
+    let root = temp_dir("signs");
+    let under_root = |path: &str| root.join(path.trim_start_matches('/'));
+    for file in guest::parse(user_data)["write_files"].as_array().unwrap() {
+        let path = under_root(file["path"].as_str().unwrap());
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, file["content"].as_str().unwrap()).unwrap();
     }
-    let certificates = place("/etc/kubernetes/pki");
-    let config = place("/run/kubeadm/kubeadm.yaml");
-    let elsewhere = format!(
+    let certificates = under_root("/etc/kubernetes/pki");
+    let config = under_root("/run/kubeadm/kubeadm.yaml");
+    let with_certs_dir = format!(
         "\"certificatesDir\": \"{}\",\n  \"clusterName\"",
         certificates.display()
     );
     let text = fs::read_to_string(&config)
         .unwrap()
-        .replace("\"clusterName\"", &elsewhere);
+        .replace("\"clusterName\"", &with_certs_dir);
     fs::write(&config, text).unwrap();
     run(
         kubeadm,
@@ -217,8 +209,8 @@ fn assert_kubeadm_signs(kubeadm: &Path, document: &str) {
             config.to_str().unwrap(),
         ],
     );
-    for made in ["apiserver.crt", "etcd/peer.crt", "front-proxy-client.crt"] {
-        assert!(certificates.join(made).exists(), "{made}");
+    for issued in ["apiserver.crt", "etcd/peer.crt", "front-proxy-client.crt"] {
+        assert!(certificates.join(issued).exists(), "{issued}");
     }
     for kept in [
         "ca.key",
@@ -227,7 +219,7 @@ fn assert_kubeadm_signs(kubeadm: &Path, document: &str) {
         "sa.key",
         "sa.pub",
     ] {
-        let ours = guest::file(document, &format!("/etc/kubernetes/pki/{kept}")).unwrap();
+        let ours = guest::file(user_data, &format!("/etc/kubernetes/pki/{kept}")).unwrap();
         assert_eq!(
             fs::read_to_string(certificates.join(kept)).unwrap(),
             ours,
@@ -236,18 +228,17 @@ fn assert_kubeadm_signs(kubeadm: &Path, document: &str) {
     }
 }
 
-/// What kubeadm writes for `kubeadm init` of this machine, had it its disk: static Pods by the name of
-/// their component, and the kubelet's configuration as `config`.
-fn written(kubeadm: &Path, mut machine: MachineConfig) -> BTreeMap<String, Value> {
+/// Returns the static Pods by component, and the kubelet configuration as `config`.
+fn dry_run_init(kubeadm: &Path, mut machine: MachineConfig) -> BTreeMap<String, Value> {
     let guest = Guest::fixed();
     machine.cluster.version = version(kubeadm);
-    let document = render(&machine, &guest.secrets(&machine)).unwrap();
-    let root = folder("written");
+    let user_data = render(&machine, &guest.secrets(&machine)).unwrap();
+    let root = temp_dir("written");
     let [patches, output] = ["patches", "output"].map(|name| root.join(name));
-    for folder in [&patches, &output] {
-        fs::create_dir_all(folder).unwrap();
+    for dir in [&patches, &output] {
+        fs::create_dir_all(dir).unwrap();
     }
-    for file in guest::parse(document.expose())["write_files"]
+    for file in guest::parse(user_data.expose())["write_files"]
         .as_array()
         .unwrap()
     {
@@ -258,14 +249,14 @@ fn written(kubeadm: &Path, mut machine: MachineConfig) -> BTreeMap<String, Value
         }
     }
     let config = root.join("kubeadm.yaml");
-    let text = guest::file(document.expose(), "/run/kubeadm/kubeadm.yaml").unwrap();
+    let text = guest::file(user_data.expose(), "/run/kubeadm/kubeadm.yaml").unwrap();
     fs::write(&config, text.replace(PATCHES, patches.to_str().unwrap())).unwrap();
     for phase in [
         ["control-plane", "all"],
         ["etcd", "local"],
         ["kubelet-start", ""],
     ] {
-        let done = Command::new(kubeadm)
+        let result = Command::new(kubeadm)
             .args(["init", "phase"])
             .args(phase.iter().filter(|word| !word.is_empty()))
             .args(["--dry-run", "--config"])
@@ -273,7 +264,7 @@ fn written(kubeadm: &Path, mut machine: MachineConfig) -> BTreeMap<String, Value
             .env("KUBEADM_INIT_DRYRUN_DIR", &output)
             .output()
             .unwrap();
-        assert!(done.status.success(), "{phase:?}: {done:?}");
+        assert!(result.status.success(), "{phase:?}: {result:?}");
     }
     let read = |name: &str| {
         let text = fs::read_to_string(output.join(format!("{name}.yaml"))).unwrap();
@@ -286,21 +277,20 @@ fn written(kubeadm: &Path, mut machine: MachineConfig) -> BTreeMap<String, Value
         .collect()
 }
 
-/// The control plane outlives the tenant's Pods because its own are node-critical, whose evictions
-/// the kubelet refuses, and because they request CPU and memory: by kubeadm alone next to none.
+/// The kubelet never evicts node-critical Pods, but kubeadm's default requests are close to zero.
 #[test]
 #[ignore = "needs tools"]
-fn a8_static_pods_are_node_critical_and_request_what_a_converged_machine_keeps_for_them() {
-    let kubeadm = program("GUESTCLUSTER_KUBEADM");
+fn a8_static_pods_are_critical_and_request_reservation() {
+    let kubeadm = binary("GUESTCLUSTER_KUBEADM");
     let role = || Role::Init {
         etcd_disk: false,
         components: guest::components(),
     };
-    let dedicated = written(&kubeadm, machine(Binding::Bridge, role()));
-    let converged = written(&kubeadm, guest::converged(role()));
-    let requests = |written: &BTreeMap<String, Value>| {
+    let dedicated = dry_run_init(&kubeadm, machine(Binding::Bridge, role()));
+    let converged = dry_run_init(&kubeadm, guest::converged(role()));
+    let requests = |manifests: &BTreeMap<String, Value>| {
         COMPONENTS.map(|component| {
-            let spec = &written[component]["spec"];
+            let spec = &manifests[component]["spec"];
             assert_eq!(spec["priorityClassName"], "system-node-critical");
             assert_eq!(spec["priority"], 2_000_001_000);
             spec["containers"][0]["resources"]["requests"].clone()
@@ -324,7 +314,7 @@ fn a8_static_pods_are_node_critical_and_request_what_a_converged_machine_keeps_f
             json!({ "cpu": "250m", "memory": "512Mi" }),
         ]
     );
-    let kubelet = |written: &BTreeMap<String, Value>, key: &str| written["config"][key].clone();
+    let kubelet = |manifests: &BTreeMap<String, Value>, key: &str| manifests["config"][key].clone();
     assert_eq!(kubelet(&dedicated, "kubeReserved"), Value::Null);
     assert_eq!(
         kubelet(&converged, "kubeReserved"),
@@ -337,15 +327,15 @@ fn a8_static_pods_are_node_critical_and_request_what_a_converged_machine_keeps_f
     assert_eq!(
         kubelet(&converged, "staticPodPath"),
         kubelet(&dedicated, "staticPodPath"),
-        "what is not patched stays"
+        "unpatched fields must not change"
     );
 }
 
-/// A phase that is skipped under a name that kubeadm does not know would fail the boot.
+/// Skipping an unknown phase would fail the bootstrap.
 #[test]
 #[ignore = "needs tools"]
-fn a8_kubeadm_knows_the_phases_that_a_converged_machine_skips() {
-    let kubeadm = program("GUESTCLUSTER_KUBEADM");
+fn a8_skipped_phases_exist() {
+    let kubeadm = binary("GUESTCLUSTER_KUBEADM");
     for phase in [
         ["init", "phase", "mark-control-plane", "--help"].as_slice(),
         &[
@@ -356,21 +346,24 @@ fn a8_kubeadm_knows_the_phases_that_a_converged_machine_skips() {
             "--help",
         ],
     ] {
-        let said = run(&kubeadm, phase);
-        assert!(said.starts_with("Mark a node as a control-plane"), "{said}");
+        let output = run(&kubeadm, phase);
+        assert!(
+            output.starts_with("Mark a node as a control-plane"),
+            "{output}"
+        );
     }
 }
 
 #[test]
 #[ignore = "needs cloud-init"]
-fn b1_cloud_init_accepts_every_document() {
-    let cloud_init = program("GUESTCLUSTER_CLOUD_INIT");
+fn b1_cloud_init_accepts_user_data() {
+    let cloud_init = binary("GUESTCLUSTER_CLOUD_INIT");
     let guest = Guest::fixed();
-    let file = folder("cloud-init").join("user-data");
+    let file = temp_dir("cloud-init").join("user-data");
     for machine in every_machine() {
         let first = render_with(&machine, &options(), &guest.secrets(&machine)).unwrap();
-        for document in [first, scrubbed(&machine).unwrap()] {
-            fs::write(&file, document.expose()).unwrap();
+        for user_data in [first, scrubbed(&machine).unwrap()] {
+            fs::write(&file, user_data.expose()).unwrap();
             run(&cloud_init, &["schema", "-c", file.to_str().unwrap()]);
         }
     }

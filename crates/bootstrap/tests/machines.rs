@@ -1,9 +1,6 @@
-//! Documents for the roles and bindings of machines.
+//! User-data for each role and binding.
 
-#![allow(
-    clippy::unwrap_used,
-    reason = "a failed step of a test is a failed test"
-)]
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 #[path = "support/guest.rs"]
 mod guest;
@@ -14,9 +11,8 @@ use guest::{Guest, TOKEN, machine, parse};
 use guestcluster_bootstrap::{Binding, MachineConfig, Role, meta_data, render, scrubbed};
 use serde_json::Value;
 
-/// KubeVirt's limit for a document that is not in a Secret is 2 KiB; a Secret holds 1 MiB, but a
-/// document this large would mean that something went in that should not.
-const LARGEST: usize = 64 * 1024;
+/// Far below a Secret's 1 MiB, to catch content that was included by accident.
+const MAX_USER_DATA_BYTES: usize = 64 * 1024;
 
 fn roles() -> [(&'static str, Role); 3] {
     [
@@ -36,25 +32,25 @@ fn roles() -> [(&'static str, Role); 3] {
 }
 
 #[test]
-fn each_role_and_binding_gets_the_document_it_needs() {
+fn renders_each_role_and_binding() {
     let guest = Guest::fixed();
     for binding in [Binding::Bridge, Binding::Masquerade] {
         for (name, role) in roles() {
             let config = machine(binding, role);
-            let document = render(&config, &guest.secrets(&config)).unwrap();
+            let user_data = render(&config, &guest.secrets(&config)).unwrap();
             assert!(
-                document.expose().len() < LARGEST,
+                user_data.expose().len() < MAX_USER_DATA_BYTES,
                 "{} bytes",
-                document.expose().len()
+                user_data.expose().len()
             );
-            let readable = guest::without_secrets(&guest::unfold(document.expose()));
+            let readable = guest::without_secrets(&guest::pretty_print(user_data.expose()));
             insta::assert_snapshot!(format!("{name}-{binding:?}").to_lowercase(), readable);
         }
     }
 }
 
 #[test]
-fn a_converged_machine_keeps_room_for_its_control_plane_and_is_not_marked() {
+fn converged_reserves_resources_and_skips_marking() {
     let guest = Guest::fixed();
     for (name, role) in &roles()[..2] {
         let dedicated = files(&guest, &machine(Binding::Bridge, role.clone()));
@@ -69,9 +65,9 @@ fn a_converged_machine_keeps_room_for_its_control_plane_and_is_not_marked() {
 }
 
 fn files(guest: &Guest, config: &MachineConfig) -> BTreeMap<String, String> {
-    let document = render(config, &guest.secrets(config)).unwrap();
-    let document = parse(document.expose());
-    let files = document["write_files"].as_array().unwrap().iter();
+    let user_data = render(config, &guest.secrets(config)).unwrap();
+    let user_data = parse(user_data.expose());
+    let files = user_data["write_files"].as_array().unwrap().iter();
     let text = |file: &Value, key: &str| file[key].as_str().unwrap().to_owned();
     files
         .map(|file| (text(file, "path"), text(file, "content")))
@@ -79,7 +75,7 @@ fn files(guest: &Guest, config: &MachineConfig) -> BTreeMap<String, String> {
 }
 
 #[test]
-fn the_document_after_the_join_is_the_same_for_all() {
+fn scrubbed_user_data_is_role_independent() {
     let texts: Vec<String> = roles()
         .into_iter()
         .map(|(_, role)| {
@@ -92,11 +88,11 @@ fn the_document_after_the_join_is_the_same_for_all() {
         .collect();
     assert_eq!(texts[0], texts[1]);
     assert_eq!(texts[0], texts[2]);
-    insta::assert_snapshot!("scrubbed", guest::unfold(&texts[0]));
+    insta::assert_snapshot!("scrubbed", guest::pretty_print(&texts[0]));
 }
 
 #[test]
-fn x4_the_document_after_the_join_holds_no_secret() {
+fn x4_scrubbed_user_data_has_no_secrets() {
     let guest = Guest::fixed();
     for (_, role) in roles() {
         let config = machine(Binding::Masquerade, role);
@@ -110,20 +106,20 @@ fn x4_the_document_after_the_join_holds_no_secret() {
 }
 
 #[test]
-fn a_worker_is_given_no_private_key() {
+fn worker_gets_no_private_key() {
     let guest = Guest::fixed();
     let config = machine(Binding::Bridge, Role::JoinWorker);
-    let document = render(&config, &guest.secrets(&config)).unwrap();
-    assert!(!document.expose().contains("PRIVATE KEY"));
+    let user_data = render(&config, &guest.secrets(&config)).unwrap();
+    assert!(!user_data.expose().contains("PRIVATE KEY"));
 }
 
 #[test]
-fn files_with_secrets_are_readable_by_root_alone() {
+fn secret_files_are_root_only() {
     let guest = Guest::fixed();
     for (_, role) in roles() {
         let config = machine(Binding::Bridge, role);
-        let document = render(&config, &guest.secrets(&config)).unwrap();
-        for file in parse(document.expose())["write_files"].as_array().unwrap() {
+        let user_data = render(&config, &guest.secrets(&config)).unwrap();
+        for file in parse(user_data.expose())["write_files"].as_array().unwrap() {
             let content = file["content"].as_str().unwrap();
             let secret = guest::secret_lines()
                 .iter()
@@ -139,14 +135,14 @@ fn files_with_secrets_are_readable_by_root_alone() {
 fn no_user_is_added() {
     let guest = Guest::fixed();
     let config = machine(Binding::Bridge, Role::JoinWorker);
-    let document = parse(render(&config, &guest.secrets(&config)).unwrap().expose());
+    let user_data = parse(render(&config, &guest.secrets(&config)).unwrap().expose());
     for key in ["users", "ssh_authorized_keys", "chpasswd", "password"] {
-        assert!(document.get(key).is_none(), "{key}");
+        assert!(user_data.get(key).is_none(), "{key}");
     }
 }
 
 #[test]
-fn equal_inputs_give_equal_bytes() {
+fn rendering_is_deterministic() {
     let guest = Guest::fixed();
     let config = machine(Binding::Masquerade, roles()[0].1.clone());
     let once = render(&config, &guest.secrets(&config)).unwrap();
@@ -159,15 +155,15 @@ fn debug_output_shows_no_secret() {
     let guest = Guest::fixed();
     let config = machine(Binding::Bridge, Role::JoinControlPlane { etcd_disk: true });
     let secrets = guest.secrets(&config);
-    let document = render(&config, &secrets).unwrap();
-    let shown = format!("{secrets:?} {document:?} {:?}", document.to_secret());
+    let user_data = render(&config, &secrets).unwrap();
+    let shown = format!("{secrets:?} {user_data:?} {:?}", user_data.to_secret());
     for secret in guest::secret_lines() {
         assert!(!shown.contains(&secret), "{shown}");
     }
 }
 
 #[test]
-fn meta_data_names_the_machine_and_its_instance() {
+fn meta_data_has_hostname_and_instance_id() {
     let config = machine(Binding::Bridge, Role::JoinWorker);
     assert_eq!(
         meta_data(&config, "9f0c"),

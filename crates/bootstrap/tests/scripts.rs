@@ -1,9 +1,6 @@
-//! The scripts, run by a real shell in a folder that stands for the machine.
+//! Runs the bootstrap scripts in a real shell on a fake machine.
 
-#![allow(
-    clippy::unwrap_used,
-    reason = "a failed step of a test is a failed test"
-)]
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 #[path = "support/guest.rs"]
 mod guest;
@@ -25,25 +22,25 @@ use guestcluster_bootstrap::{
 
 const SUCCESS: &str = "run/cluster-api/bootstrap-success.complete";
 
-fn document(role: Role) -> UserData {
+fn user_data(role: Role) -> UserData {
     let guest = Guest::fixed();
     let config = machine(Binding::Bridge, role);
     render(&config, &guest.secrets(&config)).unwrap()
 }
 
-fn after_the_join() -> UserData {
+fn scrubbed_user_data() -> UserData {
     scrubbed(&machine(Binding::Bridge, Role::JoinWorker)).unwrap()
 }
 
 fn init(etcd_disk: bool) -> UserData {
-    document(Role::Init {
+    user_data(Role::Init {
         etcd_disk,
         components: guest::components(),
     })
 }
 
 #[test]
-fn a_first_boot_says_what_it_does_and_leaves_no_token() {
+fn first_boot_logs_progress_and_removes_token() {
     let machine = FakeMachine::new("success");
     assert!(machine.boot(&init(false)));
     assert_eq!(
@@ -65,14 +62,14 @@ fn a_first_boot_says_what_it_does_and_leaves_no_token() {
 }
 
 #[test]
-fn b4_a_failure_shows_the_last_lines_and_the_step_but_no_secret() {
+fn b4_failure_logs_step_and_redacted_output() {
     let machine = FakeMachine::new("failure");
     let digest = "0f".repeat(32);
-    machine.program(
+    machine.stub(
         "kubeadm",
         &format!("seq 1 30; echo join --token {TOKEN} --hash sha256:{digest}; exit 3"),
     );
-    assert!(!machine.boot(&document(Role::JoinWorker)));
+    assert!(!machine.boot(&user_data(Role::JoinWorker)));
     assert!(!machine.console().contains(TOKEN) && !machine.console().contains(&digest));
     let mut output: Vec<String> = (12..=30).map(|line| line.to_string()).collect();
     output.push("join --token <token> --hash sha256:<digest>".to_owned());
@@ -87,9 +84,9 @@ fn b4_a_failure_shows_the_last_lines_and_the_step_but_no_secret() {
 }
 
 #[test]
-fn b4_a_step_before_kubeadm_is_named_when_it_fails() {
+fn b4_reports_failed_step_before_kubeadm() {
     let machine = FakeMachine::new("address");
-    machine.program("systemctl", "case $* in *address*) exit 1;; esac");
+    machine.stub("systemctl", "case $* in *address*) exit 1;; esac");
     assert!(!machine.boot(&init(false)));
     assert_eq!(
         machine.console(),
@@ -99,23 +96,23 @@ fn b4_a_step_before_kubeadm_is_named_when_it_fails() {
 }
 
 #[test]
-fn b3_a_machine_restarts_with_the_document_without_secrets() {
+fn b3_restarts_with_scrubbed_user_data() {
     let machine = FakeMachine::new("restart");
-    assert!(machine.boot(&document(Role::JoinWorker)));
+    assert!(machine.boot(&user_data(Role::JoinWorker)));
     let joins = machine.calls();
     assert!(machine.restart());
     assert_eq!(machine.console(), "guestcluster: machine restarted\n");
     assert!(machine.has(SUCCESS));
-    // A new instance id makes cloud-init run the document again, on the same disk.
-    assert!(machine.boot(&after_the_join()));
+    // A new instance ID makes cloud-init run the user-data again on the same disk.
+    assert!(machine.boot(&scrubbed_user_data()));
     assert_eq!(console::read(&machine.console()), Boot::Restarted);
     assert_eq!(machine.calls(), joins, "kubeadm ran once");
 }
 
 #[test]
-fn b3_the_document_without_secrets_fails_clearly_on_a_new_disk() {
+fn b3_scrubbed_user_data_fails_on_new_disk() {
     let machine = FakeMachine::new("new-disk");
-    assert!(!machine.boot(&after_the_join()));
+    assert!(!machine.boot(&scrubbed_user_data()));
     assert_eq!(
         console::read(&machine.console()),
         Boot::Failed {
@@ -126,9 +123,9 @@ fn b3_the_document_without_secrets_fails_clearly_on_a_new_disk() {
 }
 
 #[test]
-fn a_first_boot_that_was_interrupted_is_not_tried_again() {
+fn interrupted_bootstrap_is_not_retried() {
     let machine = FakeMachine::new("interrupted");
-    machine.program("kubeadm", "kill -9 $PPID; exit 1");
+    machine.stub("kubeadm", "kill -9 $PPID; exit 1");
     assert!(!machine.boot(&init(false)));
     assert_eq!(
         console::read(&machine.console()),
@@ -147,15 +144,15 @@ fn a_first_boot_that_was_interrupted_is_not_tried_again() {
     assert_eq!(machine.calls().matches("kubeadm init").count(), 1);
 }
 
-/// The disk script alone, with programs that answer as given.
+/// Runs the etcd disk script with stubbed commands.
 fn mount_etcd_disk(name: &str, mounted: bool, blkid: u8, member: bool) -> (bool, FakeMachine) {
     let machine = FakeMachine::new(name);
-    machine.program("mountpoint", if mounted { "exit 0" } else { "exit 1" });
-    machine.program("blkid", &format!("exit {blkid}"));
-    machine.program("mkfs.ext4", "exit 0");
-    machine.program("mount", "mkdir \"$4/lost+found\"");
-    for folder in ["dev/disk/by-id/virtio-etcd", "etc/kubernetes/manifests"] {
-        fs::create_dir_all(machine.root.join(folder)).unwrap();
+    machine.stub("mountpoint", if mounted { "exit 0" } else { "exit 1" });
+    machine.stub("blkid", &format!("exit {blkid}"));
+    machine.stub("mkfs.ext4", "exit 0");
+    machine.stub("mount", "mkdir \"$4/lost+found\"");
+    for dir in ["dev/disk/by-id/virtio-etcd", "etc/kubernetes/manifests"] {
+        fs::create_dir_all(machine.root.join(dir)).unwrap();
     }
     if member {
         fs::write(machine.root.join("etc/kubernetes/manifests/etcd.yaml"), "").unwrap();
@@ -166,7 +163,7 @@ fn mount_etcd_disk(name: &str, mounted: bool, blkid: u8, member: bool) -> (bool,
 }
 
 #[test]
-fn an_empty_etcd_disk_is_formatted_and_mounted_empty() {
+fn formats_blank_etcd_disk() {
     let (mounted, machine) = mount_etcd_disk("disk-empty", false, 2, false);
     assert!(mounted);
     assert!(
@@ -178,21 +175,21 @@ fn an_empty_etcd_disk_is_formatted_and_mounted_empty() {
 }
 
 #[test]
-fn an_etcd_disk_with_content_is_mounted_as_it_is() {
+fn mounts_used_etcd_disk_without_formatting() {
     let (mounted, machine) = mount_etcd_disk("disk-full", false, 0, true);
     assert!(mounted);
     assert!(!machine.calls().contains("mkfs"), "{}", machine.calls());
 }
 
 #[test]
-fn a_folder_that_is_mounted_already_is_left_alone() {
+fn skips_mounted_etcd_disk() {
     let (mounted, machine) = mount_etcd_disk("disk-mounted", true, 2, false);
     assert!(mounted);
     assert!(!machine.calls().contains("mkfs"), "{}", machine.calls());
 }
 
 #[test]
-fn s5_an_etcd_disk_that_lost_its_member_or_is_unclear_is_never_formatted() {
+fn s5_never_formats_wiped_or_unreadable_etcd_disk() {
     for (name, blkid, member) in [("disk-lost", 2, true), ("disk-unclear", 8, false)] {
         let (mounted, machine) = mount_etcd_disk(name, false, blkid, member);
         assert!(!mounted);
@@ -206,11 +203,11 @@ fn s5_an_etcd_disk_that_lost_its_member_or_is_unclear_is_never_formatted() {
 }
 
 #[test]
-fn a_machine_that_restarts_without_its_etcd_disk_says_so() {
+fn restart_reports_missing_etcd_disk() {
     let machine = FakeMachine::new("disk-gone");
-    machine.program("mountpoint", "exit 0");
+    machine.stub("mountpoint", "exit 0");
     assert!(machine.boot(&init(true)));
-    machine.program("mountpoint", "exit 1");
+    machine.stub("mountpoint", "exit 1");
     assert!(!machine.restart());
     assert_eq!(
         console::read(&machine.console()),

@@ -1,90 +1,86 @@
-//! Coming from Cluster API: a Cluster with CAPK's machines as a GuestCluster, with no machine
-//! restarted.
+//! Converts a running Cluster API cluster on CAPK into a GuestCluster without restarting a VM.
 //!
-//! From one reading ([`Seen`]) follow the inventory (which VM is which Machine, Node and member of etcd),
-//! the verdict, and the plan; and, for whoever carries it out, the next step ([`next`]). Nothing is written
-//! here.
+//! The inventory, the preflight verdict, the plan and the next step ([`next`]) are all derived from
+//! one snapshot ([`Observed`]). This module does no I/O.
 //!
 //! # Guarantees
-//! - What was not read is told, and stands against the adoption; it never passes for what is not
-//!   there.
-//! - References are followed, names are compared.
-//! - A plan is made only of a Cluster that nothing stands against, and names every object that it
-//!   would write.
-//! - A step is a function of what is there: one that was broken off is taken up where it was.
-//! - Nothing of a VM's specification is written.
-//! - No value of a Secret is looked at, but in the copy and in the first-boot documents that are scrubbed.
+//! - An unreadable object blocks the adoption. It is never treated as absent.
+//! - Objects are matched by reference, not by name.
+//! - A plan exists only if preflight passes, and lists every object it writes.
+//! - Steps depend only on observed state, so an interrupted adoption resumes.
+//! - No VM spec is changed.
+//! - Secret values are read only from the backup and from user-data being scrubbed.
 
+mod backup;
 mod change;
-mod copy;
-mod course;
-mod guest;
+mod convert;
 pub mod inventory;
+pub mod observed;
 pub mod plan;
-pub mod seen;
-pub mod verdict;
+pub mod preflight;
+mod progress;
 
 use guestcluster_api::GuestCluster;
 
+pub use backup::{Backup, KEY as COPY_KEY};
 pub use change::{Change, Next, Write};
-pub use copy::{Copy, KEY as COPY_KEY};
-pub use course::{Goal, Standing, instances, next, standing};
-pub use guest::shared_image_namespace;
+pub use convert::shared_image_namespace;
 pub use inventory::Member;
+pub use observed::{Guest, Kind, Object, Observed, Secret};
 pub use plan::{Plan, Step};
-pub use seen::{Guest, Kind, Object, Secret, Seen};
-pub use verdict::{Finding, Reason, Verdict};
+pub use preflight::{Finding, Reason, Verdict};
+pub use progress::{Goal, Phase, current_phase, next, vmi_uids};
 
 use crate::import::Unread;
-use plan::Facts;
-use verdict::Case;
+use plan::Context;
+use preflight::Input;
 
-/// Stands for what only the API server knows, once the GuestCluster is there.
-const UID: &str = "<uid of the GuestCluster>";
+/// Placeholder for the UID that the API server will assign.
+const UID_PLACEHOLDER: &str = "<uid of the GuestCluster>";
 
-/// What one reading says of an adoption.
+/// The result of evaluating a Cluster for adoption.
 #[derive(Clone, Debug)]
 pub struct Adoption {
     /// All machines.
     pub inventory: Vec<Member>,
-    /// Whether it can be adopted.
+    /// The preflight result.
     pub verdict: Verdict,
-    /// The GuestCluster that it would become, paused, if its objects say enough for one.
+    /// The resulting GuestCluster, paused; `None` if the import failed.
     pub guest_cluster: Option<GuestCluster>,
-    /// What the GuestCluster cannot say of them.
+    /// Settings that the GuestCluster cannot express.
     pub unread: Vec<Unread>,
-    /// What is to be done from the beginning; none if something stands against it.
+    /// The full plan; `None` if preflight failed.
     pub plan: Option<Plan>,
 }
 
-/// Judges and plans from one reading. The Cluster itself has been found. What an adoption that has begun
-/// has paused counts as if it were not.
-pub fn adopt(seen: &Seen) -> Adoption {
-    let seen = &course::at_ease(seen);
-    let inventory = inventory::inventory(seen);
-    let made = guest::make(seen);
-    let verdict = verdict::judge(&Case {
-        seen,
+/// Runs preflight and plans the adoption of an existing Cluster. Pauses set by an adoption in
+/// progress are ignored.
+pub fn adopt(observed: &Observed) -> Adoption {
+    let observed = &progress::without_adoption_changes(observed);
+    let inventory = inventory::inventory(observed);
+    let converted = convert::convert(observed);
+    let verdict = preflight::run(&Input {
+        observed,
         members: &inventory,
-        made: &made,
+        converted: &converted,
     });
-    let wanted = made.wanted.ok().filter(|_| verdict.is_accepted());
-    let plan = wanted.and_then(|mut wanted| {
-        UID.clone_into(&mut wanted.identity.uid);
-        let facts = Facts {
-            before: seen,
-            now: seen,
+    let desired = converted.desired.ok().filter(|_| verdict.is_accepted());
+    let plan = desired.and_then(|mut desired| {
+        UID_PLACEHOLDER.clone_into(&mut desired.identity.uid);
+        let facts = Context {
+            before: observed,
+            now: observed,
             members: &inventory,
-            wanted: &wanted,
+            desired: &desired,
         };
-        // Whether a copy can be kept was judged.
+        // Preflight has checked that the backup fits.
         plan::plan(&facts).ok()
     });
     Adoption {
         plan,
         inventory,
         verdict,
-        guest_cluster: made.cluster,
-        unread: made.unread,
+        guest_cluster: converted.cluster,
+        unread: converted.unread,
     }
 }

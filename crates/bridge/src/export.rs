@@ -1,15 +1,15 @@
-//! A GuestCluster as manifests of Cluster API and its provider for KubeVirt (CAPK).
+//! Exports a GuestCluster as manifests for Cluster API and its KubeVirt provider (CAPK).
 //!
-//! Machines are rendered by the planner's rules and then put into CAPK's terms. Only what CAPK v0.11
-//! knows is written, so that no field is pruned in silence.
+//! VMs are rendered by the planner and then converted. Only fields known to CAPK v0.11 are written,
+//! so none is silently pruned.
 
+mod api_version;
 mod control_plane;
 mod health;
 mod kubeadm;
 mod machine;
 mod network;
 pub(crate) mod node;
-mod shape;
 mod unmapped;
 mod workers;
 
@@ -17,80 +17,81 @@ use std::collections::BTreeMap;
 
 use guestcluster_api::labels::Role;
 use guestcluster_api::{GuestCluster, GuestClusterSpec, names};
-use guestcluster_planner::Wanted;
-use guestcluster_planner::wanted::{Pool, Settings, SpecErrors};
+use guestcluster_planner::Desired;
+use guestcluster_planner::desired::{Pool, Settings, SpecErrors};
 use k8s_openapi::api::core::v1::Secret;
 use serde_json::{Value, json};
 
 use crate::capi;
 use crate::import::{self, ImportError};
-use crate::leaves::{self, Kept, Path};
+use crate::spec_diff::{self, Path, SavedField};
 
-pub use shape::ApiVersion;
-pub use unmapped::{Fate, Unmapped};
+pub use api_version::ApiVersion;
+pub use unmapped::{Handling, Unmapped};
 
 /// Annotations may total 256 KiB, and client-side apply stores an escaped copy of ours.
 const MAX_ANNOTATION_BYTES: usize = 96 << 10;
 
-/// What is asked for beside the GuestCluster itself.
+/// Export options.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options<'a> {
     /// Version of Cluster API's own kinds.
     pub api_version: ApiVersion,
-    /// The guest's authorities as they are stored; without them Cluster API mints others.
+    /// The guest's CA Secrets. Without them Cluster API generates new CAs.
     pub authorities: Option<&'a [Secret]>,
 }
 
-/// Manifests, and what they cannot say.
+/// The result of an export.
 pub struct Export {
     /// The manifests, in the order in which they are applied.
     pub objects: Vec<Value>,
-    /// The guest's authorities, for before the manifests. Empty unless they were asked for.
+    /// The guest's CA Secrets, if requested. Apply them before the manifests.
     pub secrets: Vec<Secret>,
-    /// What the manifests cannot say, or say otherwise.
+    /// Settings that are dropped or behave differently.
     pub unmapped: Vec<Unmapped>,
 }
 
-/// Why nothing is exported.
+/// An export failure.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum ExportError {
-    /// The specification itself is wrong.
+    /// The spec is invalid.
     #[error(transparent)]
     Spec(#[from] SpecErrors),
-    /// An authority is not among the Secrets.
+    /// A CA Secret is missing.
     #[error(
-        "the Secret {0} with tls.crt and tls.key is not there: wait until the guest has its authorities, or export without them"
+        "Secret {0} with tls.crt and tls.key not found: wait until the guest's CAs exist, or \
+         export without --with-pki"
     )]
     MissingAuthority(String),
     /// The manifests could not be read back.
     #[error("the manifests cannot be read back: {0}")]
     Unreadable(#[from] ImportError),
-    /// The specification could not be written as JSON.
-    #[error("the specification cannot be written: {0}")]
+    /// The spec could not be serialized.
+    #[error("cannot serialize the spec: {0}")]
     Unwritable(String),
 }
 
-/// The manifests of a GuestCluster.
+/// Exports a GuestCluster.
 ///
 /// # Errors
-/// If the specification is wrong, or an authority that was asked for is not there.
+/// If the spec is invalid or a requested CA is missing.
 pub fn export(cluster: &GuestCluster, options: &Options<'_>) -> Result<Export, ExportError> {
-    let wanted = Wanted::parse(cluster, &Settings::default())?;
-    let mut objects = manifests(&wanted, &cluster.spec, options.api_version);
+    let desired = Desired::parse(cluster, &Settings::default())?;
+    let mut objects = manifests(&desired, &cluster.spec, options.api_version);
     let read = import::read(&objects)?;
     let json = |spec: &_| {
         serde_json::to_value(spec).map_err(|error| ExportError::Unwritable(error.to_string()))
     };
-    let mut kept = leaves::difference(&json(&cluster.spec)?, &json(&read.cluster.spec)?);
+    let mut kept = spec_diff::difference(&json(&cluster.spec)?, &json(&read.cluster.spec)?);
     let is_too_large = json!(kept).to_string().len() > MAX_ANNOTATION_BYTES;
-    kept.retain(|path, _| !(is_too_large && leaves::is_translated(path)));
+    kept.retain(|path, _| !(is_too_large && spec_diff::is_translated(path)));
     annotate(&mut objects[0], &kept);
     let secrets = match options.authorities {
-        Some(given) => authorities(&wanted, given)?,
+        Some(stored) => ca_secrets(&desired, stored)?,
         None => Vec::new(),
     };
-    let runs = cluster.status.is_some() && options.authorities.is_none();
-    let mut unmapped = unmapped::list(&wanted, &kept, options.api_version, runs);
+    let issues_new_cas = cluster.status.is_some() && options.authorities.is_none();
+    let mut unmapped = unmapped::list(&desired, &kept, options.api_version, issues_new_cas);
     unmapped.extend(is_too_large.then(|| unmapped::note(unmapped::TOO_LARGE)));
     Ok(Export {
         objects,
@@ -99,56 +100,60 @@ pub fn export(cluster: &GuestCluster, options: &Options<'_>) -> Result<Export, E
     })
 }
 
-/// All objects but Secrets; the Cluster is the first.
-fn manifests(wanted: &Wanted, spec: &GuestClusterSpec, version: ApiVersion) -> Vec<Value> {
+/// Builds all objects except Secrets, with the Cluster first.
+fn manifests(desired: &Desired, spec: &GuestClusterSpec, version: ApiVersion) -> Vec<Value> {
     let mut objects = Vec::new();
     let mut later = Vec::new();
-    for pool in &wanted.pools {
-        let template = machine::template(wanted, pool, spec.tenant.as_deref());
-        let of_template = name(&template);
+    for pool in &desired.pools {
+        let template = machine::template(desired, pool, spec.tenant.as_deref());
+        let template_ref = name(&template);
         match spec
             .workers
             .iter()
             .find(|worker| pool.role == Role::Worker && worker.name == pool.name)
         {
             None => {
-                objects.extend(network::cluster(wanted, version));
-                later.push(control_plane::kubeadm(wanted, pool, &of_template, version));
+                objects.extend(network::cluster(desired, version));
+                later.push(control_plane::kubeadm(
+                    desired,
+                    pool,
+                    &template_ref,
+                    version,
+                ));
             }
             Some(worker) => {
                 later.extend(workers::deployment(
-                    wanted,
+                    desired,
                     (pool, &worker.rollout),
-                    &of_template,
+                    &template_ref,
                     version,
                 ));
             }
         }
         objects.push(template);
-        later.push(health::check(wanted, pool, version));
+        later.push(health::check(desired, pool, version));
     }
     objects.extend(later);
     objects
 }
 
-fn annotate(cluster: &mut Value, kept: &BTreeMap<Path, Kept>) {
+fn annotate(cluster: &mut Value, kept: &BTreeMap<Path, SavedField>) {
     if !kept.is_empty() {
         cluster["metadata"]["annotations"] = json!({ capi::KEPT: json!(kept).to_string() });
     }
 }
 
-/// The four authorities, as KubeadmControlPlane looks for them: made by somebody else, so without an
-/// owner.
-fn authorities(wanted: &Wanted, given: &[Secret]) -> Result<Vec<Secret>, ExportError> {
-    let cluster = &wanted.identity.name;
-    let wanted_names = [
+/// Copies the four CA Secrets without owners, so KubeadmControlPlane treats them as user-provided.
+fn ca_secrets(desired: &Desired, stored: &[Secret]) -> Result<Vec<Secret>, ExportError> {
+    let cluster = &desired.identity.name;
+    let ca_names = [
         names::secrets::ca(cluster),
         names::secrets::etcd(cluster),
         names::secrets::proxy(cluster),
         names::secrets::service_account(cluster),
     ];
-    let copies = wanted_names.into_iter().map(|name| {
-        let found = given
+    let copies = ca_names.into_iter().map(|name| {
+        let found = stored
             .iter()
             .find(|secret| secret.metadata.name.as_ref() == Some(&name));
         let data = found.and_then(|secret| secret.data.clone());
@@ -163,21 +168,20 @@ fn authorities(wanted: &Wanted, given: &[Secret]) -> Result<Vec<Secret>, ExportE
             ..Secret::default()
         };
         copy.metadata.name = Some(name);
-        copy.metadata.namespace = Some(wanted.identity.namespace.clone());
+        copy.metadata.namespace = Some(desired.identity.namespace.clone());
         copy.metadata.labels = Some([(capi::CLUSTER_NAME.to_owned(), cluster.clone())].into());
         Ok(copy)
     });
     copies.collect()
 }
 
-/// Name and namespace of an object.
-fn metadata(wanted: &Wanted, name: &str) -> Value {
+fn metadata(desired: &Desired, name: &str) -> Value {
     let mut metadata = json!({
         "name": name,
-        "labels": { capi::CLUSTER_NAME: wanted.identity.name },
+        "labels": { capi::CLUSTER_NAME: desired.identity.name },
     });
-    if !wanted.identity.namespace.is_empty() {
-        metadata["namespace"] = json!(wanted.identity.namespace);
+    if !desired.identity.namespace.is_empty() {
+        metadata["namespace"] = json!(desired.identity.namespace);
     }
     metadata
 }
@@ -189,12 +193,12 @@ fn name(object: &Value) -> String {
         .to_owned()
 }
 
-/// `<cluster>-<pool>`, and for templates a digest of what they say: Cluster API takes a template of
-/// another name for a change, and the same name for none.
-fn pool_name(wanted: &Wanted, pool: &Pool) -> String {
-    format!("{}-{}", wanted.identity.name, pool.name)
+/// Returns `<cluster>-<pool>`. Template names add a content hash, because Cluster API only rolls
+/// out when the name changes.
+fn pool_name(desired: &Desired, pool: &Pool) -> String {
+    format!("{}-{}", desired.identity.name, pool.name)
 }
 
-fn template_name(wanted: &Wanted, pool: &Pool, spec: &Value) -> String {
-    format!("{}-{}", pool_name(wanted, pool), leaves::digest(spec))
+fn template_name(desired: &Desired, pool: &Pool, spec: &Value) -> String {
+    format!("{}-{}", pool_name(desired, pool), spec_diff::digest(spec))
 }

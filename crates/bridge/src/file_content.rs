@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 /// Cluster API's limit on `content`.
 pub(crate) const MAX_INLINE: usize = 10_240;
-/// More does not fit into user-data.
+/// Larger files do not fit into user-data.
 const MAX_DECODED: u64 = 1 << 20;
 
 /// Whether cloud-init would expand the text: Cluster API's user-data is a Jinja template.

@@ -1,7 +1,6 @@
-//! The GuestCluster that manifests of Cluster API and CAPK describe.
+//! Imports Cluster API and CAPK manifests (v1beta1 or v1beta2) as a GuestCluster.
 //!
-//! Both versions of Cluster API's kinds are read. What a GuestCluster cannot say is found by exporting
-//! it again: whatever the manifests say beyond that is listed.
+//! Unsupported settings are found by exporting the result again and comparing it with the input.
 
 mod api_server;
 mod disks;
@@ -9,7 +8,7 @@ mod kubeadm;
 mod machine;
 mod node;
 mod normalize;
-mod unread;
+mod unsupported;
 pub(crate) mod value;
 mod workers;
 
@@ -20,57 +19,58 @@ use guestcluster_api::spec::{
     Addons, Cni, ControlPlane, Endpoint, EndpointType, GuestNetwork, Profile, Topology,
 };
 use guestcluster_api::{GuestCluster, GuestClusterSpec};
-use guestcluster_planner::Wanted;
-use guestcluster_planner::wanted::Settings;
+use guestcluster_planner::Desired;
+use guestcluster_planner::desired::Settings;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::Value;
 
 use crate::capi;
-use crate::leaves::{self, Kept, Path};
+use crate::spec_diff::{self, Path, SavedField};
 use value::{number, text};
 
-pub use unread::Unread;
+pub use unsupported::Unread;
 
-/// A GuestCluster, and what it cannot say of the manifests that it was read from.
+/// The result of an import.
 #[derive(Clone, Debug)]
 pub struct Import {
-    /// The GuestCluster. Whether it can be accepted as it is, the API server says.
+    /// The GuestCluster, not yet validated by the API server.
     pub cluster: GuestCluster,
-    /// What was not read.
+    /// Settings that were not imported.
     pub unread: Vec<Unread>,
 }
 
-/// Why nothing is imported.
+/// An import failure.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ImportError {
-    /// A kind is not there, or not the one that is referred to.
-    #[error("there is no {kind} {name}: give all objects of one Cluster")]
+    /// A referenced object is missing.
+    #[error("{kind} {name} not found: pass all objects of one Cluster")]
     Missing {
         /// The kind.
         kind: &'static str,
-        /// Its name, as referred to.
+        /// The referenced name.
         name: String,
     },
-    /// There is more than one Cluster.
-    #[error("there are {0} Clusters: give the objects of one")]
+    /// The input does not contain exactly one Cluster.
+    #[error("found {0} Clusters: pass the objects of exactly one")]
     NotOne(usize),
-    /// The annotation that an export left cannot be read.
+    /// The export annotation is malformed.
     #[error(
-        "the annotation guestcluster.dev/kept-by-export of the Cluster cannot be read ({0}): remove it, or export again"
+        "cannot parse the Cluster's annotation guestcluster.dev/kept-by-export ({0}): remove it, \
+         or export again"
     )]
     Annotation(String),
-    /// What was read is no specification.
-    #[error("the objects describe no GuestCluster: {0}")]
+    /// The objects do not convert to a spec.
+    #[error("cannot convert the objects to a GuestCluster: {0}")]
     Spec(String),
 }
 
-/// Reads manifests, and lists what a GuestCluster cannot say of them.
+/// Imports manifests and lists the settings that a GuestCluster cannot express.
 ///
 /// # Errors
-/// If objects are missing, or say what no GuestCluster can be.
+/// If objects are missing or cannot be converted.
 pub fn import(objects: &[Value]) -> Result<Import, ImportError> {
     let Import { cluster, .. } = read(objects)?;
-    let unread = unread::unread(objects, &cluster);
+    let unread = unsupported::find(objects, &cluster);
     Ok(Import { cluster, unread })
 }
 
@@ -93,7 +93,7 @@ impl<'a> Objects<'a> {
     }
 }
 
-/// Reads manifests.
+/// Imports manifests without listing unsupported settings.
 pub(crate) fn read(objects: &[Value]) -> Result<Import, ImportError> {
     let all = Objects(objects);
     let clusters: Vec<_> = all.of_kind("Cluster").collect();
@@ -101,9 +101,9 @@ pub(crate) fn read(objects: &[Value]) -> Result<Import, ImportError> {
         return Err(ImportError::NotOne(clusters.len()));
     };
     if cluster["spec"]["topology"].is_object() && cluster["spec"]["controlPlaneRef"].is_null() {
-        let why =
-            "the Cluster uses a ClusterClass: give the objects that Cluster API generated from it";
-        return Err(ImportError::Spec(why.to_owned()));
+        let reason =
+            "the Cluster uses a ClusterClass: pass the objects that Cluster API generated from it";
+        return Err(ImportError::Spec(reason.to_owned()));
     }
     let spec = spec(&all, cluster)?;
     let spec = restore(cluster, spec)?;
@@ -129,7 +129,7 @@ fn spec(all: &Objects<'_>, cluster: &Value) -> Result<GuestClusterSpec, ImportEr
     let template = text(kubeadm, "/spec/machineTemplate/spec/infrastructureRef/name")
         .or_else(|| text(kubeadm, "/spec/machineTemplate/infrastructureRef/name"));
     let template = all.named("KubevirtMachineTemplate", &template.unwrap_or_default())?;
-    let instance = machine::instance(template);
+    let vmi = machine::vmi_spec(template);
     let topology = match kubeadm
         .pointer("/spec/kubeadmConfigSpec/initConfiguration/nodeRegistration/taints")
     {
@@ -137,7 +137,7 @@ fn spec(all: &Objects<'_>, cluster: &Value) -> Result<GuestClusterSpec, ImportEr
         _ => Topology::Dedicated,
     };
     let replicas = number(kubeadm, "/spec/replicas").unwrap_or(1);
-    let profile = if replicas == 1 && instance.pointer("/affinity/podAntiAffinity").is_none() {
+    let profile = if replicas == 1 && vmi.pointer("/affinity/podAntiAffinity").is_none() {
         Profile::Lab
     } else {
         Profile::Production
@@ -151,7 +151,7 @@ fn spec(all: &Objects<'_>, cluster: &Value) -> Result<GuestClusterSpec, ImportEr
             (topology == Topology::Converged).then_some(&hardware),
         ),
         machine: hardware,
-        placement: machine::placement(instance),
+        placement: machine::placement(vmi),
         endpoint: endpoint(infrastructure, kubeadm),
         ..kubeadm::settings(kubeadm)
     };
@@ -167,7 +167,7 @@ fn spec(all: &Objects<'_>, cluster: &Value) -> Result<GuestClusterSpec, ImportEr
         profile,
         control_plane,
         workers: workers::pools(all, cluster)?,
-        network: network(cluster, config, instance),
+        network: network(cluster, config, vmi),
         addons: Addons {
             cni: Cni::None,
             flannel_image: None,
@@ -177,31 +177,31 @@ fn spec(all: &Objects<'_>, cluster: &Value) -> Result<GuestClusterSpec, ImportEr
     })
 }
 
-/// Ours applies to all pools, so a time that only some have would replace too many machines.
+/// `rolloutAfter` applies to all pools, so it is imported only if all pools agree.
 fn rollout_after(all: &Objects<'_>, kubeadm: &Value) -> Option<Time> {
-    let of = |object: &Value| {
+    let time_of = |object: &Value| {
         value::parsed::<Option<Time>>(object, "/spec/rollout/after")
             .or_else(|| value::parsed(object, "/spec/rolloutAfter"))
     };
-    of(kubeadm).filter(|time| {
+    time_of(kubeadm).filter(|time| {
         all.of_kind("MachineDeployment")
-            .all(|pool| of(pool).as_ref() == Some(time))
+            .all(|pool| time_of(pool).as_ref() == Some(time))
     })
 }
 
 /// Whether the operator accepts a setting. One that it reserves is skipped and reported as unread.
 fn is_valid(set: impl FnOnce(&mut ControlPlane)) -> bool {
-    let parse = |cluster: &GuestCluster| Wanted::parse(cluster, &Settings::default()).err();
+    let parse = |cluster: &GuestCluster| Desired::parse(cluster, &Settings::default()).err();
     let mut cluster = GuestCluster::new("import", GuestClusterSpec::default());
     let before = parse(&cluster);
     set(&mut cluster.spec.control_plane);
     parse(&cluster) == before
 }
 
-/// Whether a text can be part of host names, as the definition of GuestCluster asks.
-pub(crate) fn is_name(text: &str, longest: usize) -> bool {
+/// Returns whether the text is a DNS-1035 label, as the GuestCluster CRD requires.
+pub(crate) fn is_valid_name(text: &str, max_len: usize) -> bool {
     let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-    text.len() <= longest
+    text.len() <= max_len
         && text.starts_with(|c: char| c.is_ascii_lowercase())
         && !text.ends_with('-')
         && text.chars().all(allowed)
@@ -211,7 +211,7 @@ fn endpoint(infrastructure: &Value, kubeadm: &Value) -> Endpoint {
     let service = "/spec/controlPlaneServiceTemplate";
     let host = text(infrastructure, "/spec/controlPlaneEndpoint/host");
     let type_ = text(infrastructure, &format!("{service}/spec/type"));
-    let own = Endpoint::default();
+    let defaults = Endpoint::default();
     let type_ = match (type_.as_deref(), &host) {
         (Some("LoadBalancer"), _) => EndpointType::LoadBalancer,
         (Some("NodePort"), _) => EndpointType::NodePort,
@@ -222,38 +222,39 @@ fn endpoint(infrastructure: &Value, kubeadm: &Value) -> Endpoint {
     Endpoint {
         type_,
         host,
-        port: number(infrastructure, "/spec/controlPlaneEndpoint/port").unwrap_or(own.port),
+        port: number(infrastructure, "/spec/controlPlaneEndpoint/port").unwrap_or(defaults.port),
         cert_sans: value::parsed(kubeadm, names),
         annotations: value::parsed(infrastructure, &format!("{service}/metadata/annotations")),
-        ..own
+        ..defaults
     }
 }
 
 /// As in Cluster API, kubeadm's own `networking` wins over the Cluster's.
-fn network(cluster: &Value, config: &Value, instance: &Value) -> GuestNetwork {
-    let at = |field: &str, path: &str| {
+fn network(cluster: &Value, config: &Value, vmi: &Value) -> GuestNetwork {
+    let lookup = |field: &str, path: &str| {
         text(config, &format!("/clusterConfiguration/networking/{field}"))
             .filter(|text| !text.is_empty())
             .or_else(|| text(cluster, &format!("/spec/clusterNetwork/{path}")))
     };
-    let own = GuestNetwork::default();
+    let defaults = GuestNetwork::default();
     GuestNetwork {
-        pod_cidr: at("podSubnet", "pods/cidrBlocks/0").unwrap_or(own.pod_cidr),
-        service_cidr: at("serviceSubnet", "services/cidrBlocks/0").unwrap_or(own.service_cidr),
-        dns_domain: at("dnsDomain", "serviceDomain").unwrap_or(own.dns_domain),
-        machine: machine::network(instance),
+        pod_cidr: lookup("podSubnet", "pods/cidrBlocks/0").unwrap_or(defaults.pod_cidr),
+        service_cidr: lookup("serviceSubnet", "services/cidrBlocks/0")
+            .unwrap_or(defaults.service_cidr),
+        dns_domain: lookup("dnsDomain", "serviceDomain").unwrap_or(defaults.dns_domain),
+        machine: machine::network(vmi),
     }
 }
 
-/// What an export kept beside the objects.
+/// Restores the fields saved in the export annotation.
 fn restore(cluster: &Value, spec: GuestClusterSpec) -> Result<GuestClusterSpec, ImportError> {
     let annotations = &cluster["metadata"]["annotations"];
     let Some(kept) = annotations[capi::KEPT].as_str() else {
         return Ok(spec);
     };
-    let kept: BTreeMap<Path, Kept> =
+    let kept: BTreeMap<Path, SavedField> =
         serde_json::from_str(kept).map_err(|error| ImportError::Annotation(error.to_string()))?;
-    let is_no_spec = |error: serde_json::Error| ImportError::Spec(error.to_string());
-    let read = serde_json::to_value(spec).map_err(is_no_spec)?;
-    serde_json::from_value(leaves::restore(read, &kept)).map_err(is_no_spec)
+    let invalid_spec = |error: serde_json::Error| ImportError::Spec(error.to_string());
+    let read = serde_json::to_value(spec).map_err(invalid_spec)?;
+    serde_json::from_value(spec_diff::restore(read, &kept)).map_err(invalid_spec)
 }

@@ -1,23 +1,21 @@
-//! Cluster API in and out.
+//! Cluster API interoperability.
 //!
-//! Nothing here talks to a server: what is decided is returned as data, and the operator or the
-//! command line carries it out.
+//! This crate does no I/O. It returns data for the operator or the CLI to apply.
 //!
-//! - [`export::export`]: the manifests of Cluster API and CAPK that come closest to a GuestCluster,
-//!   and a list of all that they cannot say.
-//! - [`import::import`]: the GuestCluster that such manifests come from, and a list of all that it
-//!   cannot say.
-//! - [`adopt::adopt`]: whether a Cluster that runs can become a GuestCluster as it runs, and how.
+//! - [`export::export`] converts a GuestCluster to Cluster API and CAPK manifests.
+//! - [`import::import`] converts such manifests to a GuestCluster.
+//! - [`adopt::adopt`] plans the in-place conversion of a running Cluster.
+//! - [`serve::plan`] plans a reconcile of the CAPK-compatible provider.
 //!
 //! # Guarantees
-//! - What the manifests do not say is found by reading them back: it is listed, and kept in an
-//!   annotation of the Cluster. Nothing is left out in silence.
-//! - Import after export gives the specification that was exported.
+//! - Nothing is dropped silently. Fields that do not survive a round trip are listed and saved in
+//!   an annotation on the Cluster.
+//! - Importing an export yields the original spec.
 
 pub mod adopt;
 pub mod capi;
 pub mod export;
 mod file_content;
 pub mod import;
-mod leaves;
 pub mod serve;
+mod spec_diff;

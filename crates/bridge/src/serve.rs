@@ -1,35 +1,33 @@
-//! Serving Cluster API as its infrastructure provider, on the kinds of its provider for KubeVirt
-//! (CAPK): what to do for one Cluster, and what to say of it.
+//! A Cluster API infrastructure provider that implements CAPK's CRDs.
 //!
-//! A Cluster is planned for as a whole, so that its machines wait for each other where they must.
+//! Each plan covers a whole Cluster, so that its machines can wait for each other.
 //!
 //! # Guarantees
-//! - A paused Cluster, and a paused object, is not written to but for the condition that says so.
-//! - An object is held by its finalizer until what was made for it is gone.
-//! - What clusterctl takes elsewhere goes without what was made for it.
-//! - A virtual machine is written once. One that carries no label of its KubevirtMachine is nobody's of
-//!   ours.
-//! - At most one machine of a Cluster leaves its host at a time, and no member of etcd without which the
-//!   others are no quorum.
+//! - A paused Cluster or object gets no writes except the `Paused` condition.
+//! - A finalizer stays until the resources created for its object are gone.
+//! - `clusterctl move` deletes no VM or Service.
+//! - A VM is written once. A VM without its KubevirtMachine's labels is never touched.
+//! - At most one machine per Cluster is evicted at a time, and never an etcd member needed for
+//!   quorum.
 
 pub mod action;
 mod address;
 pub mod capacity;
 mod cluster;
 pub mod condition;
+mod diagnosis;
 mod disk;
 mod endpoint;
 mod eviction;
 mod extras;
-mod home;
+mod host_capacity;
 mod machine;
+pub mod observed;
 mod quorum;
 mod readiness;
-mod report;
-mod room;
+mod scheduling;
 mod secret;
-pub mod seen;
-mod trouble;
+mod status;
 pub mod user_data;
 pub mod virtual_machine;
 
@@ -38,51 +36,57 @@ use k8s_openapi::jiff::Timestamp;
 use kube::{Resource, ResourceExt};
 
 pub use action::{Action, Owner, Plan, Target};
+pub use diagnosis::{DISK_POLL, pending_disks};
 pub use endpoint::service_namespace;
-pub use eviction::word;
+pub use eviction::eviction_status;
 pub use extras::ExtraKind;
-pub use home::{placement, shares_cpus, stands_apart};
-pub use machine::REFUSED;
-pub use report::is_progress;
-pub use seen::{Dialect, Guest, Infra, Machine, Refusal, Seen, UserData, infra_secret};
-pub use trouble::{DISK_POLL, pending_disks};
+pub use machine::RETRY_BACKOFF;
+pub use observed::{Guest, Infra, Machine, Observed, Refusal, Schema, UserData, infra_secret};
+pub use scheduling::{placement, requires_anti_affinity, shares_cpus};
+pub use status::is_progress;
 
-/// What to do for a Cluster and what to say of it.
-pub fn plan(seen: &Seen, now: Timestamp) -> Plan {
+/// Plans the actions and statuses for a Cluster.
+pub fn plan(observed: &Observed, now: Timestamp) -> Plan {
     let mut plan = Plan::default();
-    cluster::plan(seen, now, &mut plan);
-    for one in seen.machines.values() {
-        machine::plan(seen, one, now, &mut plan);
+    cluster::plan(observed, now, &mut plan);
+    for machine in observed.machines.values() {
+        machine::plan(observed, machine, now, &mut plan);
     }
     plan
 }
 
-/// Whether a plan depends on what the guest says: a machine boots, or leaves its host, or came back
-/// from that, or under another address, or stays after all. A guest in which nothing is on its way is not asked.
-pub fn asks_guest(seen: &Seen) -> bool {
-    seen.machines.values().any(|one| {
-        let status = one.object.status.as_ref();
+/// Returns whether planning needs the guest's state: a machine is booting, has a new address, or
+/// has an eviction in progress, finished or cancelled. Idle guests are not probed.
+pub fn needs_guest_probe(observed: &Observed) -> bool {
+    observed.machines.values().any(|machine| {
+        let status = machine.object.status.as_ref();
         let is_linked = status.is_some_and(|status| status.nodeupdated);
-        let instance = one.instance.as_ref();
-        let runs = instance.is_some_and(|instance| readiness::is_on(one, instance));
-        let leaves = eviction::must_leave(seen, one);
-        let boots = !is_linked || !readiness::was_ready(one);
-        let is_lost = address::changed(one).is_some();
-        !one.is_deleting() && (leaves || runs && (boots || is_lost || eviction::is_told(one)))
+        let vmi = machine.instance.as_ref();
+        let is_running = vmi.is_some_and(|vmi| readiness::is_started(machine, vmi));
+        let is_evicting = eviction::needs_eviction(observed, machine);
+        let is_booting = !is_linked || !readiness::was_ready(machine);
+        let address_changed = address::changed(machine).is_some();
+        !machine.is_deleting()
+            && (is_evicting
+                || is_running
+                    && (is_booting || address_changed || eviction::is_eviction_reported(machine)))
     })
 }
 
-/// Whether a plan depends on what else hangs on the Cluster: all that was made for it is gone.
-pub fn asks_extras(seen: &Seen) -> bool {
-    let goes = |infra: &KubevirtCluster| infra.metadata.deletion_timestamp.is_some();
-    let goes = seen.infra.as_ref().is_some_and(goes);
-    goes && !seen.is_paused() && seen.machines.is_empty() && cluster::own_service(seen).is_none()
+/// Returns whether planning needs the extra resources, which are deleted last.
+pub fn needs_extras(observed: &Observed) -> bool {
+    let is_deleting = |infra: &KubevirtCluster| infra.metadata.deletion_timestamp.is_some();
+    let is_deleting = observed.infra.as_ref().is_some_and(is_deleting);
+    is_deleting
+        && !observed.is_paused()
+        && observed.machines.is_empty()
+        && cluster::own_service(observed).is_none()
 }
 
-/// Whether an object is deleted here alone, since clusterctl has taken it elsewhere: its machine runs on.
-/// The Cluster's pause does not say so for long enough, as its own end may be seen before that of its
-/// objects, which then look like those of a Cluster that is gone. While there is a Cluster the mark says
-/// nothing: a move that was broken off and begun again takes it along.
-fn is_moved<K: Resource>(seen: &Seen, object: &K) -> bool {
-    seen.cluster.is_none() && object.annotations().contains_key(crate::capi::MOVED)
+/// Returns whether `clusterctl move` is deleting the object, in which case its VM must keep
+/// running. The Cluster's pause is not enough, because the Cluster's deletion may be observed
+/// first. While the Cluster exists the annotation is ignored: a retried move copies it to the
+/// target.
+fn is_moved<K: Resource>(observed: &Observed, object: &K) -> bool {
+    observed.cluster.is_none() && object.annotations().contains_key(crate::capi::MOVED)
 }

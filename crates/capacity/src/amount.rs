@@ -1,24 +1,24 @@
-//! Amounts as people read them.
+//! Human-readable formatting of resource quantities.
 
 use crate::Quantity;
 use crate::requests::resource::{CPU, EPHEMERAL_STORAGE, HUGEPAGES, MEMORY};
 
-/// Which way an amount is rounded where it is shortened.
+/// The rounding direction for an abbreviated amount.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rounding {
-    /// What there is: never more than the truth.
+    /// Never overstates. Use for available capacity.
     Down,
-    /// What is needed: never less than the truth.
+    /// Never understates. Use for requests.
     Up,
 }
 
-const BINARY: [&str; 7] = ["", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei"];
+const BINARY_SUFFIXES: [&str; 7] = ["", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei"];
 
-/// An amount of `resource` in a sentence: CPUs as a decimal (`4.015`), bytes with at most two
-/// decimals of the largest unit (`4.35Gi`), anything else as Kubernetes writes it.
+/// Formats an amount of `resource` for a message: CPUs as a decimal (`4.015`), bytes in the largest
+/// unit with at most two decimals (`4.35Gi`), anything else in Kubernetes notation.
 ///
-/// Where less is there than is needed, what is there rounded [down](Rounding::Down) reads as less
-/// than what is needed rounded [up](Rounding::Up).
+/// Round capacity [down](Rounding::Down) and requests [up](Rounding::Up), so that a shortage is
+/// always visible in the text.
 pub fn amount(resource: &str, quantity: Quantity, rounding: Rounding) -> String {
     let is_bytes =
         [MEMORY, EPHEMERAL_STORAGE].contains(&resource) || resource.starts_with(HUGEPAGES);
@@ -33,10 +33,10 @@ pub fn amount(resource: &str, quantity: Quantity, rounding: Rounding) -> String 
 
 fn bytes(milli: i128, rounding: Rounding) -> String {
     let mut unit = 1000;
-    let mut suffixes = BINARY.iter().peekable();
+    let mut suffixes = BINARY_SUFFIXES.iter().peekable();
     let mut suffix = "";
-    while let Some(this) = suffixes.next() {
-        suffix = this;
+    while let Some(candidate) = suffixes.next() {
+        suffix = candidate;
         if milli.abs() < unit * 1024 || suffixes.peek().is_none() {
             break;
         }
@@ -50,7 +50,7 @@ fn bytes(milli: i128, rounding: Rounding) -> String {
     format!("{}{suffix}", decimal(hundredths, 2))
 }
 
-/// `number` over ten to the power of `places`, without zeros at its end.
+/// Formats `number / 10^places` without trailing zeros.
 fn decimal(number: i128, places: usize) -> String {
     let sign = if number < 0 { "-" } else { "" };
     let digits = format!("{:0>width$}", number.unsigned_abs(), width = places + 1);
@@ -64,7 +64,7 @@ fn decimal(number: i128, places: usize) -> String {
 mod tests {
     use super::*;
 
-    fn read(resource: &str, text: &str) -> (String, String) {
+    fn rounded(resource: &str, text: &str) -> (String, String) {
         let quantity = text.parse().unwrap();
         let amount = |rounding| amount(resource, quantity, rounding);
         (amount(Rounding::Down), amount(Rounding::Up))
@@ -75,35 +75,35 @@ mod tests {
     }
 
     #[test]
-    fn cpus_are_decimals() {
-        assert_eq!(read("cpu", "4"), same("4"));
-        assert_eq!(read("cpu", "4015m"), same("4.015"));
-        assert_eq!(read("cpu", "10m"), same("0.01"));
-        assert_eq!(read("cpu", "0"), same("0"));
+    fn formats_cpus_as_decimals() {
+        assert_eq!(rounded("cpu", "4"), same("4"));
+        assert_eq!(rounded("cpu", "4015m"), same("4.015"));
+        assert_eq!(rounded("cpu", "10m"), same("0.01"));
+        assert_eq!(rounded("cpu", "0"), same("0"));
     }
 
     #[test]
-    fn bytes_have_a_unit_and_two_decimals() {
-        assert_eq!(read("memory", "8Gi"), same("8Gi"));
+    fn formats_bytes_with_two_decimals() {
+        assert_eq!(rounded("memory", "8Gi"), same("8Gi"));
         assert_eq!(
-            read("memory", "4664066049"),
+            rounded("memory", "4664066049"),
             ("4.34Gi".into(), "4.35Gi".into())
         );
-        assert_eq!(read("hugepages-2Mi", "1536Mi"), same("1.5Gi"));
-        assert_eq!(read("ephemeral-storage", "1023"), same("1023"));
-        assert_eq!(read("memory", "2048Pi"), same("2Ei"));
-        assert_eq!(read("memory", "2048Ei"), same("2048Ei"));
+        assert_eq!(rounded("hugepages-2Mi", "1536Mi"), same("1.5Gi"));
+        assert_eq!(rounded("ephemeral-storage", "1023"), same("1023"));
+        assert_eq!(rounded("memory", "2048Pi"), same("2Ei"));
+        assert_eq!(rounded("memory", "2048Ei"), same("2048Ei"));
     }
 
     #[test]
-    fn other_resources_are_written_as_they_are() {
-        assert_eq!(read("nvidia.com/gpu", "2"), same("2"));
+    fn formats_other_resources_verbatim() {
+        assert_eq!(rounded("nvidia.com/gpu", "2"), same("2"));
     }
 
     #[test]
-    fn a_debt_has_a_sign() {
-        let debt = Quantity::units(1) - Quantity::units(4 << 30);
-        assert_eq!(amount("memory", debt, Rounding::Down), "-4Gi");
+    fn formats_negative_amounts() {
+        let negative = Quantity::units(1) - Quantity::units(4 << 30);
+        assert_eq!(amount("memory", negative, Rounding::Down), "-4Gi");
         assert_eq!(
             amount("cpu", Quantity::from_milli(-1500), Rounding::Up),
             "-1.5"

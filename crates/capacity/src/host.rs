@@ -1,4 +1,4 @@
-//! Hosts, as placement sees them.
+//! The fields of a Node that affect placement.
 
 use std::collections::BTreeMap;
 
@@ -7,15 +7,15 @@ use crate::Quantity;
 /// A physical node of the infrastructure cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Host {
-    /// Name of its Node.
+    /// Node name.
     pub name: String,
-    /// Labels of its Node.
+    /// Node labels.
     pub labels: BTreeMap<String, String>,
-    /// Taints of its Node.
+    /// Node taints.
     pub taints: Vec<Taint>,
-    /// Cordoned.
+    /// Whether the Node is cordoned.
     pub unschedulable: bool,
-    /// Its kubelet reports it ready.
+    /// Whether the Node is Ready.
     pub ready: bool,
     /// Allocatable by resource name; `cpu` in CPUs, `memory` in bytes.
     pub allocatable: BTreeMap<String, Quantity>,

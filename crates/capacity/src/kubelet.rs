@@ -1,4 +1,4 @@
-//! What a Node offers of what its machine has.
+//! Computes a Node's allocatable resources from its capacity.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -6,19 +6,19 @@ use std::ops::RangeInclusive;
 use crate::requests::resource::{EPHEMERAL_STORAGE, HUGEPAGES, MEMORY};
 use crate::{Quantity, Requests};
 
-/// What must stay free, or Pods are evicted.
+/// A kubelet hard eviction threshold.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Threshold {
-    /// So much, in bytes.
+    /// An absolute amount in bytes.
     Amount(Quantity),
-    /// So many percent of what there is.
+    /// A percentage of capacity.
     Percent(f32),
 }
 
 impl Threshold {
-    /// Of so much. Percents are worked out in the kubelet's own floating point numbers (a single, then
-    /// a double), since what they give differs from the exact share by some bytes.
-    fn of(self, capacity: Quantity) -> Quantity {
+    /// Returns the threshold in bytes. Percentages use the kubelet's arithmetic (`f32`, then
+    /// `f64`), which differs from the exact value by a few bytes.
+    fn resolve(self, capacity: Quantity) -> Quantity {
         match self {
             Self::Amount(amount) => amount,
             Self::Percent(percent) => {
@@ -35,21 +35,21 @@ impl Threshold {
     }
 }
 
-/// What a kubelet is told to keep back from Pods.
+/// The resources that a kubelet withholds from Pods.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Kubelet {
     /// `kubeReserved`.
     pub kube_reserved: Requests,
     /// `systemReserved`.
     pub system_reserved: Requests,
-    /// `memory.available` of `evictionHard`; `None` where it is not written and `evictionHard` is.
+    /// `memory.available` of `evictionHard`; `None` if `evictionHard` is set without it.
     pub memory_available: Option<Threshold>,
     /// `nodefs.available` of `evictionHard`.
     pub nodefs_available: Option<Threshold>,
 }
 
 impl Default for Kubelet {
-    /// A kubelet that is told nothing.
+    /// Returns the kubelet's built-in defaults.
     fn default() -> Self {
         Self {
             kube_reserved: Requests::new(),
@@ -61,30 +61,28 @@ impl Default for Kubelet {
 }
 
 impl Kubelet {
-    /// `status.allocatable` of a Node with this `status.capacity`: what is there, less what is
-    /// reserved and less what eviction keeps free, never below nothing. Huge pages are taken off
-    /// ordinary memory.
+    /// Returns `status.allocatable` for a given `status.capacity`: capacity minus reservations and
+    /// eviction thresholds, clamped at zero. Huge pages are subtracted from memory.
     ///
-    /// Source of the rule: <https://kubernetes.io/docs/tasks/administer-cluster/reserve-compute-resources/>,
-    /// and in k8s.io/kubernetes v1.36 `GetNodeAllocatableReservation` (`pkg/kubelet/cm`) and
+    /// Follows <https://kubernetes.io/docs/tasks/administer-cluster/reserve-compute-resources/>
+    /// and, in k8s.io/kubernetes v1.36, `GetNodeAllocatableReservation` (`pkg/kubelet/cm`) and
     /// `MachineInfo` (`pkg/kubelet/nodestatus/setters.go`).
     ///
-    /// # Caveats
-    /// Devices that a plug-in reports as broken are still counted.
+    /// Devices that a device plugin reports as unhealthy are still counted.
     pub fn allocatable(&self, capacity: &BTreeMap<String, Quantity>) -> BTreeMap<String, Quantity> {
-        let nothing = Quantity::default();
-        let has = |resource: &str| capacity.get(resource).copied().unwrap_or_default();
-        let mut kept = self.kube_reserved.clone();
-        kept.add(&self.system_reserved);
+        let zero = Quantity::default();
+        let total = |resource: &str| capacity.get(resource).copied().unwrap_or_default();
+        let mut reserved = self.kube_reserved.clone();
+        reserved.add(&self.system_reserved);
         for (resource, threshold) in [
             (MEMORY, self.memory_available),
             (EPHEMERAL_STORAGE, self.nodefs_available),
         ] {
-            let free = threshold.map_or(nothing, |threshold| threshold.of(has(resource)));
-            kept.add(&Requests::new().with(resource, free));
+            let free = threshold.map_or(zero, |threshold| threshold.resolve(total(resource)));
+            reserved.add(&Requests::new().with(resource, free));
         }
-        let left = |(name, all): (&String, &Quantity)| {
-            let left = (*all - kept.of(name)).max(nothing);
+        let left = |(name, amount): (&String, &Quantity)| {
+            let left = (*amount - reserved.of(name)).max(zero);
             (name.clone(), left)
         };
         let mut allocatable: BTreeMap<_, _> = capacity.iter().map(left).collect();
@@ -93,25 +91,21 @@ impl Kubelet {
             .filter(|(name, _)| name.starts_with(HUGEPAGES));
         if let Some(memory) = allocatable.get_mut(MEMORY) {
             for (_, pages) in pages {
-                *memory = (*memory - *pages).max(nothing);
+                *memory = (*memory - *pages).max(zero);
             }
         }
         allocatable
     }
 }
 
-/// What a guest's kubelet finds of a machine's memory, `status.capacity` of its Node: an estimate with
-/// bounds, in bytes. CPUs it finds all.
+/// Estimates the memory capacity, in bytes, that a guest Node reports for a VM of this size.
 ///
-/// The kernel takes its share before anybody counts: 64 bytes for each page of 4 KiB, a 64th, and its own
-/// image, tables and buffers. The least assumes a kernel that takes twice that 64th and 128 MiB; the most,
-/// one that takes nothing.
-///
-/// # Caveats
-/// Memory that the image sets aside, such as `crashkernel` or huge pages at boot, comes on top.
+/// The kernel reserves 64 bytes per 4 KiB page (1/64), plus its image, tables and buffers. The
+/// lower bound assumes 1/32 plus 128 MiB; the upper bound assumes no overhead. Memory reserved by
+/// the image, such as `crashkernel` or boot-time huge pages, is not accounted for.
 pub fn guest_memory(machine: Quantity) -> RangeInclusive<Quantity> {
-    let share = Quantity::from_milli(machine.milli() / 32) + Quantity::units(128 << 20);
-    (machine - share).max(Quantity::default())..=machine
+    let overhead = Quantity::from_milli(machine.milli() / 32) + Quantity::units(128 << 20);
+    (machine - overhead).max(Quantity::default())..=machine
 }
 
 #[cfg(test)]
@@ -133,12 +127,12 @@ mod tests {
     }
 
     #[test]
-    fn a_kubelet_that_is_told_nothing_keeps_what_eviction_keeps_free() {
+    fn defaults_reserve_eviction_thresholds() {
         let allocatable = Kubelet::default().allocatable(&machine());
         let expected = capacity(&[
             ("cpu", "4"),
             ("memory", "8092Mi"),
-            // A tenth in the kubelet's numbers is 29 bytes more than a tenth.
+            // The kubelet's floating-point 10% is 29 bytes above the exact value.
             ("ephemeral-storage", "17714302128"),
             ("pods", "110"),
         ]);
@@ -146,8 +140,8 @@ mod tests {
     }
 
     #[test]
-    fn reservations_come_off_first_and_nothing_goes_below_zero() {
-        let told = Kubelet {
+    fn subtracts_reservations_and_clamps_at_zero() {
+        let kubelet = Kubelet {
             kube_reserved: Requests::new()
                 .with("cpu", Quantity::from_milli(140))
                 .with("memory", Quantity::units(512 << 20)),
@@ -155,19 +149,19 @@ mod tests {
             memory_available: Some(Threshold::Amount(Quantity::units(256 << 20))),
             nodefs_available: None,
         };
-        let allocatable = told.allocatable(&machine());
+        let allocatable = kubelet.allocatable(&machine());
         assert_eq!(allocatable["cpu"], "3800m".parse().unwrap());
         assert_eq!(allocatable["memory"], "7424Mi".parse().unwrap());
         assert_eq!(
             allocatable["ephemeral-storage"],
             machine()["ephemeral-storage"]
         );
-        let tiny = told.allocatable(&capacity(&[("memory", "1Mi"), ("cpu", "100m")]));
+        let tiny = kubelet.allocatable(&capacity(&[("memory", "1Mi"), ("cpu", "100m")]));
         assert_eq!(tiny, capacity(&[("memory", "0"), ("cpu", "0")]));
     }
 
     #[test]
-    fn huge_pages_are_no_ordinary_memory() {
+    fn subtracts_huge_pages_from_memory() {
         let pages = capacity(&[
             ("memory", "8Gi"),
             ("hugepages-2Mi", "2Gi"),
@@ -179,8 +173,8 @@ mod tests {
     }
 
     #[test]
-    fn a_kernel_takes_its_share_of_memory() {
-        // What 4 GiB and 8 GiB are with a common kernel: 3.8 and 7.7 GiB.
+    fn guest_memory_allows_for_kernel_overhead() {
+        // A typical kernel reports 3.8 and 7.7 GiB for 4 and 8 GiB.
         for (machine, found) in [("4Gi", "3915Mi"), ("8Gi", "7940Mi"), ("1Gi", "957Mi")] {
             let bounds = guest_memory(machine.parse().unwrap());
             assert!(bounds.contains(&found.parse().unwrap()), "{machine}");

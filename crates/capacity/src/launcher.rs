@@ -1,5 +1,4 @@
-//! What a machine really asks of its host: the requests of its virt-launcher Pod, which are larger
-//! than the machine.
+//! Computes the requests of a virt-launcher Pod: the VM's size plus KubeVirt's overhead.
 
 use crate::requests::resource::{CPU, EPHEMERAL_STORAGE, HUGEPAGES, MEMORY, PODS};
 use crate::{Quantity, Requests};
@@ -8,72 +7,66 @@ const fn mebibytes(number: u64) -> Quantity {
     Quantity::units(number << 20)
 }
 
-/// Processes beside QEMU, each as its resident memory: launcher monitor, launcher, virtlogd,
-/// virtqemud; and QEMU itself without its guest.
+/// Resident memory of the launcher monitor, launcher, virtlogd, virtqemud and QEMU itself.
 const PROCESSES: Quantity = mebibytes(25 + 100 + 25 + 40 + 30);
-/// For each vCPU.
+/// Overhead per vCPU.
 const VCPU: Quantity = mebibytes(8);
-/// For the I/O thread, of which there is always one.
+/// Overhead of the I/O thread, which always exists.
 const IO_THREAD: Quantity = mebibytes(8);
-/// For a Guaranteed Pod, so that its hard limit is not met by chance.
+/// Headroom that keeps a Guaranteed Pod below its hard limit.
 const GUARANTEED: Quantity = mebibytes(100);
-/// Flash of the firmware on arm64.
+/// Firmware flash on arm64.
 const ARM64: Quantity = mebibytes(128);
-/// For devices of the host, however many: the guest's memory is mapped for them as a whole.
+/// Added once if the VM has any host device, which maps all guest memory.
 const DEVICES: Quantity = mebibytes(1 << 10);
-/// Bytes of guest memory for one byte of page tables.
-const PAGE_TABLE_SHARE: u64 = 512;
-/// Container `guest-console-log`, at its limits, which are its requests in a Pod of a pinned
-/// machine.
+/// Bytes of guest memory per byte of page tables.
+const PAGE_TABLE_RATIO: u64 = 512;
+/// Limits of the `guest-console-log` container, which are also its requests in a Guaranteed Pod.
 const CONSOLE_LOG: (Quantity, Quantity) = (Quantity::from_milli(15), Quantity::units(60_000_000));
-/// The same container in a Burstable Pod.
+/// Requests of that container in a Burstable Pod.
 const BURSTABLE_CONSOLE_LOG: (Quantity, Quantity) =
     (Quantity::from_milli(5), Quantity::units(35_000_000));
-/// What KubeVirt adds for its own files.
+/// Ephemeral storage for KubeVirt's own files.
 const EPHEMERAL: Quantity = Quantity::units(50_000_000);
 
-/// A machine as its launcher Pod sees it: Guaranteed unless its CPUs are overcommitted; no graphics, no
-/// container disk, and no probe that runs a command.
+/// The VM settings that determine the requests of its virt-launcher Pod.
 ///
-/// Disks from claims, the cloud-init volume and probes over the network add no container and no
-/// memory.
+/// The Pod is Guaranteed unless CPUs are overcommitted. The VM is assumed to have no graphics,
+/// container disk or exec probe. PVCs, the cloud-init volume and network probes add no overhead.
 ///
 /// # Guarantees
-/// [`requests`](Self::requests) equals what KubeVirt v1.8 and v1.9 write, to the byte. Source of
-/// the rules, in kubevirt/kubevirt v1.8.0: memory `GetMemoryOverhead` in
-/// `pkg/hypervisor/kvm/hypervisorbackend.go`; CPUs, huge pages and storage
-/// `pkg/virt-controller/services/renderresources.go`; the console's container
-/// `pkg/virt-controller/services/serialconsolelog.go`. Releases after v1.9 count 50 MiB for QEMU
-/// instead of 30.
+/// [`requests`](Self::requests) matches KubeVirt v1.8 and v1.9 to the byte. It follows
+/// kubevirt/kubevirt v1.8.0: `GetMemoryOverhead` in `pkg/hypervisor/kvm/hypervisorbackend.go`, and
+/// `renderresources.go` and `serialconsolelog.go` in `pkg/virt-controller/services`. Releases after
+/// v1.9 count 50 MiB for QEMU instead of 30.
 ///
 /// # Caveats
-/// - Settings of the KubeVirt object that change these numbers are not looked at:
-///   `additionalGuestMemoryOverheadRatio`, `supportContainerResources` and the annotation
-///   `EmulatorThreadCompleteToEvenParity`.
-/// - `devices.kubevirt.io/*`, of which a host offers a thousand each, are not counted: a host's
-///   Pods run out long before.
+/// - These KubeVirt CR settings are ignored: `additionalGuestMemoryOverheadRatio`,
+///   `supportContainerResources` and the `EmulatorThreadCompleteToEvenParity` annotation.
+/// - `devices.kubevirt.io/*` are not counted: a host offers 1,000 of each and reaches its Pod limit
+///   first.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Launcher {
     /// vCPUs.
     pub cpus: u64,
     /// The CPU request, if it is less than `cpus`. The Pod is then Burstable.
     pub overcommitted_cpu: Option<Quantity>,
-    /// Memory of the guest, in bytes.
+    /// Guest memory in bytes.
     pub memory: Quantity,
-    /// One more CPU for QEMU's own threads.
+    /// Whether QEMU's emulator thread gets an extra CPU.
     pub isolate_emulator_thread: bool,
-    /// Size of the huge pages that hold the guest's memory, such as `2Mi`.
+    /// The huge page size that backs guest memory, such as `2Mi`.
     pub hugepages: Option<String>,
-    /// The console is logged, which takes a container: KubeVirt's default.
+    /// Whether the console log container runs, as it does by default.
     pub console_log: bool,
-    /// The machine's architecture is arm64.
+    /// Whether the architecture is arm64.
     pub arm64: bool,
-    /// Devices of the host (`gpus`, `hostDevices`) by resource name, such as `nvidia.com/TU104GL`.
+    /// `gpus` and `hostDevices` by resource name, such as `nvidia.com/TU104GL`.
     pub devices: Requests,
 }
 
 impl Launcher {
-    /// A machine with KubeVirt's defaults.
+    /// Creates a launcher with KubeVirt's defaults.
     pub const fn new(cpus: u64, memory: Quantity) -> Self {
         Self {
             cpus,
@@ -87,12 +80,12 @@ impl Launcher {
         }
     }
 
-    /// What the Pod requests.
+    /// Returns the Pod's total requests.
     pub fn requests(&self) -> Requests {
-        let whole = Quantity::units(self.cpus + u64::from(self.isolate_emulator_thread));
+        let cores = Quantity::units(self.cpus + u64::from(self.isolate_emulator_thread));
         let (mut cpu, console_log) = match self.overcommitted_cpu {
             Some(cpu) => (cpu, BURSTABLE_CONSOLE_LOG),
-            None => (whole, CONSOLE_LOG),
+            None => (cores, CONSOLE_LOG),
         };
         let mut memory = self.memory_overhead();
         let mut requests = self.devices.clone();
@@ -111,7 +104,7 @@ impl Launcher {
             .with(PODS, Quantity::units(1))
     }
 
-    /// Memory that KubeVirt adds to the guest's own in the Pod's main container, in bytes.
+    /// Returns the memory that KubeVirt adds to the `compute` container, in bytes.
     pub fn memory_overhead(&self) -> Quantity {
         let mut overhead = self.page_tables() + PROCESSES + VCPU * self.cpus.max(1);
         overhead += IO_THREAD;
@@ -121,17 +114,17 @@ impl Launcher {
         if self.arm64 {
             overhead += ARM64;
         }
-        let nothing = Quantity::default();
-        if self.devices.iter().any(|(_, number)| number > nothing) {
+        let zero = Quantity::default();
+        if self.devices.iter().any(|(_, number)| number > zero) {
             overhead += DEVICES;
         }
         overhead
     }
 
-    /// Whole kilobytes of guest memory, rounded up; of these a share, rounded down.
+    /// Rounds guest memory up to kilobytes before dividing, as KubeVirt does.
     fn page_tables(&self) -> Quantity {
         let bytes = u64::try_from(self.memory.ceil()).unwrap_or_default();
-        Quantity::units(bytes.div_ceil(1000) * 1000 / PAGE_TABLE_SHARE)
+        Quantity::units(bytes.div_ceil(1000) * 1000 / PAGE_TABLE_RATIO)
     }
 }
 
@@ -150,18 +143,17 @@ mod tests {
         requests.of(resource).ceil()
     }
 
-    /// Read from the container `compute` of a launcher Pod that KubeVirt v1.8.0 had made.
+    /// Values from the `compute` container of a Pod created by KubeVirt v1.8.0.
     #[test]
-    fn two_cpus_and_4gi_ask_for_what_was_measured() {
+    fn matches_measured_launcher_pod() {
         let requests = launcher(2, "4Gi").requests();
         assert_eq!(bytes(&requests, "memory"), 4_664_066_049);
         assert_eq!(requests.of("cpu"), Quantity::units(2));
     }
 
-    /// Answers of KubeVirt v1.8.0's own `GetMemoryOverhead` and `NewResourceRenderer` to these
-    /// sizes.
+    /// Values returned by `GetMemoryOverhead` and `NewResourceRenderer` in KubeVirt v1.8.0.
     #[test]
-    fn memory_equals_kubevirts_to_the_byte() {
+    fn memory_matches_kubevirt_exactly() {
         for (memory, cpus, expected) in [
             ("1Gi", 1, 1_428_160_512),
             ("8Gi", 4, 8_984_199_168),
@@ -178,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn arm64_adds_its_flash() {
+    fn arm64_adds_firmware_flash() {
         for (memory, expected) in [("4Gi", 4_815_060_993), ("2500M", 3_016_587_900)] {
             let arm64 = Launcher {
                 arm64: true,
@@ -189,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn huge_pages_hold_the_guest_and_ordinary_memory_the_rest() {
+    fn huge_pages_back_only_guest_memory() {
         for (memory, cpus, guest, rest) in [
             ("4Gi", 2, 4_294_967_296, 369_098_753),
             ("160Gi", 8, 171_798_691_840, 746_586_112),
@@ -205,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn devices_of_the_host_add_themselves_and_1gi_once() {
+    fn host_devices_add_1gi_once() {
         let plain = launcher(4, "8Gi").requests();
         for number in [1, 2] {
             let devices = Requests::new()
@@ -223,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn an_isolated_emulator_thread_takes_a_cpu_and_no_memory() {
+    fn isolated_emulator_thread_adds_one_cpu() {
         let isolated = Launcher {
             isolate_emulator_thread: true,
             ..launcher(8, "16Gi")
@@ -233,14 +225,14 @@ mod tests {
     }
 
     #[test]
-    fn the_console_log_adds_its_container() {
+    fn console_log_adds_container_requests() {
         let requests = Launcher::new(4, Quantity::units(8 << 30)).requests();
         assert_eq!(requests.of("cpu"), Quantity::from_milli(4015));
         assert_eq!(bytes(&requests, "memory"), 8_984_199_168 + 60_000_000);
     }
 
     #[test]
-    fn a_machine_takes_a_pod_and_a_little_of_the_hosts_disk() {
+    fn requests_pod_slot_and_ephemeral_storage() {
         let requests = launcher(2, "4Gi").requests();
         assert_eq!(requests.of("pods"), Quantity::units(1));
         assert_eq!(bytes(&requests, "ephemeral-storage"), 50_000_000);

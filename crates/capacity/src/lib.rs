@@ -1,5 +1,4 @@
-//! What a host can hold: quantities, hosts, what machines ask of them and what is left;
-//! and what a machine's own Node offers.
+//! Resource accounting for hosts, Pods, VMs and guest Nodes.
 
 mod amount;
 mod host;
@@ -17,4 +16,4 @@ pub use launcher::Launcher;
 pub use pod::{InitContainer, PodShape};
 pub use quantity::{NotAQuantity, Quantity};
 pub use requests::{Requests, resource};
-pub use usage::{Holding, Usage};
+pub use usage::{Allocation, Usage};

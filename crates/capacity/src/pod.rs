@@ -1,52 +1,50 @@
-//! What a Pod requests of its host, counted as the scheduler counts it.
+//! Computes a Pod's effective requests, as the scheduler does.
 
 use crate::requests::resource::{CPU, PODS};
 use crate::{Quantity, Requests};
 
-/// The parts of a Pod that request something.
+/// The resource requests in a Pod spec.
 ///
-/// Source of the rule: `PodRequests` in `k8s.io/component-helpers/resource` (v0.36), and KEP 753
-/// for containers that start before the others and stay.
+/// Follows `PodRequests` in `k8s.io/component-helpers/resource` v0.36, and KEP 753 for sidecars.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct PodShape {
-    /// Requests of its containers.
+    /// Container requests.
     pub containers: Vec<Requests>,
-    /// Requests of its init containers, in their order.
+    /// Init containers, in order.
     pub init: Vec<InitContainer>,
-    /// What the Pod requests as a whole; it replaces the sum of its containers, resource by
-    /// resource.
+    /// Pod-level requests, which override the containers' sum per resource.
     pub whole: Requests,
-    /// What its runtime needs besides.
+    /// RuntimeClass overhead.
     pub overhead: Requests,
 }
 
 /// An init container.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct InitContainer {
-    /// Its requests.
+    /// Container requests.
     pub requests: Requests,
-    /// It stays (`restartPolicy: Always`), and the next one starts beside it.
+    /// Whether this is a sidecar (`restartPolicy: Always`).
     pub stays: bool,
 }
 
 impl PodShape {
-    /// The sum: containers and init containers that stay, or whatever the greediest moment of
-    /// initialisation asks for if that is more; and one of [`pods`](PODS). Of all but CPUs a Pod
-    /// takes whole units: half a byte, which the API server lets it ask for, counts as one.
+    /// Returns the sum of containers and sidecars, or the peak during initialization if higher,
+    /// plus one [`pods`](PODS) slot. All resources but CPU are rounded up to whole units, because
+    /// the API server accepts fractional bytes.
     pub fn requests(&self) -> Requests {
         let mut sum = Requests::new();
         for container in &self.containers {
             sum.add(container);
         }
-        let mut staying = Requests::new();
+        let mut sidecars = Requests::new();
         let mut peak = Requests::new();
         for container in &self.init {
-            let mut moment = staying.clone();
-            moment.add(&container.requests);
-            peak.raise(&moment);
+            let mut current = sidecars.clone();
+            current.add(&container.requests);
+            peak.raise(&current);
             if container.stays {
                 sum.add(&container.requests);
-                staying = moment;
+                sidecars = current;
             }
         }
         sum.raise(&peak);
@@ -54,12 +52,12 @@ impl PodShape {
             sum = sum.with(resource, amount);
         }
         sum.add(&self.overhead);
-        let whole = |(name, amount): (_, Quantity)| {
+        let round_up = |(name, amount): (_, Quantity)| {
             let is_cpu = name == CPU;
             (name, if is_cpu { amount } else { amount.whole() })
         };
-        let counted = sum.iter().map(whole).collect::<Requests>();
-        counted.with(PODS, Quantity::units(1))
+        let rounded = sum.iter().map(round_up).collect::<Requests>();
+        rounded.with(PODS, Quantity::units(1))
     }
 }
 
@@ -83,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn containers_and_what_stays_beside_them_add_up() {
+    fn sums_containers_and_sidecars() {
         let shape = PodShape {
             containers: vec![cpu(4000), cpu(10)],
             init: vec![init(15, true)],
@@ -93,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn the_greediest_moment_of_initialisation_counts_if_it_is_more() {
+    fn uses_init_peak_when_higher() {
         let mut shape = PodShape {
             containers: vec![cpu(100)],
             init: vec![init(500, false), init(15, true), init(300, false)],
@@ -101,11 +99,11 @@ mod tests {
         };
         assert_eq!(sum(&shape), 500);
         shape.init.push(init(600, false));
-        assert_eq!(sum(&shape), 615, "beside the one that stays");
+        assert_eq!(sum(&shape), 615, "includes the running sidecar");
     }
 
     #[test]
-    fn what_the_pod_requests_as_a_whole_replaces_the_sum() {
+    fn pod_level_requests_override_sum() {
         let shape = PodShape {
             containers: vec![cpu(100).with("memory", Quantity::units(7))],
             whole: cpu(250),
@@ -117,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_of_a_byte_count_as_a_whole_one_for_each_pod() {
+    fn rounds_fractional_bytes_up_per_pod() {
         let half = cpu(1).with("memory", Quantity::from_milli(500));
         let shape = |containers| PodShape {
             containers,
@@ -127,11 +125,15 @@ mod tests {
         assert_eq!(one.of("memory"), Quantity::units(1));
         assert_eq!(one.of("cpu"), Quantity::from_milli(1));
         let two = shape(vec![half.clone(), half]).requests();
-        assert_eq!(two.of("memory"), Quantity::units(1), "halves of one Pod");
+        assert_eq!(
+            two.of("memory"),
+            Quantity::units(1),
+            "rounded after summing"
+        );
     }
 
     #[test]
-    fn every_pod_takes_a_place_even_if_it_requests_nothing() {
+    fn pod_without_requests_takes_a_slot() {
         let requests = PodShape::default().requests();
         assert_eq!(
             requests.iter().collect::<Vec<_>>(),

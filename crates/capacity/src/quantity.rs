@@ -6,12 +6,11 @@ use std::str::FromStr;
 
 /// An amount of a resource, in thousandths of its unit (milli-CPUs, milli-bytes).
 ///
-/// Grammar: Kubernetes `resource.Quantity` (decimal and binary suffixes, `m`, `u`, `n`,
-/// exponents), without a sign: nothing is requested or offered below zero. What is finer than a
-/// thousandth is rounded up, as the scheduler does (`MilliValue`).
+/// Parses unsigned Kubernetes `resource.Quantity` syntax: decimal and binary suffixes, `m`, `u`,
+/// `n` and exponents. Finer precision is rounded up, like the scheduler's `MilliValue`.
 ///
-/// Sums and differences are exact, and differences may be negative. They stop at the ends of the
-/// range, 10^35 units, instead of overflowing: Kubernetes stores nothing near it.
+/// Arithmetic is exact and may go negative. It saturates at 10^35 units, far beyond any value that
+/// Kubernetes stores.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Quantity(i128);
 
@@ -21,28 +20,28 @@ pub struct Quantity(i128);
 pub struct NotAQuantity(String);
 
 impl Quantity {
-    /// So many whole units: CPUs or bytes.
+    /// Creates a quantity of whole units: CPUs or bytes.
     pub const fn units(units: u64) -> Self {
         Self(units as i128 * 1000)
     }
 
-    /// So many thousandths of a unit.
+    /// Creates a quantity from thousandths of a unit.
     pub const fn from_milli(milli: i128) -> Self {
         Self(milli)
     }
 
-    /// Whole units, rounded up.
+    /// Returns the number of units, rounded up.
     pub const fn ceil(self) -> i128 {
         (self.0 + 999).div_euclid(1000)
     }
 
-    /// Whole units, rounded up, as a quantity.
+    /// Rounds up to whole units.
     #[must_use]
     pub const fn whole(self) -> Self {
         Self(self.ceil() * 1000)
     }
 
-    /// The amount in thousandths.
+    /// Returns the amount in thousandths.
     pub const fn milli(self) -> i128 {
         self.0
     }
@@ -113,7 +112,7 @@ impl FromStr for Quantity {
 fn parse(text: &str) -> Option<i128> {
     for (suffix, divisor) in [("m", 1), ("u", 1_000), ("n", 1_000_000)] {
         if let Some(number) = text.strip_suffix(suffix) {
-            return Some(up(decimal(number, 1)?, divisor));
+            return Some(div_ceil(decimal(number, 1)?, divisor));
         }
     }
     if let Some((mantissa, exponent)) = text.split_once(['e', 'E'])
@@ -126,7 +125,7 @@ fn parse(text: &str) -> Option<i128> {
     decimal(text.strip_suffix(suffix)?, factor * 1000)
 }
 
-/// `text` times `factor`, rounded up as Kubernetes does.
+/// Parses `text` and multiplies it by `factor`, rounding up as Kubernetes does.
 fn decimal(text: &str, factor: i128) -> Option<i128> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let digits = |part: &str| part.len() <= 18 && part.bytes().all(|b| b.is_ascii_digit());
@@ -136,11 +135,11 @@ fn decimal(text: &str, factor: i128) -> Option<i128> {
     let scale = 10_i128.pow(u32::try_from(fraction.len()).ok()?);
     let number: i128 = format!("{whole}{fraction}").parse().ok()?;
     let product = number.checked_mul(factor)?;
-    Some(up(product, scale))
+    Some(div_ceil(product, scale))
 }
 
-/// `number / divisor`, rounded up; neither is negative.
-const fn up(number: i128, divisor: i128) -> i128 {
+/// Both arguments must be non-negative.
+const fn div_ceil(number: i128, divisor: i128) -> i128 {
     (number + divisor - 1) / divisor
 }
 
@@ -164,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quantities_compare_over_their_suffixes() {
+    fn compares_across_suffixes() {
         let q = |text: &str| text.parse::<Quantity>().unwrap();
         assert_eq!(q("8Gi"), q("8192Mi"));
         assert_eq!(q("1e3"), q("1k"));
@@ -176,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_finer_than_a_thousandth_is_rounded_up() {
+    fn rounds_up_to_milli() {
         let milli = |text: &str| text.parse::<Quantity>().unwrap().milli();
         assert_eq!(milli("1u"), 1);
         assert_eq!(milli("1500u"), 2);
@@ -196,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_is_refused() {
+    fn rejects_malformed_quantities() {
         for text in [
             "8G1", "", "Gi", "1..2", "-1", "1e99", "0x1", "1Ki1", ".", "1 Gi", "u", "1mu",
         ] {

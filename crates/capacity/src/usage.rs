@@ -1,29 +1,28 @@
-//! What is held on hosts, and what is left of them.
+//! Allocated and free resources per host.
 
 use std::collections::BTreeMap;
 
 use crate::{Host, Requests};
 
-/// What Pods hold on each host: the sums of their requests, which is what the scheduler compares
-/// with a host's allocatable. What they really use plays no part.
+/// The sum of Pod requests on each host. Like the scheduler, this ignores actual consumption.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Usage(BTreeMap<String, Requests>);
 
-/// What a machine holds on a host. It holds something on two while it migrates, and still does on
-/// its old one until its launcher Pod has ended.
+/// A machine's requests on one host. A migrating machine has two allocations, until its source
+/// launcher Pod terminates.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Holding {
+pub struct Allocation {
     /// The machine.
     pub machine: String,
     /// The host.
     pub host: String,
-    /// What its launcher Pod requests.
+    /// The launcher Pod's requests.
     pub requests: Requests,
 }
 
 impl Usage {
-    /// A Pod with these requests is on `host`.
-    pub fn hold(&mut self, host: &str, requests: &Requests) {
+    /// Adds a Pod's requests to `host`.
+    pub fn allocate(&mut self, host: &str, requests: &Requests) {
         match self.0.get_mut(host) {
             Some(sum) => sum.add(requests),
             None => {
@@ -32,24 +31,24 @@ impl Usage {
         }
     }
 
-    /// What a machine holds is given back.
-    pub fn release(&mut self, holding: &Holding) {
-        let sum = self.0.entry(holding.host.clone()).or_default();
-        sum.take(&holding.requests);
+    /// Removes a machine's allocation.
+    pub fn release(&mut self, allocation: &Allocation) {
+        let sum = self.0.entry(allocation.host.clone()).or_default();
+        sum.subtract(&allocation.requests);
     }
 
-    /// What is held on a host.
+    /// Returns the sum of requests on `host`.
     pub fn of(&self, host: &str) -> Option<&Requests> {
         self.0.get(host)
     }
 
-    /// What is left of a host: its allocatable without what is held there. Negative where a host
-    /// has shrunk under its Pods, and for resources that it no longer offers.
+    /// Returns allocatable minus requests. An amount is negative if allocatable has dropped below
+    /// the requests, or if the host no longer offers the resource.
     pub fn free(&self, host: &Host) -> Requests {
         let allocatable = host.allocatable.iter();
         let mut free: Requests = allocatable.map(|(name, amount)| (name, *amount)).collect();
-        if let Some(held) = self.of(&host.name) {
-            free.take(held);
+        if let Some(requested) = self.of(&host.name) {
+            free.subtract(requested);
         }
         free
     }
@@ -73,24 +72,24 @@ mod tests {
     }
 
     #[test]
-    fn free_is_what_nobody_on_that_host_holds() {
+    fn free_subtracts_requests_on_same_host() {
         let mut usage = Usage::default();
-        usage.hold("host-1", &cpus(3));
-        usage.hold("host-1", &cpus(1));
-        usage.hold("host-2", &cpus(7));
+        usage.allocate("host-1", &cpus(3));
+        usage.allocate("host-1", &cpus(1));
+        usage.allocate("host-2", &cpus(7));
         assert_eq!(usage.free(&host()), cpus(4));
     }
 
     #[test]
-    fn a_host_without_pods_is_free_as_a_whole() {
+    fn empty_host_is_entirely_free() {
         assert_eq!(Usage::default().free(&host()), cpus(8));
     }
 
     #[test]
-    fn what_is_given_back_is_free_again() {
+    fn release_frees_capacity() {
         let mut usage = Usage::default();
-        usage.hold("host-1", &cpus(6));
-        usage.release(&Holding {
+        usage.allocate("host-1", &cpus(6));
+        usage.release(&Allocation {
             machine: "a-cp-1".into(),
             host: "host-1".into(),
             requests: cpus(4),
@@ -99,9 +98,9 @@ mod tests {
     }
 
     #[test]
-    fn a_host_that_shrank_under_its_pods_owes() {
+    fn overcommitted_host_has_negative_free() {
         let mut usage = Usage::default();
-        usage.hold(
+        usage.allocate(
             "host-1",
             &cpus(9).with("gone.example/device", Quantity::units(1)),
         );

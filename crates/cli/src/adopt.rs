@@ -1,57 +1,58 @@
-//! `kubectl guestcluster adopt`: a Cluster of Cluster API becomes a GuestCluster as it runs.
+//! `kubectl guestcluster adopt`: converts a running Cluster API cluster to a GuestCluster.
 
-mod act;
+mod execute;
 mod read;
 mod text;
 
 use anyhow::{anyhow, bail};
 use clap::{Args, ValueEnum};
-use guestcluster_bridge::adopt::{Adoption, Goal, Kind, Seen, adopt, standing};
+use guestcluster_bridge::adopt::{Adoption, Goal, Kind, Observed, adopt, current_phase};
 use kube::Client;
 use serde_json::{Value, json};
 
 use crate::connection::Connection;
-use act::Act;
+use execute::Executor;
 
-/// Makes a Cluster of Cluster API and CAPK a GuestCluster while it runs: no machine restarts.
+/// Convert a running Cluster API (CAPK) cluster to a GuestCluster without restarting VMs
 ///
-/// Without an option it only reads: it prints the machines, what stands against it, what to know, and every
-/// step, and fails if something stands against it. Then:
+/// Without flags this is a dry run. It prints the machines, blockers, warnings and steps, or the
+/// state of an adoption in progress, and fails if there are blockers. To adopt:
 ///
-/// 1. --shadow: Cluster API is paused for this Cluster, and a paused GuestCluster shows what the operator
-///    sees. It may stay so for as long as you like.
+/// 1. --shadow pauses the Cluster and creates a paused GuestCluster, which shows what the operator
+///    observes. There is no time limit.
+/// 2. --take-over deletes the Cluster API objects and hands the machines to the operator.
 ///
-/// 2. --take-over: Cluster API's objects go, and the operator takes care of the machines.
+/// --undo returns the cluster to Cluster API. After --take-over, it works until a machine is
+/// replaced or added. If a command is interrupted, run it again to resume.
 ///
-/// --undo gives Cluster API everything back, from the shadow always, and from a take-over as long as no
-/// machine was replaced or added. Each command can be broken off, and goes on when it is run again. Where an
-/// adoption stands that has begun, and how it goes on, is said without an option.
-///
-/// Of Secrets only names, owners and keys are read, but for the guest's kubeconfig, first-boot documents
-/// that are scrubbed, and the copy with which all can be undone.
+/// The only Secret values used are the guest's kubeconfig, the user-data to scrub and the backup
+/// for --undo. Of other Secrets, only names, owners and keys are used.
 #[derive(Args)]
 #[command(verbatim_doc_comment)]
-#[allow(clippy::struct_excessive_bools, reason = "each is a flag of its own")]
+#[allow(
+    clippy::struct_excessive_bools,
+    reason = "independent command-line flags"
+)]
 pub struct Options {
     /// Name of the Cluster.
     #[arg(value_name = "NAME")]
     name: String,
-    /// Namespace; default: that of the context.
+    /// Namespace of the Cluster; default: the context's namespace.
     #[arg(short, long, value_name = "NAME")]
     namespace: Option<String>,
-    /// Pause Cluster API for this Cluster, and let a paused GuestCluster watch the machines.
+    /// Pause the Cluster and create a paused GuestCluster that observes its machines.
     #[arg(long, group = "goal")]
     shadow: bool,
-    /// Let Cluster API's objects go, and let the operator take care of the machines.
+    /// Delete the Cluster API objects and let the operator manage the machines.
     #[arg(long, group = "goal")]
     take_over: bool,
-    /// Give Cluster API everything back.
+    /// Return the cluster to Cluster API.
     #[arg(long, group = "goal")]
     undo: bool,
-    /// Do not ask before the take-over, nor before a shadow that others in the namespace feel.
+    /// Skip the confirmation for --take-over, and for --shadow in a shared namespace.
     #[arg(short, long, requires = "goal", conflicts_with = "undo")]
     yes: bool,
-    /// How to print what is planned.
+    /// Output format of the dry run.
     #[arg(
         short,
         long,
@@ -60,20 +61,15 @@ pub struct Options {
         conflicts_with = "goal"
     )]
     output: Output,
-    /// Print only the GuestCluster that it would become, which is paused; what it cannot say goes to
-    /// the error output.
+    /// Print only the resulting (paused) GuestCluster. Unsupported settings go to stderr.
     #[arg(long, conflicts_with_all = ["output", "goal"])]
     guest_cluster: bool,
 }
 
-/// How to print.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Output {
-    /// For people.
     Text,
-    /// One object.
     Json,
-    /// One document.
     Yaml,
 }
 
@@ -88,39 +84,45 @@ impl Options {
     }
 }
 
-/// Runs the verb.
+/// Runs the subcommand.
 pub async fn run(connection: &Connection, options: &Options) -> anyhow::Result<()> {
-    let (client, own) = connection.open().await?;
-    let namespace = options.namespace.as_ref().unwrap_or(&own);
+    let (client, default_namespace) = connection.open().await?;
+    let namespace = options.namespace.as_ref().unwrap_or(&default_namespace);
     if let Some(goal) = options.goal() {
-        let act = Act {
+        let executor = Executor {
             client: &client,
             namespace,
             name: &options.name,
-            agree: if options.yes { |_| Ok(()) } else { act::ask },
+            confirm: if options.yes {
+                |_| Ok(())
+            } else {
+                execute::prompt
+            },
         };
-        return act.pursue(goal).await;
+        return executor.run(goal).await;
     }
-    let seen = read::seen(&client, namespace, &options.name).await?;
-    if seen.cluster().is_none() && seen.kept().is_none() {
-        bail!("{}", missing(&client, &seen).await);
+    let observed = read::observe(&client, namespace, &options.name).await?;
+    if observed.cluster().is_none() && observed.backup().is_none() {
+        bail!("{}", not_found_message(&client, &observed).await);
     }
-    let Some(adoption) = judged(&seen) else {
+    let Some(adoption) = evaluate(&observed) else {
         if options.guest_cluster {
-            bail!("it is too late for --guest-cluster: see without it where the adoption stands");
+            bail!(
+                "--guest-cluster is no longer available for this adoption: omit it to see the current state"
+            );
         }
-        print!("{}", printed(&seen, None, options.output)?);
+        print!("{}", render(&observed, None, options.output)?);
         return Ok(());
     };
     if options.guest_cluster {
         let cluster = adoption.guest_cluster.as_ref();
         let cluster = cluster.ok_or_else(|| anyhow!("{}", adoption.verdict.refusals()))?;
         print!("{}", serde_saphyr::to_string(cluster)?);
-        for one in &adoption.unread {
-            eprintln!("# not read: {one}");
+        for setting in &adoption.unread {
+            eprintln!("# not converted: {setting}");
         }
     } else {
-        print!("{}", printed(&seen, Some(&adoption), options.output)?);
+        print!("{}", render(&observed, Some(&adoption), options.output)?);
     }
     if !adoption.verdict.is_accepted() {
         bail!(
@@ -132,51 +134,55 @@ pub async fn run(connection: &Connection, options: &Options) -> anyhow::Result<(
     Ok(())
 }
 
-/// What one reading says, if it can be judged.
-fn judged(seen: &Seen) -> Option<Adoption> {
-    standing(seen).is_judged().then(|| adopt(seen))
+/// Evaluates the Cluster, unless the adoption is past that stage.
+fn evaluate(observed: &Observed) -> Option<Adoption> {
+    current_phase(observed)
+        .allows_preflight()
+        .then(|| adopt(observed))
 }
 
-/// Why there is no Cluster to look at.
-async fn missing(client: &Client, seen: &Seen) -> String {
-    let (name, namespace) = (&seen.name, &seen.namespace);
-    let known = seen
+async fn not_found_message(client: &Client, observed: &Observed) -> String {
+    let (name, namespace) = (&observed.name, &observed.namespace);
+    let known = observed
         .objects
         .get(&Kind::Cluster)
         .and_then(|read| read.known());
     if known.is_none() {
         return format!(
-            "you may not list Clusters in namespace {namespace}: ask for that right, or name another \
-             namespace with -n"
+            "listing Clusters in namespace {namespace} is forbidden: request RBAC permission, or \
+             select another namespace with -n"
         );
     }
     if read::serves(client, Kind::Cluster).await {
         return format!(
-            "there is no Cluster {name} in namespace {namespace}: name another with -n, or another \
-             cluster with --context"
+            "Cluster {name} not found in namespace {namespace}: check -n and --context"
         );
     }
-    "the cluster does not know cluster.x-k8s.io/v1beta2: Cluster API v1.11 or newer is needed"
+    "the cluster does not serve cluster.x-k8s.io/v1beta2: Cluster API v1.11 or later is required"
         .to_owned()
 }
 
-/// Without a judgement there is only to be said where the adoption stands.
-fn printed(seen: &Seen, adoption: Option<&Adoption>, output: Output) -> anyhow::Result<String> {
+/// Renders the dry run, or only the current state if `adoption` is `None`.
+fn render(
+    observed: &Observed,
+    adoption: Option<&Adoption>,
+    output: Output,
+) -> anyhow::Result<String> {
     Ok(match output {
         Output::Text => match adoption {
-            Some(adoption) => text::text(seen, adoption),
-            None => format!("{}\n", text::stands(seen)),
+            Some(adoption) => text::report(observed, adoption),
+            None => format!("{}\n", text::state(observed)),
         },
-        Output::Json => format!("{:#}\n", document(seen, adoption)),
-        Output::Yaml => serde_saphyr::to_string(&document(seen, adoption))?,
+        Output::Json => format!("{:#}\n", document(observed, adoption)),
+        Output::Yaml => serde_saphyr::to_string(&document(observed, adoption))?,
     })
 }
 
-fn document(seen: &Seen, adoption: Option<&Adoption>) -> Value {
+fn document(observed: &Observed, adoption: Option<&Adoption>) -> Value {
     let mut document = json!({
-        "namespace": seen.namespace,
-        "cluster": seen.name,
-        "standing": standing(seen),
+        "namespace": observed.namespace,
+        "cluster": observed.name,
+        "standing": current_phase(observed),
     });
     if let Some(adoption) = adoption {
         let unread = adoption.unread.iter().map(ToString::to_string);

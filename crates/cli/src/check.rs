@@ -18,11 +18,11 @@ use crate::connection::Connection;
 use finding::{Finding, Outcome, Status};
 use snapshot::{Read, Snapshot};
 
-/// Checks that the infrastructure cluster can run guests, and prints a fix for each problem.
+/// Check that the infrastructure cluster can run guests, and print a fix for each problem.
 ///
-/// Changes nothing, and works before the operator is installed. FAIL: a guest with default
-/// settings will not work. WARN: some guests will not work, or a setup step remains. UNKNOWN: the
-/// API does not show it, or you may not read it. The exit code is 1 if any check fails.
+/// Read-only, and works before the operator is installed. FAIL: a guest with default settings will
+/// not work. WARN: some guests will not work, or a setup step remains. UNKNOWN: the API does not
+/// show it, or you lack RBAC permission. The exit code is 1 if any check fails.
 #[derive(Args)]
 pub struct Options {
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! The way to the infrastructure cluster, and what a list that fails means to its reader.
+//! Client setup, paginated lists and error hints.
 
 use std::fmt::Debug;
 use std::path::PathBuf;
@@ -12,25 +12,23 @@ use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Api, Client, Config, Resource};
 use serde::de::DeserializeOwned;
 
-/// A person waits for the answer.
-const CONNECT: Duration = Duration::from_secs(5);
-const READ: Duration = Duration::from_secs(30);
-/// Objects in one answer; the rest comes in further ones.
-const PAGE: u32 = 500;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
+const PAGE_SIZE: u32 = 500;
 
-/// Which cluster to ask.
+/// Flags that select the infrastructure cluster.
 #[derive(Args)]
 pub struct Connection {
     /// Kubeconfig of the infrastructure cluster; default: $KUBECONFIG, or ~/.kube/config.
     #[arg(long, value_name = "FILE", global = true)]
     kubeconfig: Option<PathBuf>,
-    /// Context of the kubeconfig; default: its current one.
+    /// Kubeconfig context; default: the current context.
     #[arg(long, value_name = "NAME", global = true)]
     context: Option<String>,
 }
 
 impl Connection {
-    /// A client, and the namespace that the context names.
+    /// Returns a client and the context's namespace.
     pub async fn open(&self) -> anyhow::Result<(Client, String)> {
         let options = KubeConfigOptions {
             context: self.context.clone(),
@@ -43,24 +41,21 @@ impl Connection {
             }
             None => Config::from_kubeconfig(&options).await,
         };
-        let config = config.context(
-            "no cluster is configured: name a kubeconfig with --kubeconfig or $KUBECONFIG",
-        )?;
+        let config = config.context("no cluster is configured: set --kubeconfig or $KUBECONFIG")?;
         let namespace = config.default_namespace.clone();
-        Ok((impatient(config)?, namespace))
+        Ok((interactive_client(config)?, namespace))
     }
 }
 
-/// A client for which a person waits.
-pub fn impatient(mut config: Config) -> Result<Client, kube::Error> {
-    config.connect_timeout = Some(CONNECT);
-    config.read_timeout = Some(READ);
-    // A person rather asks again than waits for what hides behind repeated attempts.
+/// Builds a client that fails fast, with short timeouts and no retries.
+pub fn interactive_client(mut config: Config) -> Result<Client, kube::Error> {
+    config.connect_timeout = Some(CONNECT_TIMEOUT);
+    config.read_timeout = Some(READ_TIMEOUT);
     config.default_retry = false;
     Client::try_from(config)
 }
 
-/// All objects that carry a label, or those that a selector of labels takes.
+/// Lists all objects that match an optional label selector.
 pub async fn list<K>(api: Api<K>, label: Option<&str>) -> Result<Vec<K>, kube::Error>
 where
     K: Clone + Debug + DeserializeOwned,
@@ -72,12 +67,12 @@ where
     list_matching(api, params).await
 }
 
-/// All objects that match the selectors of `params`, read page by page.
+/// Lists all objects that match `params`, page by page.
 pub async fn list_matching<K>(api: Api<K>, params: ListParams) -> Result<Vec<K>, kube::Error>
 where
     K: Clone + Debug + DeserializeOwned,
 {
-    let mut params = params.limit(PAGE);
+    let mut params = params.limit(PAGE_SIZE);
     let mut items = Vec::new();
     loop {
         let page = api.list(&params).await?;
@@ -89,16 +84,17 @@ where
     }
 }
 
-/// What to do about a list that failed.
+/// Adds the next step to a list error.
 pub fn explain<K: Resource<DynamicType = ()>>(error: kube::Error) -> anyhow::Error {
     let kind = K::plural(&());
     match &error {
         kube::Error::Api(_) if is_absent(&error) => anyhow!(
-            "the cluster does not know {kind}: install KubeVirt, or name the infrastructure cluster with --context"
+            "the cluster does not serve {kind}: install KubeVirt, or select the infrastructure \
+             cluster with --context"
         ),
         kube::Error::Api(status) if status.is_forbidden() => {
             anyhow!(
-                "you may not list {kind} there: ask for that right, or name another namespace with -n"
+                "listing {kind} is forbidden: request RBAC permission, or select another namespace with -n"
             )
         }
         kube::Error::Api(_) => anyhow!("cannot list {kind}: {error}"),
@@ -106,14 +102,14 @@ pub fn explain<K: Resource<DynamicType = ()>>(error: kube::Error) -> anyhow::Err
     }
 }
 
-/// Whether the list was refused for lack of rights.
+/// Returns true for a 403 Forbidden response.
 pub fn is_forbidden(error: &kube::Error) -> bool {
     matches!(error, kube::Error::Api(status) if status.is_forbidden())
 }
 
 #[cfg(test)]
 pub mod fake {
-    //! An API server that says what a test wants to hear.
+    //! A fake API server.
 
     use std::convert::Infallible;
     use std::sync::{Arc, Mutex};
@@ -123,23 +119,23 @@ pub mod fake {
     use kube::client::Body;
     use serde_json::Value;
 
-    /// Method and address of each request.
-    pub type Asked = Arc<Mutex<Vec<String>>>;
+    /// Method and URI of each request.
+    pub type Requests = Arc<Mutex<Vec<String>>>;
 
-    /// A client of a server that answers each request as `answer` says.
+    /// Returns a client whose requests are handled by `respond`.
     pub fn client(
-        answer: impl Fn(&str) -> (StatusCode, Value) + Send + 'static,
-    ) -> (Client, Asked) {
-        let asked = Asked::default();
-        let kept = Arc::clone(&asked);
+        respond: impl Fn(&str) -> (StatusCode, Value) + Send + 'static,
+    ) -> (Client, Requests) {
+        let requests = Requests::default();
+        let log = Arc::clone(&requests);
         let service = tower::service_fn(move |request: Request<Body>| {
-            let what = format!("{} {}", request.method(), request.uri());
-            let (status, body) = answer(&what);
-            kept.lock().unwrap().push(what);
+            let line = format!("{} {}", request.method(), request.uri());
+            let (status, body) = respond(&line);
+            log.lock().unwrap().push(line);
             let body = Body::from(serde_json::to_vec(&body).unwrap());
             let response = Response::builder().status(status).body(body).unwrap();
             async { Ok::<_, Infallible>(response) }
         });
-        (Client::new(service, "default"), asked)
+        (Client::new(service, "default"), requests)
     }
 }

@@ -1,11 +1,11 @@
-//! `kubectl guestcluster export`: a guest as manifests of Cluster API.
+//! `kubectl guestcluster export`: converts a GuestCluster to Cluster API manifests.
 
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, bail};
 use clap::{Args, ValueEnum};
 use guestcluster_api::{GuestCluster, names};
-use guestcluster_bridge::export::{self, ApiVersion, Export, Fate};
+use guestcluster_bridge::export::{self, ApiVersion, Export, Handling};
 use guestcluster_shell::error::is_absent;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, Client};
@@ -13,47 +13,44 @@ use serde_json::{Value, json};
 
 use crate::connection::Connection;
 
-/// Prints a guest cluster as manifests of Cluster API (v1.12 or newer) and its provider for KubeVirt
-/// (CAPK v0.11).
+/// Print a GuestCluster as Cluster API manifests.
 ///
-/// Manifests go to the output; what they cannot say goes to the error output, one line each, with what
-/// to do instead. Nothing is changed, and no machine is moved.
+/// The manifests need Cluster API v1.12 or later and CAPK v0.11. They go to stdout; settings that
+/// cannot be exported go to stderr, each with a workaround. Read-only: no machine is moved.
 #[derive(Args)]
 pub struct Options {
     /// Name of the GuestCluster.
     #[arg(value_name = "NAME", required_unless_present = "filename")]
     name: Option<String>,
-    /// Namespace; default: that of the context, or the one in the file.
+    /// Namespace of the GuestCluster; default: from the context or the file.
     #[arg(short, long, value_name = "NAME")]
     namespace: Option<String>,
-    /// Namespace that the manifests are for. It must be another than that of a guest in the cluster, since
-    /// Cluster API would take its keys for the new cluster's. For a file, -n says it.
+    /// Target namespace of the manifests. Required with NAME; with --filename, use -n.
+    ///
+    /// It must differ from the guest's namespace, where Cluster API would take over the CA Secrets.
     #[arg(long, value_name = "NAME", conflicts_with = "filename")]
     to_namespace: Option<String>,
-    /// Read the GuestCluster from a YAML or JSON file with this one object, or from standard input (`-`), without a
-    /// cluster.
+    /// Read one GuestCluster from a YAML or JSON file, or from stdin (`-`). Needs no cluster.
     #[arg(short, long, value_name = "FILE", conflicts_with_all = ["name", "with_pki"])]
     filename: Option<PathBuf>,
-    /// Version of Cluster API's kinds; v1beta1 is for tools that know no other.
+    /// API version of the Cluster API objects; v1beta1 is for older tools.
     #[arg(long, value_name = "VERSION", default_value = "v1beta2")]
     api_version: Version,
-    /// Print the guest's certificate authorities with their private keys as well, so that the new
-    /// cluster has the same. Whoever reads them owns the guest.
+    /// Include the guest's CAs and private keys, so that the new cluster reuses them. Anyone who
+    /// reads the output gains full access to the guest.
     #[arg(long)]
     with_pki: bool,
-    /// How to print.
+    /// Output format.
     #[arg(short, long, value_name = "FORMAT", default_value = "yaml")]
     output: Output,
 }
 
-/// Version of Cluster API's kinds.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Version {
     V1beta1,
     V1beta2,
 }
 
-/// How to print.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Output {
     /// YAML documents.
@@ -62,31 +59,31 @@ enum Output {
     Json,
 }
 
-/// Runs the verb.
+/// Runs the subcommand.
 pub async fn run(connection: &Connection, options: &Options) -> anyhow::Result<()> {
-    let (cluster, authorities) = match (&options.filename, &options.name) {
+    let (cluster, cas) = match (&options.filename, &options.name) {
         (Some(file), _) => (from_file(file, options.namespace.as_deref())?, None),
         (None, Some(name)) => {
-            let (client, own) = connection.open().await?;
-            from_cluster(client, &own, options, name).await?
+            let (client, default_namespace) = connection.open().await?;
+            from_cluster(client, &default_namespace, options, name).await?
         }
-        (None, None) => bail!("name a GuestCluster, or a file with -f"),
+        (None, None) => bail!("specify a GuestCluster name, or a file with -f"),
     };
-    let asked = export::Options {
+    let export_options = export::Options {
         api_version: match options.api_version {
             Version::V1beta1 => ApiVersion::V1Beta1,
             Version::V1beta2 => ApiVersion::V1Beta2,
         },
-        authorities: authorities.as_deref(),
+        authorities: cas.as_deref(),
     };
-    let export = export::export(&cluster, &asked)?;
-    print!("{}", printed(&export, options.output)?);
-    for one in &export.unmapped {
-        let what = match one.fate {
-            Fate::Annotation => "not exported",
-            Fate::Otherwise => "note",
+    let export = export::export(&cluster, &export_options)?;
+    print!("{}", render(&export, options.output)?);
+    for setting in &export.unmapped {
+        let prefix = match setting.fate {
+            Handling::Annotation => "not exported",
+            Handling::Otherwise => "note",
         };
-        eprintln!("# {what}: {one}");
+        eprintln!("# {prefix}: {setting}");
     }
     Ok(())
 }
@@ -104,7 +101,10 @@ fn from_file(file: &Path, namespace: Option<&str>) -> anyhow::Result<GuestCluste
         cluster.metadata.namespace = Some(namespace.to_owned());
     }
     if cluster.metadata.namespace.is_none() {
-        bail!("{} names no namespace: name one with -n", file.display());
+        bail!(
+            "{} has no metadata.namespace: set one with -n",
+            file.display()
+        );
     }
     Ok(cluster)
 }
@@ -112,23 +112,23 @@ fn from_file(file: &Path, namespace: Option<&str>) -> anyhow::Result<GuestCluste
 fn parse(text: &str) -> anyhow::Result<GuestCluster> {
     let value: Value = serde_saphyr::from_str(text)?;
     if value["kind"] != "GuestCluster" {
-        bail!("give a file with one object of kind GuestCluster");
+        bail!("expected a single object of kind GuestCluster");
     }
     Ok(serde_json::from_value(value)?)
 }
 
 async fn from_cluster(
     client: Client,
-    own: &str,
+    default_namespace: &str,
     options: &Options,
     name: &str,
 ) -> anyhow::Result<(GuestCluster, Option<Vec<Secret>>)> {
-    let namespace = options.namespace.as_deref().unwrap_or(own);
+    let namespace = options.namespace.as_deref().unwrap_or(default_namespace);
     let to = options.to_namespace.as_deref();
     let Some(to) = to.filter(|to| *to != namespace) else {
         bail!(
-            "say with --to-namespace for which other namespace the manifests are: in {namespace} Cluster API \
-             would take the keys of guest {name} for its own, and delete them with its Cluster"
+            "set --to-namespace to a namespace other than {namespace}: there, Cluster API would \
+             take over the CA Secrets of guest {name} and delete them with its Cluster"
         );
     };
     let clusters: Api<GuestCluster> = Api::namespaced(client.clone(), namespace);
@@ -136,20 +136,16 @@ async fn from_cluster(
         .get(name)
         .await
         .map_err(|error| explain(error, &format!("GuestCluster {name}"), namespace))?;
-    let authorities = if options.with_pki {
-        Some(authorities(client, namespace, name).await?)
+    let cas = if options.with_pki {
+        Some(ca_secrets(client, namespace, name).await?)
     } else {
         None
     };
     cluster.metadata.namespace = Some(to.to_owned());
-    Ok((cluster, authorities))
+    Ok((cluster, cas))
 }
 
-async fn authorities(
-    client: Client,
-    namespace: &str,
-    cluster: &str,
-) -> anyhow::Result<Vec<Secret>> {
+async fn ca_secrets(client: Client, namespace: &str, cluster: &str) -> anyhow::Result<Vec<Secret>> {
     let secrets: Api<Secret> = Api::namespaced(client, namespace);
     let mut found = Vec::new();
     for name in [
@@ -167,22 +163,24 @@ async fn authorities(
     Ok(found)
 }
 
-/// What to do about an object that was not read.
-fn explain(error: kube::Error, what: &str, namespace: &str) -> anyhow::Error {
+/// Adds the next step to a get error.
+fn explain(error: kube::Error, object: &str, namespace: &str) -> anyhow::Error {
     match &error {
-        kube::Error::Api(_) if is_absent(&error) => anyhow!(
-            "there is no {what} in namespace {namespace}: name another with -n, or another cluster with --context"
-        ),
-        kube::Error::Api(status) if status.is_forbidden() => {
-            anyhow!("you may not get {what} in namespace {namespace}: ask for that right")
+        kube::Error::Api(_) if is_absent(&error) => {
+            anyhow!("{object} not found in namespace {namespace}: check -n and --context")
         }
-        kube::Error::Api(_) => anyhow!("cannot get {what}: {error}"),
+        kube::Error::Api(status) if status.is_forbidden() => {
+            anyhow!(
+                "reading {object} in namespace {namespace} is forbidden: request RBAC permission"
+            )
+        }
+        kube::Error::Api(_) => anyhow!("cannot get {object}: {error}"),
         _ => anyhow!(error).context("cannot reach the cluster: see `kubectl cluster-info`"),
     }
 }
 
-/// Authorities come first: KubeadmControlPlane looks for them before it mints any.
-fn printed(export: &Export, output: Output) -> anyhow::Result<String> {
+/// CA Secrets come first, because KubeadmControlPlane generates any that are missing.
+fn render(export: &Export, output: Output) -> anyhow::Result<String> {
     let mut objects = Vec::new();
     for secret in &export.secrets {
         objects.push(serde_json::to_value(secret)?);
@@ -218,13 +216,13 @@ mod tests {
         let mut cluster = parse(include_str!("../../../examples/production.yaml")).unwrap();
         cluster.metadata.name = Some("prod".to_owned());
         cluster.metadata.namespace = Some("tenant-a".to_owned());
-        let (client, _) = fake::client(move |what| {
-            let (_, name) = what.rsplit_once('/').unwrap();
+        let (client, _) = fake::client(move |request| {
+            let (_, name) = request.rsplit_once('/').unwrap();
             let secret = json!({
                 "metadata": { "name": name.trim_end_matches('?') },
                 "data": { "tls.crt": "eA==", "tls.key": "eA==" },
             });
-            let is_secret = what.contains("/secrets/");
+            let is_secret = request.contains("/secrets/");
             (
                 StatusCode::OK,
                 if is_secret { secret } else { json!(cluster) },
@@ -234,18 +232,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn manifests_and_keys_are_for_another_namespace_than_the_guests_own() {
+    async fn exports_into_target_namespace() {
         let options = options(&["prod", "--to-namespace", "capi", "--with-pki"]);
         let read = from_cluster(infrastructure(), "tenant-a", &options, "prod").await;
-        let (cluster, authorities) = read.unwrap();
-        let asked = export::Options {
-            authorities: authorities.as_deref(),
+        let (cluster, cas) = read.unwrap();
+        let export_options = export::Options {
+            authorities: cas.as_deref(),
             ..export::Options::default()
         };
-        let export = export::export(&cluster, &asked).unwrap();
-        let printed: Value =
-            serde_json::from_str(&printed(&export, Output::Json).unwrap()).unwrap();
-        let objects = printed["items"].as_array().unwrap();
+        let export = export::export(&cluster, &export_options).unwrap();
+        let list: Value = serde_json::from_str(&render(&export, Output::Json).unwrap()).unwrap();
+        let objects = list["items"].as_array().unwrap();
         assert!(objects.len() > 8);
         for object in objects {
             assert_eq!(
@@ -257,12 +254,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nothing_is_printed_that_would_take_the_keys_of_a_guest_that_runs() {
+    async fn rejects_export_into_own_namespace() {
         for arguments in [&["prod"][..], &["prod", "--to-namespace", "tenant-a"]] {
             let read =
                 from_cluster(infrastructure(), "tenant-a", &options(arguments), "prod").await;
-            let why = read.unwrap_err().to_string();
-            assert!(why.starts_with("say with --to-namespace"), "{why}");
+            let reason = read.unwrap_err().to_string();
+            assert!(reason.starts_with("set --to-namespace"), "{reason}");
         }
     }
 
@@ -280,24 +277,24 @@ mod tests {
     }
 
     #[test]
-    fn what_is_printed_reads_back_as_it_was() {
+    fn output_round_trips() {
         let export = example();
-        let yaml = printed(&export, Output::Yaml).unwrap();
+        let yaml = render(&export, Output::Yaml).unwrap();
         assert_eq!(documents(&yaml), export.objects);
-        let json: Value = serde_json::from_str(&printed(&export, Output::Json).unwrap()).unwrap();
+        let json: Value = serde_json::from_str(&render(&export, Output::Json).unwrap()).unwrap();
         assert_eq!(json["items"], json!(export.objects));
     }
 
     #[test]
-    fn no_secret_is_printed_unless_it_is_asked_for() {
+    fn omits_secrets_by_default() {
         let export = example();
-        let yaml = printed(&export, Output::Yaml).unwrap();
+        let yaml = render(&export, Output::Yaml).unwrap();
         assert!(!yaml.contains("kind: Secret"));
     }
 
     #[test]
-    fn a_file_with_something_else_is_refused_with_what_to_give() {
+    fn rejects_other_kinds() {
         let error = parse("kind: Pod\n").unwrap_err().to_string();
-        assert_eq!(error, "give a file with one object of kind GuestCluster");
+        assert_eq!(error, "expected a single object of kind GuestCluster");
     }
 }

@@ -1,8 +1,8 @@
-//! `kubectl guestcluster`: a plugin of kubectl. One file for each verb.
+//! The `kubectl guestcluster` plugin, with one module per subcommand.
 
 mod adopt;
-mod aligned;
 mod check;
+mod columns;
 mod connection;
 mod export;
 mod map;
@@ -13,7 +13,7 @@ use clap::{Parser, Subcommand};
 
 use connection::Connection;
 
-/// Shows guest clusters and the infrastructure that carries them together.
+/// Inspect, export and adopt guest clusters on KubeVirt.
 #[derive(Parser)]
 #[command(
     name = "kubectl-guestcluster",
@@ -25,11 +25,11 @@ struct Arguments {
     #[command(flatten)]
     connection: Connection,
     #[command(subcommand)]
-    verb: Verb,
+    verb: Command,
 }
 
 #[derive(Subcommand)]
-enum Verb {
+enum Command {
     Adopt(adopt::Options),
     Check(check::Options),
     Export(export::Options),
@@ -47,17 +47,17 @@ fn main() -> ExitCode {
 }
 
 fn run(arguments: &Arguments) -> anyhow::Result<()> {
-    // The one provider of the whole tree; a second call cannot happen before this one.
+    // Fails only if a provider is already installed.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
     runtime.block_on(async {
         match &arguments.verb {
-            Verb::Adopt(options) => adopt::run(&arguments.connection, options).await,
-            Verb::Check(options) => check::run(&arguments.connection, options).await,
-            Verb::Export(options) => export::run(&arguments.connection, options).await,
-            Verb::Map(options) => map::run(&arguments.connection, options).await,
+            Command::Adopt(options) => adopt::run(&arguments.connection, options).await,
+            Command::Check(options) => check::run(&arguments.connection, options).await,
+            Command::Export(options) => export::run(&arguments.connection, options).await,
+            Command::Map(options) => map::run(&arguments.connection, options).await,
         }
     })
 }
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_arguments_are_consistent() {
+    fn clap_definition_is_valid() {
         Arguments::command().debug_assert();
     }
 }

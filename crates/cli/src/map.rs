@@ -1,4 +1,4 @@
-//! `kubectl guestcluster map`: which machine of which guest runs where.
+//! `kubectl guestcluster map`: shows which host runs each guest machine.
 
 mod rows;
 mod table;
@@ -7,101 +7,96 @@ use clap::{Args, ValueEnum};
 use guestcluster_api::labels;
 use guestcluster_foreign::core::{HostNode, LauncherPod};
 use guestcluster_foreign::kubevirt::{VirtualMachine, VirtualMachineInstance};
-use guestcluster_planner::chain::{self, Objects};
+use guestcluster_planner::inventory::{self, Objects};
 use kube::{Api, Client};
 
 use crate::connection::{Connection, explain, is_forbidden, list};
 use rows::rows;
 use table::table;
 
-/// Shows each machine of guest clusters with its tenant, guest, VM, instance, Pod, host and zone.
+/// List guest machines with their tenant, VMI, launcher Pod, host and zone.
 ///
-/// A machine's name is that of its VM and of its Node in the guest. The notes mark control-plane
-/// machines that share a host with another of their guest, machines that migrate, are off or have no
-/// host, and hosts that are cordoned or not ready. `-` is none, `?` is not known.
+/// A machine has the same name as its VM and its guest Node. NOTES flags control-plane machines
+/// that share a host, machines that are migrating, stopped or unscheduled, and hosts that are
+/// cordoned or NotReady. `-` means none and `?` means unknown.
 #[derive(Args)]
 pub struct Options {
-    /// Namespace; default: that of the context.
+    /// Namespace to list; default: the context's namespace.
     #[arg(short, long, value_name = "NAME", conflicts_with = "all_namespaces")]
     namespace: Option<String>,
-    /// All namespaces.
+    /// List machines in all namespaces.
     #[arg(short = 'A', long)]
     all_namespaces: bool,
-    /// How to print.
+    /// Output format.
     #[arg(short, long, value_name = "FORMAT", default_value = "table")]
     output: Output,
-    /// What to sort by.
-    #[arg(long, value_name = "WHAT", default_value = "guest")]
-    by: By,
+    /// Sort order.
+    #[arg(long, value_name = "KEY", default_value = "guest")]
+    by: SortBy,
 }
 
-/// How to print.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Output {
-    /// One line a machine.
+    /// One line per machine.
     Table,
-    /// The same with role, pool and VM.
+    /// Also show role, pool and VM.
     Wide,
     /// A list of objects.
     Json,
 }
 
-/// What to sort by.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum By {
+enum SortBy {
     /// Guest, then machine.
     Guest,
     /// Host, then guest; machines without a host come last.
     Host,
 }
 
-/// Runs the verb.
+/// Runs the subcommand.
 pub async fn run(connection: &Connection, options: &Options) -> anyhow::Result<()> {
-    let (client, own) = connection.open().await?;
-    let namespace = options.namespace.as_ref().unwrap_or(&own);
+    let (client, default_namespace) = connection.open().await?;
+    let namespace = options.namespace.as_ref().unwrap_or(&default_namespace);
     let namespace = (!options.all_namespaces).then_some(namespace.as_str());
-    let of_machines = Some(labels::MACHINE);
-    let (vms, instances, launchers, hosts) = tokio::join!(
-        list(api::<VirtualMachine>(&client, namespace), of_machines),
-        list(
-            api::<VirtualMachineInstance>(&client, namespace),
-            of_machines
-        ),
-        list(api::<LauncherPod>(&client, namespace), of_machines),
+    let selector = Some(labels::MACHINE);
+    let (vms, vmis, launchers, hosts) = tokio::join!(
+        list(api::<VirtualMachine>(&client, namespace), selector),
+        list(api::<VirtualMachineInstance>(&client, namespace), selector),
+        list(api::<LauncherPod>(&client, namespace), selector),
         list(Api::<HostNode>::all(client.clone()), None),
     );
     let vms = vms.map_err(explain::<VirtualMachine>)?;
-    let instances = instances.map_err(explain::<VirtualMachineInstance>)?;
+    let vmis = vmis.map_err(explain::<VirtualMachineInstance>)?;
     let launchers = launchers.map_err(explain::<LauncherPod>)?;
     let hosts = match hosts {
         Ok(hosts) => Some(hosts),
         Err(error) if is_forbidden(&error) => {
-            eprintln!("note: you may not list nodes: zones and the state of hosts are not known");
+            eprintln!("note: listing nodes is forbidden, so zones and host status are unknown");
             None
         }
         Err(error) => return Err(explain::<HostNode>(error)),
     };
-    let links = chain::links(&Objects {
+    let links = inventory::links(&Objects {
         vms: vms.iter().collect(),
-        instances: instances.iter().collect(),
+        instances: vmis.iter().collect(),
         launchers: launchers.iter().collect(),
     });
     if links.is_empty() {
-        let place = namespace.map_or("any namespace".to_owned(), |name| {
+        let scope = namespace.map_or("any namespace".to_owned(), |name| {
             format!("namespace {name}")
         });
-        eprintln!("no machine of a guest cluster in {place}");
+        eprintln!("no guest machines found in {scope}");
     }
     let rows = rows(&links, hosts.as_deref(), options.by);
     match options.output {
         Output::Json => println!("{}", serde_json::to_string_pretty(&rows)?),
         Output::Table | Output::Wide => {
-            let shape = table::Shape {
+            let layout = table::Layout {
                 by: options.by,
                 wide: options.output == Output::Wide,
                 namespaces: namespace.is_none(),
             };
-            print!("{}", table(&rows, shape));
+            print!("{}", table(&rows, layout));
         }
     }
     Ok(())

@@ -1,9 +1,9 @@
-//! Cluster API: `cluster.x-k8s.io/v1beta2`, which its releases serve since 1.11.
+//! Cluster API: `cluster.x-k8s.io/v1beta2`, served since v1.11.
 
 use kube::CustomResource;
 use serde::{Deserialize, Serialize};
 
-/// A Cluster: which objects together make a guest.
+/// Spec of a Cluster.
 #[derive(CustomResource, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[kube(
     group = "cluster.x-k8s.io",
@@ -18,15 +18,15 @@ use serde::{Deserialize, Serialize};
 )]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterSpec {
-    /// No controller is to change anything of the cluster.
+    /// Pauses reconciliation of the cluster and its objects.
     #[serde(default)]
     pub paused: bool,
-    /// The infrastructure's object.
+    /// The InfraCluster.
     #[serde(default)]
     pub infrastructure_ref: ContractReference,
 }
 
-/// A reference to an object of a provider in the same namespace.
+/// A reference to a provider object in the same namespace.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct ContractReference {
@@ -41,11 +41,11 @@ pub struct ContractReference {
     pub name: String,
 }
 
-/// What Cluster API reports of a Cluster.
+/// Status of a Cluster.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterStatus {
-    /// What has come about once and stays so.
+    /// Initialization milestones, which are never reset.
     #[serde(default)]
     pub initialization: ClusterInitialization,
 }
@@ -54,15 +54,15 @@ pub struct ClusterStatus {
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterInitialization {
-    /// The infrastructure has told that it is there.
+    /// The infrastructure provider has reported ready.
     #[serde(default)]
     pub infrastructure_provisioned: bool,
-    /// The control plane has answered for the first time.
+    /// The control plane has responded at least once.
     #[serde(default)]
     pub control_plane_initialized: bool,
 }
 
-/// A Machine: one node of a guest.
+/// Spec of a Machine.
 #[derive(CustomResource, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[kube(
     group = "cluster.x-k8s.io",
@@ -80,43 +80,43 @@ pub struct MachineSpec {
     /// Name of its Cluster.
     #[serde(default)]
     pub cluster_name: String,
-    /// Where its first-boot document is.
+    /// Source of the user-data.
     #[serde(default)]
     pub bootstrap: Bootstrap,
-    /// The infrastructure's object.
+    /// The InfraMachine.
     #[serde(default)]
     pub infrastructure_ref: ContractReference,
-    /// Where it is to stand.
+    /// The zone to run in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure_domain: Option<String>,
-    /// How it goes.
+    /// Deletion settings.
     #[serde(default)]
     pub deletion: MachineDeletion,
 }
 
-/// The first-boot document of a Machine.
+/// Bootstrap settings of a Machine.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Bootstrap {
-    /// Name of the Secret that holds it, once there is one.
+    /// Name of the user-data Secret, once it exists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_secret_name: Option<String>,
 }
 
-/// How a Machine goes.
+/// Deletion settings of a Machine.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct MachineDeletion {
-    /// The longest that its Pods are waited for, in seconds; 0 or absent: for ever.
+    /// Drain timeout. Zero or absent means no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_drain_timeout_seconds: Option<i32>,
 }
 
-/// What Cluster API reports of a Machine.
+/// Status of a Machine.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct MachineStatus {
-    /// Its Node, once the guest shows it.
+    /// The guest Node, once it has registered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_ref: Option<NodeReference>,
 }

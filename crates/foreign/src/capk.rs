@@ -1,7 +1,7 @@
-//! Cluster API Provider KubeVirt: `infrastructure.cluster.x-k8s.io/v1alpha1`.
+//! Cluster API Provider KubeVirt (CAPK): `infrastructure.cluster.x-k8s.io/v1alpha1`.
 //!
-//! Two schemas go by that version: the one of release 0.11 and the one of the main branch. They
-//! differ in the shape of conditions and failure domains, which are kept as JSON here.
+//! CAPK v0.11 and its main branch use different schemas under this version. The fields that differ,
+//! conditions and failure domains, stay untyped.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use kube::CustomResource;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
-/// A KubevirtCluster: the endpoint of a guest.
+/// Spec of a KubevirtCluster.
 #[derive(CustomResource, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[kube(
     group = "infrastructure.cluster.x-k8s.io",
@@ -21,26 +21,26 @@ use serde_json::Value;
     schema = "disabled",
     derive = "PartialEq",
     derive = "Default",
-    // No spec is demanded, and kube takes serde's attribute only like this.
+    // `spec` is optional, and kube forwards serde attributes only in this form.
     attr = "cfg_attr(all(), serde(default))"
 )]
 #[serde(rename_all = "camelCase")]
 pub struct KubevirtClusterSpec {
-    /// Where the guest's API is; empty until it is known.
+    /// The guest's API endpoint; empty until known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub control_plane_endpoint: Option<Endpoint>,
-    /// What the endpoint's Service is like.
+    /// Template of the endpoint Service.
     #[serde(default)]
     pub control_plane_service_template: ServiceTemplate,
-    /// Keys for logging in to machines.
+    /// SSH keys for the machines.
     #[serde(default)]
     pub ssh_keys: SshKeys,
-    /// Kubeconfig of another infrastructure cluster that runs the machines.
+    /// Kubeconfig of an external infrastructure cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub infra_cluster_secret_ref: Option<SecretReference>,
 }
 
-/// Where an API is.
+/// An API endpoint.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 pub struct Endpoint {
     /// Host name or address.
@@ -51,18 +51,18 @@ pub struct Endpoint {
     pub port: i32,
 }
 
-/// What the endpoint's Service is like.
+/// Template of the endpoint Service.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 pub struct ServiceTemplate {
     /// Labels, annotations and namespace.
     #[serde(default, deserialize_with = "nullable")]
     pub metadata: TemplateMeta,
-    /// Its type.
+    /// The Service type.
     #[serde(default)]
     pub spec: ServiceTemplateSpec,
 }
 
-/// A value that the schema allows to be null, which says as little as none.
+/// Deserializes null as the default value.
 fn nullable<'de, D, T>(deserializer: D) -> Result<T, D::Error>
 where
     D: Deserializer<'de>,
@@ -76,7 +76,7 @@ fn non_empty<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String
     Ok(Option::<String>::deserialize(deserializer)?.filter(|text| !text.is_empty()))
 }
 
-/// The part of a Service that a template says.
+/// Spec of a Service template.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServiceTemplateSpec {
     /// `ClusterIP`, `NodePort` or `LoadBalancer`; absent means `ClusterIP`.
@@ -84,10 +84,10 @@ pub struct ServiceTemplateSpec {
     pub type_: Option<String>,
 }
 
-/// What a template says of an object's metadata.
+/// Metadata of a template.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 pub struct TemplateMeta {
-    /// Namespace, if it is not that of the infrastructure.
+    /// Overrides the infrastructure namespace.
     #[serde(
         default,
         deserialize_with = "non_empty",
@@ -102,7 +102,7 @@ pub struct TemplateMeta {
     pub annotations: Option<BTreeMap<String, String>>,
 }
 
-/// Keys for logging in to machines.
+/// SSH keys for the machines.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct SshKeys {
@@ -111,7 +111,7 @@ pub struct SshKeys {
     pub data_secret_name: Option<String>,
 }
 
-/// A Secret, with its namespace.
+/// A reference to a Secret.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct SecretReference {
@@ -129,33 +129,33 @@ pub struct SecretReference {
     pub name: String,
 }
 
-/// What a provider reports of a KubevirtCluster.
+/// Status of a KubevirtCluster.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct KubevirtClusterStatus {
-    /// The endpoint is there.
+    /// The endpoint is provisioned.
     #[serde(default)]
     pub ready: bool,
-    /// The same, where the schema has it.
+    /// The equivalent of `ready` in the newer schema.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub initialization: Option<Initialization>,
-    /// Zones of hosts: a map, or a list, by schema.
+    /// Host zones, as a map or a list depending on the schema.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure_domains: Option<Value>,
-    /// Conditions of the schema's shape.
+    /// Conditions in the installed schema's format.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Value>,
 }
 
-/// Whether an object has been there once.
+/// Initialization status in the v1beta2 contract.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 pub struct Initialization {
-    /// It has.
+    /// Initial provisioning has completed.
     #[serde(default)]
     pub provisioned: bool,
 }
 
-/// A KubevirtMachine: one virtual machine of a guest.
+/// Spec of a KubevirtMachine.
 #[derive(CustomResource, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[kube(
     group = "infrastructure.cluster.x-k8s.io",
@@ -167,12 +167,12 @@ pub struct Initialization {
     schema = "disabled",
     derive = "PartialEq",
     derive = "Default",
-    // No spec is demanded, and kube takes serde's attribute only like this.
+    // `spec` is optional, and kube forwards serde attributes only in this form.
     attr = "cfg_attr(all(), serde(default))"
 )]
 #[serde(rename_all = "camelCase")]
 pub struct KubevirtMachineSpec {
-    /// The machine as its user wrote it.
+    /// Template of the VM.
     #[serde(default)]
     pub virtual_machine_template: VirtualMachineTemplate,
     /// The Node's `spec.providerID`, once it is known.
@@ -183,15 +183,15 @@ pub struct KubevirtMachineSpec {
         skip_serializing_if = "Option::is_none"
     )]
     pub provider_id: Option<String>,
-    /// How the end of the first boot is found out.
+    /// How bootstrap completion is detected.
     #[serde(default)]
     pub virtual_machine_bootstrap_check: BootstrapCheck,
-    /// Kubeconfig of another infrastructure cluster that runs the machine.
+    /// Kubeconfig of an external infrastructure cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub infra_cluster_secret_ref: Option<SecretReference>,
 }
 
-/// A virtual machine as its user wrote it.
+/// Template of a VirtualMachine.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 pub struct VirtualMachineTemplate {
     /// Labels, annotations and namespace.
@@ -202,7 +202,7 @@ pub struct VirtualMachineTemplate {
     pub spec: Value,
 }
 
-/// How the end of the first boot is found out.
+/// How bootstrap completion is detected.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct BootstrapCheck {
@@ -211,29 +211,29 @@ pub struct BootstrapCheck {
     pub check_strategy: Option<String>,
 }
 
-/// What a provider reports of a KubevirtMachine.
+/// Status of a KubevirtMachine.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct KubevirtMachineStatus {
-    /// The machine runs and has booted.
+    /// The VM is running and bootstrapped.
     #[serde(default)]
     pub ready: bool,
-    /// It has done so once, where the schema has it.
+    /// Whether the machine has ever been ready. Newer schema only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub initialization: Option<Initialization>,
     /// Host name and addresses.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub addresses: Vec<MachineAddress>,
-    /// Conditions of the schema's shape.
+    /// Conditions in the installed schema's format.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Value>,
-    /// The Node carries the provider's id. The schema spells it so.
+    /// The Node has its provider ID. Upstream spells this field in lowercase.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub nodeupdated: bool,
-    /// One word, if the machine is beyond help.
+    /// Reason of a terminal failure.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure_reason: Option<String>,
-    /// Why it is beyond help.
+    /// Description of a terminal failure.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure_message: Option<String>,
 }
@@ -248,7 +248,7 @@ pub struct MachineAddress {
     pub address: String,
 }
 
-/// A KubevirtMachineTemplate: what the machines of a pool are made from.
+/// Spec of a KubevirtMachineTemplate.
 #[derive(CustomResource, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[kube(
     group = "infrastructure.cluster.x-k8s.io",
@@ -262,23 +262,23 @@ pub struct MachineAddress {
     derive = "Default"
 )]
 pub struct KubevirtMachineTemplateSpec {
-    /// The machine.
+    /// The machine template.
     #[serde(default)]
     pub template: KubevirtMachineTemplateResource,
 }
 
-/// The machine of a template.
+/// Template of a KubevirtMachine.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 pub struct KubevirtMachineTemplateResource {
-    /// What a KubevirtMachine made from it says.
+    /// Spec of the machines to create.
     #[serde(default)]
     pub spec: KubevirtMachineSpec,
 }
 
-/// What a provider reports of a template.
+/// Status of a KubevirtMachineTemplate.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 pub struct KubevirtMachineTemplateStatus {
-    /// What a machine made from it offers, for an autoscaler that begins at none.
+    /// Resources of one machine, for autoscaling from zero.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub capacity: BTreeMap<String, String>,
 }

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::kubevirt::VmCondition;
 
-/// A DataVolume: a claim and how it is filled.
+/// Spec of a DataVolume.
 #[derive(CustomResource, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[kube(
     group = "cdi.kubevirt.io",
@@ -20,11 +20,11 @@ use crate::kubevirt::VmCondition;
 #[serde(rename_all = "camelCase")]
 pub struct DataVolumeSpec {}
 
-/// What CDI reports of a DataVolume.
+/// Status of a DataVolume.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct DataVolumeStatus {
-    /// `Succeeded` when the claim holds its data.
+    /// `Succeeded` once the PVC is populated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub phase: Option<String>,
     /// Progress, such as `42.0%`.

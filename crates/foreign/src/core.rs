@@ -1,4 +1,4 @@
-//! Slim views of Kubernetes' own kinds, for stores that hold every host and Pod.
+//! Partial core types, which keep cluster-wide caches small.
 
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, Pod, Service, Taint, VolumeNodeAffinity};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
@@ -7,13 +7,13 @@ use kube::Resource;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// A host: what placement needs of a Node.
+/// The fields of a host Node that placement needs.
 #[derive(Resource, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[resource(inherit = Node)]
 pub struct HostNode {
     /// Metadata.
     pub metadata: ObjectMeta,
-    /// Taints, schedulability, pod ranges.
+    /// Taints, schedulability and pod CIDRs.
     #[serde(default)]
     pub spec: HostNodeSpec,
     /// Allocatable and readiness.
@@ -31,7 +31,7 @@ pub struct HostNodeSpec {
     /// Cordoned.
     #[serde(default)]
     pub unschedulable: bool,
-    /// Ranges of the pods on this host.
+    /// Pod CIDRs of this host.
     #[serde(default, rename = "podCIDRs")]
     pub pod_cidrs: Vec<String>,
 }
@@ -40,10 +40,10 @@ pub struct HostNodeSpec {
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct HostNodeStatus {
-    /// What Pods may request.
+    /// Resources available to Pods.
     #[serde(default)]
     pub allocatable: BTreeMap<String, Quantity>,
-    /// Conditions, of which `Ready` matters.
+    /// Conditions. Only `Ready` is used.
     #[serde(default)]
     pub conditions: Vec<HostCondition>,
 }
@@ -59,7 +59,7 @@ pub struct HostCondition {
 }
 
 impl HostNode {
-    /// Whether the kubelet says that it is ready.
+    /// Returns true if the `Ready` condition is True.
     pub fn is_ready(&self) -> bool {
         self.status
             .conditions
@@ -68,7 +68,7 @@ impl HostNode {
     }
 }
 
-/// A launcher Pod: where it runs and why it may not.
+/// The scheduling state of a virt-launcher Pod.
 #[derive(Resource, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[resource(inherit = Pod)]
 pub struct LauncherPod {
@@ -98,10 +98,10 @@ pub struct LauncherPodStatus {
     /// Phase.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub phase: Option<String>,
-    /// Address.
+    /// Pod IP.
     #[serde(default, skip_serializing_if = "Option::is_none", rename = "podIP")]
     pub pod_ip: Option<String>,
-    /// Conditions, of which `PodScheduled` carries the scheduler's reason.
+    /// Conditions. `PodScheduled` has the scheduler's message.
     #[serde(default)]
     pub conditions: Vec<PodCondition>,
 }
@@ -114,12 +114,12 @@ pub struct PodCondition {
     pub type_: String,
     /// `True`, `False` or `Unknown`.
     pub status: String,
-    /// Message for people.
+    /// Human-readable message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
 }
 
-/// A Service: its address.
+/// The addresses and ports of a Service.
 #[derive(Resource, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[resource(inherit = Service)]
 pub struct SlimService {
@@ -140,10 +140,10 @@ pub struct SlimServiceSpec {
     /// `ClusterIP`, `NodePort` or `LoadBalancer`.
     #[serde(default, skip_serializing_if = "Option::is_none", rename = "type")]
     pub type_: Option<String>,
-    /// Labels of the Pods behind it.
+    /// Pod selector.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub selector: Option<BTreeMap<String, String>>,
-    /// Address inside the cluster.
+    /// ClusterIP.
     #[serde(default, skip_serializing_if = "Option::is_none", rename = "clusterIP")]
     pub cluster_ip: Option<String>,
     /// Ports.
@@ -157,7 +157,7 @@ pub struct SlimServiceSpec {
 pub struct SlimServicePort {
     /// Port.
     pub port: i32,
-    /// Port on every node.
+    /// NodePort.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_port: Option<i32>,
 }
@@ -166,7 +166,7 @@ pub struct SlimServicePort {
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct SlimServiceStatus {
-    /// What the load balancer said.
+    /// Load balancer status.
     #[serde(default)]
     pub load_balancer: SlimLoadBalancer,
 }
@@ -182,21 +182,21 @@ pub struct SlimLoadBalancer {
 /// An address of a load balancer.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 pub struct SlimIngress {
-    /// Address.
+    /// IP address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ip: Option<String>,
-    /// Name.
+    /// DNS name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hostname: Option<String>,
 }
 
-/// A volume: whose it is, and from where it can be reached.
+/// The PVC reference and node affinity of a PersistentVolume.
 #[derive(Resource, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[resource(inherit = PersistentVolume)]
 pub struct SlimVolume {
     /// Metadata.
     pub metadata: ObjectMeta,
-    /// Claim and hosts.
+    /// PVC reference and node affinity.
     #[serde(default)]
     pub spec: SlimVolumeSpec,
 }
@@ -205,15 +205,15 @@ pub struct SlimVolume {
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct SlimVolumeSpec {
-    /// The claim that it is for.
+    /// The bound PVC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub claim_ref: Option<ClaimRef>,
-    /// Hosts that can reach it; absent if the driver says nothing of them.
+    /// Hosts that can attach the volume, if the driver reports them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_affinity: Option<VolumeNodeAffinity>,
 }
 
-/// The claim that a volume is for.
+/// A reference to a PVC.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 pub struct ClaimRef {
     /// Namespace.

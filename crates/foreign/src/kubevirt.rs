@@ -6,7 +6,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::CustomResource;
 use serde::{Deserialize, Serialize};
 
-/// A VirtualMachine: what to run.
+/// Spec of a VirtualMachine.
 #[derive(CustomResource, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[kube(
     group = "kubevirt.io",
@@ -25,17 +25,17 @@ pub struct VirtualMachineSpec {
     pub run_strategy: Option<String>,
 }
 
-/// What KubeVirt reports of a VirtualMachine.
+/// Status of a VirtualMachine.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct VirtualMachineStatus {
-    /// One word for people: `Running`, `ErrorUnschedulable`, `Stopped`, …
+    /// Status as kubectl shows it: `Running`, `ErrorUnschedulable`, `Stopped`, …
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub printable_status: Option<String>,
-    /// The instance is ready: its Pod's readiness probe answers.
+    /// The VMI is ready.
     #[serde(default)]
     pub ready: bool,
-    /// Conditions, mirrored in part from the instance.
+    /// Conditions, partly mirrored from the VMI.
     #[serde(default)]
     pub conditions: Vec<VmCondition>,
 }
@@ -49,18 +49,18 @@ pub struct VmCondition {
     pub type_: String,
     /// `True`, `False` or `Unknown`.
     pub status: String,
-    /// Reason, one word.
+    /// Machine-readable reason.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// Message for people.
+    /// Human-readable message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
-    /// Since when it has this status.
+    /// When the status last changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_transition_time: Option<Time>,
 }
 
-/// A VirtualMachineInstance: one run of a machine.
+/// Spec of a VirtualMachineInstance (VMI).
 #[derive(CustomResource, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[kube(
     group = "kubevirt.io",
@@ -74,7 +74,7 @@ pub struct VmCondition {
 )]
 #[serde(rename_all = "camelCase")]
 pub struct VirtualMachineInstanceSpec {
-    /// The machine.
+    /// Virtual hardware.
     #[serde(default)]
     pub domain: InstanceDomain,
     /// Effective eviction strategy: the template's, or KubeVirt's cluster-wide default.
@@ -82,18 +82,18 @@ pub struct VirtualMachineInstanceSpec {
     pub eviction_strategy: Option<String>,
 }
 
-/// Part of a machine as KubeVirt completed it.
+/// Part of a VMI's domain, after KubeVirt's defaulting.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 pub struct InstanceDomain {
-    /// What is built into it.
+    /// Attached devices.
     #[serde(default)]
     pub devices: InstanceDevices,
 }
 
-/// Part of what is built into a machine.
+/// Part of a VMI's devices.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 pub struct InstanceDevices {
-    /// Its network interfaces.
+    /// Network interfaces.
     #[serde(default)]
     pub interfaces: Vec<InterfaceBinding>,
 }
@@ -101,26 +101,26 @@ pub struct InstanceDevices {
 /// How an interface is bound to its network.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 pub struct InterfaceBinding {
-    /// The guest has an address that KubeVirt made up, and the network another one.
+    /// Set if the interface is behind NAT.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub masquerade: Option<Masquerade>,
 }
 
-/// It has no settings.
+/// The masquerade binding, which has no settings.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 pub struct Masquerade {}
 
-/// What KubeVirt reports of a VirtualMachineInstance.
+/// Status of a VMI.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct VirtualMachineInstanceStatus {
     /// `Pending`, `Scheduling`, `Scheduled`, `Running`, `Succeeded` or `Failed`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub phase: Option<String>,
-    /// Host that it runs on.
+    /// Host that runs the VMI.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_name: Option<String>,
-    /// Network interfaces as the guest has them.
+    /// Status of the network interfaces.
     #[serde(default)]
     pub interfaces: Vec<InstanceInterface>,
     /// Conditions.
@@ -129,25 +129,25 @@ pub struct VirtualMachineInstanceStatus {
     /// Running launcher Pods by UID, with their hosts.
     #[serde(default)]
     pub active_pods: BTreeMap<String, String>,
-    /// Host from which KubeVirt was asked to evict the instance.
+    /// Host from which the VMI is being evicted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub evacuation_node_name: Option<String>,
     /// QoS class of the launcher Pod.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub qos_class: Option<String>,
-    /// When it came to each phase.
+    /// When the VMI entered each phase.
     #[serde(default)]
     pub phase_transition_timestamps: Vec<PhaseTransition>,
 }
 
-/// When an instance came to a phase.
+/// A phase transition of a VMI.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct PhaseTransition {
     /// The phase.
     #[serde(default)]
     pub phase: String,
-    /// Since when.
+    /// When the phase was entered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub phase_transition_timestamp: Option<Time>,
 }
@@ -167,7 +167,7 @@ pub struct InstanceInterface {
     pub ip_addresses: Vec<String>,
 }
 
-/// A VirtualMachineInstanceMigration: one move of an instance to another host while it runs.
+/// Spec of a live migration.
 #[derive(CustomResource, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[kube(
     group = "kubevirt.io",
@@ -181,22 +181,21 @@ pub struct InstanceInterface {
 )]
 #[serde(rename_all = "camelCase")]
 pub struct VirtualMachineInstanceMigrationSpec {
-    /// Name of the instance.
+    /// Name of the VMI.
     #[serde(default)]
     pub vmi_name: String,
 }
 
-/// What KubeVirt reports of a migration.
+/// Status of a live migration.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct VirtualMachineInstanceMigrationStatus {
-    /// `Pending`, `Scheduling`, `Running`, … and at last `Succeeded` or `Failed`; absent at first.
+    /// `Pending`, `Scheduling`, `Running`, …, then `Succeeded` or `Failed`. Initially absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub phase: Option<String>,
 }
 
-/// How machines that a policy selects are migrated. It is in no namespace, and what it says is only
-/// written.
+/// Spec of a cluster-scoped MigrationPolicy. The operator never reads its fields.
 #[derive(CustomResource, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[kube(
     group = "migrations.kubevirt.io",
@@ -224,11 +223,11 @@ pub struct MigrationPolicySpec {}
 #[serde(rename_all = "camelCase")]
 pub struct KubeVirtSpec {}
 
-/// What KubeVirt's operator reports of the installation.
+/// Status of the KubeVirt installation.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct KubeVirtStatus {
-    /// `Deployed` when it works.
+    /// `Deployed` once the installation is complete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub phase: Option<String>,
     /// Release, such as `v1.8.0`.

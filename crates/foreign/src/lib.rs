@@ -1,6 +1,5 @@
-//! The few fields that we read of kinds owned by others. Decoding is a field mask: what is not
-//! modelled here is dropped, which keeps stores small. For the same reason these types are never
-//! written back whole; objects are rendered as JSON and applied server-side.
+//! Partial types for third-party APIs. Deserializing drops every field that is not modelled, which
+//! keeps caches small. Never write these types back: render objects and use server-side apply.
 
 pub mod capi;
 pub mod capk;

@@ -1,4 +1,4 @@
-//! Arguments of the program.
+//! Command-line arguments.
 
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
@@ -7,17 +7,17 @@ use clap::{ArgAction, Parser, ValueEnum};
 use guestcluster_planner::cidr::Cidr;
 use k8s_openapi::jiff::SignedDuration;
 
-/// Makes Kubernetes clusters of KubeVirt machines as GuestCluster objects say.
+/// Runs Kubernetes clusters on KubeVirt VMs, as described by GuestCluster objects.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "guestcluster-operator", version, about)]
 pub struct Args {
-    /// Range of the infrastructure cluster's pods that its Nodes do not tell in spec.podCIDRs;
-    /// may be given several times. Guests whose ranges overlap it are refused.
+    /// Pod CIDR of the infrastructure cluster, if its Nodes do not list it in spec.podCIDRs.
+    /// Repeatable. Guests with overlapping CIDRs are rejected.
     #[arg(long = "infra-pod-cidr", value_name = "CIDR")]
     pub infra_pod_cidrs: Vec<Cidr>,
 
-    /// Range of the infrastructure cluster's Services that no ServiceCIDR object tells; may be
-    /// given several times. Guests whose ranges overlap it are refused.
+    /// Service CIDR of the infrastructure cluster, if no ServiceCIDR object lists it. Repeatable.
+    /// Guests with overlapping CIDRs are rejected.
     #[arg(long = "infra-service-cidr", value_name = "CIDR")]
     pub infra_service_cidrs: Vec<Cidr>,
 
@@ -25,25 +25,24 @@ pub struct Args {
     #[arg(long, value_name = "DURATION", default_value = "5m")]
     pub unhealthy_after: SignedDuration,
 
-    /// Serves Cluster API as its infrastructure provider for KubeVirt, in the place of CAPK's own
-    /// controller manager, which must not run.
+    /// Act as Cluster API's KubeVirt infrastructure provider. The CAPK controller manager must not
+    /// be running.
     #[arg(long)]
     pub capk_provider: bool,
 
-    /// Where to serve /healthz, /readyz and /metrics.
+    /// Listen address for /healthz, /readyz and /metrics.
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "0.0.0.0:8081")]
     pub http_address: SocketAddr,
 
-    /// How much to log: a level (error, warn, info, debug, trace), or target=level pairs separated
-    /// by commas.
+    /// Log level (error, warn, info, debug, trace), or comma-separated target=level pairs.
     #[arg(long, value_name = "FILTER", default_value = "info")]
     pub log_level: String,
 
-    /// How log lines look.
+    /// Log format.
     #[arg(long, value_name = "FORMAT", default_value = "json")]
     pub log_format: LogFormat,
 
-    /// Whether to elect one leader among the replicas. Without it there must be one replica only.
+    /// Enable leader election. If disabled, run only one replica.
     #[arg(
         long,
         value_name = "true|false",
@@ -54,7 +53,7 @@ pub struct Args {
     )]
     pub leader_election: bool,
 
-    /// Namespace of the Lease over which replicas elect their leader.
+    /// Namespace of the leader election Lease.
     #[arg(
         long,
         value_name = "NAMESPACE",
@@ -63,21 +62,21 @@ pub struct Args {
     )]
     pub lease_namespace: String,
 
-    /// Name of this replica in the election and in events; default: the host's name.
+    /// Name of this replica in the Lease and in events. Defaults to the hostname.
     #[arg(long, value_name = "NAME", env = "POD_NAME")]
     pub identity: Option<String>,
 
-    /// How many clusters are worked on at a time.
+    /// Number of GuestClusters to reconcile concurrently.
     #[arg(long, value_name = "NUMBER", default_value = "8")]
     pub concurrency: NonZeroUsize,
 }
 
-/// How a log line looks.
+/// Log format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum LogFormat {
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
-    /// For people.
+    /// Human-readable text.
     Text,
 }
 
@@ -88,12 +87,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_arguments_are_consistent() {
+    fn arguments_are_consistent() {
         Args::command().debug_assert();
     }
 
     #[test]
-    fn ranges_may_be_given_several_times() {
+    fn cidr_flags_are_repeatable() {
         let args = Args::parse_from([
             "guestcluster-operator",
             "--infra-pod-cidr=10.77.0.0/16",
@@ -109,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_that_is_none_is_refused() {
+    fn rejects_invalid_cidr() {
         let args = ["guestcluster-operator", "--infra-pod-cidr=10.77.0.0"];
         assert!(Args::try_parse_from(args).is_err());
     }

@@ -1,38 +1,37 @@
-//! One visit to one Cluster of Cluster API, as its infrastructure provider: observe, plan, execute,
-//! report.
+//! Cluster API infrastructure provider: reconciles a Cluster with all its machines.
 //!
 //! # Guarantees
-//! - Nothing is done while CAPK's own controller manager runs, or as long as that is not known.
-//! - Nothing is planned before the stores show our own last writes.
-//! - Each write is begun only while this replica leads for longer than it may take.
-//! - A Cluster in which nothing changes is not written to, and its guest is not asked.
+//! - Nothing is reconciled until the CAPK controller manager is known not to be running.
+//! - Planning waits until the stores reflect our own writes.
+//! - A write starts only if the leader Lease outlasts its timeout.
+//! - An unchanged Cluster causes no writes and no guest probes.
 
-mod bridged;
-mod documents;
-mod elsewhere;
+mod capk_detection;
 mod execute;
-mod extras;
-mod guests;
+mod external_infra;
+mod extra_resources;
+mod guest_clients;
+mod infra_cluster;
 mod lookups;
-mod memory;
-mod merge;
+mod machines;
 mod observe;
+mod patch;
 mod provider;
-mod rival;
-mod site;
+mod state;
 mod stores;
 mod templates;
+mod user_data;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use guestcluster_api::HostMaintenance;
-use guestcluster_bridge::serve::{self as decide, Dialect, Plan, Seen};
+use guestcluster_bridge::serve::{self as decide, Observed, Plan, Schema};
 use guestcluster_foreign::core::HostNode;
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::apply::{StatusWrite, Writer};
 use guestcluster_shell::clock::{monotonic, now};
-use guestcluster_shell::freshness::Ledger;
+use guestcluster_shell::expectations::Expectations;
 use guestcluster_shell::queue::{Queue, Requeue};
 use guestcluster_shell::store::Store;
 use k8s_openapi::jiff::Timestamp;
@@ -41,65 +40,51 @@ use serde::Serialize;
 use tracing::{debug, info};
 
 use crate::error::Error;
-use crate::forecast::Forecast;
+use crate::forecast::Analyzer;
 use crate::leader::Leader;
 use crate::secrets::SecretReader;
-use crate::stores::{BEHIND, is_behind};
-pub use bridged::{Body, Bridged};
-use elsewhere::Elsewhere;
-use guests::Guests;
-use memory::{Memories, Memory, Untold};
-pub use provider::{Parts, serve};
-use rival::Rival;
-use site::{Namespaced, Site};
+use crate::stores::{STALE_CACHE_RETRY, is_behind};
+use capk_detection::CapkDetector;
+use external_infra::ExternalClusters;
+use guest_clients::GuestClients;
+use infra_cluster::{InfraCluster, Namespaced};
+pub use machines::{CapiMachines, MachineView};
+pub use provider::{ProviderConfig, serve};
+use state::{ClusterState, ClusterStates, PendingStatus};
 use stores::{Queues, Stores};
 
-/// The longest that one write may take.
-const ACTION: Duration = Duration::from_secs(8);
-/// How old a guest's answer may be.
-const FRESH: Duration = Duration::from_secs(1);
-/// When to look again whether CAPK's own controller has gone.
-const RIVAL: Duration = Duration::from_secs(10);
-/// How long words about progress wait for what comes next.
-const PATIENCE: Duration = Duration::from_secs(10);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(8);
+/// How long a guest probe result is reused.
+const PROBE_TTL: Duration = Duration::from_secs(1);
+/// Requeue delay while the CAPK controller may be running.
+const CAPK_RETRY: Duration = Duration::from_secs(10);
+/// How long progress-only status changes are batched.
+const STATUS_DELAY: Duration = Duration::from_secs(10);
 
-/// Everything that a visit needs. One for the whole process.
+/// State shared by all reconciles.
 struct Context {
-    /// The schema of the provider's kinds.
-    dialect: Dialect,
-    /// The contract that they promise.
-    contract: Dialect,
-    /// What is known of Cluster API's objects.
+    /// Schema of the CAPK CRDs.
+    dialect: Schema,
+    /// Cluster API contract that the CRDs declare.
+    contract: Schema,
     stores: Stores,
-    /// Clusters that are to be visited.
     queue: Queue<NamespacedName>,
-    /// Their cluster, in which machines run as well.
-    here: Arc<Site>,
-    /// Others in which machines run.
-    elsewhere: Elsewhere,
-    /// Hosts of this cluster.
+    /// The management cluster, which is also the default infrastructure cluster.
+    local: Arc<InfraCluster>,
+    external: ExternalClusters,
     hosts: Store<HostNode>,
-    /// Which of them are to be emptied.
     maintenances: Store<HostMaintenance>,
-    /// Whether machines would find another host.
-    forecast: Forecast,
-    /// Our own writes that the stores may not show yet.
-    ledger: Ledger,
-    /// What is known besides.
-    memories: Memories,
-    /// Writes objects.
+    analyzer: Analyzer,
+    /// Our writes that the stores may not reflect yet.
+    ledger: Expectations,
+    states: ClusterStates,
     writer: Writer,
-    /// Writes the status.
     status_writer: Writer,
-    /// Bounds calls to guests.
+    /// Applies a timeout to guest API calls.
     guest_calls: Writer,
-    /// Reads Secrets.
     secrets: SecretReader,
-    /// Connects to guests.
-    guests: Guests,
-    /// CAPK's own controller.
-    rival: Rival,
-    /// Whether this replica leads.
+    guests: GuestClients,
+    capk: CapkDetector,
     leader: Leader,
 }
 
@@ -112,97 +97,100 @@ impl std::fmt::Debug for Context {
 }
 
 impl Context {
-    /// Visits a Cluster.
-    ///
-    /// # Errors
-    /// If a write fails, or this replica does not lead for long enough.
     async fn reconcile(&self, key: &NamespacedName) -> Result<Requeue, Error> {
-        if self.rival.obstacle().is_some() {
-            return Ok(Requeue::After(RIVAL));
+        if self.capk.blocker().is_some() {
+            return Ok(Requeue::After(CAPK_RETRY));
         }
-        let sites = [&[Arc::clone(&self.here)][..], &self.elsewhere.of(key)].concat();
-        if is_behind(&self.ledger, key) || sites.iter().any(|site| site.is_behind(key)) {
-            return Ok(Requeue::After(BEHIND));
+        let infra_clusters = [&[Arc::clone(&self.local)][..], &self.external.used_by(key)].concat();
+        if is_behind(&self.ledger, key)
+            || infra_clusters
+                .iter()
+                .any(|infra_cluster| infra_cluster.is_behind(key))
+        {
+            return Ok(Requeue::After(STALE_CACHE_RETRY));
         }
-        let unreadable = sites.iter().find_map(|site| site.unreadable(key));
-        if let Some(why) = self.stores.unreadable(key).or(unreadable) {
-            return Err(Error::Unreadable(why));
+        let unreadable = infra_clusters
+            .iter()
+            .find_map(|infra_cluster| infra_cluster.unreadable(key));
+        if let Some(reason) = self.stores.unreadable(key).or(unreadable) {
+            return Err(Error::Unreadable(reason));
         }
-        let mut memory = self.memories.take(key);
-        let Some(seen) = self.observe(key, &mut memory).await else {
+        let mut state = self.states.take(key);
+        let Some(observed) = self.observe(key, &mut state).await else {
             self.ledger.forget(key);
-            self.here.forget(key);
-            self.elsewhere.forget(key);
+            self.local.forget(key);
+            self.external.forget(key);
             self.guests.forget(key);
             return Ok(Requeue::Gone);
         };
-        let outcome = Box::pin(self.visit(key, &seen, &mut memory)).await;
-        self.memories.put(key, memory);
+        let outcome = Box::pin(self.plan_and_execute(key, &observed, &mut state)).await;
+        self.states.put(key, state);
         outcome
     }
 
-    async fn visit(
+    async fn plan_and_execute(
         &self,
         key: &NamespacedName,
-        seen: &Seen,
-        memory: &mut Memory,
+        observed: &Observed,
+        state: &mut ClusterState,
     ) -> Result<Requeue, Error> {
         let now = now();
         let until = |at: Timestamp| Duration::try_from(at.duration_since(now)).unwrap_or_default();
-        let plan = decide::plan(seen, now);
-        let next = plan.next_look(&std::mem::take(&mut memory.done), now);
-        let done = self.execute(key, (seen, &plan), memory).await;
-        // What was seen is told even where something could not be done.
-        let told = self.report(key, (seen, &plan), memory).await;
-        // A failure is tried again later each time, and other machines are not to wait for that.
-        if let (true, Some(at)) = (done.is_err() || told.is_err(), plan.look_again) {
+        let plan = decide::plan(observed, now);
+        let next = plan.next_requeue(&std::mem::take(&mut state.done), now);
+        let done = self.execute(key, (observed, &plan), state).await;
+        // Report status even if an action failed.
+        let reported = self.report(key, (observed, &plan), state).await;
+        // Errors are retried with backoff, which must not delay the other machines.
+        if let (true, Some(at)) = (done.is_err() || reported.is_err(), plan.look_again) {
             self.queue.add_after(key.clone(), until(at));
         }
         let done = done?;
-        memory.done = plan.actions;
+        state.done = plan.actions;
         if done.is_empty() {
             debug!(cluster = %key, "nothing to do");
         } else {
-            info!(cluster = %key, actions = done.join(" "), "plan for a Cluster carried out");
+            info!(cluster = %key, actions = done.join(" "), "reconciled Cluster");
         }
-        let postponed = told.map_err(|error| error.after(done.len()))?;
+        let postponed = reported.map_err(|error| error.after(done.len()))?;
         let wait = next.map(until).into_iter().chain(postponed).min();
         Ok(wait.map_or(Requeue::OnChange, Requeue::After))
     }
 
-    /// Writes what is new. Answers when to come back for what can wait.
+    /// Writes changed statuses. Returns the time until a postponed write is due.
     async fn report(
         &self,
         key: &NamespacedName,
-        (seen, plan): (&Seen, &Plan),
-        memory: &mut Memory,
+        (observed, plan): (&Observed, &Plan),
+        state: &mut ClusterState,
     ) -> Result<Option<Duration>, Error> {
-        let untold = &mut memory.untold;
-        if let (Some(infra), Some(status)) = (&seen.infra, &plan.cluster) {
-            self.tell(key, (infra, status), (None, untold)).await?;
+        let pending = &mut state.untold;
+        if let (Some(infra), Some(status)) = (&observed.infra, &plan.cluster) {
+            self.write_status(key, (infra, status), (None, pending))
+                .await?;
         }
         for (name, status) in &plan.machines {
-            if let Some(machine) = seen.machines.get(name) {
+            if let Some(machine) = observed.machines.get(name) {
                 let object = &machine.object;
-                self.tell(key, (object, status), (Some(name), untold))
+                self.write_status(key, (object, status), (Some(name), pending))
                     .await?;
             }
         }
-        untold.retain(|name, _| {
-            let is_said = |name: &String| plan.machines.contains_key(name);
-            name.as_ref().is_none_or(is_said)
+        pending.retain(|name, _| {
+            let is_planned = |name: &String| plan.machines.contains_key(name);
+            name.as_ref().is_none_or(is_planned)
         });
-        let first = untold.values().min();
+        let first = pending.values().min();
         let age = first.map(|since| monotonic().saturating_duration_since(*since));
-        Ok(age.map(|age| PATIENCE.saturating_sub(age)))
+        Ok(age.map(|age| STATUS_DELAY.saturating_sub(age)))
     }
 
-    /// Writes a status unless it says nothing new, or nothing but words that have not waited for long.
-    async fn tell<K>(
+    /// Writes a changed status. Progress-only changes wait for [`STATUS_DELAY`].
+    async fn write_status<K>(
         &self,
         key: &NamespacedName,
         (object, status): (&K, &K::Status),
-        (machine, untold): (Option<&String>, &mut Untold),
+        (machine, pending): (Option<&String>, &mut PendingStatus),
     ) -> Result<(), Error>
     where
         K: Namespaced + HasStatus,
@@ -211,23 +199,23 @@ impl Context {
         let (before, time) = (object.status(), monotonic());
         let name = machine.cloned();
         if before != Some(status) {
-            let since = *untold.entry(name.clone()).or_insert(time);
-            let is_young = time.saturating_duration_since(since) < PATIENCE;
-            // Nobody acts on what is said of an object that goes.
-            let goes = object.meta().deletion_timestamp.is_some();
-            if is_young && (goes || decide::is_progress(before, status)) {
+            let since = *pending.entry(name.clone()).or_insert(time);
+            let is_recent = time.saturating_duration_since(since) < STATUS_DELAY;
+            // No controller acts on the status of a terminating object.
+            let is_deleting = object.meta().deletion_timestamp.is_some();
+            if is_recent && (is_deleting || decide::is_progress(before, status)) {
                 return Ok(());
             }
-            if !self.leader.allows(time, ACTION) {
+            if !self.leader.allows(time, WRITE_TIMEOUT) {
                 return Err(Error::NotLeading);
             }
-            let api = self.here.api::<K>(&key.namespace);
+            let api = self.local.api::<K>(&key.namespace);
             let written = self.status_writer.apply_status(&api, object, status);
             if let StatusWrite::Written(written) = written.await? {
                 self.ledger.wrote(key, written.as_ref(), monotonic());
             }
         }
-        untold.remove(&name);
+        pending.remove(&name);
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! What can go wrong in a reconcile, and what kind of failure it is.
+//! Reconcile errors and their retry classes.
 
 use guestcluster_shell::error::{Class, Classify, Error as CallError};
 
@@ -9,60 +9,60 @@ pub enum Error {
     #[error(transparent)]
     Infra(#[from] CallError),
     /// A call to the guest's API server failed.
-    #[error("in the guest: {0}")]
+    #[error("guest API: {0}")]
     Guest(#[source] CallError),
     /// A call to the guest's etcd failed.
-    #[error("etcd of the guest: {0}")]
+    #[error("guest etcd: {0}")]
     Etcd(#[source] CallError),
     /// The connection to a guest cannot be set up.
-    #[error("cannot prepare the connection to {url}: {reason}")]
+    #[error("cannot connect to {url}: {reason}")]
     Connection {
-        /// Where to.
+        /// The server.
         url: String,
-        /// Why not.
+        /// The cause.
         reason: String,
     },
-    /// A Secret that is needed is not there.
-    #[error("the Secret {0} does not exist")]
+    /// A required Secret is missing.
+    #[error("Secret {0} does not exist")]
     NoSecret(String),
-    /// A Secret that is needed cannot be used.
-    #[error("the Secret {secret} cannot be used: {source}")]
+    /// A required Secret has invalid content.
+    #[error("Secret {secret} is invalid: {source}")]
     DamagedSecret {
-        /// Its name.
+        /// Name of the Secret.
         secret: String,
-        /// What is wrong with it.
+        /// The cause.
         source: guestcluster_pki::Error,
     },
-    /// Key material cannot be made.
-    #[error("cannot make key material: {0}")]
+    /// Generating a key, certificate or token failed.
+    #[error("cannot generate credentials: {0}")]
     Minting(#[source] guestcluster_pki::Error),
-    /// A first-boot document cannot be rendered.
-    #[error("cannot render the first boot of {machine}: {reason}")]
+    /// Rendering user-data failed.
+    #[error("cannot render user-data for {machine}: {reason}")]
     FirstBoot {
         /// Name of the machine.
         machine: String,
-        /// What is wrong with its inputs.
+        /// The cause.
         reason: String,
     },
-    /// What an action needs of the cluster is not there, or no longer.
+    /// An object that the action depends on is missing.
     #[error("{0}")]
     Gone(String),
-    /// A planned object is not what its kind demands.
-    #[error("a planned object is malformed: {0}")]
+    /// A planned object is invalid.
+    #[error("malformed object: {0}")]
     Malformed(String),
-    /// An object of the cluster cannot be read, so that what is known of it is half the truth.
+    /// An object failed to deserialize, so the observed state is incomplete.
     #[error("{0}")]
     Unreadable(String),
-    /// A round failed after actions of it had taken effect.
+    /// A reconcile failed after some actions succeeded.
     #[error(transparent)]
     AfterProgress(Box<Error>),
-    /// This replica does not lead, or not for long enough to finish a write.
-    #[error("this replica does not lead for long enough to write")]
+    /// This replica is not the leader, or its Lease could expire during a write.
+    #[error("leader Lease is not held or is about to expire")]
     NotLeading,
 }
 
 impl Error {
-    /// The failure of a round in which so many actions had taken effect.
+    /// Marks the error as following progress, if any actions succeeded.
     #[must_use]
     pub fn after(self, actions: usize) -> Self {
         if actions == 0 {
@@ -72,8 +72,7 @@ impl Error {
         }
     }
 
-    /// The message, and the innermost cause if the message does not tell it: of a connection that
-    /// did not come about, only that one says why.
+    /// Returns the message with its root cause, which connection errors otherwise omit.
     pub fn explain(&self) -> String {
         let message = self.to_string();
         let mut innermost: &dyn std::error::Error = self;
@@ -94,10 +93,10 @@ impl Classify for Error {
         match self {
             Self::Infra(error) | Self::Guest(error) | Self::Etcd(error) => error.class(),
             Self::AfterProgress(error) => error.class(),
-            // The world has moved on since the plan: look again.
+            // The plan is stale.
             Self::NoSecret(_) | Self::Gone(_) => Class::Conflict,
             Self::NotLeading => Class::Transient,
-            // Only other input helps.
+            // Retrying cannot help until the input changes.
             Self::DamagedSecret { .. } | Self::FirstBoot { .. } => Class::Rejected,
             Self::Minting(_)
             | Self::Malformed(_)
@@ -139,15 +138,12 @@ mod tests {
     )]
     #[case::a_lost_lease(Error::NotLeading, Class::Transient)]
     #[case::an_object_that_is_none(Error::Malformed("no name".to_owned()), Class::Bug)]
-    fn each_failure_has_the_class_of_what_helps_against_it(
-        #[case] error: Error,
-        #[case] class: Class,
-    ) {
+    fn classifies_errors(#[case] error: Error, #[case] class: Class) {
         assert_eq!(error.class(), class);
     }
 
     #[test]
-    fn a_failure_after_progress_is_the_same_failure_and_no_repetition() {
+    fn progress_keeps_class_and_message() {
         let (first, later) = (Error::Guest(timeout()), Error::Guest(timeout()).after(2));
         assert!(!first.made_progress() && later.made_progress());
         assert_eq!(later.class(), first.class());

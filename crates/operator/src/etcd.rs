@@ -1,12 +1,11 @@
-//! The guest's etcd, through its JSON gateway.
+//! Client for a guest's etcd, using the JSON gateway.
 //!
-//! Every member serves the gateway beside gRPC on its client port (etcd's `enable-grpc-gateway`,
-//! on by default), under mutual TLS. Members are reached at the Service address of their machine,
-//! which stands in their certificates.
+//! Members serve the gateway on their client port over mutual TLS (`enable-grpc-gateway`, on by
+//! default). They are dialled at their machine's Service IP, which is a SAN in their certificates.
 //!
 //! # Guarantees
-//! - The member list comes from a quorum: a member that is cut off does not answer it.
-//! - A member counts as healthy only if it answered for itself and knows a leader.
+//! - The member list is a quorum read, so a partitioned member cannot serve it.
+//! - A member is healthy only if it responded and has a leader.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,29 +20,29 @@ use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use crate::doors::{Door, Doors};
+use crate::doors::{ClientCache, ClientKey};
 use crate::error::Error;
 
-/// Port on which members serve clients.
+/// The etcd client port.
 pub const CLIENT_PORT: u16 = 2379;
 
-/// Asks and changes the etcd of guests.
+/// A client for one guest's etcd cluster.
 #[derive(Debug)]
 pub struct EtcdClient<'a> {
-    /// The way in.
-    pub doors: &'a Doors,
-    /// Bounds each call.
+    /// The client cache.
+    pub doors: &'a ClientCache,
+    /// Applies a timeout to each call.
     pub calls: &'a Writer,
-    /// The members' machines, with the way to each.
-    pub members: &'a BTreeMap<String, MemberDoor>,
+    /// Member endpoints by machine name.
+    pub members: &'a BTreeMap<String, MemberEndpoint>,
 }
 
-/// The way to one member.
+/// How to reach one etcd member.
 #[derive(Clone, Debug)]
-pub struct MemberDoor {
-    /// Where it is.
-    pub door: Door,
-    /// How long to wait until it has said how it is.
+pub struct MemberEndpoint {
+    /// Address and CA.
+    pub door: ClientKey,
+    /// Timeout for the status request.
     pub patience: Duration,
 }
 
@@ -65,17 +64,15 @@ struct Member {
     learner: bool,
 }
 
-/// What a member says of itself.
+/// A member's status response.
 #[derive(Debug, Default, Deserialize, PartialEq, Eq)]
 struct Status {
     #[serde(default)]
     header: Header,
-    /// ID of the leader that it follows; none if it knows of none.
     #[serde(default, deserialize_with = "optional_id")]
     leader: Option<u64>,
 }
 
-/// Who answered.
 #[derive(Debug, Default, Deserialize, PartialEq, Eq)]
 struct Header {
     #[serde(default, deserialize_with = "optional_id")]
@@ -89,34 +86,34 @@ struct Removed {}
 struct Moved {}
 
 impl EtcdClient<'_> {
-    /// The members and their health; unreachable if no quorum answers. And whether the quorum is
-    /// lost, as far as can be told: members answer for themselves and none knows a leader.
+    /// Returns the members with their health, and whether quorum is lost: members respond, but none
+    /// has a leader.
     pub async fn observe(&self) -> (Probe<Etcd>, bool) {
         if self.members.is_empty() {
             return (Probe::NotAsked, false);
         }
         let statuses = self.statuses().await;
-        let mut why = "no member answers".to_owned();
-        for machine in ask_first(&statuses) {
-            // Without this a member tells what it knows by itself.
+        let mut reason = "no etcd member is reachable".to_owned();
+        for machine in query_order(&statuses) {
+            // Otherwise the member returns its local view.
             let body = json!({ "linearizable": true });
             match self
                 .post::<MemberList>(machine, "/v3/cluster/member/list", &body)
                 .await
             {
                 Ok(list) => return (Probe::Known(assemble(list, &statuses)), false),
-                Err(error) => why = error.explain(),
+                Err(error) => reason = error.explain(),
             }
         }
         let is_lost = !statuses.is_empty() && statuses.values().all(|s| s.leader.is_none());
-        (Probe::Unreachable(why), is_lost)
+        (Probe::Unreachable(reason), is_lost)
     }
 
-    /// Takes a member out of the quorum. One that is not in it counts as taken out.
+    /// Removes a member. Succeeds if it is already removed.
     pub async fn remove(&self, id: u64, machine: &str) -> Result<(), Error> {
         let statuses = self.statuses().await;
-        let mut last = Error::Gone("no member of etcd answers".to_owned());
-        for via in ask_first(&statuses).filter(|via| *via != machine) {
+        let mut last_error = Error::Gone("no etcd member is reachable".to_owned());
+        for via in query_order(&statuses).filter(|via| *via != machine) {
             let body = json!({"ID": id.to_string()});
             match self
                 .post::<Removed>(via, "/v3/cluster/member/remove", &body)
@@ -124,13 +121,13 @@ impl EtcdClient<'_> {
             {
                 Ok(Removed {}) => return Ok(()),
                 Err(error) if is_not_found(&error) => return Ok(()),
-                Err(error) => last = error,
+                Err(error) => last_error = error,
             }
         }
-        Err(last)
+        Err(last_error)
     }
 
-    /// Lets another member lead. Whoever does not lead any more has done so.
+    /// Transfers leadership. Does nothing if `from` is not the leader.
     pub async fn move_leader(&self, from: &str, to: u64) -> Result<(), Error> {
         let status = self.status(from).await?;
         if status.leader.is_none() || status.leader != status.header.member_id {
@@ -146,17 +143,17 @@ impl EtcdClient<'_> {
             .await
     }
 
-    /// Asks all members at once what they say of themselves.
+    /// Queries all members concurrently.
     async fn statuses(&self) -> BTreeMap<String, Status> {
-        let ask = |(machine, member): (&String, &MemberDoor)| {
-            let (machine, patience) = (machine.clone(), member.patience);
+        let probe = |(machine, member): (&String, &MemberEndpoint)| {
+            let (machine, limit) = (machine.clone(), member.patience);
             async move {
-                let answer = timeout(patience, self.status(&machine)).await;
-                let status = answer.ok()?.ok()?;
+                let response = timeout(limit, self.status(&machine)).await;
+                let status = response.ok()?.ok()?;
                 Some((machine, status))
             }
         };
-        futures::future::join_all(self.members.iter().map(ask))
+        futures::future::join_all(self.members.iter().map(probe))
             .await
             .into_iter()
             .flatten()
@@ -173,39 +170,40 @@ impl EtcdClient<'_> {
             .members
             .get(machine)
             .ok_or_else(|| Error::Gone(format!("{machine} has no address")))?;
-        let client: Client = self.doors.open(&member.door).await?;
+        let client: Client = self.doors.get(&member.door).await?;
         let request = Request::post(path)
             .header(http::header::CONTENT_TYPE, "application/json")
             .body(body.to_string().into_bytes())
             .map_err(|error| Error::Malformed(error.to_string()))?;
-        let call = format!("ask {path} of {machine}");
+        let call = format!("POST {path} on {machine}");
         self.calls
-            .within(call, client.request(request))
+            .with_timeout(call, client.request(request))
             .await
             .map_err(Error::Etcd)
     }
 }
 
-/// Machines whose member answered, those first that know a leader: only they can answer for the
-/// quorum.
-fn ask_first(statuses: &BTreeMap<String, Status>) -> impl Iterator<Item = &str> {
-    let led = statuses
+/// Lists the responding machines. Those with a leader come first: only they serve quorum reads.
+fn query_order(statuses: &BTreeMap<String, Status>) -> impl Iterator<Item = &str> {
+    let with_leader = statuses
         .iter()
         .filter(|(_, status)| status.leader.is_some());
-    let alone = statuses
+    let leaderless = statuses
         .iter()
         .filter(|(_, status)| status.leader.is_none());
-    led.chain(alone).map(|(machine, _)| machine.as_str())
+    with_leader
+        .chain(leaderless)
+        .map(|(machine, _)| machine.as_str())
 }
 
 fn assemble(list: MemberList, statuses: &BTreeMap<String, Status>) -> Etcd {
-    let follows = |name: &str| {
+    let has_leader = |name: &str| {
         statuses
             .get(name)
             .is_some_and(|status| status.leader.is_some())
     };
     let members = list.members.into_iter().map(|member| EtcdMember {
-        healthy: follows(&member.name),
+        healthy: has_leader(&member.name),
         id: member.id,
         name: member.name,
         peer_urls: member.peer_urls,
@@ -217,11 +215,10 @@ fn assemble(list: MemberList, statuses: &BTreeMap<String, Status>) -> Etcd {
     }
 }
 
-/// gRPC's NotFound, as the gateway tells it in the body of a 404, where Kubernetes has the status of
-/// HTTP. A 404 without it is another server, or an etcd without a gateway.
+/// gRPC NotFound, sent as `code` in the body of a 404. A 404 without it comes from another server,
+/// or from an etcd without the gateway.
 const NOT_FOUND: u16 = 5;
 
-/// Whether the member is not in the list.
 fn is_not_found(error: &Error) -> bool {
     match error {
         Error::Etcd(CallError::Kube {
@@ -232,14 +229,14 @@ fn is_not_found(error: &Error) -> bool {
     }
 }
 
-/// 64-bit numbers are strings in protobuf's JSON, because JavaScript's numbers are not wide enough.
+/// Protobuf's JSON mapping encodes 64-bit integers as strings.
 fn id<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
     let text = String::deserialize(deserializer)?;
     text.parse()
         .map_err(|_| serde::de::Error::custom(format!("{text:?} is not an id")))
 }
 
-/// An id where `0`, as in protobuf, is none.
+/// Protobuf uses `0` for an unset ID.
 fn optional_id<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
     id(deserializer).map(|id| Some(id).filter(|id| *id != 0))
 }
@@ -259,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_are_decimal_strings_and_absent_fields_are_their_defaults() {
+    fn parses_string_ids_and_defaults() {
         let list = list(
             r#"{"header": {"cluster_id": "1"}, "members": [
                 {"ID": "15833178455043582144", "name": "a-cp-1",
@@ -295,14 +292,14 @@ mod tests {
     }
 
     #[test]
-    fn a_member_without_a_leader_is_not_healthy_and_is_asked_last() {
+    fn leaderless_member_is_unhealthy_and_queried_last() {
         let statuses = BTreeMap::from([
             ("a-cp-1".to_owned(), status(r#"{"leader": "0"}"#)),
             ("a-cp-2".to_owned(), status(r#"{"leader": "7"}"#)),
             ("a-cp-3".to_owned(), status("{}")),
         ]);
         assert_eq!(
-            ask_first(&statuses).collect::<Vec<_>>(),
+            query_order(&statuses).collect::<Vec<_>>(),
             ["a-cp-2", "a-cp-1", "a-cp-3"]
         );
         let members = list(r#"{"members": [{"ID": "1", "name": "a-cp-1"}]}"#);
@@ -320,16 +317,13 @@ mod tests {
     )]
     #[case::no_gateway("404 page not found", false)]
     #[tokio::test]
-    async fn a_member_counts_as_gone_only_if_etcd_says_so(
-        #[case] body: &'static str,
-        #[case] gone: bool,
-    ) {
-        let answer = tower::service_fn(move |_: Request<kube::client::Body>| async move {
+    async fn only_grpc_not_found_means_removed(#[case] body: &'static str, #[case] gone: bool) {
+        let service = tower::service_fn(move |_: Request<kube::client::Body>| async move {
             let body = kube::client::Body::from(body.as_bytes().to_vec());
-            let answer = http::Response::builder().status(404).body(body).unwrap();
-            Ok::<_, std::convert::Infallible>(answer)
+            let response = http::Response::builder().status(404).body(body).unwrap();
+            Ok::<_, std::convert::Infallible>(response)
         });
-        let client = Client::new(answer, "default");
+        let client = Client::new(service, "default");
         let request = Request::post("/v3/cluster/member/remove").body(Vec::new());
         let source = client.request::<Removed>(request.unwrap()).await;
         let source = source.unwrap_err();
@@ -339,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_number_is_refused() {
+    fn rejects_non_numeric_id() {
         assert!(serde_json::from_str::<MemberList>(r#"{"members": [{"ID": "x"}]}"#).is_err());
     }
 }

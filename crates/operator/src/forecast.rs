@@ -1,19 +1,17 @@
-//! What the loss of each host would mean, for all guests together: they compete for the same room, so
-//! that none can be asked alone.
+//! Runs the N+1 analysis for all guests together, because they compete for spare capacity.
 //!
 //! # Guarantees
-//! - It is worked out beside the visits, in one place, and not again unless something that it depends
-//!   on has changed: guests, hosts, or what Pods hold on them.
-//! - It takes a tenth of one CPU at most, however much changes.
-//! - A guest is woken only if something else is to be said of it than before.
+//! - One background task recomputes it, and only when guests, hosts or Pod requests change.
+//! - It uses at most a tenth of one CPU.
+//! - A guest is enqueued only if its own result changed.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use guestcluster_capacity::{Host, Usage};
-use guestcluster_planner::Wanted;
-use guestcluster_planner::foresight::{Answers, Fleet, FleetView, Foresight};
-use guestcluster_planner::wanted::Settings;
+use guestcluster_planner::Desired;
+use guestcluster_planner::desired::Settings;
+use guestcluster_planner::n_plus_one::{Analysis, Feasibility, Fleet, FleetView};
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::monotonic;
 use guestcluster_shell::queue::Queue;
@@ -21,69 +19,66 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::{debug, error};
 
-use crate::capi::Bridged;
-use crate::guest_cluster::{holdings, hosts, usage};
+use crate::capi::CapiMachines;
+use crate::guest_cluster::{hosts, machine_requests, usage};
 use crate::stores::Stores;
 
-/// How long changes are gathered.
-const GATHER: Duration = Duration::from_millis(500);
-/// A pause is so many times as long as the work before it.
-const REST: u32 = 9;
+const DEBOUNCE: Duration = Duration::from_millis(500);
+/// After each run, sleep this many times its duration.
+const IDLE_FACTOR: u32 = 9;
 
-/// What was last worked out. Clones share it.
+/// A shared handle to the N+1 analysis.
 #[derive(Clone, Debug, Default)]
-pub struct Forecast {
+pub struct Analyzer {
     shared: Arc<Shared>,
 }
 
 #[derive(Debug, Default)]
 struct Shared {
     changed: Notify,
-    known: Mutex<Option<Known>>,
+    latest: Mutex<Option<Analysis>>,
 }
 
-/// A world, and what was answered of it.
 #[derive(Clone, Debug)]
-struct Known {
-    /// The world was last found to be so.
-    taken: Instant,
-    world: Arc<World>,
-    answers: Arc<Answers>,
+struct Analysis {
+    /// When the inputs were last confirmed to be current.
+    observed_at: Instant,
+    inputs: Arc<Inputs>,
+    results: Arc<Analysis>,
 }
 
-/// All that answers depend on.
 #[derive(Debug, PartialEq)]
-struct World {
-    /// Machines of Cluster API's guests are among the others. At the start it is not known which there are.
-    is_whole: bool,
+struct Inputs {
+    /// False until the Cluster API stores have synced.
+    includes_capi: bool,
     fleet: Arc<Fleet>,
     hosts: Vec<Host>,
     usage: Usage,
 }
 
-impl World {
-    fn of((stores, bridged): (&Stores, &Bridged), settings: &Settings) -> Self {
+impl Inputs {
+    fn collect((stores, capi): (&Stores, &CapiMachines), settings: &Settings) -> Self {
         let mut fleet = Fleet::default();
         for cluster in stores.clusters.all() {
-            let stays = cluster.metadata.deletion_timestamp.is_none();
-            // What cannot be read has no machines that we would move.
-            let Ok(wanted) = Wanted::parse(&cluster, settings) else {
+            let is_live = cluster.metadata.deletion_timestamp.is_none();
+            // Machines of a cluster with an invalid spec are never moved.
+            let Ok(desired) = Desired::parse(&cluster, settings) else {
                 continue;
             };
-            if let Some(status) = cluster.status.as_ref().filter(|_| stays) {
+            if let Some(status) = cluster.status.as_ref().filter(|_| is_live) {
                 let key = NamespacedName::of(cluster.as_ref());
                 fleet.add(
-                    &wanted,
+                    &desired,
                     status,
-                    &holdings(stores, &key, &wanted.identity.uid),
+                    &machine_requests(stores, &key, &desired.identity.uid),
                 );
             }
         }
-        let is_whole = bridged.is_known();
-        let held = |pod: &_| stores.host_pods.get(pod).map(|pod| pod.requests.clone());
-        fleet.machines.extend(bridged.fleet(held));
+        let includes_capi = capi.is_synced();
+        let requests = |pod: &_| stores.host_pods.get(pod).map(|pod| pod.requests.clone());
+        fleet.machines.extend(capi.fleet(requests));
         Self {
-            is_whole,
+            includes_capi,
             fleet: Arc::new(fleet),
             hosts: hosts(stores),
             usage: usage(stores),
@@ -91,206 +86,218 @@ impl World {
     }
 }
 
-impl Forecast {
-    /// Something that answers depend on may have changed.
-    pub fn stir(&self) {
+impl Analyzer {
+    /// Signals that an input may have changed.
+    pub fn invalidate(&self) {
         self.shared.changed.notify_one();
     }
 
-    /// Whether all machines that must have a home would find one without this host, as the stores
-    /// showed it at this moment or later. Not known yet until somebody has looked since.
-    pub fn without(&self, host: &str, since: Instant) -> Foresight {
-        self.answer(host, |known| known.taken >= since)
+    /// Returns whether all machines fit without `host`, if that was analyzed at or after `since`.
+    pub fn result_since(&self, host: &str, since: Instant) -> Feasibility {
+        self.result(host, |latest| latest.observed_at >= since)
     }
 
-    /// The same as last worked out for all guests, those of Cluster API too, whenever that was: it follows
-    /// every change within seconds.
-    pub fn last_without(&self, host: &str) -> Foresight {
-        self.answer(host, |known| known.world.is_whole)
+    /// Returns the latest result for `host`, if it includes Cluster API machines. It lags changes
+    /// by seconds.
+    pub fn latest_result(&self, host: &str) -> Feasibility {
+        self.result(host, |latest| latest.inputs.includes_capi)
     }
 
-    /// What is known, if it counts. Otherwise it is asked for.
-    fn answer(&self, host: &str, counts: impl FnOnce(&Known) -> bool) -> Foresight {
-        let known = self.known().clone().filter(counts);
-        if known.is_none() {
-            self.stir();
+    /// Returns the cached result if usable, and otherwise requests a run.
+    fn result(&self, host: &str, is_usable: impl FnOnce(&Analysis) -> bool) -> Feasibility {
+        let latest = self.latest().clone().filter(is_usable);
+        if latest.is_none() {
+            self.invalidate();
         }
-        let answer = known.and_then(|known| known.answers.hosts.get(host).cloned());
-        answer.unwrap_or_default()
+        let result = latest.and_then(|latest| latest.results.hosts.get(host).cloned());
+        result.unwrap_or_default()
     }
 
-    /// How many hosts there are whose loss would leave machines without a host; `None` as long as it
-    /// has not been worked out.
-    pub fn short(&self) -> Option<usize> {
-        let known = self.known().clone();
-        known.map(|known| known.answers.short())
+    /// Counts the hosts that fail the N+1 check. `None` before the first run.
+    pub fn failing_hosts(&self) -> Option<usize> {
+        let latest = self.latest().clone();
+        latest.map(|latest| latest.results.failing_hosts())
     }
 
-    /// What a guest sees of it.
+    /// Returns the results for one guest.
     pub fn view(&self, guest: &NamespacedName) -> Option<FleetView> {
-        let known = self.known().clone()?;
+        let latest = self.latest().clone()?;
         Some(FleetView {
-            outlook: known.answers.guests.get(&guest.to_string()).cloned(),
-            fleet: Arc::clone(&known.world.fleet),
+            outlook: latest.results.guests.get(&guest.to_string()).cloned(),
+            fleet: Arc::clone(&latest.inputs.fleet),
         })
     }
 
-    /// Works it out whenever something has changed, for ever. The stores must be full.
-    pub async fn run(
+    /// Reruns the analysis on every change. The stores must have synced.
+    pub async fn run_forever(
         self,
-        (stores, bridged): (Stores, Bridged),
+        (stores, capi): (Stores, CapiMachines),
         settings: Settings,
         queue: Queue<NamespacedName>,
     ) {
-        self.stir();
+        self.invalidate();
         loop {
             self.shared.changed.notified().await;
-            tokio::time::sleep(GATHER).await;
-            let begun = monotonic();
-            let world = World::of((&stores, &bridged), &settings);
-            let former = self.known().clone();
-            match former {
-                Some(former) if *former.world == world => self.set(Known {
-                    taken: begun,
-                    ..former
+            tokio::time::sleep(DEBOUNCE).await;
+            let started = monotonic();
+            let inputs = Inputs::collect((&stores, &capi), &settings);
+            let previous = self.latest().clone();
+            match previous {
+                Some(previous) if *previous.inputs == inputs => self.set(Analysis {
+                    observed_at: started,
+                    ..previous
                 }),
-                former => {
-                    self.work_out((world, begun), former.as_ref(), &queue).await;
+                previous => {
+                    self.recompute((inputs, started), previous.as_ref(), &queue)
+                        .await;
                 }
             }
-            let took = monotonic().saturating_duration_since(begun);
-            tokio::time::sleep(took * REST).await;
+            let elapsed = monotonic().saturating_duration_since(started);
+            tokio::time::sleep(elapsed * IDLE_FACTOR).await;
         }
     }
 
-    fn set(&self, known: Known) {
-        *self.known() = Some(known);
+    fn set(&self, latest: Analysis) {
+        *self.latest() = Some(latest);
     }
 
-    async fn work_out(
+    async fn recompute(
         &self,
-        (world, taken): (World, Instant),
-        former: Option<&Known>,
+        (inputs, observed_at): (Inputs, Instant),
+        previous: Option<&Analysis>,
         queue: &Queue<NamespacedName>,
     ) {
-        let ask = move || {
-            let answers = world.fleet.ask(&world.hosts, &world.usage);
-            (world, answers)
+        let analyze = move || {
+            let results = inputs.fleet.analyze(&inputs.hosts, &inputs.usage);
+            (inputs, results)
         };
-        let (world, answers) = match tokio::task::spawn_blocking(ask).await {
-            Ok(answered) => answered,
+        let (inputs, results) = match tokio::task::spawn_blocking(analyze).await {
+            Ok(output) => output,
             Err(error) => {
-                error!(%error, "what the loss of hosts would mean is not known");
+                error!(%error, "N+1 analysis failed");
                 return;
             }
         };
-        let answers = match former {
-            Some(former) => answers.in_the_words_of(&former.answers),
-            None => answers,
+        let results = match previous {
+            Some(previous) => results.with_stable_messages(&previous.results),
+            None => results,
         };
-        let news = news(former.map(|former| &*former.answers), &answers);
-        debug!(short = answers.short(), guests = news.len(), "forecast");
-        self.set(Known {
-            taken,
-            world: Arc::new(world),
-            answers: Arc::new(answers),
+        let changed = changed_guests(previous.map(|previous| &*previous.results), &results);
+        debug!(
+            short = results.failing_hosts(),
+            guests = changed.len(),
+            "N+1 analysis finished"
+        );
+        self.set(Analysis {
+            observed_at,
+            inputs: Arc::new(inputs),
+            results: Arc::new(results),
         });
-        for guest in news {
+        for guest in changed {
             queue.add(guest);
         }
     }
 
-    /// Each change is one assignment, so a panic elsewhere leaves the value whole.
-    fn known(&self) -> MutexGuard<'_, Option<Known>> {
-        let known = self.shared.known.lock();
-        known.unwrap_or_else(PoisonError::into_inner)
+    /// Ignores poisoning: no update can be left half done.
+    fn latest(&self) -> MutexGuard<'_, Option<Analysis>> {
+        let latest = self.shared.latest.lock();
+        latest.unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Guests of which something else is to be said than before.
-fn news(former: Option<&Answers>, answers: &Answers) -> Vec<NamespacedName> {
-    let before = |guest: &String| former.and_then(|former| former.guests.get(guest));
-    let news = answers.guests.iter();
-    let news = news.filter(|(guest, outlook)| before(guest) != Some(*outlook));
-    news.filter_map(|(guest, _)| guest.split_once('/'))
+fn changed_guests(previous: Option<&Analysis>, results: &Analysis) -> Vec<NamespacedName> {
+    let before = |guest: &String| previous.and_then(|previous| previous.guests.get(guest));
+    let changed = results.guests.iter();
+    let changed = changed.filter(|(guest, outlook)| before(guest) != Some(*outlook));
+    changed
+        .filter_map(|(guest, _)| guest.split_once('/'))
         .map(|(namespace, name)| NamespacedName::new(namespace, name))
         .collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use guestcluster_planner::foresight::{Loss, Outlook};
+    use guestcluster_planner::n_plus_one::{GuestAnalysis, Loss};
 
     use super::*;
 
-    fn answers(guests: [(&str, &[&str]); 2]) -> Answers {
+    fn results(guests: [(&str, &[&str]); 2]) -> Analysis {
         let loss = |host: &&str| ((*host).to_owned(), Loss::default());
-        let outlook = |hosts: &[&str]| Outlook {
+        let outlook = |hosts: &[&str]| GuestAnalysis {
             losses: hosts.iter().map(loss).collect(),
-            ..Outlook::default()
+            ..GuestAnalysis::default()
         };
         let guests = guests.map(|(guest, hosts)| (guest.to_owned(), outlook(hosts)));
-        Answers {
+        Analysis {
             guests: guests.into(),
-            ..Answers::default()
+            ..Analysis::default()
         }
     }
 
     #[test]
-    fn a_guest_is_woken_only_if_its_own_verdict_changed() {
-        let before = answers([("a/one", &[]), ("b/two", &["host-1"])]);
-        let after = answers([("a/one", &["host-2"]), ("b/two", &["host-1"])]);
-        assert_eq!(news(Some(&before), &before), []);
+    fn enqueues_only_guests_with_changed_results() {
+        let before = results([("a/one", &[]), ("b/two", &["host-1"])]);
+        let after = results([("a/one", &["host-2"]), ("b/two", &["host-1"])]);
+        assert_eq!(changed_guests(Some(&before), &before), []);
         assert_eq!(
-            news(Some(&before), &after),
+            changed_guests(Some(&before), &after),
             [NamespacedName::new("a", "one")]
         );
-        assert_eq!(news(None, &after).len(), 2);
+        assert_eq!(changed_guests(None, &after).len(), 2);
     }
 
     #[test]
-    fn what_has_not_been_asked_is_not_known() {
-        let forecast = Forecast::default();
-        assert_eq!(forecast.without("host-1", monotonic()), Foresight::NotAsked);
-        assert_eq!(forecast.short(), None);
-        assert!(forecast.view(&NamespacedName::new("a", "one")).is_none());
+    fn result_is_unknown_before_first_run() {
+        let analyzer = Analyzer::default();
+        assert_eq!(
+            analyzer.result_since("host-1", monotonic()),
+            Feasibility::NotAsked
+        );
+        assert_eq!(analyzer.failing_hosts(), None);
+        assert!(analyzer.view(&NamespacedName::new("a", "one")).is_none());
     }
 
     /// Everything fits without `host-1`.
-    fn known(taken: Instant, is_whole: bool) -> Known {
-        let hosts = [("host-1".to_owned(), Foresight::Fits)];
-        Known {
-            taken,
-            world: Arc::new(World {
-                is_whole,
+    fn analysis(observed_at: Instant, includes_capi: bool) -> Analysis {
+        let hosts = [("host-1".to_owned(), Feasibility::Fits)];
+        Analysis {
+            observed_at,
+            inputs: Arc::new(Inputs {
+                includes_capi,
                 fleet: Arc::default(),
                 hosts: Vec::new(),
                 usage: Usage::default(),
             }),
-            answers: Arc::new(Answers {
+            results: Arc::new(Analysis {
                 hosts: hosts.into(),
-                ..Answers::default()
+                ..Analysis::default()
             }),
         }
     }
 
     #[test]
-    fn an_answer_from_before_the_question_does_not_count() {
-        let forecast = Forecast::default();
-        let (taken, later) = (monotonic(), monotonic() + Duration::from_secs(1));
-        forecast.set(known(taken, true));
-        assert_eq!(forecast.without("host-1", taken), Foresight::Fits);
-        assert_eq!(forecast.without("host-1", later), Foresight::NotAsked);
-        forecast.set(known(later, true));
-        assert_eq!(forecast.without("host-1", later), Foresight::Fits);
+    fn ignores_result_older_than_request() {
+        let analyzer = Analyzer::default();
+        let (observed_at, later) = (monotonic(), monotonic() + Duration::from_secs(1));
+        analyzer.set(analysis(observed_at, true));
+        assert_eq!(
+            analyzer.result_since("host-1", observed_at),
+            Feasibility::Fits
+        );
+        assert_eq!(
+            analyzer.result_since("host-1", later),
+            Feasibility::NotAsked
+        );
+        analyzer.set(analysis(later, true));
+        assert_eq!(analyzer.result_since("host-1", later), Feasibility::Fits);
     }
 
     #[test]
-    fn an_answer_without_cluster_apis_guests_does_not_count_for_them() {
-        let forecast = Forecast::default();
-        forecast.set(known(monotonic(), false));
-        assert_eq!(forecast.last_without("host-1"), Foresight::NotAsked);
-        forecast.set(known(monotonic(), true));
-        assert_eq!(forecast.last_without("host-1"), Foresight::Fits);
+    fn latest_result_requires_capi_machines() {
+        let analyzer = Analyzer::default();
+        analyzer.set(analysis(monotonic(), false));
+        assert_eq!(analyzer.latest_result("host-1"), Feasibility::NotAsked);
+        analyzer.set(analysis(monotonic(), true));
+        assert_eq!(analyzer.latest_result("host-1"), Feasibility::Fits);
     }
 }

@@ -1,59 +1,74 @@
-//! Gauges, read from the stores when somebody scrapes.
+//! Gauges computed from the stores at scrape time.
 
 use std::collections::BTreeMap;
 
 use guestcluster_api::spec::Profile;
 use guestcluster_api::{ConditionType, GuestCluster, labels};
-use guestcluster_planner::chain::{self, Objects};
+use guestcluster_planner::inventory::{self, Objects};
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::metrics::{Metrics, Sink};
 use guestcluster_shell::queue::Queue;
 use kube::ResourceExt;
 
-use crate::forecast::Forecast;
+use crate::forecast::Analyzer;
 use crate::stores::Stores;
 
 /// Registers the gauges.
-pub fn register(
+pub fn register_gauges(
     metrics: &Metrics,
     stores: &Stores,
-    (queue, forecast): (&Queue<NamespacedName>, &Forecast),
+    (queue, analyzer): (&Queue<NamespacedName>, &Analyzer),
 ) {
     let maintenances = stores.maintenances.clone();
     metrics.collect(move |sink| {
-        maintenances.fold((), |(), one| {
-            let machines = one.status.iter().flat_map(|status| &status.machines);
+        maintenances.fold((), |(), maintenance| {
+            let machines = maintenance
+                .status
+                .iter()
+                .flat_map(|status| &status.machines);
             let left = machines
                 .filter(|machine| machine.state.is_on_host())
                 .count();
             let left = u32::try_from(left).unwrap_or(u32::MAX);
             sink.gauge(
                 "maintenance_machines_left",
-                "Machines of guests on a host that is to be emptied",
-                &[("host", &one.spec.node_name), ("name", &one.name_any())],
+                "Guest machines remaining on a host under maintenance",
+                &[
+                    ("host", &maintenance.spec.node_name),
+                    ("name", &maintenance.name_any()),
+                ],
                 f64::from(left),
             );
         });
     });
     let (clusters, queue) = (stores.clusters.clone(), queue.clone());
-    let forecast = forecast.clone();
-    let shown = stores.clone();
+    let analyzer = analyzer.clone();
+    let stores = stores.clone();
     metrics.collect(move |sink| {
-        let tally = clusters.fold(Tally::default(), |tally, cluster| tally.with(cluster));
-        for verdict in ["True", "False", "Unknown"] {
-            let count = tally.clusters.get(verdict).copied().unwrap_or_default();
-            let help = "Guest clusters by the status of their condition Ready";
-            sink.gauge("clusters", help, &[("ready", verdict)], f64::from(count));
-        }
-        for (cluster, end) in &tally.certificates {
+        let totals = clusters.fold(Totals::default(), |totals, cluster| totals.with(cluster));
+        for ready_status in ["True", "False", "Unknown"] {
+            let count = totals
+                .clusters
+                .get(ready_status)
+                .copied()
+                .unwrap_or_default();
+            let help = "Guest clusters by status of the Ready condition";
             sink.gauge(
-                "certificates_expire_seconds",
-                "When the first certificate of a guest's control-plane machines ends, in Unix seconds",
-                &[("namespace", &cluster.namespace), ("name", &cluster.name)],
-                *end,
+                "clusters",
+                help,
+                &[("ready", ready_status)],
+                f64::from(count),
             );
         }
-        for (phase, count) in &tally.machines {
+        for (cluster, expiry) in &totals.certificates {
+            sink.gauge(
+                "certificates_expire_seconds",
+                "Earliest expiry of a guest's control-plane certificates, in Unix seconds",
+                &[("namespace", &cluster.namespace), ("name", &cluster.name)],
+                *expiry,
+            );
+        }
+        for (phase, count) in &totals.machines {
             sink.gauge(
                 "machines",
                 "Machines by phase",
@@ -61,31 +76,30 @@ pub fn register(
                 f64::from(*count),
             );
         }
-        placement(sink, &tally, &forecast);
-        machines(sink, &shown);
+        placement(sink, &totals, &analyzer);
+        machines(sink, &stores);
         let waiting = u32::try_from(queue.len()).unwrap_or(u32::MAX);
         sink.gauge(
             "queue_length",
-            "Clusters that wait for a visit",
+            "GuestClusters waiting to be reconciled",
             &[],
             f64::from(waiting),
         );
     });
 }
 
-/// Says which machine is which VM and Pod, and where it runs, for joins with metrics of Pods and
-/// hosts: one series for each machine that has a VM, as kube-state-metrics does for Pods.
+/// Emits one info series per VM, like kube-state-metrics, for joins with Pod and host metrics.
 fn machines(sink: &mut Sink<'_>, stores: &Stores) {
-    let (vms, instances) = (stores.vms.all(), stores.instances.all());
+    let (vms, vmis) = (stores.vms.all(), stores.instances.all());
     let launchers = stores.launchers.all();
     let zones = stores.hosts.fold(BTreeMap::new(), |mut zones, host| {
         let zone = host.labels().get(labels::ZONE);
         zones.extend(zone.map(|zone| (host.name_any(), zone.clone())));
         zones
     });
-    let links = chain::links(&Objects {
+    let links = inventory::links(&Objects {
         vms: vms.iter().map(AsRef::as_ref).collect(),
-        instances: instances.iter().map(AsRef::as_ref).collect(),
+        instances: vmis.iter().map(AsRef::as_ref).collect(),
         launchers: launchers.iter().map(AsRef::as_ref).collect(),
     });
     for link in links {
@@ -102,59 +116,59 @@ fn machines(sink: &mut Sink<'_>, stores: &Stores) {
             ("host", host),
             ("zone", zones.get(host).map_or("", String::as_str)),
         ];
-        let help = "A machine's VM and launcher Pod, and the host and zone in which it runs";
+        let help = "VM, launcher Pod, host and zone of a machine";
         sink.gauge("machine_info", help, &labels, 1.0);
     }
 }
 
-/// What foresight and the detector of shared hosts say.
-fn placement(sink: &mut Sink<'_>, tally: &Tally, forecast: &Forecast) {
-    for (cluster, survives) in &tally.survives {
+/// Emits the N+1 and colocation gauges.
+fn placement(sink: &mut Sink<'_>, totals: &Totals, analyzer: &Analyzer) {
+    for (cluster, survives) in &totals.survives {
         sink.gauge(
             "survives_host_loss",
-            "Whether all machines of a guest would find another host whichever host died (1 or 0); \
-             absent if not known",
+            "Whether a guest's machines can be rescheduled after any one host fails (1 or 0); \
+             absent if unknown",
             &[("namespace", &cluster.namespace), ("name", &cluster.name)],
             f64::from(u8::from(*survives)),
         );
     }
-    for (cluster, survives) in &tally.survives_zone {
+    for (cluster, survives) in &totals.survives_zone {
         sink.gauge(
             "survives_zone_loss",
-            "Whether all machines of a guest would find a host in another zone whichever zone was lost \
-             (1 or 0); absent if not known, or not asked",
+            "Whether a guest's machines can be rescheduled after any one zone fails (1 or 0); \
+             absent if unknown or not checked",
             &[("namespace", &cluster.namespace), ("name", &cluster.name)],
             f64::from(u8::from(*survives)),
         );
     }
-    for (cluster, count) in &tally.colocated {
+    for (cluster, count) in &totals.colocated {
         sink.gauge(
             "colocated_control_planes",
-            "Control-plane machines of a guest that share their host with another of it, where none may",
+            "Control-plane machines of a guest that share a host in violation of anti-affinity",
             &[("namespace", &cluster.namespace), ("name", &cluster.name)],
             f64::from(*count),
         );
     }
-    for (cluster, count) in &tally.sharing_storage {
+    for (cluster, count) in &totals.sharing_storage {
         sink.gauge(
             "etcd_disks_sharing_storage",
-            "Disks of a guest's etcd that are lost together with one storage host, or with a zone that \
-             takes the quorum; absent if not known",
+            "etcd disks of a guest that share a storage host, or a zone whose failure loses \
+             quorum; absent if unknown",
             &[("namespace", &cluster.namespace), ("name", &cluster.name)],
             f64::from(*count),
         );
     }
-    if let Some(short) = forecast.short() {
+    if let Some(failing) = analyzer.failing_hosts() {
         sink.gauge(
             "hosts_not_survived",
-            "Hosts whose loss would leave machines of guests without a host",
+            "Hosts that fail the N+1 check",
             &[],
-            f64::from(u32::try_from(short).unwrap_or(u32::MAX)),
+            f64::from(u32::try_from(failing).unwrap_or(u32::MAX)),
         );
     }
 }
 
-/// How many control-plane machines share their host with another one.
+/// Counts the control-plane machines that share a host.
 fn colocated(cluster: &GuestCluster) -> u32 {
     let status = cluster.status.iter();
     let machines = status.flat_map(|status| &status.control_plane.machines);
@@ -168,7 +182,7 @@ fn colocated(cluster: &GuestCluster) -> u32 {
 }
 
 #[derive(Default)]
-struct Tally {
+struct Totals {
     clusters: BTreeMap<String, u32>,
     machines: BTreeMap<String, u32>,
     certificates: BTreeMap<NamespacedName, f64>,
@@ -178,19 +192,20 @@ struct Tally {
     sharing_storage: BTreeMap<NamespacedName, i32>,
 }
 
-impl Tally {
+impl Totals {
     fn with(mut self, cluster: &GuestCluster) -> Self {
         let status = cluster.status.clone().unwrap_or_default();
         let ready = ConditionType::Ready.as_str();
-        let verdict = status
+        let ready_status = status
             .conditions
             .iter()
             .find(|condition| condition.type_ == ready);
-        let verdict = verdict.map_or("Unknown", |condition| &condition.status);
-        *self.clusters.entry(verdict.to_owned()).or_default() += 1;
-        if let Some(end) = &status.control_plane.certificates_expire {
-            let end = end.0.as_duration().as_secs_f64();
-            self.certificates.insert(NamespacedName::of(cluster), end);
+        let ready_status = ready_status.map_or("Unknown", |condition| &condition.status);
+        *self.clusters.entry(ready_status.to_owned()).or_default() += 1;
+        if let Some(expiry) = &status.control_plane.certificates_expire {
+            let expiry = expiry.0.as_duration().as_secs_f64();
+            self.certificates
+                .insert(NamespacedName::of(cluster), expiry);
         }
         let name = NamespacedName::of(cluster);
         self.colocated.insert(name.clone(), colocated(cluster));

@@ -1,13 +1,13 @@
-//! A guest's own API server: what is asked of it, and the little that is written into it.
+//! Reads from and writes to a guest's API server.
 //!
 //! # Guarantees
-//! - A question is answered as a whole or not at all: a guest that answers in part is unreachable.
-//! - Only bootstrap tokens of ours are told of; a token that a person made is nobody's business.
+//! - A probe that fails in part reports the whole guest as unreachable.
+//! - Bootstrap tokens created by users are ignored.
 //! - Every call ends within the writer's timeout.
 
-mod configuration;
 mod drain;
 mod endpoint;
+mod kubeadm;
 mod nodes;
 mod slim;
 
@@ -31,48 +31,47 @@ use kube::core::PartialObjectMeta;
 use kube::{Api, Client, ResourceExt};
 use serde_json::{Value, json};
 
-use crate::doors::{Door, Doors};
+use crate::doors::{ClientCache, ClientKey};
 use crate::error::Error;
 use crate::secret_body::secret_body;
 use slim::{SlimNode, SlimToken, TOKEN_PREFIX, node_patch, own_token};
 
-/// Namespace and name of the pod network's DaemonSet, whose annotation tells what was applied.
-const POD_NETWORK: (&str, &str) = ("kube-flannel", "kube-flannel");
+/// An annotation on this DaemonSet records the applied CNI manifests.
+const CNI_DAEMON_SET: (&str, &str) = ("kube-flannel", "kube-flannel");
 
 /// Namespace and name of the add-on that `kubeadm init` applies last.
-const LAST_OF_INIT: (&str, &str) = ("kube-system", "kube-proxy");
+const LAST_INIT_ADDON: (&str, &str) = ("kube-system", "kube-proxy");
 
-/// Asks and changes one guest.
+/// A client for one guest's API server.
 #[derive(Debug)]
 pub struct GuestApi<'a> {
-    /// The way in.
-    pub way: Way<'a>,
-    /// Bounds each call.
+    /// How to connect.
+    pub way: Connection<'a>,
+    /// Applies a timeout to each call.
     pub calls: &'a Writer,
 }
 
-/// How soon an eviction that was refused is asked for again, as kubectl does.
+/// Retry interval for denied evictions, as in kubectl.
 pub const EVICTION_RETRY: Duration = Duration::from_secs(5);
 
-/// The way into a guest.
-pub enum Way<'a> {
-    /// Where a guest of ours is, by the authorities that we keep for it.
-    Door(&'a Doors, &'a Door),
-    /// A client that somebody has set up.
+/// The source of a guest client.
+pub enum Connection<'a> {
+    /// The client cache, which uses a GuestCluster's CA.
+    Door(&'a ClientCache, &'a ClientKey),
+    /// An existing client.
     Client(Client),
 }
 
-impl std::fmt::Debug for Way<'_> {
+impl std::fmt::Debug for Connection<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Door(_, door) => door.fmt(f),
+            Self::Door(_, target) => target.fmt(f),
             Self::Client(_) => f.write_str("Client"),
         }
     }
 }
 
-/// What a drain depends on: the guest's Nodes by name, of each that we drain the Pods that must be evicted, and the
-/// addresses of API servers that answer.
+/// The guest's Nodes, the Pods to evict by Node, and the addresses of ready API servers.
 pub type Drains = (
     BTreeMap<String, GuestNode>,
     BTreeMap<String, Vec<GuestPod>>,
@@ -80,25 +79,24 @@ pub type Drains = (
 );
 
 impl GuestApi<'_> {
-    /// The guest as its API shows it. `known_tokens` are the ids of tokens of ours that kubeadm
-    /// made, which carry no label.
+    /// Probes the guest. `known_tokens` lists our token IDs that kubeadm created without a label.
     pub async fn observe(&self, known_tokens: &BTreeSet<String>) -> Probe<Guest> {
-        // Boxed: it holds all of the guest's answers at once.
-        match Box::pin(self.ask(known_tokens)).await {
+        // Boxed because the future is large.
+        match Box::pin(self.read_state(known_tokens)).await {
             Ok(guest) => Probe::Known(guest),
             Err(error) => Probe::Unreachable(error.explain()),
         }
     }
 
-    /// What drains of the guest's Nodes depend on.
+    /// Reads the state needed to drain Nodes.
     pub async fn drains(&self) -> Result<Drains, Error> {
         let client = self.client().await?;
         let (nodes, servers) = futures::try_join!(self.nodes(&client), self.servers(&client))?;
-        let pods = self.drained_pods(&client, &nodes).await?;
+        let pods = self.pods_to_evict(&client, &nodes).await?;
         Ok((nodes, pods, servers))
     }
 
-    /// Tells a Node which machine is its own. It can be told once.
+    /// Sets a Node's `spec.providerID`, which is immutable once set.
     pub async fn set_provider_id(&self, name: &str, uid: &str, id: &str) -> Result<(), Error> {
         let api = Api::<SlimNode>::all(self.client().await?);
         let patch = json!([
@@ -109,15 +107,15 @@ impl GuestApi<'_> {
         patched.map_err(Error::Guest).map(drop)
     }
 
-    /// Whether `kubeadm init` has come to its end. A guest that does not say so has not told of it.
+    /// Returns whether `kubeadm init` has finished, or `false` if the guest is unreachable.
     pub async fn has_finished_init(&self) -> bool {
         let Ok(client) = self.client().await else {
             return false;
         };
-        matches!(self.daemon_set(&client, LAST_OF_INIT).await, Ok(Some(_)))
+        matches!(self.daemon_set(&client, LAST_INIT_ADDON).await, Ok(Some(_)))
     }
 
-    async fn ask(&self, known_tokens: &BTreeSet<String>) -> Result<Guest, Error> {
+    async fn read_state(&self, known_tokens: &BTreeSet<String>) -> Result<Guest, Error> {
         let client = self.client().await?;
         let ((), nodes, tokens, cni, (configuration, addons), server) = futures::try_join!(
             self.ready(&client),
@@ -127,7 +125,7 @@ impl GuestApi<'_> {
             self.configuration(&client),
             self.server(&client),
         )?;
-        let pods = self.drained_pods(&client, &nodes).await?;
+        let pods = self.pods_to_evict(&client, &nodes).await?;
         Ok(Guest {
             nodes,
             tokens,
@@ -143,9 +141,9 @@ impl GuestApi<'_> {
         let request = Request::get("/readyz")
             .body(Vec::new())
             .map_err(|error| Error::Malformed(error.to_string()))?;
-        let answer = client.request_text(request);
+        let response = client.request_text(request);
         self.calls
-            .within("ask /readyz".to_owned(), answer)
+            .with_timeout("GET /readyz".to_owned(), response)
             .await
             .map_err(Error::Guest)
             .map(drop)
@@ -160,7 +158,7 @@ impl GuestApi<'_> {
         let params = ListParams::default().fields(&format!("type={BOOTSTRAP_TOKEN_SECRET_TYPE}"));
         let tokens = self
             .calls
-            .within("list bootstrap tokens".to_owned(), api.list(&params));
+            .with_timeout("list bootstrap tokens".to_owned(), api.list(&params));
         let tokens = tokens.await.map_err(Error::Guest)?;
         Ok(tokens
             .into_iter()
@@ -169,7 +167,7 @@ impl GuestApi<'_> {
     }
 
     async fn cni(&self, client: &Client) -> Result<Option<String>, Error> {
-        let daemon_set = self.daemon_set(client, POD_NETWORK).await?;
+        let daemon_set = self.daemon_set(client, CNI_DAEMON_SET).await?;
         Ok(daemon_set.and_then(|found| found.annotations().get(render::RENDER).cloned()))
     }
 
@@ -182,7 +180,7 @@ impl GuestApi<'_> {
         self.calls.read(&api, name).await.map_err(Error::Guest)
     }
 
-    /// Makes a token valid until `expires` (Unix seconds) for one machine.
+    /// Creates a machine's bootstrap token, valid until `expires` (Unix seconds).
     pub async fn create_token(
         &self,
         token: &BootstrapToken,
@@ -207,7 +205,7 @@ impl GuestApi<'_> {
             .map(drop)
     }
 
-    /// Makes a token valid until `expires` (Unix seconds).
+    /// Extends a token until `expires` (Unix seconds).
     pub async fn extend_token(&self, id: &str, expires: i64) -> Result<(), Error> {
         let expiration = BootstrapToken::expiration(expires).map_err(Error::Minting)?;
         let expiration = json!(ByteString(expiration.into_bytes()));
@@ -218,16 +216,16 @@ impl GuestApi<'_> {
         patched.map_err(Error::Guest).map(drop)
     }
 
-    /// Takes a token back. One that is not there counts as taken back.
+    /// Deletes a token. Succeeds if it does not exist.
     pub async fn delete_token(&self, id: &str) -> Result<(), Error> {
         let name = format!("{TOKEN_PREFIX}{id}");
         let api = self.token_api().await?;
-        // The name is drawn at random and never used twice, so that it needs no precondition.
+        // Token names are random and never reused, so no precondition is needed.
         let params = DeleteParams::default();
         let deletion = api.delete(&name, &params);
         match self
             .calls
-            .within(format!("delete Secret {name}"), deletion)
+            .with_timeout(format!("delete Secret {name}"), deletion)
             .await
         {
             Ok(_) => Ok(()),
@@ -236,7 +234,7 @@ impl GuestApi<'_> {
         }
     }
 
-    /// Sets labels on a Node or takes them off, and the control plane's taint if asked for.
+    /// Sets or removes Node labels, and optionally adds the control-plane taint.
     pub async fn label_node(
         &self,
         name: &str,
@@ -261,7 +259,7 @@ impl GuestApi<'_> {
             let patch = Patch::Apply(object);
             let applied = api.patch(&name, &params, &patch);
             self.calls
-                .within(call, applied)
+                .with_timeout(call, applied)
                 .await
                 .map_err(Error::Guest)?;
         }
@@ -277,20 +275,20 @@ impl GuestApi<'_> {
 
     async fn client(&self) -> Result<Client, Error> {
         match &self.way {
-            Way::Door(doors, door) => doors.open(door).await,
-            Way::Client(client) => Ok(client.clone()),
+            Connection::Door(clients, target) => clients.get(target).await,
+            Connection::Client(client) => Ok(client.clone()),
         }
     }
 }
 
-/// The API of an object's kind, and its name.
+/// Returns the dynamic API for an object, and the object's name.
 fn dynamic(client: &Client, object: &Value) -> Result<(Api<DynamicObject>, String), Error> {
     let text = |path: &str| object.pointer(path).and_then(Value::as_str);
     let (Some(version), Some(kind), Some(name)) =
         (text("/apiVersion"), text("/kind"), text("/metadata/name"))
     else {
         return Err(Error::Malformed(
-            "an object without apiVersion, kind or name".to_owned(),
+            "missing apiVersion, kind or name".to_owned(),
         ));
     };
     let (group, version) = version.split_once('/').unwrap_or(("", version));

@@ -1,87 +1,84 @@
-//! One visit to one GuestCluster: observe, plan, execute, report.
+//! The GuestCluster controller: observe, plan, execute, report.
 //!
 //! # Guarantees
-//! - Nothing is planned before the stores show our own last writes.
-//! - Each action is begun only while this replica leads for longer than the action may take.
-//! - The first failure that the rest may build on ends the round; what was done stays done and is seen the
-//!   next time.
-//! - A cluster in which nothing changes is not written to.
-//! - What a cluster of that name left behind outside its namespace goes once that cluster is gone.
+//! - Planning waits until the stores reflect our own writes.
+//! - An action starts only if the leader Lease outlasts its timeout.
+//! - A failed action that others may depend on ends the reconcile. Nothing is rolled back.
+//! - An unchanged cluster causes no writes.
+//! - Cluster-scoped objects orphaned by a deleted cluster are removed.
 
 mod execute;
 mod node_files;
 mod observe;
-mod report;
-mod strays;
+mod orphans;
+mod status;
 
 use std::time::Duration;
 
 use guestcluster_api::{GuestCluster, GuestClusterStatus};
-use guestcluster_planner::wanted::Settings;
-use guestcluster_planner::{Observed, Plan, Wanted, plan, upkeep};
+use guestcluster_planner::desired::Settings;
+use guestcluster_planner::{Desired, Observed, Plan, plan, plan_for_invalid_spec};
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::apply::Writer;
 use guestcluster_shell::clock::{monotonic, now};
 use guestcluster_shell::events::Events;
-use guestcluster_shell::freshness::Ledger;
+use guestcluster_shell::expectations::Expectations;
 use guestcluster_shell::metrics::ReconcileMetrics;
 use guestcluster_shell::queue::Requeue;
 use k8s_openapi::jiff::Timestamp;
 use kube::Client;
 use tracing::{debug, info};
 
-use crate::doors::{Door, Doors};
+use crate::doors::{ClientCache, ClientKey};
 use crate::error::Error;
-use crate::forecast::Forecast;
-use crate::guest_api::{GuestApi, Way};
+use crate::forecast::Analyzer;
+use crate::guest_api::{Connection, GuestApi};
 use crate::keys::KeyPool;
 use crate::leader::Leader;
-use crate::memory::{Memories, Memory};
+use crate::memory::{ClusterState, ClusterStates};
 use crate::secrets::SecretReader;
-use crate::stores::{BEHIND, Stores, is_behind};
-use observe::Subject;
-pub(crate) use observe::{holdings, hosts, usage};
+use crate::stores::{STALE_CACHE_RETRY, Stores, is_behind};
+use observe::Scope;
+pub(crate) use observe::{hosts, machine_requests, usage};
 
-/// When to try again to make an object whose name somebody holds.
-const TAKEN: Duration = Duration::from_secs(10);
-/// When to look again at a guest that has failed to answer.
-const WAVERING: Duration = Duration::from_secs(1);
-/// When to ask again for a key that is being made.
-const KEY: Duration = Duration::from_millis(300);
-/// A plan that need not be looked at for so long has nothing on its way.
-const CALM: Duration = Duration::from_secs(30);
+const NAME_CONFLICT_RETRY: Duration = Duration::from_secs(10);
+const PROBE_RETRY: Duration = Duration::from_secs(1);
+/// Requeue delay while a service account key is being generated.
+const KEY_RETRY: Duration = Duration::from_millis(300);
+/// A requeue delay this long means that no work is in progress.
+const SETTLED_REQUEUE: Duration = Duration::from_secs(30);
 
-/// Everything that a visit needs. One for the whole process.
+/// State shared by all GuestCluster reconciles.
 pub struct Context {
-    /// The infrastructure cluster.
+    /// Client for the infrastructure cluster.
     pub client: Client,
-    /// What is known of it.
+    /// Cached infrastructure objects.
     pub stores: Stores,
-    /// Our own writes that the stores may not show yet.
-    pub ledger: Ledger,
-    /// What is known besides.
-    pub memories: Memories,
-    /// Settings that plans depend on.
+    /// Our writes that the stores may not reflect yet.
+    pub ledger: Expectations,
+    /// In-memory state of each cluster.
+    pub memories: ClusterStates,
+    /// Planner settings.
     pub settings: Settings,
     /// Writes objects.
     pub writer: Writer,
     /// Writes the status.
     pub status_writer: Writer,
-    /// Bounds calls to guests.
+    /// Applies a timeout to guest API calls.
     pub guest_calls: Writer,
     /// Reads Secrets.
     pub secrets: SecretReader,
-    /// Connects to guests.
-    pub doors: Doors,
-    /// Makes service-account keys ahead of their need.
+    /// The guest client cache.
+    pub doors: ClientCache,
+    /// Pre-generated service account keys.
     pub keys: KeyPool,
-    /// Whether this replica leads.
+    /// Leader election state.
     pub leader: Leader,
     /// Publishes events.
     pub events: Events,
-    /// What the loss of each host would mean.
-    pub forecast: Forecast,
-    /// Counts and times.
+    /// The N+1 analyzer.
+    pub forecast: Analyzer,
+    /// Reconcile metrics.
     pub metrics: ReconcileMetrics,
 }
 
@@ -93,131 +90,134 @@ impl std::fmt::Debug for Context {
     }
 }
 
-/// One visit, once it is planned.
-struct Round<'a> {
-    subject: &'a Subject<'a>,
-    seen: &'a Observed,
+/// The inputs and plan of one reconcile.
+struct Reconcile<'a> {
+    scope: &'a Scope<'a>,
+    observed: &'a Observed,
     plan: &'a Plan,
     status: &'a GuestClusterStatus,
     now: Timestamp,
 }
 
 impl Context {
-    /// Visits a cluster.
+    /// Reconciles a GuestCluster.
     pub async fn reconcile(&self, key: &NamespacedName) -> Result<Requeue, Error> {
         let Some(cluster) = self.stores.clusters.get(key) else {
             self.forget(key);
-            self.sweep(key, None).await?;
+            self.delete_orphans(key, None).await?;
             return Ok(Requeue::Gone);
         };
         if is_behind(&self.ledger, key) {
-            return Ok(Requeue::After(BEHIND));
+            return Ok(Requeue::After(STALE_CACHE_RETRY));
         }
-        if let Some(why) = self
+        if let Some(reason) = self
             .stores
             .unreadable(cluster.metadata.uid.as_deref().unwrap_or_default())
         {
-            return Err(Error::Unreadable(why));
+            return Err(Error::Unreadable(reason));
         }
-        if self.sweep(key, cluster.metadata.uid.as_deref()).await? {
-            return Ok(Requeue::After(BEHIND));
+        if self
+            .delete_orphans(key, cluster.metadata.uid.as_deref())
+            .await?
+        {
+            return Ok(Requeue::After(STALE_CACHE_RETRY));
         }
-        let mut memory = self.memories.take(key);
-        // Boxed: it is large, and it lives as long as the slowest of its calls.
-        let outcome = Box::pin(self.visit(key, &cluster, &mut memory)).await;
-        self.memories.put(key, memory);
+        let mut state = self.memories.take(key);
+        // Boxed because the future is large and long-lived.
+        let outcome = Box::pin(self.plan_and_execute(key, &cluster, &mut state)).await;
+        self.memories.put(key, state);
         outcome
     }
 
-    async fn visit(
+    async fn plan_and_execute(
         &self,
         key: &NamespacedName,
         cluster: &GuestCluster,
-        memory: &mut Memory,
+        state: &mut ClusterState,
     ) -> Result<Requeue, Error> {
         let previous = cluster.status.clone().unwrap_or_default();
-        let wanted = match Wanted::parse(cluster, &self.settings) {
-            Ok(wanted) => wanted,
+        let desired = match Desired::parse(cluster, &self.settings) {
+            Ok(desired) => desired,
             Err(errors) => {
                 let status =
                     guestcluster_planner::report::invalid(cluster, &errors, &previous, now());
-                let wait = self.report_invalid(key, cluster, &status, memory).await?;
+                let wait = self.report_invalid(key, cluster, &status, state).await?;
                 self.memories.set_settled(key, true);
                 if status.initialised {
-                    self.keep_up(key, (cluster, &status), memory).await?;
+                    self.keep_up(key, (cluster, &status), state).await?;
                 }
                 return Ok(wait.map_or(Requeue::OnChange, Requeue::After));
             }
         };
-        let subject = Subject {
+        let scope = Scope {
             key,
             cluster,
-            wanted: &wanted,
+            desired: &desired,
         };
-        let seen = Box::pin(self.observe(&subject, memory)).await;
+        let observed = Box::pin(self.observe(&scope, state)).await;
         let now = now();
-        let begun = monotonic();
-        let plan = plan(&wanted, &seen, &previous, now);
+        let started = monotonic();
+        let plan = plan(&desired, &observed, &previous, now);
         self.metrics
-            .planned(monotonic().saturating_duration_since(begun));
-        for hold in &plan.holds {
-            self.metrics.held(hold.reason.as_str());
+            .planned(monotonic().saturating_duration_since(started));
+        for blocker in &plan.holds {
+            self.metrics.held(blocker.reason.as_str());
         }
-        let status = guestcluster_planner::report::status(&wanted, &seen, &plan, &previous, now);
-        let round = Round {
-            subject: &subject,
-            seen: &seen,
+        let status =
+            guestcluster_planner::report::status(&desired, &observed, &plan, &previous, now);
+        let reconcile = Reconcile {
+            scope: &scope,
+            observed: &observed,
             plan: &plan,
             status: &status,
             now,
         };
-        let done = self.execute(&round, memory).await;
-        let postponed = self.report(&round, &done, memory).await;
-        let requeue = requeue(&round, &done);
-        log(&round, &done, requeue);
+        let execution = self.execute(&reconcile, state).await;
+        let postponed = self.report(&reconcile, &execution, state).await;
+        let requeue = requeue(&reconcile, &execution);
+        log(&reconcile, &execution, requeue);
         self.memories.set_settled(key, is_settled(&plan, requeue));
-        let made = done.actions.len();
-        done.outcome.map_err(|error| error.after(made))?;
-        let postponed = postponed.map_err(|error| error.after(made))?;
-        let probes = &memory.probes;
-        let wavers = probes.wavers();
-        let again = [postponed, wavers.then_some(WAVERING)];
-        Ok(again.into_iter().flatten().fold(requeue, sooner))
+        let completed = execution.actions.len();
+        execution.outcome.map_err(|error| error.after(completed))?;
+        let postponed = postponed.map_err(|error| error.after(completed))?;
+        let probes = &state.probes;
+        let is_unconfirmed = probes.is_unconfirmed();
+        let delays = [postponed, is_unconfirmed.then_some(PROBE_RETRY)];
+        Ok(delays.into_iter().flatten().fold(requeue, sooner))
     }
 
-    /// Looks after a guest that runs in spite of what is wrong with its specification.
+    /// Maintains a running guest whose spec is invalid.
     async fn keep_up(
         &self,
         key: &NamespacedName,
         (cluster, status): (&GuestCluster, &GuestClusterStatus),
-        memory: &mut Memory,
+        state: &mut ClusterState,
     ) -> Result<(), Error> {
-        let (wanted, _) = Wanted::read(cluster, &self.settings);
-        let subject = Subject {
+        let (desired, _) = Desired::read(cluster, &self.settings);
+        let scope = Scope {
             key,
             cluster,
-            wanted: &wanted,
+            desired: &desired,
         };
-        let seen = Box::pin(self.observe(&subject, memory)).await;
+        let observed = Box::pin(self.observe(&scope, state)).await;
         let now = now();
-        let plan = upkeep(&wanted, &seen, status, now);
-        let round = Round {
-            subject: &subject,
-            seen: &seen,
+        let plan = plan_for_invalid_spec(&desired, &observed, status, now);
+        let reconcile = Reconcile {
+            scope: &scope,
+            observed: &observed,
             plan: &plan,
             status,
             now,
         };
-        let done = self.execute(&round, memory).await;
-        log(&round, &done, Requeue::OnChange);
-        let made = done.actions.len();
-        done.outcome.map_err(|error| error.after(made))
+        let execution = self.execute(&reconcile, state).await;
+        log(&reconcile, &execution, Requeue::OnChange);
+        let completed = execution.actions.len();
+        execution.outcome.map_err(|error| error.after(completed))
     }
 
-    /// A guest's API behind a door.
-    const fn guest_api<'a>(&'a self, door: &'a Door) -> GuestApi<'a> {
+    const fn guest_api<'a>(&'a self, target: &'a ClientKey) -> GuestApi<'a> {
         GuestApi {
-            way: Way::Door(&self.doors, door),
+            way: Connection::Door(&self.doors, target),
             calls: &self.guest_calls,
         }
     }
@@ -229,21 +229,21 @@ impl Context {
     }
 }
 
-fn requeue(round: &Round<'_>, done: &execute::Done) -> Requeue {
-    if done.taken {
-        return Requeue::After(TAKEN);
+fn requeue(reconcile: &Reconcile<'_>, execution: &execute::Execution) -> Requeue {
+    if execution.name_conflict {
+        return Requeue::After(NAME_CONFLICT_RETRY);
     }
-    if done.waits_for_key {
-        return Requeue::After(KEY);
+    if execution.waits_for_key {
+        return Requeue::After(KEY_RETRY);
     }
-    if !done.actions.is_empty() {
+    if !execution.actions.is_empty() {
         return Requeue::After(Duration::ZERO);
     }
-    match &round.plan.requeue {
+    match &reconcile.plan.requeue {
         guestcluster_planner::Requeue::OnChange => Requeue::OnChange,
         guestcluster_planner::Requeue::At(at, _) => {
-            let wait = Duration::try_from(*at - round.now).unwrap_or(Duration::ZERO);
-            Requeue::After(spread(wait, &round.subject.wanted.identity.uid))
+            let wait = Duration::try_from(*at - reconcile.now).unwrap_or(Duration::ZERO);
+            Requeue::After(jitter(wait, &reconcile.scope.desired.identity.uid))
         }
     }
 }
@@ -256,33 +256,40 @@ fn sooner(requeue: Requeue, wait: Duration) -> Requeue {
     }
 }
 
-/// Long waits differ from cluster to cluster, so that many of them do not come back in step.
-fn spread(wait: Duration, uid: &str) -> Duration {
-    if wait < CALM {
+/// Varies long delays by cluster, so that requeues do not synchronize.
+fn jitter(wait: Duration, uid: &str) -> Duration {
+    if wait < SETTLED_REQUEUE {
         return wait;
     }
-    // FNV-1a: any hash of the UID does, as long as it stays the same.
+    // FNV-1a; any stable hash would do.
     let hash = uid.bytes().fold(0x811c_9dc5_u32, |hash, byte| {
         (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)
     });
     wait.mul_f64(0.8 + 0.4 * f64::from(hash) / f64::from(u32::MAX))
 }
 
-/// Nothing is on its way: neither done now, nor held back, nor to be looked at soon.
 fn is_settled(plan: &Plan, requeue: Requeue) -> bool {
-    let calm = match requeue {
+    let is_idle = match requeue {
         Requeue::OnChange | Requeue::Gone => true,
-        Requeue::After(wait) => wait >= CALM.mul_f64(0.8),
+        Requeue::After(wait) => wait >= SETTLED_REQUEUE.mul_f64(0.8),
     };
-    plan.actions.is_empty() && plan.holds.is_empty() && calm
+    plan.actions.is_empty() && plan.holds.is_empty() && is_idle
 }
 
-/// One line for each plan that did something.
-fn log(round: &Round<'_>, done: &execute::Done, requeue: Requeue) {
-    let cluster = round.subject.key;
-    let actions: Vec<_> = done.actions.iter().map(|action| action.kind()).collect();
+fn log(reconcile: &Reconcile<'_>, execution: &execute::Execution, requeue: Requeue) {
+    let cluster = reconcile.scope.key;
+    let actions: Vec<_> = execution
+        .actions
+        .iter()
+        .map(|action| action.kind())
+        .collect();
     let actions = actions.join(" ");
-    let holds: Vec<_> = round.plan.holds.iter().map(|h| h.reason.as_str()).collect();
+    let holds: Vec<_> = reconcile
+        .plan
+        .holds
+        .iter()
+        .map(|h| h.reason.as_str())
+        .collect();
     let holds = holds.join(" ");
     let requeue = match requeue {
         Requeue::OnChange => "on change".to_owned(),
@@ -292,8 +299,8 @@ fn log(round: &Round<'_>, done: &execute::Done, requeue: Requeue) {
     if actions.is_empty() {
         debug!(%cluster, holds, requeue, "nothing to do");
     } else {
-        let planned = round.plan.actions.len();
-        info!(%cluster, actions, planned, holds, requeue, "plan carried out");
+        let planned = reconcile.plan.actions.len();
+        info!(%cluster, actions, planned, holds, requeue, "reconciled GuestCluster");
     }
 }
 
@@ -302,9 +309,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn long_waits_are_spread_and_short_ones_are_not() {
+    fn jitters_only_long_delays() {
         let minute = Duration::from_secs(60);
-        let waits: Vec<_> = ["u-1", "u-2", "u-3"].map(|uid| spread(minute, uid)).into();
+        let waits: Vec<_> = ["u-1", "u-2", "u-3"].map(|uid| jitter(minute, uid)).into();
         assert!(
             waits
                 .iter()
@@ -313,18 +320,18 @@ mod tests {
         );
         assert!(waits[0] != waits[1] && waits[1] != waits[2], "{waits:?}");
         assert_eq!(
-            spread(Duration::from_secs(1), "u-1"),
+            jitter(Duration::from_secs(1), "u-1"),
             Duration::from_secs(1)
         );
     }
 
     #[test]
-    fn a_cluster_is_settled_when_nothing_is_to_be_looked_at_soon() {
+    fn settled_unless_work_is_due_soon() {
         let plan = Plan::default();
         assert!(is_settled(&plan, Requeue::OnChange));
         assert!(is_settled(
             &plan,
-            Requeue::After(spread(Duration::from_secs(60), "u-1"))
+            Requeue::After(jitter(Duration::from_secs(60), "u-1"))
         ));
         assert!(!is_settled(&plan, Requeue::After(Duration::from_secs(1))));
         let busy = Plan {

@@ -1,12 +1,11 @@
-//! One visit to one HostMaintenance: observe, plan, execute, report.
+//! The HostMaintenance controller: observe, plan, execute, report.
 //!
 //! # Guarantees
-//! - Nothing is planned before the stores show our own last writes.
-//! - Whether a host may be emptied is answered from what the stores showed after the maintenance was
-//!   first seen: a host that was cordoned just before counts as cordoned.
-//! - Each write is begun only while this replica leads for longer than it may take.
-//! - Status tells of what has been done, not of what failed.
-//! - A maintenance in which nothing changes is not written to.
+//! - Planning waits until the stores reflect our own writes.
+//! - The capacity check is newer than the maintenance, so it counts a host cordoned just before.
+//! - A write starts only if the leader Lease outlasts its timeout.
+//! - Status reflects only actions that succeeded.
+//! - An unchanged maintenance causes no writes.
 
 mod observe;
 
@@ -21,8 +20,8 @@ use guestcluster_planner::maintenance::{self, Action, Plan, Request};
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::apply::{StatusWrite, Writer};
 use guestcluster_shell::clock::{monotonic, now};
-use guestcluster_shell::events::{Events, Note, Severity};
-use guestcluster_shell::freshness::Ledger;
+use guestcluster_shell::events::{EventRecord, Events, Severity};
+use guestcluster_shell::expectations::Expectations;
 use guestcluster_shell::queue::Requeue;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::Timestamp;
@@ -31,35 +30,34 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 use tracing::info;
 
-use crate::capi::Bridged;
+use crate::capi::CapiMachines;
 use crate::error::Error;
-use crate::forecast::Forecast;
+use crate::forecast::Analyzer;
 use crate::leader::Leader;
 use crate::pointer;
-use crate::stores::{BEHIND, Stores, is_behind};
+use crate::stores::{STALE_CACHE_RETRY, Stores, is_behind};
 
-/// The longest that one write may take.
-const ACTION: Duration = Duration::from_secs(8);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Everything that a visit needs. One for the whole process.
+/// State shared by all HostMaintenance reconciles.
 pub struct Context {
-    /// The infrastructure cluster.
+    /// Client for the infrastructure cluster.
     pub client: Client,
-    /// What is known of it.
+    /// Cached infrastructure objects.
     pub stores: Stores,
-    /// Our own writes that the stores may not show yet.
-    pub ledger: Ledger,
+    /// Our writes that the stores may not reflect yet.
+    pub ledger: Expectations,
     /// Writes objects.
     pub writer: Writer,
     /// Writes the status.
     pub status_writer: Writer,
-    /// What the loss of each host would mean.
-    pub forecast: Forecast,
-    /// Machines of Cluster API's guests.
-    pub bridged: Bridged,
+    /// The N+1 analyzer.
+    pub forecast: Analyzer,
+    /// Cluster API machines.
+    pub bridged: CapiMachines,
     /// When each maintenance was first seen.
-    pub asked: Asked,
-    /// Whether this replica leads.
+    pub asked: FirstSeen,
+    /// Leader election state.
     pub leader: Leader,
     /// Publishes events.
     pub events: Events,
@@ -67,11 +65,11 @@ pub struct Context {
 
 /// When each maintenance was first seen.
 #[derive(Debug, Default)]
-pub struct Asked {
+pub struct FirstSeen {
     times: Mutex<BTreeMap<NamespacedName, Instant>>,
 }
 
-impl Asked {
+impl FirstSeen {
     fn since(&self, key: &NamespacedName) -> Instant {
         *self.times().entry(key.clone()).or_insert_with(monotonic)
     }
@@ -80,7 +78,7 @@ impl Asked {
         self.times().remove(key);
     }
 
-    /// Each change is one insert or remove, so a panic elsewhere leaves the value whole.
+    /// Ignores poisoning: no update can be left half done.
     fn times(&self) -> MutexGuard<'_, BTreeMap<NamespacedName, Instant>> {
         self.times.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -95,10 +93,10 @@ impl std::fmt::Debug for Context {
 }
 
 impl Context {
-    /// Visits a maintenance.
+    /// Reconciles a HostMaintenance.
     ///
     /// # Errors
-    /// If a write fails, or this replica does not lead for long enough.
+    /// If a write fails or the leader Lease is about to expire.
     pub async fn reconcile(&self, key: &NamespacedName) -> Result<Requeue, Error> {
         let Some(object) = self.stores.maintenances.get(key) else {
             self.ledger.forget(key);
@@ -106,26 +104,23 @@ impl Context {
             return Ok(Requeue::Gone);
         };
         if is_behind(&self.ledger, key) {
-            return Ok(Requeue::After(BEHIND));
+            return Ok(Requeue::After(STALE_CACHE_RETRY));
         }
         let request = Request::from(object.as_ref());
-        // Until then machines of Cluster API's guests would look like anybody's.
-        if self.bridged.is_awaited() && !request.deleting {
-            return Ok(Requeue::After(BEHIND));
+        // Until the stores sync, Cluster API machines would look like unmanaged VMs.
+        if self.bridged.is_syncing() && !request.deleting {
+            return Ok(Requeue::After(STALE_CACHE_RETRY));
         }
-        let asked = self.asked.since(key);
-        let foresight = self.forecast.without(&request.host, asked);
-        let seen = observe::seen(
-            (&self.stores, &self.bridged),
-            foresight,
-            (&object, &request),
-        );
+        let first_seen = self.asked.since(key);
+        let analysis = self.forecast.result_since(&request.host, first_seen);
+        let observed =
+            observe::observe((&self.stores, &self.bridged), analysis, (&object, &request));
         let previous = object.status.clone().unwrap_or_default();
         let now = now();
-        let plan = maintenance::plan(&request, &seen, &previous, now);
+        let plan = maintenance::plan(&request, &observed, &previous, now);
         for action in &plan.actions {
-            self.carry_out(&object, &request, action).await?;
-            info!(maintenance = %key, action = action.kind(), host = request.host, "carried out");
+            self.execute_action(&object, &request, action).await?;
+            info!(maintenance = %key, action = action.kind(), host = request.host, "executed action");
         }
         if let Some(status) = &plan.status {
             self.report(&object, status).await?;
@@ -133,7 +128,7 @@ impl Context {
         Ok(requeue(&plan, now))
     }
 
-    async fn carry_out(
+    async fn execute_action(
         &self,
         object: &HostMaintenance,
         request: &Request,
@@ -141,10 +136,10 @@ impl Context {
     ) -> Result<(), Error> {
         self.may_write()?;
         let (key, time) = (NamespacedName::of(object), monotonic());
-        let (all, finalizer) = (self.maintenances(), labels::FINALIZER);
+        let (api, finalizer) = (self.maintenances(), labels::FINALIZER);
         match action {
             Action::AddFinalizer => {
-                let written = self.writer.add_finalizer(&all, object, finalizer).await?;
+                let written = self.writer.add_finalizer(&api, object, finalizer).await?;
                 if let Some(written) = written {
                     self.ledger.wrote(&key, &written, time);
                 }
@@ -152,10 +147,10 @@ impl Context {
             Action::RemoveFinalizer => {
                 let removed = self
                     .writer
-                    .remove_finalizer(&all, object, finalizer)
+                    .remove_finalizer(&api, object, finalizer)
                     .await?;
                 match removed {
-                    // The last finalizer: the server has removed the object instead of changing it.
+                    // Removing the last finalizer deletes the object.
                     Some(written) if written.finalizers().is_empty() => {
                         self.ledger.removed(&key, &written, time);
                     }
@@ -169,11 +164,11 @@ impl Context {
                     .stores
                     .hosts
                     .get(&NamespacedName::new("", &request.host));
-                let gone = || Error::Gone(format!("Node {} is gone", request.host));
+                let gone = || Error::Gone(format!("Node {} no longer exists", request.host));
                 let node = node.ok_or_else(gone)?;
                 let patch = match action {
-                    Action::Cordon { .. } => cordon(&node, uid, &request.name),
-                    _ => uncordon(&node, uid, &request.name),
+                    Action::Cordon { .. } => cordon_patch(&node, uid, &request.name),
+                    _ => uncordon_patch(&node, uid, &request.name),
                 };
                 let written = self.writer.patch(&api, &request.host, patch).await?;
                 self.ledger.wrote(&key, &written, time);
@@ -197,14 +192,14 @@ impl Context {
         };
         let key = NamespacedName::of(object);
         self.ledger.wrote(&key, written.as_ref(), monotonic());
-        if let Some(note) = news(object.status.as_ref(), status) {
-            self.events.publish(object, note).await;
+        if let Some(event) = transition_event(object.status.as_ref(), status) {
+            self.events.publish(object, event).await;
         }
         Ok(())
     }
 
     fn may_write(&self) -> Result<(), Error> {
-        let leads = self.leader.allows(monotonic(), ACTION);
+        let leads = self.leader.allows(monotonic(), WRITE_TIMEOUT);
         leads.then_some(()).ok_or(Error::NotLeading)
     }
 
@@ -222,62 +217,64 @@ fn requeue(plan: &Plan, now: Timestamp) -> Requeue {
     }
 }
 
-/// An event where the maintenance has come to another phase or reason.
-fn news(before: Option<&HostMaintenanceStatus>, after: &HostMaintenanceStatus) -> Option<Note> {
+/// Returns an event if the Ready condition's reason changed.
+fn transition_event(
+    before: Option<&HostMaintenanceStatus>,
+    after: &HostMaintenanceStatus,
+) -> Option<EventRecord> {
     let ready = |status: &HostMaintenanceStatus| -> Option<Condition> {
         let mut all = status.conditions.iter();
         let ready = MaintenanceCondition::Ready.as_str();
         all.find(|condition| condition.type_ == ready).cloned()
     };
-    let now = ready(after)?;
-    let told = before.and_then(ready);
-    let is_old = told.is_some_and(|told| told.reason == now.reason);
+    let current = ready(after)?;
+    let previous = before.and_then(ready);
+    let is_unchanged = previous.is_some_and(|previous| previous.reason == current.reason);
     let stalled = MaintenanceCondition::Stalled.as_str();
     let mut all = after.conditions.iter();
-    let is_bad = all.any(|c| c.type_ == stalled && c.status == "True");
-    let (severity, reason) = if is_bad {
+    let is_stalled = all.any(|c| c.type_ == stalled && c.status == "True");
+    let (severity, reason) = if is_stalled {
         (Severity::Warning, "MaintenanceStalled")
-    } else if now.status == "True" {
+    } else if current.status == "True" {
         (Severity::Normal, "HostEmptied")
     } else {
         (Severity::Normal, "MaintenanceProgressed")
     };
-    (!is_old).then_some(Note {
+    (!is_unchanged).then_some(EventRecord {
         severity,
         reason,
         action: "EmptyHost",
-        text: now.message,
+        text: current.message,
         about: None,
     })
 }
 
-/// A Node's version changes with every heartbeat, so it is no guard; its uid is.
-fn cordon(node: &HostNode, uid: &str, name: &str) -> Value {
-    let mut steps = vec![json!({ "op": "test", "path": "/metadata/uid", "value": uid })];
+/// Tests the UID instead of resourceVersion, which changes with every heartbeat.
+fn cordon_patch(node: &HostNode, uid: &str, name: &str) -> Value {
+    let mut ops = vec![json!({ "op": "test", "path": "/metadata/uid", "value": uid })];
     if node.metadata.annotations.is_none() {
-        steps.push(json!({ "op": "add", "path": "/metadata/annotations", "value": {} }));
+        ops.push(json!({ "op": "add", "path": "/metadata/annotations", "value": {} }));
     }
     let annotation = pointer::annotation(labels::CORDONED_BY);
-    steps.push(json!({ "op": "add", "path": annotation, "value": name }));
-    steps.push(json!({ "op": "add", "path": "/spec/unschedulable", "value": true }));
-    Value::Array(steps)
+    ops.push(json!({ "op": "add", "path": annotation, "value": name }));
+    ops.push(json!({ "op": "add", "path": "/spec/unschedulable", "value": true }));
+    Value::Array(ops)
 }
 
-/// Fails if the cordon is not, or not any more, of that name.
-fn uncordon(node: &HostNode, uid: &str, name: &str) -> Value {
+/// The patch fails unless the maintenance `name` owns the cordon.
+fn uncordon_patch(node: &HostNode, uid: &str, name: &str) -> Value {
     let annotation = pointer::annotation(labels::CORDONED_BY);
-    let mut steps = vec![
+    let mut ops = vec![
         json!({ "op": "test", "path": "/metadata/uid", "value": uid }),
         json!({ "op": "test", "path": annotation, "value": name }),
         json!({ "op": "remove", "path": annotation }),
     ];
     if node.spec.unschedulable {
-        steps.push(json!({ "op": "remove", "path": "/spec/unschedulable" }));
+        ops.push(json!({ "op": "remove", "path": "/spec/unschedulable" }));
     }
-    Value::Array(steps)
+    Value::Array(ops)
 }
 
-/// The maintenance that a Node's cordon names.
 fn cordoned_by(node: &HostNode) -> Option<String> {
     node.annotations().get(labels::CORDONED_BY).cloned()
 }
@@ -295,8 +292,8 @@ mod tests {
     }
 
     #[test]
-    fn a_cordon_names_its_maintenance() {
-        let steps = json!([
+    fn cordon_records_maintenance_name() {
+        let ops = json!([
             { "op": "test", "path": "/metadata/uid", "value": "u" },
             { "op": "add", "path": "/metadata/annotations", "value": {} },
             {
@@ -305,22 +302,25 @@ mod tests {
             },
             { "op": "add", "path": "/spec/unschedulable", "value": true },
         ]);
-        assert_eq!(cordon(&node(&Value::Null, false), "u", "firmware"), steps);
+        assert_eq!(
+            cordon_patch(&node(&Value::Null, false), "u", "firmware"),
+            ops
+        );
     }
 
     #[test]
-    fn only_what_the_maintenance_cordoned_is_uncordoned() {
+    fn uncordons_only_own_cordon() {
         let by = json!({ labels::CORDONED_BY: "firmware" });
         let node = node(&by, true);
         assert_eq!(cordoned_by(&node).as_deref(), Some("firmware"));
-        let steps = uncordon(&node, "u", "firmware");
+        let ops = uncordon_patch(&node, "u", "firmware");
         assert_eq!(
-            steps[1],
+            ops[1],
             json!({
                 "op": "test", "path": "/metadata/annotations/guestcluster.dev~1cordoned-by",
                 "value": "firmware",
             })
         );
-        assert_eq!(steps[3]["path"], "/spec/unschedulable");
+        assert_eq!(ops[3]["path"], "/spec/unschedulable");
     }
 }

@@ -1,5 +1,4 @@
-//! Pods as what they hold on hosts: a view for a store that has every running Pod of the
-//! infrastructure cluster.
+//! A compact Pod type for caching the requests of every running Pod.
 
 use std::collections::BTreeMap;
 
@@ -13,15 +12,15 @@ use serde::Deserialize;
 
 use crate::stores::slim;
 
-/// Selects the Pods that hold something: on a host, and not over.
-pub const HOLDS: &str = "spec.nodeName!=,status.phase!=Succeeded,status.phase!=Failed";
+/// Field selector for scheduled Pods that have not terminated.
+pub const ACTIVE_PODS_SELECTOR: &str =
+    "spec.nodeName!=,status.phase!=Succeeded,status.phase!=Failed";
 
-/// A Pod: its host, and what the scheduler counts for it there. Its containers are added up as it
-/// is read and not kept.
+/// A Pod's host and effective requests. Containers are summed during deserialization.
 ///
 /// # Caveats
-/// - A Pod that is resized as a whole (`status.resources` of the Pod) counts as it is specified.
-/// - Devices that it has by resource claims are not counted.
+/// - Pod-level resizes (`status.resources`) are ignored.
+/// - Devices from ResourceClaims are not counted.
 #[derive(Resource, Deserialize, Clone, Debug, Default, PartialEq)]
 #[resource(inherit = Pod)]
 #[serde(try_from = "Whole")]
@@ -30,12 +29,12 @@ pub struct HostPod {
     pub metadata: ObjectMeta,
     /// The host.
     pub host: Box<str>,
-    /// What it requests.
+    /// Effective requests, as the scheduler counts them.
     pub requests: Requests,
 }
 
-/// Takes from a Pod's metadata all but its name and labels of ours. Only a launcher Pod keeps those,
-/// so that no importer Pod counts as a machine.
+/// Strips a Pod's metadata to its name. Only launcher Pods keep our labels, so that importer Pods
+/// do not count as machines.
 pub fn slim_pod(pod: &mut HostPod) {
     let is_launcher = pod
         .labels()
@@ -52,18 +51,18 @@ pub fn slim_pod(pod: &mut HostPod) {
         .filter(|labels| is_launcher && !labels.is_empty());
 }
 
-type Amounts = BTreeMap<String, Quantity>;
+type ResourceList = BTreeMap<String, Quantity>;
 
-fn read(amounts: &Amounts) -> Result<Requests, NotAQuantity> {
-    amounts
+fn parse_requests(resources: &ResourceList) -> Result<Requests, NotAQuantity> {
+    resources
         .iter()
         .map(|(name, amount)| Ok((name, amount.0.parse()?)))
         .collect()
 }
 
-/// A Pod as the API server shows it, as far as it matters.
+/// The Pod fields that determine its requests.
 #[derive(Deserialize)]
-struct Whole {
+struct RawPod {
     metadata: ObjectMeta,
     #[serde(default)]
     spec: Spec,
@@ -78,7 +77,7 @@ struct Spec {
     containers: Vec<Container>,
     init_containers: Vec<Container>,
     resources: Resources,
-    overhead: Amounts,
+    overhead: ResourceList,
 }
 
 #[derive(Deserialize, Default)]
@@ -92,7 +91,7 @@ struct Container {
 #[derive(Deserialize, Default)]
 #[serde(default)]
 struct Resources {
-    requests: Amounts,
+    requests: ResourceList,
 }
 
 #[derive(Deserialize, Default)]
@@ -107,10 +106,10 @@ struct Status {
 #[serde(rename_all = "camelCase", default)]
 struct ContainerStatus {
     name: String,
-    /// What it runs with.
+    /// Currently applied to the container.
     resources: Option<Resources>,
-    /// What the kubelet has set aside for it.
-    allocated_resources: Amounts,
+    /// Allocated by the kubelet.
+    allocated_resources: ResourceList,
 }
 
 #[derive(Deserialize, Default)]
@@ -121,22 +120,22 @@ struct Condition {
     reason: String,
 }
 
-impl TryFrom<Whole> for HostPod {
+impl TryFrom<RawPod> for HostPod {
     type Error = NotAQuantity;
 
-    fn try_from(pod: Whole) -> Result<Self, NotAQuantity> {
+    fn try_from(pod: RawPod) -> Result<Self, NotAQuantity> {
         let status = &pod.status;
         let containers = pod.spec.containers.iter();
         let init = pod.spec.init_containers.iter().map(|container| {
-            let stays = container.restart_policy.as_deref() == Some("Always");
-            let statuses = if stays {
+            let is_sidecar = container.restart_policy.as_deref() == Some("Always");
+            let statuses = if is_sidecar {
                 &*status.init_container_statuses
             } else {
                 &[]
             };
             Ok(InitContainer {
                 requests: status.effective(container, statuses)?,
-                stays,
+                stays: is_sidecar,
             })
         });
         let shape = PodShape {
@@ -144,8 +143,8 @@ impl TryFrom<Whole> for HostPod {
                 .map(|container| status.effective(container, &status.container_statuses))
                 .collect::<Result<_, _>>()?,
             init: init.collect::<Result<_, _>>()?,
-            whole: read(&pod.spec.resources.requests)?,
-            overhead: read(&pod.spec.overhead)?,
+            whole: parse_requests(&pod.spec.resources.requests)?,
+            overhead: parse_requests(&pod.spec.overhead)?,
         };
         Ok(Self {
             metadata: pod.metadata,
@@ -156,24 +155,23 @@ impl TryFrom<Whole> for HostPod {
 }
 
 impl Status {
-    /// A container's requests while it may be resized: the largest of what is wanted, set aside
-    /// and in use, without what is wanted if its host can never give it
-    /// (`determineEffectiveRequests` in `k8s.io/component-helpers/resource`).
+    /// Returns the maximum of the desired, allocated and actual requests, ignoring an infeasible
+    /// resize (`determineEffectiveRequests` in `k8s.io/component-helpers/resource`).
     fn effective(
         &self,
         container: &Container,
         statuses: &[ContainerStatus],
     ) -> Result<Requests, NotAQuantity> {
-        let wanted = read(&container.resources.requests)?;
-        let of_this = |status: &&ContainerStatus| status.name == container.name;
-        let status = statuses.iter().find(of_this);
+        let desired = parse_requests(&container.resources.requests)?;
+        let same_name = |status: &&ContainerStatus| status.name == container.name;
+        let status = statuses.iter().find(same_name);
         let Some((status, in_use)) = status.and_then(|s| Some((s, s.resources.as_ref()?))) else {
-            return Ok(wanted);
+            return Ok(desired);
         };
-        let mut requests = read(&in_use.requests)?;
-        requests.raise(&read(&status.allocated_resources)?);
+        let mut requests = parse_requests(&in_use.requests)?;
+        requests.raise(&parse_requests(&status.allocated_resources)?);
         if !self.cannot_be_resized() {
-            requests.raise(&wanted);
+            requests.raise(&desired);
         }
         Ok(requests)
     }
@@ -213,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_launcher_pod_holds_what_the_model_of_it_says() {
+    fn launcher_requests_match_model() {
         let mut compute = requests("4", "8984199168");
         compute["requests"]["ephemeral-storage"] = json!("50M");
         let log = json!({
@@ -231,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_container_that_is_resized_holds_the_larger_amount() {
+    fn resize_counts_larger_request() {
         let spec = json!({
             "nodeName": "host-1",
             "containers": [{ "name": "c", "resources": requests("1", "1Gi") }],
@@ -247,14 +245,18 @@ mod tests {
             })
         };
         let cpu = |reason| pod(&spec, &status(reason)).requests.of("cpu").milli();
-        assert_eq!(cpu("Deferred"), 1000, "what is wanted is kept for it");
-        assert_eq!(cpu("Infeasible"), 500, "what it never gets is not");
+        assert_eq!(cpu("Deferred"), 1000, "a deferred resize counts");
+        assert_eq!(
+            cpu("Infeasible"),
+            500,
+            "an infeasible resize does not count"
+        );
         let memory = pod(&spec, &status("Deferred")).requests.of("memory");
         assert_eq!(memory, Quantity::units(3 << 30));
     }
 
     #[test]
-    fn only_its_name_and_our_labels_are_kept() {
+    fn keeps_only_name_and_own_labels() {
         let pod = pod(&json!({ "containers": [] }), &json!({}));
         let expected: ObjectMeta = serde_json::from_value(json!({
             "name": "virt-launcher-a-cp-1-x7x2p", "namespace": "guests",
@@ -274,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn an_amount_that_cannot_be_read_is_an_error_and_not_nothing() {
+    fn rejects_invalid_quantity() {
         let spec = json!({ "containers": [{ "name": "c", "resources": requests("much", "1") }] });
         let object = json!({ "metadata": {}, "spec": spec });
         let read = serde_json::from_value::<HostPod>(object);

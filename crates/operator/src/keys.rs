@@ -1,32 +1,32 @@
-//! Service-account keys, made ahead of their need.
+//! A pool of pre-generated service account keys.
 //!
-//! An RSA key takes a large part of a second of computing and nothing else in a new cluster does:
-//! a cluster that is applied finds one ready. Keys wait in memory only, and few of them.
+//! An RSA key takes most of a second, the only costly computation for a new cluster. The pool is
+//! small and kept in memory only.
 
 use std::sync::Arc;
 
 use guestcluster_pki::{Error, ServiceAccountKeys, SigningAlgorithm};
 use tokio::sync::{Mutex, mpsc};
 
-/// How many keys wait or are in the making: enough for what a person applies at once.
-const READY: usize = 32;
+/// Enough for a typical batch of new clusters.
+const POOL_SIZE: usize = 32;
 
-/// Where keys come from.
+/// A shared handle to the key pool.
 #[derive(Clone, Debug)]
 pub struct KeyPool {
     keys: Arc<Mutex<mpsc::Receiver<Result<ServiceAccountKeys, Error>>>>,
 }
 
 impl KeyPool {
-    /// A pool, and the task that fills it. It ends when the pool is dropped, and must run for
-    /// [`take`](Self::take) to return.
+    /// Returns the pool and the task that fills it. The task must run for [`take`](Self::take) to
+    /// return, and ends when the pool is dropped.
     pub fn new() -> (Self, impl Future<Output = ()>) {
-        let (sender, receiver) = mpsc::channel(READY);
+        let (sender, receiver) = mpsc::channel(POOL_SIZE);
         let fill = async move {
             while let Ok(permit) = sender.reserve().await {
-                // Not in a reconcile: it would hold up all others.
-                let make = || ServiceAccountKeys::generate(SigningAlgorithm::Rs256);
-                let Ok(key) = tokio::task::spawn_blocking(make).await else {
+                // Key generation would block the other reconciles.
+                let generate = || ServiceAccountKeys::generate(SigningAlgorithm::Rs256);
+                let Ok(key) = tokio::task::spawn_blocking(generate).await else {
                     return;
                 };
                 permit.send(key);
@@ -40,7 +40,7 @@ impl KeyPool {
         )
     }
 
-    /// A key that nobody else has. `None` if the process is ending.
+    /// Takes an unused key. Returns `None` during shutdown.
     pub async fn take(&self) -> Option<Result<ServiceAccountKeys, Error>> {
         self.keys.lock().await.recv().await
     }

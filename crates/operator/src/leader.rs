@@ -1,4 +1,4 @@
-//! Whether this replica may write.
+//! Gates writes on leader election.
 
 use std::time::Duration;
 
@@ -6,32 +6,32 @@ use guestcluster_shell::clock::Instant;
 use guestcluster_shell::lease::Leadership;
 use tokio::sync::watch;
 
-/// Asked before each write.
+/// Leader election state, checked before each write.
 #[derive(Clone, Debug)]
 pub enum Leader {
-    /// There is no election: this is the only replica.
+    /// Leader election is disabled.
     Alone,
-    /// Where this replica stands.
+    /// Leader election is enabled.
     Elected(watch::Receiver<Leadership>),
 }
 
 impl Leader {
-    /// Whether a write that takes this long at most may be begun.
-    pub fn allows(&self, now: Instant, act: Duration) -> bool {
+    /// Returns whether the Lease outlasts a write with this timeout.
+    pub fn allows(&self, now: Instant, timeout: Duration) -> bool {
         match self {
             Self::Alone => true,
-            Self::Elected(leadership) => leadership.borrow().allows(now, act),
+            Self::Elected(leadership) => leadership.borrow().allows(now, timeout),
         }
     }
 
-    /// Waits until this replica leads; `false` if it never will.
+    /// Waits for leadership. Returns `false` if the election ends first.
     pub async fn elected(&self) -> bool {
         match self {
             Self::Alone => true,
             Self::Elected(leadership) => {
-                let leads =
+                let is_leader =
                     |leadership: &Leadership| matches!(leadership, Leadership::Leading { .. });
-                leadership.clone().wait_for(leads).await.is_ok()
+                leadership.clone().wait_for(is_leader).await.is_ok()
             }
         }
     }

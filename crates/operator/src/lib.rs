@@ -1,4 +1,4 @@
-//! Observes, plans, executes and reports for GuestCluster and HostMaintenance.
+//! Controllers for GuestCluster, HostMaintenance and Cluster API.
 
 pub mod args;
 pub mod capi;

@@ -1,4 +1,4 @@
-//! The operator's program.
+//! The operator binary.
 
 use std::process::{ExitCode, Termination};
 
@@ -8,14 +8,14 @@ use guestcluster_operator::run::run;
 use guestcluster_shell::telemetry::{self, Format};
 use tracing::error;
 
-/// Threads for the watches, the visits and the calls: the operator waits far more than it works.
+/// The operator is I/O-bound.
 const THREADS: usize = 2;
 
 fn main() -> ExitCode {
     match start(Args::parse()) {
         Ok(code) => code,
         Err(error) => {
-            error!(error = format!("{error:#}"), "the operator cannot run");
+            error!(error = format!("{error:#}"), "operator failed");
             // Logs may not be set up yet.
             eprintln!("guestcluster-operator: {error:#}");
             ExitCode::FAILURE
@@ -28,10 +28,10 @@ fn start(args: Args) -> anyhow::Result<ExitCode> {
         LogFormat::Json => Format::Json,
         LogFormat::Text => Format::Text,
     };
-    // kube's client logs each failed connection, which for a guest is an answer, and the whole text
-    // of what it cannot decode, which may be a Secret. Both come back to us as errors.
+    // kube_client logs every failed guest connection, and undecodable bodies, which may be Secrets.
+    // Both are also returned as errors.
     telemetry::init(&format!("{},kube_client=off", args.log_level), format)?;
-    // The one provider of the whole tree; a second call cannot happen before this one.
+    // Cannot fail: no provider is installed yet.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(THREADS)

@@ -1,5 +1,4 @@
-//! What is known of each cluster besides the stores: answers of its guest, consoles, and what was
-//! done last. Nothing here must survive a restart: all of it is asked or found out again.
+//! In-memory state of each GuestCluster, such as probe results. It is safe to lose on restart.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,21 +8,21 @@ use guestcluster_planner::observed::{Certificate, Etcd, Guest, GuestPod, Probe};
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::Instant;
 
-/// How long the discovery that somebody holds a name counts before it is tried again.
-const TAKEN: Duration = Duration::from_secs(30);
-/// How long the refusal of an eviction is remembered that is not asked for any more.
-const FORGOTTEN: Duration = Duration::from_secs(60);
-/// How many failures in a row are not yet believed.
-pub const TOLERATED: u32 = 2;
+/// How long a name conflict is cached before the create is retried.
+const NAME_CONFLICT_TTL: Duration = Duration::from_secs(30);
+/// How long an eviction denial is kept after the last attempt.
+const DENIAL_TTL: Duration = Duration::from_secs(60);
+/// Consecutive probe failures that are ignored.
+pub const TOLERATED_FAILURES: u32 = 2;
 
-/// What is known of one cluster.
+/// In-memory state of one cluster.
 #[derive(Debug, Default)]
-pub struct Memory {
-    /// The last answers of the guest.
+pub struct ClusterState {
+    /// The latest probe results.
     pub probes: Probes,
-    /// Names that others hold, what holds them, and when that was found out.
+    /// Name conflicts: the other owner, and the time of detection.
     pub taken: BTreeMap<String, (String, Instant)>,
-    /// Authorities' Secrets as last read: version, and what is wrong with it.
+    /// The resourceVersion and validation error of each CA Secret.
     pub authorities: BTreeMap<String, (String, Option<String>)>,
     /// Golden images that the API server rejected: why, and when.
     pub rejected_images: BTreeMap<String, (String, Instant)>,
@@ -33,57 +32,57 @@ pub struct Memory {
     pub user_data_checked: Option<(i64, Instant)>,
     /// Consoles by machine.
     pub consoles: BTreeMap<String, Console>,
-    /// Certificates of machines, and when they were asked for.
+    /// API server certificates by machine, with the time they were fetched.
     pub certificates: BTreeMap<String, (Instant, Certificate)>,
-    /// Evictions in the guest that were refused, by the Pod's UID.
-    pub refusals: BTreeMap<String, Refusal>,
-    /// When its status was last written.
+    /// Denied evictions by Pod UID.
+    pub refusals: BTreeMap<String, EvictionDenial>,
+    /// Time of the last status write.
     pub status_written: Option<Instant>,
 }
 
-/// An eviction that the guest refused.
+/// An eviction that the guest denied.
 #[derive(Debug)]
-pub struct Refusal {
-    /// Why: what holds the Pod.
+pub struct EvictionDenial {
+    /// The reason, such as a PodDisruptionBudget.
     pub why: String,
-    /// When it was last asked for.
+    /// Time of the last attempt.
     pub at: Instant,
 }
 
-/// The last answers of a guest.
+/// The latest probe results of a guest.
 #[derive(Debug, Default)]
 pub struct Probes {
-    /// Of its API server.
-    pub guest: Asked<Guest>,
-    /// Of its etcd.
-    pub etcd: Asked<Etcd>,
-    /// Of whoever is behind the address that users and workers dial.
-    pub endpoint: Asked<()>,
-    /// Members answered for themselves, and none knew a leader.
+    /// The API server probe.
+    pub guest: ProbeState<Guest>,
+    /// The etcd probe.
+    pub etcd: ProbeState<Etcd>,
+    /// The external endpoint probe.
+    pub endpoint: ProbeState<()>,
+    /// etcd members responded, but none had a leader.
     pub quorum_lost: bool,
-    /// `kubeadm init` was seen to have come to its end.
+    /// `kubeadm init` has finished.
     pub init_finished: bool,
-    /// When they were asked for.
+    /// Time of the last probe.
     pub asked: Option<Instant>,
 }
 
 impl Probes {
-    /// One of the answers that count was not confirmed when last asked for.
-    pub fn wavers(&self) -> bool {
-        self.guest.wavers() || self.etcd.wavers() || self.endpoint.wavers()
+    /// Returns whether any probe is masking a recent failure.
+    pub fn is_unconfirmed(&self) -> bool {
+        self.guest.is_unconfirmed() || self.etcd.is_unconfirmed() || self.endpoint.is_unconfirmed()
     }
 }
 
-/// What was asked, and what came of it.
+/// A probe result that tolerates brief failures.
 #[derive(Debug)]
-pub struct Asked<T> {
-    /// The answer that counts.
+pub struct ProbeState<T> {
+    /// The effective result.
     pub answer: Probe<T>,
-    /// How often in a row there was none.
+    /// Consecutive failures.
     pub failures: u32,
 }
 
-impl<T> Default for Asked<T> {
+impl<T> Default for ProbeState<T> {
     fn default() -> Self {
         Self {
             answer: Probe::NotAsked,
@@ -92,55 +91,58 @@ impl<T> Default for Asked<T> {
     }
 }
 
-impl<T> Asked<T> {
-    /// Takes in an answer. One that fails to come once or twice leaves the former one standing:
-    /// a lost packet or a busy second is no news, and would be written into status twice.
-    pub fn take_in(&mut self, answer: Probe<T>) {
-        let failed = matches!(answer, Probe::Unreachable(_));
+impl<T> ProbeState<T> {
+    /// Records a result. Up to two failures keep the previous result, so that a lost packet does
+    /// not flap status.
+    pub fn record(&mut self, result: Probe<T>) {
+        let failed = matches!(result, Probe::Unreachable(_));
         self.failures = if failed {
             self.failures.saturating_add(1)
         } else {
             0
         };
-        if !self.wavers() {
-            self.answer = answer;
+        if !self.is_unconfirmed() {
+            self.answer = result;
         }
     }
 
-    /// The answer that counts is one that was not confirmed when last asked for.
-    pub fn wavers(&self) -> bool {
-        (1..=TOLERATED).contains(&self.failures) && self.answer.known().is_some()
+    /// Returns whether the effective result is masking a recent failure.
+    pub fn is_unconfirmed(&self) -> bool {
+        (1..=TOLERATED_FAILURES).contains(&self.failures) && self.answer.known().is_some()
     }
 }
 
-/// The console of a machine whose first boot is not over.
+/// The serial console of a booting machine.
 #[derive(Debug)]
 pub struct Console {
-    /// UID of the instance.
+    /// UID of the VMI.
     pub instance: String,
-    /// When it was first seen to run.
+    /// When the VMI was first seen running.
     pub running_since: Instant,
-    /// When it was last read.
+    /// Time of the last read.
     pub read: Option<Instant>,
-    /// Its last lines.
+    /// The last lines.
     pub lines: Vec<String>,
 }
 
-impl Memory {
-    /// Takes in what came of an eviction. Old refusals, of Pods that are long gone, are dropped.
-    pub fn refused(&mut self, pod: &GuestPod, why: Option<String>, at: Instant) {
-        let fresh = |refusal: &Refusal| at.saturating_duration_since(refusal.at) < FORGOTTEN;
-        self.refusals.retain(|_, refusal| fresh(refusal));
-        match why {
-            Some(why) => drop(self.refusals.insert(pod.uid.clone(), Refusal { why, at })),
+impl ClusterState {
+    /// Records an eviction's outcome and drops expired denials.
+    pub fn record_eviction(&mut self, pod: &GuestPod, reason: Option<String>, at: Instant) {
+        let fresh = |denial: &EvictionDenial| at.saturating_duration_since(denial.at) < DENIAL_TTL;
+        self.refusals.retain(|_, denial| fresh(denial));
+        match reason {
+            Some(reason) => drop(
+                self.refusals
+                    .insert(pod.uid.clone(), EvictionDenial { why: reason, at }),
+            ),
             None => drop(self.refusals.remove(&pod.uid)),
         }
     }
 
-    /// Names that others hold, as far as that is still to be believed.
-    pub fn taken(&mut self, now: Instant) -> BTreeMap<String, String> {
+    /// Returns the other owner for each unexpired name conflict.
+    pub fn name_conflicts(&mut self, now: Instant) -> BTreeMap<String, String> {
         self.taken
-            .retain(|_, (_, since)| now.saturating_duration_since(*since) < TAKEN);
+            .retain(|_, (_, since)| now.saturating_duration_since(*since) < NAME_CONFLICT_TTL);
         self.taken
             .iter()
             .map(|(name, (owner, _))| (name.clone(), owner.clone()))
@@ -148,52 +150,51 @@ impl Memory {
     }
 }
 
-/// The memories of all clusters, and which of them want attention. Clones share them.
+/// A shared handle to the state of all clusters.
 #[derive(Clone, Debug, Default)]
-pub struct Memories {
+pub struct ClusterStates {
     shared: Arc<Mutex<Shared>>,
 }
 
 #[derive(Debug, Default)]
 struct Shared {
-    memories: BTreeMap<NamespacedName, Memory>,
-    /// Clusters whose guest must be asked anew, because something of theirs has changed.
+    states: BTreeMap<NamespacedName, ClusterState>,
+    /// Clusters whose probe results are out of date.
     stale: BTreeSet<NamespacedName>,
-    /// Clusters in which nothing is on its way.
+    /// Clusters with no work in progress.
     settled: BTreeSet<NamespacedName>,
 }
 
-impl Memories {
-    /// Takes a cluster's memory for one reconcile. One that is not put back, because the
-    /// reconcile was cut off, is lost, and what it held is found out again.
-    pub fn take(&self, cluster: &NamespacedName) -> Memory {
-        self.lock().memories.remove(cluster).unwrap_or_default()
+impl ClusterStates {
+    /// Takes a cluster's state for one reconcile. If that is cancelled, the state is rebuilt.
+    pub fn take(&self, cluster: &NamespacedName) -> ClusterState {
+        self.lock().states.remove(cluster).unwrap_or_default()
     }
 
-    /// Puts a memory back.
-    pub fn put(&self, cluster: &NamespacedName, memory: Memory) {
-        self.lock().memories.insert(cluster.clone(), memory);
+    /// Stores the state after a reconcile.
+    pub fn put(&self, cluster: &NamespacedName, state: ClusterState) {
+        self.lock().states.insert(cluster.clone(), state);
     }
 
-    /// Forgets a cluster that is gone.
+    /// Drops the state of a deleted cluster.
     pub fn forget(&self, cluster: &NamespacedName) {
         let mut shared = self.lock();
-        shared.memories.remove(cluster);
+        shared.states.remove(cluster);
         shared.stale.remove(cluster);
         shared.settled.remove(cluster);
     }
 
-    /// The answers of a cluster's guest are out of date.
+    /// Marks a cluster's probe results as stale.
     pub fn invalidate(&self, cluster: &NamespacedName) {
         self.lock().stale.insert(cluster.clone());
     }
 
-    /// Whether the answers are out of date, which they are not after this call.
+    /// Returns and clears the stale flag.
     pub fn take_stale(&self, cluster: &NamespacedName) -> bool {
         self.lock().stale.remove(cluster)
     }
 
-    /// Whether anything is on its way in a cluster.
+    /// Records whether a cluster has no work in progress.
     pub fn set_settled(&self, cluster: &NamespacedName, settled: bool) {
         let mut shared = self.lock();
         if settled {
@@ -203,12 +204,12 @@ impl Memories {
         }
     }
 
-    /// Whether nothing is on its way in a cluster.
+    /// Returns whether a cluster has no work in progress.
     pub fn is_settled(&self, cluster: &NamespacedName) -> bool {
         self.lock().settled.contains(cluster)
     }
 
-    /// Each change is one call, so a panic elsewhere leaves the value whole.
+    /// Ignores poisoning: no update can be left half done.
     fn lock(&self) -> MutexGuard<'_, Shared> {
         self.shared.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -219,25 +220,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_stands_until_it_has_failed_to_come_three_times() {
-        let mut asked = Asked::default();
-        asked.take_in(Probe::Known("here"));
-        for _ in 0..TOLERATED {
-            asked.take_in(Probe::Unreachable("lost".to_owned()));
-            assert!(asked.wavers());
-            assert_eq!(asked.answer, Probe::Known("here"));
+    fn keeps_result_until_third_failure() {
+        let mut probe = ProbeState::default();
+        probe.record(Probe::Known("here"));
+        for _ in 0..TOLERATED_FAILURES {
+            probe.record(Probe::Unreachable("lost".to_owned()));
+            assert!(probe.is_unconfirmed());
+            assert_eq!(probe.answer, Probe::Known("here"));
         }
-        asked.take_in(Probe::Unreachable("lost".to_owned()));
-        assert!(!asked.wavers());
-        assert_eq!(asked.answer, Probe::Unreachable("lost".to_owned()));
-        asked.take_in(Probe::Known("back"));
-        assert_eq!((asked.answer, asked.failures), (Probe::Known("back"), 0));
+        probe.record(Probe::Unreachable("lost".to_owned()));
+        assert!(!probe.is_unconfirmed());
+        assert_eq!(probe.answer, Probe::Unreachable("lost".to_owned()));
+        probe.record(Probe::Known("back"));
+        assert_eq!((probe.answer, probe.failures), (Probe::Known("back"), 0));
     }
 
     #[test]
-    fn without_a_former_answer_the_first_failure_counts() {
-        let mut asked = Asked::<()>::default();
-        asked.take_in(Probe::Unreachable("not yet".to_owned()));
-        assert_eq!(asked.answer, Probe::Unreachable("not yet".to_owned()));
+    fn first_failure_counts_without_previous_result() {
+        let mut probe = ProbeState::<()>::default();
+        probe.record(Probe::Unreachable("not yet".to_owned()));
+        assert_eq!(probe.answer, Probe::Unreachable("not yet".to_owned()));
     }
 }

@@ -1,16 +1,16 @@
-//! JSON pointers (RFC 6901) into maps whose keys hold slashes, as labels and annotations do.
+//! JSON pointers (RFC 6901) for map keys that need escaping.
 
-/// Where a label stands.
+/// Returns the pointer to a label.
 pub fn label(key: &str) -> String {
     entry("/metadata/labels", key)
 }
 
-/// Where an annotation stands.
+/// Returns the pointer to an annotation.
 pub fn annotation(key: &str) -> String {
     entry("/metadata/annotations", key)
 }
 
-/// Where the value of a key stands in the map at `map`.
+/// Returns the pointer to `key` in the map at `map`.
 pub fn entry(map: &str, key: &str) -> String {
     format!("{map}/{}", key.replace('~', "~0").replace('/', "~1"))
 }
@@ -20,7 +20,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_keeps_its_slashes_and_tildes() {
+    fn escapes_slashes_and_tildes() {
         assert_eq!(label("a.b/c~d"), "/metadata/labels/a.b~1c~0d");
     }
 }

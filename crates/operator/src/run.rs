@@ -1,4 +1,4 @@
-//! The parts of the operator, put together and run until the end.
+//! Starts the watches, leader election and controllers, and runs them until shutdown.
 
 mod election;
 mod tasks;
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use guestcluster_api::labels::managers;
-use guestcluster_planner::wanted::Settings;
+use guestcluster_planner::desired::Settings;
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::apply::Writer;
 use guestcluster_shell::backoff::Jitter;
@@ -23,87 +23,85 @@ use tracing::{info, warn};
 
 use crate::args::Args;
 use crate::capi;
-use crate::doors::Doors;
-use crate::forecast::Forecast;
+use crate::doors::ClientCache;
+use crate::forecast::Analyzer;
 use crate::gauges;
 use crate::guest_cluster::Context;
 use crate::host_maintenance;
 use crate::leader::Leader;
-use crate::memory::Memories;
+use crate::memory::ClusterStates;
 use crate::secrets::SecretReader;
-use crate::wiring::{Gate, Installed, Queues, Wiring, filled};
+use crate::wiring::{Installed, Queues, SyncGate, Watches, wait_for_sync};
 use election::Election;
 use tasks::Tasks;
 
-/// Name of the program: of its Lease, in events, and before each metric.
+/// Used as the Lease name and the event source.
 const NAME: &str = "guestcluster-operator";
-/// How long one call to the infrastructure cluster may take.
-const CALL: Duration = Duration::from_secs(5);
-/// How long one call to a guest may take.
-const GUEST_CALL: Duration = Duration::from_millis(2500);
-/// A burst of changes of one cluster becomes one visit.
+const API_TIMEOUT: Duration = Duration::from_secs(5);
+const GUEST_API_TIMEOUT: Duration = Duration::from_millis(2500);
+/// Merges a burst of changes into one reconcile.
 pub(crate) const DEBOUNCE: Duration = Duration::from_millis(15);
-/// A loop that has not turned for so long is stuck.
-pub(crate) const SILENCE: Duration = Duration::from_secs(30);
+/// A reconcile loop without a heartbeat for this long is stuck.
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Runs until a signal, a lost lease or a failure ends it.
+/// Runs the operator until a signal, a lost Lease or a task failure.
 ///
 /// # Errors
-/// If a part cannot be set up.
+/// If startup fails.
 pub async fn run(args: Args) -> anyhow::Result<Cause> {
     let client = client().await?;
     let (stop, shutdown) = shutdown::channel();
     let mut tasks = Tasks::new(&stop);
-    let outside = Outside {
+    let diagnostics = Diagnostics {
         health: Health::new(),
         metrics: Metrics::new("guestcluster_operator"),
     };
-    let watching = outside.begin();
-    tasks.serve(&args, &outside, &shutdown).await?;
+    let watching = diagnostics.register_discovery_check();
+    tasks.serve(&args, &diagnostics, &shutdown).await?;
 
     let installed = tokio::select! {
-        installed = Installed::ask(&client) => installed,
+        installed = Installed::discover(&client) => installed,
         cause = shutdown.requested() => return Ok(cause),
     };
-    let (queues, memories) = (queues(), Memories::default());
-    let forecast = Forecast::default();
-    let bridged = capi::Bridged::new(args.capk_provider);
-    let woken = (&memories, &forecast, &bridged);
-    let wiring = Wiring::new(&client, &queues, woken, installed);
-    outside.watch(&wiring, &queues.clusters, &forecast);
+    let (queues, states) = (queues(), ClusterStates::default());
+    let analyzer = Analyzer::default();
+    let capi_machines = capi::CapiMachines::new(args.capk_provider);
+    let woken = (&states, &analyzer, &capi_machines);
+    let watches = Watches::build(&client, &queues, woken, installed);
+    diagnostics.register_stores(&watches, &queues.clusters, &analyzer);
     watching.store(true, Ordering::Relaxed);
     let keys = tasks.keys();
     let identity = identity(&args);
-    let election = Election::begin(&args, &client, (&identity, &stop))?;
-    let writer = Writer::new(managers::OPERATOR, CALL);
+    let election = Election::start(&args, &client, (&identity, &stop))?;
+    let writer = Writer::new(managers::OPERATOR, API_TIMEOUT);
     let secrets = SecretReader::new(client.clone(), writer.clone());
-    let known = (&forecast, &bridged);
-    let maintenance = maintenance(&wiring, &client, (&election.leader, known, &identity));
-    tasks.watch(wiring.feeds);
+    let known = (&analyzer, &capi_machines);
+    let maintenance = maintenance(&watches, &client, (&election.leader, known, &identity));
+    tasks.watch(watches.feeds);
     let context = Arc::new(Context {
-        ledger: wiring.stores.ledger(),
-        stores: wiring.stores,
-        memories,
+        ledger: watches.stores.ledger(),
+        stores: watches.stores,
+        memories: states,
         settings: settings(&args),
         writer,
-        status_writer: Writer::new(managers::STATUS, CALL),
-        guest_calls: Writer::new(managers::GUEST, GUEST_CALL),
-        doors: Doors::new(secrets.clone()),
+        status_writer: Writer::new(managers::STATUS, API_TIMEOUT),
+        guest_calls: Writer::new(managers::GUEST, GUEST_API_TIMEOUT),
+        doors: ClientCache::new(secrets.clone()),
         secrets,
         keys,
         leader: election.leader.clone(),
         events: Events::new(client.clone(), NAME, &identity),
-        forecast,
-        metrics: outside.metrics.reconcile(),
+        forecast: analyzer,
+        metrics: diagnostics.metrics.reconcile(),
         client,
     });
-    if wait(&context.leader, &wiring.gates, &shutdown).await {
-        tasks.forecast(&context, (&queues.clusters, &bridged));
-        let whole = (&args, &outside);
-        visit_all(whole, queues, (&context, &maintenance), &shutdown).await;
+    if wait_until_ready(&context.leader, &watches.gates, &shutdown).await {
+        tasks.analyze(&context, (&queues.clusters, &capi_machines));
+        let whole = (&args, &diagnostics);
+        run_controllers(whole, queues, (&context, &maintenance), &shutdown).await;
     }
     let cause = shutdown.requested().await;
-    election.end().await;
+    election.release().await;
     Ok(cause)
 }
 
@@ -117,13 +115,13 @@ fn queues() -> Queues {
 async fn client() -> anyhow::Result<Client> {
     let mut config = Config::infer()
         .await
-        .context("no way to the infrastructure cluster")?;
+        .context("cannot load a kubeconfig or the in-cluster configuration")?;
     let agent = concat!("guestcluster-operator/", env!("CARGO_PKG_VERSION"));
     config.headers.push((
         http::header::USER_AGENT,
         http::HeaderValue::from_static(agent),
     ));
-    Client::try_from(config).context("no client for the infrastructure cluster")
+    Client::try_from(config).context("cannot create the Kubernetes client")
 }
 
 fn settings(args: &Args) -> Settings {
@@ -135,27 +133,30 @@ fn settings(args: &Args) -> Settings {
 }
 
 fn maintenance(
-    wiring: &Wiring,
+    watches: &Watches,
     client: &Client,
-    (leader, (forecast, bridged), identity): (&Leader, (&Forecast, &capi::Bridged), &str),
+    (leader, (analyzer, capi_machines), identity): (
+        &Leader,
+        (&Analyzer, &capi::CapiMachines),
+        &str,
+    ),
 ) -> host_maintenance::Context {
     host_maintenance::Context {
         client: client.clone(),
-        ledger: wiring.stores.maintenance_ledger(),
-        stores: wiring.stores.clone(),
-        writer: Writer::new(managers::OPERATOR, CALL),
-        status_writer: Writer::new(managers::STATUS, CALL),
-        forecast: forecast.clone(),
-        bridged: bridged.clone(),
-        asked: host_maintenance::Asked::default(),
+        ledger: watches.stores.maintenance_ledger(),
+        stores: watches.stores.clone(),
+        writer: Writer::new(managers::OPERATOR, API_TIMEOUT),
+        status_writer: Writer::new(managers::STATUS, API_TIMEOUT),
+        forecast: analyzer.clone(),
+        bridged: capi_machines.clone(),
+        asked: host_maintenance::FirstSeen::default(),
         leader: leader.clone(),
         events: Events::new(client.clone(), NAME, identity),
     }
 }
 
-/// Visits clusters and maintenances until the end, and those of Cluster API if asked to.
-async fn visit_all(
-    (args, outside): (&Args, &Outside),
+async fn run_controllers(
+    (args, diagnostics): (&Args, &Diagnostics),
     queues: Queues,
     (context, maintenance): (&Arc<Context>, &host_maintenance::Context),
     shutdown: &Shutdown,
@@ -164,81 +165,84 @@ async fn visit_all(
         concurrency: args.concurrency,
         ..Limits::default()
     };
-    let visits = Loop::new(queues.clusters, limits, Jitter::from_seed(rand::random()))
-        .pulse(outside.health.pulse("reconcile", SILENCE))
+    let controller = Loop::new(queues.clusters, limits, Jitter::from_seed(rand::random()))
+        .heartbeat(diagnostics.health.heartbeat("reconcile", STALL_TIMEOUT))
         .metrics(context.metrics.clone());
     let jitter = Jitter::from_seed(rand::random());
     let hosts = Loop::new(queues.maintenances, Limits::default(), jitter)
-        .pulse(outside.health.pulse("maintenance", SILENCE));
+        .heartbeat(diagnostics.health.heartbeat("maintenance", STALL_TIMEOUT));
     tokio::join!(
-        work(visits, context, shutdown),
+        work(controller, context, shutdown),
         maintain(hosts, maintenance, shutdown),
         async {
             if args.capk_provider {
-                let parts = provider(context, &maintenance.bridged);
-                capi::serve(parts, &outside.health, shutdown).await;
+                let config = provider_config(context, &maintenance.bridged);
+                capi::serve(config, &diagnostics.health, shutdown).await;
             }
         },
     );
 }
 
-/// What serving Cluster API shares with the rest.
-fn provider(context: &Context, bridged: &capi::Bridged) -> capi::Parts {
-    capi::Parts {
+fn provider_config(context: &Context, capi_machines: &capi::CapiMachines) -> capi::ProviderConfig {
+    capi::ProviderConfig {
         client: context.client.clone(),
         hosts: context.stores.hosts.clone(),
         maintenances: context.stores.maintenances.clone(),
-        bridged: bridged.clone(),
+        bridged: capi_machines.clone(),
         forecast: context.forecast.clone(),
         secrets: context.secrets.clone(),
         writers: [
-            Writer::new(managers::PROVIDER, CALL),
-            Writer::new(managers::PROVIDER_STATUS, CALL),
+            Writer::new(managers::PROVIDER, API_TIMEOUT),
+            Writer::new(managers::PROVIDER_STATUS, API_TIMEOUT),
             context.guest_calls.clone(),
         ],
         leader: context.leader.clone(),
     }
 }
 
-/// Visits maintenances until the end.
 async fn maintain(
-    visits: Loop<NamespacedName>,
+    controller: Loop<NamespacedName>,
     context: &host_maintenance::Context,
     shutdown: &Shutdown,
 ) {
-    let visit = |key: NamespacedName| async move { context.reconcile(&key).await };
-    let cut_off = visits.run(shutdown, visit).await;
-    if !cut_off.is_empty() {
-        warn!(maintenances = cut_off.len(), "visits were cut off");
+    let reconcile = |key: NamespacedName| async move { context.reconcile(&key).await };
+    let cancelled = controller.run(shutdown, reconcile).await;
+    if !cancelled.is_empty() {
+        warn!(
+            maintenances = cancelled.len(),
+            "reconciles cancelled by shutdown"
+        );
     }
 }
 
-/// Visits clusters until the end.
-async fn work(visits: Loop<NamespacedName>, context: &Arc<Context>, shutdown: &Shutdown) {
-    info!("working");
-    let visit = |key: NamespacedName| {
+async fn work(controller: Loop<NamespacedName>, context: &Arc<Context>, shutdown: &Shutdown) {
+    info!("starting controllers");
+    let reconcile = |key: NamespacedName| {
         let context = Arc::clone(context);
         async move { context.reconcile(&key).await }
     };
-    let cut_off = visits.run(shutdown, visit).await;
-    if !cut_off.is_empty() {
-        warn!(clusters = cut_off.len(), "visits were cut off");
+    let cancelled = controller.run(shutdown, reconcile).await;
+    if !cancelled.is_empty() {
+        warn!(
+            clusters = cancelled.len(),
+            "reconciles cancelled by shutdown"
+        );
     }
 }
 
-/// What is shown of the process.
-struct Outside {
+/// Health checks and metrics.
+struct Diagnostics {
     health: Health,
     metrics: Metrics,
 }
 
-impl Outside {
-    /// Not ready before the flag is set: the watches are not even put up.
-    fn begin(&self) -> Arc<AtomicBool> {
+impl Diagnostics {
+    /// Fails readiness until the returned flag is set.
+    fn register_discovery_check(&self) -> Arc<AtomicBool> {
         let watching = Arc::new(AtomicBool::new(false));
         let flag = Arc::clone(&watching);
         let check = move || {
-            let missing = || "the API server has not told which kinds there are".to_owned();
+            let missing = || "waiting for API discovery".to_owned();
             flag.load(Ordering::Relaxed)
                 .then_some(())
                 .ok_or_else(missing)
@@ -247,33 +251,38 @@ impl Outside {
         watching
     }
 
-    /// The loop of visits, whose pulse is shown.
-    fn watch(&self, wiring: &Wiring, queue: &Queue<NamespacedName>, forecast: &Forecast) {
-        gauges::register(&self.metrics, &wiring.stores, (queue, forecast));
-        for gate in wiring.gates.clone() {
-            let full = move || {
-                let empty = || format!("the first list of {} is not complete", gate.kind);
-                gate.store.is_ready().then_some(()).ok_or_else(empty)
+    /// Registers the gauges and a readiness check for each store.
+    fn register_stores(
+        &self,
+        watches: &Watches,
+        queue: &Queue<NamespacedName>,
+        analyzer: &Analyzer,
+    ) {
+        gauges::register_gauges(&self.metrics, &watches.stores, (queue, analyzer));
+        for gate in watches.gates.clone() {
+            let check = move || {
+                let not_synced = || format!("waiting for the {} cache to sync", gate.kind);
+                gate.store.is_ready().then_some(()).ok_or_else(not_synced)
             };
-            self.health.check("stores", full);
+            self.health.check("stores", check);
         }
     }
 }
 
-/// Waits until this replica leads and its stores are full; `false` if it is to end before.
-async fn wait(leader: &Leader, gates: &[Gate], shutdown: &Shutdown) -> bool {
+/// Waits for leadership and synced stores. Returns `false` on shutdown.
+async fn wait_until_ready(leader: &Leader, gates: &[SyncGate], shutdown: &Shutdown) -> bool {
     let ready = async {
-        let leads = leader.elected().await;
-        filled(gates).await;
-        leads
+        let is_leader = leader.elected().await;
+        wait_for_sync(gates).await;
+        is_leader
     };
     tokio::select! {
-        leads = ready => leads,
+        is_leader = ready => is_leader,
         _ = shutdown.requested() => false,
     }
 }
 
-/// A name that no other process has, whatever it is called.
+/// Returns a unique identity, even if replicas share a name.
 fn identity(args: &Args) -> String {
     let host = || std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let name = args

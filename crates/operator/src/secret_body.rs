@@ -1,4 +1,4 @@
-//! Secrets as JSON, from metadata that a plan gives and data that only the operator has.
+//! Serializes a Secret from planned metadata and generated data.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -15,7 +15,7 @@ pub struct SecretBody<'a> {
     data: &'a SecretData,
 }
 
-/// A Secret of a type, with metadata, that holds `data`.
+/// Builds a Secret request body.
 pub fn secret_body<'a>(
     metadata: Value,
     type_: &'static str,
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_secret_carries_its_data_in_base64() {
+    fn encodes_data_as_base64() {
         let data = SecretData::from_iter([("value", "words")]);
         let body = secret_body(json!({ "name": "a" }), "Opaque", &data);
         assert_eq!(

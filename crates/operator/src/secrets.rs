@@ -1,5 +1,4 @@
-//! Reading Secrets live, one at a time, when an action or a connection needs their content. No
-//! store ever holds it.
+//! Reads Secrets on demand. Their data is never cached.
 
 use guestcluster_pki::SecretData;
 use guestcluster_shell::apply::Writer;
@@ -27,10 +26,10 @@ impl SecretReader {
         Self { client, calls }
     }
 
-    /// `data` of a Secret, which is wiped when dropped.
+    /// Returns a Secret's data, which is zeroized on drop.
     ///
     /// # Errors
-    /// [`Error::NoSecret`] if there is none of that name.
+    /// [`Error::NoSecret`] if the Secret does not exist.
     pub async fn read(&self, namespace: &str, name: &str) -> Result<SecretData, Error> {
         let api = Api::<Secret>::namespaced(self.client.clone(), namespace);
         let secret = self
@@ -38,7 +37,7 @@ impl SecretReader {
             .read(&api, name)
             .await?
             .ok_or_else(|| Error::NoSecret(name.to_owned()))?;
-        // The bytes are moved, not copied: what is wiped is what was decoded.
+        // Move the bytes, so that no copy escapes zeroizing.
         Ok(secret
             .data
             .into_iter()

@@ -1,4 +1,4 @@
-//! Everything that is watched in the infrastructure cluster, as stores.
+//! Stores for all watched objects in the infrastructure cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use guestcluster_foreign::kubevirt::{
 };
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::monotonic;
-use guestcluster_shell::freshness::Ledger;
+use guestcluster_shell::expectations::Expectations;
 use guestcluster_shell::store::{Store, Unreadable};
 use k8s_openapi::api::core::v1::{Namespace, PersistentVolumeClaim, Secret};
 use k8s_openapi::api::storage::v1::StorageClass;
@@ -21,46 +21,45 @@ use kube::{Resource, ResourceExt};
 use tracing::warn;
 
 use crate::host_pod::HostPod;
-use crate::views::{ServiceRange, SlimSlice};
+use crate::views::{SlimServiceCidr, SlimSlice};
 
-/// The stores. Objects of clusters are indexed by the cluster's UID, so that two clusters of one
-/// name never meet.
+/// The stores. Owned objects are indexed by cluster UID, because names can be reused.
 #[derive(Clone, Debug)]
 pub struct Stores {
     /// Guest clusters.
     pub clusters: Store<GuestCluster>,
-    /// Hosts that are to be emptied.
+    /// HostMaintenances.
     pub maintenances: Store<HostMaintenance>,
-    /// Machines.
+    /// VirtualMachines.
     pub vms: Store<VirtualMachine>,
-    /// Their instances.
+    /// VMIs.
     pub instances: Store<VirtualMachineInstance>,
-    /// Their moves that we asked for.
+    /// Live migrations that the operator started.
     pub migrations: Store<VirtualMachineInstanceMigration>,
-    /// Limits of their moves; not ready as long as KubeVirt has no such kind.
+    /// MigrationPolicies. Not ready while the CRD is missing.
     pub migration_policies: Store<MigrationPolicy>,
     /// Disks, and golden images, which belong to no cluster.
     pub disks: Store<DataVolume>,
-    /// Claims of disks.
+    /// PVCs.
     pub claims: Store<PartialObjectMeta<PersistentVolumeClaim>>,
-    /// All volumes, whosever they are; empty where nobody lets us list them.
+    /// All PVs. Empty if RBAC forbids listing them.
     pub volumes: Store<SlimVolume>,
-    /// Secrets, never with their content.
+    /// Secret metadata.
     pub secrets: Store<PartialObjectMeta<Secret>>,
-    /// Endpoints of guests and addresses of machines.
+    /// Endpoint and address Services.
     pub services: Store<SlimService>,
-    /// Where addresses of machines lead.
+    /// EndpointSlices of those Services.
     pub slices: Store<SlimSlice>,
-    /// Launcher Pods, those too that have no host yet or are over.
+    /// Launcher Pods, including pending and terminated ones.
     pub launchers: Store<LauncherPod>,
-    /// All Pods that hold something on a host, whosever they are.
+    /// All scheduled Pods that have not terminated.
     pub host_pods: Store<HostPod>,
     /// Hosts.
     pub hosts: Store<HostNode>,
     /// Storage classes.
     pub storage_classes: Store<PartialObjectMeta<StorageClass>>,
-    /// Ranges of Services; the kind exists since Kubernetes 1.33.
-    pub service_ranges: Store<ServiceRange>,
+    /// ServiceCIDRs (Kubernetes 1.33 and later).
+    pub service_ranges: Store<SlimServiceCidr>,
     /// Namespaces.
     pub namespaces: Store<PartialObjectMeta<Namespace>>,
     /// The KubeVirt installation.
@@ -72,9 +71,9 @@ pub struct Stores {
 }
 
 impl Stores {
-    /// A ledger that waits for our own writes to show in these stores.
-    pub fn ledger(&self) -> Ledger {
-        Ledger::new()
+    /// Creates a ledger that tracks GuestCluster writes until the stores reflect them.
+    pub fn ledger(&self) -> Expectations {
+        Expectations::new()
             .with(&self.clusters)
             .with(&self.vms)
             .with(&self.instances)
@@ -88,55 +87,60 @@ impl Stores {
             .with(&self.slices)
     }
 
-    /// The same for the writes of a maintenance.
-    pub fn maintenance_ledger(&self) -> Ledger {
-        Ledger::new().with(&self.maintenances).with(&self.hosts)
+    /// Creates a ledger for HostMaintenance writes.
+    pub fn maintenance_ledger(&self) -> Expectations {
+        Expectations::new()
+            .with(&self.maintenances)
+            .with(&self.hosts)
     }
 
-    /// Objects of this cluster that our types cannot read, with the reason. Nothing may be
-    /// planned on what is only half seen.
+    /// Describes the first object of a cluster that failed to deserialize. Planning without it
+    /// would be unsafe.
     pub fn unreadable(&self, uid: &str) -> Option<String> {
-        first(&self.vms, uid)
-            .or_else(|| first(&self.instances, uid))
-            .or_else(|| first(&self.migrations, uid))
-            .or_else(|| first(&self.migration_policies, uid))
-            .or_else(|| first(&self.disks, uid))
-            .or_else(|| first(&self.services, uid))
-            .or_else(|| first(&self.slices, uid))
-            .or_else(|| first(&self.launchers, uid))
-            .or_else(|| first(&self.host_pods, uid))
+        first_unreadable(&self.vms, uid)
+            .or_else(|| first_unreadable(&self.instances, uid))
+            .or_else(|| first_unreadable(&self.migrations, uid))
+            .or_else(|| first_unreadable(&self.migration_policies, uid))
+            .or_else(|| first_unreadable(&self.disks, uid))
+            .or_else(|| first_unreadable(&self.services, uid))
+            .or_else(|| first_unreadable(&self.slices, uid))
+            .or_else(|| first_unreadable(&self.launchers, uid))
+            .or_else(|| first_unreadable(&self.host_pods, uid))
     }
 }
 
-/// How long to wait for a store that does not show our own writes. Their arrival wakes us before.
-pub const BEHIND: Duration = Duration::from_secs(1);
+/// Requeue delay while the stores lag behind our writes. The watch event usually comes first.
+pub const STALE_CACHE_RETRY: Duration = Duration::from_secs(1);
 
-/// Whether the stores lack writes of ours for an object. One that has not shown for long is given up:
-/// creates find what exists, deletes name the version they mean, and patches test what they change.
-pub fn is_behind(ledger: &Ledger, key: &NamespacedName) -> bool {
-    let behind = ledger.behind(key, monotonic());
-    for lost in behind.iter().filter(|behind| behind.expired()) {
-        warn!(kind = %lost.kind, object = %lost.name, age = ?lost.age, "own write not seen");
-        ledger.settle(key, lost);
+/// Returns whether the stores lag behind our writes. Expiring a write is safe: creates are
+/// idempotent, and deletes and patches have preconditions.
+pub fn is_behind(ledger: &Expectations, key: &NamespacedName) -> bool {
+    let behind = ledger.pending(key, monotonic());
+    for write in behind.iter().filter(|behind| behind.expired()) {
+        warn!(kind = %write.kind, object = %write.name, age = ?write.age, "write never appeared in the cache");
+        ledger.settle(key, write);
     }
     behind.iter().any(|behind| !behind.expired())
 }
 
-/// An object of this index value that our type cannot read, with the reason.
-pub fn first<K: Resource<DynamicType = ()>>(store: &Store<K>, value: &str) -> Option<String> {
-    store.unreadable(value).first().map(unread)
+/// Describes the first object with this index value that failed to deserialize.
+pub fn first_unreadable<K: Resource<DynamicType = ()>>(
+    store: &Store<K>,
+    value: &str,
+) -> Option<String> {
+    store.unreadable(value).first().map(describe_unreadable)
 }
 
-/// What is wrong with an object that our type cannot read.
-pub fn unread<K: Resource<DynamicType = ()>>(
-    (object, why): &(PartialObjectMeta<K>, Unreadable),
+/// Formats an entry of [`Store::unreadable`].
+pub fn describe_unreadable<K: Resource<DynamicType = ()>>(
+    (object, reason): &(PartialObjectMeta<K>, Unreadable),
 ) -> String {
     let name = NamespacedName::of(object);
-    format!("{} {name} cannot be read: {why}", K::kind(&()))
+    format!("{} {name} cannot be read: {reason}", K::kind(&()))
 }
 
-/// Objects of a cluster in its namespace, without those that it has let go. The label alone is no
-/// proof: anybody may write it in another namespace.
+/// Returns a cluster's objects, except retained disks. Also checks the namespace, because anyone
+/// can set the label in another one.
 pub fn of_cluster<K: Resource>(
     store: &Store<K>,
     cluster: &NamespacedName,
@@ -150,7 +154,7 @@ pub fn of_cluster<K: Resource>(
     objects
 }
 
-/// The migration policies of a cluster, which are in no namespace: labels say whose they are.
+/// Returns a cluster's MigrationPolicies, which are cluster-scoped and matched by label.
 pub fn policies_of(
     store: &Store<MigrationPolicy>,
     cluster: &NamespacedName,
@@ -161,7 +165,7 @@ pub fn policies_of(
     policies
 }
 
-/// The cluster that an object of ours belongs to, by its labels.
+/// Returns the cluster named in an object's labels.
 pub fn cluster_of<K: Resource>(object: &K) -> Option<NamespacedName> {
     let labels = object.labels();
     let namespace = object.meta().namespace.as_ref();
@@ -169,7 +173,7 @@ pub fn cluster_of<K: Resource>(object: &K) -> Option<NamespacedName> {
     Some(NamespacedName::new(namespace, labels.get(labels::CLUSTER)?))
 }
 
-/// Keeps of an object's metadata what is ours and what a delete needs. Children are many.
+/// Strips metadata to our own keys and the delete preconditions, to save memory.
 pub fn slim<K: Resource>(object: &mut K) {
     let ours = |key: &String, _: &mut String| key.starts_with(labels::GROUP);
     let meta = object.meta_mut();
@@ -184,8 +188,7 @@ pub fn slim<K: Resource>(object: &mut K) {
     }
 }
 
-/// Keeps of a volume what tells where it lies. There are as many as all tenants of the infrastructure
-/// cluster have disks.
+/// Strips a PV's metadata further, because every PV in the cluster is cached.
 pub fn slim_volume(volume: &mut SlimVolume) {
     slim(volume);
     let meta = &mut volume.metadata;

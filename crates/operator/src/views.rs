@@ -1,4 +1,4 @@
-//! Slim views of kinds of which only a few fields are kept.
+//! Partial types for EndpointSlice and ServiceCIDR.
 
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::ServiceCIDR;
@@ -23,7 +23,7 @@ pub struct SlimEndpoint {
     /// Addresses.
     #[serde(default)]
     pub addresses: Vec<String>,
-    /// Whether connections are sent there.
+    /// Readiness.
     #[serde(default)]
     pub conditions: SlimEndpointConditions,
 }
@@ -31,26 +31,26 @@ pub struct SlimEndpoint {
 /// Conditions of an endpoint.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 pub struct SlimEndpointConditions {
-    /// Absent means yes.
+    /// Absent means ready.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ready: Option<bool>,
 }
 
-/// Ranges from which Services of the infrastructure cluster get their addresses.
+/// A ServiceCIDR.
 #[derive(Resource, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[resource(inherit = ServiceCIDR)]
-pub struct ServiceRange {
+pub struct SlimServiceCidr {
     /// Metadata.
     pub metadata: ObjectMeta,
-    /// The ranges.
+    /// Spec.
     #[serde(default)]
-    pub spec: ServiceRangeSpec,
+    pub spec: SlimServiceCidrSpec,
 }
 
 /// Part of a ServiceCIDR's spec.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
-pub struct ServiceRangeSpec {
-    /// One range for each IP family.
+pub struct SlimServiceCidrSpec {
+    /// One CIDR per IP family.
     #[serde(default)]
     pub cidrs: Vec<String>,
 }

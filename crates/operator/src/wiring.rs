@@ -35,35 +35,34 @@ use kube::{Api, Client, Resource};
 use serde::de::DeserializeOwned;
 use tracing::warn;
 
-use crate::capi::Bridged;
-use crate::forecast::Forecast;
+use crate::capi::CapiMachines;
+use crate::forecast::Analyzer;
 use crate::host_pod::{self, HostPod};
-use crate::memory::Memories;
+use crate::memory::ClusterStates;
 use crate::stores::{Stores, slim, slim_volume};
-use triggers::{Triggers, Unchanged};
+use triggers::{HostChanges, Triggers};
 
-/// How long to wait before asking again which kinds there are.
-const ASK_AGAIN: Duration = Duration::from_secs(2);
+const DISCOVERY_RETRY: Duration = Duration::from_secs(2);
 
-/// Everything that is watched.
-pub struct Wiring {
-    /// What the watches fill.
+/// All watches on the infrastructure cluster.
+pub struct Watches {
+    /// The stores that the watches fill.
     pub stores: Stores,
-    /// The watches: each must be driven.
+    /// Futures that the caller must poll.
     pub feeds: Vec<BoxFuture<'static, ()>>,
-    /// The stores that must be full before anything is planned.
-    pub gates: Vec<Gate>,
+    /// Stores that must sync before reconciling.
+    pub gates: Vec<SyncGate>,
 }
 
-impl Debug for Wiring {
+impl Debug for Watches {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Wiring")
+        f.debug_struct("Watches")
             .field("feeds", &self.feeds.len())
             .finish_non_exhaustive()
     }
 }
 
-/// What is to be visited.
+/// The controllers' work queues.
 #[derive(Clone, Debug)]
 pub struct Queues {
     /// Guest clusters.
@@ -72,61 +71,61 @@ pub struct Queues {
     pub maintenances: Queue<NamespacedName>,
 }
 
-/// A store that must be full before anything is planned.
+/// A store that must sync before reconciling.
 #[derive(Clone)]
-pub struct Gate {
-    /// What it holds.
+pub struct SyncGate {
+    /// The resource kind.
     pub kind: String,
-    /// Whether it is full.
+    /// The store's sync state.
     pub store: Arc<dyn Readiness>,
 }
 
-/// How often a store that is not full yet is looked at.
-const LOOK: Duration = Duration::from_millis(50);
+const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Waits until all of these stores are full.
-pub async fn filled(gates: &[Gate]) {
+/// Waits until all stores have synced.
+pub async fn wait_for_sync(gates: &[SyncGate]) {
     while !gates.iter().all(|gate| gate.store.is_ready()) {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(SYNC_POLL_INTERVAL).await;
     }
 }
 
-/// Kinds that an infrastructure cluster may lack. Then there are no objects of them, and no first
-/// list to wait for; the watch finds them if they come later.
+/// The optional APIs that are installed. Startup does not wait for a missing API, and its watch
+/// picks it up later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
+#[allow(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct Installed {
-    /// Our own HostMaintenance: definitions may be installed apart from the operator.
+    /// HostMaintenance, whose CRD may be installed separately.
     pub maintenance: bool,
-    /// KubeVirt's.
+    /// KubeVirt.
     pub kubevirt: bool,
     /// KubeVirt's MigrationPolicy.
     pub migration_policies: bool,
-    /// CDI's.
+    /// CDI.
     pub cdi: bool,
     /// ServiceCIDR, which came with Kubernetes 1.33.
     pub service_ranges: bool,
 }
 
 impl Installed {
-    /// Asks the API server until it has answered.
-    pub async fn ask(client: &Client) -> Self {
+    /// Runs API discovery, retrying until it succeeds.
+    pub async fn discover(client: &Client) -> Self {
         Self {
-            maintenance: has(client, "guestcluster.dev/v1alpha1", "hostmaintenances").await,
-            kubevirt: has(client, "kubevirt.io/v1", "virtualmachines").await,
-            migration_policies: has(
+            maintenance: serves_resource(client, "guestcluster.dev/v1alpha1", "hostmaintenances")
+                .await,
+            kubevirt: serves_resource(client, "kubevirt.io/v1", "virtualmachines").await,
+            migration_policies: serves_resource(
                 client,
                 "migrations.kubevirt.io/v1alpha1",
                 "migrationpolicies",
             )
             .await,
-            cdi: has(client, "cdi.kubevirt.io/v1beta1", "datavolumes").await,
-            service_ranges: has(client, "networking.k8s.io/v1", "servicecidrs").await,
+            cdi: serves_resource(client, "cdi.kubevirt.io/v1beta1", "datavolumes").await,
+            service_ranges: serves_resource(client, "networking.k8s.io/v1", "servicecidrs").await,
         }
     }
 }
 
-async fn has(client: &Client, group_version: &str, plural: &str) -> bool {
+async fn serves_resource(client: &Client, group_version: &str, plural: &str) -> bool {
     loop {
         match client.list_api_group_resources(group_version).await {
             Ok(list) => {
@@ -136,18 +135,18 @@ async fn has(client: &Client, group_version: &str, plural: &str) -> bool {
                     .any(|resource| resource.name == plural);
             }
             Err(error) if is_absent(&error) => return false,
-            Err(error) => warn!(%error, group_version, "kinds not known yet"),
+            Err(error) => warn!(%error, group_version, "API discovery failed"),
         }
-        tokio::time::sleep(ASK_AGAIN).await;
+        tokio::time::sleep(DISCOVERY_RETRY).await;
     }
 }
 
-impl Wiring {
-    /// All watches through `client`, waking clusters and maintenances in `queues`.
-    pub fn new(
+impl Watches {
+    /// Builds all watches. Changes enqueue reconciles in `queues`.
+    pub fn build(
         client: &Client,
         queues: &Queues,
-        (memories, forecast, bridged): (&Memories, &Forecast, &Bridged),
+        (states, analyzer, capi_machines): (&ClusterStates, &Analyzer, &CapiMachines),
         installed: Installed,
     ) -> Self {
         let clusters = Watch::new(Api::<GuestCluster>::all(client.clone()));
@@ -157,50 +156,49 @@ impl Wiring {
         let triggers = Triggers {
             queues: queues.clone(),
             maintenances: maintenances.clone(),
-            memories: memories.clone(),
-            forecast: forecast.clone(),
-            bridged: bridged.clone(),
+            states: states.clone(),
+            analyzer: analyzer.clone(),
+            capi_machines: capi_machines.clone(),
             clusters: clusters.clone(),
         };
-        let mut line = Line {
+        let mut builder = Builder {
             client,
             triggers: triggers.clone(),
             feeds: Vec::new(),
             gates: Vec::new(),
         };
-        line.gate("GuestCluster", &clusters);
-        line.feeds.push(
+        builder.gate("GuestCluster", &clusters);
+        builder.feeds.push(
             clusters_feed
                 .run(move |c: &GuestCluster| triggers.cluster(c))
                 .boxed(),
         );
         if installed.maintenance {
-            line.gate("HostMaintenance", &maintenances);
+            builder.gate("HostMaintenance", &maintenances);
         }
-        let woken = line.triggers.clone();
-        line.feeds.push(
+        let triggers = builder.triggers.clone();
+        builder.feeds.push(
             maintenances_feed
-                .run(move |m: &HostMaintenance| woken.maintenance(m))
+                .run(move |m: &HostMaintenance| triggers.maintenance(m))
                 .boxed(),
         );
-        let stores = line.stores((clusters, maintenances), installed);
+        let stores = builder.stores((clusters, maintenances), installed);
         Self {
             stores,
-            feeds: line.feeds,
-            gates: line.gates,
+            feeds: builder.feeds,
+            gates: builder.gates,
         }
     }
 }
 
-/// Watches as they are put up.
-struct Line<'a> {
+struct Builder<'a> {
     client: &'a Client,
     triggers: Triggers,
     feeds: Vec<BoxFuture<'static, ()>>,
-    gates: Vec<Gate>,
+    gates: Vec<SyncGate>,
 }
 
-impl Line<'_> {
+impl Builder<'_> {
     fn stores(
         &mut self,
         (clusters, maintenances): (Store<GuestCluster>, Store<HostMaintenance>),
@@ -223,19 +221,19 @@ impl Line<'_> {
             launchers: self.launchers(),
             host_pods: self.host_pods(),
             hosts: self.hosts(),
-            storage_classes: self.surroundings(true),
-            service_ranges: self.surroundings(installed.service_ranges),
-            namespaces: self.put_up(Watch::new(self.all()), true, |triggers, namespace| {
+            storage_classes: self.global(true),
+            service_ranges: self.global(installed.service_ranges),
+            namespaces: self.add(Watch::new(self.all()), true, |triggers, namespace| {
                 triggers.namespace(namespace);
             }),
-            kubevirts: self.surroundings::<KubeVirt>(installed.kubevirt),
-            cdis: self.surroundings(false),
-            storage_profiles: self.surroundings(installed.cdi),
+            kubevirts: self.global::<KubeVirt>(installed.kubevirt),
+            cdis: self.global(false),
+            storage_profiles: self.global(installed.cdi),
         }
     }
 
-    /// A kind of which clusters own objects.
-    fn owned<K>(&mut self, wake: fn(&Triggers, &K), gates: bool) -> Store<K>
+    /// Watches a kind that clusters own.
+    fn owned<K>(&mut self, on_change: fn(&Triggers, &K), must_sync: bool) -> Store<K>
     where
         K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
     {
@@ -243,7 +241,7 @@ impl Line<'_> {
             .labels(labels::CLUSTER)
             .indexed_by(labels::CLUSTER_UID)
             .slim(slim);
-        self.put_up(watch, gates, wake)
+        self.add(watch, must_sync, on_change)
     }
 
     fn launchers(&mut self) -> Store<LauncherPod> {
@@ -257,96 +255,96 @@ impl Line<'_> {
             .labels(&selector)
             .indexed_by(labels::CLUSTER_UID)
             .slim(slim);
-        self.put_up(watch, true, Triggers::launcher)
+        self.add(watch, true, Triggers::launcher)
     }
 
     /// Disks, and golden images, which belong to no cluster.
-    fn disks(&mut self, gates: bool) -> Store<DataVolume> {
+    fn disks(&mut self, must_sync: bool) -> Store<DataVolume> {
         let watch = Watch::new(self.all())
             .labels(labels::DISK)
             .indexed_by(labels::CLUSTER_UID)
             .slim(slim);
-        self.put_up(watch, gates, Triggers::disk)
+        self.add(watch, must_sync, Triggers::disk)
     }
 
-    /// Volumes. Nothing waits for their first list: a cluster lives without it being known where its
-    /// disks lie, and whoever runs the operator may have forbidden it to see.
+    /// Startup does not wait for PVs: they are optional, and RBAC may forbid listing them.
     fn volumes(&mut self, disks: &Store<DataVolume>) -> Store<SlimVolume> {
         let watch = Watch::new(self.all::<SlimVolume>()).slim(slim_volume);
         let (store, feed) = watch.split();
         let (triggers, disks) = (self.triggers.clone(), disks.clone());
-        // A disk that has not come yet wakes its cluster when it does.
-        let wake = move |volume: &SlimVolume| {
-            let claim = volume.spec.claim_ref.as_ref();
-            let claim = claim.map(|claim| NamespacedName::new(&claim.namespace, &claim.name));
-            if let Some(disk) = claim.and_then(|claim| disks.get(&claim)) {
+        // If the DataVolume is not cached yet, its own event enqueues the cluster.
+        let on_change = move |volume: &SlimVolume| {
+            let pvc = volume.spec.claim_ref.as_ref();
+            let pvc = pvc.map(|pvc| NamespacedName::new(&pvc.namespace, &pvc.name));
+            if let Some(disk) = pvc.and_then(|pvc| disks.get(&pvc)) {
                 triggers.disk(&disk);
             }
         };
-        self.feeds.push(feed.run(wake).boxed());
+        self.feeds.push(feed.run(on_change).boxed());
         store
     }
 
-    /// A kind that matters to all clusters.
-    fn surroundings<K>(&mut self, gates: bool) -> Store<K>
+    /// Watches a kind that affects all clusters.
+    fn global<K>(&mut self, must_sync: bool) -> Store<K>
     where
         K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
     {
-        self.put_up(Watch::new(self.all()), gates, |triggers, _: &K| {
-            triggers.everyone();
+        self.add(Watch::new(self.all()), must_sync, |triggers, _: &K| {
+            triggers.all_clusters();
         })
     }
 
-    /// Hosts. Their kubelets write every few minutes even if nothing has changed.
+    /// Watches Nodes, ignoring kubelet heartbeats.
     fn hosts(&mut self) -> Store<HostNode> {
         let (store, feed) = Watch::new(self.all::<HostNode>()).split();
         self.gate("Node", &store);
-        let (triggers, kept, mut unchanged) =
-            (self.triggers.clone(), store.clone(), Unchanged::default());
-        let wake = move |host: &HostNode| {
-            let is_gone = kept.get(&NamespacedName::of(host)).is_none();
-            if unchanged.has_changed(host, is_gone) {
+        let (triggers, cached, mut changes) =
+            (self.triggers.clone(), store.clone(), HostChanges::default());
+        let on_change = move |host: &HostNode| {
+            let is_gone = cached.get(&NamespacedName::of(host)).is_none();
+            if changes.has_changed(host, is_gone) {
                 triggers.all_maintenances();
-                triggers.forecast.stir();
-                triggers.everyone();
+                triggers.analyzer.invalidate();
+                triggers.all_clusters();
             }
         };
-        self.feeds.push(feed.run(wake).boxed());
+        self.feeds.push(feed.run(on_change).boxed());
         store
     }
 
-    /// What all Pods hold on hosts. They change all the time, and a cluster that waits for room looks
-    /// again by itself: nobody is woken but the forecast.
+    /// Watches all active Pods. They change constantly, so they trigger only the N+1 analysis. A
+    /// cluster waiting for capacity requeues itself.
     ///
-    /// Launcher Pods are watched twice. The other watch has those too that have no host or are over,
-    /// which this one leaves to the server; to watch everything once would bring every job that ever
-    /// ran.
+    /// Launcher Pods have a second watch that includes pending and terminated Pods. A single
+    /// unfiltered watch would also cache every finished Job.
     fn host_pods(&mut self) -> Store<HostPod> {
         let watch = Watch::new(self.all())
-            .fields(host_pod::HOLDS)
+            .fields(host_pod::ACTIVE_PODS_SELECTOR)
             .indexed_by(labels::CLUSTER_UID)
             .slim(host_pod::slim_pod);
-        self.put_up(watch, true, |triggers, _: &HostPod| {
-            triggers.forecast.stir();
+        self.add(watch, true, |triggers, _: &HostPod| {
+            triggers.analyzer.invalidate();
         })
     }
 
-    fn put_up<K>(&mut self, watch: Watch<K>, gates: bool, wake: fn(&Triggers, &K)) -> Store<K>
+    fn add<K>(&mut self, watch: Watch<K>, must_sync: bool, on_change: fn(&Triggers, &K)) -> Store<K>
     where
         K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
     {
         let (store, feed) = watch.split();
-        if gates {
+        if must_sync {
             self.gate(&K::kind(&()), &store);
         }
         let triggers = self.triggers.clone();
-        self.feeds
-            .push(feed.run(move |object: &K| wake(&triggers, object)).boxed());
+        self.feeds.push(
+            feed.run(move |object: &K| on_change(&triggers, object))
+                .boxed(),
+        );
         store
     }
 
     fn gate<K: Send + Sync + 'static>(&mut self, kind: &str, store: &Store<K>) {
-        self.gates.push(Gate {
+        self.gates.push(SyncGate {
             kind: kind.to_owned(),
             store: Arc::new(store.clone()),
         });

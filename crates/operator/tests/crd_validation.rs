@@ -101,7 +101,7 @@ fn invalid_settings() -> Vec<(Value, &'static str)> {
         ),
         (
             pool("rollout", &json!({ "maxSurge": "0%" })),
-            "write maxSurge: 1",
+            "set maxSurge: 1",
         ),
         (pool("rollout", &json!({ "maxSurge": "half" })), "maxSurge"),
         (

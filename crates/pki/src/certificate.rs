@@ -1,4 +1,4 @@
-//! Reading certificates.
+//! X.509 certificate parsing.
 
 use std::{fmt, net::IpAddr, str::FromStr};
 
@@ -12,7 +12,7 @@ use crate::{Error, PrivateKey, Validity, pem};
 pub struct Digest([u8; 32]);
 
 impl Digest {
-    /// The digest of some bytes.
+    /// Hashes `bytes`.
     pub fn of(bytes: &[u8]) -> Self {
         Self(Sha256::digest(bytes).into())
     }
@@ -37,7 +37,7 @@ impl serde::Serialize for Digest {
     }
 }
 
-/// Whom a certificate names.
+/// The subject of a certificate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Subject {
     /// Common name: the user, for a client of the Kubernetes API.
@@ -46,19 +46,19 @@ pub struct Subject {
     pub organizations: Vec<String>,
 }
 
-/// A name or address for which a server certificate holds.
+/// A subject alternative name (SAN).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SubjectAltName {
-    /// A host name.
+    /// A DNS name.
     Dns(String),
-    /// An address.
+    /// An IP address.
     Ip(IpAddr),
 }
 
 impl FromStr for SubjectAltName {
     type Err = std::convert::Infallible;
 
-    /// An address if it reads as one, else a host name.
+    /// Treats anything that is not an IP address as a DNS name.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         Ok(text
             .parse()
@@ -66,7 +66,7 @@ impl FromStr for SubjectAltName {
     }
 }
 
-/// One X.509 certificate: public, so it may be shown and compared.
+/// A parsed X.509 certificate. Safe to log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
     pem: String,
@@ -75,18 +75,18 @@ pub struct Certificate {
     subject: Subject,
     validity: Validity,
     names: Vec<SubjectAltName>,
-    authority: bool,
+    is_ca: bool,
 }
 
 impl Certificate {
-    /// Reads exactly one certificate.
+    /// Parses exactly one certificate.
     pub fn from_pem(text: &str) -> Result<Self, Error> {
         let block = pem::single(text, "the certificate", &["CERTIFICATE"])?;
-        let damaged = |error: &dyn fmt::Display| Error::DamagedCertificate(error.to_string());
+        let invalid = |error: &dyn fmt::Display| Error::DamagedCertificate(error.to_string());
         let (rest, x509) =
-            X509Certificate::from_der(&block.der).map_err(|error| damaged(&error))?;
+            X509Certificate::from_der(&block.der).map_err(|error| invalid(&error))?;
         if !rest.is_empty() {
-            return Err(damaged(&"bytes follow it"));
+            return Err(invalid(&"trailing data"));
         }
         Ok(Self {
             pem: text.to_owned(),
@@ -97,12 +97,12 @@ impl Certificate {
                 not_before: x509.validity().not_before.timestamp(),
                 not_after: x509.validity().not_after.timestamp(),
             },
-            names: names(&x509).map_err(|error| damaged(&error))?,
-            authority: x509.is_ca(),
+            names: names(&x509).map_err(|error| invalid(&error))?,
+            is_ca: x509.is_ca(),
         })
     }
 
-    /// Reads a bundle of one or more certificates.
+    /// Parses a bundle of one or more certificates.
     pub fn from_pem_bundle(text: &str) -> Result<Vec<Self>, Error> {
         let parts = text.split_inclusive("-----END CERTIFICATE-----");
         let blocks = parts.filter(|part| part.contains("-----"));
@@ -116,58 +116,57 @@ impl Certificate {
         Ok(certificates)
     }
 
-    /// Reads one certificate in DER, as a TLS handshake shows it.
+    /// Parses a DER certificate, as sent in a TLS handshake.
     pub fn from_der(der: &[u8]) -> Result<Self, Error> {
         Self::from_pem(&pem::encode("CERTIFICATE", der))
     }
 
-    /// The certificate in PEM, as it was given.
+    /// Returns the original PEM text.
     pub fn pem(&self) -> &str {
         &self.pem
     }
 
-    /// Digest of the whole certificate: two with one digest are the same.
+    /// Returns the certificate's fingerprint.
     pub fn digest(&self) -> Digest {
         self.digest
     }
 
-    /// Digest of the public key (SubjectPublicKeyInfo): what kubeadm's discovery compares
-    /// (`caCertHashes`).
+    /// Returns the SubjectPublicKeyInfo hash for kubeadm's `caCertHashes`.
     pub fn public_key_hash(&self) -> Digest {
         Digest::of(&self.public_key)
     }
 
-    /// Whom it names.
+    /// Returns the subject.
     pub fn subject(&self) -> &Subject {
         &self.subject
     }
 
-    /// From when until when it holds.
+    /// Returns the validity period.
     pub fn validity(&self) -> Validity {
         self.validity
     }
 
-    /// Last second at which it holds, in Unix seconds.
+    /// Returns the expiry time in Unix seconds.
     pub fn not_after(&self) -> i64 {
         self.validity.not_after
     }
 
-    /// When to renew it, in Unix seconds: see [`crate::renew_at`].
+    /// Returns the renewal time in Unix seconds. See [`crate::renew_at`].
     pub fn renew_at(&self) -> i64 {
         self.validity.renew_at()
     }
 
-    /// Host names and addresses for which it holds, in the order of the certificate.
+    /// Returns the SANs in certificate order.
     pub fn subject_alt_names(&self) -> &[SubjectAltName] {
         &self.names
     }
 
-    /// Whether it may sign other certificates.
-    pub fn is_authority(&self) -> bool {
-        self.authority
+    /// Returns true for a CA certificate.
+    pub fn is_ca(&self) -> bool {
+        self.is_ca
     }
 
-    /// Whether `key` is its private key.
+    /// Returns true if `key` is this certificate's private key.
     pub fn matches(&self, key: &PrivateKey) -> Result<bool, Error> {
         Ok(key.public_key_der()? == self.public_key)
     }
@@ -199,7 +198,6 @@ fn names(x509: &X509Certificate<'_>) -> Result<Vec<SubjectAltName>, X509Error> {
         .collect())
 }
 
-/// Mail addresses and the like name no server and are left out.
 fn alt_name(name: &GeneralName<'_>) -> Option<SubjectAltName> {
     match name {
         GeneralName::DNSName(host) => Some(SubjectAltName::Dns((*host).to_owned())),

@@ -1,27 +1,23 @@
-//! Client certificates: who connects, and how the other side knows them.
+//! Identities of client certificates.
 
 use crate::{Certificate, PrivateKey};
 
-/// Whom a client certificate is for.
+/// The identity in a client certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ClientProfile {
-    /// The user's administrator, for the kubeconfig Secret. Its group is kubeadm's own
-    /// `kubeadm:cluster-admins`, which is administrator by a ClusterRoleBinding that `kubeadm
-    /// init` makes: if the kubeconfig leaks, deleting that binding takes its rights away.
-    /// `system:masters`, which Cluster API uses here, cannot be taken away before the
-    /// certificate ends.
+    /// The administrator in the kubeconfig Secret. Its group, `kubeadm:cluster-admins`, gets its
+    /// permissions from a ClusterRoleBinding that can be deleted if the kubeconfig leaks. Cluster
+    /// API uses `system:masters`, which cannot be revoked.
     Admin,
-    /// The operator at a guest's API server. `system:masters` on purpose: it must be able to
-    /// work before the first binding exists and to repair a guest whose RBAC is broken. The
-    /// certificate never leaves the operator's memory and lives for [`crate::OPERATOR_LIFETIME`].
+    /// The operator's guest API client. It needs `system:masters` to work while RBAC is missing or
+    /// broken. The certificate stays in memory and lasts for [`crate::OPERATOR_LIFETIME`].
     Operator,
-    /// The operator at a guest's etcd; signed by the etcd authority. etcd asks for no name, only
-    /// for a certificate of its authority that is meant for clients.
+    /// The operator's etcd client. etcd accepts any client certificate from the etcd CA.
     Etcd,
 }
 
 impl ClientProfile {
-    /// The user that the certificate names.
+    /// Returns the user name.
     pub const fn common_name(self) -> &'static str {
         match self {
             Self::Admin => "kubernetes-admin",
@@ -30,7 +26,7 @@ impl ClientProfile {
         }
     }
 
-    /// The group that the certificate names.
+    /// Returns the group.
     pub const fn organization(self) -> Option<&'static str> {
         match self {
             Self::Admin => Some("kubeadm:cluster-admins"),
@@ -45,6 +41,6 @@ impl ClientProfile {
 pub struct ClientCredentials {
     /// The certificate.
     pub certificate: Certificate,
-    /// Its key.
+    /// The private key.
     pub key: PrivateKey,
 }

@@ -1,8 +1,6 @@
-//! Everything that a control-plane machine must be given.
+//! The PKI that control-plane machines share.
 
-use crate::{
-    Authority, CertificateAuthority, Error, ServiceAccountKeys, SigningAlgorithm, Validity,
-};
+use crate::{CaKind, CertificateAuthority, Error, ServiceAccountKeys, SigningAlgorithm, Validity};
 
 /// The key material of one guest cluster.
 #[derive(Clone, Debug)]
@@ -18,13 +16,12 @@ pub struct ClusterPki {
 }
 
 impl ClusterPki {
-    /// All new, with keys from the operating system's generator. `tokens` is how service-account
-    /// tokens are signed.
+    /// Generates all keys. `tokens` is the signing algorithm of service-account tokens.
     pub fn generate(validity: Validity, tokens: SigningAlgorithm) -> Result<Self, Error> {
         Ok(Self {
-            kubernetes: CertificateAuthority::generate(Authority::Kubernetes, validity)?,
-            etcd: CertificateAuthority::generate(Authority::Etcd, validity)?,
-            front_proxy: CertificateAuthority::generate(Authority::FrontProxy, validity)?,
+            kubernetes: CertificateAuthority::generate(CaKind::Kubernetes, validity)?,
+            etcd: CertificateAuthority::generate(CaKind::Etcd, validity)?,
+            front_proxy: CertificateAuthority::generate(CaKind::FrontProxy, validity)?,
             service_account: ServiceAccountKeys::generate(tokens)?,
         })
     }

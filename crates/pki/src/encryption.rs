@@ -23,7 +23,7 @@ impl EncryptionKey {
     /// Length of a key in bytes.
     pub const LENGTH: usize = 32;
 
-    /// A key made of these random bytes.
+    /// Creates a key from random bytes.
     pub const fn from_entropy(bytes: Zeroizing<[u8; Self::LENGTH]>) -> Self {
         Self(bytes)
     }
@@ -37,12 +37,12 @@ impl EncryptionKey {
         Ok(Self(Zeroizing::new(bytes)))
     }
 
-    /// `data` of its Secret.
+    /// Returns the `data` of the key's Secret.
     pub fn to_secret(&self) -> SecretData {
         SecretData::from_iter([(SECRET_KEY, self.0.as_slice())])
     }
 
-    /// The key as an EncryptionConfiguration holds it.
+    /// Returns the key as base64, for an EncryptionConfiguration.
     pub fn expose_base64(&self) -> Zeroizing<String> {
         Zeroizing::new(STANDARD.encode(self.0.as_slice()))
     }
@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_round_trips_and_a_truncated_one_is_rejected() {
+    fn round_trips_and_rejects_truncated_key() {
         let key = EncryptionKey::from_entropy([7; 32].into());
         let read = EncryptionKey::from_secret(&key.to_secret()).unwrap();
         assert_eq!(read.expose_base64(), key.expose_base64());

@@ -1,4 +1,4 @@
-//! Kubeconfigs: written for users, read back to see until when they hold.
+//! Renders and parses kubeconfigs.
 
 use std::fmt;
 
@@ -8,7 +8,7 @@ use zeroize::Zeroizing;
 
 use crate::{Certificate, ClientCredentials, Error, KUBECONFIG_KEY, PrivateKey, SecretData};
 
-/// What goes into a kubeconfig.
+/// Inputs for rendering a kubeconfig.
 #[derive(Clone, Debug)]
 pub struct Kubeconfig<'a> {
     /// Name of the cluster; the user becomes `<cluster>-admin`, the context
@@ -16,13 +16,13 @@ pub struct Kubeconfig<'a> {
     pub cluster: &'a str,
     /// `https://host:port`.
     pub server: &'a str,
-    /// Authority that signed the API servers.
+    /// The CA of the API servers.
     pub authority: &'a Certificate,
-    /// Who connects.
+    /// The client certificate and key.
     pub credentials: &'a ClientCredentials,
 }
 
-/// The text of a kubeconfig: holds a private key, so it is never shown.
+/// A rendered kubeconfig. It holds a private key, so `Debug` redacts it.
 #[derive(Clone)]
 pub struct KubeconfigDocument(Zeroizing<String>);
 
@@ -33,24 +33,24 @@ impl fmt::Debug for KubeconfigDocument {
 }
 
 impl KubeconfigDocument {
-    /// The document itself.
+    /// Returns the text, including the private key.
     pub fn expose(&self) -> &str {
         &self.0
     }
 
-    /// `data` of its Secret.
+    /// Returns the `data` of the kubeconfig Secret.
     pub fn to_secret(&self) -> SecretData {
         SecretData::from_iter([(KUBECONFIG_KEY, self.expose())])
     }
 }
 
 impl Kubeconfig<'_> {
-    /// The YAML document.
+    /// Renders the kubeconfig as YAML.
     pub fn render(&self) -> Result<KubeconfigDocument, Error> {
         check_name(self.cluster)?;
         check_server(self.server)?;
         let (cluster, server) = (self.cluster, self.server);
-        let authority = STANDARD.encode(self.authority.pem());
+        let ca = STANDARD.encode(self.authority.pem());
         let certificate = STANDARD.encode(self.credentials.certificate.pem());
         let key = Zeroizing::new(STANDARD.encode(self.credentials.key.expose_pem()));
         Ok(KubeconfigDocument(Zeroizing::new(format!(
@@ -60,7 +60,7 @@ clusters:
 - name: \"{cluster}\"
   cluster:
     server: \"{server}\"
-    certificate-authority-data: {authority}
+    certificate-authority-data: {ca}
 users:
 - name: \"{cluster}-admin\"
   user:
@@ -79,30 +79,29 @@ preferences: {{}}
     }
 }
 
-/// What a kubeconfig says, without its key.
+/// The non-secret parts of a kubeconfig.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KubeconfigFacts {
     /// `https://host:port`.
     pub server: String,
-    /// Authority that signed the API servers.
+    /// The CA of the API servers.
     pub authority: Certificate,
-    /// Who connects, and until when.
+    /// The client certificate.
     pub client: Certificate,
 }
 
 impl KubeconfigFacts {
-    /// Reads the current context of a kubeconfig whose certificates are inline, and checks that
-    /// key and certificate belong together.
+    /// Parses the current context, which must have inline certificates and a matching key.
     pub fn read(text: &str) -> Result<Self, Error> {
-        let bad = |why: &str| Error::MalformedKubeconfig(why.to_owned());
-        let file: File =
-            serde_saphyr::from_str(text).map_err(|_| bad("it is not YAML of a Config"))?;
+        let invalid = |reason: &str| Error::MalformedKubeconfig(reason.to_owned());
+        let file: File = serde_saphyr::from_str(text)
+            .map_err(|_| invalid("not a YAML Config with inline certificates"))?;
         let context = find(&file.contexts, &file.current_context)
-            .ok_or_else(|| bad("its current context is missing"))?;
+            .ok_or_else(|| invalid("current context not found"))?;
         let cluster = find(&file.clusters, &context.cluster)
-            .ok_or_else(|| bad("the cluster of its context is missing"))?;
+            .ok_or_else(|| invalid("cluster of the current context not found"))?;
         let user = find(&file.users, &context.user)
-            .ok_or_else(|| bad("the user of its context is missing"))?;
+            .ok_or_else(|| invalid("user of the current context not found"))?;
         let client = Certificate::from_pem(&decode(&user.client_certificate_data)?)?;
         if !client.matches(&PrivateKey::from_pem(&decode(&user.client_key_data)?)?)? {
             return Err(Error::KeyMismatch("client certificate"));
@@ -121,16 +120,17 @@ impl KubeconfigFacts {
 }
 
 fn decode(data: &str) -> Result<Zeroizing<String>, Error> {
-    let bad = || Error::MalformedKubeconfig("a certificate or key in it is not base64".to_owned());
-    let bytes = STANDARD.decode(data).map_err(|_| bad())?;
+    let invalid =
+        || Error::MalformedKubeconfig("a certificate or key is not valid base64".to_owned());
+    let bytes = STANDARD.decode(data).map_err(|_| invalid())?;
     String::from_utf8(bytes)
         .map(Zeroizing::new)
-        .map_err(|_| bad())
+        .map_err(|_| invalid())
 }
 
 fn check_name(name: &str) -> Result<(), Error> {
-    let fits = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
-    if !name.is_empty() && name.chars().all(fits) {
+    let valid = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
+    if !name.is_empty() && name.chars().all(valid) {
         Ok(())
     } else {
         Err(Error::MalformedName(name.to_owned()))
@@ -138,9 +138,9 @@ fn check_name(name: &str) -> Result<(), Error> {
 }
 
 fn check_server(server: &str) -> Result<(), Error> {
-    let fits = |c: char| c.is_ascii_alphanumeric() || "-.:[]".contains(c);
+    let valid = |c: char| c.is_ascii_alphanumeric() || "-.:[]".contains(c);
     match server.strip_prefix("https://") {
-        Some(rest) if !rest.is_empty() && rest.chars().all(fits) => Ok(()),
+        Some(rest) if !rest.is_empty() && rest.chars().all(valid) => Ok(()),
         _ => Err(Error::MalformedServer(server.to_owned())),
     }
 }
@@ -154,7 +154,7 @@ struct File {
     current_context: String,
 }
 
-/// The three lists have one shape; only the key of the value differs.
+/// An entry of `clusters`, `users` or `contexts`.
 #[derive(Deserialize)]
 struct Named<T> {
     name: String,

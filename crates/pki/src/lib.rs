@@ -1,23 +1,19 @@
-//! From keys, time and what exists: certificates, kubeconfigs and bootstrap tokens.
+//! Certificates, kubeconfigs and bootstrap tokens for guest clusters.
 //!
-//! A guest cluster has its own public-key infrastructure: three certificate authorities and one
-//! service-account key pair ([`ClusterPki`]), kept in Secrets with Cluster API's names and
-//! formats ([`SecretData`]), so that other tools find them and a user may bring their own.
-//! Everything else is minted from those when it is needed: client certificates
-//! ([`CertificateAuthority::issue_client`]), kubeconfigs ([`Kubeconfig`]) and bootstrap tokens
-//! ([`BootstrapToken`]).
+//! Each guest has three CAs and a service-account key pair ([`ClusterPki`]). They are stored in
+//! Secrets with Cluster API's names and formats, so other tools find them and users can provide
+//! their own. Client certificates, [`Kubeconfig`]s and [`BootstrapToken`]s are issued on demand.
 //!
 //! # Guarantees
-//! - Nothing here reads a clock: every time is an argument, in seconds since the Unix epoch.
-//! - Private key material is wiped from memory when dropped, and `Debug` never shows it.
-//! - Damaged or mismatching material is refused with an [`Error`] that names what is wrong.
+//! - No function reads a clock. Times are arguments, in Unix seconds.
+//! - Private keys are zeroized on drop and redacted in `Debug`.
+//! - Invalid or mismatched material is rejected with an [`Error`].
 //!
 //! # Caveats
-//! Functions named `generate…` and `issue…` draw keys and signature nonces from the operating
-//! system's generator, because the certificate library offers no other way. Two calls therefore
-//! never give equal bytes; compare decoded fields instead.
+//! The `generate` and `issue` functions use the OS random number generator, because rcgen accepts
+//! no other. Their output differs on every call, so compare decoded fields.
 
-mod authority;
+mod ca;
 mod certificate;
 mod client;
 mod cluster;
@@ -31,7 +27,7 @@ mod service_account;
 mod token;
 mod validity;
 
-pub use authority::{Authority, CertificateAuthority};
+pub use ca::{CaKind, CertificateAuthority};
 pub use certificate::{Certificate, Digest, Subject, SubjectAltName};
 pub use client::{ClientCredentials, ClientProfile};
 pub use cluster::ClusterPki;
@@ -45,6 +41,4 @@ pub use secret::{
 };
 pub use service_account::{ServiceAccountKeys, SigningAlgorithm};
 pub use token::{BOOTSTRAP_TOKEN_NAMESPACE, BootstrapToken};
-pub use validity::{
-    ADMIN_LIFETIME, AUTHORITY_LIFETIME, BACKDATE, OPERATOR_LIFETIME, Validity, renew_at,
-};
+pub use validity::{ADMIN_LIFETIME, BACKDATE, CA_LIFETIME, OPERATOR_LIFETIME, Validity, renew_at};

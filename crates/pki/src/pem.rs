@@ -1,4 +1,4 @@
-//! PEM blocks in and out.
+//! PEM encoding and decoding.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use x509_parser::pem::Pem;
@@ -6,14 +6,13 @@ use zeroize::Zeroizing;
 
 use crate::Error;
 
-/// One decoded block: its label and its bytes, which are wiped when dropped.
 pub(crate) struct Block {
     pub(crate) label: String,
     pub(crate) der: Zeroizing<Vec<u8>>,
 }
 
-/// Exactly one block with one of the `labels`; EC keys may be preceded by a block
-/// `EC PARAMETERS`, as OpenSSL writes it, which says nothing that the key does not say itself.
+/// Decodes exactly one block with one of the `labels`. Skips the redundant `EC PARAMETERS` block
+/// that OpenSSL writes before EC keys.
 pub(crate) fn single(
     text: &str,
     item: &'static str,
@@ -41,7 +40,7 @@ pub(crate) fn single(
     }
 }
 
-/// A block with lines of 64 characters, as RFC 7468 wants them.
+/// Encodes a block with 64-character lines (RFC 7468).
 pub(crate) fn encode(label: &str, der: &[u8]) -> Zeroizing<String> {
     let body = Zeroizing::new(STANDARD.encode(der));
     let mut text = Zeroizing::new(String::with_capacity(body.len() + body.len() / 64 + 64));

@@ -1,4 +1,4 @@
-//! Private keys, which are never shown and are wiped when dropped.
+//! Private keys, zeroized on drop and redacted in `Debug`.
 
 use std::fmt;
 
@@ -10,11 +10,10 @@ use crate::{Error, pem};
 
 const LABELS: &[&str] = &["PRIVATE KEY", "EC PRIVATE KEY", "RSA PRIVATE KEY"];
 
-/// Bits of a generated service-account key: what kubeadm generates, and the smallest that
-/// verifiers of RS256 tokens accept.
+/// kubeadm's size for service-account keys, and the minimum for RS256.
 const RSA_BITS: usize = 2048;
 
-/// DER of the algorithm identifiers that PKCS#8 puts around the older key formats.
+/// DER algorithm identifiers for wrapping older key formats in PKCS#8.
 const RSA_ENCRYPTION: &[u8] = &[
     0x30, 0x0d, 0x06, 0x09, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01, 0x01, 0x05, 0x00,
 ];
@@ -27,9 +26,8 @@ const EC_P384: &[u8] = &[
     0x00, 0x22,
 ];
 
-/// A private key in PEM, checked to be usable: PKCS#8, SEC1 (`EC PRIVATE KEY`) or PKCS#1
-/// (`RSA PRIVATE KEY`). The text is kept as it was given, so that a user's own Secret is passed
-/// on unchanged.
+/// A validated PEM private key in PKCS#8, SEC1 or PKCS#1 format. The original text is kept, so
+/// user-provided keys pass through unchanged.
 #[derive(Clone)]
 pub struct PrivateKey {
     pem: Zeroizing<String>,
@@ -42,7 +40,7 @@ impl fmt::Debug for PrivateKey {
 }
 
 impl PrivateKey {
-    /// Reads a key and checks that it can be used to sign.
+    /// Parses a key and checks that it can sign.
     pub fn from_pem(text: &str) -> Result<Self, Error> {
         let key = Self {
             pem: Zeroizing::new(text.to_owned()),
@@ -51,22 +49,21 @@ impl PrivateKey {
         Ok(key)
     }
 
-    /// The key itself, in PEM. The name is long on purpose: whoever calls it holds a secret.
+    /// Returns the secret key as PEM.
     pub fn expose_pem(&self) -> &str {
         &self.pem
     }
 
-    /// The public half in PEM (`PUBLIC KEY`), as Kubernetes wants service-account keys.
+    /// Returns the public key as PEM, in the format of service-account keys.
     pub fn public_key_pem(&self) -> Result<String, Error> {
         Ok(pem::encode("PUBLIC KEY", &self.public_key_der()?).to_string())
     }
 
-    /// DER of the public half (SubjectPublicKeyInfo).
+    /// Returns the DER SubjectPublicKeyInfo.
     pub(crate) fn public_key_der(&self) -> Result<Vec<u8>, Error> {
         Ok(self.key_pair()?.subject_public_key_info())
     }
 
-    /// A new ECDSA P-256 key from the operating system's generator.
     pub(crate) fn generate_ecdsa() -> Result<Self, Error> {
         let pair = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
             .map_err(|error| Error::Generation(error.to_string()))?;
@@ -76,7 +73,6 @@ impl PrivateKey {
         })
     }
 
-    /// A new RSA key from the operating system's generator.
     pub(crate) fn generate_rsa() -> Result<Self, Error> {
         let key = rsa::RsaPrivateKey::new(&mut rand::rngs::OsRng, RSA_BITS)
             .map_err(|error| Error::Generation(error.to_string()))?;
@@ -88,8 +84,7 @@ impl PrivateKey {
         })
     }
 
-    /// The key in the library's form. Decoded on each use: this happens a few times in the life
-    /// of a cluster, and so there is one copy of the secret less in memory.
+    /// Decodes the key on each use. Uses are rare, and this avoids a second copy in memory.
     pub(crate) fn key_pair(&self) -> Result<Zeroizing<KeyPair>, Error> {
         let block = pem::single(&self.pem, "the private key", LABELS)?;
         let candidates = match block.label.as_str() {
@@ -105,8 +100,8 @@ impl PrivateKey {
     }
 }
 
-/// Puts a PKCS#8 envelope (RFC 5208) around a PKCS#1 or SEC1 key: the signing library reads
-/// nothing else, and Cluster API and OpenSSL write the older forms.
+/// Wraps a PKCS#1 or SEC1 key in PKCS#8 (RFC 5208). Cluster API and OpenSSL write the older
+/// formats, but rcgen reads only PKCS#8.
 fn pkcs8(algorithm: &[u8], key: &[u8]) -> Zeroizing<Vec<u8>> {
     const SEQUENCE: u8 = 0x30;
     const OCTET_STRING: u8 = 0x04;
@@ -116,7 +111,7 @@ fn pkcs8(algorithm: &[u8], key: &[u8]) -> Zeroizing<Vec<u8>> {
     element(SEQUENCE, &[VERSION_ZERO, algorithm, &octets])
 }
 
-/// One DER element: tag, length, parts.
+/// Encodes a DER element.
 fn element(tag: u8, parts: &[&[u8]]) -> Zeroizing<Vec<u8>> {
     let length: usize = parts.iter().map(|part| part.len()).sum();
     let bytes = length.to_be_bytes();

@@ -6,13 +6,13 @@ use zeroize::Zeroizing;
 
 use crate::Error;
 
-/// `type` of the Secrets that Cluster API and this project keep for a cluster.
+/// `type` of a cluster's Secrets, as in Cluster API.
 pub const CLUSTER_SECRET_TYPE: &str = "cluster.x-k8s.io/secret";
 
-/// `type` of the Secret in a guest that makes a bootstrap token valid.
+/// `type` of a bootstrap token Secret.
 pub const BOOTSTRAP_TOKEN_SECRET_TYPE: &str = "bootstrap.kubernetes.io/token";
 
-/// Key of a certificate (for service-account keys: of the public key).
+/// Key of a certificate, or of a service-account public key.
 pub const TLS_CERTIFICATE_KEY: &str = "tls.crt";
 
 /// Key of a private key.
@@ -21,10 +21,10 @@ pub const TLS_PRIVATE_KEY_KEY: &str = "tls.key";
 /// Key of a kubeconfig.
 pub const KUBECONFIG_KEY: &str = "value";
 
-/// What follows the cluster's name in the name of its kubeconfig Secret: `prod-kubeconfig`.
+/// Suffix of the Secret `<cluster>-kubeconfig`.
 pub const KUBECONFIG_SECRET_SUFFIX: &str = "kubeconfig";
 
-/// `data` of a Secret: values are wiped when dropped and never shown.
+/// The `data` of a Secret. Values are zeroized on drop and redacted in `Debug`.
 #[derive(Clone, Default)]
 pub struct SecretData(BTreeMap<String, Zeroizing<Vec<u8>>>);
 
@@ -35,19 +35,19 @@ impl fmt::Debug for SecretData {
 }
 
 impl SecretData {
-    /// Keys and values, in order of the keys.
+    /// Iterates over the entries in key order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &[u8])> {
         self.0
             .iter()
             .map(|(key, value)| (key.as_str(), value.as_slice()))
     }
 
-    /// The value of one key.
+    /// Returns the value of `key`.
     pub fn get(&self, key: &str) -> Option<&[u8]> {
         self.0.get(key).map(|value| value.as_slice())
     }
 
-    /// Two PEM texts under the keys of a TLS Secret: a certificate or public key, and a private key.
+    /// Builds the `tls.crt` and `tls.key` entries.
     pub(crate) fn from_pair(public: &str, private: &str) -> Self {
         Self::from_iter([
             (TLS_CERTIFICATE_KEY, public),
@@ -55,7 +55,7 @@ impl SecretData {
         ])
     }
 
-    /// The two texts of such a Secret.
+    /// Returns `tls.crt` and `tls.key`.
     pub(crate) fn pair(&self) -> Result<(&str, &str), Error> {
         Ok((
             self.text(TLS_CERTIFICATE_KEY)?,
@@ -63,7 +63,7 @@ impl SecretData {
         ))
     }
 
-    /// The text of a key that must be there.
+    /// Returns a required value as UTF-8.
     pub(crate) fn text(&self, key: &'static str) -> Result<&str, Error> {
         let value = self.get(key).ok_or(Error::MissingSecretKey(key))?;
         std::str::from_utf8(value).map_err(|_| Error::NotPem {

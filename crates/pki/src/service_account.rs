@@ -5,17 +5,14 @@ use crate::{Error, PrivateKey, SecretData, pem};
 /// How service-account tokens are signed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SigningAlgorithm {
-    /// RSA 2048, as kubeadm and Cluster API generate by default: the one algorithm that every
-    /// consumer of the tokens outside the guest accepts (OpenID Connect requires it). Generating
-    /// a key takes 0.1 to 0.6 seconds of CPU: run it where blocking is allowed.
+    /// RSA 2048, the default of kubeadm and Cluster API. OIDC requires it, so all external
+    /// verifiers accept it. Generating a key blocks for 0.1 to 0.6 seconds.
     Rs256,
-    /// ECDSA P-256: generated in well under a millisecond, and as good within the guest; some
-    /// clouds do not accept such tokens for their workload identity.
+    /// ECDSA P-256. Fast to generate, but some clouds reject it for workload identity.
     Es256,
 }
 
-/// Signs and checks the tokens of a guest's service accounts. Not a certificate: the Secret's
-/// `tls.crt` holds the bare public key.
+/// A guest's service-account key pair. The Secret's `tls.crt` holds a bare public key.
 #[derive(Clone, Debug)]
 pub struct ServiceAccountKeys {
     public: String,
@@ -23,10 +20,10 @@ pub struct ServiceAccountKeys {
 }
 
 impl ServiceAccountKeys {
-    /// What follows the cluster's name in the Secret's name: `prod-sa`.
+    /// Suffix of the Secret `<cluster>-sa`.
     pub const SECRET_SUFFIX: &'static str = "sa";
 
-    /// A new pair from the operating system's generator.
+    /// Generates a key pair.
     pub fn generate(algorithm: SigningAlgorithm) -> Result<Self, Error> {
         let private = match algorithm {
             SigningAlgorithm::Rs256 => PrivateKey::generate_rsa()?,
@@ -38,7 +35,7 @@ impl ServiceAccountKeys {
         })
     }
 
-    /// A pair that exists; both halves must belong together.
+    /// Parses a key pair and checks that the keys match.
     pub fn from_pem(public: &str, private: &str) -> Result<Self, Error> {
         let key = PrivateKey::from_pem(private)?;
         let block = pem::single(public, "the public key", &["PUBLIC KEY"])?;
@@ -51,23 +48,23 @@ impl ServiceAccountKeys {
         })
     }
 
-    /// A pair from its Secret, which a user may have brought.
+    /// Parses a key pair from its Secret, which may be user-provided.
     pub fn from_secret(data: &SecretData) -> Result<Self, Error> {
         let (public, private) = data.pair()?;
         Self::from_pem(public, private)
     }
 
-    /// `data` of its Secret.
+    /// Returns the `data` of the Secret.
     pub fn to_secret(&self) -> SecretData {
         SecretData::from_pair(&self.public, self.private.expose_pem())
     }
 
-    /// The public half in PEM.
+    /// Returns the public key as PEM.
     pub fn public_pem(&self) -> &str {
         &self.public
     }
 
-    /// The private half.
+    /// Returns the private key.
     pub fn private(&self) -> &PrivateKey {
         &self.private
     }

@@ -1,4 +1,4 @@
-//! Bootstrap tokens: what lets a new machine join.
+//! Bootstrap tokens for `kubeadm join`.
 
 use std::{fmt, str::FromStr};
 
@@ -6,18 +6,18 @@ use zeroize::Zeroizing;
 
 use crate::{Error, SecretData};
 
-/// Namespace, in the guest, of the Secrets that make tokens valid.
+/// Namespace of bootstrap token Secrets in the guest.
 pub const BOOTSTRAP_TOKEN_NAMESPACE: &str = "kube-system";
 
 const ALPHABET: &[u8; 36] = b"abcdefghijklmnopqrstuvwxyz0123456789";
 const ID_LENGTH: usize = 6;
 const SECRET_LENGTH: usize = 16;
 
-/// Bytes at or above this are skipped, so that every character is equally likely.
-const FAIR_LIMIT: u8 = 252;
+/// Bytes at or above this are skipped to avoid modulo bias.
+const UNBIASED_LIMIT: u8 = 252;
 
-/// A bootstrap token `<id>.<secret>`. The id is public (it names a Secret and shows in logs); the
-/// secret half is wiped when dropped and never shown.
+/// A bootstrap token, `<id>.<secret>`. The ID is public. The secret is zeroized on drop and
+/// redacted in `Debug`.
 #[derive(Clone)]
 pub struct BootstrapToken {
     id: String,
@@ -31,18 +31,17 @@ impl fmt::Debug for BootstrapToken {
 }
 
 impl BootstrapToken {
-    /// How many random bytes to give to [`Self::from_entropy`]: with this many the chance that
-    /// too few are usable is below 10⁻⁴⁰.
+    /// Random bytes to pass to [`Self::from_entropy`] for a failure probability below 10⁻⁴⁰.
     pub const ENTROPY: usize = 64;
 
-    /// Group that a token's bearer gets: kubeadm binds to it what a joining machine may do.
+    /// The group that kubeadm authorizes to join.
     pub const GROUP: &'static str = "system:bootstrappers:kubeadm:default-node-token";
 
-    /// Draws a token from random bytes.
+    /// Generates a token from random bytes.
     pub fn from_entropy(entropy: &[u8]) -> Result<Self, Error> {
         let mut characters = entropy
             .iter()
-            .filter(|byte| **byte < FAIR_LIMIT)
+            .filter(|byte| **byte < UNBIASED_LIMIT)
             .map(|byte| char::from(ALPHABET[usize::from(*byte) % ALPHABET.len()]));
         let id: String = characters.by_ref().take(ID_LENGTH).collect();
         let secret: String = characters.take(SECRET_LENGTH).collect();
@@ -57,23 +56,22 @@ impl BootstrapToken {
         })
     }
 
-    /// The public half.
+    /// Returns the public ID.
     pub fn id(&self) -> &str {
         &self.id
     }
 
-    /// The whole token, `<id>.<secret>`.
+    /// Returns the full token, `<id>.<secret>`.
     pub fn expose(&self) -> Zeroizing<String> {
         Zeroizing::new(format!("{}.{}", self.id, self.secret.as_str()))
     }
 
-    /// Name of the Secret that makes it valid.
+    /// Returns the name of the token's Secret.
     pub fn secret_name(&self) -> String {
         format!("bootstrap-token-{}", self.id)
     }
 
-    /// `data` of that Secret: valid until `expires_at` (Unix seconds), for the two uses a join
-    /// needs. `description` says to people whose it is.
+    /// Returns the `data` of the token's Secret, valid for joins until `expires_at` (Unix seconds).
     pub fn to_secret(&self, expires_at: i64, description: &str) -> Result<SecretData, Error> {
         Ok(SecretData::from_iter([
             ("token-id", self.id.clone()),
@@ -86,7 +84,7 @@ impl BootstrapToken {
         ]))
     }
 
-    /// The value of the key `expiration`, RFC 3339 in UTC: to extend a token, write this alone.
+    /// Formats the Secret's `expiration` value (RFC 3339). Updating it extends the token.
     pub fn expiration(expires_at: i64) -> Result<String, Error> {
         time::OffsetDateTime::from_unix_timestamp(expires_at)
             .ok()
@@ -94,7 +92,7 @@ impl BootstrapToken {
                 date.format(&time::format_description::well_known::Rfc3339)
                     .ok()
             })
-            .ok_or_else(|| Error::Generation(format!("{expires_at} is no date")))
+            .ok_or_else(|| Error::Generation(format!("timestamp {expires_at} is out of range")))
     }
 }
 
@@ -102,14 +100,16 @@ impl FromStr for BootstrapToken {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let fits = |part: &str, length| {
+        let valid = |part: &str, length| {
             part.len() == length && part.bytes().all(|byte| ALPHABET.contains(&byte))
         };
         match text.split_once('.') {
-            Some((id, secret)) if fits(id, ID_LENGTH) && fits(secret, SECRET_LENGTH) => Ok(Self {
-                id: id.to_owned(),
-                secret: Zeroizing::new(secret.to_owned()),
-            }),
+            Some((id, secret)) if valid(id, ID_LENGTH) && valid(secret, SECRET_LENGTH) => {
+                Ok(Self {
+                    id: id.to_owned(),
+                    secret: Zeroizing::new(secret.to_owned()),
+                })
+            }
             _ => Err(Error::MalformedToken),
         }
     }

@@ -1,34 +1,32 @@
-//! When certificates begin, end and must be renewed.
+//! Certificate lifetimes and renewal times.
 
 use crate::Error;
 
 const DAY: i64 = 24 * 60 * 60;
 
-/// How far before `now` a new certificate begins, in seconds: clocks of guests and hosts differ,
-/// and a certificate from the future is refused. Cluster API uses the same five minutes.
+/// Seconds by which new certificates are backdated to tolerate clock skew, as in Cluster API.
 pub const BACKDATE: i64 = 5 * 60;
 
-/// Life of a certificate authority, in seconds: ten years, as kubeadm's and Cluster API's.
-pub const AUTHORITY_LIFETIME: i64 = 3650 * DAY;
+/// CA lifetime in seconds: ten years, as in kubeadm and Cluster API.
+pub const CA_LIFETIME: i64 = 3650 * DAY;
 
-/// Life of the client certificate in the kubeconfig handed to users, in seconds: one year.
+/// Lifetime of the admin kubeconfig's certificate in seconds.
 pub const ADMIN_LIFETIME: i64 = 365 * DAY;
 
-/// Life of the certificates that the operator mints for itself, in seconds: one day. They live
-/// in its memory only and cost less than a millisecond, so there is no reason for more.
+/// Lifetime of the operator's in-memory client certificates in seconds. Reissuing is cheap.
 pub const OPERATOR_LIFETIME: i64 = DAY;
 
-/// From when until when a certificate holds, in seconds since the Unix epoch.
+/// Validity period of a certificate, in Unix seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Validity {
-    /// First second at which it holds.
+    /// Start, inclusive.
     pub not_before: i64,
-    /// Last second at which it holds.
+    /// End, inclusive.
     pub not_after: i64,
 }
 
 impl Validity {
-    /// Begins [`BACKDATE`] before `now` and ends `lifetime` seconds after it.
+    /// Returns the period from [`BACKDATE`] before `now` to `lifetime` seconds after it.
     pub const fn starting(now: i64, lifetime: i64) -> Self {
         Self {
             not_before: now.saturating_sub(BACKDATE),
@@ -36,7 +34,7 @@ impl Validity {
         }
     }
 
-    /// The same validity, ending no later than `limit`.
+    /// Caps the end of the period at `limit`.
     #[must_use]
     pub fn until_at_most(self, limit: i64) -> Self {
         Self {
@@ -45,12 +43,12 @@ impl Validity {
         }
     }
 
-    /// Whether it holds at `now`.
+    /// Returns true if the period includes `now`.
     pub const fn contains(self, now: i64) -> bool {
         self.not_before <= now && now <= self.not_after
     }
 
-    /// When to renew: see [`renew_at`].
+    /// Returns the renewal time. See [`renew_at`].
     pub const fn renew_at(self) -> i64 {
         renew_at(self.not_before, self.not_after)
     }
@@ -75,9 +73,8 @@ impl Validity {
     }
 }
 
-/// When a certificate with this life must be renewed, in Unix seconds: when a third of its life
-/// remains. Late enough to be rare, early enough that a machine rollout that is held for weeks
-/// still ends in time.
+/// Returns the time at which a third of the lifetime remains, in Unix seconds. That leaves enough
+/// margin for a rollout that is blocked for weeks.
 pub const fn renew_at(not_before: i64, not_after: i64) -> i64 {
     not_after.saturating_sub(not_after.saturating_sub(not_before) / 3)
 }

@@ -1,9 +1,7 @@
-//! Prints how long the what-if takes: `cargo run --release -p guestcluster-placement --example
-//! what_if`. Times vary with the machine, so nothing is asserted here.
-#![allow(
-    clippy::disallowed_methods,
-    reason = "a stopwatch is what this program is"
-)]
+//! Benchmarks the N+1 analysis. Timings depend on the hardware, so nothing is asserted.
+//!
+//! Run with `cargo run --release -p guestcluster-placement --example what_if`.
+#![allow(clippy::disallowed_methods, reason = "a benchmark needs the clock")]
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -12,15 +10,15 @@ use guestcluster_capacity::{Host, Launcher, Quantity, Requests, Usage};
 use guestcluster_placement::{Fleet, Machine, Outcome, Requirements, WhatIf};
 
 const GIB: u64 = 1 << 30;
-/// CPUs and GiB of machines, and how many of each in fifteen.
+/// Machine sizes: CPUs, GiB and weight out of 15.
 const SIZES: [(u64, u64, usize); 4] = [(2, 8, 8), (4, 16, 4), (8, 32, 2), (16, 64, 1)];
 const ZONE: &str = "topology.kubernetes.io/zone";
 const ZONES: usize = 3;
 
-/// Numbers that look like chance and are the same each time (splitmix64).
-struct Numbers(u64);
+/// A deterministic random number generator (SplitMix64).
+struct Rng(u64);
 
-impl Numbers {
+impl Rng {
     fn below(&mut self, end: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
@@ -30,31 +28,30 @@ impl Numbers {
     }
 }
 
-/// How full the hosts are: what other Pods hold so that so many CPUs are free on each.
+/// How many CPUs are free on each host.
 #[derive(Clone, Copy)]
-enum Room {
-    /// Eighty: a whole zone may die.
+enum Scenario {
+    /// 80, enough to lose a zone.
     Vast,
-    /// Twenty-four.
+    /// 24.
     Roomy,
-    /// None or a few: the machines of a dead host just about fit, or do not.
+    /// A few at most: the machines of a failed host barely fit, or do not.
     Tight,
-    /// The same, and no two machines are of one size.
+    /// Like `Tight`, but every machine has a different size.
     Odd,
-    /// None, but for ten hosts which together have as much as a host's machines need, or a little
-    /// more: whether they fit is a puzzle.
+    /// None, except on ten hosts that together just cover one host: a hard packing problem.
     Puzzle,
 }
 
-struct World {
+struct Fixture {
     hosts: Vec<Host>,
     usage: Usage,
     sizes: Vec<(Requests, Requirements)>,
-    machines: Vec<Guest>,
+    machines: Vec<TestMachine>,
     caps: BTreeMap<String, usize>,
 }
 
-struct Guest {
+struct TestMachine {
     name: String,
     size: usize,
     places: Vec<String>,
@@ -86,7 +83,7 @@ fn host(number: usize, cpus: u64) -> Host {
     }
 }
 
-/// What a machine of a size asks for, made a little different from the others by `extra`.
+/// Returns the requests for a machine size. `extra` perturbs the memory to make it unique.
 fn size((cpus, gib, _): (u64, u64, usize), extra: usize) -> (Requests, Requirements) {
     let memory = Quantity::units(gib * GIB + ((extra as u64) << 16));
     let requirements = Requirements {
@@ -97,14 +94,14 @@ fn size((cpus, gib, _): (u64, u64, usize), extra: usize) -> (Requests, Requireme
     (Launcher::new(cpus, memory).requests(), requirements)
 }
 
-/// Guests of five machines: three of a control plane, which do not share hosts, and two workers.
-/// One in a hundred machines migrates.
-fn world(hosts: usize, machines: usize, room: Room) -> World {
-    let mut numbers = Numbers(1);
-    let mut world = World {
+/// Generates guests with three anti-affine control-plane machines and two workers. One machine in a
+/// hundred is migrating.
+fn fixture(hosts: usize, machines: usize, scenario: Scenario) -> Fixture {
+    let mut rng = Rng(1);
+    let mut fixture = Fixture {
         hosts: Vec::new(),
         usage: Usage::default(),
-        sizes: SIZES.map(|of| size(of, 0)).into(),
+        sizes: SIZES.map(|spec| size(spec, 0)).into(),
         machines: Vec::new(),
         caps: BTreeMap::new(),
     };
@@ -118,25 +115,25 @@ fn world(hosts: usize, machines: usize, room: Room) -> World {
         let mut class = if role < 3 {
             guest % 2
         } else {
-            kinds[numbers.below(kinds.len())]
+            kinds[rng.below(kinds.len())]
         };
-        if let Room::Odd = room {
-            world.sizes.push(size(SIZES[class], number));
-            class = world.sizes.len() - 1;
+        if let Scenario::Odd = scenario {
+            fixture.sizes.push(size(SIZES[class], number));
+            class = fixture.sizes.len() - 1;
         }
-        // Members of a guest are far apart in the list of hosts.
-        let at = (numbers.below(hosts / 5) * 5 + role) % hosts;
+        // Put the machines of a guest on different hosts.
+        let at = (rng.below(hosts / 5) * 5 + role) % hosts;
         let mut places = vec![format!("host-{at:04}")];
-        if numbers.below(100) == 0 {
+        if rng.below(100) == 0 {
             places.push(format!("host-{:04}", (at + 5) % hosts));
         }
         for place in &places {
-            world.usage.hold(place, &world.sizes[class].0);
+            fixture.usage.allocate(place, &fixture.sizes[class].0);
         }
         let group = (role < 3).then(|| format!("guest-{guest}"));
         let tenant = format!("tenant-{}", guest % 50);
-        world.caps.insert(tenant.clone(), 20);
-        world.machines.push(Guest {
+        fixture.caps.insert(tenant.clone(), 20);
+        fixture.machines.push(TestMachine {
             name: format!("machine-{number:05}"),
             size: class,
             places,
@@ -144,58 +141,61 @@ fn world(hosts: usize, machines: usize, room: Room) -> World {
             tenant,
         });
     }
-    add_hosts(&mut world, hosts, room, &mut numbers);
-    world
+    add_hosts(&mut fixture, hosts, scenario, &mut rng);
+    fixture
 }
 
-/// Hosts that are as large as what they carry, and what is to be free.
-fn add_hosts(world: &mut World, hosts: usize, room: Room, numbers: &mut Numbers) {
+/// Adds hosts sized to their machines plus the scenario's free capacity.
+fn add_hosts(fixture: &mut Fixture, hosts: usize, scenario: Scenario, rng: &mut Rng) {
     let cpus = |requests: &Requests| u64::try_from(requests.of("cpu").ceil()).unwrap_or_default();
-    let machines = world
+    let machines = fixture
         .machines
         .iter()
-        .map(|guest| cpus(&world.sizes[guest.size].0));
-    // A tenth of what the machines of a host need.
+        .map(|guest| cpus(&fixture.sizes[guest.size].0));
+    // A tenth of the average host's CPU requests.
     let share = machines.sum::<u64>() / hosts as u64 / 10;
     for number in 0..hosts {
-        let free = match room {
-            Room::Vast => 80,
-            Room::Roomy => 24,
-            // A host carries some hundred CPUs: what is free elsewhere is about as much in all.
-            Room::Tight | Room::Odd => {
-                [0, 1, 3, 5, 9][numbers.below(5)] * 100 / hosts.min(100) as u64
+        let free = match scenario {
+            Scenario::Vast => 80,
+            Scenario::Roomy => 24,
+            // A host runs about 100 CPUs, and roughly that many are free across the others.
+            Scenario::Tight | Scenario::Odd => {
+                [0, 1, 3, 5, 9][rng.below(5)] * 100 / hosts.min(100) as u64
             }
-            Room::Puzzle if number % (hosts / 10) == 0 => share + numbers.below(5) as u64,
-            Room::Puzzle => 0,
+            Scenario::Puzzle if number % (hosts / 10) == 0 => share + rng.below(5) as u64,
+            Scenario::Puzzle => 0,
         };
-        let held = world.usage.of(&format!("host-{number:04}")).map_or(0, cpus);
-        world.hosts.push(host(number, held + free));
+        let used = fixture
+            .usage
+            .of(&format!("host-{number:04}"))
+            .map_or(0, cpus);
+        fixture.hosts.push(host(number, used + free));
     }
 }
 
-fn measure(hosts: usize, machines: usize, room: Room) {
-    let world = world(hosts, machines, room);
-    let machines = world.machines.iter().map(|guest| Machine {
+fn measure(hosts: usize, machines: usize, scenario: Scenario) {
+    let fixture = fixture(hosts, machines, scenario);
+    let machines = fixture.machines.iter().map(|guest| Machine {
         name: &guest.name,
         hosts: guest.places.iter().map(String::as_str).collect(),
-        requests: &world.sizes[guest.size].0,
-        requirements: &world.sizes[guest.size].1,
+        requests: &fixture.sizes[guest.size].0,
+        requirements: &fixture.sizes[guest.size].1,
         apart: guest.group.as_deref(),
         tenant: Some(&guest.tenant),
     });
     let machines = machines.collect::<Vec<_>>();
     let fleet = Fleet {
-        hosts: &world.hosts,
-        usage: &world.usage,
+        hosts: &fixture.hosts,
+        usage: &fixture.usage,
         machines: &machines,
-        caps: &world.caps,
+        caps: &fixture.caps,
     };
-    let (what_if, prepare) = best(|| WhatIf::new(&fleet));
-    let (outcomes, each_host) = best(|| what_if.each_host().collect::<Vec<_>>());
-    let (zones, each_zone) = best(|| what_if.each_zone(ZONE).collect::<Vec<_>>());
+    let (what_if, prepare) = fastest(|| WhatIf::new(&fleet));
+    let (outcomes, each_host) = fastest(|| what_if.each_host().collect::<Vec<_>>());
+    let (zones, each_zone) = fastest(|| what_if.each_zone(ZONE).collect::<Vec<_>>());
     let worst = outcomes
         .iter()
-        .map(|(host, _)| best(|| what_if.without(&[host]).is_ok()).1);
+        .map(|(host, _)| fastest(|| what_if.without(&[host]).is_ok()).1);
     let worst = worst.max().unwrap_or_default();
     let count = |outcomes: &[(&str, Outcome<'_>)]| {
         let mut counts = [0; 3];
@@ -208,15 +208,15 @@ fn measure(hosts: usize, machines: usize, room: Room) {
         }
         format!("{}/{}/{}", counts[0], counts[1], counts[2])
     };
-    let room = match room {
-        Room::Vast => "vast",
-        Room::Roomy => "roomy",
-        Room::Tight => "tight",
-        Room::Odd => "odd",
-        Room::Puzzle => "puzzle",
+    let scenario = match scenario {
+        Scenario::Vast => "vast",
+        Scenario::Roomy => "roomy",
+        Scenario::Tight => "tight",
+        Scenario::Odd => "odd",
+        Scenario::Puzzle => "puzzle",
     };
     println!(
-        "{hosts:>5} {:>8} {room:>6} {:>10} {:>10} {:>12} {:>10} {:>10} {:>8}",
+        "{hosts:>5} {:>8} {scenario:>6} {:>10} {:>10} {:>12} {:>10} {:>10} {:>8}",
         machines.len(),
         ms(prepare),
         ms(each_host),
@@ -230,21 +230,21 @@ fn measure(hosts: usize, machines: usize, room: Room) {
         Outcome::Fits { .. } | Outcome::NotKnown(_) => None,
     });
     if let Some((host, short)) = short {
-        let (cure, time) = best(|| what_if.cure(short));
-        println!("      without {host}: {cure}; found in {} ms", ms(time));
+        let (advice, time) = fastest(|| what_if.recommend(short));
+        println!("      without {host}: {advice}; found in {} ms", ms(time));
     }
 }
 
-/// The shortest of five, which is what the others disturb least.
-fn best<T>(work: impl Fn() -> T) -> (T, Duration) {
+/// Returns the fastest of five runs, to reduce noise.
+fn fastest<T>(work: impl Fn() -> T) -> (T, Duration) {
     let once = || {
-        let begun = Instant::now();
+        let started = Instant::now();
         let done = work();
-        (done, begun.elapsed())
+        (done, started.elapsed())
     };
-    (0..4).fold(once(), |best, _| {
+    (0..4).fold(once(), |fastest, _| {
         let next = once();
-        if next.1 < best.1 { next } else { best }
+        if next.1 < fastest.1 { next } else { fastest }
     })
 }
 
@@ -253,25 +253,25 @@ fn ms(time: Duration) -> String {
 }
 
 fn main() {
-    println!("times in ms, the best of five; answers: fits/short/not known");
+    println!("times in ms, best of five; results: fits/short/unknown");
     println!(
         "{:>5} {:>8} {:>6} {:>10} {:>10} {:>12} {:>10} {:>10} {:>8}",
         "hosts",
         "machines",
-        "room",
+        "case",
         "prepare",
         "each host",
-        "answers",
+        "results",
         "worst",
         "each zone",
-        "answers"
+        "results"
     );
-    for room in [
-        Room::Vast,
-        Room::Roomy,
-        Room::Tight,
-        Room::Odd,
-        Room::Puzzle,
+    for scenario in [
+        Scenario::Vast,
+        Scenario::Roomy,
+        Scenario::Tight,
+        Scenario::Odd,
+        Scenario::Puzzle,
     ] {
         for (hosts, machines) in [
             (10, 100),
@@ -280,7 +280,7 @@ fn main() {
             (500, 10_000),
             (1000, 20_000),
         ] {
-            measure(hosts, machines, room);
+            measure(hosts, machines, scenario);
         }
     }
 }

@@ -1,23 +1,23 @@
-//! Whether one host may carry one machine, looking at the host alone.
+//! Checks whether a host is eligible for a machine, ignoring other Pods.
 
 use std::collections::BTreeMap;
 
 use guestcluster_capacity::{Host, Quantity, Rounding, Taint, amount};
 
-/// What a machine asks of its host as a whole.
+/// A machine's scheduling constraints.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Requirements {
     /// Labels that the host must have.
     pub node_selector: BTreeMap<String, String>,
-    /// Taints that it bears.
+    /// Tolerations of the launcher Pod.
     pub tolerations: Vec<Toleration>,
     /// CPUs are not pinned, so the host needs no CPU manager.
     pub shared_cpu: bool,
-    /// Requested CPUs; looked at by [`refusal`] alone, since a launcher Pod requests as many.
+    /// Requested CPUs. Only [`refusal`] reads this; other checks use the launcher Pod's requests.
     pub cpu: Quantity,
-    /// Memory in bytes, without what huge pages hold; looked at by [`refusal`] alone.
+    /// Memory in bytes, excluding huge pages. Only [`refusal`] reads this.
     pub memory: Quantity,
-    /// Huge pages in bytes and devices of the host, by resource name; looked at by [`refusal`] alone.
+    /// Huge pages (in bytes) and host devices by resource name. Only [`refusal`] reads this.
     pub extended: BTreeMap<String, Quantity>,
 }
 
@@ -26,7 +26,7 @@ pub struct Requirements {
 pub struct Toleration {
     /// Key; `None` with operator `Exists` tolerates all.
     pub key: Option<String>,
-    /// The value need not match.
+    /// Whether the operator is `Exists`, which matches any value.
     pub exists: bool,
     /// Value.
     pub value: String,
@@ -49,56 +49,56 @@ impl Toleration {
     }
 }
 
-/// Why a host cannot take a machine.
+/// The reason that a host cannot run a machine.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// Its kubelet is not ready.
+    /// The Node is not Ready.
     #[error("is not ready")]
     NotReady,
-    /// Cordoned.
+    /// The Node is cordoned.
     #[error("is cordoned (kubectl uncordon)")]
     Cordoned,
-    /// KubeVirt does not run VMs there.
+    /// A label that KubeVirt requires is not `true`.
     #[error("does not run VMs: label {0} is not true")]
     NotForVms(&'static str),
-    /// A label that the specification asks for is missing.
+    /// The node selector does not match.
     #[error("lacks the label {0}")]
     Label(String),
-    /// A taint that nothing tolerates.
+    /// A taint is not tolerated.
     #[error("has the taint {0}, which placement.tolerations does not tolerate")]
     Taint(String),
-    /// The whole host is smaller than the machine.
-    #[error("has {} in all, the machine needs {}", there(resource, *has), needed(resource, *needs))]
+    /// The request exceeds the host's allocatable.
+    #[error("has {} allocatable, the machine needs {}", there(resource, *has), needed(resource, *needs))]
     TooSmall {
         /// Resource name.
         resource: String,
         /// Allocatable.
         has: Quantity,
-        /// Needed.
+        /// Requested.
         needs: Quantity,
     },
-    /// Others hold too much of it.
+    /// The request exceeds the host's free capacity.
     #[error("has {} free, the machine needs {}", there(resource, *free), needed(resource, *needs))]
     Full {
         /// Resource name.
         resource: String,
-        /// Allocatable that no Pod holds.
+        /// Allocatable minus existing requests.
         free: Quantity,
-        /// Needed.
+        /// Requested.
         needs: Quantity,
     },
-    /// It carries a machine that must not share its host with this one.
-    #[error("already carries {0}")]
+    /// Anti-affinity with the named machine, which runs on the host.
+    #[error("already runs {0}")]
     Carries(String),
-    /// The room that it has is another machine's, which exists and is on no host.
-    #[error("has room only for {0}, which is on no host now")]
+    /// The free capacity is reserved for the named pending or displaced machine.
+    #[error("has capacity only for {0}, which also needs a host")]
     KeptFor(String),
-    /// It carries as many machines of the tenant as one host may.
-    #[error("already carries {cap} of {tenant}, as many as one host may")]
+    /// The tenant has reached its per-host cap.
+    #[error("has reached maxPerHost ({cap}) for tenant {tenant}")]
     TenantCap {
         /// The machine's tenant.
         tenant: String,
-        /// Machines that one host may carry of it.
+        /// Maximum number of the tenant's machines per host.
         cap: usize,
     },
 }
@@ -123,29 +123,26 @@ impl Refusal {
     }
 }
 
-/// The taint as which the scheduler treats a cordon (`NodeUnschedulable`).
+/// The scheduler treats a cordon as this taint (`NodeUnschedulable`).
 const CORDON: (&str, &str) = ("node.kubernetes.io/unschedulable", "NoSchedule");
 
-/// Taints that every Pod tolerates for five minutes if it does not say otherwise: the API server
-/// writes it so (`DefaultTolerationSeconds`). Hosts that are not ready have them as `NoSchedule` too.
-const TOLERATED: [&str; 2] = [
+/// `NoExecute` taints that Pods tolerate for five minutes by default (`DefaultTolerationSeconds`).
+/// NotReady hosts also have them as `NoSchedule`.
+const TOLERATED_BY_DEFAULT: [&str; 2] = [
     "node.kubernetes.io/not-ready",
     "node.kubernetes.io/unreachable",
 ];
 
-/// Why `host` cannot take a machine with these requirements; `None` if it can.
+/// Returns the reason that `host` cannot run a machine with these requirements, if any.
 ///
-/// Capacity is compared with the host's allocatable as a whole, not with what is free now: the
-/// question is whether waiting can help.
-///
-/// # Caveats
-/// A host that is not ready is refused even to a machine that tolerates its taints: the scheduler
-/// would bind it there, and nothing would start it.
+/// Requests are compared with allocatable rather than free capacity, to tell whether waiting for
+/// other Pods can help. A NotReady host is rejected even if its taints are tolerated: the scheduler
+/// would bind the Pod, but it would never start.
 pub fn refusal(host: &Host, needs: &Requirements) -> Option<Refusal> {
     unsuitable(host, needs).or_else(|| too_small(host, needs))
 }
 
-/// The same without capacity.
+/// Like [`refusal`], but ignores capacity.
 pub(crate) fn unsuitable(host: &Host, needs: &Requirements) -> Option<Refusal> {
     if !host.ready {
         return Some(Refusal::NotReady);
@@ -200,7 +197,7 @@ fn too_small(host: &Host, needs: &Requirements) -> Option<Refusal> {
 fn repels(taint: &Taint, tolerations: &[Toleration]) -> bool {
     let passes = match &*taint.effect {
         "PreferNoSchedule" => true,
-        "NoExecute" => TOLERATED.contains(&&*taint.key),
+        "NoExecute" => TOLERATED_BY_DEFAULT.contains(&&*taint.key),
         _ => false,
     };
     !passes && !tolerations.iter().any(|t| t.tolerates(taint))
@@ -234,12 +231,12 @@ mod tests {
     }
 
     #[test]
-    fn a_plain_host_takes_a_plain_machine() {
+    fn accepts_eligible_host() {
         assert_eq!(refusal(&host(), &needs()), None);
     }
 
     #[test]
-    fn each_shortcoming_is_named() {
+    fn reports_each_refusal() {
         let change = |edit: fn(&mut Host)| {
             let mut host = host();
             edit(&mut host);
@@ -262,24 +259,24 @@ mod tests {
             h.allocatable
                 .insert("memory".into(), Quantity::units(4 << 30));
         });
-        assert_eq!(small, "has 4Gi memory in all, the machine needs 8Gi");
+        assert_eq!(small, "has 4Gi memory allocatable, the machine needs 8Gi");
     }
 
     #[test]
-    fn a_host_without_the_device_is_too_small() {
+    fn rejects_host_with_too_few_devices() {
         let gpu = "nvidia.com/GA102GL_A10";
         let mut needs = needs();
         needs.extended.insert(gpu.into(), Quantity::units(2));
-        let answer = |has: Option<u64>| {
+        let check = |has: Option<u64>| {
             let mut host = host();
             let has = has.map(|has| (gpu.to_owned(), Quantity::units(has)));
             host.allocatable.extend(has);
             refusal(&host, &needs).map(|refusal| refusal.to_string())
         };
-        let too_small = |has| format!("has {has} {gpu} in all, the machine needs 2");
-        assert_eq!(answer(None), Some(too_small(0)));
-        assert_eq!(answer(Some(1)), Some(too_small(1)));
-        assert_eq!(answer(Some(2)), None);
+        let too_small = |has| format!("has {has} {gpu} allocatable, the machine needs 2");
+        assert_eq!(check(None), Some(too_small(0)));
+        assert_eq!(check(Some(1)), Some(too_small(1)));
+        assert_eq!(check(Some(2)), None);
     }
 
     fn taint(key: &str, effect: &str) -> Taint {
@@ -302,20 +299,20 @@ mod tests {
     }
 
     #[test]
-    fn a_cordon_holds_for_whoever_does_not_tolerate_it() {
+    fn rejects_cordoned_host_unless_tolerated() {
         let cordoned = Host {
             unschedulable: true,
             ..host()
         };
-        let answer = |key| refusal(&cordoned, &tolerating(key));
-        assert_eq!(answer(Some("gpu")), Some(Refusal::Cordoned));
-        assert_eq!(answer(Some("node.kubernetes.io/unschedulable")), None);
-        assert_eq!(answer(None), None);
+        let check = |key| refusal(&cordoned, &tolerating(key));
+        assert_eq!(check(Some("gpu")), Some(Refusal::Cordoned));
+        assert_eq!(check(Some("node.kubernetes.io/unschedulable")), None);
+        assert_eq!(check(None), None);
     }
 
     #[test]
-    fn what_the_api_server_lets_every_pod_tolerate_repels_nobody() {
-        let answer = |key: &str, effect: &str| {
+    fn applies_default_tolerations() {
+        let check = |key: &str, effect: &str| {
             let mut host = host();
             host.taints.push(taint(key, effect));
             refusal(&host, &needs()).is_none()
@@ -324,24 +321,27 @@ mod tests {
             "node.kubernetes.io/not-ready",
             "node.kubernetes.io/unreachable",
         ] {
-            assert!(answer(key, "NoExecute"));
-            assert!(!answer(key, "NoSchedule"));
+            assert!(check(key, "NoExecute"));
+            assert!(!check(key, "NoSchedule"));
         }
-        assert!(!answer("example.com/maintenance", "NoExecute"));
+        assert!(!check("example.com/maintenance", "NoExecute"));
     }
 
     #[test]
-    fn a_host_that_is_not_ready_takes_nobody_whatever_he_tolerates() {
-        let away = Host {
+    fn rejects_not_ready_host_despite_tolerations() {
+        let not_ready = Host {
             ready: false,
             taints: vec![taint("node.kubernetes.io/unreachable", "NoSchedule")],
             ..host()
         };
-        assert_eq!(refusal(&away, &tolerating(None)), Some(Refusal::NotReady));
+        assert_eq!(
+            refusal(&not_ready, &tolerating(None)),
+            Some(Refusal::NotReady)
+        );
     }
 
     #[test]
-    fn a_toleration_without_key_bears_everything() {
+    fn empty_key_tolerates_all_taints() {
         let mut host = host();
         host.taints.push(taint("k", "NoExecute"));
         assert_eq!(refusal(&host, &tolerating(None)), None);

@@ -1,27 +1,27 @@
-//! Whether a host has room for a machine now.
+//! Checks whether a machine fits on a host, given the host's current usage.
 
-use guestcluster_capacity::{Holding, Host, Quantity, Requests};
+use guestcluster_capacity::{Allocation, Host, Quantity, Requests};
 
 use crate::eligible::unsuitable;
 use crate::{Refusal, Requirements};
 
-/// What a machine needs of the host that is to take it.
+/// The constraints and requests of a machine to be placed.
 #[derive(Clone, Copy, Debug)]
 pub struct Needs<'a> {
-    /// What the host must be.
+    /// Scheduling constraints.
     pub requirements: &'a Requirements,
-    /// What the machine will hold there: its launcher Pod's requests. They stand for its size, which is
-    /// not looked at: a machine in huge pages needs little of a host's ordinary memory.
+    /// The launcher Pod's requests. These are used instead of the VM's size, because a VM on huge
+    /// pages needs little regular memory.
     pub requests: &'a Requests,
-    /// Machines with which it may not share a host, where they are.
-    pub apart_from: &'a [Holding],
+    /// Allocations of the machines that it has anti-affinity with.
+    pub apart_from: &'a [Allocation],
 }
 
-/// Whether `host`, which has so much free, takes a machine now; else the reason. Of several reasons
-/// the one that is the longest to remedy: the host itself, then who is there, then room.
+/// Checks whether a machine fits on `host`. If several checks fail, returns the one that is hardest
+/// to fix: eligibility, then anti-affinity, then capacity.
 ///
-/// Room is compared as the scheduler does (`NodeResourcesFit`): a resource that the host does not
-/// name is one of which it has none, and one that is not requested does not matter.
+/// As in the scheduler's `NodeResourcesFit`, a resource that the host does not list is zero, and
+/// resources that are not requested are ignored.
 pub fn fit(host: &Host, needs: &Needs<'_>, free: &Requests) -> Result<(), Refusal> {
     if let Some(refusal) = unsuitable(host, needs.requirements) {
         return Err(refusal);
@@ -30,12 +30,12 @@ pub fn fit(host: &Host, needs: &Needs<'_>, free: &Requests) -> Result<(), Refusa
     if let Some(other) = apart_from.find(|other| other.host == host.name) {
         return Err(Refusal::Carries(other.machine.clone()));
     }
-    let nothing = Quantity::default();
-    let requested = needs.requests.iter().filter(|(_, needs)| *needs > nothing);
+    let zero = Quantity::default();
+    let requested = needs.requests.iter().filter(|(_, needs)| *needs > zero);
     for (name, needs) in requested {
         let resource = name.to_owned();
         let has = host.allocatable.get(name).copied().unwrap_or_default();
-        let free = free.of(name).max(nothing);
+        let free = free.of(name).max(zero);
         if has < needs {
             return Err(Refusal::TooSmall {
                 resource,
@@ -78,12 +78,12 @@ mod tests {
         }
     }
 
-    /// What is left once Pods hold so much.
-    fn free(held: &[(&str, u64)]) -> Requests {
+    /// Returns the host's free capacity after these requests.
+    fn free(used: &[(&str, u64)]) -> Requests {
         let host = host();
         let mut free: Requests = host.allocatable.iter().map(|(n, q)| (n, *q)).collect();
-        free.take(
-            &held
+        free.subtract(
+            &used
                 .iter()
                 .map(|(n, units)| (n, Quantity::units(*units)))
                 .collect(),
@@ -95,72 +95,72 @@ mod tests {
         Launcher::new(4, Quantity::units(8 << 30))
     }
 
-    fn answer(launcher: &Launcher, free: &Requests) -> String {
+    fn check(launcher: &Launcher, free: &Requests) -> String {
         let needs = Needs {
             requirements: &Requirements::default(),
             requests: &launcher.requests(),
             apart_from: &[],
         };
-        fit(&host(), &needs, free).map_or_else(|why| why.to_string(), |()| "fits".into())
+        fit(&host(), &needs, free).map_or_else(|reason| reason.to_string(), |()| "fits".into())
     }
 
     #[test]
-    fn an_empty_host_takes_a_machine() {
-        assert_eq!(answer(&launcher(), &free(&[])), "fits");
+    fn fits_on_empty_host() {
+        assert_eq!(check(&launcher(), &free(&[])), "fits");
     }
 
     #[test]
-    fn a_machine_needs_more_than_its_own_cpus() {
-        let held = free(&[("cpu", 4)]);
+    fn counts_cpu_overhead() {
+        let remaining = free(&[("cpu", 4)]);
         assert_eq!(
-            answer(&launcher(), &held),
+            check(&launcher(), &remaining),
             "has 4 cpu free, the machine needs 4.015"
         );
         let without_log = Launcher {
             console_log: false,
             ..launcher()
         };
-        assert_eq!(answer(&without_log, &held), "fits");
+        assert_eq!(check(&without_log, &remaining), "fits");
     }
 
     #[test]
-    fn a_machine_needs_more_than_its_own_memory() {
+    fn counts_memory_overhead() {
         assert_eq!(
-            answer(&launcher(), &free(&[("memory", 8 << 30)])),
+            check(&launcher(), &free(&[("memory", 8 << 30)])),
             "has 8Gi memory free, the machine needs 8.43Gi"
         );
     }
 
     #[test]
-    fn what_others_hold_beyond_all_is_no_debt_of_the_reader() {
+    fn reports_negative_free_as_zero() {
         assert_eq!(
-            answer(&launcher(), &free(&[("cpu", 9)])),
+            check(&launcher(), &free(&[("cpu", 9)])),
             "has 0 cpu free, the machine needs 4.015"
         );
     }
 
     #[test]
-    fn places_for_pods_run_out_too() {
+    fn respects_max_pods() {
         assert_eq!(
-            answer(&launcher(), &free(&[("pods", 110)])),
+            check(&launcher(), &free(&[("pods", 110)])),
             "has 0 pods free, the machine needs 1"
         );
     }
 
     #[test]
-    fn a_host_without_huge_pages_never_had_any() {
+    fn rejects_host_without_huge_pages() {
         let huge = Launcher {
             hugepages: Some("1Gi".into()),
             ..launcher()
         };
         assert_eq!(
-            answer(&huge, &free(&[])),
-            "has 0 hugepages-1Gi in all, the machine needs 8Gi"
+            check(&huge, &free(&[])),
+            "has 0 hugepages-1Gi allocatable, the machine needs 8Gi"
         );
     }
 
     #[test]
-    fn a_machine_in_huge_pages_needs_little_ordinary_memory() {
+    fn huge_pages_need_little_regular_memory() {
         let mut host = host();
         host.allocatable
             .insert("hugepages-1Gi".into(), Quantity::units(32 << 30));
@@ -181,8 +181,8 @@ mod tests {
     }
 
     #[test]
-    fn who_is_there_comes_before_room_and_after_the_host_itself() {
-        let other = Holding {
+    fn reports_eligibility_then_anti_affinity_then_capacity() {
+        let other = Allocation {
             machine: "prod-cp-2".into(),
             host: "host-1".into(),
             requests: Requests::new(),
@@ -192,12 +192,12 @@ mod tests {
             requests: &launcher().requests(),
             apart_from: &[other],
         };
-        let answer = |host: &Host| fit(host, &needs, &Requests::new()).unwrap_err().to_string();
-        assert_eq!(answer(&host()), "already carries prod-cp-2");
+        let check = |host: &Host| fit(host, &needs, &Requests::new()).unwrap_err().to_string();
+        assert_eq!(check(&host()), "already runs prod-cp-2");
         let cordoned = Host {
             unschedulable: true,
             ..host()
         };
-        assert_eq!(answer(&cordoned), "is cordoned (kubectl uncordon)");
+        assert_eq!(check(&cordoned), "is cordoned (kubectl uncordon)");
     }
 }

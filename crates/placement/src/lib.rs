@@ -1,5 +1,4 @@
-//! Which hosts may take a machine, or exactly why they may not; and whether all still have a home if
-//! hosts died; and what of etcd's disks is lost together.
+//! Host feasibility, rollout strategy, bin packing for N+1 analysis, and etcd disk spread.
 
 mod eligible;
 mod fit;
@@ -10,5 +9,10 @@ mod what_if;
 pub use eligible::{Refusal, Requirements, Toleration, refusal};
 pub use fit::{Needs, fit};
 pub use rollout::{Replacement, Rollout, reasons, rollout};
-pub use storage::{Demand, Domain, EtcdDisk, Property, Reach, Spread, Test, Together, spread};
-pub use what_if::{Cure, Fleet, Machine, NewHost, NoSuchHost, Outcome, Shortfall, WhatIf};
+pub use storage::{
+    Domain, EtcdDisk, SelectorKey, SelectorOperator, SelectorRequirement, SharedDomain, Spread,
+    VolumeAffinity, disk_spread,
+};
+pub use what_if::{
+    Fleet, Machine, NewHost, NoSuchHost, Outcome, Recommendation, Shortfall, WhatIf,
+};

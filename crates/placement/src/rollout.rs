@@ -1,99 +1,96 @@
-//! How a machine can be replaced: its successor first, or itself gone first.
+//! Chooses between surge and delete-first replacement, based on capacity.
 
 use std::fmt;
 
-use guestcluster_capacity::{Holding, Host, Requests, Usage};
+use guestcluster_capacity::{Allocation, Host, Requests, Usage};
 
 use crate::{Needs, Refusal, Requirements, fit};
 
-/// A machine that is to be replaced, and the world it stands in.
+/// The input of [`rollout()`]: the machine to replace and the current host usage.
 #[derive(Clone, Copy, Debug)]
 pub struct Replacement<'a> {
     /// All hosts, in any order.
     pub hosts: &'a [Host],
-    /// What all Pods hold on them, those of this pool too.
+    /// Requests of all Pods, including this pool's.
     pub usage: &'a Usage,
-    /// What the successor's host must be.
+    /// The replacement's scheduling constraints.
     pub requirements: &'a Requirements,
-    /// What the successor will hold: its launcher Pod's requests.
+    /// Requests of the replacement's launcher Pod.
     pub requests: &'a Requests,
-    /// What machines of the pool hold, those that leave too.
-    pub held: &'a [Holding],
-    /// No two machines of the pool may share a host, as with control planes.
+    /// Allocations of the pool's machines, including those being removed.
+    pub held: &'a [Allocation],
+    /// Whether the pool has host anti-affinity, as control planes do.
     pub apart: bool,
-    /// Machines of the pool that exist and are on no host now (they start, are stopped or find no
-    /// place): room is kept for each, as for one of the successor's size.
+    /// The pool's machines that have no host (starting, stopped or unschedulable). Each reserves as
+    /// much capacity as the replacement.
     pub waiting: &'a [String],
-    /// The machine that is to be replaced.
+    /// The machine to replace.
     pub leaving: &'a str,
 }
 
 /// How a machine can be replaced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Rollout {
-    /// Its successor fits beside all machines that exist: nothing is missing meanwhile.
+    /// The replacement fits alongside all existing machines.
     Surge {
-        /// A host that has room. Which one the successor gets is the scheduler's choice.
+        /// A feasible host. The scheduler may choose another.
         host: String,
     },
-    /// Its successor fits once it is gone.
+    /// The replacement fits only after the old machine is deleted.
     DeleteFirst {
-        /// A host that has room then.
+        /// A host that is feasible after the deletion.
         host: String,
-        /// Why each host has none before, by name.
+        /// The reason that each host cannot surge, sorted by host.
         why: Vec<(String, Refusal)>,
     },
-    /// Its successor fits nowhere: the machine is better kept.
+    /// The replacement fits nowhere, so the old machine should be kept.
     Neither {
-        /// Why each host would have no room even if the machine were gone, by name.
+        /// The reason that each host is infeasible even after the deletion, sorted by host.
         why: Vec<(String, Refusal)>,
     },
 }
 
-/// How a machine can be replaced now: surge wherever one more fits, since nothing is missing
-/// meanwhile.
+/// Returns how a machine can be replaced. Prefers surge, which keeps the pool at full size.
 ///
-/// # Guarantees
-/// - Room that is claimed is there: all of `waiting` and the successor have a place together.
-/// - Room that is denied is not: no way to place them exists. Since all are of one size, taking
-///   hosts one after the other finds a way if there is one.
-/// - The same world gives the same answer, whatever the order of its hosts.
+/// The result is exact and independent of host order: the replacement and all of `waiting` have the
+/// same size, so first-fit finds a placement whenever one exists.
 ///
-/// # Caveats
-/// - Machines of other pools and clusters that wait for a host are not seen; the scheduler may
-///   give them the room first.
+/// Pending machines of other pools and clusters are not considered, and the scheduler may give them
+/// the capacity first.
 pub fn rollout(replacement: &Replacement<'_>) -> Rollout {
-    let why = match room(replacement) {
+    let refusals = match find_host(replacement) {
         Ok(host) => return Rollout::Surge { host },
-        Err(why) => why,
+        Err(refusals) => refusals,
     };
-    let leaves = |machine: &str| machine == replacement.leaving;
+    let is_old = |machine: &str| machine == replacement.leaving;
     let mut usage = replacement.usage.clone();
-    let (gone, held): (Vec<Holding>, Vec<Holding>) = replacement
+    let (released, held): (Vec<Allocation>, Vec<Allocation>) = replacement
         .held
         .iter()
         .cloned()
-        .partition(|holding| leaves(&holding.machine));
-    for holding in &gone {
-        usage.release(holding);
+        .partition(|allocation| is_old(&allocation.machine));
+    for allocation in &released {
+        usage.release(allocation);
     }
     let mut waiting = replacement.waiting.to_vec();
-    waiting.retain(|machine| !leaves(machine));
+    waiting.retain(|machine| !is_old(machine));
     let without = Replacement {
         usage: &usage,
         held: &held,
         waiting: &waiting,
         ..*replacement
     };
-    match room(&without) {
-        Ok(host) => Rollout::DeleteFirst { host, why },
+    match find_host(&without) {
+        Ok(host) => Rollout::DeleteFirst {
+            host,
+            why: refusals,
+        },
         Err(why) => Rollout::Neither { why },
     }
 }
 
-/// A host for one more machine, after those that wait have taken theirs; else why each has no
-/// room.
-fn room(replacement: &Replacement<'_>) -> Result<String, Vec<(String, Refusal)>> {
+/// Returns a host for the replacement after placing the pending machines, or each host's refusal.
+fn find_host(replacement: &Replacement<'_>) -> Result<String, Vec<(String, Refusal)>> {
     let needs = Needs {
         requirements: replacement.requirements,
         requests: replacement.requests,
@@ -106,48 +103,48 @@ fn room(replacement: &Replacement<'_>) -> Result<String, Vec<(String, Refusal)>>
     let mut hosts = replacement.hosts.iter().collect::<Vec<_>>();
     hosts.sort_by_key(|host| &host.name);
     let mut waiting = replacement.waiting.iter();
-    let mut why = Vec::new();
+    let mut refusals = Vec::new();
     for host in hosts {
         let mut free = replacement.usage.free(host);
-        let mut kept_for = None;
+        let mut reserved_for = None;
         let refusal = loop {
             if let Err(refusal) = fit(host, &needs, &free) {
-                break kept_for.unwrap_or(refusal);
+                break reserved_for.unwrap_or(refusal);
             }
             let Some(machine) = waiting.next() else {
                 return Ok(host.name.clone());
             };
-            let kept = Refusal::KeptFor(machine.clone());
+            let reserved = Refusal::KeptFor(machine.clone());
             if replacement.apart {
-                break kept;
+                break reserved;
             }
-            free.take(replacement.requests);
-            kept_for = Some(kept);
+            free.subtract(replacement.requests);
+            reserved_for = Some(reserved);
         };
-        why.push((host.name.clone(), refusal));
+        refusals.push((host.name.clone(), refusal));
     }
-    Err(why)
+    Err(refusals)
 }
 
-/// Reasons in one line: `host-1 already carries prod-cp-1; host-4 is cordoned (kubectl uncordon)`.
-pub fn reasons(why: &[(String, Refusal)]) -> String {
-    if why.is_empty() {
+/// Joins refusals into one line: `host-1 already runs prod-cp-1; host-4 is not ready`.
+pub fn reasons(refusals: &[(String, Refusal)]) -> String {
+    if refusals.is_empty() {
         return "there are no hosts".to_owned();
     }
-    let each = why
+    let parts = refusals
         .iter()
         .map(|(host, refusal)| format!("{host} {refusal}"));
-    each.collect::<Vec<_>>().join("; ")
+    parts.collect::<Vec<_>>().join("; ")
 }
 
 impl fmt::Display for Rollout {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Surge { host } => write!(f, "one more machine fits: {host} has room"),
+            Self::Surge { host } => write!(f, "surge fits on {host}"),
             Self::DeleteFirst { why, .. } => write!(f, "surge does not fit: {}", reasons(why)),
             Self::Neither { why } => write!(
                 f,
-                "a successor does not fit even with its predecessor gone: {}",
+                "the replacement does not fit even after the old machine is deleted: {}",
                 reasons(why)
             ),
         }

@@ -1,94 +1,94 @@
-//! Whether the loss of one storage host, or of one zone, takes several of etcd's disks.
+//! Detects etcd disks that share a storage host or zone.
 //!
-//! Where a volume lies is read from the one thing that means the same for every driver: the hosts from
-//! which it can be reached. A volume that one host alone reaches is lost with that host, and one that
-//! the hosts of a single zone reach is lost with that zone, whatever keys its driver writes. A volume
-//! that restricts no hosts says nothing of where it lies.
+//! A PV's location is inferred from the hosts that match its node affinity, which works with any
+//! driver's topology keys. A PV that is accessible from only one host or zone is lost with it. A PV
+//! without node affinity has an unknown location.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use guestcluster_capacity::Host;
 
-/// From which hosts a volume can be reached: from those for which one of the terms holds, each of which
-/// is a list of demands that must all be met.
+/// A PV's node affinity. Terms are ORed, and the requirements within a term are ANDed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Reach {
-    /// The terms; an empty one holds for no host.
-    pub terms: Vec<Vec<Demand>>,
+pub struct VolumeAffinity {
+    /// Node selector terms. An empty term matches no host.
+    pub terms: Vec<Vec<SelectorRequirement>>,
 }
 
-/// What a term demands of a host.
+/// A node selector requirement.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Demand {
-    /// Which property of the host is looked at.
-    pub of: Property,
-    /// What must be true of it.
-    pub test: Test,
+pub struct SelectorRequirement {
+    /// The field or label to match.
+    pub of: SelectorKey,
+    /// The operator and its values.
+    pub test: SelectorOperator,
 }
 
-/// A property of a host.
+/// The Node field or label that a requirement matches.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Property {
-    /// Its name.
+pub enum SelectorKey {
+    /// The Node's name.
     Name,
-    /// The label of this key.
+    /// The label with this key.
     Label(String),
 }
 
-/// What must be true of a property, as in a node selector.
+/// A node selector operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Test {
-    /// It is one of these.
+pub enum SelectorOperator {
+    /// The value is one of these.
     In(Vec<String>),
-    /// It is absent or none of these.
+    /// The key is absent, or its value is none of these.
     NotIn(Vec<String>),
-    /// It is there.
+    /// The key is present.
     Exists,
-    /// It is not there.
+    /// The key is absent.
     DoesNotExist,
-    /// It is a whole number above this one.
+    /// `Gt`: the value is a greater integer.
     Above(i64),
-    /// It is a whole number below this one.
+    /// `Lt`: the value is a smaller integer.
     Below(i64),
 }
 
-impl Demand {
-    fn is_met(&self, host: &Host) -> bool {
+impl SelectorRequirement {
+    fn matches(&self, host: &Host) -> bool {
         let value = match &self.of {
-            Property::Name => Some(&host.name),
-            Property::Label(key) => host.labels.get(key),
+            SelectorKey::Name => Some(&host.name),
+            SelectorKey::Label(key) => host.labels.get(key),
         };
         let number = || value.and_then(|value| value.parse::<i64>().ok());
         match &self.test {
-            Test::In(values) => value.is_some_and(|value| values.contains(value)),
-            Test::NotIn(values) => value.is_none_or(|value| !values.contains(value)),
-            Test::Exists => value.is_some(),
-            Test::DoesNotExist => value.is_none(),
-            Test::Above(limit) => number().is_some_and(|number| number > *limit),
-            Test::Below(limit) => number().is_some_and(|number| number < *limit),
+            SelectorOperator::In(values) => value.is_some_and(|value| values.contains(value)),
+            SelectorOperator::NotIn(values) => value.is_none_or(|value| !values.contains(value)),
+            SelectorOperator::Exists => value.is_some(),
+            SelectorOperator::DoesNotExist => value.is_none(),
+            SelectorOperator::Above(limit) => number().is_some_and(|number| number > *limit),
+            SelectorOperator::Below(limit) => number().is_some_and(|number| number < *limit),
         }
     }
 }
 
-impl Reach {
-    fn has(&self, host: &Host) -> bool {
-        let holds = |term: &Vec<Demand>| !term.is_empty() && term.iter().all(|d| d.is_met(host));
-        self.terms.iter().any(holds)
+impl VolumeAffinity {
+    fn matches(&self, host: &Host) -> bool {
+        let matches = |term: &Vec<SelectorRequirement>| {
+            !term.is_empty() && term.iter().all(|d| d.matches(host))
+        };
+        self.terms.iter().any(matches)
     }
 }
 
-/// A disk that holds a member of etcd.
+/// The data disk of an etcd member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EtcdDisk<'a> {
-    /// Name of its claim.
+    /// PVC name.
     pub claim: &'a str,
-    /// Name of its volume.
+    /// PV name.
     pub volume: &'a str,
-    /// From where it can be reached; `None` if the volume does not say.
-    pub reach: Option<&'a Reach>,
+    /// The PV's node affinity, if any.
+    pub reach: Option<&'a VolumeAffinity>,
 }
 
-/// What is lost at once.
+/// A failure domain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Domain<'a> {
     /// A host.
@@ -97,38 +97,34 @@ pub enum Domain<'a> {
     Zone(&'a str),
 }
 
-/// Disks that are lost together.
+/// Disks that share a failure domain.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Together<'a> {
-    /// With what they are lost.
+pub struct SharedDomain<'a> {
+    /// The shared domain.
     pub domain: Domain<'a>,
-    /// The disks, as they were given.
+    /// The disks, in input order.
     pub disks: Vec<EtcdDisk<'a>>,
 }
 
 /// How etcd's disks are spread.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Spread<'a> {
-    /// As far as hosts and zones allow.
+    /// The disks are spread as far as hosts and zones allow.
     Apart,
-    /// Not so: these are lost together.
-    Shared(Vec<Together<'a>>),
-    /// No two are known to be lost together, and of some it is not known where they lie.
+    /// Some disks share a failure domain.
+    Shared(Vec<SharedDomain<'a>>),
+    /// No sharing was found, but some locations are unknown.
     Unknown,
 }
 
-/// How the disks of an etcd of so many `members` are spread.
+/// Returns how the disks of an etcd cluster with `members` members are spread. Reports:
+/// - a host, if two or more disks are accessible only from it;
+/// - otherwise a zone, if losing it breaks quorum and it holds more disks than an even spread over
+///   the eligible `zones` would. A 2+1 split over two zones is unavoidable and not reported.
 ///
-/// They are lost together
-/// - with a host, if it alone reaches two or more of them;
-/// - with a zone, if no host outside it reaches so many of them that the others are no quorum, and a
-///   spread over the zones in which the guest's machines may run (`zones`) would leave fewer in it.
-///   Over two zones any three members are spread two and one: that is no finding. Zones are looked at
-///   only where no host takes two disks, since that has the same cure and comes first.
-///
-/// `hosts` are all Nodes, whether ready or not, with their zone under the label `zone_key`. A disk that
-/// no host reaches, or one without a zone, is not known to lie there.
-pub fn spread<'a>(
+/// `hosts` are all Nodes, Ready or not, with their zone in the `zone_key` label. A disk that
+/// matches no host has no known location; one that matches an unlabelled host has no zone.
+pub fn disk_spread<'a>(
     disks: &[EtcdDisk<'a>],
     (members, zones): (usize, &BTreeSet<&str>),
     (hosts, zone_key): (&'a [Host], &str),
@@ -137,49 +133,48 @@ pub fn spread<'a>(
     let mut in_zone = on_host.clone();
     let mut all_known = true;
     for disk in disks {
-        let reach = disk.reach;
-        let reached: Vec<&Host> = match reach {
-            Some(reach) => hosts.iter().filter(|host| reach.has(host)).collect(),
+        let affinity = disk.reach;
+        let matching: Vec<&Host> = match affinity {
+            Some(affinity) => hosts.iter().filter(|host| affinity.matches(host)).collect(),
             None => Vec::new(),
         };
-        all_known &= !reached.is_empty();
-        if let [host] = reached.as_slice() {
+        all_known &= !matching.is_empty();
+        if let [host] = matching.as_slice() {
             on_host
                 .entry(Domain::Host(&host.name))
                 .or_default()
                 .push(*disk);
         }
-        let there: BTreeSet<_> = reached
+        let disk_zones: BTreeSet<_> = matching
             .iter()
             .map(|host| host.labels.get(zone_key))
             .collect();
-        if let (1, Some(Some(zone))) = (there.len(), there.first()) {
+        if let (1, Some(Some(zone))) = (disk_zones.len(), disk_zones.first()) {
             in_zone.entry(Domain::Zone(zone)).or_default().push(*disk);
         }
     }
     on_host.retain(|_, disks| disks.len() > 1);
-    let most = members.div_ceil(zones.len().max(1));
-    in_zone.retain(|_, disks| disks.len() > most && !is_quorum(members, disks.len()));
+    let even_share = members.div_ceil(zones.len().max(1));
+    in_zone.retain(|_, disks| disks.len() > even_share && !keeps_quorum(members, disks.len()));
     let found = if on_host.is_empty() { in_zone } else { on_host };
     match (found.is_empty(), all_known) {
         (true, true) => Spread::Apart,
         (true, false) => Spread::Unknown,
-        (false, _) => Spread::Shared(together(found)),
+        (false, _) => Spread::Shared(largest_first(found)),
     }
 }
 
-/// Whether etcd goes on without so many of its members.
-fn is_quorum(members: usize, lost: usize) -> bool {
+fn keeps_quorum(members: usize, lost: usize) -> bool {
     members.saturating_sub(lost) > members / 2
 }
 
-/// The largest loss first.
-fn together<'a>(found: BTreeMap<Domain<'a>, Vec<EtcdDisk<'a>>>) -> Vec<Together<'a>> {
+/// Sorts the domains by disk count, largest first.
+fn largest_first<'a>(found: BTreeMap<Domain<'a>, Vec<EtcdDisk<'a>>>) -> Vec<SharedDomain<'a>> {
     let found = found.into_iter();
     let mut found: Vec<_> = found
-        .map(|(domain, disks)| Together { domain, disks })
+        .map(|(domain, disks)| SharedDomain { domain, disks })
         .collect();
-    found.sort_by_key(|together| std::cmp::Reverse(together.disks.len()));
+    found.sort_by_key(|shared| std::cmp::Reverse(shared.disks.len()));
     found
 }
 

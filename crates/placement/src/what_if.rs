@@ -1,51 +1,51 @@
-//! What if hosts died: whether every machine that must have a home still finds one.
+//! The solver behind N+1 analysis: checks whether all machines still fit after hosts fail.
 
-mod answer;
-mod bits;
+mod bit_set;
 mod bound;
-mod cure;
+mod index;
 mod packing;
+mod recommend;
 mod search;
-mod world;
+mod solve;
 
 use std::collections::BTreeMap;
 
 use guestcluster_capacity::{Host, Requests, Usage};
 
-pub use answer::{Outcome, Shortfall};
-pub use cure::{Cure, NewHost};
+pub use recommend::{NewHost, Recommendation};
+pub use solve::{Outcome, Shortfall};
 
 use crate::Requirements;
-use world::World;
+use index::FleetIndex;
 
-/// A machine that must have a home.
+/// A machine that needs a host.
 #[derive(Clone, Debug)]
 pub struct Machine<'a> {
-    /// Its name, which no other machine has.
+    /// A unique name.
     pub name: &'a str,
-    /// Where its launcher Pods are: two hosts while it migrates, none if it waits for one.
+    /// The hosts of its launcher Pods: two while migrating, none while pending.
     pub hosts: Vec<&'a str>,
-    /// What a launcher Pod of it requests.
+    /// The launcher Pod's requests.
     pub requests: &'a Requests,
-    /// What its host must be.
+    /// Scheduling constraints.
     pub requirements: &'a Requirements,
-    /// No two machines of this group share a host.
+    /// Anti-affinity group: no two machines of a group share a host.
     pub apart: Option<&'a str>,
-    /// Whose machine it is, where [`caps`](Fleet::caps) are to hold.
+    /// The tenant, for [`caps`](Fleet::caps).
     pub tenant: Option<&'a str>,
 }
 
 /// All machines and all hosts.
 #[derive(Clone, Copy, Debug)]
 pub struct Fleet<'a> {
-    /// All hosts, in any order; each name once.
+    /// All hosts, in any order, with unique names.
     pub hosts: &'a [Host],
-    /// What all Pods hold on them, those of the machines too.
+    /// Requests of all Pods, including the machines'.
     pub usage: &'a Usage,
-    /// Machines that must have a home, in any order.
+    /// Machines that need a host, in any order.
     pub machines: &'a [Machine<'a>],
-    /// How many machines of a tenant one host may carry, a migrating one counted on both its hosts.
-    /// Tenants that are not named have no cap.
+    /// Maximum machines per host, by tenant. A migrating machine counts on both hosts. Unlisted
+    /// tenants are unlimited.
     pub caps: &'a BTreeMap<String, usize>,
 }
 
@@ -54,90 +54,85 @@ pub struct Fleet<'a> {
 #[error("there is no host {0}")]
 pub struct NoSuchHost(pub String);
 
-/// A fleet that is made ready once and then asked many times: *would all machines that must have a
-/// home still fit if these hosts died?*
+/// A fleet indexed for repeated queries: would every machine still fit if these hosts failed?
 ///
-/// Displaced are machines all of whose hosts died, and machines that are on no host already now.
-/// Only they move. A machine that migrates and has one side on a host that lives stays there, and
-/// goes on holding what it holds; what the dead hosts offered is gone with them.
+/// Only displaced machines move: those whose hosts all failed, and those already pending. A
+/// migrating machine with one surviving host stays there and keeps its allocation.
 ///
 /// # Guarantees
-/// - [`Fits`](Outcome::Fits) is exact: it carries a host for each displaced machine, and they have
-///   room there together.
-/// - [`Short`](Outcome::Short) is exact: no way to place all of them exists. How many machines are
-///   left over is exact as well where [`at_least`](Shortfall::at_least) says as many.
-/// - The same fleet gives the same answers, whatever the order of hosts and machines.
+/// - [`Fits`](Outcome::Fits) is exact and carries a feasible placement.
+/// - [`Short`](Outcome::Short) is exact: no complete placement exists. The number of unplaced
+///   machines is minimal if it equals [`at_least`](Shortfall::at_least).
+/// - Results do not depend on the order of hosts or machines.
 ///
-/// # Bounded
-/// Machines are placed the hardest first (the fewest hosts, then the largest): on the first host
-/// that takes them, and if that leaves any over, on the tightest. If that does too, bounds are
-/// tried: how often the smallest of a lot fits, how many hosts a group finds, what all need of one
-/// resource. What they leave open is searched, every way to place the machines but for those that
-/// mirror others, until the effort is spent, which is counted in looks at hosts and not in time.
-/// More than 500 displaced machines are not searched. What is open then is
+/// # Algorithm
+/// Machines are placed most constrained first (fewest hosts, then largest) by first-fit, then by
+/// best-fit. Lower bounds on size, anti-affinity and resource totals try to prove a shortfall.
+/// Remaining cases go to a branch-and-bound search, whose budget counts host checks rather than
+/// time. If the budget runs out, or more than 500 machines are displaced, they are
 /// [`NotKnown`](Outcome::NotKnown).
 ///
 /// # Caveats
-/// - That a way exists does not mean that the scheduler takes it: it places one Pod at a time and
-///   prefers other hosts than a packer does.
-/// - Pods of the dead hosts that are no machines want new places too, and are not seen.
-/// - Machines on a host that is not ready count as being at home; name that host among the dead.
-///   The same holds for a host that machines name and the fleet lacks.
-/// - Disks are not looked at: a machine may be unable to leave with its host's local disk.
+/// - The scheduler places one Pod at a time and may miss a feasible placement.
+/// - Other Pods from the failed hosts also need capacity, and are not considered.
+/// - Machines on a NotReady or unknown host count as placed unless that host is listed as failed.
+/// - Volumes are ignored, although a local disk can pin a machine to its host.
 #[derive(Clone, Debug)]
 pub struct WhatIf<'a> {
-    world: World<'a>,
-    effort: u64,
+    index: FleetIndex<'a>,
+    budget: u64,
 }
 
-/// Some milliseconds, which few questions need.
-const EFFORT: u64 = 100_000;
+/// Takes a few milliseconds. Most queries need far less.
+const DEFAULT_BUDGET: u64 = 100_000;
 
 impl<'a> WhatIf<'a> {
-    /// Works out once what each question needs.
+    /// Indexes the fleet.
     pub fn new(fleet: &Fleet<'a>) -> Self {
         Self {
-            world: World::new(*fleet),
-            effort: EFFORT,
+            index: FleetIndex::new(*fleet),
+            budget: DEFAULT_BUDGET,
         }
     }
 
-    /// The same with so many looks at hosts for the search of one question, instead of 100,000.
+    /// Sets the search budget, in host checks per query. The default is 100,000.
     #[must_use]
-    pub fn with_effort(self, effort: u64) -> Self {
-        Self { effort, ..self }
+    pub fn with_effort(self, budget: u64) -> Self {
+        Self { budget, ..self }
     }
 
-    /// The answer if these hosts died together. With none it is whether those that wait now fit.
+    /// Simulates the loss of `hosts`. With no hosts, checks whether the pending machines fit.
     pub fn without(&self, hosts: &[&str]) -> Result<Outcome<'a>, NoSuchHost> {
-        let dead = self.world.dead(hosts)?;
-        Ok(answer::answer(&self.world, &dead, self.effort))
+        let failed = self.index.host_set(hosts)?;
+        Ok(solve::solve(&self.index, &failed, self.budget))
     }
 
-    /// The answer for each host alone, by name.
+    /// Simulates the loss of each host in turn, in name order.
     pub fn each_host(&self) -> impl Iterator<Item = (&'a str, Outcome<'a>)> {
-        (0..self.world.hosts.len()).map(|host| {
-            let mut dead = self.world.none();
-            dead.insert(host);
-            let outcome = answer::answer(&self.world, &dead, self.effort);
-            (&*self.world.host(host).name, outcome)
+        (0..self.index.hosts.len()).map(|host| {
+            let mut failed = self.index.empty_set();
+            failed.insert(host);
+            let outcome = solve::solve(&self.index, &failed, self.budget);
+            (&*self.index.host(host).name, outcome)
         })
     }
 
-    /// The answer for each value of a label of hosts, such as `topology.kubernetes.io/zone`, if all
-    /// hosts with that value died. A host without the label is in no zone.
+    /// Simulates the loss of each zone, as given by `label` (such as
+    /// `topology.kubernetes.io/zone`). Hosts without the label belong to no zone.
     pub fn each_zone(&self, label: &str) -> impl Iterator<Item = (&'a str, Outcome<'a>)> {
         let mut zones = BTreeMap::new();
-        for host in 0..self.world.hosts.len() {
-            if let Some(zone) = self.world.host(host).labels.get(label) {
-                let dead = zones.entry(&**zone).or_insert_with(|| self.world.none());
-                dead.insert(host);
+        for host in 0..self.index.hosts.len() {
+            if let Some(zone) = self.index.host(host).labels.get(label) {
+                let failed = zones
+                    .entry(&**zone)
+                    .or_insert_with(|| self.index.empty_set());
+                failed.insert(host);
             }
         }
-        let outcome = |dead| answer::answer(&self.world, &dead, self.effort);
+        let outcome = |failed| solve::solve(&self.index, &failed, self.budget);
         zones
             .into_iter()
-            .map(move |(zone, dead)| (zone, outcome(dead)))
+            .map(move |(zone, failed)| (zone, outcome(failed)))
     }
 }
 

@@ -1,6 +1,6 @@
-//! Surge or delete-first, against an oracle that tries every way to place the machines.
+//! Checks the choice of surge or delete-first against a brute-force oracle.
 
-use guestcluster_capacity::{Holding, Host, Quantity, Requests, Usage};
+use guestcluster_capacity::{Allocation, Host, Quantity, Requests, Usage};
 use guestcluster_placement::{Refusal, Replacement, Requirements, Rollout, rollout};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
@@ -8,32 +8,31 @@ use proptest::test_runner::RngSeed;
 /// CPUs and GiB of memory.
 type Size = (u64, u64);
 
-/// A world in small whole numbers.
 #[derive(Clone, Debug)]
-struct World {
-    hosts: Vec<Machinery>,
-    /// Machines of the pool: their sizes and hosts. The first is to be replaced.
+struct Case {
+    hosts: Vec<TestHost>,
+    /// The size and host of each machine in the pool. The first is being replaced.
     machines: Vec<(Size, Option<usize>)>,
-    successor: Size,
+    replacement: Size,
     apart: bool,
 }
 
 #[derive(Clone, Debug)]
-struct Machinery {
+struct TestHost {
     size: Size,
-    /// Held by Pods of others, perhaps more than there is.
+    /// Requests of other Pods, which may exceed `size`.
     others: Size,
     cordoned: bool,
 }
 
-fn worlds() -> impl Strategy<Value = World> {
+fn cases() -> impl Strategy<Value = Case> {
     let size = || (2..5_u64, 2..5_u64);
     let host = (
         (2..8_u64, 2..8_u64),
         (0..3_u64, 0..3_u64),
         prop::bool::weighted(0.1),
     );
-    let host = host.prop_map(|(size, others, cordoned)| Machinery {
+    let host = host.prop_map(|(size, others, cordoned)| TestHost {
         size,
         others,
         cordoned,
@@ -45,52 +44,52 @@ fn worlds() -> impl Strategy<Value = World> {
         size(),
         any::<bool>(),
     )
-        .prop_map(|(hosts, machines, successor, apart)| {
+        .prop_map(|(hosts, machines, replacement, apart)| {
             let place = |at: Option<usize>| at.filter(|at| *at < hosts.len());
             let machines = machines.into_iter().map(|(size, at)| (size, place(at)));
-            World {
+            Case {
                 machines: machines.collect(),
                 hosts,
-                successor,
+                replacement,
                 apart,
             }
         })
 }
 
-/// Whether so many machines of the successor's size can be placed beside `there`, the last of them
-/// on `last` if that is given: every way is tried.
+/// Whether `count` machines of the replacement's size fit alongside `placed`, with one of them on
+/// host `last` if given. Tries every placement.
 fn can_place(
-    world: &World,
-    there: &[(Size, Option<usize>)],
+    case: &Case,
+    placed: &[(Size, Option<usize>)],
     count: usize,
     last: Option<usize>,
 ) -> bool {
     if count == 0 {
         return true;
     }
-    (0..world.hosts.len())
+    (0..case.hosts.len())
         .filter(|at| last.is_none_or(|last| last == *at))
         .any(|at| {
-            let mut there = there.to_vec();
-            let alone = !there.iter().any(|(_, other)| *other == Some(at));
-            there.push((world.successor, Some(at)));
-            let host = &world.hosts[at];
+            let mut placed = placed.to_vec();
+            let alone = !placed.iter().any(|(_, other)| *other == Some(at));
+            placed.push((case.replacement, Some(at)));
+            let host = &case.hosts[at];
             let sum = |part: fn(Size) -> u64| {
-                let here = there.iter().filter(|(_, other)| *other == Some(at));
+                let here = placed.iter().filter(|(_, other)| *other == Some(at));
                 part(host.others) + here.map(|(size, _)| part(*size)).sum::<u64>()
             };
             !host.cordoned
-                && (alone || !world.apart)
+                && (alone || !case.apart)
                 && sum(|size| size.0) <= host.size.0
                 && sum(|size| size.1) <= host.size.1
-                && can_place(world, &there, count - 1, None)
+                && can_place(case, &placed, count - 1, None)
         })
 }
 
-/// Whether the successor, on that host if it is given, and all that wait have room together.
-fn oracle(world: &World, machines: &[(Size, Option<usize>)], host: Option<usize>) -> bool {
+/// Whether the replacement (on `host`, if given) and all pending machines fit together.
+fn oracle(case: &Case, machines: &[(Size, Option<usize>)], host: Option<usize>) -> bool {
     let waiting = machines.iter().filter(|(_, at)| at.is_none()).count();
-    can_place(world, machines, waiting + 1, host)
+    can_place(case, machines, waiting + 1, host)
 }
 
 fn requests((cpu, memory): Size) -> Requests {
@@ -99,7 +98,7 @@ fn requests((cpu, memory): Size) -> Requests {
         .with("memory", Quantity::units(memory << 30))
 }
 
-fn host(at: usize, host: &Machinery) -> Host {
+fn host(at: usize, host: &TestHost) -> Host {
     let label = |key: &str| (key.to_owned(), "true".to_owned());
     let allocatable = requests(host.size);
     Host {
@@ -112,60 +111,63 @@ fn host(at: usize, host: &Machinery) -> Host {
     }
 }
 
-/// The answer, with the hosts given in their order or backwards.
-fn answer(world: &World, backwards: bool) -> Rollout {
-    let mut hosts: Vec<Host> = (0..).zip(&world.hosts).map(|(at, h)| host(at, h)).collect();
-    if backwards {
+/// Runs [`rollout`], optionally with the hosts reversed.
+fn solve(case: &Case, reversed: bool) -> Rollout {
+    let mut hosts: Vec<Host> = (0..).zip(&case.hosts).map(|(at, h)| host(at, h)).collect();
+    if reversed {
         hosts.reverse();
     }
     let mut usage = Usage::default();
-    for (at, machinery) in world.hosts.iter().enumerate() {
-        usage.hold(&format!("host-{at}"), &requests(machinery.others));
+    for (at, spec) in case.hosts.iter().enumerate() {
+        usage.allocate(&format!("host-{at}"), &requests(spec.others));
     }
     let mut held = Vec::new();
     let mut waiting = Vec::new();
-    for (number, (size, at)) in world.machines.iter().enumerate() {
+    for (number, (size, at)) in case.machines.iter().enumerate() {
         let machine = format!("machine-{number}");
         let Some(at) = at else {
             waiting.push(machine);
             continue;
         };
-        let holding = Holding {
+        let allocation = Allocation {
             machine,
             host: format!("host-{at}"),
             requests: requests(*size),
         };
-        usage.hold(&holding.host, &holding.requests);
-        held.push(holding);
+        usage.allocate(&allocation.host, &allocation.requests);
+        held.push(allocation);
     }
     rollout(&Replacement {
         hosts: &hosts,
         usage: &usage,
         requirements: &Requirements::default(),
-        requests: &requests(world.successor),
+        requests: &requests(case.replacement),
         held: &held,
-        apart: world.apart,
+        apart: case.apart,
         waiting: &waiting,
         leaving: "machine-0",
     })
 }
 
-/// The number at the end of a name.
+/// Parses a name's numeric suffix.
 fn number(name: &str) -> Option<usize> {
     name.rsplit_once('-')?.1.parse().ok()
 }
 
-/// Each host is refused once, in order, and for a reason that holds.
-fn check_reasons(world: &World, why: &[(String, Refusal)]) -> Result<(), TestCaseError> {
-    let hosts = why.iter().map(|(host, _)| number(host)).collect::<Vec<_>>();
-    let all = (0..world.hosts.len()).map(Some).collect::<Vec<_>>();
+/// Checks that each host is rejected once, in order, and for a valid reason.
+fn check_reasons(case: &Case, refusals: &[(String, Refusal)]) -> Result<(), TestCaseError> {
+    let hosts = refusals
+        .iter()
+        .map(|(host, _)| number(host))
+        .collect::<Vec<_>>();
+    let all = (0..case.hosts.len()).map(Some).collect::<Vec<_>>();
     prop_assert_eq!(hosts, all);
-    for (at, (_, refusal)) in why.iter().enumerate() {
-        let host = &world.hosts[at];
-        let machine = |name: &str| world.machines[number(name).unwrap_or(usize::MAX)].1;
+    for (at, (_, refusal)) in refusals.iter().enumerate() {
+        let host = &case.hosts[at];
+        let machine = |name: &str| case.machines[number(name).unwrap_or(usize::MAX)].1;
         match refusal {
             Refusal::Cordoned => prop_assert!(host.cordoned),
-            Refusal::Carries(name) => prop_assert!(world.apart && machine(name) == Some(at)),
+            Refusal::Carries(name) => prop_assert!(case.apart && machine(name) == Some(at)),
             Refusal::KeptFor(name) => prop_assert_eq!(machine(name), None),
             Refusal::TooSmall { has, needs, .. } => prop_assert!(has < needs),
             Refusal::Full { free, needs, .. } => prop_assert!(free < needs && free.milli() >= 0),
@@ -176,16 +178,16 @@ fn check_reasons(world: &World, why: &[(String, Refusal)]) -> Result<(), TestCas
 }
 
 fn config() -> ProptestConfig {
-    let usual = ProptestConfig::default();
+    let defaults = ProptestConfig::default();
     ProptestConfig {
-        // More than 5,000 worlds, unless PROPTEST_CASES says otherwise: few of them are tight.
-        cases: usual.cases * 20,
-        // The same worlds for everybody; another PROPTEST_RNG_SEED asks others.
-        rng_seed: match usual.rng_seed {
+        // Few cases are tight, so run more than 5,000. PROPTEST_CASES scales this.
+        cases: defaults.cases * 20,
+        // Deterministic unless PROPTEST_RNG_SEED is set.
+        rng_seed: match defaults.rng_seed {
             RngSeed::Random => RngSeed::Fixed(1),
             fixed @ RngSeed::Fixed(_) => fixed,
         },
-        ..usual
+        ..defaults
     }
 }
 
@@ -193,47 +195,47 @@ proptest! {
     #![proptest_config(config())]
 
     #[test]
-    fn the_answer_is_that_of_brute_force(world in worlds()) {
-        let after = &world.machines[1..];
-        match answer(&world, false) {
+    fn matches_brute_force(case in cases()) {
+        let after = &case.machines[1..];
+        match solve(&case, false) {
             Rollout::Surge { host } => {
-                prop_assert!(oracle(&world, &world.machines, number(&host)));
+                prop_assert!(oracle(&case, &case.machines, number(&host)));
             }
-            Rollout::DeleteFirst { host, why } => {
-                prop_assert!(!oracle(&world, &world.machines, None));
-                prop_assert!(oracle(&world, after, number(&host)));
-                check_reasons(&world, &why)?;
+            Rollout::DeleteFirst { host, why: refusals } => {
+                prop_assert!(!oracle(&case, &case.machines, None));
+                prop_assert!(oracle(&case, after, number(&host)));
+                check_reasons(&case, &refusals)?;
             }
-            Rollout::Neither { why } => {
-                prop_assert!(!oracle(&world, &world.machines, None));
-                prop_assert!(!oracle(&world, after, None));
-                check_reasons(&world, &why)?;
+            Rollout::Neither { why: refusals } => {
+                prop_assert!(!oracle(&case, &case.machines, None));
+                prop_assert!(!oracle(&case, after, None));
+                check_reasons(&case, &refusals)?;
             }
         }
     }
 
     #[test]
-    fn the_order_of_hosts_does_not_matter(world in worlds()) {
-        prop_assert_eq!(answer(&world, false), answer(&world, true));
+    fn ignores_host_order(case in cases()) {
+        prop_assert_eq!(solve(&case, false), solve(&case, true));
     }
 }
 
 #[test]
-fn the_worlds_are_of_all_kinds() {
+fn generator_covers_all_outcomes() {
     use proptest::strategy::ValueTree;
     use proptest::test_runner::TestRunner;
 
     let mut runner = TestRunner::deterministic();
-    let mut seen = [0; 3];
+    let mut counts = [0; 3];
     for _ in 0..1000 {
-        let Ok(world) = worlds().new_tree(&mut runner).map(|tree| tree.current()) else {
+        let Ok(case) = cases().new_tree(&mut runner).map(|tree| tree.current()) else {
             continue;
         };
-        seen[match answer(&world, false) {
+        counts[match solve(&case, false) {
             Rollout::Surge { .. } => 0,
             Rollout::DeleteFirst { .. } => 1,
             Rollout::Neither { .. } => 2,
         }] += 1;
     }
-    assert!(seen.iter().all(|count| *count > 50), "{seen:?}");
+    assert!(counts.iter().all(|count| *count > 50), "{counts:?}");
 }

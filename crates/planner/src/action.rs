@@ -1,6 +1,6 @@
-//! What a plan consists of. Actions are data: the operator carries them out, tests read them.
+//! Plans and their actions. Actions are plain data that the operator executes and tests inspect.
 
-mod words;
+mod describe;
 
 use guestcluster_api::Reason;
 use guestcluster_api::labels::Role;
@@ -9,37 +9,37 @@ use serde_json::Value;
 
 use std::collections::BTreeMap;
 
-use crate::departure::Departure;
+use crate::desired::Desired;
+use crate::disruption::DisruptionReason;
 use crate::observed::{GuestPod, Launcher};
-use crate::wanted::Wanted;
 
-/// What to do now, what holds back more, and when to look again.
+/// The outcome of planning one reconcile.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Plan {
-    /// In this order; the first failure ends the round.
+    /// Actions in execution order. The first failure ends the reconcile.
     pub actions: Vec<Action>,
-    /// Why nothing more is done.
-    pub holds: Vec<Hold>,
-    /// When to look again if nothing changes.
+    /// Reasons why the plan makes no further progress.
+    pub holds: Vec<Blocker>,
+    /// When to reconcile again if nothing changes.
     pub requeue: Requeue,
-    /// How many machines each pool is to have now, as far as the plan came to that question.
+    /// Target size of each pool. Empty if planning stopped earlier.
     pub sizes: BTreeMap<String, u32>,
-    /// Machines that leave for good, with why; `None` if the plan did not come to that question.
-    pub departures: Option<BTreeMap<String, Departure>>,
+    /// Machines being permanently removed. `None` if planning stopped earlier.
+    pub departures: Option<BTreeMap<String, DisruptionReason>>,
 }
 
-/// When to look again.
+/// When to reconcile again.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Requeue {
-    /// When a watch says so.
+    /// On the next watch event.
     #[default]
     OnChange,
-    /// At a time, and who asked for it.
+    /// At the given time. The string names the cause.
     At(Timestamp, &'static str),
 }
 
 impl Requeue {
-    /// The earlier of the two.
+    /// Returns the earlier of the two.
     #[must_use]
     pub fn sooner(self, other: Self) -> Self {
         match (&self, &other) {
@@ -56,27 +56,27 @@ impl Requeue {
     }
 }
 
-/// Why nothing more is done; a hold is a success, not an error.
+/// A reason for waiting. It does not fail the reconcile.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Hold {
-    /// For conditions and metrics.
+pub struct Blocker {
+    /// Reason for conditions and metrics.
     pub reason: Reason,
-    /// For people: names the object and what to do.
+    /// Message with the object, the cause and the next step.
     pub message: String,
-    /// Only a person can end it.
+    /// Whether manual intervention is needed.
     pub needs_person: bool,
 }
 
-/// Kinds that we make and delete in the infrastructure cluster.
+/// Kinds that the operator manages in the infrastructure cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
     /// `kubevirt.io/v1` VirtualMachine.
     VirtualMachine,
-    /// `kubevirt.io/v1` VirtualMachineInstance, which we only delete: its VM makes another.
+    /// `kubevirt.io/v1` VirtualMachineInstance. Only ever deleted, to restart its VM.
     Instance,
     /// `kubevirt.io/v1` VirtualMachineInstanceMigration.
     Migration,
-    /// `migrations.kubevirt.io/v1alpha1` MigrationPolicy, the one kind that is in no namespace.
+    /// `migrations.kubevirt.io/v1alpha1` MigrationPolicy, the only cluster-scoped kind.
     MigrationPolicy,
     /// `cdi.kubevirt.io/v1beta1` DataVolume.
     DataVolume,
@@ -91,7 +91,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// `apiVersion` of the kind.
+    /// Returns the `apiVersion`.
     pub const fn api_version(self) -> &'static str {
         match self {
             Self::VirtualMachine | Self::Instance | Self::Migration => "kubevirt.io/v1",
@@ -102,7 +102,7 @@ impl Kind {
         }
     }
 
-    /// `kind` of the kind.
+    /// Returns the `kind`.
     pub const fn name(self) -> &'static str {
         match self {
             Self::VirtualMachine => "VirtualMachine",
@@ -118,20 +118,20 @@ impl Kind {
     }
 }
 
-/// A whole object in the GuestCluster's namespace, or of its own in none, as JSON.
+/// A rendered object. Namespaced kinds live in the GuestCluster's namespace.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Object {
     /// Kind.
     pub kind: Kind,
     /// Name.
     pub name: String,
-    /// The object.
+    /// Full manifest.
     pub body: Value,
 }
 
-/// An object to delete: exactly the one that was seen.
+/// A reference to the exact version of an object that was observed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Victim {
+pub struct VersionedRef {
     /// Kind.
     pub kind: Kind,
     /// Name.
@@ -142,14 +142,14 @@ pub struct Victim {
     pub resource_version: String,
 }
 
-/// Which authority.
+/// A CA or key that is generated once per cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Authority {
-    /// The guest's API.
+pub enum CaKind {
+    /// The cluster CA.
     Kubernetes,
-    /// etcd.
+    /// The etcd CA.
     Etcd,
-    /// The front proxy.
+    /// The front-proxy CA.
     FrontProxy,
     /// Service-account token signing keys.
     ServiceAccount,
@@ -157,7 +157,7 @@ pub enum Authority {
     EncryptionKey,
 }
 
-impl Authority {
+impl CaKind {
     /// The four that every guest has.
     pub const ALL: [Self; 4] = [
         Self::Kubernetes,
@@ -166,16 +166,16 @@ impl Authority {
         Self::ServiceAccount,
     ];
 
-    /// Those that this guest needs.
-    pub fn required(wanted: &Wanted) -> impl Iterator<Item = Self> {
-        let key = wanted
+    /// Returns the CAs and keys that this guest needs.
+    pub fn required(desired: &Desired) -> impl Iterator<Item = Self> {
+        let key = desired
             .control_plane
             .encryption_at_rest
             .then_some(Self::EncryptionKey);
         Self::ALL.into_iter().chain(key)
     }
 
-    /// Name of its Secret.
+    /// Returns the name of its Secret.
     pub fn secret(self, cluster: &str) -> String {
         use guestcluster_api::names::secrets;
         match self {
@@ -188,10 +188,10 @@ impl Authority {
     }
 }
 
-/// How a machine comes into the guest.
+/// The kubeadm command that bootstraps a machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FirstBoot {
-    /// `kubeadm init`: the one machine that starts the control plane.
+    /// `kubeadm init`, on the first control-plane machine.
     Init,
     /// `kubeadm join --control-plane`.
     JoinControlPlane,
@@ -199,15 +199,15 @@ pub enum FirstBoot {
     JoinWorker,
 }
 
-/// Recipe of a first-boot document. Keys and tokens are not part of a plan: the operator reads or
-/// draws them when it carries the action out.
+/// Inputs for a machine's user-data. Plans hold no keys or tokens: the operator reads or generates
+/// them during execution.
 #[derive(Clone, Debug, PartialEq)]
 pub struct UserData {
     /// Name of the machine.
     pub machine: String,
     /// Its pool.
     pub pool: String,
-    /// How it comes in.
+    /// The kubeadm command to run.
     pub boot: FirstBoot,
     /// `host:port` of the guest's API.
     pub endpoint: (String, u16),
@@ -217,47 +217,47 @@ pub struct UserData {
     pub metadata: Value,
 }
 
-/// One thing to do.
+/// A single change to make.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
-    /// Put our finalizer on the GuestCluster.
+    /// Add the finalizer to the GuestCluster.
     AddFinalizer,
-    /// Take it off: everything is gone.
+    /// Remove the finalizer after cleanup.
     RemoveFinalizer,
-    /// Write the highest ordinal of each pool into status, before any object of the name is made.
+    /// Record each pool's highest ordinal in status before creating objects with that name.
     RecordOrdinals(BTreeMap<String, u32>),
-    /// Make an authority's Secret; one that exists is never written again.
+    /// Create a CA Secret. An existing Secret is never overwritten.
     MintAuthority {
-        /// Which.
-        authority: Authority,
+        /// The CA to generate.
+        authority: CaKind,
         /// Metadata of the Secret.
         metadata: Value,
     },
-    /// Make the administrator's kubeconfig, or make it anew before its certificate ends.
+    /// Create or renew the admin kubeconfig.
     MintKubeconfig {
         /// The Secret that it replaces.
-        former: Option<Victim>,
+        former: Option<VersionedRef>,
         /// `host:port` of the guest's API.
         endpoint: (String, u16),
         /// Metadata of the Secret.
         metadata: Value,
     },
-    /// Make an object that must not exist yet.
+    /// Create an object that must not exist yet.
     Create(Object),
     /// Apply an object server-side.
     Apply(Object),
-    /// Make a machine's first-boot Secret, and for joins its token in the guest.
+    /// Create a machine's user-data Secret and, for a join, its bootstrap token.
     WriteUserData(Box<UserData>),
-    /// Take keys and tokens out of a machine's first-boot Secret.
+    /// Remove keys and tokens from a machine's user-data Secret.
     ScrubUserData {
         /// Name of the machine.
         machine: String,
-        /// Role, since a control plane keeps its address unit.
+        /// Role. Control-plane machines keep their address unit.
         role: Role,
-        /// The Secret that was seen.
-        secret: Victim,
+        /// The observed Secret.
+        secret: VersionedRef,
     },
-    /// Make a machine's token live longer: it has not joined yet.
+    /// Extend the bootstrap token of a machine that has not joined yet.
     ExtendToken {
         /// Id of the token.
         token: String,
@@ -267,53 +267,53 @@ pub enum Action {
         /// Id of the token.
         token: String,
     },
-    /// Set labels on a guest Node, and take off those that are true no longer.
+    /// Update the labels of a guest Node.
     LabelNode {
         /// Name of the Node.
         node: String,
-        /// Labels to set; `None` takes one off.
+        /// Labels to set. `None` removes a label.
         labels: BTreeMap<String, Option<String>>,
-        /// The control-plane taint is missing: a join was cut short after its kubelet registered.
+        /// Also add the control-plane taint, which an interrupted join leaves out.
         taint_control_plane: bool,
     },
-    /// Apply the pod network into the guest.
+    /// Apply the CNI manifests in the guest.
     ApplyCni {
-        /// Digest that the applied manifest carries.
+        /// Digest of the manifests.
         digest: String,
         /// Objects in order.
         objects: Vec<Value>,
     },
-    /// Write into status which machine leaves for good and why, before anything is taken from it.
+    /// Record in status that a machine will be removed, before the removal starts.
     RecordDeparture {
         /// Name of the machine.
         machine: String,
-        /// Why.
-        why: Departure,
+        /// Reason for the removal.
+        why: DisruptionReason,
     },
-    /// Take a machine out of the endpoint, or put it back, by the label of its launcher Pod.
+    /// Add a machine to the endpoint or remove it, by labelling its launcher Pod.
     SetServing {
         /// Name of the machine.
         machine: String,
-        /// The Pod that was seen.
+        /// The observed Pod.
         pod: Launcher,
-        /// `None` puts it back; otherwise the time to note on the Pod.
+        /// Removal time to record on the Pod. `None` adds the machine back.
         out_since: Option<Timestamp>,
     },
-    /// Note on a launcher Pod that its machine is not moved out of it alive: it took too long.
+    /// Record on a launcher Pod that its live migration timed out and must not be retried.
     RuleOutMigration {
         /// Name of the machine.
         machine: String,
-        /// The Pod that was seen.
+        /// The observed Pod.
         pod: Launcher,
     },
-    /// Hand over the leadership of etcd before its holder goes off.
+    /// Transfer etcd leadership before the leader stops.
     MoveLeader {
-        /// Machine whose member leads.
+        /// Machine of the current leader.
         from: String,
-        /// ID of the member that is to lead.
+        /// Member ID of the new leader.
         to: u64,
     },
-    /// Cordon a guest Node and note when its drain began, or undo both.
+    /// Cordon a guest Node and record when its drain began, or undo both.
     SetDrain {
         /// Name of the Node.
         node: String,
@@ -322,11 +322,11 @@ pub enum Action {
         /// `None` ends the drain.
         since: Option<Timestamp>,
     },
-    /// Ask the guest to evict Pods from a Node that is being drained.
+    /// Evict Pods from a guest Node that is being drained.
     Evict {
         /// Name of the Node.
         node: String,
-        /// The Pods that were seen there.
+        /// The Pods to evict.
         pods: Vec<GuestPod>,
     },
     /// Delete the guest Node of a machine that is gone.
@@ -336,26 +336,26 @@ pub enum Action {
         /// Its UID.
         uid: String,
     },
-    /// Write kubeadm's configuration into the guest, from which control-plane machines join.
+    /// Update the guest's kubeadm-config, which control-plane joins read.
     WriteConfiguration {
-        /// Digest that it carries.
+        /// Digest of the configuration.
         digest: String,
         /// `host:port` of the guest's API.
         endpoint: (String, u16),
-        /// Names and addresses for the certificates of API servers.
+        /// SANs for the API server certificates.
         names: Vec<String>,
     },
-    /// Have joins and kube-proxy look for the guest's API elsewhere.
+    /// Point joins and kube-proxy at a new endpoint.
     MoveEndpoint {
         /// `host:port` of the guest's API.
         server: String,
     },
-    /// Bring kube-proxy and CoreDNS to the version of the control plane.
+    /// Upgrade kube-proxy and CoreDNS to match the control plane.
     UpgradeAddons {
         /// Version of Kubernetes.
         version: String,
     },
-    /// Remove an etcd member whose machine is given up before it is deleted.
+    /// Remove a machine's etcd member before deleting the machine.
     RemoveEtcdMember {
         /// ID of the member.
         id: u64,
@@ -364,16 +364,16 @@ pub enum Action {
     },
     /// Delete an object.
     Delete {
-        /// What.
-        object: Victim,
-        /// Why, for people.
+        /// The object to delete.
+        object: VersionedRef,
+        /// Human-readable reason.
         why: String,
     },
-    /// Keep a disk when its cluster goes: take off the owner and label the claim.
+    /// Keep a disk after its cluster is deleted, by orphaning and labelling the PVC.
     RetainDisk {
-        /// The DataVolume, or the claim itself.
-        object: Victim,
-        /// Labels that tell later what it was.
+        /// The DataVolume or PVC.
+        object: VersionedRef,
+        /// Labels that identify the disk's origin.
         labels: BTreeMap<String, String>,
     },
 }

@@ -1,4 +1,4 @@
-//! IPv4 ranges.
+//! IPv4 CIDRs.
 
 use std::fmt;
 use std::net::Ipv4Addr;
@@ -6,20 +6,20 @@ use std::str::FromStr;
 
 use ipnet::Ipv4Net;
 
-/// An IPv4 range such as `10.200.0.0/16`.
+/// An IPv4 CIDR such as `10.200.0.0/16`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Cidr {
     first: u32,
     prefix: u8,
 }
 
-/// The text is not an IPv4 range.
+/// The text is not an IPv4 CIDR.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
-#[error("{0:?} is not an IPv4 range such as 10.200.0.0/16")]
+#[error("{0:?} is not an IPv4 CIDR such as 10.200.0.0/16")]
 pub struct NotACidr(String);
 
 impl Cidr {
-    /// The fewest CIDRs that cover exactly the same addresses, sorted.
+    /// Returns the fewest CIDRs that cover the same addresses, sorted.
     pub fn aggregate(cidrs: impl IntoIterator<Item = Self>) -> Vec<Self> {
         let nets = cidrs
             .into_iter()
@@ -32,7 +32,7 @@ impl Cidr {
         .collect()
     }
 
-    /// Whether the two share an address.
+    /// Returns whether the two share an address.
     pub fn overlaps(self, other: Self) -> bool {
         let mask = mask(self.prefix.min(other.prefix));
         self.first & mask == other.first & mask
@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_overlap_when_one_holds_the_other() {
+    fn nested_cidrs_overlap() {
         let parse = |text: &str| text.parse::<Cidr>().unwrap();
         assert!(parse("10.0.0.0/8").overlaps(parse("10.200.0.0/16")));
         assert!(parse("10.200.1.0/24").overlaps(parse("10.200.0.0/16")));
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_is_refused() {
+    fn rejects_invalid_cidrs() {
         for text in ["10.0.0.0", "10.0.0.0/33", "fd00::/64", "x/8", ""] {
             assert_eq!(text.parse::<Cidr>(), Err(NotACidr(text.to_owned())));
         }

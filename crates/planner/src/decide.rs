@@ -1,18 +1,18 @@
 //! The steps of a plan, in order.
 
-mod acceptance;
 mod addresses;
-mod configuration;
+mod capacity;
+mod cleanup;
 mod deletion;
-mod depart;
+mod disruption;
 pub mod endpoint;
-mod foundation;
-mod joined;
-mod machines;
-mod policy;
-mod replace;
+mod join;
+mod kubeadm;
+mod migration_policy;
+mod preflight;
+mod prerequisites;
+mod provision;
 pub(crate) mod rollout;
-mod room;
 mod storage;
 
 use std::collections::BTreeMap;
@@ -21,32 +21,35 @@ use guestcluster_api::names;
 use guestcluster_api::{GuestClusterStatus, Reason};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use crate::action::{Action, Hold, Plan, Requeue};
+use crate::action::{Action, Blocker, Plan, Requeue};
+use crate::desired::Desired;
 use crate::machines::MachineView;
 use crate::observed::Observed;
 use crate::ordinals::Ordinals;
-use crate::wanted::Wanted;
 
-pub use acceptance::{
-    Objection, TESTED_KUBEVIRT, cdi_ignores_checksums, host_refusals, minor_release, objection,
+pub(crate) use deletion::remaining_objects;
+pub(crate) use disruption::{
+    MIGRATION_LIMIT, REMEDIATION_RESET_AFTER, WAIT_SEPARATOR, remediations,
 };
-pub(crate) use acceptance::{parts, warning};
-pub(crate) use deletion::remaining;
-pub(crate) use depart::{CALM, MIGRATION_LIMIT, WAITS, repairs};
+pub use preflight::{
+    PreflightIssue, TESTED_KUBEVIRT, cdi_ignores_checksums, host_refusals, minor_release,
+    preflight_error,
+};
+pub(crate) use preflight::{parse_version, preflight_warning};
 
-/// Everything that a step may look at.
+/// Input shared by all steps.
 pub(crate) struct Context<'a> {
-    pub(crate) wanted: &'a Wanted,
-    pub(crate) seen: &'a Observed,
+    pub(crate) desired: &'a Desired,
+    pub(crate) observed: &'a Observed,
     pub(crate) previous: &'a GuestClusterStatus,
     pub(crate) now: Timestamp,
     pub(crate) machines: BTreeMap<String, MachineView<'a>>,
 }
 
-/// A plan in the making.
+/// Collects the output of the steps.
 #[derive(Default)]
-pub(crate) struct Draft {
-    plan: Plan,
+pub(crate) struct PlanBuilder {
+    inner: Plan,
 }
 
 /// Whether later steps run.
@@ -56,142 +59,142 @@ pub(crate) enum Flow {
     Stop,
 }
 
-type Step = fn(&Context<'_>, &mut Draft) -> Flow;
+type Step = fn(&Context<'_>, &mut PlanBuilder) -> Flow;
 
-/// The order matters:
-/// - `pause` comes first, since it promises that nothing is written.
-/// - `deletion` comes before anything that makes objects.
-/// - `finalizer` comes before the first object, so that none can be left behind.
-/// - `addresses` and `joined` serve machines that exist, and must not wait for what new ones need.
-/// - `depart` comes before `acceptance` as well: a host that is being drained waits for it. So it asks by
-///   itself whether the steps below would let a successor in (`foundation::lacking`).
-/// - `acceptance` guards all that follows: what cannot be carried out is not begun.
-/// - `image` comes before `endpoint`, which may wait: an import takes minutes.
-/// - `policy` comes before `endpoint`, since no machine should move without it.
-/// - `replace` comes before `machines`, so that a failed machine is not counted as one on its way.
+/// Order matters:
+/// - `pause` is first because it forbids all writes.
+/// - `deletion` precedes everything that creates objects.
+/// - `finalizer` precedes the first object, so that nothing leaks.
+/// - `addresses` and `join` maintain existing machines and must not wait for what new ones need.
+/// - `disruption` precedes `preflight` because host drains wait for it. It checks the pool's
+///   replacement blocker instead.
+/// - `preflight` guards all later steps.
+/// - `images` precedes the endpoint, which may block, because an import takes minutes.
+/// - `migration_policy` precedes the endpoint so that no machine migrates without it.
+/// - `cleanup` precedes `provision` so that a failed machine is not counted as starting.
 const STEPS: &[(&str, Step)] = &[
     ("pause", pause),
     ("deletion", deletion::step),
     ("finalizer", finalizer),
     ("addresses", addresses::step),
-    ("joined", joined::step),
-    ("depart", depart::step),
-    ("acceptance", acceptance::step),
-    ("authorities", foundation::authorities),
+    ("joined", join::step),
+    ("depart", disruption::step),
+    ("acceptance", preflight::step),
+    ("authorities", prerequisites::certificate_authorities),
     ("image", storage::images),
-    ("policy", policy::step),
-    ("endpoint", foundation::endpoint),
-    ("kubeconfig", foundation::kubeconfig),
-    ("cni", foundation::cni),
+    ("policy", migration_policy::step),
+    ("endpoint", prerequisites::endpoint),
+    ("kubeconfig", prerequisites::kubeconfig),
+    ("cni", prerequisites::cni),
     ("server", endpoint::step),
-    ("addons", configuration::addons),
-    ("replace", replace::step),
-    ("machines", machines::step),
+    ("addons", kubeadm::addons),
+    ("replace", cleanup::step),
+    ("machines", provision::step),
 ];
 
-/// What does not wait until a specification is mended: machines that restart must find each other.
-const UPKEEP: &[(&str, Step)] = &[("pause", pause), ("addresses", addresses::step)];
+/// Steps that run even with an invalid spec, so that restarted machines stay reachable.
+const INVALID_SPEC_STEPS: &[(&str, Step)] = &[("pause", pause), ("addresses", addresses::step)];
 
-/// What to do next for one guest cluster.
+/// Plans the next reconcile of a guest cluster.
 pub fn plan(
-    wanted: &Wanted,
-    seen: &Observed,
+    desired: &Desired,
+    observed: &Observed,
     previous: &GuestClusterStatus,
     now: Timestamp,
 ) -> Plan {
-    take(STEPS, (wanted, seen, previous), now)
+    run(STEPS, (desired, observed, previous), now)
 }
 
-/// What to do for one that runs, and whose specification can be read in part only.
-pub fn upkeep(
-    wanted: &Wanted,
-    seen: &Observed,
+/// Plans the minimum that keeps a guest running while its spec is invalid.
+pub fn plan_for_invalid_spec(
+    desired: &Desired,
+    observed: &Observed,
     previous: &GuestClusterStatus,
     now: Timestamp,
 ) -> Plan {
-    take(UPKEEP, (wanted, seen, previous), now)
+    run(INVALID_SPEC_STEPS, (desired, observed, previous), now)
 }
 
-fn take(
+fn run(
     steps: &[(&str, Step)],
-    (wanted, seen, previous): (&Wanted, &Observed, &GuestClusterStatus),
+    (desired, observed, previous): (&Desired, &Observed, &GuestClusterStatus),
     now: Timestamp,
 ) -> Plan {
-    let machines = crate::machines::machines(wanted, seen, previous, now);
+    let machines = crate::machines::machines(desired, observed, previous, now);
     let context = Context {
-        wanted,
-        seen,
+        desired,
+        observed,
         previous,
         now,
         machines,
     };
-    let mut draft = Draft::default();
+    let mut plan = PlanBuilder::default();
     for (_, step) in steps {
-        if step(&context, &mut draft) == Flow::Stop {
+        if step(&context, &mut plan) == Flow::Stop {
             break;
         }
     }
-    // A guest has no watch: whatever holds a plan back, what is said of it must not grow old.
-    if context.initialised() && !wanted.identity.deleting {
-        draft.look_again(context.in_seconds(60), "the guest");
+    // Guests are polled, not watched. Keep their status fresh even when the plan is blocked.
+    if context.initialised() && !desired.identity.deleting {
+        plan.requeue_at(context.in_seconds(60), "guest probe");
     }
-    draft.plan
+    plan.inner
 }
 
-impl Draft {
-    pub(crate) fn act(&mut self, action: Action) {
-        self.plan.actions.push(action);
+impl PlanBuilder {
+    pub(crate) fn push(&mut self, action: Action) {
+        self.inner.actions.push(action);
     }
 
     pub(crate) fn has_disruption(&self) -> bool {
-        self.plan.actions.iter().any(Action::disruptive)
+        self.inner.actions.iter().any(Action::disruptive)
     }
 
-    /// A machine of this pool begins its first boot in this plan.
-    pub(crate) fn begins_join(&self, pool: &str) -> bool {
-        let begins =
+    /// Returns whether this plan bootstraps a machine of `pool`.
+    pub(crate) fn starts_join(&self, pool: &str) -> bool {
+        let starts =
             |action: &Action| matches!(action, Action::WriteUserData(data) if data.pool == pool);
-        self.plan.actions.iter().any(begins)
+        self.inner.actions.iter().any(starts)
     }
 
-    /// So many machines a pool is to have now.
+    /// Records the target size of a pool.
     pub(crate) fn size(&mut self, pool: &str, size: u32) {
-        self.plan.sizes.insert(pool.to_owned(), size);
+        self.inner.sizes.insert(pool.to_owned(), size);
     }
 
-    pub(crate) fn hold(&mut self, reason: Reason, message: impl Into<String>) {
+    pub(crate) fn block(&mut self, reason: Reason, message: impl Into<String>) {
         let message = message.into();
-        self.plan.holds.push(Hold {
+        self.inner.holds.push(Blocker {
             reason,
             message,
             needs_person: false,
         });
     }
 
-    /// Adds a hold that several machines may run into.
-    pub(crate) fn hold_once(&mut self, hold: Hold) {
-        if !self.plan.holds.contains(&hold) {
-            self.plan.holds.push(hold);
+    /// Adds a blocker unless the plan already has it.
+    pub(crate) fn block_once(&mut self, blocker: Blocker) {
+        if !self.inner.holds.contains(&blocker) {
+            self.inner.holds.push(blocker);
         }
     }
 
-    pub(crate) fn hold_for_person(&mut self, reason: Reason, message: impl Into<String>) {
+    pub(crate) fn block_on_user(&mut self, reason: Reason, message: impl Into<String>) {
         let message = message.into();
-        self.plan.holds.push(Hold {
+        self.inner.holds.push(Blocker {
             reason,
             message,
             needs_person: true,
         });
     }
 
-    pub(crate) fn look_again(&mut self, at: Timestamp, who: &'static str) {
-        let requeue = std::mem::take(&mut self.plan.requeue);
-        self.plan.requeue = requeue.sooner(Requeue::At(at, who));
+    pub(crate) fn requeue_at(&mut self, at: Timestamp, cause: &'static str) {
+        let requeue = std::mem::take(&mut self.inner.requeue);
+        self.inner.requeue = requeue.sooner(Requeue::At(at, cause));
     }
 }
 
 impl Context<'_> {
-    /// The control plane has answered once; from then on machines join, none initialises.
+    /// Whether `kubeadm init` has completed. From then on, machines only join.
     pub(crate) fn initialised(&self) -> bool {
         initialised(self.previous, &self.machines)
     }
@@ -200,47 +203,47 @@ impl Context<'_> {
         self.now + SignedDuration::from_secs(seconds)
     }
 
-    /// `host:port` under which the guest's API is reached now, once it is known.
+    /// The API endpoint in use, once known.
     pub(crate) fn endpoint(&self) -> Option<(String, u16)> {
-        endpoint::in_use(self.wanted, self.seen, self.previous, &self.machines)
+        endpoint::in_use(self.desired, self.observed, self.previous, &self.machines)
     }
 
     pub(crate) fn ordinals(&self) -> Ordinals<'_> {
         Ordinals {
-            cluster: &self.wanted.identity.name,
-            seen: self.seen,
+            cluster: &self.desired.identity.name,
+            seen: self.observed,
             previous: self.previous,
             machines: &self.machines,
         }
     }
 }
 
-/// The control plane has answered once: status says so, or a control-plane machine has joined.
+/// Returns whether status or a joined control-plane machine shows that `kubeadm init` completed.
 pub(crate) fn initialised(
     previous: &GuestClusterStatus,
     machines: &BTreeMap<String, MachineView<'_>>,
 ) -> bool {
-    let member = |m: &MachineView<'_>| {
-        m.pool == names::CONTROL_PLANE_POOL && (m.has_joined() || m.is_settled())
+    let has_joined = |m: &MachineView<'_>| {
+        m.pool == names::CONTROL_PLANE_POOL && (m.has_joined() || m.is_bootstrapped())
     };
-    previous.initialised || machines.values().any(member)
+    previous.initialised || machines.values().any(has_joined)
 }
 
-fn pause(context: &Context<'_>, draft: &mut Draft) -> Flow {
-    if !context.wanted.paused {
+fn pause(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    if !context.desired.paused {
         return Flow::Next;
     }
-    draft.hold_for_person(
+    plan.block_on_user(
         Reason::PausedByUser,
-        "spec.paused is true: nothing is written until it is false again",
+        "Reconciliation is paused: set spec.paused to false to resume",
     );
     Flow::Stop
 }
 
-fn finalizer(context: &Context<'_>, draft: &mut Draft) -> Flow {
-    if context.wanted.identity.finalizer {
+fn finalizer(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    if context.desired.identity.finalizer {
         return Flow::Next;
     }
-    draft.act(Action::AddFinalizer);
+    plan.push(Action::AddFinalizer);
     Flow::Stop
 }

@@ -21,34 +21,34 @@ use guestcluster_api::status::{GuestClusterStatus, MachineStatus};
 use guestcluster_bootstrap::console::{self, Boot};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use crate::departure::Departure;
-use crate::observed::{Disk, EtcdMember, GuestNode, Instance, Secret, Service, Vm};
+use crate::disruption::DisruptionReason;
+use crate::observed::{Disk, EtcdMember, GuestNode, Secret, Service, Vm, Vmi};
 
-/// Where a machine is in its life.
+/// Lifecycle phase of a machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
-    /// Its name is recorded; none of its objects was ever made.
+    /// Its name is reserved, but no object has been created.
     Wanted,
-    /// Some of its objects exist, its instance does not run yet.
+    /// Some objects exist, but the VMI is not running.
     Creating,
-    /// Its instance runs and it has not joined.
+    /// The VMI is running but has not joined.
     Booting,
-    /// It has joined; its Node is not ready yet for the first time.
+    /// It has joined, but its Node has never been ready.
     Joined,
-    /// It serves.
+    /// It is ready.
     Ready,
-    /// It served and does not.
+    /// It was ready and no longer is.
     Unhealthy,
-    /// A person stopped it.
+    /// A user stopped it.
     Stopped,
-    /// Its first boot ended without a join.
+    /// Bootstrap failed.
     Failed,
-    /// It was given up or has to go, and its VM goes or is gone.
+    /// It is being removed, and its VM is terminating or gone.
     Leaving,
 }
 
 impl Phase {
-    /// As status shows it.
+    /// Returns the value used in status.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Wanted => "Wanted",
@@ -64,9 +64,9 @@ impl Phase {
     }
 }
 
-/// Everything known of one machine.
+/// The observed state of one machine.
 #[derive(Clone, Debug)]
-#[allow(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
+#[allow(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct MachineView<'a> {
     /// Name.
     pub name: String,
@@ -76,10 +76,10 @@ pub struct MachineView<'a> {
     pub ordinal: Option<u32>,
     /// Role.
     pub role: Role,
-    /// Cluster API made it, and it was adopted as it ran. It has neither a Service nor disks of ours, and
-    /// is not the same after a restart: its address went with its Pod, and perhaps its disk.
+    /// Adopted from Cluster API. It has no address Service or operator-created disks, so a restart
+    /// loses its IP and possibly its disk.
     pub adopted: bool,
-    /// Its first-boot Secret.
+    /// Its user-data Secret.
     pub user_data: Option<&'a Secret>,
     /// Its address Service.
     pub service: Option<&'a Service>,
@@ -89,41 +89,38 @@ pub struct MachineView<'a> {
     pub disks: Vec<(&'a str, &'a Disk)>,
     /// Its VM.
     pub vm: Option<&'a Vm>,
-    /// Its instance.
-    pub instance: Option<&'a Instance>,
+    /// Its VMI.
+    pub instance: Option<&'a Vmi>,
     /// Its guest Node.
     pub node: Option<&'a GuestNode>,
     /// Its etcd member.
     pub member: Option<&'a EtcdMember>,
-    /// What status said of it last.
+    /// Its entry in the previous status.
     pub previous: Option<&'a MachineStatus>,
-    /// Last lines of its console, while its first boot is not over.
+    /// Last lines of its console, during bootstrap.
     pub console: &'a [String],
-    /// Whether it has joined was asked and answered; before the guest was initialised there is
-    /// nothing to ask.
+    /// Whether its membership is known: the probes succeeded, or the guest is not initialised yet.
     pub asked: bool,
-    /// How long ago its instance got a host: before that nothing boots.
+    /// Time since its VMI was scheduled.
     pub boot_age: SignedDuration,
     /// Its host is known to be dead.
     pub host_is_dead: bool,
-    /// It has no host, or a dead one, and none would take a successor either: it waits for one, and serves
-    /// again when there is one.
+    /// It has no live host, and a replacement would not fit anywhere either.
     pub waits_for_host: bool,
-    /// It cannot reach the guest's API, however well it is: nobody gets through at the endpoint.
+    /// It cannot reach the guest API because the endpoint is down.
     pub is_cut_off: bool,
     /// It has not begun its bootstrap, and a replacement stands a better chance.
     pub never_started: bool,
 }
 
-/// How long a machine that came back before it joined may keep silent. Its console usually tells
-/// much sooner; where consoles cannot be read, this is longer than all of kubeadm's own waits.
-const SILENCE: SignedDuration = SignedDuration::from_mins(20);
-/// How long a first boot may take whatever its console tells: kubeadm's own waits end long before.
-const BOOT: SignedDuration = SignedDuration::from_mins(30);
+/// Time a machine that restarted before joining may go without console output. Longer than all
+/// kubeadm timeouts, in case consoles cannot be read.
+const RESTART_BOOT_TIMEOUT: SignedDuration = SignedDuration::from_mins(20);
+/// Upper limit for a bootstrap, well above kubeadm's own timeouts.
+const BOOT_TIMEOUT: SignedDuration = SignedDuration::from_mins(30);
 
-/// Words with which KubeVirt says that a VM does not start and will not by waiting alone
-/// (`printableStatus`).
-const TROUBLE: [&str; 8] = [
+/// Values of a VM's `printableStatus` that waiting does not resolve.
+const ERROR_STATUSES: [&str; 8] = [
     "CrashLoopBackOff",
     "DataVolumeError",
     "ErrImagePull",
@@ -135,63 +132,63 @@ const TROUBLE: [&str; 8] = [
 ];
 
 impl MachineView<'_> {
-    /// It is part of the guest: it has a Node, and a control-plane machine votes in etcd too.
+    /// Returns whether the machine has a Node and, on the control plane, votes in etcd.
     pub fn has_joined(&self) -> bool {
         self.node.is_some() && (self.role == Role::Worker || self.votes())
     }
 
-    /// Its first boot has been answered for: keys and tokens are out of its Secret. That of an adopted
-    /// machine was over before we knew it.
-    pub fn is_settled(&self) -> bool {
+    /// Returns whether bootstrap is complete: the user-data is scrubbed, or the machine was
+    /// adopted.
+    pub fn is_bootstrapped(&self) -> bool {
         self.adopted || self.user_data.is_some_and(|secret| secret.scrubbed)
     }
 
-    /// It had joined when last looked at, whatever can be asked now.
+    /// Returns whether an earlier reconcile saw the machine joined.
     pub fn joined_before(&self) -> bool {
-        self.is_settled()
+        self.is_bootstrapped()
             || self
                 .previous
                 .is_some_and(|p| matches!(p.phase.as_str(), "Joined" | "Ready" | "Unhealthy"))
     }
 
-    /// etcd counts on it.
+    /// Returns whether the machine is an etcd voter.
     pub fn votes(&self) -> bool {
         self.member
             .is_some_and(|member| !member.learner && !member.name.is_empty())
     }
 
-    /// The address by which the other members of etcd know it, which is that of its Service.
+    /// Returns the machine's etcd peer IP, which is that of its address Service.
     pub fn peer_address(&self) -> Option<&str> {
         let url = self.member?.peer_urls.first()?;
         url.strip_prefix("https://")?.strip_suffix(":2380")
     }
 
-    /// It certainly is no part of the guest.
-    fn is_outside(&self) -> bool {
+    /// Returns whether the machine is known not to have joined.
+    fn never_joined(&self) -> bool {
         self.asked && !self.joined_before() && !self.has_joined()
     }
 
-    /// Its first boot ended without a join. That it came back as another instance is not enough: it
-    /// may have been cut off before it began, and then it boots as if nothing had been.
+    /// Returns whether bootstrap failed. A restart alone is not a failure, as it may have happened
+    /// before bootstrap began.
     pub fn boot_failed(&self) -> bool {
-        if self.is_given_up() {
+        if self.is_marked_failed() {
             return true;
         }
-        let over = match self.boot() {
+        let has_failed = match self.boot() {
             Boot::Failed { .. } => true,
-            Boot::Silent if self.has_restarted() => self.boot_age > SILENCE,
-            Boot::Silent | Boot::Running { .. } => self.boot_age > BOOT,
+            Boot::Silent if self.has_restarted() => self.boot_age > RESTART_BOOT_TIMEOUT,
+            Boot::Silent | Boot::Running { .. } => self.boot_age > BOOT_TIMEOUT,
             Boot::Succeeded | Boot::Restarted => false,
         };
-        self.is_outside() && (over || self.never_started || self.has_lost_disk())
+        self.never_joined() && (has_failed || self.never_started || self.has_lost_disk())
     }
 
-    /// The state of the bootstrap, according to the console.
+    /// Returns the bootstrap state according to the console.
     pub fn boot(&self) -> Boot {
         console::read(&self.console.join("\n"))
     }
 
-    /// Warnings, and as many of the last lines as fit into a condition. The error comes last.
+    /// Returns warnings, and as many final lines as fit in a condition. The error comes last.
     fn console_tail(&self) -> String {
         const MAX_BYTES: usize = 1500;
         let mut remaining: usize = self.console.iter().map(String::len).sum();
@@ -203,30 +200,30 @@ impl MachineView<'_> {
         kept.cloned().collect::<Vec<_>>().join("\n")
     }
 
-    /// It runs as another instance than the one in which it first booted.
+    /// Returns whether the VMI differs from the one that first booted.
     fn has_restarted(&self) -> bool {
-        let instance = self.instance.map(|instance| instance.meta.uid.as_str());
+        let vmi = self.instance.map(|vmi| vmi.meta.uid.as_str());
         let first = self
             .previous
             .and_then(|previous| previous.boot_instance.as_deref());
-        matches!((first, instance), (Some(first), Some(now)) if first != now)
+        matches!((first, vmi), (Some(first), Some(now)) if first != now)
     }
 
-    /// Its root disk was there before its first-boot document was, and is not any more.
+    /// Returns whether the root disk was deleted. It is always created before the user-data.
     pub fn has_lost_disk(&self) -> bool {
         self.user_data.is_some() && self.root_disk.is_none_or(|disk| disk.meta.deleting)
     }
 
-    /// Status says that its first boot failed, and it has not joined after all.
-    pub fn is_given_up(&self) -> bool {
-        let told = self
+    /// Returns whether status records a failed bootstrap and the machine has not joined since.
+    pub fn is_marked_failed(&self) -> bool {
+        let recorded = self
             .previous
             .is_some_and(|p| matches!(p.phase.as_str(), "Failed" | "Leaving"));
-        told && !self.is_settled() && !self.has_joined()
+        recorded && !self.is_bootstrapped() && !self.has_joined()
     }
 
-    /// A person stopped it: every machine of ours is made to run always. Whoever made an adopted one may
-    /// have had other ideas.
+    /// Returns whether a user stopped the VM. The operator always sets `runStrategy: Always`, but
+    /// adopted VMs may use other strategies.
     pub fn is_stopped(&self) -> bool {
         let strategy = self.vm.and_then(|vm| vm.run_strategy.as_deref());
         strategy.is_some_and(|strategy| {
@@ -238,53 +235,53 @@ impl MachineView<'_> {
         })
     }
 
-    /// It was adopted and has been started anew since: what runs now does not carry our labels, which were
-    /// put on what ran then.
+    /// Returns whether an adopted machine has restarted. Its new VMI lacks the operator's labels,
+    /// so it is not observed.
     pub fn is_restarted(&self) -> bool {
         self.adopted && self.instance.is_none() && self.vm.is_some_and(|vm| !vm.meta.deleting)
     }
 
-    /// Why it leaves for good, as status remembers it.
-    pub fn leaves(&self) -> Option<Departure> {
-        let told = self.previous.and_then(|p| p.leaving.as_deref());
-        told.and_then(Departure::parse)
+    /// Returns the removal reason recorded in status.
+    pub fn removal_reason(&self) -> Option<DisruptionReason> {
+        let recorded = self.previous.and_then(|p| p.leaving.as_deref());
+        recorded.and_then(DisruptionReason::parse)
     }
 
-    /// It is being taken away: by our decision alone, never because a person deleted a part of it.
+    /// Returns whether the operator is removing the machine. A user deleting its objects does not
+    /// count.
     pub fn is_leaving(&self) -> bool {
-        let decided = self.is_given_up() || self.leaves().is_some();
-        decided && self.is_let_go() && self.vm.is_none_or(|vm| vm.meta.deleting)
+        let decided = self.is_marked_failed() || self.removal_reason().is_some();
+        decided && self.is_released() && self.vm.is_none_or(|vm| vm.meta.deleting)
     }
 
-    /// Nothing holds it any more. As long as etcd counts on it, or may do so, a VM that is gone was
-    /// deleted by a person, and the guest may need the machine back.
-    fn is_let_go(&self) -> bool {
-        let was = self.previous.is_some_and(|p| p.phase == "Leaving");
+    /// Returns whether etcd no longer depends on the machine. Until then, a missing VM was deleted
+    /// by a user and may have to be recreated.
+    fn is_released(&self) -> bool {
+        let was_leaving = self.previous.is_some_and(|p| p.phase == "Leaving");
         let is_member = self.member.is_some() || !self.asked;
-        was || self.role == Role::Worker || !is_member
+        was_leaving || self.role == Role::Worker || !is_member
     }
 
-    /// A person has taken it out of the operator's hands.
+    /// Returns whether a user marked the machine as unmanaged.
     pub fn is_unmanaged(&self) -> bool {
         self.vm.is_some_and(|vm| vm.unmanaged)
     }
 
-    /// Nothing of it runs, nor will by itself: its VM and its instance are gone.
+    /// Returns whether both the VM and the VMI are gone.
     pub const fn is_lost(&self) -> bool {
         self.vm.is_none() && self.instance.is_none()
     }
 
-    /// Since when it has not served, as far as that is known and its own fault. A worker behind a dead
-    /// endpoint is as well as its successor would be, which could not even join; and who is back from a loss
-    /// of quorum has as much time to recover as any other.
+    /// Returns when the machine became unhealthy. Outages that a replacement would not fix, such as
+    /// a dead endpoint or lost quorum, reset the clock.
     pub fn unhealthy_since(&self, now: Timestamp) -> Option<Timestamp> {
         let since = self.previous.and_then(|p| p.unhealthy_since.as_ref());
-        let is_to_blame = self.asked && !self.is_cut_off && !self.waits_for_host;
-        (self.phase() == Phase::Unhealthy && is_to_blame)
+        let is_at_fault = self.asked && !self.is_cut_off && !self.waits_for_host;
+        (self.phase() == Phase::Unhealthy && is_at_fault)
             .then(|| since.map_or(now, |since| since.0))
     }
 
-    /// Where it is in its life.
+    /// Returns the lifecycle phase.
     pub fn phase(&self) -> Phase {
         if self.is_leaving() {
             return Phase::Leaving;
@@ -295,39 +292,39 @@ impl MachineView<'_> {
         if self.boot_failed() {
             return Phase::Failed;
         }
-        let served = self
+        let was_ready = self
             .previous
             .is_some_and(|p| matches!(p.phase.as_str(), "Ready" | "Unhealthy"));
         let running = match self.instance {
-            Some(instance) => instance.phase == "Running",
+            Some(vmi) => vmi.phase == "Running",
             None => self.is_restarted() && self.node.is_some_and(|node| node.ready),
         };
         let joined = self.has_joined() || self.joined_before();
         match (joined, running) {
-            (true, true) if self.serves() => Phase::Ready,
-            (true, _) if served || (self.is_settled() && !running) => Phase::Unhealthy,
+            (true, true) if self.is_serving() => Phase::Ready,
+            (true, _) if was_ready || (self.is_bootstrapped() && !running) => Phase::Unhealthy,
             (true, _) => Phase::Joined,
             (false, true) => Phase::Booting,
             (false, false) => Phase::Creating,
         }
     }
 
-    /// Its Node is ready, and on a control-plane machine the API server answers. KubeVirt asks that of
-    /// ours alone; in an adopted one etcd stands for it, without which it could not answer.
-    fn serves(&self) -> bool {
-        let is_sick = self.adopted && self.member.is_some_and(|member| !member.healthy);
-        let answers = self.vm.is_some_and(|vm| vm.ready) && !is_sick;
-        let probe = self.role == Role::Worker || answers;
+    /// Returns whether the Node and, on the control plane, the API server are ready. Adopted VMs
+    /// have no readiness probe, so etcd health is used instead.
+    fn is_serving(&self) -> bool {
+        let is_etcd_unhealthy = self.adopted && self.member.is_some_and(|member| !member.healthy);
+        let is_api_ready = self.vm.is_some_and(|vm| vm.ready) && !is_etcd_unhealthy;
+        let probe = self.role == Role::Worker || is_api_ready;
         match self.node {
             Some(node) => node.ready && probe,
             None if self.asked => false,
-            // The guest was not asked: its last word holds as long as the probe agrees.
+            // The guest was not probed. Keep the last status while the readiness probe agrees.
             None => probe && self.previous.is_some_and(|p| p.phase == "Ready"),
         }
     }
 
-    /// What keeps it from serving: the last words of its console, or KubeVirt's.
-    pub fn trouble(&self) -> Option<String> {
+    /// Returns why the machine is not ready, from its console, KubeVirt, CDI or the kubelet.
+    pub fn problem(&self) -> Option<String> {
         if self.boot_failed() && !self.console.is_empty() {
             return Some(self.console_tail());
         }
@@ -335,12 +332,12 @@ impl MachineView<'_> {
         let disk = pending.find_map(|(name, disk)| {
             Some(format!("DataVolume {name}: {}", disk.message.as_ref()?))
         });
-        let word = self.vm.and_then(|vm| vm.printable_status.as_deref());
+        let status = self.vm.and_then(|vm| vm.printable_status.as_deref());
         self.vm
             .and_then(|vm| vm.failure.as_deref())
             .or(disk.as_deref())
             .or_else(|| self.instance.and_then(|i| i.unschedulable.as_deref()))
-            .or_else(|| word.filter(|word| TROUBLE.contains(word)))
+            .or_else(|| status.filter(|status| ERROR_STATUSES.contains(status)))
             .or_else(|| self.node.and_then(|node| node.trouble.as_deref()))
             .or_else(|| self.console.iter().find_map(|line| console::warning(line)))
             .or(self
@@ -349,21 +346,20 @@ impl MachineView<'_> {
             .map(str::to_owned)
     }
 
-    /// Its phase, and what keeps it from more: `prod-cp-1 is creating (no host has room)`.
+    /// Describes the phase and any problem, such as `prod-cp-1 is creating (ErrImagePull)`.
     pub fn state(&self) -> String {
         let phase = self.phase().as_str().to_lowercase();
-        let trouble = self.trouble().map(|why| format!(" ({why})"));
-        format!("{} is {phase}{}", self.name, trouble.unwrap_or_default())
+        let problem = self.problem().map(|reason| format!(" ({reason})"));
+        format!("{} is {phase}{}", self.name, problem.unwrap_or_default())
     }
 
-    /// The host it runs on.
+    /// Returns the machine's host.
     pub fn host(&self) -> Option<&str> {
-        self.instance.and_then(|instance| instance.host.as_deref())
+        self.instance.and_then(|vmi| vmi.host.as_deref())
     }
 }
 
-/// A member that has not started has no name: then its peer URL, the machine's own Service
-/// address, tells whose it is.
+/// Matches a member by name or, if it has not started and has none, by its peer URL.
 pub(crate) fn is_member_of(member: &EtcdMember, machine: &str, service: Option<&Service>) -> bool {
     if !member.name.is_empty() {
         return member.name == machine;
@@ -377,7 +373,7 @@ pub(crate) fn is_member_of(member: &EtcdMember, machine: &str, service: Option<&
     })
 }
 
-/// All machines in a status.
+/// Returns all machines in a status.
 pub fn recorded(status: &GuestClusterStatus) -> impl Iterator<Item = &MachineStatus> {
     status
         .control_plane

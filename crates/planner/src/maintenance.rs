@@ -1,17 +1,15 @@
-//! Emptying a host: what to do next for a `HostMaintenance`, and what to say about it.
+//! Plans the actions and status of a `HostMaintenance`.
 //!
-//! A maintenance moves no machine itself. It cordons its host and says that it is Draining; from then
-//! on the plans of the guests see that the host is being emptied, and their coordinator of departures
-//! (`decide/depart.rs`) moves one machine after another as it does for `kubectl drain`. A machine that
-//! can migrate alive would be asked to there as well, before it is stopped.
+//! A maintenance only cordons its host and reports `Draining`. Each guest's `disruption` step then
+//! moves its machines one at a time, as it does for `kubectl drain`.
 //!
-//! The MUSTs:
-//! 1. Nothing of a host is touched before it is known that its machines find other hosts, unless the
-//!    specification does not ask for that.
-//! 2. What ends the maintenance uncordons only what it cordoned.
-//! 3. A host is empty when no launcher Pod of a guest is left on it; that its VM runs elsewhere is not
-//!    enough, since two launchers of one disk destroy it.
-//! 4. Of several maintenances of one host the oldest has it.
+//! Invariants:
+//! 1. The host is not cordoned until its machines are known to fit elsewhere, unless the capacity
+//!    policy allows it.
+//! 2. A maintenance uncordons only a host that it cordoned.
+//! 3. A host is drained only when no guest launcher Pod remains on it, because two launchers would
+//!    corrupt a shared disk.
+//! 4. If several maintenances target one host, the oldest wins.
 
 mod machines;
 mod report;
@@ -24,36 +22,36 @@ use guestcluster_api::host_maintenance::{
 use guestcluster_api::labels;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use crate::foresight::Foresight;
 use crate::machines::recorded;
+use crate::n_plus_one::Feasibility;
 
-pub use machines::{Seat, Word, word};
+pub use machines::{EvictionStatus, HostedMachine, eviction_status};
 
-/// How soon to look again at a host that is not empty yet, should nothing wake us before.
-const DRAINING: SignedDuration = SignedDuration::from_secs(5);
-/// How soon to ask again whether all machines would find another host.
-const ASK_AGAIN: SignedDuration = SignedDuration::from_secs(10);
-/// An answer that nobody has asked for yet is there after about so long.
-const ANSWERED: SignedDuration = SignedDuration::from_secs(1);
+/// Requeue interval while the host is draining.
+const DRAIN_POLL_INTERVAL: SignedDuration = SignedDuration::from_secs(5);
+/// Requeue interval while capacity is insufficient or unknown.
+const CAPACITY_RECHECK_INTERVAL: SignedDuration = SignedDuration::from_secs(10);
+/// Requeue interval until the first N+1 result arrives.
+const ANALYSIS_POLL_INTERVAL: SignedDuration = SignedDuration::from_secs(1);
 
-/// What is asked for.
+/// The desired state of a HostMaintenance.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Request {
     /// Name of the object.
     pub name: String,
-    /// Generation of its specification.
+    /// `metadata.generation`.
     pub generation: i64,
     /// The host.
     pub host: String,
-    /// Begin nothing further.
+    /// Start no further evictions.
     pub paused: bool,
-    /// What of machines that would find no other host.
+    /// How to treat machines that fit on no other host.
     pub policy: CapacityPolicy,
-    /// When the host should be empty.
+    /// When the drain should be complete.
     pub deadline: Option<Timestamp>,
     /// The object is being deleted.
     pub deleting: bool,
-    /// It carries our finalizer.
+    /// The object has the operator's finalizer.
     pub finalizer: bool,
 }
 
@@ -69,24 +67,24 @@ impl From<&HostMaintenance> for Request {
             policy: spec.capacity_policy,
             deadline: spec.deadline.as_ref().map(|time| time.0),
             deleting: meta.deletion_timestamp.is_some(),
-            finalizer: finalizers.iter().any(|one| one == labels::FINALIZER),
+            finalizer: finalizers.iter().any(|name| name == labels::FINALIZER),
         }
     }
 }
 
-/// One snapshot of the host and of what concerns it.
+/// A snapshot of the host and its machines.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Seen {
-    /// The host, if there is one of that name.
+pub struct Observed {
+    /// The host's Node, if it exists.
     pub node: Option<Node>,
-    /// The maintenance that has the host before this one.
+    /// An older maintenance of the same host.
     pub before: Option<String>,
-    /// Machines of guests that are on the host, or were according to status.
-    pub machines: Vec<Seat>,
-    /// Virtual machines on the host that belong to no guest cluster.
+    /// Guest machines that are on the host, or were according to status.
+    pub machines: Vec<HostedMachine>,
+    /// Number of VMs on the host that belong to no guest cluster.
     pub foreign: usize,
-    /// Whether all machines would find another host.
-    pub foresight: Foresight,
+    /// N+1 result for the host.
+    pub foresight: Feasibility,
 }
 
 /// The Node of the host.
@@ -100,19 +98,19 @@ pub struct Node {
     pub cordoned_by: Option<String>,
 }
 
-/// One thing to do.
+/// A single change to make.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Put our finalizer on the maintenance.
+    /// Add the finalizer to the HostMaintenance.
     AddFinalizer,
-    /// Take it off.
+    /// Remove the finalizer.
     RemoveFinalizer,
-    /// Cordon the host in the name of the maintenance.
+    /// Cordon the host and record this maintenance as the owner.
     Cordon {
         /// UID of the Node.
         uid: String,
     },
-    /// Uncordon the host, if it is still cordoned in that name.
+    /// Uncordon the host if this maintenance still owns the cordon.
     Uncordon {
         /// UID of the Node.
         uid: String,
@@ -120,7 +118,7 @@ pub enum Action {
 }
 
 impl Action {
-    /// One word, for logs and metrics.
+    /// Returns the action's name for logs and metrics.
     pub const fn kind(&self) -> &'static str {
         match self {
             Self::AddFinalizer => "AddFinalizer",
@@ -131,71 +129,74 @@ impl Action {
     }
 }
 
-/// What to do, what to say, and when to look again.
+/// The outcome of planning one reconcile.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Plan {
     /// Actions, in order.
     pub actions: Vec<Action>,
-    /// What to say once they have taken effect; nothing of an object that ends.
+    /// Status to write after the actions, if any.
     pub status: Option<HostMaintenanceStatus>,
-    /// When to look again at the latest.
+    /// When to requeue.
     pub look_again: Option<Timestamp>,
 }
 
-/// Where the maintenance stands.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Stage {
-    NoHost,
-    /// Another one has the host.
+    HostNotFound,
+    /// The named maintenance owns the host.
     Taken(String),
     Paused,
-    /// It may not begin: machines would find no other host.
-    Short(String),
-    /// It is not known yet whether it may begin.
-    Unknown,
-    /// The host is being emptied, or is empty; with a warning that was given at the beginning.
-    Emptying(Option<String>),
+    /// Some machines fit on no other host.
+    InsufficientCapacity(String),
+    CapacityUnknown,
+    /// Draining or drained, with any capacity warning from the start.
+    Draining(Option<String>),
 }
 
-/// Hosts that are being emptied or kept empty now, of all maintenances, with what each says of machines that find
-/// no other host.
-pub fn emptied<'a>(
+/// Returns the hosts under active maintenance, with their capacity policies.
+pub fn draining_hosts<'a>(
     all: impl Iterator<Item = &'a HostMaintenance>,
 ) -> BTreeMap<String, CapacityPolicy> {
-    let drains = |one: &&HostMaintenance| {
-        let phase = one.status.as_ref().and_then(|status| status.phase);
-        let goes_on = one.metadata.deletion_timestamp.is_none() && !one.spec.paused;
-        let wants = [MaintenancePhase::Draining, MaintenancePhase::Done].map(Some);
-        goes_on && wants.contains(&phase)
+    let is_draining = |maintenance: &&HostMaintenance| {
+        let phase = maintenance.status.as_ref().and_then(|status| status.phase);
+        let is_active =
+            maintenance.metadata.deletion_timestamp.is_none() && !maintenance.spec.paused;
+        let phases = [MaintenancePhase::Draining, MaintenancePhase::Done].map(Some);
+        is_active && phases.contains(&phase)
     };
-    all.filter(drains)
-        .map(|one| (one.spec.node_name.clone(), one.spec.capacity_policy))
+    all.filter(is_draining)
+        .map(|maintenance| {
+            (
+                maintenance.spec.node_name.clone(),
+                maintenance.spec.capacity_policy,
+            )
+        })
         .collect()
 }
 
-/// Whether a guest has, or had, a machine that the maintenance concerns.
-pub fn concerns(
+/// Returns whether a guest has or had a machine on the maintenance's host.
+pub fn affects_guest(
     maintenance: &HostMaintenance,
     namespace: &str,
     guest: (&str, Option<&guestcluster_api::GuestClusterStatus>),
 ) -> bool {
     let (name, status) = guest;
-    let told = maintenance.status.iter().flat_map(|s| &s.machines);
-    let mut told = told.filter(|m| m.namespace == namespace && m.guest == name);
+    let listed = maintenance.status.iter().flat_map(|s| &s.machines);
+    let mut listed = listed.filter(|m| m.namespace == namespace && m.guest == name);
     let host = Some(&maintenance.spec.node_name);
     let mut machines = status.into_iter().flat_map(recorded);
-    told.next().is_some() || machines.any(|machine| machine.host.as_ref() == host)
+    listed.next().is_some() || machines.any(|machine| machine.host.as_ref() == host)
 }
 
-/// The next step of a maintenance.
+/// Plans the next reconcile of a maintenance.
 pub fn plan(
     request: &Request,
-    seen: &Seen,
+    observed: &Observed,
     previous: &HostMaintenanceStatus,
     now: Timestamp,
 ) -> Plan {
     if request.deleting {
-        return end(request, seen);
+        return finalize(request, observed);
     }
     if !request.finalizer {
         return Plan {
@@ -204,44 +205,50 @@ pub fn plan(
             look_again: None,
         };
     }
-    let stage = stage(request, seen, previous);
+    let stage = stage(request, observed, previous);
     let listed = match stage {
-        Stage::Emptying(_) => true,
-        Stage::Paused => has_begun(request, seen, previous),
-        Stage::NoHost | Stage::Taken(_) | Stage::Short(_) | Stage::Unknown => false,
+        Stage::Draining(_) => true,
+        Stage::Paused => has_started(request, observed, previous),
+        Stage::HostNotFound
+        | Stage::Taken(_)
+        | Stage::InsufficientCapacity(_)
+        | Stage::CapacityUnknown => false,
     };
     let machines = if listed {
-        machines::states(&seen.machines, &request.host)
+        machines::states(&observed.machines, &request.host)
     } else {
         Vec::new()
     };
     let facts = report::Facts {
         request,
-        seen,
+        observed,
         stage: &stage,
         machines: &machines,
         now,
     };
     let status = report::status(&facts, previous);
-    let pause = match (&stage, status.phase) {
-        (Stage::Unknown, _) if seen.foresight == Foresight::NotAsked => Some(now + ANSWERED),
-        (Stage::Short(_) | Stage::Unknown, _) => Some(now + ASK_AGAIN),
-        (Stage::Emptying(_), Some(MaintenancePhase::Draining)) => Some(now + DRAINING),
+    let requeue = match (&stage, status.phase) {
+        (Stage::CapacityUnknown, _) if observed.foresight == Feasibility::NotAsked => {
+            Some(now + ANALYSIS_POLL_INTERVAL)
+        }
+        (Stage::InsufficientCapacity(_) | Stage::CapacityUnknown, _) => {
+            Some(now + CAPACITY_RECHECK_INTERVAL)
+        }
+        (Stage::Draining(_), Some(MaintenancePhase::Draining)) => Some(now + DRAIN_POLL_INTERVAL),
         _ => None,
     };
     let deadline = request.deadline.filter(|deadline| *deadline > now);
     Plan {
-        actions: cordon(request, seen, &stage).into_iter().collect(),
+        actions: cordon(request, observed, &stage).into_iter().collect(),
         status: Some(status),
-        look_again: pause.into_iter().chain(deadline).min(),
+        look_again: requeue.into_iter().chain(deadline).min(),
     }
 }
 
-/// The host goes back as it was found; machines that had begun to leave come back into service, since
-/// their guests see that the host is not being emptied any more.
-fn end(request: &Request, seen: &Seen) -> Plan {
+/// Restores the host. Guests cancel their evictions once they see that the maintenance is gone.
+fn finalize(request: &Request, observed: &Observed) -> Plan {
     let ours = |node: &&Node| node.cordoned_by.as_ref() == Some(&request.name);
-    let uncordon = seen
+    let uncordon = observed
         .node
         .as_ref()
         .filter(ours)
@@ -256,53 +263,55 @@ fn end(request: &Request, seen: &Seen) -> Plan {
     }
 }
 
-fn stage(request: &Request, seen: &Seen, previous: &HostMaintenanceStatus) -> Stage {
-    if seen.node.is_none() {
-        return Stage::NoHost;
+fn stage(request: &Request, observed: &Observed, previous: &HostMaintenanceStatus) -> Stage {
+    if observed.node.is_none() {
+        return Stage::HostNotFound;
     }
-    if let Some(other) = &seen.before {
+    if let Some(other) = &observed.before {
         return Stage::Taken(other.clone());
     }
     if request.paused {
         return Stage::Paused;
     }
-    // What has begun goes on: whether a machine may still leave is asked for each of them.
-    if has_begun(request, seen, previous) {
-        return Stage::Emptying(None);
+    // Once the drain has started, capacity is checked per machine instead.
+    if has_started(request, observed, previous) {
+        return Stage::Draining(None);
     }
-    match (request.policy, &seen.foresight) {
+    match (request.policy, &observed.foresight) {
         (CapacityPolicy::Ignore, _)
-        | (_, Foresight::Fits)
-        | (CapacityPolicy::Warn, Foresight::NotKnown) => Stage::Emptying(None),
-        (CapacityPolicy::Warn, short @ Foresight::Short { .. }) => {
-            Stage::Emptying(report::shortage(short))
+        | (_, Feasibility::Fits)
+        | (CapacityPolicy::Warn, Feasibility::NotKnown) => Stage::Draining(None),
+        (CapacityPolicy::Warn, shortfall @ Feasibility::Short { .. }) => {
+            Stage::Draining(report::shortage(shortfall))
         }
-        (CapacityPolicy::Enforce, short @ Foresight::Short { .. }) => {
-            Stage::Short(report::shortage(short).unwrap_or_default())
+        (CapacityPolicy::Enforce, shortfall @ Feasibility::Short { .. }) => {
+            Stage::InsufficientCapacity(report::shortage(shortfall).unwrap_or_default())
         }
-        (CapacityPolicy::Enforce, Foresight::NotKnown)
-        | (CapacityPolicy::Enforce | CapacityPolicy::Warn, Foresight::NotAsked) => Stage::Unknown,
+        (CapacityPolicy::Enforce, Feasibility::NotKnown)
+        | (CapacityPolicy::Enforce | CapacityPolicy::Warn, Feasibility::NotAsked) => {
+            Stage::CapacityUnknown
+        }
     }
 }
 
-/// The host was found fit to be emptied before: status says so, or the host itself.
-fn has_begun(request: &Request, seen: &Seen, previous: &HostMaintenanceStatus) -> bool {
-    let told = matches!(
+/// Returns whether status or the cordon shows that the drain has started.
+fn has_started(request: &Request, observed: &Observed, previous: &HostMaintenanceStatus) -> bool {
+    let is_recorded = matches!(
         previous.phase,
         Some(MaintenancePhase::Draining | MaintenancePhase::Done)
     );
-    let cordoned_by = seen.node.as_ref().and_then(|n| n.cordoned_by.as_ref());
-    told || !previous.machines.is_empty() || cordoned_by == Some(&request.name)
+    let cordoned_by = observed.node.as_ref().and_then(|n| n.cordoned_by.as_ref());
+    is_recorded || !previous.machines.is_empty() || cordoned_by == Some(&request.name)
 }
 
-/// The host is kept cordoned for as long as it is wanted empty. One that a person cordoned is left as
-/// it is; one whose cordon names another maintenance, which has ended, is taken over.
-fn cordon(request: &Request, seen: &Seen, stage: &Stage) -> Option<Action> {
-    let node = seen.node.as_ref()?;
-    let named = node.cordoned_by.as_ref();
-    let right = node.unschedulable && named.is_none_or(|name| *name == request.name);
-    let wanted = matches!(stage, Stage::Emptying(_));
-    (wanted && !right).then(|| Action::Cordon {
+/// Keeps a draining host cordoned. A manual cordon is left alone, and one from a finished
+/// maintenance is taken over.
+fn cordon(request: &Request, observed: &Observed, stage: &Stage) -> Option<Action> {
+    let node = observed.node.as_ref()?;
+    let owner = node.cordoned_by.as_ref();
+    let is_cordoned = node.unschedulable && owner.is_none_or(|name| *name == request.name);
+    let is_draining = matches!(stage, Stage::Draining(_));
+    (is_draining && !is_cordoned).then(|| Action::Cordon {
         uid: node.uid.clone(),
     })
 }

@@ -1,7 +1,7 @@
-//! All that a plan may look at: owned values, taken once.
+//! The observed state: an owned snapshot of everything that a plan depends on.
 //!
-//! Objects of the infrastructure cluster come from watches. What is asked over the network is a
-//! [`Probe`]: unknown is a value, absence is another.
+//! Infrastructure objects come from watches. Results of network calls are wrapped in [`Probe`], so
+//! that unknown is never mistaken for absent.
 
 mod guest;
 
@@ -9,29 +9,31 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_api::{labels, names};
-pub use guestcluster_capacity::{Holding, Host, Quantity, Usage};
-pub use guestcluster_placement::{Demand, Property, Reach, Test};
+pub use guestcluster_capacity::{Allocation, Host, Quantity, Usage};
+pub use guestcluster_placement::{
+    SelectorKey, SelectorOperator, SelectorRequirement, VolumeAffinity,
+};
 use k8s_openapi::jiff::Timestamp;
 
 use crate::cidr::Cidr;
-use crate::foresight::FleetView;
+use crate::n_plus_one::FleetView;
 
 pub use guest::{Etcd, EtcdMember, Guest, GuestNode, GuestPod};
 
-/// An answer that may be missing.
+/// The result of a network probe.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum Probe<T> {
-    /// It answered.
+    /// The probe succeeded.
     Known(T),
-    /// It was asked and did not answer; the text says why.
+    /// The probe failed with this error.
     Unreachable(String),
-    /// It was not asked.
+    /// No probe was made.
     #[default]
     NotAsked,
 }
 
 impl<T> Probe<T> {
-    /// The answer, if there is one.
+    /// Returns the value if the probe succeeded.
     pub const fn known(&self) -> Option<&T> {
         match self {
             Self::Known(value) => Some(value),
@@ -40,14 +42,14 @@ impl<T> Probe<T> {
     }
 }
 
-/// One snapshot of a guest cluster and what surrounds it.
+/// A snapshot of a guest cluster and its infrastructure.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Observed {
     /// The infrastructure cluster.
     pub infra: Infra,
     /// Secrets of this cluster, by name; never their content.
     pub secrets: BTreeMap<String, Secret>,
-    /// What was found wrong in the authorities' Secrets when they were last read, by Secret name.
+    /// Validation errors of CA Secrets, by Secret name.
     pub damaged_secrets: BTreeMap<String, String>,
     /// Services of this cluster, by name.
     pub services: BTreeMap<String, Service>,
@@ -55,61 +57,60 @@ pub struct Observed {
     pub slices: BTreeMap<String, Slice>,
     /// DataVolumes of this cluster, and its golden images, by name.
     pub disks: BTreeMap<String, Disk>,
-    /// Claims of this cluster, by name.
+    /// PVCs of this cluster, by name.
     pub claims: BTreeMap<String, Meta>,
-    /// Volumes under those claims that have one, by claim; none as long as volumes have not been
-    /// listed, which may be for ever where nobody lets us.
+    /// Bound PersistentVolumes, by PVC name. `None` until they are listed, which RBAC may forbid.
     pub volumes: Option<BTreeMap<String, Volume>>,
     /// VirtualMachines of this cluster, by name.
     pub vms: BTreeMap<String, Vm>,
-    /// Their instances, by name.
-    pub instances: BTreeMap<String, Instance>,
-    /// Migrations that the operator asked for, by name.
+    /// VMIs of this cluster, by name.
+    pub instances: BTreeMap<String, Vmi>,
+    /// Migrations that the operator created, by name.
     pub migrations: BTreeMap<String, Migration>,
-    /// Migration policies of this cluster, by name; `None` where KubeVirt has no such kind.
+    /// MigrationPolicies of this cluster, by name. `None` if the CRD is not installed.
     pub migration_policies: Option<BTreeMap<String, MigrationPolicy>>,
-    /// Names that our next objects need and that others hold, with what holds them.
+    /// Name conflicts: each needed name, with the foreign object that has it.
     pub taken: BTreeMap<String, String>,
     /// Why the API server rejected a golden image's DataVolume, by name.
     pub rejected_images: BTreeMap<String, String>,
     /// Why user-data cannot be rendered, by pool.
     pub user_data_errors: BTreeMap<String, String>,
-    /// Machines of former clusters of this name whose disks were kept.
+    /// Machines with retained disks, from earlier clusters of the same name.
     pub retained: BTreeSet<String>,
     /// Other clusters of the namespace use one of the golden images. They delete the rest as stale.
     pub image_shared: bool,
-    /// Golden images of the namespace that no cluster's specification names any more.
+    /// Golden images in the namespace that no spec references.
     pub stale_images: BTreeMap<String, Meta>,
-    /// `kubeadm init` has not come to its end: what it applies last, the add-on kube-proxy, is not
-    /// in the guest. Asked only until the cluster is initialised.
+    /// `kubeadm init` has not applied its last add-on, kube-proxy. Probed only until the cluster is
+    /// initialised.
     pub init_unfinished: bool,
-    /// The guest, asked through its API.
+    /// State read from the guest API.
     pub guest: Probe<Guest>,
     /// The guest's etcd.
     pub etcd: Probe<Etcd>,
-    /// A connection to the endpoint, at the address that users and workers dial.
+    /// Connectivity to the endpoint that users and workers use.
     pub endpoint: Probe<()>,
-    /// The certificate of each control-plane machine's API server, as far as it was asked.
+    /// Known API server certificates, by machine.
     pub certificates: BTreeMap<String, Certificate>,
-    /// Addresses to which the endpoint Service leads now.
+    /// Current backend IPs of the endpoint Service.
     pub serving: BTreeSet<String>,
-    /// Members of etcd answer for themselves, and none knows a leader.
+    /// Some etcd members respond, but none has a leader.
     pub quorum_lost: bool,
-    /// All guests together; none as long as it has not been worked out.
+    /// The latest N+1 analysis. `None` until the first run.
     pub fleet: Option<FleetView>,
-    /// Last lines of the consoles of machines whose first boot is not over, by machine.
+    /// Last console lines of bootstrapping machines, by machine.
     pub consoles: BTreeMap<String, Vec<String>>,
 }
 
 impl Observed {
-    /// Nobody gets through at the endpoint: not we, and no worker is heard of either. Where workers are,
-    /// it is our own way there that is cut.
-    pub fn is_endpoint_dark(&self) -> bool {
-        let heard = self.workers().any(|node| node.ready);
-        matches!(self.endpoint, Probe::Unreachable(_)) && !heard
+    /// Returns whether the endpoint is down for everyone. If a worker is ready, only the operator's
+    /// route is broken.
+    pub fn is_endpoint_down(&self) -> bool {
+        let has_ready_worker = self.workers().any(|node| node.ready);
+        matches!(self.endpoint, Probe::Unreachable(_)) && !has_ready_worker
     }
 
-    /// Whether the guest shows Nodes beside those of its control plane.
+    /// Returns whether the guest has worker Nodes.
     pub fn has_workers(&self) -> bool {
         self.workers().next().is_some()
     }
@@ -123,7 +124,7 @@ impl Observed {
         })
     }
 
-    /// Pods of the guest that stand in the way of drains.
+    /// Returns the guest Pods that drains must evict.
     pub fn guest_pods_mut(&mut self) -> impl Iterator<Item = &mut GuestPod> {
         let guest = match &mut self.guest {
             Probe::Known(guest) => Some(guest),
@@ -135,23 +136,23 @@ impl Observed {
     }
 }
 
-/// The certificate that a machine's API server shows.
+/// The serving certificate of a machine's API server.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Certificate {
-    /// When it ends.
+    /// Expiry time.
     pub ends: Timestamp,
-    /// Names and addresses that it vouches for.
+    /// SANs.
     pub names: BTreeSet<String>,
 }
 
-/// What matters of the infrastructure cluster.
+/// State of the infrastructure cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Infra {
-    /// The namespace carries the label that gives it to guests.
+    /// The namespace is labelled for guest clusters.
     pub namespace_for_guests: bool,
-    /// Pod ranges; empty if not known.
+    /// Pod CIDRs. Empty if unknown.
     pub pod_ranges: Vec<Cidr>,
-    /// Service ranges; empty if not known.
+    /// Service CIDRs. Empty if unknown.
     pub service_ranges: Vec<Cidr>,
     /// Installed KubeVirt release; `None` if there is none.
     pub kubevirt: Option<String>,
@@ -167,65 +168,65 @@ pub struct Infra {
     pub default_storage_class: Option<String>,
     /// All hosts.
     pub hosts: Vec<Host>,
-    /// What all Pods hold on them, whosever they are.
+    /// Resource requests of all Pods, by host.
     pub usage: Usage,
-    /// What machines of this cluster hold on them, part of `usage`; two for one machine while it
-    /// migrates, none while it is off.
-    pub holdings: Vec<Holding>,
-    /// Hosts that a HostMaintenance empties or keeps empty now, with what it says of machines that find no other host.
+    /// This cluster's share of `usage`, one entry per launcher Pod: two for a migrating machine,
+    /// none for a stopped one.
+    pub holdings: Vec<Allocation>,
+    /// Hosts under active maintenance, with their capacity policies.
     pub emptied: BTreeMap<String, CapacityPolicy>,
 }
 
-/// Identity of an object: what a delete needs.
+/// The object metadata that the planner uses.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Meta {
     /// UID.
     pub uid: String,
-    /// Resource version of the copy that was seen.
+    /// Observed resource version.
     pub resource_version: String,
-    /// Being deleted already.
+    /// The object is terminating.
     pub deleting: bool,
-    /// Made at.
+    /// Creation time.
     pub created: Option<Timestamp>,
     /// Value of the machine label, on objects of one machine.
     pub machine: Option<String>,
     /// Value of the pool label, on objects of one machine.
     pub pool: Option<String>,
-    /// Its machine was made by Cluster API and adopted.
+    /// Its machine was adopted from Cluster API.
     pub adopted: bool,
 }
 
-/// A Secret of ours, without its content.
+/// A managed Secret, without its data.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Secret {
     /// Identity.
     pub meta: Meta,
-    /// Id of the bootstrap token that it carries.
+    /// ID of the bootstrap token that it contains.
     pub token_id: Option<String>,
-    /// Keys and tokens have been taken out.
+    /// Keys and tokens have been removed.
     pub scrubbed: bool,
-    /// When it is to be made anew.
+    /// Renewal time.
     pub renew_at: Option<Timestamp>,
-    /// `host:port` of the guest's API that it names.
+    /// API endpoint that it refers to, as `host:port`.
     pub server: Option<String>,
 }
 
-/// A Service of ours.
+/// A managed Service.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Service {
     /// Identity.
     pub meta: Meta,
-    /// Address inside the infrastructure cluster.
+    /// ClusterIP.
     pub cluster_ip: Option<String>,
-    /// Port on every node, for the first port.
+    /// Node port of the first port.
     pub node_port: Option<u16>,
-    /// Addresses and names that the load balancer gave, in its order.
+    /// Load balancer IPs and hostnames, in status order.
     pub load_balancer: Vec<String>,
-    /// Digest of the render that was last applied.
+    /// Digest of the last applied manifest.
     pub render: Option<String>,
 }
 
-/// An EndpointSlice of ours.
+/// A managed EndpointSlice.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Slice {
     /// Identity.
@@ -239,16 +240,16 @@ pub struct Slice {
 pub struct Disk {
     /// Identity.
     pub meta: Meta,
-    /// `Succeeded` when the claim holds its data.
+    /// `Succeeded` once the PVC is populated.
     pub phase: Option<String>,
     /// CDI's error, or else its progress.
     pub message: Option<String>,
-    /// Digest of the template that its machine was made from.
+    /// Template hash of its machine.
     pub template_hash: Option<String>,
 }
 
 impl Disk {
-    /// The PVC holds its data.
+    /// Returns whether the PVC is populated.
     pub fn is_populated(&self) -> bool {
         self.phase.as_deref() == Some("Succeeded")
     }
@@ -259,8 +260,8 @@ impl Disk {
 pub struct Volume {
     /// Name.
     pub name: String,
-    /// From which hosts it can be reached; `None` if it does not say.
-    pub reach: Option<Reach>,
+    /// Node affinity, if any.
+    pub reach: Option<VolumeAffinity>,
 }
 
 /// A VirtualMachine.
@@ -272,49 +273,49 @@ pub struct Vm {
     pub template_hash: Option<String>,
     /// `Always`, `Halted`, …
     pub run_strategy: Option<String>,
-    /// One word for people.
+    /// `status.printableStatus`.
     pub printable_status: Option<String>,
-    /// Its readiness probe answers (control plane: `/readyz`).
+    /// Its readiness probe passes (control plane: `/readyz`).
     pub ready: bool,
-    /// Why it does not start, if KubeVirt says so.
+    /// Why it fails to start, according to KubeVirt.
     pub failure: Option<String>,
-    /// A person has taken the machine out of the operator's hands.
+    /// A user marked the machine as unmanaged.
     pub unmanaged: bool,
 }
 
 /// A VirtualMachineInstance.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Instance {
+pub struct Vmi {
     /// Identity.
     pub meta: Meta,
     /// `Pending`, `Scheduling`, `Scheduled`, `Running`, `Succeeded` or `Failed`.
     pub phase: String,
     /// Host.
     pub host: Option<String>,
-    /// When it got its host.
+    /// When it was scheduled.
     pub placed: Option<Timestamp>,
     /// Address on the pod network.
     pub address: Option<String>,
-    /// What the scheduler says, while it has no host.
+    /// The scheduler's message while it is unschedulable.
     pub unschedulable: Option<String>,
     /// The host from which KubeVirt was asked to evict it.
     pub evicted_from: Option<String>,
-    /// When KubeVirt told of that.
+    /// When KubeVirt reported the eviction.
     pub evicted_since: Option<Timestamp>,
     /// Its launcher Pod.
     pub launcher: Option<Launcher>,
-    /// Whether it can move to another host while it runs.
+    /// Whether it is live-migratable.
     pub migratable: Migratable,
 }
 
-/// Whether an instance can move to another host while it runs, as KubeVirt judges it.
+/// A VMI's `LiveMigratable` condition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Migratable {
-    /// It can.
+    /// Live-migratable.
     Yes,
-    /// It cannot; the text says why.
+    /// Not live-migratable, for the given reason.
     No(String),
-    /// KubeVirt has not said yet.
+    /// Not reported yet.
     #[default]
     Unknown,
 }
@@ -326,32 +327,32 @@ pub struct Migration {
     pub name: String,
     /// Identity.
     pub meta: Meta,
-    /// How far it is.
+    /// Progress.
     pub progress: Progress,
 }
 
-/// A MigrationPolicy of ours.
+/// A managed MigrationPolicy.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MigrationPolicy {
     /// Identity.
     pub meta: Meta,
-    /// Digest of the render that was last applied.
+    /// Digest of the last applied manifest.
     pub render: Option<String>,
 }
 
-/// How far a migration is.
+/// Progress of a live migration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Progress {
-    /// It has not ended.
+    /// In progress.
     #[default]
     Moves,
-    /// The machine runs at the target.
+    /// The machine runs on the target host.
     Succeeded,
-    /// The machine runs where it ran.
+    /// The machine still runs on the source host.
     Failed,
 }
 
-/// The Pod that an instance runs in.
+/// A VMI's launcher Pod.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Launcher {
     /// Name.
@@ -360,8 +361,8 @@ pub struct Launcher {
     pub meta: Meta,
     /// The endpoint Service may select it.
     pub serving: bool,
-    /// When it was taken out of the endpoint.
+    /// When it was removed from the endpoint.
     pub out_since: Option<Timestamp>,
-    /// The machine is not moved out of it alive any more.
+    /// Live migration from this Pod timed out and is not retried.
     pub migration_ruled_out: bool,
 }

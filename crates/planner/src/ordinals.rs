@@ -1,9 +1,8 @@
-//! Names of machines: which were used, and which are recorded for machines to come.
+//! Allocates machine names without ever reusing one.
 //!
-//! A name is recorded in status before the machine's first object is made, as a machine in phase
-//! `Wanted`. It is fresh as long as status says so: the first look at any of its objects moves it on,
-//! and a machine is given up only after status has told of it. What is recorded beyond that is the
-//! highest ordinal of each pool, which only ever grows.
+//! A name is reserved in status, in phase `Wanted`, before the machine's first object is created.
+//! The phase advances as soon as an object is observed, and a machine is removed only after that.
+//! Status also keeps each pool's highest ordinal, which never decreases.
 
 use std::collections::BTreeMap;
 
@@ -13,11 +12,11 @@ use guestcluster_api::status::GuestClusterStatus;
 use crate::machines::{MachineView, Phase, recorded};
 use crate::observed::Observed;
 
-/// Whoever administers a guest may give a Node or a member of etcd any name. Beyond this ordinal it is none of
-/// ours: names are known to fit up to here, and nothing could be counted after the highest number there is.
-const LAST: u32 = 99_999;
+/// Guest administrators can name Nodes and etcd members freely. Higher ordinals are ignored, as
+/// they could overflow the counter or the name length.
+const MAX_ORDINAL: u32 = 99_999;
 
-/// What tells which names were used.
+/// The sources of used machine names.
 #[derive(Clone, Copy, Debug)]
 pub struct Ordinals<'a> {
     /// Name of the cluster.
@@ -31,28 +30,31 @@ pub struct Ordinals<'a> {
 }
 
 impl Ordinals<'_> {
-    /// The highest ordinal that `pool` has ever used or recorded.
+    /// Returns the highest ordinal that `pool` has used or reserved.
     pub fn last(&self, pool: &str) -> u32 {
         let ordinal = |name: &String| names::ordinal(self.cluster, pool, name);
         let recorded = last_recorded(self.previous, pool);
         let machines = self.machines.keys().chain(recorded_names(self.previous));
-        // A new disk of that name would find the claim taken.
+        // A retained PVC would conflict with a new disk of the same name.
         let used = machines.chain(&self.seen.retained).filter_map(ordinal);
-        let told = self.in_guest().filter_map(ordinal);
-        let told = told.filter(|ordinal| *ordinal <= LAST);
-        used.chain(told).chain([recorded]).max().unwrap_or_default()
+        let in_guest = self.in_guest().filter_map(ordinal);
+        let in_guest = in_guest.filter(|ordinal| *ordinal <= MAX_ORDINAL);
+        used.chain(in_guest)
+            .chain([recorded])
+            .max()
+            .unwrap_or_default()
     }
 
-    /// Names of `pool` that are recorded and fresh, in order.
+    /// Returns the reserved but unused names of `pool`, in order.
     pub fn reserved(&self, pool: &str) -> Vec<String> {
-        let fresh = |name: &&String| {
+        let is_unused = |name: &&String| {
             !self.machines.contains_key(*name) && !self.in_guest().any(|used| used == *name)
         };
-        let wanted = recorded(self.previous)
+        let reserved = recorded(self.previous)
             .filter(|machine| machine.phase == Phase::Wanted.as_str())
             .map(|machine| &machine.name)
-            .filter(fresh);
-        let mut names: Vec<(u32, &String)> = wanted
+            .filter(is_unused);
+        let mut names: Vec<(u32, &String)> = reserved
             .filter_map(|name| Some((names::ordinal(self.cluster, pool, name)?, name)))
             .collect();
         names.sort_unstable();
@@ -73,7 +75,6 @@ fn recorded_names(previous: &GuestClusterStatus) -> impl Iterator<Item = &String
     recorded(previous).map(|machine| &machine.name)
 }
 
-/// The highest ordinal of `pool` according to a status.
 fn last_recorded(status: &GuestClusterStatus, pool: &str) -> u32 {
     if pool == names::CONTROL_PLANE_POOL {
         return status.control_plane.last_ordinal;

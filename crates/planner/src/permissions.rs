@@ -1,7 +1,6 @@
-//! What the operator may do in the infrastructure cluster: the source of its ClusterRole.
+//! The operator's RBAC rules, from which its ClusterRole is generated.
 //!
-//! Kept beside the actions that need it; the end-to-end tests run the operator with exactly these
-//! rights and read in the audit log that each was used.
+//! The e2e tests run with exactly these permissions and check in the audit log that each is used.
 
 /// One rule of the operator's ClusterRole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,7 +11,7 @@ pub struct Rule {
     pub resources: &'static [&'static str],
     /// Verbs.
     pub verbs: &'static [&'static str],
-    /// What needs it.
+    /// Why the operator needs it.
     pub why: &'static str,
 }
 
@@ -20,85 +19,85 @@ const fn rule(
     group: &'static str,
     resources: &'static [&'static str],
     verbs: &'static [&'static str],
-    why: &'static str,
+    reason: &'static str,
 ) -> Rule {
     Rule {
         group,
         resources,
         verbs,
-        why,
+        why: reason,
     }
 }
 
 const WATCH: &[&str] = &["get", "list", "watch"];
 
-/// Rules over all namespaces.
+/// Cluster-wide rules.
 pub const RULES: &[Rule] = &[
     rule(
         "guestcluster.dev",
         &["guestclusters"],
         &["get", "list", "watch", "patch"],
-        "read specifications, set the finalizer",
+        "read specs, set the finalizer",
     ),
     rule(
         "guestcluster.dev",
         &["guestclusters/status"],
         &["patch"],
-        "report",
+        "update status",
     ),
     rule(
         "guestcluster.dev",
         &["guestclusters/finalizers"],
         &["update"],
-        "own objects that block the owner's deletion",
+        "set blockOwnerDeletion on owned objects",
     ),
     rule(
         "guestcluster.dev",
         &["hostmaintenances"],
         &["get", "list", "watch", "patch"],
-        "read which hosts are to be emptied, set the finalizer",
+        "read specs, set the finalizer",
     ),
     rule(
         "guestcluster.dev",
         &["hostmaintenances/status"],
         &["patch"],
-        "report",
+        "update status",
     ),
     rule(
         "kubevirt.io",
         &["virtualmachines"],
         &["get", "list", "watch", "create", "delete"],
-        "machines",
+        "manage VMs",
     ),
     rule(
         "kubevirt.io",
         &["virtualmachineinstances"],
         &["get", "list", "watch", "delete"],
-        "where machines run and their addresses; let one start elsewhere",
+        "read hosts and IPs, restart a VM on another host",
     ),
     rule(
         "kubevirt.io",
         &["virtualmachineinstancemigrations"],
         &["get", "list", "watch", "create", "delete"],
-        "move machines to other hosts while they run",
+        "live-migrate VMs",
     ),
     rule(
         "migrations.kubevirt.io",
         &["migrationpolicies"],
         &["get", "list", "watch", "create", "patch", "delete"],
-        "limits of the migrations of a cluster's machines",
+        "set per-cluster migration limits",
     ),
     rule(
         "kubevirt.io",
         &["kubevirts"],
         WATCH,
-        "the installed release",
+        "detect the KubeVirt version",
     ),
     rule(
         "cdi.kubevirt.io",
         &["datavolumes"],
         &["get", "list", "watch", "create", "delete"],
-        "disks",
+        "manage disks and golden images",
     ),
     rule(
         "cdi.kubevirt.io",
@@ -110,109 +109,114 @@ pub const RULES: &[Rule] = &[
         "cdi.kubevirt.io",
         &["cdis", "storageprofiles"],
         WATCH,
-        "the installed CDI release, and StorageClasses without a default access mode",
+        "detect the CDI version and default access modes",
     ),
-    rule("", &["configmaps"], &["get"], "content of node files"),
+    rule(
+        "",
+        &["configmaps"],
+        &["get"],
+        "read the content of node files",
+    ),
     rule(
         "",
         &["persistentvolumeclaims"],
         &["get", "list", "watch", "patch"],
-        "volumes of disks; wait until claims are gone, label retained ones",
+        "find volumes, wait for deletion, label retained PVCs",
     ),
     rule(
         "",
         &["persistentvolumes"],
         WATCH,
-        "whether one storage host or zone takes several of etcd's disks",
+        "detect etcd disks that share a host or zone",
     ),
     rule(
         "",
         &["secrets"],
         &["get", "list", "watch", "create", "patch", "delete"],
-        "authorities, kubeconfigs and first-boot documents",
+        "manage CAs, kubeconfigs and user-data",
     ),
     rule(
         "rbac.authorization.k8s.io",
         &["roles"],
         &["get", "create"],
-        "for each cluster, a Role that lets its tenant read its kubeconfig",
+        "create the Role that lets a tenant read its kubeconfig",
     ),
     rule(
         "",
         &["services"],
         &["get", "list", "watch", "create", "patch", "delete"],
-        "endpoint and machine addresses",
+        "manage the endpoint and address Services",
     ),
     rule(
         "discovery.k8s.io",
         &["endpointslices"],
         &["get", "list", "watch", "create", "patch", "delete"],
-        "where a machine's address leads",
+        "point address Services at VMIs",
     ),
     rule(
         "discovery.k8s.io",
         &["endpointslices/restricted"],
         &["create"],
-        "OpenShift asks for it",
+        "required on OpenShift",
     ),
     rule(
         "",
         &["pods"],
         &["get", "list", "watch", "patch"],
-        "why a machine has no host, what Pods hold on hosts; take a machine out of the endpoint",
+        "read scheduling failures and host usage, remove a VM from the endpoint",
     ),
     rule(
         "",
         &["pods/log"],
         &["get"],
-        "last console lines of a failed boot",
+        "read the console after a failed bootstrap",
     ),
     rule(
         "",
         &["nodes"],
         &["get", "list", "watch", "patch"],
-        "hosts; cordon one that is to be emptied",
+        "read hosts, cordon them for maintenance",
     ),
-    rule("", &["namespaces"], WATCH, "namespaces given to guests"),
+    rule("", &["namespaces"], WATCH, "read namespace labels"),
     rule(
         "storage.k8s.io",
         &["storageclasses"],
         WATCH,
-        "refuse a class that does not exist",
+        "check that StorageClasses exist",
     ),
     rule(
         "networking.k8s.io",
         &["servicecidrs"],
         WATCH,
-        "refuse overlapping ranges",
+        "detect overlapping CIDRs",
     ),
     rule(
         "events.k8s.io",
         &["events"],
         &["create", "patch"],
-        "tell what was done",
+        "record events",
     ),
 ];
 
-/// Rules over all namespaces where the operator serves Cluster API, beside [`RULES`].
+/// Cluster-wide rules that the Cluster API provider needs in addition to [`RULES`].
 pub const PROVIDER_RULES: &[Rule] = &[
     rule(
         "cluster.x-k8s.io",
         &["clusters", "machines"],
         WATCH,
-        "which machines belong to which Cluster, and their first-boot documents",
+        "find each Machine's Cluster and bootstrap data",
     ),
     rule(
         "infrastructure.cluster.x-k8s.io",
         &["kubevirtclusters", "kubevirtmachines"],
         &["get", "list", "watch", "patch"],
-        "what is asked for; set the finalizer, the endpoint and the provider id",
+        "read specs, set the finalizer, endpoint and provider ID",
     ),
     rule(
         "infrastructure.cluster.x-k8s.io",
         &["kubevirtmachinetemplates"],
         WATCH,
-        "what a machine would offer",
+        "compute template capacity",
     ),
     rule(
         "infrastructure.cluster.x-k8s.io",
@@ -222,32 +226,37 @@ pub const PROVIDER_RULES: &[Rule] = &[
             "kubevirtmachinetemplates/status",
         ],
         &["patch"],
-        "report",
+        "update status",
     ),
     rule(
         "",
         &["configmaps", "serviceaccounts"],
         &["list", "delete"],
-        "objects labelled as extra resources of a Cluster go with it",
+        "delete a Cluster's extra resources",
     ),
-    rule("apps", &["deployments"], &["list", "delete"], "the same"),
+    rule(
+        "apps",
+        &["deployments"],
+        &["list", "delete"],
+        "delete a Cluster's extra resources",
+    ),
     rule(
         "rbac.authorization.k8s.io",
         &["roles", "rolebindings"],
         &["list", "delete"],
-        "the same",
+        "delete a Cluster's extra resources",
     ),
     rule(
         "apiextensions.k8s.io",
         &["customresourcedefinitions"],
         &["get"],
-        "which of its two schemas the provider's kinds have",
+        "detect which CAPK schema is installed",
     ),
     rule(
         "coordination.k8s.io",
         &["leases"],
         &["list"],
-        "whether CAPK's own controller manager runs",
+        "detect a running CAPK controller",
     ),
 ];
 
@@ -256,5 +265,5 @@ pub const LEASE_RULES: &[Rule] = &[rule(
     "coordination.k8s.io",
     &["leases"],
     &["get", "create", "update"],
-    "elect one leader",
+    "leader election",
 )];

@@ -1,5 +1,5 @@
-//! Every object that we make, as JSON. A machine's objects depend on the specification alone:
-//! never on hosts that were seen, nor on the operator's release.
+//! Renders the managed objects as JSON. A machine's objects depend only on the spec, never on
+//! observed hosts or the operator's version.
 
 mod disk;
 mod flannel;
@@ -15,10 +15,10 @@ pub use flannel::{cni_digest, flannel};
 pub use hash::{configuration_digest, template_hash};
 pub(crate) use image::local_pvc;
 pub use image::{golden, golden_for, golden_name, golden_name_for, golden_names};
-pub use machine::{firmware_uuid, vm};
+pub use machine::{firmware_uuid, virtual_machine};
 pub use migration::{
-    can_migrate, migration, migration_name, migration_policy, migration_policy_digest,
-    passes_within,
+    can_migrate, migrates_within, migration_name, migration_policy, migration_policy_digest,
+    vmi_migration,
 };
 pub use node::{bootstrap_options, node_file};
 pub use service::{
@@ -34,18 +34,18 @@ use guestcluster_api::names;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use crate::wanted::{Identity, Pool, Wanted};
+use crate::desired::{Desired, Identity, Pool};
 
-/// Annotation with the digest of what was last applied, on objects that we apply again.
+/// Annotation with the digest of the last applied manifest.
 pub const RENDER: &str = "guestcluster.dev/render";
 
-/// Labels of every object of a cluster.
-pub fn cluster_labels(wanted: &Wanted) -> BTreeMap<String, String> {
-    let identity = &wanted.identity;
+/// Returns the labels of every object of a cluster.
+pub fn cluster_labels(desired: &Desired) -> BTreeMap<String, String> {
+    let identity = &desired.identity;
     [
         (labels::CLUSTER, identity.name.as_str()),
         (labels::CLUSTER_UID, &identity.uid),
-        (labels::TENANT, &wanted.tenant),
+        (labels::TENANT, &desired.tenant),
         (labels::MANAGED_BY, labels::OPERATOR),
         (labels::CAPI_CLUSTER, &identity.name),
     ]
@@ -53,9 +53,9 @@ pub fn cluster_labels(wanted: &Wanted) -> BTreeMap<String, String> {
     .into()
 }
 
-/// Labels of every object of a machine, its instance and launcher Pod included.
-pub fn machine_labels(wanted: &Wanted, pool: &Pool, machine: &str) -> BTreeMap<String, String> {
-    let mut labels = cluster_labels(wanted);
+/// Returns the labels of every object of a machine, including its VMI and launcher Pod.
+pub fn machine_labels(desired: &Desired, pool: &Pool, machine: &str) -> BTreeMap<String, String> {
+    let mut labels = cluster_labels(desired);
     let own = [
         (labels::ROLE, pool.role.as_str()),
         (labels::CAPI_ROLE, pool.role.as_str()),
@@ -66,7 +66,7 @@ pub fn machine_labels(wanted: &Wanted, pool: &Pool, machine: &str) -> BTreeMap<S
     labels
 }
 
-/// The owner reference to the GuestCluster.
+/// Builds the owner reference to the GuestCluster.
 pub fn owner(identity: &Identity) -> Value {
     json!({
         "apiVersion": "guestcluster.dev/v1alpha1",
@@ -78,43 +78,43 @@ pub fn owner(identity: &Identity) -> Value {
     })
 }
 
-/// Metadata of an object of ours.
-pub fn metadata(wanted: &Wanted, name: &str, labels: &BTreeMap<String, String>) -> Value {
+/// Builds the metadata of an owned object.
+pub fn metadata(desired: &Desired, name: &str, labels: &BTreeMap<String, String>) -> Value {
     json!({
         "name": name,
-        "namespace": wanted.identity.namespace,
+        "namespace": desired.identity.namespace,
         "labels": labels,
-        "ownerReferences": [owner(&wanted.identity)],
+        "ownerReferences": [owner(&desired.identity)],
     })
 }
 
-/// Metadata of an authority's or the kubeconfig's Secret.
-pub fn secret_metadata(wanted: &Wanted, name: &str, purpose: &str) -> Value {
-    let mut labels = cluster_labels(wanted);
+/// Builds the metadata of a CA or kubeconfig Secret.
+pub fn secret_metadata(desired: &Desired, name: &str, purpose: &str) -> Value {
+    let mut labels = cluster_labels(desired);
     labels.insert(labels::SECRET.to_owned(), purpose.to_owned());
-    metadata(wanted, name, &labels)
+    metadata(desired, name, &labels)
 }
 
-/// Metadata of a machine's first-boot Secret.
-pub fn user_data_metadata(wanted: &Wanted, pool: &Pool, machine: &str) -> Value {
-    let mut labels = machine_labels(wanted, pool, machine);
+/// Builds the metadata of a machine's user-data Secret.
+pub fn user_data_metadata(desired: &Desired, pool: &Pool, machine: &str) -> Value {
+    let mut labels = machine_labels(desired, pool, machine);
     labels.insert(
         labels::SECRET.to_owned(),
         labels::secret_purpose::USER_DATA.to_owned(),
     );
-    metadata(wanted, &names::user_data_secret(machine), &labels)
+    metadata(desired, &names::user_data_secret(machine), &labels)
 }
 
-/// What tells the Pods of one role of one cluster from all others.
-pub(crate) fn role_selector(wanted: &Wanted, role: Role) -> Value {
+/// Builds the selector for a cluster's Pods of one role.
+pub(crate) fn role_selector(desired: &Desired, role: Role) -> Value {
     json!({
-        labels::CLUSTER: wanted.identity.name,
-        labels::CLUSTER_UID: wanted.identity.uid,
+        labels::CLUSTER: desired.identity.name,
+        labels::CLUSTER_UID: desired.identity.uid,
         labels::ROLE: role.as_str(),
     })
 }
 
-/// First `length` hexadecimal digits of the SHA-256 of `text`.
+/// Returns the first `length` hex digits of the SHA-256 of `text`.
 pub(crate) fn digest(text: &str, length: usize) -> String {
     let mut digits = String::with_capacity(64);
     for byte in Sha256::digest(text.as_bytes()) {

@@ -1,8 +1,8 @@
-//! From one snapshot to the status that a user reads.
+//! Computes the status of a GuestCluster.
 
 mod conditions;
 
-pub(crate) use conditions::dated;
+pub(crate) use conditions::new_condition;
 
 use guestcluster_api::labels::Role;
 use guestcluster_api::names;
@@ -13,29 +13,29 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
 use crate::action::{Action, Kind, Plan};
-use crate::decide::{CALM, endpoint, initialised, parts, repairs};
-use crate::departure::Departure;
+use crate::decide::{REMEDIATION_RESET_AFTER, endpoint, initialised, parse_version, remediations};
+use crate::desired::{Desired, SpecErrors};
+use crate::disruption::DisruptionReason;
 use crate::machines::{MachineView, Phase, machines};
 use crate::observed::Observed;
 use crate::ordinals::Ordinals;
-use crate::wanted::{SpecErrors, Wanted};
 
-/// The status of a cluster whose specification can be read.
+/// Returns the status of a cluster with a valid spec.
 pub fn status(
-    wanted: &Wanted,
-    seen: &Observed,
+    desired: &Desired,
+    observed: &Observed,
     plan: &Plan,
     previous: &GuestClusterStatus,
     now: Timestamp,
 ) -> GuestClusterStatus {
-    let machines = machines(wanted, seen, previous, now);
+    let machines = machines(desired, observed, previous, now);
     let facts = Pools {
-        wanted,
+        desired,
         plan,
         now,
         ordinals: Ordinals {
-            cluster: &wanted.identity.name,
-            seen,
+            cluster: &desired.identity.name,
+            seen: observed,
             previous,
             machines: &machines,
         },
@@ -44,22 +44,22 @@ pub fn status(
     let workers = workers(&facts);
     let ready_workers: i32 = workers.iter().map(|pool| pool.ready).sum();
     let mut status = GuestClusterStatus {
-        observed_generation: Some(wanted.identity.generation),
+        observed_generation: Some(desired.identity.generation),
         conditions: Vec::new(),
-        endpoint: endpoint::in_use(wanted, seen, previous, &machines)
+        endpoint: endpoint::in_use(desired, observed, previous, &machines)
             .as_ref()
             .map(endpoint::server),
         version: lowest_version(&control_plane).or_else(|| previous.version.clone()),
         initialised: initialised(previous, &machines),
         control_plane,
         workers,
-        capacity: conditions::capacity(wanted, seen, previous),
-        workers_summary: (wanted.topology == Topology::Dedicated)
-            .then(|| format!("{ready_workers}/{}", wanted.worker_count())),
+        capacity: conditions::capacity(desired, observed, previous),
+        workers_summary: (desired.topology == Topology::Dedicated)
+            .then(|| format!("{ready_workers}/{}", desired.worker_count())),
     };
     let facts = conditions::Facts {
-        wanted,
-        seen,
+        desired,
+        observed,
         plan,
         machines: &machines,
         status: &status,
@@ -68,7 +68,7 @@ pub fn status(
     status
 }
 
-/// The status of a cluster whose specification cannot be read; what is known otherwise stays.
+/// Returns the status of a cluster with an invalid spec. Only the conditions change.
 pub fn invalid(
     cluster: &GuestCluster,
     errors: &SpecErrors,
@@ -83,9 +83,9 @@ pub fn invalid(
     }
 }
 
-/// What the state of pools is computed from.
+/// Inputs of the pool statuses.
 struct Pools<'a> {
-    wanted: &'a Wanted,
+    desired: &'a Desired,
     plan: &'a Plan,
     now: Timestamp,
     ordinals: Ordinals<'a>,
@@ -99,14 +99,14 @@ fn control_plane(facts: &Pools<'_>) -> ControlPlaneStatus {
         summary: Some(format!(
             "{}/{}",
             pool.ready,
-            facts.wanted.control_plane_size()
+            facts.desired.control_plane_size()
         )),
         last_ordinal: pool.last_ordinal,
         repairs: pool.repairs,
         last_repair: pool.last_repair,
         certificates_expire: certificates_expire(facts),
         disks_sharing_storage: conditions::disks_sharing_storage(
-            facts.wanted,
+            facts.desired,
             facts.ordinals.seen,
             facts.ordinals.previous,
         ),
@@ -114,7 +114,7 @@ fn control_plane(facts: &Pools<'_>) -> ControlPlaneStatus {
     }
 }
 
-/// The first end of a machine's certificates; what was said before stands while nobody can be asked.
+/// Returns the earliest certificate expiry, or the previous value if no machine was probed.
 fn certificates_expire(facts: &Pools<'_>) -> Option<Time> {
     let known = facts.ordinals.seen.certificates.values();
     let known = known.map(|certificate| certificate.ends).min();
@@ -122,20 +122,20 @@ fn certificates_expire(facts: &Pools<'_>) -> Option<Time> {
     known.map(Time).or_else(|| before.clone())
 }
 
-/// Pools that are wanted, pools that still have machines, and pools that ever had some: their
-/// ordinals must be remembered should the pool come back.
+/// Returns the status of current and deleted worker pools. Deleted pools keep their ordinals in
+/// case they are added again.
 fn workers(facts: &Pools<'_>) -> Vec<PoolStatus> {
-    let pools = &facts.wanted.pools;
-    let wanted = pools
+    let pools = &facts.desired.pools;
+    let desired = pools
         .iter()
         .filter(|p| p.role == Role::Worker)
         .map(|p| &p.name);
     let machines = facts.ordinals.machines.values();
-    let left = machines.filter(|m| m.role == Role::Worker).map(|m| &m.pool);
+    let existing = machines.filter(|m| m.role == Role::Worker).map(|m| &m.pool);
     let past = facts.ordinals.previous.workers.iter();
     let past = past.filter(|p| p.last_ordinal > 0).map(|p| &p.name);
     let mut names: Vec<&String> = Vec::new();
-    for name in wanted.chain(left).chain(past) {
+    for name in desired.chain(existing).chain(past) {
         if !names.contains(&name) {
             names.push(name);
         }
@@ -149,11 +149,11 @@ impl Pools<'_> {
         let mut members: Vec<_> = machines.filter(|m| m.pool == name).collect();
         members.sort_by_key(|machine| machine.ordinal);
         let ready = members.iter().filter(|m| m.phase() == Phase::Ready).count();
-        let to_come = self.to_come(name, &members);
+        let reserved_machines = self.reserved_machines(name, &members);
         let replicas = count(members.len());
-        let (repairs, last_repair) = self.repairs(name);
+        let (repairs, last_repair) = self.remediations(name);
         let machines = members.into_iter().map(|machine| self.machine(machine));
-        let machines: Vec<_> = machines.chain(to_come).collect();
+        let machines: Vec<_> = machines.chain(reserved_machines).collect();
         PoolStatus {
             name: name.to_owned(),
             replicas,
@@ -168,10 +168,9 @@ impl Pools<'_> {
         }
     }
 
-    /// How many machines were replaced because they failed, and when the last was: one more if this
-    /// plan decides so.
-    fn repairs(&self, pool: &str) -> (u32, Option<Time>) {
-        let (count, last) = repairs(self.ordinals.previous, pool);
+    /// Returns the pool's remediation count and last remediation time, including this plan.
+    fn remediations(&self, pool: &str) -> (u32, Option<Time>) {
+        let (count, last) = remediations(self.ordinals.previous, pool);
         let of_pool = |machine: &String| {
             let machine = self.ordinals.machines.get(machine);
             machine.is_some_and(|machine| machine.pool == pool)
@@ -180,31 +179,33 @@ impl Pools<'_> {
             let machine = self.ordinals.machines.get(machine);
             machine.is_some_and(|machine| machine.phase() == Phase::Failed)
         };
-        let decides = self.plan.actions.iter().any(|action| match action {
+        let remediates = self.plan.actions.iter().any(|action| match action {
             Action::RecordDeparture {
                 machine,
-                why: Departure::Unhealthy,
+                why: DisruptionReason::Unhealthy,
             } => of_pool(machine),
             Action::Delete { object, .. } if object.kind == Kind::VirtualMachine => {
                 has_failed(&object.name) && of_pool(&object.name)
             }
             _ => false,
         });
-        if !decides {
+        if !remediates {
             return (count, last.map(Time));
         }
-        let follows = last.is_some_and(|last| self.now.duration_since(last) < CALM);
-        (if follows { count + 1 } else { 1 }, Some(Time(self.now)))
+        let is_consecutive =
+            last.is_some_and(|last| self.now.duration_since(last) < REMEDIATION_RESET_AFTER);
+        (
+            if is_consecutive { count + 1 } else { 1 },
+            Some(Time(self.now)),
+        )
     }
 
     fn machine(&self, machine: &MachineView<'_>) -> MachineStatus {
         let previous = machine.previous;
-        let running = machine
-            .instance
-            .filter(|instance| instance.phase == "Running");
+        let running = machine.instance.filter(|vmi| vmi.phase == "Running");
         let leaving = match &self.plan.departures {
             Some(departures) => departures.get(&machine.name).copied(),
-            None => machine.leaves(),
+            None => machine.removal_reason(),
         };
         MachineStatus {
             name: machine.name.clone(),
@@ -219,9 +220,9 @@ impl Pools<'_> {
                 .or_else(|| previous.and_then(|p| p.etcd_member.clone())),
             boot_instance: previous
                 .and_then(|p| p.boot_instance.clone())
-                .or_else(|| running.map(|instance| instance.meta.uid.clone())),
+                .or_else(|| running.map(|vmi| vmi.meta.uid.clone())),
             phase: machine.phase().as_str().to_owned(),
-            leaving: leaving.map(|why| why.as_str().to_owned()),
+            leaving: leaving.map(|reason| reason.as_str().to_owned()),
             unhealthy_since: machine.unhealthy_since(self.now).map(Time),
         }
     }
@@ -235,13 +236,13 @@ impl Pools<'_> {
         })
     }
 
-    /// Machines whose names are recorded, now or before, and that have no object yet. Those that are
-    /// not wanted any more are dropped, and their names with them.
-    fn to_come(&self, pool: &str, members: &[&MachineView<'_>]) -> Vec<MachineStatus> {
-        let stays = |m: &&&MachineView<'_>| !matches!(m.phase(), Phase::Failed | Phase::Leaving);
-        let existing = members.iter().filter(stays).count();
-        // A plan that did not come to that question drops no name.
-        let size = match (self.wanted.pool(pool), self.plan.sizes.get(pool)) {
+    /// Returns the machines that are reserved but have no objects. Surplus reservations are
+    /// dropped.
+    fn reserved_machines(&self, pool: &str, members: &[&MachineView<'_>]) -> Vec<MachineStatus> {
+        let is_kept = |m: &&&MachineView<'_>| !matches!(m.phase(), Phase::Failed | Phase::Leaving);
+        let existing = members.iter().filter(is_kept).count();
+        // Keep all reservations if the plan stopped before sizing the pool.
+        let size = match (self.desired.pool(pool), self.plan.sizes.get(pool)) {
             (None, _) => 0,
             (Some(_), size) => size.copied().unwrap_or(u32::MAX),
         };
@@ -249,19 +250,19 @@ impl Pools<'_> {
             .unwrap_or(usize::MAX)
             .saturating_sub(existing);
         let new = (self.ordinals.last(pool) + 1)..=self.recorded_now(pool).unwrap_or_default();
-        let new = new.map(|ordinal| names::machine(&self.wanted.identity.name, pool, ordinal));
+        let new = new.map(|ordinal| names::machine(&self.desired.identity.name, pool, ordinal));
         let names = self
             .ordinals
             .reserved(pool)
             .into_iter()
             .chain(new)
             .take(missing);
-        let wanted = |name| MachineStatus {
+        let reserved = |name| MachineStatus {
             name,
             phase: Phase::Wanted.as_str().to_owned(),
             ..MachineStatus::default()
         };
-        names.map(wanted).collect()
+        names.map(reserved).collect()
     }
 }
 
@@ -269,11 +270,13 @@ fn count(number: usize) -> i32 {
     i32::try_from(number).unwrap_or(i32::MAX)
 }
 
-/// The lowest version of the control plane's kubelets: what the guest can be relied on to have.
+/// Returns the lowest kubelet version in the control plane.
 fn lowest_version(control_plane: &ControlPlaneStatus) -> Option<String> {
     let versions = control_plane
         .machines
         .iter()
         .filter_map(|machine| machine.version.as_ref());
-    versions.min_by_key(|version| parts(version)).cloned()
+    versions
+        .min_by_key(|version| parse_version(version))
+        .cloned()
 }

@@ -1,11 +1,10 @@
-//! Reckoning with times that others have written.
+//! Arithmetic on untrusted timestamps.
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-/// `by` after `since`, or the last time that there is. A time read from an API may be that one, and simply
-/// adding to it would end the program.
+/// Returns `since + by`, saturating. Plain addition would panic on extreme timestamps from an API.
 pub fn after(since: Timestamp, by: SignedDuration) -> Timestamp {
-    // Only units of a calendar can fail.
+    // Only calendar units can fail.
     since.saturating_add(by).unwrap_or(since)
 }
 
@@ -14,7 +13,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_ends_where_it_ends() {
+    fn saturates_at_both_ends() {
         let hour = SignedDuration::from_hours(1);
         assert_eq!(after(Timestamp::MAX, hour), Timestamp::MAX);
         assert_eq!(after(Timestamp::MIN, -hour), Timestamp::MIN);

@@ -1,4 +1,4 @@
-//! The life of a guest whose machines Cluster API made, from the moment at which it was taken over.
+//! The lifecycle of a guest adopted from Cluster API.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -9,28 +9,28 @@ use guestcluster_planner::Action;
 use guestcluster_planner::machines::recorded;
 use guestcluster_planner::observed::Probe;
 use guestcluster_testkit::build::ClusterBuilder;
-use guestcluster_testkit::{Mishap, Step, World, cluster};
+use guestcluster_testkit::{ReconcileFault, Step, World, cluster};
 
-const ROUNDS: u32 = 2400;
+const MAX_TICKS: u32 = 2400;
 
 fn settle(world: &mut World) {
-    let is_calm = world.run_until_calm(ROUNDS);
-    let (status, broken) = (world.status(), world.broken());
+    let settled = world.run_until_settled(MAX_TICKS);
+    let (status, violations) = (world.status(), world.violations());
     assert!(
-        is_calm && broken.is_empty(),
-        "{status:#?}\n{broken:#?}\n{}",
+        settled && violations.is_empty(),
+        "{status:#?}\n{violations:#?}\n{}",
         world.log()
     );
 }
 
-/// A person deletes a VM, and it is off.
-fn lose(world: &mut World, machine: &str) {
+/// Deletes a VM as a user would, and waits for it to stop.
+fn delete_and_wait(world: &mut World, machine: &str) {
     world.delete_vm(machine);
     let is_off = |world: &World| !world.running().contains(&machine.to_owned());
-    assert!(world.run_until(ROUNDS, |world, _| is_off(world)));
+    assert!(world.run_until(MAX_TICKS, |world, _| is_off(world)));
 }
 
-/// A guest that was just taken over. Its endpoint is one of its owner's.
+/// Returns a newly adopted guest with an external endpoint.
 fn adopted(cluster: ClusterBuilder) -> World {
     let cluster = cluster.endpoint(EndpointType::External).without_cni();
     let mut world = World::new(11, cluster.build());
@@ -45,33 +45,33 @@ fn prod() -> ClusterBuilder {
 const MACHINES: [&str; 4] = ["prod-cp-x1", "prod-cp-x2", "prod-cp-x3", "prod-general-x1"];
 
 #[test]
-fn an_adopted_guest_is_ready_and_its_machines_run_on() {
+fn adoption_restarts_no_machine() {
     let mut world = adopted(prod());
     let before = world.observe().instances;
     for _ in 0..100 {
-        let plan = world.reconcile(Mishap::None);
+        let plan = world.reconcile(ReconcileFault::None);
         let changes =
             |action: &Action| action.disruptive() || matches!(action, Action::UpgradeAddons { .. });
         assert!(!plan.actions.iter().any(changes), "{:?}", plan.actions);
-        world.pass(1);
+        world.advance(1);
     }
     settle(&mut world);
     let after = world.observe().instances;
     let uids = |all: &std::collections::BTreeMap<String, _>| -> Vec<String> {
-        let one = |i: &guestcluster_planner::observed::Instance| i.meta.uid.clone();
-        all.values().map(one).collect()
+        let uid = |i: &guestcluster_planner::observed::Vmi| i.meta.uid.clone();
+        all.values().map(uid).collect()
     };
     assert_eq!(uids(&before), uids(&after));
     assert_eq!(world.running(), MACHINES);
     assert_eq!(world.status().control_plane.ready, 3);
 }
 
-/// Whoever takes a guest over waits for this before the first object of Cluster API goes.
+/// Adoption waits for this status before it deletes any Cluster API object.
 #[test]
-fn a_paused_guest_tells_of_its_adopted_machines_and_their_etcd() {
+fn paused_guest_reports_adopted_machines_and_etcd() {
     let mut world = adopted(prod());
     world.edit(|cluster| cluster.spec.paused = true);
-    assert!(world.reconcile(Mishap::None).actions.is_empty());
+    assert!(world.reconcile(ReconcileFault::None).actions.is_empty());
     let status = world.status();
     let machines = recorded(&status).map(|machine| (&*machine.name, &*machine.phase));
     let ready: Vec<_> = MACHINES.into_iter().map(|name| (name, "Ready")).collect();
@@ -81,7 +81,7 @@ fn a_paused_guest_tells_of_its_adopted_machines_and_their_etcd() {
 }
 
 #[test]
-fn an_upgrade_replaces_every_adopted_machine_by_one_of_ours() {
+fn upgrade_replaces_adopted_machines() {
     let mut world = adopted(prod());
     settle(&mut world);
     world.step(Step::Upgrade(4));
@@ -93,7 +93,7 @@ fn an_upgrade_replaces_every_adopted_machine_by_one_of_ours() {
 }
 
 #[test]
-fn a_control_plane_of_one_adopted_machine_grows_to_three() {
+fn scales_adopted_control_plane_up() {
     let mut world = adopted(cluster("prod").control_plane(1));
     world.step(Step::Scale(3));
     settle(&mut world);
@@ -101,7 +101,7 @@ fn a_control_plane_of_one_adopted_machine_grows_to_three() {
 }
 
 #[test]
-fn adopted_machines_are_the_first_to_go_when_there_are_too_many() {
+fn scale_down_removes_adopted_machines_first() {
     let mut world = adopted(prod());
     world.infra_mut().hosts = guestcluster_testkit::guest_infra(6).hosts;
     world.step(Step::Scale(5));
@@ -114,24 +114,23 @@ fn adopted_machines_are_the_first_to_go_when_there_are_too_many() {
     );
 }
 
-/// That none is restarted is a law of the world.
+/// The simulator's invariants check that no adopted machine is restarted.
 #[test]
-fn adopted_machines_leave_a_drained_host_by_being_replaced() {
+fn drain_replaces_adopted_machines() {
     for (number, host) in (0..4).zip(["host-1", "host-2", "host-3", "host-4"]) {
         let mut world = adopted(prod());
         settle(&mut world);
         world.step(Step::Drain(number));
         settle(&mut world);
-        let instances = world.observe().instances;
-        let is_there =
-            |i: &guestcluster_planner::observed::Instance| i.host.as_deref() == Some(host);
-        assert!(!instances.values().any(is_there), "{}", world.log());
+        let vmis = world.observe().instances;
+        let is_on_host = |i: &guestcluster_planner::observed::Vmi| i.host.as_deref() == Some(host);
+        assert!(!vmis.values().any(is_on_host), "{}", world.log());
         assert_eq!(world.running().len(), 4);
     }
 }
 
 #[test]
-fn an_adopted_machine_that_was_restarted_is_replaced() {
+fn replaces_restarted_adopted_machine() {
     for (machine, pool) in [("prod-cp-x2", "cp"), ("prod-general-x1", "general")] {
         let mut world = adopted(prod());
         settle(&mut world);
@@ -144,53 +143,60 @@ fn an_adopted_machine_that_was_restarted_is_replaced() {
 }
 
 #[test]
-fn an_adopted_machine_whose_vm_a_person_deletes_is_replaced() {
+fn replaces_deleted_adopted_vm() {
     for machine in MACHINES {
         let mut world = adopted(prod());
         settle(&mut world);
-        lose(&mut world, machine);
+        delete_and_wait(&mut world, machine);
         settle(&mut world);
         assert!(!world.running().contains(&machine.to_owned()));
-        assert!(!world.votes(machine) && !world.has_node(machine));
-        assert!(!world.left().iter().any(|name| name.contains(machine)));
+        assert!(!world.is_voter(machine) && !world.has_node(machine));
+        assert!(
+            !world
+                .object_names()
+                .iter()
+                .any(|name| name.contains(machine))
+        );
     }
 }
 
-/// Its Node tells that there was one.
+/// Only its Node shows that the machine existed.
 #[test]
-fn of_an_adopted_machine_that_a_person_erased_neither_member_nor_node_stays() {
+fn removes_member_and_node_of_erased_adopted_machine() {
     let mut world = adopted(prod());
     settle(&mut world);
     world.delete_secret("prod-cp-x3-userdata");
-    lose(&mut world, "prod-cp-x3");
+    delete_and_wait(&mut world, "prod-cp-x3");
     settle(&mut world);
-    assert!(!world.votes("prod-cp-x3") && !world.has_node("prod-cp-x3"));
+    assert!(!world.is_voter("prod-cp-x3") && !world.has_node("prod-cp-x3"));
     assert_eq!(
         world.running(),
         ["prod-cp-1", "prod-cp-x1", "prod-cp-x2", "prod-general-x1"]
     );
 }
 
-/// etcd was on its disk, which went with it.
+/// The etcd data was deleted with the machine's disk.
 #[test]
-fn the_only_control_plane_machine_that_is_gone_is_left_to_a_person() {
+fn loss_of_only_adopted_member_needs_intervention() {
     let mut world = adopted(cluster("prod").control_plane(1));
     settle(&mut world);
     world.delete_vm("prod-cp-x1");
     for _ in 0..50 {
-        world.pass(1);
-        world.reconcile(Mishap::None);
+        world.advance(1);
+        world.reconcile(ReconcileFault::None);
     }
-    let (plan, _) = world.consider();
-    let tells = |hold: &guestcluster_planner::Hold| {
-        hold.reason == Reason::Lost && hold.needs_person && hold.message.contains("prod-cp-x1")
+    let (plan, _) = world.dry_run();
+    let reports_loss = |blocker: &guestcluster_planner::Blocker| {
+        blocker.reason == Reason::Lost
+            && blocker.needs_person
+            && blocker.message.contains("prod-cp-x1")
     };
-    assert!(plan.holds.iter().any(tells), "{:#?}", plan.holds);
-    assert!(world.running().is_empty(), "nothing takes its place");
+    assert!(plan.holds.iter().any(reports_loss), "{:#?}", plan.holds);
+    assert!(world.running().is_empty(), "expected no replacement");
 }
 
 #[test]
-fn adopted_machines_that_share_a_host_come_apart_as_one_is_replaced() {
+fn replaces_one_of_two_colocated_adopted_machines() {
     let mut world = adopted(prod());
     settle(&mut world);
     let host = world.observe().instances["prod-cp-x1"]
@@ -207,18 +213,18 @@ fn adopted_machines_that_share_a_host_come_apart_as_one_is_replaced() {
     );
     assert!(
         stayed("prod-cp-x1") != stayed("prod-cp-x2"),
-        "one of them goes"
+        "exactly one must be replaced"
     );
 }
 
 #[test]
-fn a_node_tells_that_its_machine_was_adopted() {
+fn labels_adopted_nodes() {
     let mut world = adopted(prod());
     world.step(Step::AddWorker);
     settle(&mut world);
-    let seen = world.observe();
-    let Probe::Known(guest) = seen.guest else {
-        unreachable!("a calm guest answers");
+    let observed = world.observe();
+    let Probe::Known(guest) = observed.guest else {
+        unreachable!("a settled guest is reachable");
     };
     let is_marked = |node: &str| guest.nodes[node].labels.contains_key(labels::ADOPTED);
     assert!(MACHINES.into_iter().all(is_marked));

@@ -8,8 +8,8 @@
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 use guestcluster_api::{GuestCluster, HostMaintenance};
-use guestcluster_planner::wanted::Settings;
-use guestcluster_planner::{Wanted, render};
+use guestcluster_planner::desired::Settings;
+use guestcluster_planner::{Desired, render};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
@@ -19,12 +19,12 @@ fn fixture<T: DeserializeOwned>(name: &str) -> T {
 }
 
 fn hashes(cluster: &GuestCluster) -> Value {
-    let wanted = Wanted::parse(cluster, &Settings::default()).unwrap();
-    let templates: Map<_, _> = (wanted.pools.iter())
+    let desired = Desired::parse(cluster, &Settings::default()).unwrap();
+    let templates: Map<_, _> = (desired.pools.iter())
         .map(|pool| {
             (
                 pool.name.clone(),
-                render::template_hash(&wanted, pool).into(),
+                render::template_hash(&desired, pool).into(),
             )
         })
         .collect();
@@ -32,9 +32,9 @@ fn hashes(cluster: &GuestCluster) -> Value {
     let sans = ["api.example.com".to_owned()];
     json!({
         "templates": templates,
-        "kubeadmConfig": render::configuration_digest(&wanted, &endpoint, &sans),
-        "goldenImage": render::golden_name(&wanted),
-        "firmwareUUID": render::firmware_uuid(&wanted, "cp-1"),
+        "kubeadmConfig": render::configuration_digest(&desired, &endpoint, &sans),
+        "goldenImage": render::golden_name(&desired),
+        "firmwareUUID": render::firmware_uuid(&desired, "cp-1"),
     })
 }
 

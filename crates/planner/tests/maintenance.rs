@@ -1,4 +1,4 @@
-//! What a HostMaintenance does and says, situation by situation.
+//! HostMaintenance actions and status.
 
 #[path = "maintenance/alive.rs"]
 mod alive;
@@ -9,10 +9,10 @@ use guestcluster_api::host_maintenance::{
     CapacityPolicy, HostMaintenanceStatus, MaintenancePhase as Phase, MaintenanceState as State,
 };
 use guestcluster_api::{HostMaintenance, HostMaintenanceSpec};
-use guestcluster_planner::foresight::Foresight;
 use guestcluster_planner::maintenance::{
-    Action, Node, Plan, Request, Seat, Seen, Word, emptied, plan,
+    Action, EvictionStatus, HostedMachine, Node, Observed, Plan, Request, draining_hosts, plan,
 };
+use guestcluster_planner::n_plus_one::Feasibility;
 use guestcluster_testkit::build::start;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
@@ -43,18 +43,18 @@ fn cordoned() -> Node {
     }
 }
 
-fn seen() -> Seen {
-    Seen {
+fn observed() -> Observed {
+    Observed {
         node: Some(node()),
-        foresight: Foresight::Fits,
-        machines: vec![seat("a-cp-1")],
-        ..Seen::default()
+        foresight: Feasibility::Fits,
+        machines: vec![machine("a-cp-1")],
+        ..Observed::default()
     }
 }
 
-/// A machine that runs on the host.
-fn seat(name: &str) -> Seat {
-    Seat {
+/// Returns a machine that runs on the host.
+fn machine(name: &str) -> HostedMachine {
+    HostedMachine {
         namespace: "tenant-a".to_owned(),
         guest: "a".to_owned(),
         name: name.to_owned(),
@@ -63,23 +63,23 @@ fn seat(name: &str) -> Seat {
         exists: true,
         host: Some("host-1".to_owned()),
         running: true,
-        ..Seat::default()
+        ..HostedMachine::default()
     }
 }
 
-/// The same on another host.
-fn elsewhere(name: &str) -> Seat {
-    Seat {
+/// Returns a machine that runs on another host.
+fn elsewhere(name: &str) -> HostedMachine {
+    HostedMachine {
         launcher: false,
         host: Some("host-2".to_owned()),
-        ..seat(name)
+        ..machine(name)
     }
 }
 
-fn short() -> Foresight {
-    Foresight::Short {
+fn short() -> Feasibility {
+    Feasibility::Short {
         homeless: vec!["tenant-a/a-cp-1".to_owned()],
-        why: "host-2 has no room".to_owned(),
+        why: "host-2 is full".to_owned(),
         cure: Some("add a host".to_owned()),
     }
 }
@@ -91,9 +91,13 @@ fn draining() -> HostMaintenanceStatus {
     }
 }
 
-fn planned(request: &Request, seen: &Seen, previous: &HostMaintenanceStatus) -> Plan {
-    let first = plan(request, seen, previous, start());
-    assert_eq!(first, plan(request, seen, previous, start()), "same input");
+fn planned(request: &Request, observed: &Observed, previous: &HostMaintenanceStatus) -> Plan {
+    let first = plan(request, observed, previous, start());
+    assert_eq!(
+        first,
+        plan(request, observed, previous, start()),
+        "same input"
+    );
     first
 }
 
@@ -101,7 +105,7 @@ fn status(plan: &Plan) -> HostMaintenanceStatus {
     plan.status.clone().unwrap_or_default()
 }
 
-/// Status and reason of a condition.
+/// Returns a condition's status, reason and message.
 fn condition(plan: &Plan, type_: &str) -> (String, String, String) {
     let all = status(plan).conditions.into_iter();
     let mut found = all.filter(|c| c.type_ == type_);
@@ -110,42 +114,47 @@ fn condition(plan: &Plan, type_: &str) -> (String, String, String) {
 }
 
 #[rstest]
-#[case::enforced_and_fits(CapacityPolicy::Enforce, Foresight::Fits, Phase::Draining, "Draining")]
+#[case::enforced_and_fits(
+    CapacityPolicy::Enforce,
+    Feasibility::Fits,
+    Phase::Draining,
+    "Draining"
+)]
 #[case::enforced_and_short(CapacityPolicy::Enforce, short(), Phase::Blocked, "CapacityShort")]
 #[case::enforced_and_no_answer_found(
     CapacityPolicy::Enforce,
-    Foresight::NotKnown,
+    Feasibility::NotKnown,
     Phase::Pending,
     "CapacityUnknown"
 )]
 #[case::enforced_and_not_asked(
     CapacityPolicy::Enforce,
-    Foresight::NotAsked,
+    Feasibility::NotAsked,
     Phase::Pending,
     "CapacityUnknown"
 )]
 #[case::warned_and_short(CapacityPolicy::Warn, short(), Phase::Draining, "Draining")]
 #[case::warned_and_no_answer_found(
     CapacityPolicy::Warn,
-    Foresight::NotKnown,
+    Feasibility::NotKnown,
     Phase::Draining,
     "Draining"
 )]
 #[case::warned_and_not_asked(
     CapacityPolicy::Warn,
-    Foresight::NotAsked,
+    Feasibility::NotAsked,
     Phase::Pending,
     "CapacityUnknown"
 )]
 #[case::ignored(
     CapacityPolicy::Ignore,
-    Foresight::NotAsked,
+    Feasibility::NotAsked,
     Phase::Draining,
     "Draining"
 )]
-fn a_host_is_touched_only_once_the_policy_allows_it(
+fn cordons_only_when_capacity_policy_allows(
     #[case] policy: CapacityPolicy,
-    #[case] foresight: Foresight,
+    #[case] analysis: Feasibility,
     #[case] phase: Phase,
     #[case] reason: &str,
 ) {
@@ -153,11 +162,11 @@ fn a_host_is_touched_only_once_the_policy_allows_it(
         policy,
         ..request()
     };
-    let seen = Seen {
-        foresight,
-        ..seen()
+    let observed = Observed {
+        foresight: analysis,
+        ..observed()
     };
-    let plan = planned(&request, &seen, &HostMaintenanceStatus::default());
+    let plan = planned(&request, &observed, &HostMaintenanceStatus::default());
     assert_eq!(status(&plan).phase, Some(phase));
     assert_eq!(condition(&plan, "Ready").1, reason);
     let cordons = plan.actions
@@ -165,74 +174,69 @@ fn a_host_is_touched_only_once_the_policy_allows_it(
             uid: "u".to_owned(),
         }];
     assert_eq!(cordons, phase == Phase::Draining, "{:?}", plan.actions);
-    assert!(plan.look_again.is_some(), "it looks again by itself");
+    assert!(plan.look_again.is_some(), "expected a requeue");
 }
 
 #[test]
-fn a_host_that_is_too_much_missed_is_named_with_machines_and_cure() {
-    let seen = Seen {
+fn reports_shortfall_with_recommendation() {
+    let observed = Observed {
         foresight: short(),
-        ..seen()
+        ..observed()
     };
-    let plan = planned(&request(), &seen, &HostMaintenanceStatus::default());
+    let plan = planned(&request(), &observed, &HostMaintenanceStatus::default());
     let (status, _, message) = condition(&plan, "Stalled");
     assert_eq!(status, "True");
-    for word in [
-        "host-1",
-        "tenant-a/a-cp-1",
-        "host-2 has no room",
-        "add a host",
-    ] {
-        assert!(message.contains(word), "{message}");
+    for part in ["host-1", "tenant-a/a-cp-1", "host-2 is full", "add a host"] {
+        assert!(message.contains(part), "{message}");
     }
 }
 
 #[test]
-fn what_has_begun_goes_on_whatever_the_fleet_looks_like_now() {
-    let seen = Seen {
+fn started_drain_ignores_later_shortfall() {
+    let observed = Observed {
         node: Some(cordoned()),
         foresight: short(),
-        ..seen()
+        ..observed()
     };
-    // Status may have been lost; the cordon tells as well.
+    // The cordon shows that draining has started, even if the status was lost.
     for previous in [draining(), HostMaintenanceStatus::default()] {
-        let plan = planned(&request(), &seen, &previous);
+        let plan = planned(&request(), &observed, &previous);
         assert_eq!(status(&plan).phase, Some(Phase::Draining));
         assert!(plan.actions.is_empty());
     }
 }
 
 #[test]
-fn the_oldest_maintenance_of_a_host_has_it() {
-    let seen = Seen {
+fn oldest_maintenance_wins() {
+    let observed = Observed {
         before: Some("kernel".to_owned()),
-        ..seen()
+        ..observed()
     };
-    let plan = planned(&request(), &seen, &HostMaintenanceStatus::default());
+    let plan = planned(&request(), &observed, &HostMaintenanceStatus::default());
     assert_eq!(status(&plan).phase, Some(Phase::Pending));
     assert!(condition(&plan, "Ready").2.contains("kernel"));
     assert!(plan.actions.is_empty() && status(&plan).machines.is_empty());
 }
 
 #[test]
-fn a_host_that_does_not_exist_stalls() {
-    let seen = Seen {
+fn stalls_on_missing_host() {
+    let observed = Observed {
         node: None,
-        ..seen()
+        ..observed()
     };
-    let plan = planned(&request(), &seen, &HostMaintenanceStatus::default());
+    let plan = planned(&request(), &observed, &HostMaintenanceStatus::default());
     assert_eq!(condition(&plan, "Stalled").1, "HostNotFound");
 }
 
 #[test]
-fn the_finalizer_comes_before_the_cordon() {
+fn adds_finalizer_before_cordon() {
     let request = Request {
         finalizer: false,
         ..request()
     };
-    let plan = planned(&request, &seen(), &HostMaintenanceStatus::default());
+    let plan = planned(&request, &observed(), &HostMaintenanceStatus::default());
     assert_eq!(plan.actions, [Action::AddFinalizer]);
-    assert_eq!(plan.status, None, "nothing is said before it is safe");
+    assert_eq!(plan.status, None, "no status before the finalizer");
 }
 
 #[rstest]
@@ -245,16 +249,16 @@ fn the_finalizer_comes_before_the_cordon() {
     Node { cordoned_by: Some("kernel".to_owned()), ..cordoned() },
     vec![Action::RemoveFinalizer]
 )]
-fn an_end_uncordons_only_what_it_cordoned(#[case] node: Node, #[case] actions: Vec<Action>) {
+fn deletion_removes_only_own_cordon(#[case] node: Node, #[case] actions: Vec<Action>) {
     let request = Request {
         deleting: true,
         ..request()
     };
-    let seen = Seen {
+    let observed = Observed {
         node: Some(node),
-        ..seen()
+        ..observed()
     };
-    assert_eq!(planned(&request, &seen, &draining()).actions, actions);
+    assert_eq!(planned(&request, &observed, &draining()).actions, actions);
 }
 
 #[rstest]
@@ -265,48 +269,48 @@ fn an_end_uncordons_only_what_it_cordoned(#[case] node: Node, #[case] actions: V
     true
 )]
 #[case::as_it_should_be(cordoned(), false)]
-fn a_host_stays_cordoned_while_it_is_wanted_empty(#[case] node: Node, #[case] acts: bool) {
-    let seen = Seen {
+fn keeps_host_cordoned(#[case] node: Node, #[case] acts: bool) {
+    let observed = Observed {
         node: Some(node),
-        ..seen()
+        ..observed()
     };
-    let plan = planned(&request(), &seen, &draining());
+    let plan = planned(&request(), &observed, &draining());
     assert_eq!(plan.actions.len(), usize::from(acts), "{:?}", plan.actions);
 }
 
 #[rstest]
-#[case::its_turn_has_not_come(seat("a-cp-1"), State::Waiting)]
-#[case::it_leaves(Seat { word: Word::Leaves, ..seat("a-cp-1") }, State::Leaving)]
+#[case::its_turn_has_not_come(machine("a-cp-1"), State::Waiting)]
+#[case::it_leaves(HostedMachine { word: EvictionStatus::Leaves, ..machine("a-cp-1") }, State::Leaving)]
 #[case::it_waits_for_pods(
-    Seat { word: Word::Waits("2 Pods".to_owned()), ..seat("a-cp-1") },
+    HostedMachine { word: EvictionStatus::Waits("2 Pods".to_owned()), ..machine("a-cp-1") },
     State::Leaving
 )]
 #[case::no_other_host_takes_it(
-    Seat { word: Word::Stays("full".to_owned()), ..seat("a-cp-1") },
+    HostedMachine { word: EvictionStatus::Stays("full".to_owned()), ..machine("a-cp-1") },
     State::Stuck
 )]
-#[case::its_instance_stops(Seat { stopping: true, ..seat("a-cp-1") }, State::Leaving)]
+#[case::its_instance_stops(HostedMachine { stopping: true, ..machine("a-cp-1") }, State::Leaving)]
 #[case::it_runs_elsewhere_and_its_old_launcher_is_there_still(
-    Seat { launcher: true, ..elsewhere("a-cp-1") },
+    HostedMachine { launcher: true, ..elsewhere("a-cp-1") },
     State::Leaving
 )]
 #[case::it_runs_elsewhere(elsewhere("a-cp-1"), State::Moved)]
-#[case::it_starts_elsewhere(Seat { running: false, ..elsewhere("a-cp-1") }, State::Starting)]
+#[case::it_starts_elsewhere(HostedMachine { running: false, ..elsewhere("a-cp-1") }, State::Starting)]
 #[case::no_host_takes_it_now(
-    Seat { host: None, running: false, unschedulable: Some("0/4 nodes".to_owned()), ..elsewhere("a-cp-1") },
+    HostedMachine { host: None, running: false, unschedulable: Some("0/4 nodes".to_owned()), ..elsewhere("a-cp-1") },
     State::NoHost
 )]
 #[case::its_guest_is_gone(
-    Seat { exists: false, host: None, running: false, ..elsewhere("a-cp-1") },
+    HostedMachine { exists: false, host: None, running: false, ..elsewhere("a-cp-1") },
     State::Gone
 )]
-fn a_machine_has_moved_when_no_launcher_of_it_is_left(#[case] seat: Seat, #[case] state: State) {
-    let seen = Seen {
+fn reports_machine_state(#[case] machine: HostedMachine, #[case] state: State) {
+    let observed = Observed {
         node: Some(cordoned()),
-        machines: vec![seat],
-        ..seen()
+        machines: vec![machine],
+        ..observed()
     };
-    let plan = planned(&request(), &seen, &draining());
+    let plan = planned(&request(), &observed, &draining());
     assert_eq!(status(&plan).machines[0].state, state);
     let done = matches!(state, State::Moved | State::Gone | State::NoHost);
     assert_eq!(status(&plan).phase == Some(Phase::Done), done);
@@ -316,53 +320,53 @@ fn a_machine_has_moved_when_no_launcher_of_it_is_left(#[case] seat: Seat, #[case
 }
 
 #[test]
-fn an_empty_host_is_done_tells_of_strangers_and_is_not_looked_at_again() {
-    let seen = Seen {
+fn drained_host_reports_foreign_vms_and_goes_idle() {
+    let observed = Observed {
         node: Some(cordoned()),
         machines: vec![elsewhere("a-cp-1"), elsewhere("b-cp-1")],
         foreign: 1,
-        ..seen()
+        ..observed()
     };
-    let first = planned(&request(), &seen, &draining());
+    let first = planned(&request(), &observed, &draining());
     assert_eq!(status(&first).summary.as_deref(), Some("2/2 moved"));
     assert_eq!(status(&first).machines[0].to.as_deref(), Some("host-2"));
     assert!(condition(&first, "Ready").2.contains("1 virtual machine"));
     assert_eq!((first.actions.len(), first.look_again), (0, None));
     let later = start() + SignedDuration::from_hours(1);
-    let again = plan(&request(), &seen, &status(&first), later);
+    let again = plan(&request(), &observed, &status(&first), later);
     assert_eq!(again.status, first.status, "time alone changes nothing");
 }
 
 #[test]
-fn a_deadline_is_told_of_and_forces_nothing() {
+fn deadline_only_sets_overdue() {
     let request = Request {
         deadline: Some(start() + SignedDuration::from_secs(60)),
         ..request()
     };
-    let seen = Seen {
+    let observed = Observed {
         node: Some(cordoned()),
-        ..seen()
+        ..observed()
     };
-    let before = plan(&request, &seen, &draining(), start());
+    let before = plan(&request, &observed, &draining(), start());
     assert_eq!(condition(&before, "Overdue").0, "False");
     let late = start() + SignedDuration::from_secs(60);
-    let after = plan(&request, &seen, &status(&before), late);
+    let after = plan(&request, &observed, &status(&before), late);
     assert_eq!(condition(&after, "Overdue").0, "True");
     assert_eq!(after.actions, before.actions);
 }
 
 #[test]
-fn a_pause_begins_nothing_and_does_not_count_as_a_beginning() {
+fn paused_maintenance_does_not_start() {
     let paused = Request {
         paused: true,
         ..request()
     };
-    let first = planned(&paused, &seen(), &HostMaintenanceStatus::default());
+    let first = planned(&paused, &observed(), &HostMaintenanceStatus::default());
     assert_eq!(status(&first).phase, Some(Phase::Paused));
     assert!(first.actions.is_empty() && status(&first).machines.is_empty());
-    let short = Seen {
+    let short = Observed {
         foresight: short(),
-        ..seen()
+        ..observed()
     };
     let then = planned(&request(), &short, &status(&first));
     assert_eq!(status(&then).phase, Some(Phase::Blocked));
@@ -373,7 +377,7 @@ fn a_pause_begins_nothing_and_does_not_count_as_a_beginning() {
 #[case::it_is_kept_empty(Phase::Done, false, true)]
 #[case::it_is_paused(Phase::Draining, true, false)]
 #[case::it_may_not_begin(Phase::Blocked, false, false)]
-fn guests_leave_a_host_while_its_maintenance_says_so(
+fn only_active_maintenance_drains_host(
     #[case] phase: Phase,
     #[case] paused: bool,
     #[case] counts: bool,
@@ -390,8 +394,11 @@ fn guests_leave_a_host_while_its_maintenance_says_so(
         phase: Some(phase),
         ..HostMaintenanceStatus::default()
     });
-    let all = emptied([&object].into_iter());
+    let all = draining_hosts([&object].into_iter());
     assert_eq!(all.contains_key("host-1"), counts, "{all:?}");
     object.metadata.deletion_timestamp = Some(Time(start()));
-    assert!(emptied([&object].into_iter()).is_empty(), "it ends");
+    assert!(
+        draining_hosts([&object].into_iter()).is_empty(),
+        "the maintenance is being deleted"
+    );
 }

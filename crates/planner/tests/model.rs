@@ -1,250 +1,267 @@
-//! All that can happen to small control planes while one wish is carried out.
+//! Model checking of small control planes.
 //!
-//! Each test begins with a calm guest and a wish, and walks through every interleaving of the operator's
-//! visits with what machines do meanwhile, with each single trouble on the way: a machine, VM or host
-//! that fails, an operator that dies, loses an answer, is late or away. A failure tells the shortest way
-//! there. `cargo test -p guestcluster-planner --test model -- --ignored` walks further: larger worlds,
-//! and two troubles on one way.
+//! Each test applies a change to a settled guest and explores every interleaving of reconciles and
+//! machine events, with any single fault: a machine, VM or host fails, or the operator crashes,
+//! loses a response, lags or is down. A failure prints the shortest trace.
+//!
+//! For larger clusters and two faults: `cargo test -p guestcluster-planner --test model --
+//! --ignored`.
 
-use guestcluster_testkit::model::{Bounds, walk};
-use guestcluster_testkit::{Move, Step, World, cluster, guest_infra};
+use guestcluster_testkit::model::{Bounds, explore};
+use guestcluster_testkit::{Step, Transition, World, cluster, guest_infra};
 
-/// A calm guest with so many control-plane machines on so many hosts.
-fn calm(machines: i32, hosts: u32) -> World {
-    // What the pod network's manifest looks like makes no difference, and takes a third of the time.
+/// Returns a settled control plane in single-step mode.
+fn settled(machines: i32, hosts: u32) -> World {
+    // The CNI manifest is irrelevant here, and rendering it takes a third of the time.
     let cluster = cluster("prod").control_plane(machines).without_cni();
     let mut world = World::new(11, cluster.build());
     world.infra_mut().hosts = guest_infra(hosts).hosts;
-    assert!(world.run_until_calm(600), "{}", world.log());
-    world.in_moves()
+    assert!(world.run_until_settled(600), "{}", world.log());
+    world.single_step()
 }
 
-/// The same guest, whose machines Cluster API made, in the calm after it was taken over.
+/// Like [`settled`], but adopted from Cluster API.
 fn adopted(machines: i32, hosts: u32) -> World {
-    let mut world = calm(machines, hosts).adopted();
-    assert!(world.run_until_calm(600), "{}", world.log());
-    world.in_moves()
+    let mut world = settled(machines, hosts).adopted();
+    assert!(world.run_until_settled(600), "{}", world.log());
+    world.single_step()
 }
 
-#[expect(clippy::disallowed_methods, reason = "says how long the walk takes")]
-fn check(name: &str, mut world: World, (wishes, troubles): (&[Move], usize)) {
-    let begun = std::time::Instant::now();
-    for wish in wishes {
-        world.take(wish);
+#[expect(clippy::disallowed_methods, reason = "prints the elapsed time")]
+fn check(name: &str, mut world: World, (changes, faults): (&[Transition], usize)) {
+    let started = std::time::Instant::now();
+    for change in changes {
+        world.transition(change);
     }
     let bounds = Bounds {
-        troubles,
+        faults,
         lag: 3,
-        worlds: 2_000_000,
+        states: 2_000_000,
     };
-    let outcome = walk(&world, bounds);
-    let seconds = begun.elapsed().as_secs_f64();
+    let outcome = explore(&world, bounds);
+    let seconds = started.elapsed().as_secs_f64();
     println!("{name}: {outcome}, {seconds:.1} s");
     assert!(
-        outcome.broken.is_none(),
+        outcome.violation.is_none(),
         "{name}: {}",
-        outcome.broken.unwrap_or_default()
+        outcome.violation.unwrap_or_default()
     );
 }
 
-fn scale(machines: i32) -> Move {
-    Move::Wish(Step::Scale(machines))
+fn scale(machines: i32) -> Transition {
+    Transition::User(Step::Scale(machines))
 }
 
-fn drain(host: usize) -> Move {
-    Move::Wish(Step::Drain(host))
+fn drain(host: usize) -> Transition {
+    Transition::User(Step::Drain(host))
 }
 
-const UPGRADE: Move = Move::Wish(Step::Upgrade(4));
-const RENAME: Move = Move::Wish(Step::Rename(1));
+const UPGRADE: Transition = Transition::User(Step::Upgrade(4));
+const RENAME: Transition = Transition::User(Step::Rename(1));
 
 fn first() -> String {
     "prod-cp-1".to_owned()
 }
 
 #[test]
-fn from_3_machines_to_1() {
-    check("3 to 1", calm(3, 4), (&[scale(1)], 1));
+fn scale_3_to_1() {
+    check("3 to 1", settled(3, 4), (&[scale(1)], 1));
 }
 
 #[test]
-fn from_1_machine_to_3() {
-    check("1 to 3", calm(1, 4), (&[scale(3)], 1));
+fn scale_1_to_3() {
+    check("1 to 3", settled(1, 4), (&[scale(3)], 1));
 }
 
 #[test]
-fn from_3_machines_to_5() {
-    check("3 to 5", calm(3, 6), (&[scale(5)], 1));
+fn scale_3_to_5() {
+    check("3 to 5", settled(3, 6), (&[scale(5)], 1));
 }
 
 #[test]
-fn from_5_machines_to_3() {
-    check("5 to 3", calm(5, 6), (&[scale(3)], 1));
+fn scale_5_to_3() {
+    check("5 to 3", settled(5, 6), (&[scale(3)], 1));
 }
 
 #[test]
-fn an_upgrade_with_a_spare_host() {
-    check("upgrade, surge", calm(3, 4), (&[UPGRADE], 1));
+fn upgrade_with_surge() {
+    check("upgrade, surge", settled(3, 4), (&[UPGRADE], 1));
 }
 
 #[test]
-fn an_upgrade_without_a_spare_host() {
-    check("upgrade, delete-first", calm(3, 3), (&[UPGRADE], 1));
+fn upgrade_delete_first() {
+    check("upgrade, delete-first", settled(3, 3), (&[UPGRADE], 1));
 }
 
 #[test]
-fn an_upgrade_of_1_machine() {
-    check("upgrade of 1", calm(1, 2), (&[UPGRADE], 1));
+fn upgrade_single_machine() {
+    check("upgrade of 1", settled(1, 2), (&[UPGRADE], 1));
 }
 
 #[test]
-fn another_name_of_the_endpoint_of_1_machine() {
-    check("rename of 1", calm(1, 2), (&[RENAME], 1));
+fn rename_endpoint_of_single_machine() {
+    check("rename of 1", settled(1, 2), (&[RENAME], 1));
 }
 
 #[test]
 #[ignore = "takes half a minute"]
-fn another_name_of_the_endpoint() {
-    check("rename", calm(3, 4), (&[RENAME], 1));
+fn rename_endpoint() {
+    check("rename", settled(3, 4), (&[RENAME], 1));
 }
 
 #[test]
 #[ignore = "takes minutes"]
-fn another_name_of_the_endpoint_and_an_upgrade() {
+fn rename_endpoint_and_upgrade() {
     check(
         "rename and upgrade of 1",
-        calm(1, 2),
+        settled(1, 2),
         (&[RENAME, UPGRADE], 1),
     );
 }
 
 #[test]
-fn an_upgrade_and_fewer_machines() {
-    check("upgrade and 3 to 1", calm(3, 4), (&[UPGRADE, scale(1)], 1));
-}
-
-#[test]
-#[ignore = "takes half a minute"]
-fn an_upgrade_and_more_machines() {
-    check("upgrade and 1 to 3", calm(1, 4), (&[UPGRADE, scale(3)], 1));
-}
-
-#[test]
-fn a_drained_host() {
-    check("drain", calm(3, 4), (&[drain(0)], 1));
-}
-
-#[test]
-fn a_drained_host_with_the_only_machine() {
-    check("drain of 1", calm(1, 2), (&[drain(0)], 1));
-}
-
-#[test]
-fn two_hosts_drained_at_once() {
-    check("two drains", calm(3, 5), (&[drain(0), drain(1)], 1));
-}
-
-#[test]
-fn a_frozen_member() {
-    check("repair", calm(3, 4), (&[Move::Freeze(first())], 1));
-}
-
-#[test]
-fn a_vm_that_a_person_deletes() {
-    check("deleted VM", calm(3, 4), (&[Move::VmDeleted(first())], 1));
-}
-
-#[test]
-fn a_lost_host() {
+fn upgrade_and_scale_down() {
     check(
-        "lost host",
-        calm(3, 4),
-        (&[Move::HostDies("host-1".to_owned())], 1),
+        "upgrade and 3 to 1",
+        settled(3, 4),
+        (&[UPGRADE, scale(1)], 1),
     );
 }
 
 #[test]
-fn an_upgrade_of_1_adopted_machine() {
+#[ignore = "takes half a minute"]
+fn upgrade_and_scale_up() {
+    check(
+        "upgrade and 1 to 3",
+        settled(1, 4),
+        (&[UPGRADE, scale(3)], 1),
+    );
+}
+
+#[test]
+fn drain_host() {
+    check("drain", settled(3, 4), (&[drain(0)], 1));
+}
+
+#[test]
+fn drain_single_machine() {
+    check("drain of 1", settled(1, 2), (&[drain(0)], 1));
+}
+
+#[test]
+fn drain_two_hosts() {
+    check("two drains", settled(3, 5), (&[drain(0), drain(1)], 1));
+}
+
+#[test]
+fn frozen_member() {
+    check(
+        "remediation",
+        settled(3, 4),
+        (&[Transition::Freeze(first())], 1),
+    );
+}
+
+#[test]
+fn deleted_vm() {
+    check(
+        "deleted VM",
+        settled(3, 4),
+        (&[Transition::VmDeleted(first())], 1),
+    );
+}
+
+#[test]
+fn host_failure() {
+    check(
+        "lost host",
+        settled(3, 4),
+        (&[Transition::HostFails("host-1".to_owned())], 1),
+    );
+}
+
+#[test]
+fn upgrade_single_adopted_machine() {
     check("upgrade of 1 adopted", adopted(1, 2), (&[UPGRADE], 1));
 }
 
 #[test]
-fn from_1_adopted_machine_to_3() {
+fn scale_adopted_1_to_3() {
     check("1 adopted to 3", adopted(1, 4), (&[scale(3)], 1));
 }
 
 #[test]
-fn a_drained_host_with_an_adopted_machine() {
+fn drain_adopted_machine() {
     check("drain of adopted", adopted(3, 4), (&[drain(0)], 1));
 }
 
 #[test]
 #[ignore = "takes half a minute"]
-fn an_upgrade_of_adopted_machines() {
+fn upgrade_adopted_machines() {
     check("upgrade of adopted", adopted(3, 4), (&[UPGRADE], 1));
 }
 
 #[test]
 #[ignore = "takes minutes"]
-fn an_upgrade_of_5_machines_with_a_spare_host() {
-    check("upgrade of 5, surge", calm(5, 6), (&[UPGRADE], 1));
+fn upgrade_5_with_surge() {
+    check("upgrade of 5, surge", settled(5, 6), (&[UPGRADE], 1));
 }
 
 #[test]
 #[ignore = "takes minutes"]
-fn an_upgrade_of_5_machines_without_a_spare_host() {
-    check("upgrade of 5, delete-first", calm(5, 5), (&[UPGRADE], 1));
+fn upgrade_5_delete_first() {
+    check("upgrade of 5, delete-first", settled(5, 5), (&[UPGRADE], 1));
 }
 
 #[test]
 #[ignore = "takes minutes"]
-fn two_hosts_of_5_drained_at_once() {
-    check("two drains of 5", calm(5, 7), (&[drain(0), drain(1)], 1));
+fn drain_two_hosts_of_5() {
+    check("two drains of 5", settled(5, 7), (&[drain(0), drain(1)], 1));
 }
 
 #[test]
 #[ignore = "takes minutes"]
-fn a_lost_host_of_5() {
+fn host_failure_of_5() {
     check(
         "lost host of 5",
-        calm(5, 6),
-        (&[Move::HostDies("host-1".to_owned())], 1),
+        settled(5, 6),
+        (&[Transition::HostFails("host-1".to_owned())], 1),
     );
 }
 
 #[test]
 #[ignore = "takes minutes"]
-fn two_troubles_from_3_machines_to_1() {
-    check("3 to 1, two troubles", calm(3, 4), (&[scale(1)], 2));
+fn two_faults_scale_3_to_1() {
+    check("3 to 1, two faults", settled(3, 4), (&[scale(1)], 2));
 }
 
 #[test]
 #[ignore = "takes minutes"]
-fn two_troubles_from_5_machines_to_3() {
-    check("5 to 3, two troubles", calm(5, 6), (&[scale(3)], 2));
+fn two_faults_scale_5_to_3() {
+    check("5 to 3, two faults", settled(5, 6), (&[scale(3)], 2));
 }
 
 #[test]
 #[ignore = "takes minutes"]
-fn two_troubles_in_an_upgrade_of_1_machine() {
-    check("upgrade of 1, two troubles", calm(1, 2), (&[UPGRADE], 2));
+fn two_faults_upgrade_single_machine() {
+    check("upgrade of 1, two faults", settled(1, 2), (&[UPGRADE], 2));
 }
 
 #[test]
 #[ignore = "takes minutes"]
-fn two_troubles_while_a_host_is_drained() {
-    check("drain, two troubles", calm(3, 4), (&[drain(0)], 2));
+fn two_faults_drain_host() {
+    check("drain, two faults", settled(3, 4), (&[drain(0)], 2));
 }
 
 #[test]
 #[ignore = "takes minutes"]
-fn two_troubles_while_the_only_machine_moves() {
-    check("drain of 1, two troubles", calm(1, 2), (&[drain(0)], 2));
+fn two_faults_drain_single_machine() {
+    check("drain of 1, two faults", settled(1, 2), (&[drain(0)], 2));
 }
 
 #[test]
 #[ignore = "takes minutes"]
-fn two_troubles_after_a_person_deletes_a_vm() {
-    let deleted = Move::VmDeleted(first());
-    check("deleted VM, two troubles", calm(3, 4), (&[deleted], 2));
+fn two_faults_deleted_vm() {
+    let deleted = Transition::VmDeleted(first());
+    check("deleted VM, two faults", settled(3, 4), (&[deleted], 2));
 }

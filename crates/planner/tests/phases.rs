@@ -1,22 +1,22 @@
-//! Where a machine is in its life, told from what is seen of it.
+//! Derivation of a machine's phase from observed state.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use guestcluster_api::status::{ControlPlaneStatus, GuestClusterStatus, MachineStatus, PoolStatus};
-use guestcluster_planner::Wanted;
+use guestcluster_planner::Desired;
+use guestcluster_planner::desired::Settings;
 use guestcluster_planner::machines::{Phase, machines};
 use guestcluster_planner::observed::{
-    Disk, Etcd, EtcdMember, Guest, GuestNode, Instance, Meta, Observed, Probe, Secret, Vm,
+    Disk, Etcd, EtcdMember, Guest, GuestNode, Meta, Observed, Probe, Secret, Vm, Vmi,
 };
-use guestcluster_planner::wanted::Settings;
 use guestcluster_testkit::build::start;
 use guestcluster_testkit::cluster;
 use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;
 
-/// What is seen of one machine.
-struct Sight {
-    seen: Observed,
+/// The observed state of one machine.
+struct Fixture {
+    observed: Observed,
     previous: GuestClusterStatus,
     name: &'static str,
 }
@@ -24,9 +24,8 @@ struct Sight {
 const WORKER: (&str, &str) = ("prod-general-1", "general");
 const CONTROL_PLANE: (&str, &str) = ("prod-cp-2", "cp");
 
-/// All objects of a machine, in a guest that was initialised and answers without knowing it. Its
-/// instance runs as it did when it first booted.
-fn machine((name, pool): (&'static str, &str)) -> Sight {
+/// Returns a machine that runs its first VMI and has not yet joined a reachable guest.
+fn machine((name, pool): (&'static str, &str)) -> Fixture {
     let meta = Meta {
         machine: Some(name.to_owned()),
         pool: Some(pool.to_owned()),
@@ -34,9 +33,9 @@ fn machine((name, pool): (&'static str, &str)) -> Sight {
         uid: "first".to_owned(),
         ..Meta::default()
     };
-    let mut seen = Observed::default();
+    let mut observed = Observed::default();
     let run_strategy = Some("Always".to_owned());
-    seen.vms.insert(
+    observed.vms.insert(
         name.to_owned(),
         Vm {
             meta: meta.clone(),
@@ -45,39 +44,39 @@ fn machine((name, pool): (&'static str, &str)) -> Sight {
             ..Vm::default()
         },
     );
-    seen.disks.insert(
+    observed.disks.insert(
         format!("{name}-root"),
         Disk {
             meta: meta.clone(),
             ..Disk::default()
         },
     );
-    seen.secrets.insert(
+    observed.secrets.insert(
         format!("{name}-user-data"),
         Secret {
             meta: meta.clone(),
             ..Secret::default()
         },
     );
-    seen.instances.insert(
+    observed.instances.insert(
         name.to_owned(),
-        Instance {
+        Vmi {
             meta,
             phase: "Running".to_owned(),
             placed: Some(start()),
-            ..Instance::default()
+            ..Vmi::default()
         },
     );
-    seen.guest = Probe::Known(Guest::default());
-    seen.etcd = Probe::Known(Etcd::default());
-    Sight {
-        seen,
+    observed.guest = Probe::Known(Guest::default());
+    observed.etcd = Probe::Known(Etcd::default());
+    Fixture {
+        observed,
         previous: booting(name),
         name,
     }
 }
 
-/// A status that says that the machine boots.
+/// Returns a status that records the machine as booting.
 fn booting(name: &str) -> GuestClusterStatus {
     let status = MachineStatus {
         name: name.to_owned(),
@@ -101,8 +100,8 @@ fn booting(name: &str) -> GuestClusterStatus {
     }
 }
 
-impl Sight {
-    fn before(mut self, phase: Phase) -> Self {
+impl Fixture {
+    fn previously(mut self, phase: Phase) -> Self {
         let machines = self.previous.control_plane.machines.iter_mut();
         for machine in machines.chain(self.previous.workers[0].machines.iter_mut()) {
             phase.as_str().clone_into(&mut machine.phase);
@@ -111,7 +110,7 @@ impl Sight {
     }
 
     fn scrubbed(mut self) -> Self {
-        self.seen
+        self.observed
             .secrets
             .values_mut()
             .for_each(|secret| secret.scrubbed = true);
@@ -124,7 +123,7 @@ impl Sight {
             ..GuestNode::default()
         };
         let nodes = [(self.name.to_owned(), node)].into();
-        self.seen.guest = Probe::Known(Guest {
+        self.observed.guest = Probe::Known(Guest {
             nodes,
             ..Guest::default()
         });
@@ -139,34 +138,34 @@ impl Sight {
             learner,
             ..EtcdMember::default()
         }];
-        self.seen.etcd = Probe::Known(Etcd {
+        self.observed.etcd = Probe::Known(Etcd {
             members,
             leader: Some(7),
         });
         self
     }
 
-    fn silent_guest(mut self) -> Self {
-        self.seen.guest = Probe::Unreachable("timed out".to_owned());
-        self.seen.etcd = Probe::Unreachable("timed out".to_owned());
+    fn unreachable_guest(mut self) -> Self {
+        self.observed.guest = Probe::Unreachable("timed out".to_owned());
+        self.observed.etcd = Probe::Unreachable("timed out".to_owned());
         self
     }
 
     fn unfinished_init(mut self) -> Self {
-        self.seen.init_unfinished = true;
+        self.observed.init_unfinished = true;
         self.previous.initialised = false;
         self
     }
 
-    fn says(mut self, line: &str) -> Self {
-        self.seen
+    fn console(mut self, line: &str) -> Self {
+        self.observed
             .consoles
             .insert(self.name.to_owned(), vec![format!("guestcluster: {line}")]);
         self
     }
 
     fn restarted(mut self) -> Self {
-        self.seen
+        self.observed
             .instances
             .values_mut()
             .for_each(|i| "second".clone_into(&mut i.meta.uid));
@@ -174,12 +173,12 @@ impl Sight {
     }
 
     fn off(mut self) -> Self {
-        self.seen.instances.clear();
+        self.observed.instances.clear();
         self
     }
 
     fn halted(mut self) -> Self {
-        self.seen
+        self.observed
             .vms
             .values_mut()
             .for_each(|vm| vm.run_strategy = Some("Halted".to_owned()));
@@ -187,7 +186,7 @@ impl Sight {
     }
 
     fn vm_deleted(mut self) -> Self {
-        self.seen
+        self.observed
             .vms
             .values_mut()
             .for_each(|vm| vm.meta.deleting = true);
@@ -195,12 +194,12 @@ impl Sight {
     }
 
     fn without_disk(mut self) -> Self {
-        self.seen.disks.clear();
+        self.observed.disks.clear();
         self
     }
 
-    fn without_document(mut self) -> Self {
-        self.seen.secrets.clear();
+    fn without_user_data(mut self) -> Self {
+        self.observed.secrets.clear();
         self
     }
 
@@ -209,9 +208,9 @@ impl Sight {
             .control_plane(3)
             .workers("general", 1)
             .build();
-        let wanted = Wanted::parse(&cluster, &Settings::default()).unwrap();
+        let desired = Desired::parse(&cluster, &Settings::default()).unwrap();
         let now = start() + SignedDuration::from_mins(minutes);
-        machines(&wanted, &self.seen, &self.previous, now)[self.name].phase()
+        machines(&desired, &self.observed, &self.previous, now)[self.name].phase()
     }
 }
 
@@ -220,56 +219,56 @@ impl Sight {
 #[case::it_is_not_on_yet(machine(WORKER).off(), Phase::Creating)]
 #[case::its_node_is_there(machine(WORKER).node(false), Phase::Joined)]
 #[case::it_serves(machine(WORKER).node(true), Phase::Ready)]
-#[case::it_does_not_serve_any_more(machine(WORKER).node(false).before(Phase::Ready), Phase::Unhealthy)]
-#[case::its_node_is_gone(machine(WORKER).scrubbed().before(Phase::Ready), Phase::Unhealthy)]
+#[case::it_does_not_serve_any_more(machine(WORKER).node(false).previously(Phase::Ready), Phase::Unhealthy)]
+#[case::its_node_is_gone(machine(WORKER).scrubbed().previously(Phase::Ready), Phase::Unhealthy)]
 #[case::it_is_off(machine(WORKER).scrubbed().off(), Phase::Unhealthy)]
-#[case::a_silent_guest_changes_nothing(machine(WORKER).scrubbed().before(Phase::Ready).silent_guest(), Phase::Ready)]
-#[case::its_boot_failed(machine(WORKER).says("bootstrap failed: kubeadm join"), Phase::Failed)]
-#[case::its_failure_is_remembered(machine(WORKER).before(Phase::Failed), Phase::Failed)]
-#[case::it_joined_after_all(machine(WORKER).before(Phase::Failed).node(true), Phase::Ready)]
-#[case::nobody_can_say_whether_it_joined(machine(WORKER).says("bootstrap failed: x").silent_guest(), Phase::Booting)]
+#[case::a_silent_guest_changes_nothing(machine(WORKER).scrubbed().previously(Phase::Ready).unreachable_guest(), Phase::Ready)]
+#[case::its_boot_failed(machine(WORKER).console("bootstrap failed: kubeadm join"), Phase::Failed)]
+#[case::its_failure_is_remembered(machine(WORKER).previously(Phase::Failed), Phase::Failed)]
+#[case::it_joined_after_all(machine(WORKER).previously(Phase::Failed).node(true), Phase::Ready)]
+#[case::nobody_can_say_whether_it_joined(machine(WORKER).console("bootstrap failed: x").unreachable_guest(), Phase::Booting)]
 #[case::a_restart_alone_is_no_failure(machine(WORKER).restarted(), Phase::Booting)]
-#[case::it_restarted_after_its_join(machine(WORKER).says("machine restarted").restarted(), Phase::Booting)]
-#[case::a_joined_machine_complains(machine(WORKER).scrubbed().says("bootstrap failed: mounting the etcd disk").node(false), Phase::Joined)]
+#[case::it_restarted_after_its_join(machine(WORKER).console("machine restarted").restarted(), Phase::Booting)]
+#[case::a_joined_machine_complains(machine(WORKER).scrubbed().console("bootstrap failed: mounting the etcd disk").node(false), Phase::Joined)]
 #[case::a_person_stopped_it(machine(WORKER).scrubbed().halted().off(), Phase::Stopped)]
-#[case::a_person_deletes_its_vm(machine(WORKER).scrubbed().vm_deleted().before(Phase::Ready).node(true), Phase::Ready)]
-#[case::a_person_deleted_its_document(machine(WORKER).without_document().before(Phase::Ready).node(true), Phase::Ready)]
+#[case::a_person_deletes_its_vm(machine(WORKER).scrubbed().vm_deleted().previously(Phase::Ready).node(true), Phase::Ready)]
+#[case::a_person_deleted_its_document(machine(WORKER).without_user_data().previously(Phase::Ready).node(true), Phase::Ready)]
 #[case::it_lost_its_disk(machine(WORKER).without_disk(), Phase::Failed)]
 #[case::it_lost_its_disk_after_its_join(machine(WORKER).scrubbed().without_disk().off(), Phase::Unhealthy)]
-#[case::we_take_it_away(machine(WORKER).before(Phase::Failed).vm_deleted(), Phase::Leaving)]
-fn a_worker(#[case] sight: Sight, #[case] phase: Phase) {
-    assert_eq!(sight.phase_after(1), phase);
+#[case::we_take_it_away(machine(WORKER).previously(Phase::Failed).vm_deleted(), Phase::Leaving)]
+fn worker_phase(#[case] fixture: Fixture, #[case] phase: Phase) {
+    assert_eq!(fixture.phase_after(1), phase);
 }
 
 #[rstest]
 #[case::its_etcd_learns(machine(CONTROL_PLANE).node(true).member(true), Phase::Booting)]
 #[case::its_etcd_votes(machine(CONTROL_PLANE).member(false), Phase::Booting)]
 #[case::it_serves(machine(CONTROL_PLANE).node(true).member(false), Phase::Ready)]
-#[case::it_failed_as_a_voter(machine(CONTROL_PLANE).member(false).says("bootstrap failed: x"), Phase::Failed)]
+#[case::it_failed_as_a_voter(machine(CONTROL_PLANE).member(false).console("bootstrap failed: x"), Phase::Failed)]
 #[case::its_init_is_not_over(machine(CONTROL_PLANE).node(true).member(false).unfinished_init(), Phase::Booting)]
 #[case::its_init_was_cut_short(
-    machine(CONTROL_PLANE).node(true).member(false).unfinished_init().says("bootstrap failed: the first boot was interrupted"),
+    machine(CONTROL_PLANE).node(true).member(false).unfinished_init().console("bootstrap failed: the first boot was interrupted"),
     Phase::Failed
 )]
-fn a_control_plane_machine(#[case] sight: Sight, #[case] phase: Phase) {
-    assert_eq!(sight.phase_after(1), phase);
+fn control_plane_phase(#[case] fixture: Fixture, #[case] phase: Phase) {
+    assert_eq!(fixture.phase_after(1), phase);
 }
 
 #[test]
-fn where_consoles_cannot_be_read_a_restarted_machine_fails_by_its_silence() {
-    let silent = machine(WORKER).restarted();
-    assert_eq!(silent.phase_after(19), Phase::Booting);
-    assert_eq!(silent.phase_after(21), Phase::Failed);
+fn restarted_machine_times_out_without_console() {
+    let restarted = machine(WORKER).restarted();
+    assert_eq!(restarted.phase_after(19), Phase::Booting);
+    assert_eq!(restarted.phase_after(21), Phase::Failed);
     assert_eq!(machine(WORKER).phase_after(21), Phase::Booting);
 }
 
 #[test]
-fn a_machine_that_waits_for_a_host_does_not_fail() {
+fn unscheduled_machine_does_not_time_out() {
     let mut waiting = machine(WORKER);
     assert_eq!(waiting.phase_after(31), Phase::Failed);
-    for instance in waiting.seen.instances.values_mut() {
-        instance.placed = None;
-        "Scheduling".clone_into(&mut instance.phase);
+    for vmi in waiting.observed.instances.values_mut() {
+        vmi.placed = None;
+        "Scheduling".clone_into(&mut vmi.phase);
     }
     assert_eq!(waiting.phase_after(31), Phase::Creating);
 }

@@ -1,4 +1,4 @@
-//! What is rendered: every object as it is sent, and digests that must stay what they are.
+//! Snapshots of rendered objects, and hashes that must not change.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -6,26 +6,26 @@ use guestcluster_api::spec::{
     Device, DeviceKind, Disk, EndpointType, ImagePvc, Numa, Profile, Topology,
 };
 use guestcluster_api::{GuestCluster, labels};
-use guestcluster_planner::wanted::{Pool, Settings};
-use guestcluster_planner::{Wanted, render};
+use guestcluster_planner::desired::{Pool, Settings};
+use guestcluster_planner::{Desired, render};
 use guestcluster_testkit::build::ClusterBuilder;
 use guestcluster_testkit::cluster;
 use rstest::rstest;
 use serde_json::json;
 
-fn wanted(cluster: &GuestCluster) -> Wanted {
-    Wanted::parse(cluster, &Settings::default()).unwrap()
+fn desired(cluster: &GuestCluster) -> Desired {
+    Desired::parse(cluster, &Settings::default()).unwrap()
 }
 
 fn prod() -> ClusterBuilder {
     cluster("prod").control_plane(3).workers("general", 1)
 }
 
-fn pool<'a>(wanted: &'a Wanted, name: &str) -> &'a Pool {
-    wanted.pool(name).unwrap()
+fn pool<'a>(desired: &'a Desired, name: &str) -> &'a Pool {
+    desired.pool(name).unwrap()
 }
 
-/// A cluster that uses everything a machine can be given.
+/// Returns a cluster with many optional machine settings.
 fn rich() -> ClusterBuilder {
     prod().with(|spec| {
         spec.tenant = Some("acme".to_owned());
@@ -47,11 +47,10 @@ fn rich() -> ClusterBuilder {
     })
 }
 
-/// A hash that changes makes every machine of every tenant outdated: a change of these lines is a
-/// change of what machines are, and needs a release note.
+/// A changed hash rolls every machine of every tenant, and needs a release note.
 #[test]
 fn template_hashes_never_change() {
-    let (plain, rich) = (wanted(&prod().build()), wanted(&rich().build()));
+    let (plain, rich) = (desired(&prod().build()), desired(&rich().build()));
     let hashes = [
         render::template_hash(&plain, pool(&plain, "cp")),
         render::template_hash(&plain, pool(&plain, "general")),
@@ -70,7 +69,7 @@ fn template_hashes_never_change() {
 }
 
 #[test]
-fn each_device_of_a_machine_has_a_name_of_its_own_and_is_part_of_what_it_is() {
+fn devices_get_unique_names_and_change_hash() {
     let device = |name: &str, kind, count| Device {
         device_name: name.to_owned(),
         kind,
@@ -82,11 +81,11 @@ fn each_device_of_a_machine_has_a_name_of_its_own_and_is_part_of_what_it_is() {
             device("intel.com/qat", DeviceKind::HostDevice, 1),
         ];
     });
-    let (with, without) = (wanted(&with.build()), wanted(&prod().build()));
-    let hash = |wanted: &Wanted, name| render::template_hash(wanted, pool(wanted, name));
+    let (with, without) = (desired(&with.build()), desired(&prod().build()));
+    let hash = |desired: &Desired, name| render::template_hash(desired, pool(desired, name));
     assert_ne!(hash(&with, "general"), hash(&without, "general"));
     assert_eq!(hash(&with, "cp"), hash(&without, "cp"));
-    let vm = render::vm(&with, pool(&with, "general"), ("prod-general-1", None)).body;
+    let vm = render::virtual_machine(&with, pool(&with, "general"), ("prod-general-1", None)).body;
     let devices = &vm["spec"]["template"]["spec"]["domain"]["devices"];
     let gpu = |name| {
         json!({
@@ -102,30 +101,29 @@ fn each_device_of_a_machine_has_a_name_of_its_own_and_is_part_of_what_it_is() {
     );
 }
 
-/// A machine boots as what its topology says; a field that is written out as its default says
-/// nothing new.
+/// The topology affects bootstrap, but an explicit default must not change the hash.
 #[test]
-fn a_topology_is_part_of_what_a_control_plane_machine_is() {
+fn topology_changes_control_plane_hash() {
     let hash = |topology| {
         let cluster = cluster("prod").with(|spec| spec.topology = topology);
-        let wanted = wanted(&cluster.build());
-        render::template_hash(&wanted, pool(&wanted, "cp"))
+        let desired = desired(&cluster.build());
+        render::template_hash(&desired, pool(&desired, "cp"))
     };
     assert_eq!(hash(Topology::Dedicated), "7b4f619efe637349");
     assert_ne!(hash(Topology::Converged), hash(Topology::Dedicated));
 }
 
-/// Whatever stands on the host already, a lab's machine may stand there too, and says so; nothing else
-/// differs.
+/// A Lab VM differs only by its profile label and its lack of anti-affinity.
 #[test]
-fn a_lab_asks_for_no_host_of_its_own() {
-    let wanted = |profile| {
+fn lab_has_no_anti_affinity() {
+    let desired = |profile| {
         let cluster = cluster("prod").workers("general", 1);
-        wanted(&cluster.with(|spec| spec.profile = profile).build())
+        desired(&cluster.with(|spec| spec.profile = profile).build())
     };
-    let (lab, production) = (wanted(Profile::Lab), wanted(Profile::Production));
-    let spec = |wanted: &Wanted| {
-        let mut vm = render::vm(wanted, pool(wanted, "cp"), ("prod-cp-1", None)).body;
+    let (lab, production) = (desired(Profile::Lab), desired(Profile::Production));
+    let spec = |desired: &Desired| {
+        let mut vm =
+            render::virtual_machine(desired, pool(desired, "cp"), ("prod-cp-1", None)).body;
         vm["spec"].take()
     };
     let (mut lab_spec, mut production_spec) = (spec(&lab), spec(&production));
@@ -135,17 +133,17 @@ fn a_lab_asks_for_no_host_of_its_own() {
     let profile = labels.unwrap().remove("guestcluster.dev/profile");
     assert_eq!(profile.unwrap(), "lab");
     assert_eq!(lab_spec, production_spec);
-    let hash = |wanted: &Wanted, name| render::template_hash(wanted, pool(wanted, name));
+    let hash = |desired: &Desired, name| render::template_hash(desired, pool(desired, name));
     assert_eq!(hash(&production, "cp"), "7b4f619efe637349");
     assert_ne!(hash(&lab, "cp"), hash(&production, "cp"));
     assert_eq!(hash(&lab, "general"), hash(&production, "general"));
 }
 
 #[test]
-fn a_machine_is_outdated_by_its_own_template_alone() {
+fn hash_depends_only_on_pool_template() {
     let hashes = |cluster: &GuestCluster| {
-        let wanted = wanted(cluster);
-        let hash = |name| render::template_hash(&wanted, pool(&wanted, name));
+        let desired = desired(cluster);
+        let hash = |name| render::template_hash(&desired, pool(&desired, name));
         (hash("cp"), hash("general"))
     };
     let (control_plane, worker) = hashes(&prod().build());
@@ -178,20 +176,20 @@ fn a_machine_is_outdated_by_its_own_template_alone() {
     assert_ne!(larger, worker);
 }
 
-/// cloud-init would take a machine with another UUID for a new one.
+/// cloud-init treats a changed UUID as a new instance.
 #[test]
-fn a_firmware_uuid_never_changes_and_is_no_other_machines() {
-    let wanted = wanted(&prod().build());
-    let uuid = |machine| render::firmware_uuid(&wanted, machine);
+fn firmware_uuid_is_stable_and_unique() {
+    let desired = desired(&prod().build());
+    let uuid = |machine| render::firmware_uuid(&desired, machine);
     assert_eq!(uuid("prod-cp-1"), "48b5a730-ace6-83e8-a4a0-1278489d3cb7");
     assert_ne!(uuid("prod-cp-1"), uuid("prod-cp-2"));
 }
 
 #[test]
 fn machines() {
-    let (plain, rich) = (wanted(&prod().build()), wanted(&rich().build()));
-    let vm = |wanted, name, machine| {
-        let vm = render::vm(wanted, pool(wanted, name), (machine, None));
+    let (plain, rich) = (desired(&prod().build()), desired(&rich().build()));
+    let vm = |desired, name, machine| {
+        let vm = render::virtual_machine(desired, pool(desired, name), (machine, None));
         vm.body
     };
     insta::assert_yaml_snapshot!("vm_of_a_control_plane", vm(&plain, "cp", "prod-cp-1"));
@@ -208,7 +206,7 @@ fn machines() {
 
 #[test]
 fn disks() {
-    let rich = wanted(&rich().build());
+    let rich = desired(&rich().build());
     let control_plane = pool(&rich, "cp");
     let etcd = render::etcd_disk(&rich, control_plane, "prod-cp-1").unwrap();
     insta::assert_yaml_snapshot!("golden_image", render::golden(&rich).body);
@@ -220,16 +218,15 @@ fn disks() {
     assert!(render::etcd_disk(&rich, pool(&rich, "general"), "prod-general-1").is_none());
 }
 
-/// What lets a machine live-migrate is written where it is asked for, and the image that all clone from
-/// is the same.
+/// Live migration settings change the VM and its disks, but not the golden image.
 #[test]
-fn a_machine_that_can_live_migrate() {
+fn migratable_machine() {
     let (plain, migratable) = (
-        wanted(&rich().build()),
-        wanted(&rich().migratable().build()),
+        desired(&rich().build()),
+        desired(&rich().migratable().build()),
     );
     let machine = pool(&migratable, "cp");
-    let vm = render::vm(&migratable, machine, ("prod-cp-1", None)).body;
+    let vm = render::virtual_machine(&migratable, machine, ("prod-cp-1", None)).body;
     let template = &vm["spec"]["template"];
     let interface = &template["spec"]["domain"]["devices"]["interfaces"][0];
     assert_eq!(interface["masquerade"], json!({}));
@@ -243,32 +240,32 @@ fn a_machine_that_can_live_migrate() {
         assert_eq!(*modes, json!(["ReadWriteMany"]));
     }
     assert_eq!(render::golden(&migratable), render::golden(&plain));
-    let hash = |wanted: &Wanted| render::template_hash(wanted, pool(wanted, "general"));
+    let hash = |desired: &Desired| render::template_hash(desired, pool(desired, "general"));
     assert_ne!(hash(&migratable), hash(&plain));
 }
 
 #[test]
-fn limits_of_migrations_are_for_the_machines_of_one_guest() {
+fn migration_policy_selects_one_guest() {
     let limited = prod().migratable().with(|spec| {
         spec.maintenance.migration.bandwidth_per_migration = Some("1Gi".to_owned());
     });
-    let policy = render::migration_policy(&wanted(&limited.build())).body;
+    let policy = render::migration_policy(&desired(&limited.build())).body;
     insta::assert_yaml_snapshot!("migration_policy", policy);
 }
 
-/// kubelets and tunnels are dialled at a Node's address, which behind masquerade is the Service's.
+/// The kubelet and the VXLAN tunnel use the Node address, which with masquerade is the Service IP.
 #[test]
-fn behind_masquerade_a_machines_service_leads_to_its_kubelet_and_its_tunnel() {
-    let wanted = wanted(&prod().migratable().build());
+fn masquerade_service_exposes_kubelet_and_tunnel() {
+    let desired = desired(&prod().migratable().build());
     let ports = |name, machine| {
-        let service = render::address_service(&wanted, pool(&wanted, name), machine).body;
-        let slice = render::address_slice(&wanted, pool(&wanted, name), machine, None).body;
+        let service = render::address_service(&desired, pool(&desired, name), machine).body;
+        let slice = render::address_slice(&desired, pool(&desired, name), machine, None).body;
         assert_eq!(service["spec"]["ports"], slice["ports"]);
         let ports = slice["ports"].as_array().unwrap().clone();
-        let told = ports
+        let formatted = ports
             .into_iter()
             .map(|port| format!("{}/{}", port["port"], port["protocol"]));
-        told.collect::<Vec<_>>().join(" ").replace('"', "")
+        formatted.collect::<Vec<_>>().join(" ").replace('"', "")
     };
     assert_eq!(
         ports("cp", "prod-cp-1"),
@@ -278,7 +275,7 @@ fn behind_masquerade_a_machines_service_leads_to_its_kubelet_and_its_tunnel() {
 }
 
 #[test]
-fn a_claim_of_the_users_own_is_cloned_as_it_is() {
+fn clones_user_pvc_directly() {
     let own = prod().with(|spec| {
         spec.image.registry = None;
         spec.image.pvc = Some(ImagePvc {
@@ -286,15 +283,15 @@ fn a_claim_of_the_users_own_is_cloned_as_it_is() {
             namespace: None,
         });
     });
-    let wanted = wanted(&own.build());
-    assert_eq!(render::golden_name(&wanted), "my-image");
-    let disk = render::root_disk(&wanted, pool(&wanted, "cp"), "prod-cp-1").body;
+    let desired = desired(&own.build());
+    assert_eq!(render::golden_name(&desired), "my-image");
+    let disk = render::root_disk(&desired, pool(&desired, "cp"), "prod-cp-1").body;
     assert_eq!(disk["spec"]["source"]["pvc"]["name"], "my-image");
 }
 
 #[test]
-fn clusters_of_one_source_share_an_image_and_others_do_not() {
-    let golden = |cluster: ClusterBuilder| render::golden_name(&wanted(&cluster.build()));
+fn matching_clusters_share_golden_image() {
+    let golden = |cluster: ClusterBuilder| render::golden_name(&desired(&cluster.build()));
     assert_eq!(
         golden(cluster("a")),
         golden(cluster("b").workers("general", 3))
@@ -314,14 +311,14 @@ fn clusters_of_one_source_share_an_image_and_others_do_not() {
 #[case::node_port(EndpointType::NodePort, "endpoint_node_port")]
 #[case::cluster_ip(EndpointType::ClusterIp, "endpoint_cluster_ip")]
 #[case::external(EndpointType::External, "endpoint_external")]
-fn the_endpoint_service(#[case] type_: EndpointType, #[case] name: &str) {
-    let wanted = wanted(&prod().endpoint(type_).build());
-    insta::assert_yaml_snapshot!(name, render::endpoint_service(&wanted).body);
+fn endpoint_service(#[case] type_: EndpointType, #[case] name: &str) {
+    let desired = desired(&prod().endpoint(type_).build());
+    insta::assert_yaml_snapshot!(name, render::endpoint_service(&desired).body);
 }
 
 #[test]
-fn the_endpoint_service_says_when_it_is_out_of_date() {
-    let digest = |cluster: ClusterBuilder| render::endpoint_digest(&wanted(&cluster.build()));
+fn endpoint_digest_tracks_endpoint_spec() {
+    let digest = |cluster: ClusterBuilder| render::endpoint_digest(&desired(&cluster.build()));
     let annotated = prod().with(|spec| {
         let annotations = &mut spec.control_plane.endpoint.annotations;
         annotations.insert("pool".to_owned(), "public".to_owned());
@@ -331,29 +328,29 @@ fn the_endpoint_service_says_when_it_is_out_of_date() {
 }
 
 #[test]
-fn addresses_of_a_machine() {
-    let wanted = wanted(&prod().build());
-    let pool = pool(&wanted, "cp");
-    let slice = |address| render::address_slice(&wanted, pool, "prod-cp-1", address).body;
+fn address_service_and_slice() {
+    let desired = desired(&prod().build());
+    let pool = pool(&desired, "cp");
+    let slice = |address| render::address_slice(&desired, pool, "prod-cp-1", address).body;
     insta::assert_yaml_snapshot!(
         "address_service",
-        render::address_service(&wanted, pool, "prod-cp-1").body
+        render::address_service(&desired, pool, "prod-cp-1").body
     );
     insta::assert_yaml_snapshot!("address_slice", slice(Some("10.77.0.9")));
     assert_eq!(slice(None)["endpoints"], serde_json::json!([]));
 }
 
 #[test]
-fn the_pod_network() {
-    let wanted = wanted(&prod().build());
-    insta::assert_yaml_snapshot!("flannel", render::flannel(&wanted, ("192.0.2.10", 6443)));
+fn flannel() {
+    let desired = desired(&prod().build());
+    insta::assert_yaml_snapshot!("flannel", render::flannel(&desired, ("192.0.2.10", 6443)));
 }
 
-/// All machines see themselves under one address there.
+/// With masquerade, all machines have the same interface address.
 #[test]
-fn behind_masquerade_flannel_announces_the_address_of_its_node() {
+fn masquerade_flannel_announces_node_address() {
     let public_ip = |cluster: ClusterBuilder| {
-        let objects = render::flannel(&wanted(&cluster.build()), ("192.0.2.10", 6443));
+        let objects = render::flannel(&desired(&cluster.build()), ("192.0.2.10", 6443));
         let containers = &objects.last().unwrap()["spec"]["template"]["spec"]["containers"];
         let variables = containers[0]["env"].as_array().unwrap().clone();
         let own = variables

@@ -1,4 +1,4 @@
-//! Named situations: what the operator would do and say in each, as pictures that people can read.
+//! Scenario tests of the planner's actions and status, many with readable snapshots.
 
 #[path = "support/picture.rs"]
 mod picture;
@@ -37,12 +37,12 @@ mod trouble;
 use guestcluster_api::GuestCluster;
 use guestcluster_planner::Action;
 use guestcluster_testkit::build::ClusterBuilder;
-use guestcluster_testkit::{Mishap, World, cluster};
+use guestcluster_testkit::{ReconcileFault, World, cluster};
 
-/// More than any of the situations takes, in rounds of two seconds.
-const ROUNDS: u32 = 1000;
+/// In two-second ticks: longer than any scenario takes.
+const MAX_TICKS: u32 = 1000;
 
-/// 3 + 1 machines.
+/// Returns a cluster with three control-plane machines and one worker.
 fn prod() -> ClusterBuilder {
     cluster("prod").control_plane(3).workers("general", 1)
 }
@@ -51,34 +51,34 @@ fn world(cluster: GuestCluster) -> World {
     World::new(7, cluster)
 }
 
-/// Goes on until a visit plans an action that `is`, without carrying it out.
-fn until_planned(world: &mut World, is: impl Fn(&Action) -> bool) {
-    for _ in 0..ROUNDS {
-        if world.consider().0.actions.iter().any(&is) {
+/// Runs until a matching action is planned, without executing it.
+fn until_planned(world: &mut World, matches: impl Fn(&Action) -> bool) {
+    for _ in 0..MAX_TICKS {
+        if world.dry_run().0.actions.iter().any(&matches) {
             return;
         }
-        world.reconcile(Mishap::None);
-        world.pass(1);
+        world.reconcile(ReconcileFault::None);
+        world.advance(1);
     }
-    let reached = world.consider().0.actions.iter().any(&is);
-    assert!(reached, "it never came to that\n{}", world.log());
+    let reached = world.dry_run().0.actions.iter().any(&matches);
+    assert!(reached, "the action was never planned\n{}", world.log());
 }
 
 fn until(world: &mut World, done: impl Fn(&World) -> bool) {
     assert!(
-        world.run_until(ROUNDS, |world, _| done(world)),
+        world.run_until(MAX_TICKS, |world, _| done(world)),
         "{}",
         world.log()
     );
 }
 
-fn calm(cluster: GuestCluster) -> World {
+fn settled(cluster: GuestCluster) -> World {
     let mut world = world(cluster);
-    assert!(world.run_until_calm(ROUNDS), "{}", world.log());
+    assert!(world.run_until_settled(MAX_TICKS), "{}", world.log());
     world
 }
 
-/// Asserts the picture of a situation.
+/// Asserts a snapshot of the current plan and status.
 macro_rules! assert_picture {
     ($name:literal, $world:expr) => {
         insta::with_settings!({ prepend_module_to_snapshot => false, omit_expression => true,

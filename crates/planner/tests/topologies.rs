@@ -1,29 +1,28 @@
-//! Which machines carry workloads, and how their Nodes are marked.
+//! Node roles and taints for each topology.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use guestcluster_api::spec::Topology;
+use guestcluster_planner::desired::Settings;
 use guestcluster_planner::observed::Probe;
-use guestcluster_planner::wanted::Settings;
-use guestcluster_planner::{Action, Wanted, plan};
+use guestcluster_planner::{Action, Desired, plan};
 use guestcluster_testkit::{World, cluster};
 
-/// The role labels that a control-plane Node gets which kubeadm has not marked, and whether it is
-/// tainted.
+/// Returns the role labels planned for an unmarked control-plane Node, and whether it is tainted.
 fn marks(topology: Topology) -> (Vec<String>, bool) {
     let cluster = cluster("prod")
         .control_plane(3)
         .with(|spec| spec.topology = topology);
     let mut world = World::new(7, cluster.build());
-    assert!(world.run_until_calm(1000), "{}", world.log());
-    let mut seen = world.observe();
-    if let Probe::Known(guest) = &mut seen.guest {
+    assert!(world.run_until_settled(1000), "{}", world.log());
+    let mut observed = world.observe();
+    if let Probe::Known(guest) = &mut observed.guest {
         let node = guest.nodes.get_mut("prod-cp-2").unwrap();
         node.labels.clear();
         node.taints.clear();
     }
-    let wanted = Wanted::parse(world.cluster().unwrap(), &Settings::default()).unwrap();
-    let plan = plan(&wanted, &seen, &world.status(), world.now());
+    let desired = Desired::parse(world.cluster().unwrap(), &Settings::default()).unwrap();
+    let plan = plan(&desired, &observed, &world.status(), world.now());
     let labelled = plan.actions.iter().find_map(|action| match action {
         Action::LabelNode {
             labels,
@@ -38,7 +37,7 @@ fn marks(topology: Topology) -> (Vec<String>, bool) {
 }
 
 #[test]
-fn a_converged_node_has_both_roles_and_is_never_tainted() {
+fn converged_node_has_both_roles_and_no_taint() {
     let roles = [
         "node-role.kubernetes.io/control-plane",
         "node-role.kubernetes.io/worker",
@@ -48,7 +47,7 @@ fn a_converged_node_has_both_roles_and_is_never_tainted() {
 }
 
 #[test]
-fn a_dedicated_control_plane_node_gets_the_taint_that_it_lacks() {
+fn taints_dedicated_control_plane_node() {
     let role = vec!["node-role.kubernetes.io/control-plane".to_owned()];
     assert_eq!(marks(Topology::Dedicated), (role, true));
 }

@@ -1,28 +1,23 @@
-//! Writing to an API server: server-side apply, create-only, guarded delete, finalizers, status.
+//! API writes: server-side apply, create, delete with preconditions, finalizers and status.
 //!
 //! # Guarantees
-//! - Every call ends within the writer's timeout, whatever the client does inside (kube retries
-//!   429, 503 and 504 for minutes).
-//! - Nothing is written by PUT or merge patch, so fields that our types do not know survive.
-//! - A delete and a finalizer patch name the uid they mean, and the patch the list that it has
-//!   seen: a namesake made meanwhile is left alone.
-//!
-//! # Assumes
-//! - One field manager for one intent: what an earlier apply of the same manager stated and this
-//!   one does not is removed by the server.
+//! - Every call ends within the writer's timeout, although kube retries 429, 503 and 504 for
+//!   minutes.
+//! - No PUT or merge patch is used, so fields unknown to our types survive.
+//! - Deletes and finalizer patches check the UID, so they never affect a recreated object.
 //!
 //! # Caveats
-//! - A timeout does not say whether the call took effect. Observe before trying again.
-//! - An apply with a field that the server's version of the kind does not have is refused as a
-//!   whole ([`Rejected`](crate::error::Class::Rejected)), whatever `fieldValidation` says; a create
-//!   loses the field with a warning.
-//! - A status can land on a namesake made meanwhile, until that one's own first report: the server
-//!   takes a custom resource's metadata from what is stored before it could compare the uid.
+//! - An apply removes fields that the same field manager applied earlier and now omits.
+//! - A call that timed out may have taken effect. Observe before retrying.
+//! - An unknown field fails an apply as [`Rejected`](crate::error::Class::Rejected) regardless of
+//!   `fieldValidation`. A create drops the field with a warning.
+//! - A status write can land on a recreated object until its first reconcile, because the API
+//!   server does not compare the UID on a custom resource's status.
 
 mod finalizer;
 mod status;
 
-pub use status::{StatusWrite, TIMES, equal_ignoring};
+pub use status::{StatusWrite, TIMESTAMP_FIELDS, equal_ignoring};
 
 use std::fmt::Debug;
 use std::future::Future;
@@ -41,7 +36,7 @@ use crate::error::Error;
 /// The outcome of a write.
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// Writes objects in the name of one field manager.
+/// Writes objects as one field manager.
 #[derive(Clone, Debug)]
 pub struct Writer {
     manager: &'static str,
@@ -49,17 +44,17 @@ pub struct Writer {
     strict: bool,
 }
 
-/// What a create-only call found.
+/// The result of a create.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Created<K> {
-    /// The object was made by this call.
+    /// This call created the object.
     New(K),
-    /// An object of that name with the same controller was there already; this is the live one.
+    /// The object already existed with the same controller.
     Existing(K),
 }
 
 impl<K> Created<K> {
-    /// The live object, however it came about.
+    /// Returns the live object.
     pub fn into_object(self) -> K {
         match self {
             Self::New(object) | Self::Existing(object) => object,
@@ -67,30 +62,30 @@ impl<K> Created<K> {
     }
 }
 
-/// What a delete found.
+/// The result of a delete.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Deleted<K> {
-    /// The object is gone, by this call or before it.
+    /// The object no longer exists.
     Gone,
-    /// The server has marked the object; finalizers or a grace period keep it for now.
+    /// Finalizers or a grace period delay the deletion.
     Terminating(Box<K>),
 }
 
-/// Which object a delete means, and what becomes of its dependents.
+/// The object to delete, with preconditions.
 #[derive(Clone, Debug)]
 pub struct Target<'a> {
     /// The object's name.
     pub name: &'a str,
-    /// Its uid. Another object of the same name is not deleted.
+    /// UID precondition.
     pub uid: &'a str,
-    /// Its resource version, where the decision rests on its content. A newer one is not deleted.
+    /// Resource version precondition, for decisions that depend on the object's content.
     pub resource_version: Option<&'a str>,
-    /// What becomes of objects that it owns.
+    /// How dependents are deleted.
     pub propagation: PropagationPolicy,
 }
 
 impl Writer {
-    /// A writer for a field manager. `timeout` bounds each single call.
+    /// Creates a writer. `timeout` applies to each call.
     pub fn new(manager: &'static str, timeout: Duration) -> Self {
         Self {
             manager,
@@ -99,7 +94,7 @@ impl Writer {
         }
     }
 
-    /// A writer whose creates fail on fields that the server does not know, instead of dropping them.
+    /// Returns a writer whose creates fail on unknown fields instead of dropping them.
     #[must_use]
     pub fn strict(&self) -> Self {
         Self {
@@ -108,52 +103,48 @@ impl Writer {
         }
     }
 
-    /// The longest that one call can take.
+    /// Returns the per-call timeout.
     pub fn timeout(&self) -> Duration {
         self.timeout
     }
 
-    /// States the whole intent for an object by server-side apply, taking fields from others.
-    ///
-    /// `intent` is any form of the object that serialises with `apiVersion`, `kind` and
-    /// `metadata.name`. An intent that carries `metadata.uid` changes that object or nothing.
-    pub async fn apply<K, P>(&self, api: &Api<K>, intent: &P) -> Result<K>
+    /// Force-applies `manifest`, which must have `apiVersion`, `kind` and `metadata.name`. With
+    /// `metadata.uid`, it only updates that object and never creates one.
+    pub async fn apply<K, P>(&self, api: &Api<K>, manifest: &P) -> Result<K>
     where
         K: Resource<DynamicType = ()> + Clone + DeserializeOwned + Debug,
         P: Serialize,
     {
-        let (name, body) = body::<K, P>("apply", intent)?;
-        let call = call::<K>("apply", &name);
-        self.within(
+        let (name, body) = body::<K, P>("apply", manifest)?;
+        let call = describe_call::<K>("apply", &name);
+        self.with_timeout(
             call,
             api.patch(&name, &self.apply_params(), &Patch::Apply(&body)),
         )
         .await
     }
 
-    /// Makes an object, or finds that it is there with the same controller.
-    ///
-    /// The intent should have a controller reference; without one, an existing object counts as
-    /// ours when it has no controller either. An existing object's content is not looked at.
+    /// Creates an object, or returns the existing one if it has the same controller (or neither has
+    /// one). Content is not compared.
     ///
     /// # Errors
-    /// [`Error::Taken`] if an object of that name has another controller.
-    pub async fn create<K, P>(&self, api: &Api<K>, intent: &P) -> Result<Created<K>>
+    /// [`Error::Taken`] if the existing object has another controller.
+    pub async fn create<K, P>(&self, api: &Api<K>, manifest: &P) -> Result<Created<K>>
     where
         K: Resource<DynamicType = ()> + Clone + DeserializeOwned + Debug,
         P: Serialize,
     {
-        let (name, body) = body::<K, P>("create", intent)?;
-        let call = call::<K>("create", &name);
-        match self.within(call.clone(), self.post(api, &body)).await {
+        let (name, body) = body::<K, P>("create", manifest)?;
+        let call = describe_call::<K>("create", &name);
+        match self.with_timeout(call.clone(), self.post(api, &body)).await {
             Ok(object) => Ok(Created::New(object)),
             Err(Error::Kube {
                 source: kube::Error::Api(status),
                 ..
             }) if status.is_already_exists() => {
-                let live = self.within(call.clone(), api.get(&name)).await?;
+                let live = self.with_timeout(call.clone(), api.get(&name)).await?;
                 let owner = controller_uid(live.meta());
-                if owner == intended_controller(&body) {
+                if owner == manifest_controller_uid(&body) {
                     Ok(Created::Existing(live))
                 } else {
                     Err(Error::Taken {
@@ -166,11 +157,10 @@ impl Writer {
         }
     }
 
-    /// Deletes exactly the object that was observed.
+    /// Deletes the observed object.
     ///
     /// # Errors
-    /// A failure of class [`Conflict`](crate::error::Class::Conflict) if the name now belongs to
-    /// another object or the object has changed.
+    /// A [`Conflict`](crate::error::Class::Conflict) if a precondition fails.
     pub async fn delete<K>(&self, api: &Api<K>, target: Target<'_>) -> Result<Deleted<K>>
     where
         K: Resource<DynamicType = ()> + Clone + DeserializeOwned + Debug,
@@ -183,12 +173,15 @@ impl Writer {
             }),
             ..DeleteParams::default()
         };
-        let call = call::<K>("delete", target.name);
-        match self.within(call, api.delete(target.name, &params)).await {
-            // Some kinds are answered as they were when they went; only what is marked is kept.
+        let call = describe_call::<K>("delete", target.name);
+        match self
+            .with_timeout(call, api.delete(target.name, &params))
+            .await
+        {
+            // Some kinds return the object even when it was deleted immediately.
             Ok(either) => Ok(either
                 .left()
-                .filter(is_marked)
+                .filter(is_terminating)
                 .map_or(Deleted::Gone, |object| {
                     Deleted::Terminating(Box::new(object))
                 })),
@@ -197,24 +190,25 @@ impl Writer {
         }
     }
 
-    /// Reads an object from the server, past all stores. `None` if there is none.
+    /// Reads an object from the API server, bypassing the cache.
     pub async fn read<K>(&self, api: &Api<K>, name: &str) -> Result<Option<K>>
     where
         K: Resource<DynamicType = ()> + Clone + DeserializeOwned + Debug,
     {
-        self.within(call::<K>("get", name), api.get_opt(name)).await
+        self.with_timeout(describe_call::<K>("get", name), api.get_opt(name))
+            .await
     }
 
-    /// Changes an object by a JSON patch (RFC 6902) that first tests what was observed.
+    /// Applies a JSON patch (RFC 6902).
     ///
     /// # Errors
-    /// [`Error::Changed`] if a test fails: the object is not as observed any more.
-    pub async fn patch<K>(&self, api: &Api<K>, name: &str, steps: Value) -> Result<K>
+    /// [`Error::Changed`] if a `test` operation fails.
+    pub async fn patch<K>(&self, api: &Api<K>, name: &str, operations: Value) -> Result<K>
     where
         K: Clone + DeserializeOwned + Debug,
     {
         let call = format!("patch {name}");
-        let patch = serde_json::from_value(steps).map_err(|error| Error::Malformed {
+        let patch = serde_json::from_value(operations).map_err(|error| Error::Malformed {
             call: call.clone(),
             reason: error.to_string(),
         })?;
@@ -223,7 +217,10 @@ impl Writer {
             ..PatchParams::default()
         };
         let patch = Patch::Json::<()>(patch);
-        match self.within(call, api.patch(name, &params, &patch)).await {
+        match self
+            .with_timeout(call, api.patch(name, &params, &patch))
+            .await
+        {
             Err(Error::Kube {
                 call,
                 source: kube::Error::Api(status),
@@ -232,14 +229,14 @@ impl Writer {
         }
     }
 
-    /// Runs one call of the client under the writer's timeout. `call` is a verb and an object.
-    pub async fn within<T>(
+    /// Runs a client call with the writer's timeout. `call` describes it in errors.
+    pub async fn with_timeout<T>(
         &self,
         call: String,
         future: impl Future<Output = kube::Result<T>>,
     ) -> Result<T> {
         match tokio::time::timeout(self.timeout, future).await {
-            Ok(Ok(answer)) => Ok(answer),
+            Ok(Ok(response)) => Ok(response),
             Ok(Err(source)) => Err(Error::Kube { call, source }),
             Err(_elapsed) => Err(Error::Timeout {
                 call,
@@ -252,7 +249,7 @@ impl Writer {
         PatchParams::apply(self.manager).force()
     }
 
-    /// `Api::create` wants the stored type; what we send may know more fields than what we keep.
+    /// Like `Api::create`, but the body may have fields that the partial type `K` lacks.
     async fn post<K>(&self, api: &Api<K>, body: &Value) -> kube::Result<K>
     where
         K: Resource<DynamicType = ()> + Clone + DeserializeOwned + Debug,
@@ -274,47 +271,44 @@ impl Writer {
     }
 }
 
-/// Whether the server has marked the object for deletion and keeps it for now.
-fn is_marked<K: Resource>(object: &K) -> bool {
+fn is_terminating<K: Resource>(object: &K) -> bool {
     object.meta().deletion_timestamp.is_some()
 }
 
-/// The server reports a failed `test` step as Invalid without naming a field; what it finds
-/// malformed in the outcome comes with the field at fault.
+/// A failed `test` operation is Invalid without causes. Validation errors name a field.
 fn is_failed_test(status: &kube::core::Status) -> bool {
     let causes = status.details.as_ref().map(|details| &details.causes);
     status.is_invalid() && causes.is_none_or(Vec::is_empty)
 }
 
-/// A verb and an object, for the messages of errors.
-fn call<K: Resource<DynamicType = ()>>(verb: &str, name: &str) -> String {
+fn describe_call<K: Resource<DynamicType = ()>>(verb: &str, name: &str) -> String {
     format!("{verb} {} {name}", K::kind(&()))
 }
 
-/// The intent as JSON, without what only the server may state, and its name.
-fn body<K, P>(verb: &str, intent: &P) -> Result<(String, Value)>
+/// Returns the manifest's name and its JSON without `managedFields`.
+fn body<K, P>(verb: &str, manifest: &P) -> Result<(String, Value)>
 where
     K: Resource<DynamicType = ()>,
     P: Serialize,
 {
     let malformed = |reason: String| Error::Malformed {
-        call: call::<K>(verb, "?"),
+        call: describe_call::<K>(verb, "?"),
         reason,
     };
-    let mut body = serde_json::to_value(intent).map_err(|error| malformed(error.to_string()))?;
+    let mut body = serde_json::to_value(manifest).map_err(|error| malformed(error.to_string()))?;
     let name = body
         .pointer("/metadata/name")
         .and_then(Value::as_str)
         .map(str::to_owned);
     let Some(name) = name else {
-        return Err(malformed("the intent has no metadata.name".to_owned()));
+        return Err(malformed("the manifest has no metadata.name".to_owned()));
     };
     if let Some(meta) = body.get_mut("metadata").and_then(Value::as_object_mut) {
         meta.remove("managedFields");
     }
     for (field, value) in [("apiVersion", K::api_version(&())), ("kind", K::kind(&()))] {
         if body.get(field).and_then(Value::as_str) != Some(&*value) {
-            return Err(malformed(format!("the intent's {field} is not {value}")));
+            return Err(malformed(format!("the manifest's {field} is not {value}")));
         }
     }
     Ok((name, body))
@@ -328,7 +322,7 @@ fn controller_uid(meta: &kube::api::ObjectMeta) -> Option<String> {
         .map(|owner| owner.uid.clone())
 }
 
-fn intended_controller(body: &Value) -> Option<String> {
+fn manifest_controller_uid(body: &Value) -> Option<String> {
     let owners = body
         .pointer("/metadata/ownerReferences")
         .and_then(Value::as_array);
@@ -357,25 +351,25 @@ mod tests {
     use crate::error::{Class, Classify};
 
     #[tokio::test(start_paused = true)]
-    async fn a_call_without_an_answer_ends_in_time() {
+    async fn hung_call_times_out() {
         let writer = Writer::new("test", Duration::from_secs(10));
-        let began = tokio::time::Instant::now();
-        let silence = std::future::pending::<kube::Result<()>>();
+        let start = tokio::time::Instant::now();
+        let hang = std::future::pending::<kube::Result<()>>();
         let error = writer
-            .within("get something".to_owned(), silence)
+            .with_timeout("get something".to_owned(), hang)
             .await
             .unwrap_err();
-        assert_eq!(began.elapsed(), Duration::from_secs(10));
+        assert_eq!(start.elapsed(), Duration::from_secs(10));
         assert_eq!(error.class(), Class::Transient);
         assert_eq!(
             error.to_string(),
-            "cannot get something: no answer within 10s"
+            "cannot get something: timed out after 10s"
         );
     }
 
     #[test]
-    fn an_intent_has_a_name_and_the_kind_that_it_is_sent_to() {
-        let sent = |intent| body::<ConfigMap, _>("apply", &intent).map(|(name, _)| name);
+    fn manifest_needs_name_and_matching_kind() {
+        let sent = |manifest| body::<ConfigMap, _>("apply", &manifest).map(|(name, _)| name);
         let meta = json!({"name": "a", "managedFields": []});
         let named = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": meta});
         assert_eq!(sent(named).unwrap(), "a");

@@ -1,4 +1,4 @@
-//! How long to wait before trying an object again, from what failed and how often in a row.
+//! Per-object retry delays, by error class and number of consecutive failures.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use crate::error::Class;
 
-/// The wait after the first transient failure, before jitter.
+/// Delay after the first transient failure, before jitter.
 pub const BASE: Duration = Duration::from_secs(1);
-/// The longest wait after transient failures.
+/// Maximum delay after transient failures.
 pub const CAP: Duration = Duration::from_secs(5 * 60);
-/// The wait after a bug: long, since only another version of the program helps.
+/// Delay after a [`Class::Bug`] error, which only a new release can fix.
 pub const BUG: Duration = Duration::from_secs(10 * 60);
 
 /// A source of fractions in `[0, 1)` that spreads retries of many objects over time.
@@ -20,19 +20,19 @@ pub const BUG: Duration = Duration::from_secs(10 * 60);
 pub struct Jitter(Arc<dyn Fn() -> f64 + Send + Sync>);
 
 impl Jitter {
-    /// Fractions from the caller's own source. Values outside `[0, 1)` are clamped.
+    /// Wraps a random source. Values outside `[0, 1)` are clamped.
     pub fn new(source: impl Fn() -> f64 + Send + Sync + 'static) -> Self {
         Self(Arc::new(source))
     }
 
-    /// Fractions that follow from a seed: equal seeds give equal waits. Each process should draw
-    /// its own, so that replicas do not retry in step.
+    /// Creates a deterministic source. Seed each process differently, so that replicas do not retry
+    /// in lockstep.
     pub fn from_seed(seed: u64) -> Self {
         let state = AtomicU64::new(seed);
         Self::new(move || fraction(state.fetch_add(GOLDEN_GAMMA, Ordering::Relaxed)))
     }
 
-    /// The next fraction.
+    /// Returns the next fraction.
     pub fn next(&self) -> f64 {
         (self.0)().clamp(0.0, 1.0 - f64::EPSILON)
     }
@@ -47,7 +47,7 @@ impl fmt::Debug for Jitter {
 /// The increment of SplitMix64 (Steele, Lea, Flood 2014): 2^64 over the golden ratio, made odd.
 const GOLDEN_GAMMA: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// SplitMix64's mixing of one state, taken as a fraction of its upper 32 bits.
+/// Mixes a SplitMix64 state and maps the upper 32 bits to `[0, 1)`.
 fn fraction(state: u64) -> f64 {
     let mut bits = state.wrapping_add(GOLDEN_GAMMA);
     bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -56,34 +56,32 @@ fn fraction(state: u64) -> f64 {
     f64::from(upper) / (f64::from(u32::MAX) + 1.0)
 }
 
-/// How long to wait after `failures` failures in a row, the last of this class. `jitter` is a
-/// fraction in `[0, 1)`.
+/// Returns the delay after `failures` consecutive failures. `jitter` is in `[0, 1)`.
 ///
-/// A first conflict is retried at once: the world has moved and a new observation is all it
-/// takes. Conflicts that follow each other wait like transient failures, so that two writers at
-/// odds do not spin.
+/// The first conflict is retried immediately. Repeated conflicts back off, so that two competing
+/// writers do not spin.
 pub fn delay(class: Class, failures: u32, jitter: f64) -> Duration {
     match class {
         Class::Conflict if failures <= 1 => Duration::ZERO,
         Class::Conflict => exponential(failures - 1, jitter),
         Class::Transient => exponential(failures, jitter),
-        Class::Denied | Class::Rejected => spread(CAP, jitter),
-        Class::Bug => spread(BUG, jitter),
+        Class::Denied | Class::Rejected => jittered(CAP, jitter),
+        Class::Bug => jittered(BUG, jitter),
     }
 }
 
 /// Doubles from [`BASE`] to [`CAP`].
 fn exponential(failures: u32, jitter: f64) -> Duration {
     let doublings = failures.saturating_sub(1).min(20);
-    spread(BASE.saturating_mul(1 << doublings).min(CAP), jitter)
+    jittered(BASE.saturating_mul(1 << doublings).min(CAP), jitter)
 }
 
-/// Between half of the wait and all of it: late enough to help, never beyond the cap.
-pub(crate) fn spread(wait: Duration, jitter: f64) -> Duration {
+/// Scales `wait` to between 50% and 100%, so that jitter never exceeds the cap.
+pub(crate) fn jittered(wait: Duration, jitter: f64) -> Duration {
     wait.mul_f64(0.5 + jitter / 2.0)
 }
 
-/// Failures in a row of each object.
+/// Counts consecutive failures per object.
 #[derive(Debug)]
 pub struct Backoff<Id> {
     failures: BTreeMap<Id, u32>,
@@ -91,7 +89,7 @@ pub struct Backoff<Id> {
 }
 
 impl<Id: Ord + Clone> Backoff<Id> {
-    /// No failures yet.
+    /// Creates a backoff with no failures.
     pub fn new(jitter: Jitter) -> Self {
         Self {
             failures: BTreeMap::new(),
@@ -99,11 +97,11 @@ impl<Id: Ord + Clone> Backoff<Id> {
         }
     }
 
-    /// Counts a failure and answers how long to wait.
+    /// Records a failure and returns the delay.
     ///
-    /// One that came after progress begins a new series: a few lost answers on a long way would add
-    /// up to minutes. It counts as the second of that series, since an object that is always changed
-    /// before it fails must not be retried at once each time.
+    /// Progress resets the count, or scattered failures in a long operation would add up to
+    /// minutes. It resets to the second step, so that a reconcile that always writes and then fails
+    /// cannot spin.
     pub fn failed(&mut self, id: &Id, class: Class, made_progress: bool) -> Duration {
         let count = self.failures.entry(id.clone()).or_default();
         if made_progress {
@@ -113,12 +111,12 @@ impl<Id: Ord + Clone> Backoff<Id> {
         delay(class, *count, self.jitter.next())
     }
 
-    /// Forgets the failures of an object.
+    /// Resets the object's failure count.
     pub fn succeeded(&mut self, id: &Id) {
         self.failures.remove(id);
     }
 
-    /// How often the object failed in a row.
+    /// Returns the object's number of consecutive failures.
     pub fn failures(&self, id: &Id) -> u32 {
         self.failures.get(id).copied().unwrap_or_default()
     }
@@ -135,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn transient_failures_wait_twice_as_long_each_time_up_to_five_minutes() {
+    fn transient_delay_doubles_up_to_cap() {
         let waits: Vec<_> = (1..=10).map(|n| delay(Class::Transient, n, 0.0)).collect();
         assert_eq!(
             seconds(&waits),
@@ -144,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_first_conflict_is_retried_at_once_and_a_quarrel_is_not() {
+    fn only_first_conflict_retries_immediately() {
         assert_eq!(delay(Class::Conflict, 1, 0.5), Duration::ZERO);
         assert_eq!(
             delay(Class::Conflict, 5, 0.0),
@@ -153,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn success_resets_the_count_of_its_object_alone() {
+    fn success_resets_only_its_object() {
         let mut backoff = Backoff::new(Jitter::new(|| 0.0));
         for id in ["a", "a", "b"] {
             backoff.failed(&id, Class::Transient, false);
@@ -167,20 +165,20 @@ mod tests {
     }
 
     #[test]
-    fn failures_after_progress_neither_add_up_nor_are_retried_at_once() {
+    fn progress_resets_to_short_delay() {
         let mut backoff = Backoff::new(Jitter::new(|| 0.0));
         let waits: Vec<_> = [false, false, false, false, true, true, true]
             .map(|made_progress| backoff.failed(&"a", Class::Transient, made_progress))
             .into();
         assert_eq!(seconds(&waits), [0.5, 1.0, 2.0, 4.0, 1.0, 1.0, 1.0]);
-        let quarrel: Vec<_> = (0..3)
+        let conflicts: Vec<_> = (0..3)
             .map(|_| backoff.failed(&"b", Class::Conflict, true))
             .collect();
-        assert_eq!(seconds(&quarrel), [0.0, 0.5, 0.5]);
+        assert_eq!(seconds(&conflicts), [0.0, 0.5, 0.5]);
     }
 
     #[test]
-    fn equal_seeds_give_equal_waits_and_other_seeds_others() {
+    fn jitter_depends_only_on_seed() {
         let draws = |seed| {
             let jitter = Jitter::from_seed(seed);
             (0..8).map(|_| jitter.next()).collect::<Vec<_>>()
@@ -191,7 +189,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_wait_is_longer_than_its_cap(
+        fn delay_never_exceeds_cap(
             class in prop::sample::select(Class::ALL.to_vec()),
             failures in 1_u32..,
             jitter in 0.0..1.0_f64,
@@ -201,7 +199,7 @@ mod tests {
         }
 
         #[test]
-        fn drawn_fractions_lie_in_the_unit_interval(seed: u64) {
+        fn jitter_is_in_unit_interval(seed: u64) {
             let jitter = Jitter::from_seed(seed);
             for _ in 0..32 {
                 prop_assert!((0.0..1.0).contains(&jitter.next()));

@@ -1,24 +1,23 @@
-//! The only place where the shell reads a clock.
+//! The only module in this crate that reads a clock.
 //!
-//! Wall time goes into what people read (status, events, logs); monotonic time measures durations.
-//! The monotonic clock is tokio's, so that tests with paused time move it by hand.
+//! Wall time is for status, events and logs. Durations use tokio's monotonic clock, which tests can
+//! pause.
 
 pub use tokio::time::Instant;
 
 use k8s_openapi::jiff::Timestamp;
 
-/// The wall clock, for times that leave the process. Taken once per reconcile and passed on.
+/// Returns the wall-clock time. Call it once per reconcile and pass the result on.
 #[allow(
     clippy::disallowed_methods,
-    reason = "this module is where time enters the program"
+    reason = "the one place that reads the system clock"
 )]
 pub fn now() -> Timestamp {
-    // A clock outside jiff's range (years -9999 to 9999) is as good as none.
+    // Fails only outside the years -9999 to 9999.
     Timestamp::try_from(std::time::SystemTime::now()).unwrap_or(Timestamp::UNIX_EPOCH)
 }
 
-/// The monotonic clock, for durations. It never goes back, and it stands still while the machine
-/// is suspended.
+/// Returns the monotonic time, which stops while the machine is suspended.
 pub fn monotonic() -> Instant {
     Instant::now()
 }

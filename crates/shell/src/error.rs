@@ -1,23 +1,21 @@
-//! What can go wrong between us and an API server, and what to do next about it.
-//!
-//! The class of an error decides how it is retried; nothing here looks at a message's text.
+//! API errors and their retry classes. Classification never depends on message text.
 
 use std::time::Duration;
 
 use kube::core::Status;
 
-/// What kind of failure this is, hence what helps against it.
+/// The class of an error, which determines how it is retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Class {
-    /// The object changed under us: observe again and decide anew, at once.
+    /// The object changed concurrently. Retry immediately with fresh state.
     Conflict,
-    /// The other side is busy, away or restarting, or the network is: the same call may work later.
+    /// The server or network is temporarily unavailable.
     Transient,
-    /// We are not allowed to: a person has to change a role, a quota or a policy.
+    /// RBAC, a quota or a policy denies the request. Needs an administrator.
     Denied,
-    /// The server understood and refuses the content: it helps only to send something else.
+    /// The request is invalid, so repeating it does not help.
     Rejected,
-    /// This should not be possible: the program is wrong, or it talks to something unknown.
+    /// A programming error or an incompatible server.
     Bug,
 }
 
@@ -31,7 +29,7 @@ impl Class {
         Self::Bug,
     ];
 
-    /// The name used in metric labels and logs.
+    /// Returns the name used in metric labels and logs.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Conflict => "conflict",
@@ -42,23 +40,22 @@ impl Class {
         }
     }
 
-    /// The class of an error of the Kubernetes client.
+    /// Classifies a client error.
     pub fn of(error: &kube::Error) -> Self {
         match error {
             kube::Error::Api(status) => Self::of_status(status),
-            // The connection, the TLS session, the token source or the middle of an answer broke.
+            // Connection, TLS, credential or stream failure.
             kube::Error::HyperError(_)
             | kube::Error::Service(_)
             | kube::Error::ReadEvents(_)
             | kube::Error::Discovery(_)
             | kube::Error::Auth(_) => Self::Transient,
-            // We built a request that cannot be sent, got an answer that our types cannot hold, or
-            // were configured with something that cannot work. Sending it again changes nothing.
+            // Invalid request, undecodable response or bad configuration. Retrying does not help.
             _ => Self::Bug,
         }
     }
 
-    /// The class of a failure that the API server itself reports.
+    /// Classifies an API server response.
     pub fn of_status(status: &Status) -> Self {
         if status.is_conflict() || status.is_already_exists() {
             return Self::Conflict;
@@ -71,67 +68,65 @@ impl Class {
         }
         match status.code {
             401 => Self::Denied,
-            // Not found: what we observed is gone, or its kind or namespace is not there yet.
-            // 410: the page or version we asked for has expired. Both need a new observation.
+            // 404: the object is gone, or its CRD or namespace does not exist yet. 410: the
+            // continue token or resource version has expired.
             404 | 408 | 410 | 429 => Self::Transient,
             400..=499 => Self::Rejected,
-            // What the server answers to an apply with a field that the kind does not have. When
-            // the server itself is in trouble it gives a reason.
+            // An apply with an unknown field. Real internal errors have a reason.
             500 if status.reason.is_empty() => Self::Rejected,
             _ => Self::Transient,
         }
     }
 }
 
-/// An error that knows its class.
+/// An error with a retry class.
 pub trait Classify: std::error::Error {
-    /// What kind of failure this is.
+    /// Returns the error's class.
     fn class(&self) -> Class;
 
-    /// Whether something took effect before it failed, so that it is no repetition of the failure
-    /// before.
+    /// Returns true if the reconcile made progress before failing, which resets the backoff.
     fn made_progress(&self) -> bool {
         false
     }
 }
 
-/// A call to an API server that did not give us what we asked for.
+/// A failed API call.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The client or the server reported a failure.
     #[error("cannot {call}: {source}")]
     Kube {
-        /// What was tried, as a verb and an object.
+        /// The operation, such as `get Pod x`.
         call: String,
-        /// The client's own error.
+        /// The underlying error.
         source: kube::Error,
     },
-    /// No answer came in time. The call may or may not have taken effect.
-    #[error("cannot {call}: no answer within {limit:?}")]
+    /// The call timed out. It may still have taken effect.
+    #[error("cannot {call}: timed out after {limit:?}")]
     Timeout {
-        /// What was tried, as a verb and an object.
+        /// The operation.
         call: String,
-        /// How long was waited.
+        /// The timeout.
         limit: Duration,
     },
-    /// A guarded patch found the object other than it was observed.
+    /// A `test` operation of a JSON patch failed.
     #[error("cannot {call}: the object has changed since it was read")]
     Changed {
-        /// What was tried, as a verb and an object.
+        /// The operation.
         call: String,
     },
     /// The name is taken by an object that is not ours.
     #[error("cannot {call}: an object of that name exists and belongs to {owner}")]
     Taken {
-        /// What was tried, as a verb and an object.
+        /// The operation.
         call: String,
         /// The controller of the existing object, or `nobody`.
         owner: String,
     },
-    /// What we meant to write is no Kubernetes object.
+    /// The manifest or patch is malformed.
     #[error("cannot {call}: {reason}")]
     Malformed {
-        /// What was tried, as a verb and an object.
+        /// The operation.
         call: String,
         /// What is missing or cannot be serialised.
         reason: String,
@@ -139,14 +134,14 @@ pub enum Error {
 }
 
 impl Error {
-    /// Whether the object asked for does not exist.
+    /// Returns true if the object does not exist.
     pub fn is_not_found(&self) -> bool {
         matches!(self, Self::Kube { source: kube::Error::Api(status), .. } if status.is_not_found())
     }
 }
 
-/// Whether the server has no such object, or no such kind. Of a group that it has never heard of it says so in
-/// plain text, which kube's own `is_not_found` takes for something else.
+/// Returns true for any 404. An unknown API group gets a plain-text 404, which kube's
+/// `is_not_found` misses.
 pub fn is_absent(error: &kube::Error) -> bool {
     matches!(error, kube::Error::Api(status) if status.code == 404)
 }
@@ -185,12 +180,8 @@ mod tests {
     #[case::an_apply_of_an_unknown_field("", 500, Class::Rejected)]
     #[case::unavailable(reason::SERVICE_UNAVAILABLE, 503, Class::Transient)]
     #[case::a_proxy_without_reason("", 502, Class::Transient)]
-    fn a_status_has_the_class_of_what_helps_against_it(
-        #[case] reason: &str,
-        #[case] code: u16,
-        #[case] class: Class,
-    ) {
-        let status = Status::failure("words that nobody reads", reason).with_code(code);
+    fn classifies_status(#[case] reason: &str, #[case] code: u16, #[case] class: Class) {
+        let status = Status::failure("ignored", reason).with_code(code);
         assert_eq!(Class::of_status(&status), class);
     }
 
@@ -198,19 +189,15 @@ mod tests {
     #[case::an_object(reason::NOT_FOUND, 404, true)]
     #[case::a_group("Failed to parse error data", 404, true)]
     #[case::a_failure("Failed to parse error data", 502, false)]
-    fn what_the_server_does_not_know_is_absent(
-        #[case] reason: &str,
-        #[case] code: u16,
-        #[case] absent: bool,
-    ) {
+    fn any_404_is_absent(#[case] reason: &str, #[case] code: u16, #[case] absent: bool) {
         let status = Status::failure("404 page not found", reason).with_code(code);
         assert_eq!(is_absent(&kube::Error::Api(status.boxed())), absent);
     }
 
     #[test]
-    fn an_answer_that_does_not_decode_is_a_bug() {
+    fn decode_error_is_bug() {
         let Err(source) = serde_json::from_str::<bool>("{}") else {
-            panic!("decodes")
+            panic!("expected a decode error")
         };
         assert_eq!(Class::of(&kube::Error::SerdeError(source)), Class::Bug);
     }

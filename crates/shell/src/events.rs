@@ -1,15 +1,11 @@
-//! Events about objects, in `events.k8s.io/v1`.
+//! Publishes `events.k8s.io/v1` Events. Needs RBAC to `create` and `patch` them.
 //!
-//! # Guarantees
-//! - Publishing never fails a reconcile and never holds it up for longer than [`TIMEOUT`]: an event
-//!   that cannot be written is logged and dropped.
-//! - A note longer than the API allows is cut, not refused.
+//! Publishing never fails a reconcile or blocks it beyond [`TIMEOUT`]: failures are logged and
+//! dropped. Long messages are truncated.
 //!
-//! # Caveats
-//! - kube's recorder counts events of one (type, action, reason, object, related object) within six
-//!   minutes as one series and keeps the note of the first. What should be told apart must differ
-//!   in one of these: name the machine in [`Note::about`], not only in the text.
-//! - The operator's role needs `create` and `patch` on `events` of `events.k8s.io`.
+//! kube's recorder merges events with the same type, action, reason, object and related object
+//! within six minutes, and keeps the first message. Set [`EventRecord::about`] to keep events about
+//! different machines separate.
 
 use std::time::Duration;
 
@@ -18,37 +14,37 @@ use kube::runtime::events::{Event, EventType, Recorder, Reporter};
 use kube::{Client, Resource};
 use tracing::warn;
 
-/// How long one event may take to be written.
+/// Timeout for publishing one event.
 pub const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The longest note that `events.k8s.io` takes, in bytes.
-const NOTE_BYTES: usize = 1024;
+/// The API's limit for an Event's `note`.
+const MAX_NOTE_BYTES: usize = 1024;
 
-/// Whether an event tells of work or of trouble.
+/// The type of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Severity {
-    /// Something was done or is as it should be.
+    /// Normal operation.
     Normal,
-    /// Something needs a look.
+    /// A problem that may need attention.
     Warning,
 }
 
-/// What an event says.
+/// An event to publish.
 #[derive(Clone, Debug)]
-pub struct Note {
-    /// Whether it tells of work or of trouble.
+pub struct EventRecord {
+    /// The event type.
     pub severity: Severity,
-    /// Why it came about, one CamelCase word of a closed set.
+    /// Machine-readable reason, in CamelCase.
     pub reason: &'static str,
-    /// What was done or tried, one CamelCase word of a closed set.
+    /// The action taken or attempted, in CamelCase.
     pub action: &'static str,
-    /// A sentence for people.
+    /// Human-readable message.
     pub text: String,
-    /// The other object that it is about, such as the machine of a cluster.
+    /// The related object, such as a VM.
     pub about: Option<ObjectReference>,
 }
 
-/// Publishes events in the name of one controller. Clones share the series.
+/// Publishes a controller's events. Clones share the deduplication state.
 #[derive(Clone)]
 pub struct Events {
     recorder: Recorder,
@@ -61,7 +57,7 @@ impl std::fmt::Debug for Events {
 }
 
 impl Events {
-    /// Events of `controller` (a domain-like name), written by `instance` (the Pod).
+    /// Creates a publisher. `controller` is a qualified name and `instance` the Pod name.
     pub fn new(client: Client, controller: &str, instance: &str) -> Self {
         let reporter = Reporter {
             controller: controller.to_owned(),
@@ -73,39 +69,39 @@ impl Events {
     }
 
     /// Publishes an event about an object.
-    pub async fn publish<K>(&self, object: &K, note: Note)
+    pub async fn publish<K>(&self, object: &K, record: EventRecord)
     where
         K: Resource<DynamicType = ()>,
     {
         let event = Event {
-            type_: match note.severity {
+            type_: match record.severity {
                 Severity::Normal => EventType::Normal,
                 Severity::Warning => EventType::Warning,
             },
-            reason: note.reason.to_owned(),
-            note: Some(cut(note.text, NOTE_BYTES)),
-            action: note.action.to_owned(),
-            secondary: note.about,
+            reason: record.reason.to_owned(),
+            note: Some(truncate(record.text, MAX_NOTE_BYTES)),
+            action: record.action.to_owned(),
+            secondary: record.about,
         };
         let reference = object.object_ref(&());
         let publish = self.recorder.publish(&event, &reference);
         match tokio::time::timeout(TIMEOUT, publish).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => warn!(reason = note.reason, %error, "event not published"),
-            Err(_elapsed) => warn!(reason = note.reason, "event not published in time"),
+            Ok(Err(error)) => warn!(reason = record.reason, %error, "failed to publish event"),
+            Err(_elapsed) => warn!(reason = record.reason, "timed out publishing event"),
         }
     }
 }
 
-/// At most `limit` bytes of a text, marked where it was cut.
-fn cut(mut text: String, limit: usize) -> String {
-    const MARK: &str = "…";
+/// Truncates `text` to `limit` bytes, including an ellipsis.
+fn truncate(mut text: String, limit: usize) -> String {
+    const ELLIPSIS: &str = "…";
     if text.len() > limit {
-        let kept = (0..=limit - MARK.len())
+        let kept = (0..=limit - ELLIPSIS.len())
             .rev()
             .find(|&end| text.is_char_boundary(end));
         text.truncate(kept.unwrap_or_default());
-        text.push_str(MARK);
+        text.push_str(ELLIPSIS);
     }
     text
 }
@@ -115,13 +111,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_note_is_cut_between_characters() {
-        assert_eq!(cut("short".to_owned(), 1024), "short");
-        let cut = cut("ä".repeat(600), 1024);
+    fn truncates_at_char_boundary() {
+        assert_eq!(truncate("short".to_owned(), 1024), "short");
+        let truncated = truncate("ä".repeat(600), 1024);
         assert!(
-            cut.len() <= 1024 && cut.ends_with("ä…"),
+            truncated.len() <= 1024 && truncated.ends_with("ä…"),
             "{} bytes",
-            cut.len()
+            truncated.len()
         );
     }
 }

@@ -1,8 +1,7 @@
-//! Whether the process works (liveness) and whether it can be used (readiness).
+//! Liveness and readiness.
 //!
-//! # Guarantees
-//! - Not live means that a restart may help: a loop has not turned for longer than it said it may.
-//! - Not ready means that it is not yet, or for now, of use; a restart would not help.
+//! Liveness fails if a loop misses its heartbeat, which a restart may fix. Readiness fails if the
+//! process cannot serve yet, which a restart would not fix.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,66 +11,65 @@ use crate::clock::{Instant, monotonic};
 
 type Check = Box<dyn Fn() -> Result<(), String> + Send + Sync>;
 
-/// What `/healthz` and `/readyz` answer from. Clones share it.
+/// The state behind `/healthz` and `/readyz`. Clones share it.
 #[derive(Clone, Default)]
 pub struct Health {
-    pulses: Arc<Mutex<Vec<Pulse>>>,
+    heartbeats: Arc<Mutex<Vec<Heartbeat>>>,
     checks: Arc<Mutex<Vec<(&'static str, Check)>>>,
 }
 
-/// The sign of life of one loop. Clones share it.
+/// The heartbeat of one loop. Clones share it.
 #[derive(Clone, Debug)]
-pub struct Pulse {
+pub struct Heartbeat {
     name: &'static str,
-    silence: Duration,
+    timeout: Duration,
     last: Arc<Mutex<Instant>>,
 }
 
-impl Pulse {
-    /// The loop has turned.
+impl Heartbeat {
+    /// Records that the loop is alive.
     pub fn beat(&self) {
         *lock(&self.last) = monotonic();
     }
 
     fn failure(&self, now: Instant) -> Option<String> {
         let age = now.saturating_duration_since(*lock(&self.last));
-        (age > self.silence).then(|| format!("{}: no sign of life for {age:.0?}", self.name))
+        (age > self.timeout).then(|| format!("{}: no heartbeat for {age:.0?}", self.name))
     }
 }
 
-/// What a probe is told.
+/// The result of a probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
-    /// One line for each thing that is not as it should be.
+    /// One message per failed check.
     pub failures: Vec<String>,
 }
 
 impl Report {
-    /// Whether all is as it should be.
+    /// Returns true if no check failed.
     pub fn is_ok(&self) -> bool {
         self.failures.is_empty()
     }
 }
 
 impl Health {
-    /// Neither pulses nor checks: live and ready.
+    /// Creates a state without checks, which is live and ready.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// A loop that is to turn at least once per `silence`, counted from now.
-    pub fn pulse(&self, name: &'static str, silence: Duration) -> Pulse {
-        let pulse = Pulse {
+    /// Registers a loop that must beat at least once per `timeout`, starting now.
+    pub fn heartbeat(&self, name: &'static str, timeout: Duration) -> Heartbeat {
+        let heartbeat = Heartbeat {
             name,
-            silence,
+            timeout,
             last: Arc::new(Mutex::new(monotonic())),
         };
-        lock(&self.pulses).push(pulse.clone());
-        pulse
+        lock(&self.heartbeats).push(heartbeat.clone());
+        heartbeat
     }
 
-    /// Something without which the process is of no use; `check` says what is missing. It is
-    /// called for each probe and must not block.
+    /// Registers a readiness check. It runs on every probe and must not block.
     pub fn check(
         &self,
         name: &'static str,
@@ -80,17 +78,17 @@ impl Health {
         lock(&self.checks).push((name, Box::new(check)));
     }
 
-    /// Whether all loops turn.
+    /// Evaluates liveness.
     pub fn live(&self, now: Instant) -> Report {
         Report {
-            failures: lock(&self.pulses)
+            failures: lock(&self.heartbeats)
                 .iter()
                 .filter_map(|p| p.failure(now))
                 .collect(),
         }
     }
 
-    /// Whether all checks pass.
+    /// Evaluates readiness.
     pub fn ready(&self) -> Report {
         let failure = |(name, check): &(&'static str, Check)| {
             check().err().map(|missing| format!("{name}: {missing}"))
@@ -105,13 +103,13 @@ impl fmt::Debug for Health {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let checks: Vec<_> = lock(&self.checks).iter().map(|(name, _)| *name).collect();
         f.debug_struct("Health")
-            .field("pulses", &self.pulses)
+            .field("heartbeats", &self.heartbeats)
             .field("checks", &checks)
             .finish()
     }
 }
 
-/// Each change is one call, so a panic elsewhere leaves the value whole.
+/// Ignores poisoning, because every update is a single operation.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -121,22 +119,22 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_loop_that_stands_still_is_not_live() {
+    async fn stalled_loop_fails_liveness() {
         let health = Health::new();
-        let pulse = health.pulse("reconcile", Duration::from_secs(30));
+        let heartbeat = health.heartbeat("reconcile", Duration::from_secs(30));
         tokio::time::advance(Duration::from_secs(30)).await;
         assert!(health.live(monotonic()).is_ok());
         tokio::time::advance(Duration::from_secs(1)).await;
         assert_eq!(
             health.live(monotonic()).failures,
-            ["reconcile: no sign of life for 31s"]
+            ["reconcile: no heartbeat for 31s"]
         );
-        pulse.beat();
+        heartbeat.beat();
         assert!(health.live(monotonic()).is_ok());
     }
 
     #[test]
-    fn readiness_names_what_is_missing() {
+    fn readiness_names_failed_check() {
         let health = Health::new();
         health.check("machines", || Ok(()));
         assert!(health.ready().is_ok());

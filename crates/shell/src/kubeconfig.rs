@@ -1,23 +1,22 @@
-//! Kubeconfigs that others wrote into Secrets, read as data: one that names a program to run or a file
-//! to read is refused, since whoever may write that Secret could have its reader run or read anything.
+//! Loads untrusted kubeconfigs from Secrets. Exec plugins, file references and proxies are
+//! rejected, or anyone who can write the Secret could run commands and read files as us.
 
 use kube::Config;
 use kube::config::{AuthInfo, Cluster, KubeConfigOptions, Kubeconfig};
 
-/// The way that a kubeconfig describes, by its current context.
+/// Builds a client configuration from the current context.
 ///
 /// # Errors
-/// If it is no kubeconfig, or uses what is not followed; the text says what to write.
+/// If the kubeconfig is invalid or uses a forbidden field.
 pub async fn config(text: &str) -> Result<Config, String> {
     let kubeconfig = Kubeconfig::from_yaml(text).map_err(|error| error.to_string())?;
-    refuse(&kubeconfig)?;
+    validate(&kubeconfig)?;
     let options = KubeConfigOptions::default();
     let config = Config::from_custom_kubeconfig(kubeconfig, &options).await;
     config.map_err(|error| error.to_string())
 }
 
-/// Only what is written in the kubeconfig itself is used.
-fn refuse(kubeconfig: &Kubeconfig) -> Result<(), String> {
+fn validate(kubeconfig: &Kubeconfig) -> Result<(), String> {
     let users = kubeconfig
         .auth_infos
         .iter()
@@ -26,19 +25,19 @@ fn refuse(kubeconfig: &Kubeconfig) -> Result<(), String> {
         .clusters
         .iter()
         .filter_map(|named| named.cluster.as_ref());
-    let foreign = users
-        .filter_map(of_user)
-        .chain(clusters.filter_map(of_cluster))
+    let forbidden = users
+        .filter_map(forbidden_user_field)
+        .chain(clusters.filter_map(forbidden_cluster_field))
         .next();
-    foreign.map_or(Ok(()), |field| {
+    forbidden.map_or(Ok(()), |field| {
         Err(format!(
-            "its kubeconfig uses {field}, which is not followed: write certificates, keys or a token \
-             into it"
+            "its kubeconfig uses {field}, which is not allowed: use only inline certificates, \
+             keys or a token"
         ))
     })
 }
 
-fn of_user(user: &AuthInfo) -> Option<&'static str> {
+fn forbidden_user_field(user: &AuthInfo) -> Option<&'static str> {
     [
         ("exec", user.exec.is_some()),
         ("auth-provider", user.auth_provider.is_some()),
@@ -50,7 +49,7 @@ fn of_user(user: &AuthInfo) -> Option<&'static str> {
     .find_map(|(field, is_used)| is_used.then_some(field))
 }
 
-fn of_cluster(cluster: &Cluster) -> Option<&'static str> {
+fn forbidden_cluster_field(cluster: &Cluster) -> Option<&'static str> {
     [
         (
             "certificate-authority",
@@ -77,8 +76,8 @@ mod tests {
     }
 
     #[test]
-    fn a_kubeconfig_that_runs_or_reads_something_is_refused() {
-        assert_eq!(refuse(&kubeconfig("token: abc", "")), Ok(()));
+    fn rejects_exec_files_and_proxies() {
+        assert_eq!(validate(&kubeconfig("token: abc", "")), Ok(()));
         for (user, cluster, named) in [
             (
                 "exec: { command: sh, apiVersion: client.authentication.k8s.io/v1 }",
@@ -99,8 +98,8 @@ mod tests {
             ),
             ("token: abc", ", proxy-url: 'http://somewhere'", "proxy-url"),
         ] {
-            let why = refuse(&kubeconfig(user, cluster)).unwrap_err();
-            assert!(why.contains(named), "{named}: {why}");
+            let reason = validate(&kubeconfig(user, cluster)).unwrap_err();
+            assert!(reason.contains(named), "{named}: {reason}");
         }
     }
 }

@@ -1,31 +1,26 @@
-//! Leader election over a `coordination.k8s.io/v1` Lease.
+//! Leader election with a `coordination.k8s.io/v1` Lease.
 //!
 //! # Guarantees
-//! - At no time do two candidates both have [`Leadership::remaining`] time, as long as their clocks
-//!   run at speeds that differ by less than `deadline / duration`.
-//!   - Each write names the version that it replaces, so of two candidates one gets a conflict.
-//!   - A leader counts its time from before it *sent* the renewal that succeeded, and for
-//!     [`Timing::deadline`] only. Others count from when they *saw* it, which is later, and for
-//!     [`Timing::duration`], which is longer. Nobody compares wall clocks.
-//! - A leader that cannot renew in time, or finds the lease in other hands, ends its election with
-//!   an error; the process is meant to end with it. It never leads a second time.
-//! - A leader that leaves frees the lease, so that the next need not wait.
+//! - At most one candidate has [`Leadership::remaining`] time, provided that clock rates differ by
+//!   less than `deadline / duration`. Writes use optimistic concurrency. The leader counts
+//!   [`Timing::deadline`] from *sending* a renewal, while others count the longer
+//!   [`Timing::duration`] from *observing* it. Wall clocks are never compared.
+//! - A leader that cannot renew in time, or loses the Lease, returns an error and never leads
+//!   again. The process should exit.
+//! - On shutdown the leader releases the Lease, so that a standby need not wait.
 //!
-//! # Assumes
-//! - [`Candidate::identity`] belongs to this process alone, restarts included: a Pod's name with
-//!   something random after it.
-//! - Whoever acts as leader asks for the remaining time before each act, and acts only if the act
-//!   ends within it.
+//! # Requirements
+//! - [`Candidate::identity`] is unique across restarts, such as the Pod name with a random suffix.
+//! - The leader starts an action only if it will finish within the remaining time.
 //!
 //! # Caveats
-//! - The monotonic clock stands still while a machine is suspended: a suspended leader believes in
-//!   its time for a moment after it wakes.
+//! The monotonic clock stops during suspend, so a resumed leader briefly thinks it still leads.
 
 mod api;
 mod decide;
 
 pub use api::{LeaseApi, NamedLease};
-pub use decide::{Move, Seen, next};
+pub use decide::{LeaseAction, ObservedLease, next};
 
 use std::future::Future;
 use std::time::Duration;
@@ -37,22 +32,21 @@ use tracing::{debug, info, warn};
 use crate::clock::{Instant, monotonic, now};
 use crate::error::Class;
 
-/// The times of an election.
+/// Leader election timeouts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
-    /// How long others wait for a silent holder.
+    /// How long standbys wait for a renewal before taking over.
     pub duration: Duration,
-    /// How long a leader counts on a renewal; shorter than `duration`.
+    /// How long a leader relies on a renewal. Must be less than `duration`.
     pub deadline: Duration,
-    /// How often the lease is renewed or looked at; a small part of `deadline`.
+    /// Interval between renewals or polls. Should be well below `deadline`.
     pub retry: Duration,
-    /// How long one request may take.
+    /// Timeout of one request.
     pub request: Duration,
 }
 
 impl Default for Timing {
-    /// A leader whose renewals succeed has at least 15 s left at any time, and nearly 10 s when one
-    /// of them hangs.
+    /// Leaves a healthy leader at least 15 s at all times, and nearly 10 s if one renewal hangs.
     fn default() -> Self {
         Self {
             duration: Duration::from_secs(30),
@@ -63,34 +57,34 @@ impl Default for Timing {
     }
 }
 
-/// Who takes part in an election.
+/// A participant in the election.
 #[derive(Clone, Debug)]
 pub struct Candidate {
-    /// Unlike that of any other process, past or present.
+    /// Unique among all processes, past and present.
     pub identity: String,
-    /// The times it keeps.
+    /// Election timeouts.
     pub timing: Timing,
 }
 
-/// Where a candidate stands.
+/// The state of a candidate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Leadership {
-    /// Not (yet) leading; the leader is this one, as far as is known.
+    /// Waiting to become leader.
     Standby {
-        /// The identity of the holder.
+        /// The last known holder.
         leader: Option<String>,
     },
-    /// Leading, until this time unless it is renewed.
+    /// Holding the Lease.
     Leading {
-        /// The end of the time that can be counted on.
+        /// When leadership expires unless renewed.
         until: Instant,
     },
-    /// Led, or never did, and takes no part any more.
+    /// No longer participating.
     Over,
 }
 
 impl Leadership {
-    /// How long this candidate surely still leads.
+    /// Returns how long leadership is still guaranteed.
     pub fn remaining(&self, now: Instant) -> Duration {
         match self {
             Self::Leading { until } => until.saturating_duration_since(now),
@@ -98,27 +92,27 @@ impl Leadership {
         }
     }
 
-    /// Whether an act that takes this long at most may be begun.
-    pub fn allows(&self, now: Instant, act: Duration) -> bool {
-        self.remaining(now) > act
+    /// Returns true if leadership will outlast an action of this duration.
+    pub fn allows(&self, now: Instant, duration: Duration) -> bool {
+        self.remaining(now) > duration
     }
 }
 
-/// Why an election ended badly.
+/// Why leader election failed.
 #[derive(Debug, thiserror::Error)]
 pub enum LeaseError {
-    /// The times contradict each other.
+    /// The timeouts are inconsistent.
     #[error("a lease needs retry < deadline < duration, but has {0:?}")]
     Timing(Timing),
     /// The lease could not be renewed in time.
     #[error("the lease could not be renewed within {0:?}")]
     Expired(Duration),
-    /// Somebody else has the lease, or took it away.
+    /// Another candidate took the Lease, or it was deleted or cleared.
     #[error("the lease was lost to {}", .0.as_deref().unwrap_or("nobody"))]
     Lost(Option<String>),
 }
 
-/// Waits until the candidate leads; `false` if it will not.
+/// Waits until the candidate leads. Returns false if the election ends first.
 pub async fn until_leading(leadership: &watch::Receiver<Leadership>) -> bool {
     let settled = |leadership: &Leadership| !matches!(leadership, Leadership::Standby { .. });
     let mut leadership = leadership.clone();
@@ -126,19 +120,19 @@ pub async fn until_leading(leadership: &watch::Receiver<Leadership>) -> bool {
     settled.is_ok_and(|leadership| matches!(*leadership, Leadership::Leading { .. }))
 }
 
-/// Takes part in an election.
+/// Runs leader election for one candidate.
 #[derive(Debug)]
 pub struct Elector<A> {
     api: A,
     me: Candidate,
     leadership: watch::Sender<Leadership>,
-    seen: Seen,
-    /// Whether `seen` is what we wrote last, so that the next move needs no look.
-    is_own: bool,
+    observed: ObservedLease,
+    /// Whether `observed` is our own last write, so the next step needs no read.
+    is_fresh: bool,
 }
 
 impl<A: LeaseApi> Elector<A> {
-    /// An elector, and where its candidate stands.
+    /// Creates an elector and a receiver of its state.
     ///
     /// # Errors
     /// [`LeaseError::Timing`].
@@ -148,7 +142,7 @@ impl<A: LeaseApi> Elector<A> {
             return Err(LeaseError::Timing(timing));
         }
         let (leadership, receiver) = watch::channel(Leadership::Standby { leader: None });
-        let seen = Seen {
+        let observed = ObservedLease {
             lease: None,
             since: monotonic(),
         };
@@ -157,93 +151,93 @@ impl<A: LeaseApi> Elector<A> {
                 api,
                 me,
                 leadership,
-                seen,
-                is_own: false,
+                observed,
+                is_fresh: false,
             },
             receiver,
         ))
     }
 
-    /// Takes part until `leave` is ready, then frees the lease if it is ours.
+    /// Runs until `shutdown` resolves, then releases the Lease if we hold it.
     ///
-    /// A leader should let `leave` be ready only when it has stopped to act: until then the lease
-    /// is renewed. Requests in progress are not cut off by it.
+    /// `shutdown` must resolve only after the leader has stopped acting. It does not cancel
+    /// requests in flight.
     ///
     /// # Errors
-    /// If this candidate led and leads no more. The process should end.
-    pub async fn run(mut self, leave: impl Future<Output = ()>) -> Result<(), LeaseError> {
-        let mut leave = std::pin::pin!(leave);
+    /// If leadership is lost. The process should exit.
+    pub async fn run(mut self, shutdown: impl Future<Output = ()>) -> Result<(), LeaseError> {
+        let mut shutdown = std::pin::pin!(shutdown);
         let outcome = loop {
-            let pause = match self.turn().await {
-                Ok(pause) => pause,
+            let wake_at = match self.tick().await {
+                Ok(wake_at) => wake_at,
                 Err(error) => break Err(error),
             };
             tokio::select! {
                 biased;
-                () = &mut leave => break Ok(()),
-                () = tokio::time::sleep_until(pause) => {}
+                () = &mut shutdown => break Ok(()),
+                () = tokio::time::sleep_until(wake_at) => {}
             }
         };
-        let led = matches!(*self.leadership.borrow(), Leadership::Leading { .. });
-        // Before the lease is freed: from here on this process does not lead.
+        let was_leader = matches!(*self.leadership.borrow(), Leadership::Leading { .. });
+        // Step down before releasing the Lease.
         self.leadership.send_replace(Leadership::Over);
-        if led && outcome.is_ok() {
+        if was_leader && outcome.is_ok() {
             self.release().await;
         }
         outcome
     }
 
-    /// One look, if it takes one, and one move. Answers when the next is due.
-    async fn turn(&mut self) -> Result<Instant, LeaseError> {
-        let soon = self.me.timing.retry / 4;
-        if !self.is_own && !self.look().await? {
-            return self.no_later_than_deadline(monotonic() + soon);
+    /// Runs one election step and returns when the next is due.
+    async fn tick(&mut self) -> Result<Instant, LeaseError> {
+        let quick_retry = self.me.timing.retry / 4;
+        if !self.is_fresh && !self.observe().await? {
+            return self.clamp_to_deadline(monotonic() + quick_retry);
         }
-        let pause = match next(monotonic(), &self.seen, &self.me, false) {
-            Move::Wait(until) => until,
-            step if self.make(step).await => monotonic() + self.me.timing.retry,
+        let wake_at = match next(monotonic(), &self.observed, &self.me, false) {
+            LeaseAction::Wait(until) => until,
+            step if self.acquire_or_renew(step).await => monotonic() + self.me.timing.retry,
             // A failed renewal has to be tried again well before the deadline.
-            _ => monotonic() + soon,
+            _ => monotonic() + quick_retry,
         };
-        self.no_later_than_deadline(pause)
+        self.clamp_to_deadline(wake_at)
     }
 
-    /// A leader whose time is over leads no more, whatever the lease says.
-    fn no_later_than_deadline(&self, pause: Instant) -> Result<Instant, LeaseError> {
+    /// Fails once the deadline has passed, whatever the Lease says.
+    fn clamp_to_deadline(&self, wake_at: Instant) -> Result<Instant, LeaseError> {
         match *self.leadership.borrow() {
             Leadership::Leading { until } if until <= monotonic() => {
                 Err(LeaseError::Expired(self.me.timing.deadline))
             }
-            Leadership::Leading { until } => Ok(pause.min(until)),
-            Leadership::Standby { .. } | Leadership::Over => Ok(pause),
+            Leadership::Leading { until } => Ok(wake_at.min(until)),
+            Leadership::Standby { .. } | Leadership::Over => Ok(wake_at),
         }
     }
 
-    /// Reads the lease. Whether the server answered.
-    async fn look(&mut self) -> Result<bool, LeaseError> {
-        let lease = match tokio::time::timeout(self.limit(), self.api.get()).await {
+    /// Reads the Lease. Returns false if the request failed.
+    async fn observe(&mut self) -> Result<bool, LeaseError> {
+        let lease = match tokio::time::timeout(self.request_timeout(), self.api.get()).await {
             Ok(Ok(lease)) => lease,
             Ok(Err(error)) => {
-                warn!(%error, "lease not read");
+                warn!(%error, "failed to read lease");
                 return Ok(false);
             }
             Err(_elapsed) => {
-                warn!("lease not read in time");
+                warn!("timed out reading lease");
                 return Ok(false);
             }
         };
         let before = std::mem::replace(
-            &mut self.seen,
-            Seen {
+            &mut self.observed,
+            ObservedLease {
                 lease: None,
                 since: monotonic(),
             },
         );
-        self.seen = before.update(lease, monotonic(), &self.me);
-        if !self.seen.is_held_by(&self.me) {
-            let leader = self.seen.holder().map(str::to_owned);
-            let standing = self.leadership.borrow().clone();
-            match standing {
+        self.observed = before.update(lease, monotonic(), &self.me);
+        if !self.observed.is_held_by(&self.me) {
+            let leader = self.observed.holder().map(str::to_owned);
+            let state = self.leadership.borrow().clone();
+            match state {
                 Leadership::Leading { .. } => return Err(LeaseError::Lost(leader)),
                 Leadership::Standby { leader: known } if known != leader => {
                     self.leadership.send_replace(Leadership::Standby { leader });
@@ -254,20 +248,19 @@ impl<A: LeaseApi> Elector<A> {
         Ok(true)
     }
 
-    /// Writes the lease so that it is ours for a while. Whether that worked; if it did not, or
-    /// nobody knows, the next turn looks first.
-    async fn make(&mut self, step: Move) -> bool {
+    /// Returns true on success. Otherwise the next tick reads the Lease first.
+    async fn acquire_or_renew(&mut self, step: LeaseAction) -> bool {
         // Taken before the request is sent: it may take effect at any time after this.
         let sent = monotonic();
-        self.is_own = false;
+        self.is_fresh = false;
         match self.write(step).await {
             Some(lease) => {
-                self.seen = Seen {
+                self.observed = ObservedLease {
                     lease: Some(lease),
                     since: sent,
                 };
-                self.is_own = true;
-                if step != Move::Renew {
+                self.is_fresh = true;
+                if step != LeaseAction::Renew {
                     info!(identity = %self.me.identity, "leading");
                 }
                 let until = sent + self.me.timing.deadline;
@@ -278,44 +271,45 @@ impl<A: LeaseApi> Elector<A> {
         }
     }
 
-    async fn write(&self, step: Move) -> Option<Lease> {
-        let lease = decide::written(&self.seen, &self.me, step, now());
+    async fn write(&self, step: LeaseAction) -> Option<Lease> {
+        let lease = decide::updated_lease(&self.observed, &self.me, step, now());
         let request = async {
             match step {
-                Move::Create => self.api.create(&lease).await,
-                Move::Take | Move::Renew | Move::Release | Move::Wait(_) => {
-                    self.api.replace(&lease).await
-                }
+                LeaseAction::Create => self.api.create(&lease).await,
+                LeaseAction::Take
+                | LeaseAction::Renew
+                | LeaseAction::Release
+                | LeaseAction::Wait(_) => self.api.replace(&lease).await,
             }
         };
-        match tokio::time::timeout(self.limit(), request).await {
+        match tokio::time::timeout(self.request_timeout(), request).await {
             Ok(Ok(lease)) => return Some(lease),
             Ok(Err(error)) if Class::of(&error) == Class::Conflict => {
-                debug!(?step, "another wrote the lease first");
+                debug!(?step, "conflict writing lease");
             }
-            Ok(Err(error)) => warn!(?step, %error, "lease not written"),
-            Err(_elapsed) => warn!(?step, "lease not written in time"),
+            Ok(Err(error)) => warn!(?step, %error, "failed to write lease"),
+            Err(_elapsed) => warn!(?step, "timed out writing lease"),
         }
         None
     }
 
-    /// Frees the lease. If that fails, others wait until it has expired: no harm but their time.
+    /// Best effort: on failure, standbys wait for the Lease to expire.
     async fn release(&mut self) {
         for _ in 0..2 {
-            let is_known = self.is_own || self.look().await.unwrap_or(false);
+            let is_known = self.is_fresh || self.observe().await.unwrap_or(false);
             if is_known
-                && self.seen.is_held_by(&self.me)
-                && self.write(Move::Release).await.is_some()
+                && self.observed.is_held_by(&self.me)
+                && self.write(LeaseAction::Release).await.is_some()
             {
                 info!(identity = %self.me.identity, "lease released");
                 return;
             }
-            self.is_own = false;
+            self.is_fresh = false;
         }
     }
 
-    /// How long one request may take; a leader's ends with its time.
-    fn limit(&self) -> Duration {
+    /// A leader's requests must not outlast its leadership.
+    fn request_timeout(&self) -> Duration {
         match &*self.leadership.borrow() {
             leading @ Leadership::Leading { .. } => {
                 leading.remaining(monotonic()).min(self.me.timing.request)

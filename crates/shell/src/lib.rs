@@ -1,23 +1,15 @@
-//! What every controller needs around a plan: streams and stores, apply, freshness, leadership,
-//! backoff, events, metrics, health, shutdown.
+//! A generic controller runtime: caches, work queue, API writes, leader election and observability.
 //!
-//! Nothing here knows what is being controlled. The parts meet in a controller's `main`:
-//!
-//! ```text
-//! store::Watch ─▶ store::Store ──────────────▶ reconcile(name) ─▶ apply::Writer
-//!       │ on_change                                 ▲    ▲              │
-//!       ▼                                           │    └── freshness::Ledger
-//! queue::Queue ─▶ queue::Loop (backoff, limits) ────┘
-//!
-//! lease::Elector ─▶ Leadership     server (health, metrics)     shutdown, telemetry
-//! ```
+//! A [`store::Watch`] fills a [`store::Store`] and adds changed objects to a [`queue::Queue`]. A
+//! [`queue::Loop`] reconciles them with [`backoff`]. Reconciles write through an [`apply::Writer`],
+//! and use [`expectations`] to avoid planning on stale caches.
 
 pub mod apply;
 pub mod backoff;
 pub mod clock;
 pub mod error;
 pub mod events;
-pub mod freshness;
+pub mod expectations;
 pub mod health;
 pub mod kubeconfig;
 pub mod lease;

@@ -1,11 +1,7 @@
-//! Metrics in Prometheus' text format.
+//! Prometheus metrics.
 //!
-//! # Guarantees
-//! - A label's values are fixed when the program is compiled: the counters and histograms here take
-//!   `&'static str` alone, which is what closed enums give. No name of an object becomes a label
-//!   of a counter, so their number is bounded.
-//! - Gauges are read when somebody scrapes ([`Metrics::collect`]), so there is none to keep in step
-//!   with what it shows.
+//! Counters and histograms take only `&'static str` label values, which bounds their cardinality.
+//! Gauges are computed at scrape time ([`Metrics::collect`]), so they cannot go stale.
 
 mod collect;
 mod process;
@@ -25,7 +21,7 @@ use prometheus_client::registry::{Metric, Registry};
 
 use crate::error::Class;
 
-/// From a millisecond, which a plan takes, to the minutes after which a reconcile is dropped.
+/// From a typical plan (1 ms) to the reconcile timeout.
 const BUCKETS: [f64; 12] = [
     0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1.0, 3.0, 10.0, 30.0, 60.0, 120.0,
 ];
@@ -48,8 +44,7 @@ impl Metrics {
     pub const CONTENT_TYPE: &'static str =
         "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-    /// No metrics but those of the process itself: its resident memory and when it started, which
-    /// is taken to be now. `prefix` begins the name of all others.
+    /// Creates a registry with the process's memory and start time. All other metrics get `prefix`.
     pub fn new(prefix: &'static str) -> Self {
         let mut registry = Registry::default();
         registry.register_collector(Box::new(process::Process::started_now()));
@@ -59,40 +54,36 @@ impl Metrics {
         }
     }
 
-    /// Adds a metric of the caller's. `name` gets the prefix; it should end in its unit.
+    /// Registers a metric under the prefix. `name` should end in its unit.
     pub fn register(&self, name: &str, help: &str, metric: impl Metric) {
         self.registry()
             .sub_registry_with_prefix(self.prefix)
             .register(name, help, metric);
     }
 
-    /// Calls `read` at each scrape, to say what the gauges are at that moment.
+    /// Calls `read` on each scrape to collect gauges.
     pub fn collect(&self, read: impl Fn(&mut Sink<'_>) + Send + Sync + 'static) {
         let collector = collect::Hook::new(self.prefix, read);
         self.registry().register_collector(Box::new(collector));
     }
 
-    /// The counters and histograms of a reconcile loop, registered. Once per process.
+    /// Registers the reconcile metrics. Call it once per process.
     pub fn reconcile(&self) -> ReconcileMetrics {
         let metrics = ReconcileMetrics::default();
         self.register(
             "reconcile_seconds",
-            "How long reconciles take",
+            "Duration of reconciles",
             metrics.reconcile.clone(),
         );
         self.register(
             "reconcile_failures",
-            "Reconciles that failed, by what would help",
+            "Failed reconciles, by error class",
             metrics.failures.clone(),
         );
-        self.register(
-            "plan_seconds",
-            "How long planning takes",
-            metrics.plan.clone(),
-        );
+        self.register("plan_seconds", "Duration of planning", metrics.plan.clone());
         self.register(
             "action_seconds",
-            "How long actions take",
+            "Duration of actions, by kind",
             metrics.action.clone(),
         );
         self.register(
@@ -100,25 +91,18 @@ impl Metrics {
             "Actions taken, by kind and outcome",
             metrics.actions.clone(),
         );
-        self.register(
-            "holds",
-            "Plans that waited, by reason",
-            metrics.holds.clone(),
-        );
+        self.register("holds", "Blocked plans, by reason", metrics.holds.clone());
         metrics
     }
 
-    /// All metrics as text.
-    ///
-    /// # Errors
-    /// If a metric cannot be formatted.
+    /// Encodes all metrics as OpenMetrics text.
     pub fn encode(&self) -> Result<String, fmt::Error> {
         let mut text = String::new();
         encode(&mut text, &self.registry())?;
         Ok(text)
     }
 
-    /// Registering is one call, so a panic elsewhere leaves the registry whole.
+    /// Ignores poisoning, because every update is a single operation.
     fn registry(&self) -> MutexGuard<'_, Registry> {
         self.registry.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -127,11 +111,11 @@ impl Metrics {
 /// How an action ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ActionOutcome {
-    /// It took effect.
+    /// Succeeded.
     Done,
-    /// It failed.
+    /// Failed.
     Failed(Class),
-    /// It was not begun, since leadership would not have lasted.
+    /// Skipped, because leadership could expire before it finished.
     NotLeading,
 }
 
@@ -145,7 +129,7 @@ impl ActionOutcome {
     }
 }
 
-/// What a reconcile loop counts and times. Clones share it.
+/// Metrics of a reconcile loop. Clones share them.
 #[derive(Clone, Debug)]
 pub struct ReconcileMetrics {
     reconcile: Histogram,
@@ -170,7 +154,7 @@ impl Default for ReconcileMetrics {
 }
 
 impl ReconcileMetrics {
-    /// A reconcile has ended, with the class of its failure if it failed.
+    /// Records a reconcile, with its error class if it failed.
     pub fn reconciled(&self, took: Duration, failure: Option<Class>) {
         self.reconcile.observe(took.as_secs_f64());
         if let Some(class) = failure {
@@ -182,12 +166,12 @@ impl ReconcileMetrics {
         }
     }
 
-    /// A plan was made.
+    /// Records the duration of planning.
     pub fn planned(&self, took: Duration) {
         self.plan.observe(took.as_secs_f64());
     }
 
-    /// An action has ended. `kind` is a name out of a closed enum.
+    /// Records an action.
     pub fn acted(&self, kind: &'static str, took: Duration, outcome: ActionOutcome) {
         self.action
             .get_or_create(&KindLabel { action: kind })
@@ -199,13 +183,13 @@ impl ReconcileMetrics {
         self.actions.get_or_create(&labels).inc();
     }
 
-    /// A plan waits. `reason` is a name out of a closed enum.
+    /// Records a blocked plan.
     pub fn held(&self, reason: &'static str) {
         self.holds.get_or_create(&ReasonLabel { reason }).inc();
     }
 }
 
-/// Makes the histograms of a family.
+/// Builds the histograms of a family.
 #[derive(Clone, Copy, Debug)]
 struct Seconds;
 
@@ -241,7 +225,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_scrape_shows_what_was_counted_and_what_is() {
+    fn encodes_counters_and_gauges() {
         let metrics = Metrics::new("guestcluster_operator");
         let reconcile = metrics.reconcile();
         reconcile.reconciled(Duration::from_millis(20), Some(Class::Transient));
@@ -274,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn the_process_tells_its_memory_and_start() {
+    fn encodes_process_metrics() {
         let text = Metrics::new("x").encode().unwrap();
         let value = |name: &str| {
             let line = text

@@ -1,21 +1,15 @@
-//! Which object is to be reconciled when, and the loop that does it.
+//! The work queue and its reconcile loop.
 //!
 //! # Guarantees
-//! - One object is reconciled by one future at a time; at most [`Limits::concurrency`] objects are.
-//! - A name added while its object is being reconciled is reconciled once more afterwards: what
-//!   was learnt too late for the running reconcile is not lost.
-//! - A name added several times before its turn is reconciled once, at the earliest of the times.
-//! - On shutdown no reconcile begins; running ones may finish within [`Limits::drain`].
-//! - Each object is visited at least once per [`Limits::resync`], whatever its reconcile asked for,
-//!   until its reconcile says that it is [`Requeue::Gone`].
-//!
-//! # Assumes
-//! - A reconcile may be dropped at any await point, as by a crash: that is what happens to it after
-//!   [`Limits::reconcile`] or at the end of the drain.
+//! - A key is never reconciled concurrently, and at most [`Limits::concurrency`] keys run at once.
+//! - A key added during its reconcile is reconciled again afterwards.
+//! - A key added several times is reconciled once, at the earliest requested time.
+//! - On shutdown no reconcile starts, and running ones get [`Limits::drain`] to finish.
+//! - Every key is reconciled at least once per [`Limits::resync`] until it is [`Requeue::Gone`].
 //!
 //! # Caveats
-//! - All reconciles run in the loop's own task: one that computes without awaiting holds up the
-//!   others.
+//! - Reconciles must be cancel-safe: they are dropped after [`Limits::reconcile`] or the drain.
+//! - All reconciles share the loop's task, so one that blocks delays the others.
 
 mod run;
 mod schedule;
@@ -31,28 +25,27 @@ use tokio::sync::Notify;
 use crate::clock::monotonic;
 use schedule::Schedule;
 
-/// When to come back to an object whose reconcile has succeeded.
+/// When to reconcile an object again after a success.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Requeue {
     /// When something changes, or at the next resync.
     OnChange,
     /// After this long, or at the next resync if that is sooner.
     After(Duration),
-    /// Not before somebody adds it again: there is no such object any more.
+    /// The object was deleted. Do not requeue it.
     Gone,
 }
 
-/// How much the loop may do.
+/// Concurrency and timeouts of the loop.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// How many objects are reconciled at a time.
+    /// Maximum number of concurrent reconciles.
     pub concurrency: NonZeroUsize,
-    /// The longest that one reconcile may take before it is dropped as a transient failure. A last
-    /// resort: each call within should have its own, shorter limit.
+    /// Reconcile timeout, treated as a transient failure. Each API call should have a shorter one.
     pub reconcile: Duration,
-    /// How long running reconciles may go on after shutdown was requested.
+    /// Grace period for running reconciles on shutdown.
     pub drain: Duration,
-    /// The longest that an object goes unvisited. Jitter takes off up to half of it.
+    /// Maximum time between reconciles of an object. Jitter shortens it by up to half.
     pub resync: Duration,
 }
 
@@ -67,10 +60,9 @@ impl Default for Limits {
     }
 }
 
-/// The names that are to be reconciled. Clones share it; adding never waits.
+/// A deduplicating work queue. Clones share it, and adding never blocks.
 ///
-/// A name stays until a [`Loop`] takes it, so what a standby adds is there when it leads. The queue
-/// holds each name once and is no larger than the number of objects.
+/// Keys stay until a [`Loop`] takes them, so a standby's keys are ready when it becomes leader.
 #[derive(Debug)]
 pub struct Queue<Id> {
     shared: Arc<Shared<Id>>,
@@ -93,8 +85,7 @@ impl<Id> Clone for Queue<Id> {
 }
 
 impl<Id: Ord + Clone> Queue<Id> {
-    /// An empty queue. A name that is added waits for `debounce`, so that a burst of changes of
-    /// one object becomes one reconcile.
+    /// Creates a queue. Keys wait for `debounce`, so that a burst of changes causes one reconcile.
     pub fn new(debounce: Duration) -> Self {
         let shared = Shared {
             schedule: Mutex::new(Schedule::default()),
@@ -106,28 +97,28 @@ impl<Id: Ord + Clone> Queue<Id> {
         }
     }
 
-    /// Asks for a reconcile soon.
+    /// Enqueues a key after the debounce delay.
     pub fn add(&self, id: Id) {
         self.add_after(id, self.debounce);
     }
 
-    /// Asks for a reconcile after a while, or sooner if it is asked for otherwise.
+    /// Enqueues a key after `wait`, unless it is already due sooner.
     pub fn add_after(&self, id: Id, wait: Duration) {
         self.schedule().add(id, monotonic() + wait);
         self.shared.changed.notify_one();
     }
 
-    /// How many names wait, those of later times included.
+    /// Returns the number of queued keys, including those not yet due.
     pub fn len(&self) -> usize {
         self.schedule().len()
     }
 
-    /// Whether no name waits.
+    /// Returns true if no key is queued.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Each change of the schedule is one call, so a panic elsewhere leaves it whole.
+    /// Ignores poisoning, because every update is a single operation.
     fn schedule(&self) -> MutexGuard<'_, Schedule<Id>> {
         self.shared
             .schedule

@@ -18,16 +18,14 @@ use crate::health::{Health, Report};
 use crate::metrics::Metrics;
 use crate::shutdown::Shutdown;
 
-/// How long a client may take to send its request's head.
-const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
-/// How many connections are served at a time; probes and a few scrapers need no more.
-const CONNECTIONS: usize = 64;
-/// How long answers in progress may take after shutdown was requested.
-const DRAIN: Duration = Duration::from_secs(2);
+const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
+/// Enough for probes and a few scrapers.
+const MAX_CONNECTIONS: usize = 64;
+const SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_secs(2);
 
 const TEXT: &str = "text/plain; charset=utf-8";
 
-/// What the server shows.
+/// Serves health probes and metrics.
 #[derive(Clone, Debug)]
 pub struct Server {
     /// Behind `/healthz` and `/readyz`.
@@ -37,10 +35,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// Serves until shutdown is requested, then finishes the answers in progress.
-    ///
-    /// # Errors
-    /// If the listener breaks.
+    /// Serves until shutdown, then finishes requests in flight. Fails if `accept` fails.
     pub async fn serve(self, listener: TcpListener, shutdown: &Shutdown) -> std::io::Result<()> {
         let mut connections = JoinSet::new();
         let requested = shutdown.requested();
@@ -49,26 +44,26 @@ impl Server {
             tokio::select! {
                 _ = &mut requested => break,
                 Some(_) = connections.join_next() => {}
-                accepted = listener.accept(), if connections.len() < CONNECTIONS => {
+                accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => {
                     let (stream, _peer) = accepted?;
                     connections.spawn(self.clone().connection(stream, shutdown.clone()));
                 }
             }
         }
         let finish = async { while connections.join_next().await.is_some() {} };
-        // Whoever is still reading after this is a client that does not end.
-        let _ = tokio::time::timeout(DRAIN, finish).await;
+        // Drop clients that outlast the grace period.
+        let _ = tokio::time::timeout(SHUTDOWN_GRACE_PERIOD, finish).await;
         Ok(())
     }
 
     async fn connection(self, stream: TcpStream, shutdown: Shutdown) {
         let service = service_fn(|request| {
-            let response = self.answer(&request);
+            let response = self.handle(&request);
             async { Ok::<_, Infallible>(response) }
         });
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())
-            .header_read_timeout(HEAD_TIMEOUT)
+            .header_read_timeout(HEADER_TIMEOUT)
             .serve_connection(TokioIo::new(stream), service);
         let mut connection = std::pin::pin!(connection);
         let result = tokio::select! {
@@ -79,13 +74,16 @@ impl Server {
             }
         };
         if let Err(error) = result {
-            debug!(%error, "connection to the probe server broke");
+            debug!(%error, "probe server connection failed");
         }
     }
 
-    fn answer(&self, request: &Request<Incoming>) -> Response<Full<Bytes>> {
+    fn handle(&self, request: &Request<Incoming>) -> Response<Full<Bytes>> {
         if request.method() != Method::GET && request.method() != Method::HEAD {
-            return text(StatusCode::METHOD_NOT_ALLOWED, "only GET\n".to_owned());
+            return text(
+                StatusCode::METHOD_NOT_ALLOWED,
+                "method not allowed\n".to_owned(),
+            );
         }
         match request.uri().path() {
             "/healthz" => report(&self.health.live(monotonic())),
@@ -94,7 +92,7 @@ impl Server {
                 Ok(body) => respond(StatusCode::OK, Metrics::CONTENT_TYPE, body),
                 Err(error) => text(StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")),
             },
-            _ => text(StatusCode::NOT_FOUND, "no such page\n".to_owned()),
+            _ => text(StatusCode::NOT_FOUND, "not found\n".to_owned()),
         }
     }
 }
@@ -114,12 +112,13 @@ fn text(status: StatusCode, body: String) -> Response<Full<Bytes>> {
     respond(status, TEXT, body)
 }
 
-fn respond(status: StatusCode, kind: &'static str, body: String) -> Response<Full<Bytes>> {
+fn respond(status: StatusCode, content_type: &'static str, body: String) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::new(Bytes::from(body)));
     *response.status_mut() = status;
-    response
-        .headers_mut()
-        .insert(header::CONTENT_TYPE, header::HeaderValue::from_static(kind));
+    response.headers_mut().insert(
+        header::CONTENT_TYPE,
+        header::HeaderValue::from_static(content_type),
+    );
     response
 }
 
@@ -130,19 +129,19 @@ mod tests {
     use super::*;
     use crate::shutdown::{Cause, channel};
 
-    /// Asks on a connection of its own; answers the status line and the body.
+    /// Sends a request on a new connection and returns the status line and body.
     async fn get(address: std::net::SocketAddr, request: &str) -> (String, String) {
         let mut stream = TcpStream::connect(address).await.unwrap();
         let head = format!("{request} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
         stream.write_all(head.as_bytes()).await.unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.unwrap();
-        let (head, body) = answer.split_once("\r\n\r\n").unwrap();
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.unwrap();
+        let (head, body) = response.split_once("\r\n\r\n").unwrap();
         (head.lines().next().unwrap().to_owned(), body.to_owned())
     }
 
     #[tokio::test]
-    async fn probes_and_scrapes_are_answered_until_shutdown() {
+    async fn serves_until_shutdown() {
         let (health, metrics) = (Health::new(), Metrics::new("x"));
         health.check("stores", || Err("not yet".to_owned()));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -165,7 +164,7 @@ mod tests {
         assert!(get(address, "GET /else").await.0.contains("404"));
         assert!(get(address, "POST /healthz").await.0.contains("405"));
 
-        // A client that holds its connection open does not hold up the end.
+        // An idle connection must not block shutdown.
         let _idle = TcpStream::connect(address).await.unwrap();
         stop.request(Cause::Signal);
         serve.await.unwrap().unwrap();

@@ -1,28 +1,23 @@
-//! How the process is told to end, and what it says when it does.
-//!
-//! # Guarantees
-//! - The first cause counts; later ones change nothing.
-//! - Everyone who waits learns of it, also those who begin to wait afterwards.
+//! Graceful shutdown and exit codes. The first cause wins, and late subscribers still see it.
 
 use std::process::{ExitCode, Termination};
 
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
-/// Why the process ends.
+/// Why the process shuts down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// SIGTERM or SIGINT: someone wants it so.
+    /// SIGTERM or SIGINT.
     Signal,
     /// The lease is lost: another replica may lead by now.
     LeaseLost,
-    /// A part that everything needs has failed.
+    /// An essential task failed.
     Failure,
 }
 
 impl Cause {
-    /// The code with which the process ends. A lost lease has its own, so that a restart for that
-    /// reason can be told from a crash.
+    /// Returns the exit code. A lost lease has its own, to distinguish it from a crash.
     pub const fn code(self) -> u8 {
         match self {
             Self::Signal => 0,
@@ -44,22 +39,22 @@ impl Termination for Cause {
     }
 }
 
-/// Asks for the end. Clones ask the same.
+/// Triggers a shutdown.
 #[derive(Clone, Debug)]
 pub struct Stop(watch::Sender<Option<Cause>>);
 
-/// Learns of the end. Clones learn of the same.
+/// Receives the shutdown signal.
 #[derive(Clone, Debug)]
 pub struct Shutdown(watch::Receiver<Option<Cause>>);
 
-/// The two ends of one shutdown.
+/// Creates a connected trigger and receiver.
 pub fn channel() -> (Stop, Shutdown) {
     let (sender, receiver) = watch::channel(None);
     (Stop(sender), Shutdown(receiver))
 }
 
 impl Stop {
-    /// Asks everyone to end.
+    /// Requests a shutdown.
     pub fn request(&self, cause: Cause) {
         self.0.send_if_modified(|slot| {
             let first = slot.is_none();
@@ -68,10 +63,10 @@ impl Stop {
         });
     }
 
-    /// Asks for the end when SIGTERM or SIGINT comes. Returns only once it was asked for.
+    /// Waits for SIGTERM or SIGINT, then requests a shutdown.
     ///
     /// # Errors
-    /// If the handlers cannot be installed.
+    /// If the signal handlers cannot be installed.
     pub async fn on_signals(&self) -> std::io::Result<()> {
         let mut terminate = signal(SignalKind::terminate())?;
         let mut interrupt = signal(SignalKind::interrupt())?;
@@ -86,12 +81,12 @@ impl Stop {
 }
 
 impl Shutdown {
-    /// Why the process ends, if it does.
+    /// Returns the cause, if a shutdown was requested.
     pub fn cause(&self) -> Option<Cause> {
         *self.0.borrow()
     }
 
-    /// Waits until the process is to end. If all who could ask have gone, it is to end, too.
+    /// Waits for a shutdown. Dropping every [`Stop`] counts as a failure.
     pub async fn requested(&self) -> Cause {
         match self.0.clone().wait_for(Option::is_some).await {
             Ok(cause) => (*cause).unwrap_or(Cause::Failure),
@@ -105,7 +100,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_first_cause_counts() {
+    async fn first_cause_wins() {
         let (stop, shutdown) = channel();
         assert_eq!(shutdown.cause(), None);
         stop.request(Cause::LeaseLost);
@@ -115,7 +110,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_dropped_stop_is_a_failure_and_no_endless_wait() {
+    async fn dropped_stop_is_failure() {
         let (stop, shutdown) = channel();
         drop(stop);
         assert_eq!(shutdown.requested().await, Cause::Failure);

@@ -1,28 +1,17 @@
-//! One watch of one kind, kept as a store with an index, and heard by whoever it concerns.
-//!
-//! ```text
-//! API server ─ watch ─▶ slim ─▶ Store ─▶ on_change(object)
-//!                                 ▲
-//!                        get, labelled, each (from anywhere, at any time)
-//! ```
+//! A watch-backed cache of one kind, with a label index and change notifications.
 //!
 //! # Guarantees
-//! - The store is changed before the listener hears of it, so whoever is woken sees the new state.
-//! - The listener hears of every object that came, changed or went, also of those that went while
-//!   the watch was broken: after a new list the store is compared with what it held. (kube's own
-//!   reflector swaps its content silently, and its shared streams never tell of a deletion.)
-//! - Store and index change together, under one lock.
-//! - An object that our type cannot read neither stops the watch nor looks absent:
-//!   [`Store::unreadable`] names it until it can be read or is gone.
-//! - Kinds of which only the metadata is wanted (`PartialObjectMeta<K>`) are also asked for
-//!   without content: no Secret crosses the wire.
-//!
-//! # Assumes
-//! - Somebody drives the [`Feed`]; a store whose feed is dropped stays as it is.
+//! - The store and its index are updated under one lock, before the listener is notified.
+//! - The listener sees every add, update and delete, including deletes missed during a watch
+//!   outage. kube's reflector swaps its content silently on a relist, and its shared streams omit
+//!   deletes.
+//! - An object that fails to deserialize neither stops the watch nor appears absent: see
+//!   [`Store::unreadable`].
+//! - `PartialObjectMeta<K>` uses metadata-only requests, so Secret data is never fetched.
 //!
 //! # Caveats
-//! - A store is behind the server by as much as the watch is. Before planning on it, ask
-//!   [`Ledger`](crate::freshness::Ledger) whether it holds our own last writes.
+//! - The store only updates while its [`Feed`] runs.
+//! - It lags behind the API server. Check [`crate::expectations`] before planning on it.
 
 mod contents;
 mod feed;
@@ -42,19 +31,19 @@ use tokio::sync::watch;
 
 use contents::Contents;
 
-use crate::freshness::Version;
+use crate::expectations::Version;
 
-/// A namespace and a name; for objects outside namespaces the namespace is empty.
+/// The namespace and name of an object.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NamespacedName {
-    /// The namespace, or nothing.
+    /// Empty for cluster-scoped objects.
     pub namespace: Box<str>,
     /// The name.
     pub name: Box<str>,
 }
 
 impl NamespacedName {
-    /// A name in a namespace.
+    /// Creates a namespaced name.
     pub fn new(namespace: &str, name: &str) -> Self {
         Self {
             namespace: namespace.into(),
@@ -62,7 +51,7 @@ impl NamespacedName {
         }
     }
 
-    /// Where an object is.
+    /// Returns the namespaced name of `object`.
     pub fn of<K: Resource>(object: &K) -> Self {
         Self::of_meta(object.meta())
     }
@@ -86,7 +75,7 @@ impl fmt::Display for NamespacedName {
     }
 }
 
-/// What a watch has brought so far. Clones share it.
+/// The cached objects of a watch. Clones share them.
 #[derive(Debug)]
 pub struct Store<K> {
     contents: Arc<RwLock<Contents<K>>>,
@@ -103,63 +92,61 @@ impl<K> Clone for Store<K> {
 }
 
 impl<K> Store<K> {
-    /// The object of that name, if the store has it.
+    /// Returns the cached object, if any.
     pub fn get(&self, name: &NamespacedName) -> Option<Arc<K>> {
         self.read().get(name)
     }
 
-    /// The objects whose index label has this value, by name. Costs as much as there are such
-    /// objects. Nothing if the watch keeps no index.
+    /// Returns the objects whose index label has this value, sorted by name. Empty without an
+    /// index.
     pub fn labelled(&self, value: &str) -> Vec<Arc<K>> {
         self.read().labelled(value)
     }
 
-    /// The objects that our type cannot read and whose index label has this value, with the
-    /// reason. Whoever counts on knowing all objects of that value should not act before this is
-    /// empty.
+    /// Returns the objects with this index value that failed to deserialize. Callers that need a
+    /// complete view must wait until there are none.
     pub fn unreadable(&self, value: &str) -> Vec<(PartialObjectMeta<K>, Unreadable)> {
         self.read().unreadable(value)
     }
 
-    /// How many objects cannot be read at all, of whatever label.
+    /// Returns the total number of objects that failed to deserialize.
     pub fn unreadable_len(&self) -> usize {
         self.read().unreadable_len()
     }
 
-    /// Folds over all objects in the order of their names, without copying them. The store is
-    /// locked meanwhile: `step` must be quick and must not ask the store.
+    /// Folds over all objects in name order. Holds the lock, so `step` must be quick and must not
+    /// use the store.
     pub fn fold<T>(&self, initial: T, step: impl FnMut(T, &Arc<K>) -> T) -> T {
         self.read().objects().fold(initial, step)
     }
 
-    /// All objects, by name. Clones as many pointers as there are objects: for one label use
-    /// [`labelled`](Self::labelled).
+    /// Returns all objects, sorted by name. Prefer [`labelled`](Self::labelled) where it applies.
     pub fn all(&self) -> Vec<Arc<K>> {
         self.read().objects().cloned().collect()
     }
 
-    /// How many objects there are.
+    /// Returns the number of objects.
     pub fn len(&self) -> usize {
         self.read().len()
     }
 
-    /// Whether there is no object.
+    /// Returns true if there are no objects.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Whether the first list is complete.
+    /// Returns true once the initial list is complete.
     pub fn is_ready(&self) -> bool {
         *self.ready.borrow()
     }
 
-    /// Waits until the first list is complete; `false` if the feed was dropped before.
+    /// Waits for the initial list. Returns false if the feed is dropped first.
     pub async fn wait_until_ready(&self) -> bool {
         self.ready.clone().wait_for(|ready| *ready).await.is_ok()
     }
 
-    /// An object and the newest version of its kind that the watch has brought, at one moment.
-    pub(crate) fn copy_and_newest(
+    /// Atomically reads an object and the newest resource version of the watch.
+    pub(crate) fn get_with_version(
         &self,
         name: &NamespacedName,
     ) -> (Option<Arc<K>>, Option<Version>) {
@@ -167,8 +154,7 @@ impl<K> Store<K> {
         (contents.get(name), contents.newest().cloned())
     }
 
-    /// A panic elsewhere cannot leave the maps half changed in a way that reading them is wrong:
-    /// each change is one call of [`Contents`].
+    /// Ignores poisoning, because every update is a single call to [`Contents`].
     fn read(&self) -> RwLockReadGuard<'_, Contents<K>> {
         self.contents.read().unwrap_or_else(PoisonError::into_inner)
     }
@@ -180,9 +166,9 @@ impl<K> Store<K> {
     }
 }
 
-/// Anything that can be waited for until it is filled.
+/// A cache that can report whether it has synced.
 pub trait Readiness: Send + Sync {
-    /// Whether the first list is complete.
+    /// Returns true once the initial list is complete.
     fn is_ready(&self) -> bool;
 }
 
@@ -192,8 +178,7 @@ impl<K: Send + Sync> Readiness for Store<K> {
     }
 }
 
-/// Drops what every object carries and nobody here reads: `managedFields`, about half of the
-/// metadata, and the annotation in which kubectl keeps a copy of the whole object.
+/// Drops `managedFields` (about half of the metadata) and kubectl's last-applied annotation.
 pub fn slim_meta<K: Resource>(object: &mut K) {
     object.meta_mut().managed_fields = None;
     if object.meta().annotations.is_some() {

@@ -1,8 +1,7 @@
-//! Logs: one JSON object per line on standard error.
+//! Logging to stderr, as JSON lines or text.
 //!
-//! Names of fields are part of what operators build on. They are the same everywhere: `timestamp`,
-//! `level`, `target`, `message`, and where they apply `object` (namespace and name), `class`,
-//! `failures`, `retry`, `error`.
+//! Field names are stable: `timestamp`, `level`, `target`, `message`, and where applicable
+//! `object`, `class`, `failures`, `retry` and `error`.
 
 use std::io::IsTerminal;
 
@@ -13,59 +12,57 @@ use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::{SubscriberInitExt, TryInitError};
 use tracing_subscriber::{EnvFilter, Layer};
 
-/// How a line looks.
+/// Log format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
-    /// A JSON object, for machines.
+    /// One JSON object per line.
     Json,
-    /// Words and colours, for a person at a terminal.
+    /// Human-readable text.
     Text,
 }
 
-/// Why logs cannot be written.
+/// Why logging cannot be initialized.
 #[derive(Debug, thiserror::Error)]
 pub enum TelemetryError {
     /// The filter is not `level` or `target=level,…`.
-    #[error("log filter {filter:?} cannot be read: {source}")]
+    #[error("invalid log filter {filter:?}: {source}")]
     Filter {
         /// The filter as given.
         filter: String,
-        /// What is wrong with it.
+        /// The parse error.
         source: tracing_subscriber::filter::ParseError,
     },
-    /// Something else in the process writes the logs already.
-    #[error("logs are set up already")]
+    /// A global subscriber is already set.
+    #[error("logging is already initialized")]
     Installed(#[source] TryInitError),
 }
 
-/// Begins to write logs for the whole process. `filter` is what `RUST_LOG` would hold, for example
-/// `info,kube=warn`.
+/// Installs the global subscriber. `filter` has `RUST_LOG` syntax, such as `info,kube=warn`.
 pub fn init(filter: &str, format: Format) -> Result<(), TelemetryError> {
     let filter = EnvFilter::try_new(filter).map_err(|source| TelemetryError::Filter {
         filter: filter.to_owned(),
         source,
     })?;
     tracing_subscriber::registry()
-        .with(lines(std::io::stderr, format).with_filter(filter))
+        .with(fmt_layer(std::io::stderr, format).with_filter(filter))
         .try_init()
         .map_err(TelemetryError::Installed)
 }
 
-/// What turns events into lines.
-fn lines<S, W>(writer: W, format: Format) -> Box<dyn Layer<S> + Send + Sync>
+fn fmt_layer<S, W>(writer: W, format: Format) -> Box<dyn Layer<S> + Send + Sync>
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
     W: for<'a> MakeWriter<'a> + Send + Sync + 'static,
 {
-    let lines = tracing_subscriber::fmt::layer().with_writer(writer);
+    let layer = tracing_subscriber::fmt::layer().with_writer(writer);
     match format {
-        Format::Json => lines
+        Format::Json => layer
             .json()
             .flatten_event(true)
             .with_current_span(true)
             .with_span_list(false)
             .boxed(),
-        Format::Text => lines.with_ansi(std::io::stderr().is_terminal()).boxed(),
+        Format::Text => layer.with_ansi(std::io::stderr().is_terminal()).boxed(),
     }
 }
 
@@ -90,10 +87,10 @@ mod tests {
     }
 
     #[test]
-    fn a_line_is_one_json_object_with_the_names_that_are_promised() {
+    fn json_lines_have_stable_fields() {
         let written = Lines::default();
         let writer = written.clone();
-        let layer = lines(move || writer.clone(), Format::Json);
+        let layer = fmt_layer(move || writer.clone(), Format::Json);
         tracing::subscriber::with_default(tracing_subscriber::registry().with(layer), || {
             tracing::warn!(object = %"n/guest", failures = 2, "reconcile failed");
         });
@@ -112,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_that_cannot_be_read_is_named() {
+    fn rejects_invalid_filter() {
         let error = init("info,=nonsense=", Format::Json).unwrap_err();
         assert!(error.to_string().contains("\"info,=nonsense=\""), "{error}");
     }

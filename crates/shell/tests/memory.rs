@@ -1,7 +1,6 @@
-//! How many bytes a store keeps for one object, and how many more a list takes while it is read.
+//! Memory used per cached object and during a list. Caches dominate the operator's memory.
 //!
-//! An operator's memory is its stores. The objects are metadata of Secrets as an API server sends
-//! them: labels, an owner, and the `managedFields` that make up half of it.
+//! The objects are realistic Secret metadata, half of which is `managedFields`.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -23,11 +22,10 @@ static HEAP: dhat::Alloc = dhat::Alloc;
 
 const OBJECTS: usize = 600;
 const PAGE: usize = 100;
-/// The most that one stored object may cost. It was 1,604 when this was written.
-const KEPT: usize = 1_800;
-/// The most that a list may take for a moment, whatever its length: one page and its decoding.
-/// It was 207 KB.
-const PASSING: usize = 400 * 1024;
+/// Measured: 1,604.
+const MAX_BYTES_PER_OBJECT: usize = 1_800;
+/// Covers one page and its decoding, whatever the list's length. Measured: 207 KB.
+const MAX_LIST_OVERHEAD: usize = 400 * 1024;
 
 fn secret(number: usize) -> Value {
     json!({
@@ -57,9 +55,9 @@ fn secret(number: usize) -> Value {
     })
 }
 
-type Answer = Response<BoxBody<Bytes, Infallible>>;
+type FakeResponse = Response<BoxBody<Bytes, Infallible>>;
 
-/// The pages of the list, made before anything is counted.
+/// Builds the list pages, before profiling starts.
 fn pages() -> Vec<Bytes> {
     let page = |first: usize| {
         let next = (first + PAGE).min(OBJECTS);
@@ -76,11 +74,11 @@ fn pages() -> Vec<Bytes> {
     (0..OBJECTS).step_by(PAGE).map(page).collect()
 }
 
-/// An API server that has the objects: lists come in pages, watches bring nothing.
-fn answer(pages: &[Bytes], request: &Request<Body>) -> Answer {
+/// Serves paginated lists and idle watches.
+fn respond(pages: &[Bytes], request: &Request<Body>) -> FakeResponse {
     if query(request.uri(), "watch").is_some() {
-        let silence = stream::pending::<Result<Frame<Bytes>, Infallible>>();
-        return Response::new(BodyExt::boxed(StreamBody::new(silence)));
+        let idle = stream::pending::<Result<Frame<Bytes>, Infallible>>();
+        return Response::new(BodyExt::boxed(StreamBody::new(idle)));
     }
     assert_eq!(
         query(request.uri(), "limit"),
@@ -103,10 +101,10 @@ fn query<'a>(uri: &'a Uri, key: &str) -> Option<&'a str> {
 }
 
 #[tokio::test]
-async fn a_stored_object_costs_little_and_a_list_no_more_than_a_page() {
+async fn cache_memory_is_bounded() {
     let pages = pages();
     let server = tower::service_fn(move |request| {
-        std::future::ready(Ok::<_, Infallible>(answer(&pages, &request)))
+        std::future::ready(Ok::<_, Infallible>(respond(&pages, &request)))
     });
     let client = Client::new(server, "guests");
     let secrets: Api<PartialObjectMeta<Secret>> = Api::namespaced(client, "guests");
@@ -122,12 +120,15 @@ async fn a_stored_object_costs_little_and_a_list_no_more_than_a_page() {
 
     assert_eq!(store.len(), OBJECTS);
     assert_eq!(store.labelled("guest-7").len(), 6);
-    let kept = heap.curr_bytes / OBJECTS;
-    let passing = heap.max_bytes - heap.curr_bytes;
-    eprintln!("{kept} bytes for each object, {passing} more while the list was read");
-    assert!(kept <= KEPT, "{kept} bytes for each object");
+    let per_object = heap.curr_bytes / OBJECTS;
+    let overhead = heap.max_bytes - heap.curr_bytes;
+    eprintln!("{per_object} bytes for each object, {overhead} more while the list was read");
     assert!(
-        passing <= PASSING,
-        "{passing} bytes while the list was read"
+        per_object <= MAX_BYTES_PER_OBJECT,
+        "{per_object} bytes for each object"
+    );
+    assert!(
+        overhead <= MAX_LIST_OVERHEAD,
+        "{overhead} bytes while the list was read"
     );
 }

@@ -1,4 +1,4 @@
-//! Builders: a cluster's specification and an infrastructure cluster, in domain words.
+//! Builders for GuestClusters and infrastructure clusters.
 
 use guestcluster_api::spec::{
     AccessMode, Binding, Cni, ControlPlane, DiskPolicy, EndpointType, Image, WorkerPool,
@@ -8,12 +8,12 @@ use guestcluster_planner::observed::{Host, Infra, Quantity};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
-/// The moment at which every simulation begins.
+/// Returns the start time of every simulation.
 pub fn start() -> Timestamp {
     Timestamp::from_second(1_800_000_000).unwrap_or_default()
 }
 
-/// A GuestCluster in namespace `tenant-a` with one control-plane machine and no worker.
+/// Builds a GuestCluster in namespace `tenant-a` with one control-plane machine and no workers.
 pub fn cluster(name: &str) -> ClusterBuilder {
     let spec = GuestClusterSpec {
         version: "v1.36.3".to_owned(),
@@ -39,19 +39,19 @@ pub fn cluster(name: &str) -> ClusterBuilder {
     ClusterBuilder(cluster)
 }
 
-/// A GuestCluster in the making.
+/// A GuestCluster builder.
 #[derive(Clone, Debug)]
 pub struct ClusterBuilder(GuestCluster);
 
 impl ClusterBuilder {
-    /// With so many control-plane machines.
+    /// Sets the number of control-plane replicas.
     #[must_use]
     pub fn control_plane(mut self, replicas: i32) -> Self {
         self.0.spec.control_plane.replicas = replicas;
         self
     }
 
-    /// With a pool of workers.
+    /// Adds a worker pool.
     #[must_use]
     pub fn workers(mut self, pool: &str, replicas: i32) -> Self {
         self.0.spec.workers.push(WorkerPool {
@@ -62,7 +62,7 @@ impl ClusterBuilder {
         self
     }
 
-    /// With another kind of endpoint.
+    /// Sets the endpoint type.
     #[must_use]
     pub fn endpoint(mut self, type_: EndpointType) -> Self {
         let endpoint = &mut self.0.spec.control_plane.endpoint;
@@ -73,7 +73,7 @@ impl ClusterBuilder {
         self
     }
 
-    /// With machines that can live-migrate: behind masquerade, on disks that several hosts can have.
+    /// Enables live migration: masquerade binding and ReadWriteMany disks.
     #[must_use]
     pub fn migratable(mut self) -> Self {
         let spec = &mut self.0.spec;
@@ -88,62 +88,62 @@ impl ClusterBuilder {
         self
     }
 
-    /// Without a pod network of ours.
+    /// Disables the built-in CNI.
     #[must_use]
     pub fn without_cni(mut self) -> Self {
         self.0.spec.addons.cni = Cni::None;
         self
     }
 
-    /// Its disks outlive it.
+    /// Retains disks on deletion.
     #[must_use]
     pub fn retaining_disks(mut self) -> Self {
         self.0.spec.deletion.disks = DiskPolicy::Retain;
         self
     }
 
-    /// Its deletion is refused.
+    /// Enables deletion protection.
     #[must_use]
     pub fn protected(mut self) -> Self {
         self.0.spec.deletion.protected = true;
         self
     }
 
-    /// Nothing is written.
+    /// Pauses reconciliation.
     #[must_use]
     pub fn paused(mut self) -> Self {
         self.0.spec.paused = true;
         self
     }
 
-    /// It carries our finalizer.
+    /// Adds the operator's finalizer.
     #[must_use]
     pub fn with_finalizer(mut self) -> Self {
         self.0.metadata.finalizers = Some(vec![labels::FINALIZER.to_owned()]);
         self
     }
 
-    /// With anything else in its specification.
+    /// Applies an arbitrary edit to the spec.
     #[must_use]
     pub fn with(mut self, edit: impl FnOnce(&mut GuestClusterSpec)) -> Self {
         edit(&mut self.0.spec);
         self
     }
 
-    /// The object.
+    /// Returns the GuestCluster.
     pub fn build(self) -> GuestCluster {
         self.0
     }
 }
 
-/// An infrastructure cluster that is all right: KubeVirt, a default StorageClass, and `hosts` hosts
-/// `host-1`… in two zones.
+/// Builds a healthy infrastructure cluster with KubeVirt, a default StorageClass, and hosts
+/// `host-1`, `host-2`, … in two zones.
 pub fn guest_infra(hosts: u32) -> Infra {
-    let range = |text: &str| text.parse().into_iter().collect();
+    let cidr = |text: &str| text.parse().into_iter().collect();
     Infra {
         namespace_for_guests: true,
-        pod_ranges: range("10.77.0.0/16"),
-        service_ranges: range("10.98.0.0/16"),
+        pod_ranges: cidr("10.77.0.0/16"),
+        service_ranges: cidr("10.98.0.0/16"),
         kubevirt: Some("v1.8.0".to_owned()),
         storage_classes: ["standard".to_owned()].into(),
         default_storage_class: Some("standard".to_owned()),

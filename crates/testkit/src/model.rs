@@ -1,129 +1,129 @@
-//! Walks through all that can happen in a small world, and looks for a broken promise.
+//! An explicit-state model checker for small clusters.
 //!
-//! From each world every [`Move`] is taken; worlds with the same [`World::key`] are one. Troubles (a
-//! fault of a machine or host, a mishap of the operator) are counted: all worlds that are reached
-//! with none come first, then those with one, and so on, so that what is found is told with as few
-//! of them as possible, and in as few moves.
-//!
-//! Two things are looked for:
-//! - a law that an action breaks (`world/laws.rs`);
-//! - a world from which the guest does not come to rest when nothing goes wrong any more. Of the moves
-//!   that change a world the most natural one is followed, until there is none; that world must be as
-//!   it was wanted ([`World::unrest`]), and the way must not go round.
+//! Applies every [`Transition`] to every state, merging states with the same
+//! [`World::fingerprint`]. States are explored by fault count, then by depth, so counterexamples
+//! are minimal. It checks:
+//! - Safety: no action violates an invariant (`world/invariants.rs`).
+//! - Liveness: once faults stop, following the first effective transition from each state ends,
+//!   without a cycle, in the desired state ([`World::convergence_error`]).
 
+mod faults;
 mod graph;
-mod mishaps;
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::world::{Mishap, Move, World};
+use crate::world::{ReconcileFault, Transition, World};
 use graph::{Graph, Id};
 
-/// The operator visits, and nothing goes wrong.
-pub const VISIT: Move = Move::Reconcile(Mishap::None);
+/// A reconcile without faults.
+pub const RECONCILE: Transition = Transition::Reconcile(ReconcileFault::None);
 
-/// How far to walk.
+/// Limits of the exploration.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
-    /// Faults and mishaps on one way.
-    pub troubles: usize,
-    /// Moves of the world between a look of the operator and what it does late.
+    /// Maximum faults per trace.
+    pub faults: usize,
+    /// Maximum transitions between an observation and a stale reconcile that uses it.
     pub lag: usize,
-    /// Give up beyond so many worlds.
-    pub worlds: usize,
+    /// The check fails beyond this many states.
+    pub states: usize,
 }
 
-/// What was found.
+/// The result of an exploration.
 #[derive(Clone, Debug, Default)]
 pub struct Outcome {
-    /// Worlds that differ.
-    pub worlds: usize,
-    /// Moves that were taken.
-    pub moves: usize,
-    /// Worlds in which two troubles have cost etcd its quorum for good: status calls for a person.
-    pub given_up: usize,
-    /// The first broken promise, with the way to it as sentences.
-    pub broken: Option<String>,
+    /// Distinct states.
+    pub states: usize,
+    /// Transitions applied.
+    pub transitions: usize,
+    /// Final states in which faults destroyed quorum and status asks for manual intervention.
+    pub quorum_lost: usize,
+    /// The first violation, with its trace.
+    pub violation: Option<String>,
 }
 
 impl fmt::Display for Outcome {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{} worlds, {} moves", self.worlds, self.moves)?;
-        match self.given_up {
+        write!(
+            out,
+            "{} states, {} transitions",
+            self.states, self.transitions
+        )?;
+        match self.quorum_lost {
             0 => Ok(()),
-            number => write!(out, ", {number} of them left to a person"),
+            number => write!(out, ", {number} states need manual intervention"),
         }
     }
 }
 
-/// Walks through all that can happen from here on.
-pub fn walk(start: &World, bounds: Bounds) -> Outcome {
-    let mut walker = Walker {
+/// Explores all states reachable from `start`.
+pub fn explore(start: &World, bounds: Bounds) -> Outcome {
+    let mut checker = Checker {
         bounds,
         graph: Graph::default(),
         outcome: Outcome::default(),
         next: Vec::new(),
     };
-    let found = walker.walk(start).err();
+    let found = checker.explore(start).err();
     Outcome {
-        worlds: walker.graph.len(),
-        broken: found.map(|found| walker.tell(start, &found)),
-        ..walker.outcome
+        states: checker.graph.len(),
+        violation: found.map(|found| checker.trace(start, &found)),
+        ..checker.outcome
     }
 }
 
-/// A broken promise: the world before it, and the moves that led on.
-struct Found {
-    what: String,
+/// A violation, reached by applying `steps` to state `from`.
+struct Counterexample {
+    message: String,
     from: Id,
-    steps: Vec<Move>,
+    steps: Vec<Transition>,
 }
 
-struct Walker {
+struct Checker {
     bounds: Bounds,
     graph: Graph,
     outcome: Outcome,
-    /// Worlds one move further, to be walked from.
+    /// The frontier.
     next: Vec<(Id, World)>,
 }
 
-/// Worlds by their distance from the start.
+/// States by depth.
 type Depths = BTreeMap<usize, Vec<(Id, World)>>;
 
-impl Walker {
-    fn walk(&mut self, start: &World) -> Result<(), Found> {
+impl Checker {
+    fn explore(&mut self, start: &World) -> Result<(), Counterexample> {
         let mut start = start.clone();
-        start.keep_log(false);
-        self.next = vec![(self.graph.root(start.key()), start)];
+        start.set_logging(false);
+        self.next = vec![(self.graph.root(start.fingerprint()), start)];
         let mut before = Depths::new();
-        for troubles in 0..=self.bounds.troubles {
-            before = self.layer(before, troubles)?;
+        for faults in 0..=self.bounds.faults {
+            before = self.layer(before, faults)?;
         }
-        match self.graph.restless() {
+        match self.graph.find_cycle() {
             None => Ok(()),
-            Some((from, steps)) => Err(Found {
-                what: "it goes round and round without rest".to_owned(),
+            Some((from, steps)) => Err(Counterexample {
+                message: "livelock: the cluster never settles".to_owned(),
                 from,
                 steps,
             }),
         }
     }
 
-    /// All worlds with one trouble more than `before`.
-    fn layer(&mut self, mut before: Depths, troubles: usize) -> Result<Depths, Found> {
+    /// Explores all states with one more fault than `before`.
+    fn layer(&mut self, mut before: Depths, faults: usize) -> Result<Depths, Counterexample> {
         let mut reached = Depths::new();
         let mut depth = 0;
         while !(self.next.is_empty() && before.is_empty()) {
             for (id, world) in std::mem::take(&mut self.next) {
-                self.go_on(id, &world, troubles)?;
-                if troubles < self.bounds.troubles {
+                self.expand(id, &world, faults)?;
+                if faults < self.bounds.faults {
                     reached.entry(depth).or_default().push((id, world));
                 }
             }
             for (id, world) in before.remove(&depth).unwrap_or_default() {
-                for steps in mishaps::troubles(&world, self.bounds.lag) {
-                    self.reach(id, &world, steps)?;
+                for steps in faults::enumerate(&world, self.bounds.lag) {
+                    self.add_edge(id, &world, steps)?;
                 }
             }
             depth += 1;
@@ -131,72 +131,77 @@ impl Walker {
         Ok(reached)
     }
 
-    /// Every move without trouble.
-    fn go_on(&mut self, id: Id, world: &World, troubles: usize) -> Result<(), Found> {
-        let (back, usual): (Vec<Move>, Vec<Move>) = world
-            .moves()
+    /// Applies every fault-free transition.
+    fn expand(&mut self, id: Id, world: &World, faults: usize) -> Result<(), Counterexample> {
+        let (recovery, usual): (Vec<Transition>, Vec<Transition>) = world
+            .transitions()
             .into_iter()
-            .partition(|step| matches!(step, Move::HostBack(_)));
-        let mut fair = self.each(id, world, usual)?;
-        // Minutes pass when nothing goes on in seconds; otherwise somebody is slow, which is a trouble.
-        let waits = fair.is_none() && world.is_patient();
-        let later = self.each(id, world, waits.then_some(Move::Patience))?;
+            .partition(|step| matches!(step, Transition::HostRecovers(_)));
+        let mut fair = self.apply_each(id, world, usual)?;
+        // Timeouts expire only when nothing else can happen. An earlier expiry counts as a fault.
+        let waits = fair.is_none() && world.awaits_remediation();
+        let later = self.apply_each(id, world, waits.then_some(Transition::UnhealthyTimeout))?;
         fair = fair.or(later);
-        let back = self.each(id, world, back)?;
-        fair = fair.or(back);
+        let recovery = self.apply_each(id, world, recovery)?;
+        fair = fair.or(recovery);
         if fair.is_none() {
-            fair = self.first(id, world, world.last_resorts())?;
+            fair = self.apply_first(id, world, world.last_resorts())?;
         }
         if fair.is_none() {
-            self.rest(id, world, troubles)?;
+            self.check_terminal(id, world, faults)?;
         }
-        self.graph.follow(id, fair);
+        self.graph.set_fair(id, fair);
         Ok(())
     }
 
-    /// Nothing is left to come: it must be as it was wanted.
-    fn rest(&mut self, id: Id, world: &World, troubles: usize) -> Result<(), Found> {
-        let Some(what) = world.unrest() else {
+    /// Checks that a terminal state matches the spec.
+    fn check_terminal(
+        &mut self,
+        id: Id,
+        world: &World,
+        faults: usize,
+    ) -> Result<(), Counterexample> {
+        let Some(message) = world.convergence_error() else {
             return Ok(());
         };
-        // One trouble never costs the quorum for good, unless it takes the only member and that was
-        // adopted; and what we do never does.
-        let may_be_lost = troubles > 1 || (troubles == 1 && world.has_lost_adopted());
-        if may_be_lost && world.calls_for_person() {
-            self.outcome.given_up += 1;
+        // The operator must never destroy quorum. One fault may, but only by killing the sole,
+        // adopted member.
+        let may_be_lost = faults > 1 || (faults == 1 && world.has_lost_adopted());
+        if may_be_lost && world.needs_intervention() {
+            self.outcome.quorum_lost += 1;
             return Ok(());
         }
-        Err(Found {
-            what,
+        Err(Counterexample {
+            message,
             from: id,
             steps: Vec::new(),
         })
     }
 
-    /// Takes each of the moves; the first one that changes something, with where it leads.
-    fn each(
+    /// Applies each transition, and returns the first that changes the state, with its target.
+    fn apply_each(
         &mut self,
         id: Id,
         world: &World,
-        steps: impl IntoIterator<Item = Move>,
-    ) -> Result<Option<(Id, Move)>, Found> {
+        steps: impl IntoIterator<Item = Transition>,
+    ) -> Result<Option<(Id, Transition)>, Counterexample> {
         let mut first = None;
         for step in steps {
-            let reached = self.reach(id, world, vec![step.clone()])?;
+            let reached = self.add_edge(id, world, vec![step.clone()])?;
             first = first.or_else(|| (reached != id).then_some((reached, step)));
         }
         Ok(first)
     }
 
-    /// Takes moves until one changes something.
-    fn first(
+    /// Tries transitions until one changes the state.
+    fn apply_first(
         &mut self,
         id: Id,
         world: &World,
-        steps: Vec<Move>,
-    ) -> Result<Option<(Id, Move)>, Found> {
+        steps: Vec<Transition>,
+    ) -> Result<Option<(Id, Transition)>, Counterexample> {
         for step in steps {
-            let reached = self.each(id, world, [step])?;
+            let reached = self.apply_each(id, world, [step])?;
             if reached.is_some() {
                 return Ok(reached);
             }
@@ -204,39 +209,52 @@ impl Walker {
         Ok(None)
     }
 
-    /// Takes moves one after another; worlds in between are none of their own.
-    fn reach(&mut self, from: Id, world: &World, steps: Vec<Move>) -> Result<Id, Found> {
+    /// Applies a sequence of transitions as one edge, without recording intermediate states.
+    fn add_edge(
+        &mut self,
+        from: Id,
+        world: &World,
+        steps: Vec<Transition>,
+    ) -> Result<Id, Counterexample> {
         let mut world = world.clone();
         for step in &steps {
-            world.take(step);
+            world.transition(step);
         }
-        self.outcome.moves += 1;
-        if let Some(what) = world.broken().first() {
-            let what = what.clone();
-            return Err(Found { what, from, steps });
+        self.outcome.transitions += 1;
+        if let Some(message) = world.violations().first() {
+            let message = message.clone();
+            return Err(Counterexample {
+                message,
+                from,
+                steps,
+            });
         }
-        if self.graph.len() > self.bounds.worlds {
-            let what = format!("there are more than {} worlds", self.bounds.worlds);
-            return Err(Found { what, from, steps });
+        if self.graph.len() > self.bounds.states {
+            let message = format!("more than {} states", self.bounds.states);
+            return Err(Counterexample {
+                message,
+                from,
+                steps,
+            });
         }
-        let (id, is_new) = self.graph.add(world.key(), (from, steps));
+        let (id, is_new) = self.graph.add(world.fingerprint(), (from, steps));
         if is_new {
-            world.forget_conditions();
+            world.clear_conditions();
             self.next.push((id, world));
         }
         Ok(id)
     }
 
-    /// The way to a broken promise, as sentences.
-    fn tell(&self, start: &World, found: &Found) -> String {
+    /// Replays a counterexample with logging enabled.
+    fn trace(&self, start: &World, found: &Counterexample) -> String {
         let mut world = start.clone();
-        world.keep_log(true);
-        for step in self.graph.way(found.from).iter().chain(&found.steps) {
-            world.take(step);
+        world.set_logging(true);
+        for step in self.graph.path(found.from).iter().chain(&found.steps) {
+            world.transition(step);
         }
         let machines = world.status().control_plane.machines;
         let phase = |m: &guestcluster_api::status::MachineStatus| format!("{} {}", m.name, m.phase);
         let machines: Vec<String> = machines.iter().map(phase).collect();
-        format!("{}\n{}\n{machines:?}", found.what, world.log())
+        format!("{}\n{}\n{machines:?}", found.message, world.log())
     }
 }

@@ -1,24 +1,23 @@
-//! The simulated world: one GuestCluster and all that it lives in.
+//! A simulation of one GuestCluster and its environment.
 //!
-//! Time passes in ticks of [`TICK`]. Within a tick KubeVirt's controllers and every machine take one
-//! step at most, in an order and at a pace that the seed decides; the operator acts when a
-//! [`Step::Reconcile`] says so. What must hold at any moment is checked at every action
-//! (`laws.rs`); what was broken is collected in [`World::broken`], with the log beside it.
+//! Time advances by [`TICK`]. In each tick, KubeVirt's controllers and every machine take at most
+//! one step, paced by the seed. The operator runs only on [`Step::Reconcile`]. Invariants are
+//! checked at every action, and failures are collected in [`World::violations`].
 
 mod adopted;
-mod alive;
 mod boot;
 mod devices;
+mod fingerprint;
 mod guest;
-mod key;
+mod invariants;
 mod kubevirt;
-mod laws;
-mod look;
+mod live_migration;
 mod maintenance;
-mod moves;
 mod objects;
+mod observe;
 mod operator;
 mod steps;
+mod transitions;
 mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,47 +25,47 @@ use std::sync::Arc;
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_api::{ConditionType, GuestCluster, GuestClusterStatus};
-use guestcluster_planner::observed::{Infra, Observed, Reach};
+use guestcluster_planner::observed::{Infra, Observed, VolumeAffinity};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::build::{guest_infra, start};
-use crate::chance::Chance;
+use crate::rng::Rng;
 use guest::{Guest, Machine};
-use laws::Laws;
+use invariants::Invariants;
 use objects::Objects;
 
-pub use moves::Move;
-pub use steps::{Mishap, Step};
+pub use steps::{ReconcileFault, Step};
+pub use transitions::Transition;
 
 /// How far a tick moves the clock.
 pub const TICK: SignedDuration = SignedDuration::from_secs(2);
 
-/// Something that is out of order for a while.
+/// An environment fault that lasts until it is cleared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
     /// The golden image cannot be imported.
     ImageBroken,
-    /// Clones of the image do not end.
+    /// Image clones never finish.
     ClonesHang,
-    /// Nobody gives addresses to Services of type LoadBalancer.
-    NoBalancer,
+    /// LoadBalancer Services get no address.
+    NoLoadBalancer,
     /// Migrations never end.
     MigrationsHang,
     /// Migrations fail.
     MigrationsFail,
     /// KubeVirt has no MigrationPolicy.
     NoMigrationPolicies,
-    /// Nobody reaches the guest's API and etcd from outside.
-    GuestCut,
-    /// Nobody lets the operator list volumes.
+    /// The operator cannot reach the guest's API server or etcd.
+    GuestUnreachable,
+    /// The operator cannot list PVs.
     VolumesHidden,
 }
 
-/// A GuestCluster and all that it lives in.
+/// A simulated GuestCluster and its environment.
 #[derive(Clone, Debug)]
 pub struct World {
     now: Timestamp,
-    chance: Chance,
+    rng: Rng,
     /// Source of UIDs, resource versions and addresses.
     ids: u64,
     cluster: Option<GuestCluster>,
@@ -74,43 +73,43 @@ pub struct World {
     /// Other clusters of the namespace use the golden image.
     image_shared: bool,
     faults: BTreeSet<Fault>,
-    /// Secrets that are not what they should be, with the complaint.
+    /// Invalid Secrets and their errors.
     damaged: BTreeMap<String, String>,
-    /// Names that others hold, with what holds them.
+    /// Conflicting object names and their owners.
     taken: BTreeMap<String, String>,
     objects: Objects,
-    /// Claims that outlived the cluster, with their labels.
-    kept: BTreeMap<String, BTreeMap<String, String>>,
+    /// PVCs retained after deletion, with their labels.
+    retained: BTreeMap<String, BTreeMap<String, String>>,
     machines: BTreeMap<String, Machine>,
     guest: Guest,
     hosts_down: BTreeSet<String>,
     /// Hosts that are cordoned and being drained.
     draining: BTreeSet<String>,
-    /// Hosts that a HostMaintenance empties, with its policy; none where it has ended.
-    emptied: BTreeMap<String, Option<CapacityPolicy>>,
-    /// What the loss of each host would mean is worked out at each look.
-    foresees: bool,
-    /// From where the volume under a claim can be reached, where it says so.
-    reaches: BTreeMap<String, Reach>,
-    /// Machines that stand still.
+    /// The HostMaintenance policy per host, or `None` once the maintenance has ended.
+    maintenances: BTreeMap<String, Option<CapacityPolicy>>,
+    /// Whether each observation includes the N+1 analysis.
+    n_plus_one: bool,
+    /// PV node affinity by PVC name.
+    volume_affinities: BTreeMap<String, VolumeAffinity>,
+    /// Hung machines.
     frozen: BTreeSet<String>,
-    /// The version that each machine's root disk holds.
+    /// The Kubernetes version on each machine's root disk.
     images: BTreeMap<String, String>,
-    /// What the operator saw last: a stale watch shows it again.
-    last_seen: Option<Arc<Observed>>,
-    /// How often in a row the guest did not answer.
+    /// The previous observation, which a stale watch replays.
+    last_observed: Option<Arc<Observed>>,
+    /// Consecutive failed guest probes.
     failures: u32,
-    laws: Laws,
+    invariants: Invariants,
     log: Vec<String>,
-    keeps_log: bool,
+    logging: bool,
 }
 
 impl World {
-    /// A world with four hosts, in which `cluster` was just applied.
+    /// Creates a simulation with four hosts and a newly applied `cluster`.
     pub fn new(seed: u64, cluster: GuestCluster) -> Self {
         Self {
             now: start(),
-            chance: Chance::Seeded(seed),
+            rng: Rng::Seeded(seed),
             ids: 0,
             cluster: Some(cluster),
             infra: guest_infra(4),
@@ -119,35 +118,35 @@ impl World {
             damaged: BTreeMap::new(),
             taken: BTreeMap::new(),
             objects: Objects::default(),
-            kept: BTreeMap::new(),
+            retained: BTreeMap::new(),
             machines: BTreeMap::new(),
             guest: Guest::default(),
             hosts_down: BTreeSet::new(),
             draining: BTreeSet::new(),
-            emptied: BTreeMap::new(),
-            foresees: false,
-            reaches: BTreeMap::new(),
+            maintenances: BTreeMap::new(),
+            n_plus_one: false,
+            volume_affinities: BTreeMap::new(),
             frozen: BTreeSet::new(),
             images: BTreeMap::new(),
-            last_seen: None,
+            last_observed: None,
             failures: 0,
-            laws: Laws::default(),
+            invariants: Invariants::default(),
             log: Vec::new(),
-            keeps_log: true,
+            logging: true,
         }
     }
 
-    /// The time there.
+    /// Returns the simulated time.
     pub const fn now(&self) -> Timestamp {
         self.now
     }
 
-    /// The GuestCluster, as long as it exists.
+    /// Returns the GuestCluster, unless it was deleted.
     pub const fn cluster(&self) -> Option<&GuestCluster> {
         self.cluster.as_ref()
     }
 
-    /// Changes the GuestCluster as a person does.
+    /// Edits the GuestCluster and increments its generation.
     pub fn edit(&mut self, edit: impl FnOnce(&mut GuestCluster)) {
         if let Some(cluster) = &mut self.cluster {
             edit(cluster);
@@ -156,19 +155,19 @@ impl World {
         }
     }
 
-    /// The infrastructure cluster, to change it.
+    /// Returns the infrastructure cluster for editing.
     pub const fn infra_mut(&mut self) -> &mut Infra {
         &mut self.infra
     }
 
-    /// Whether other clusters of the namespace use the golden image.
+    /// Sets whether other clusters in the namespace use the golden image.
     pub const fn share_image(&mut self, shared: bool) {
         self.image_shared = shared;
     }
 
-    /// Begins or ends a fault.
+    /// Injects or clears a fault.
     pub fn set(&mut self, fault: Fault, present: bool) {
-        self.note(format!("{fault:?}: {present}"));
+        self.record(format!("{fault:?}: {present}"));
         if present {
             self.faults.insert(fault);
         } else {
@@ -180,17 +179,17 @@ impl World {
         self.faults.contains(&fault)
     }
 
-    /// A Secret is not what it should be.
-    pub fn damage(&mut self, secret: &str, complaint: &str) {
-        self.damaged.insert(secret.to_owned(), complaint.to_owned());
+    /// Marks a Secret as invalid.
+    pub fn damage(&mut self, secret: &str, error: &str) {
+        self.damaged.insert(secret.to_owned(), error.to_owned());
     }
 
-    /// Somebody else holds a name.
+    /// Marks an object name as taken by `holder`.
     pub fn take_name(&mut self, name: &str, holder: &str) {
         self.taken.insert(name.to_owned(), holder.to_owned());
     }
 
-    /// The status that was last written.
+    /// Returns the last written status.
     pub fn status(&self) -> GuestClusterStatus {
         let status = self
             .cluster
@@ -204,7 +203,7 @@ impl World {
         self.is_true(ConditionType::Ready)
     }
 
-    /// Whether every machine is made from today's specification.
+    /// Whether the condition `UpToDate` is true.
     pub fn is_up_to_date(&self) -> bool {
         self.is_true(ConditionType::UpToDate)
     }
@@ -214,56 +213,55 @@ impl World {
         conditions.any(|c| c.type_ == type_.as_str() && c.status == "True")
     }
 
-    /// Names of all objects that belong to the cluster.
-    pub fn left(&self) -> Vec<String> {
+    /// Returns `Kind name` for each of the cluster's objects.
+    pub fn object_names(&self) -> Vec<String> {
         self.objects.names()
     }
 
-    /// Claims that were kept, with their labels.
-    pub const fn kept(&self) -> &BTreeMap<String, BTreeMap<String, String>> {
-        &self.kept
+    /// Returns the retained PVCs with their labels.
+    pub const fn retained(&self) -> &BTreeMap<String, BTreeMap<String, String>> {
+        &self.retained
     }
 
-    /// Whether status calls the machine whose disk this is given up.
-    pub fn was_given_up(&self, disk: &str) -> bool {
-        self.laws
-            .given_up()
+    /// Whether the operator had started to remove the machine that owns this disk.
+    pub fn was_removed(&self, disk: &str) -> bool {
+        self.invariants
+            .removed()
             .any(|machine| disk.starts_with(&format!("{machine}-")))
     }
 
-    /// Names of the machines that have an instance.
+    /// Returns the machines that have a VMI.
     pub fn running(&self) -> Vec<String> {
-        self.objects.instances.keys().cloned().collect()
+        self.objects.vmis.keys().cloned().collect()
     }
 
-    /// Promises that were broken.
-    pub fn broken(&self) -> &[String] {
-        self.laws.broken()
+    /// Returns the invariant violations so far.
+    pub fn violations(&self) -> &[String] {
+        self.invariants.violations()
     }
 
-    /// What happened, for people who look for a fault.
+    /// Returns the event log, for debugging.
     pub fn log(&self) -> String {
         self.log.join("\n")
     }
 
-    fn note(&mut self, what: impl AsRef<str>) {
-        if !self.keeps_log {
+    fn record(&mut self, message: impl AsRef<str>) {
+        if !self.logging {
             return;
         }
         let seconds = self.now.duration_since(start()).as_secs();
-        self.log.push(format!("{seconds:>5}s {}", what.as_ref()));
+        self.log.push(format!("{seconds:>5}s {}", message.as_ref()));
     }
 
-    fn id(&mut self) -> u64 {
+    fn next_id(&mut self) -> u64 {
         self.ids += 1;
         self.ids
     }
 
-    /// Lets one tick pass.
     fn tick(&mut self) {
         self.now += TICK;
         self.run_kubevirt();
         self.run_machines();
-        self.follow_laws();
+        self.update_invariants();
     }
 }

@@ -1,4 +1,4 @@
-//! `cargo xtask bench`: figures.
+//! `cargo xtask bench`: runs the benchmarks.
 
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
@@ -9,24 +9,24 @@ use clap::Args;
 use crate::project::Project;
 use crate::{build, operator, process};
 
-/// Measures groups and prints their figures; asserts nothing. Each group brings up an infrastructure
-/// of its own and takes it down. Needs root, and a box that does nothing else.
+/// Runs benchmark groups and prints the results. Each group uses its own temporary infrastructure.
+/// Needs root and an idle machine.
 #[derive(Args)]
 pub struct Options {
-    /// Groups: guest (time to a Ready guest, beside a yardstick driven by hand), life (upgrades,
-    /// repairs and other changes), fleet (memory and pace with 200 guests on paper), bridge (Cluster
-    /// API with CAPK beside the operator: a guest, and 100 of them on paper); one part alone as
-    /// bridge/guest, bridge/fleet/capk or bridge/fleet/native; all if none is named.
+    /// Groups to run (default: all): guest (time to Ready, against a baseline without the
+    /// operator), life (upgrades, scaling and remediation), fleet (memory and throughput with 200
+    /// fake guests), bridge (comparison with Cluster API and CAPK). Parts of bridge: bridge/guest,
+    /// bridge/fleet/capk, bridge/fleet/native.
     names: Vec<String>,
-    /// How often guests are made and changed; the median counts [default: 3, of group bridge 1].
+    /// Number of repetitions; the median is reported [default: 3, or 1 for bridge].
     #[arg(long)]
     rounds: Option<usize>,
-    /// Write the figures as a flat JSON object as well.
+    /// Also write the results to this file as a flat JSON object.
     #[arg(long)]
     json: Option<PathBuf>,
 }
 
-/// Runs the verb.
+/// Runs the subcommand.
 pub fn run(project: &Project, options: &Options) -> Result<ExitCode> {
     let mut command = Command::new(build::bench(project)?);
     command.args(&options.names);

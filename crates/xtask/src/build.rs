@@ -1,4 +1,4 @@
-//! Programs of the workspace that other verbs start.
+//! Builds the workspace binaries that subcommands run.
 
 use std::path::PathBuf;
 
@@ -7,8 +7,8 @@ use anyhow::{Context, Result};
 use crate::process;
 use crate::project::Project;
 
-/// The runner and the helper of the local infrastructure. They lie beside this program, where the
-/// library looks for them.
+/// Builds the local infrastructure's runner and machine init, which must be next to this
+/// executable.
 pub fn infra(project: &Project) -> Result<()> {
     binaries(
         project,
@@ -21,21 +21,21 @@ pub fn e2e(project: &Project) -> Result<PathBuf> {
     suite(project, "guestcluster-e2e")
 }
 
-/// The crash tables.
+/// Builds the crash test runner.
 pub fn crash(project: &Project) -> Result<PathBuf> {
     suite(project, "guestcluster-crash")
 }
 
-/// The benchmarks.
+/// Builds the benchmark runner.
 pub fn bench(project: &Project) -> Result<PathBuf> {
     suite(project, "guestcluster-bench")
 }
 
-/// The operator for tests: a dev build, which takes a fraction of the time of a release build. It
-/// is linked statically because its Pods have no shared libraries.
+/// Builds the operator in the dev profile, which compiles much faster than release. It is linked
+/// statically because its Pods have no shared libraries.
 pub fn dev_operator(project: &Project) -> Result<PathBuf> {
     const NAME: &str = "guestcluster-operator";
-    process::say("build the operator (static dev build)");
+    process::announce("build the operator (static dev build)");
     let mut command = project.cargo();
     command.args([
         "rustc", "--quiet", "--locked", "-p", NAME, "--bin", NAME, "--",
@@ -43,24 +43,24 @@ pub fn dev_operator(project: &Project) -> Result<PathBuf> {
     process::run(command.args(["-Ctarget-feature=+crt-static", "-Cstrip=debuginfo"]))?;
     // The next `cargo test` overwrites cargo's file with a dynamically linked one. The copy is
     // renamed into place because Pods may be running the previous one.
-    let built = project.target_folder()?.join("debug").join(NAME);
+    let built = project.target_dir()?.join("debug").join(NAME);
     let [partial, copy] = ["partial", "static"].map(|suffix| built.with_extension(suffix));
     std::fs::copy(&built, &partial)?;
     std::fs::rename(&partial, &copy)?;
     Ok(copy)
 }
 
-fn suite(project: &Project, program: &str) -> Result<PathBuf> {
+fn suite(project: &Project, binary: &str) -> Result<PathBuf> {
     infra(project)?;
-    // The plugin for kubectl lies beside the suite, which runs it.
-    binaries(project, &[program, "kubectl-guestcluster"])?;
-    Ok(project.target_folder()?.join("debug").join(program))
+    // The suite expects the kubectl plugin in its own directory.
+    binaries(project, &[binary, "kubectl-guestcluster"])?;
+    Ok(project.target_dir()?.join("debug").join(binary))
 }
 
-/// They are chosen out of the whole workspace, as `cargo test` does it: for one package alone cargo would
-/// choose other features, and compile most dependencies once more.
+/// Builds with `--workspace` so that features match `cargo test` and dependencies are not
+/// recompiled.
 fn binaries(project: &Project, names: &[&str]) -> Result<()> {
-    process::say(&format!("build {}", names.join(", ")));
+    process::announce(&format!("build {}", names.join(", ")));
     let mut command = project.cargo();
     command.args(["build", "--quiet", "--locked", "--workspace"]);
     // An example turns on the features of dev-dependencies, so the libraries are shared with the tests.

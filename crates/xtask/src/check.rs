@@ -1,4 +1,4 @@
-//! `cargo xtask check`: what a machine can say about the state of the source.
+//! `cargo xtask check`: lints and static checks.
 
 mod alerts;
 mod argocd;
@@ -18,44 +18,44 @@ use clap::{Args, ValueEnum};
 use crate::project::Project;
 use crate::{generate, process};
 
-/// Checks the source. Without arguments all checks run, quick ones first; each that fails says what to do.
+/// Runs lints and static checks; by default all of them, fastest first.
 #[derive(Args)]
 pub struct Options {
     /// The checks to run.
     #[arg(value_enum)]
-    gates: Vec<Gate>,
+    gates: Vec<Check>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Gate {
-    /// Sources are formatted as rustfmt does it.
+enum Check {
+    /// Sources are formatted with rustfmt.
     Fmt,
-    /// No crate uses another that the table of layers does not give it.
+    /// Crate dependencies follow the layering rules.
     Layers,
-    /// No file is so long that a reader gets lost in it.
+    /// Source files are within the line limit.
     Length,
     /// Shell scripts pass shellcheck.
     Shellcheck,
     /// GitHub workflows pass actionlint.
     Workflows,
-    /// Committed generated files are what `cargo xtask gen` writes.
+    /// Generated files are up to date.
     Generated,
-    /// Licences, sources and doubled versions of dependencies.
+    /// Dependency licences, sources and duplicate versions pass cargo-deny.
     Licences,
-    /// The chart lints, renders and refuses nonsense.
+    /// The chart lints, renders and rejects invalid values.
     Chart,
-    /// Alert rules are valid, explained, and seen to fire and to keep quiet.
+    /// Alert rules are valid, documented and tested.
     Alerts,
-    /// Argo CD's health check says what the conditions mean.
+    /// The Argo CD health check maps conditions correctly.
     Argocd,
-    /// No lint of clippy or rustc fires.
+    /// Clippy and rustc report no warnings.
     Clippy,
-    /// API docs build without a warning, links lead somewhere and each invariant names its tests.
+    /// Rustdoc builds cleanly, links resolve and every invariant lists its tests.
     Docs,
 }
 
-impl Gate {
-    fn check(self, project: &Project) -> Result<()> {
+impl Check {
+    fn run(self, project: &Project) -> Result<()> {
         match self {
             Self::Fmt => process::run(project.cargo().args(["fmt", "--all", "--check"])),
             Self::Layers => layers::check(project),
@@ -86,23 +86,23 @@ impl Gate {
     }
 }
 
-/// Runs the verb: all checks asked for, also after one has failed.
+/// Runs the selected checks, continuing after a failure.
 pub fn run(project: &Project, options: &Options) -> ExitCode {
-    let gates = if options.gates.is_empty() {
-        Gate::value_variants()
+    let checks = if options.gates.is_empty() {
+        Check::value_variants()
     } else {
         &options.gates
     };
     let mut failed = Vec::new();
-    for gate in gates {
-        process::say(&format!("check {}", gate.name()));
-        if let Err(error) = gate.check(project) {
-            eprintln!("check {} failed: {error:#}", gate.name());
-            failed.push(gate.name());
+    for check in checks {
+        process::announce(&format!("check {}", check.name()));
+        if let Err(error) = check.run(project) {
+            eprintln!("check {} failed: {error:#}", check.name());
+            failed.push(check.name());
         }
     }
     if failed.is_empty() {
-        process::say("all checks passed");
+        process::announce("all checks passed");
         return ExitCode::SUCCESS;
     }
     eprintln!(

@@ -1,4 +1,4 @@
-//! `cargo xtask crash`: crash tables.
+//! `cargo xtask crash`: operator fault injection.
 
 use std::process::{Command, ExitCode};
 
@@ -9,14 +9,14 @@ use crate::project::Project;
 use crate::tally::Tally;
 use crate::{build, process};
 
-/// Lets something go wrong at the writes of a guest's life: the operator dies, is refused, waits in
-/// vain, sees nothing new or stands still. The infrastructure is real, machines and guest are on
-/// paper. Prints a table and ends with `N passed, N failed`. Needs root.
+/// Injects operator faults (crashes, rejected requests, timeouts, stale watches, freezes) at the
+/// API writes of a guest's life cycle. Uses a real infrastructure cluster with fake guests. Prints
+/// a table and `N passed, N failed`. Needs root.
 #[derive(Args)]
 pub struct Options {
-    /// Columns of the table, such as `death`, `late-request` or `freeze`; all if none is named.
+    /// Fault kinds to inject, such as `death`, `late-request` or `freeze` (default: all).
     columns: Vec<String>,
-    /// One life for each write and kind of mishap: half an hour or more for a column, a night for all.
+    /// Inject each fault at every write. Takes 30 minutes or more per fault kind.
     #[arg(long)]
     full: bool,
     /// Leave the infrastructure up.
@@ -27,13 +27,13 @@ pub struct Options {
     infra: String,
 }
 
-/// Runs the verb.
+/// Runs the subcommand.
 pub fn run(project: &Project, options: &Options) -> Result<ExitCode> {
     let mut command = command(project)?;
     command.args(&options.columns);
     command.args(["--infra", &options.infra]);
-    for (given, flag) in [(options.full, "--full"), (options.keep, "--keep")] {
-        command.args(given.then_some(flag));
+    for (enabled, flag) in [(options.full, "--full"), (options.keep, "--keep")] {
+        command.args(enabled.then_some(flag));
     }
     let status = command.status()?;
     Ok(if status.success() {
@@ -43,8 +43,8 @@ pub fn run(project: &Project, options: &Options) -> Result<ExitCode> {
     })
 }
 
-/// Fills the short table for `cargo xtask test` and counts its cells.
-pub fn counted(project: &Project, infra: &str) -> Result<Tally> {
+/// Runs the short crash tests for `cargo xtask test` and counts the results.
+pub fn run_and_tally(project: &Project, infra: &str) -> Result<Tally> {
     process::follow_tests(command(project)?.args(["--infra", infra]))
 }
 

@@ -1,4 +1,4 @@
-//! `cargo xtask demo`: the main job on this machine, in sight.
+//! `cargo xtask demo`: creates a guest cluster on this machine.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -15,15 +15,15 @@ use serde_json::Value;
 use crate::project::Project;
 use crate::{build, operator, process};
 
-/// Brings up an infrastructure cluster with KubeVirt and four hosts on this box, installs the
-/// operator with Helm, applies examples/demo.yaml and shows the guest cluster that comes of it:
-/// its nodes, and the hosts that carry them. Needs root; the first run builds for minutes.
+/// Starts a local KubeVirt cluster with four hosts, installs the operator with Helm, applies
+/// examples/demo.yaml and shows the guest's nodes and their hosts. Needs root. The first run builds
+/// Kubernetes and KubeVirt from source.
 #[derive(Args)]
 pub struct Options {
-    /// Name of the local infrastructure. It stands beside that of the tests, which has more hosts.
+    /// Name of the local infrastructure; separate from the one that tests use.
     #[arg(long, default_value = "demo")]
     infra: String,
-    /// Another GuestCluster to apply; IMAGE in it stands for the node image that was built.
+    /// GuestCluster manifest to apply. IMAGE in it is replaced with the built node image.
     #[arg(long, default_value = "examples/demo.yaml")]
     file: PathBuf,
     /// Take everything down at the end.
@@ -33,12 +33,11 @@ pub struct Options {
 
 const NAMESPACE: &str = "demo";
 const CLUSTER: &str = "demo";
-/// How long a guest may take on a busy box.
-const PATIENCE: Duration = Duration::from_secs(900);
-/// Time between two looks at the conditions.
-const LOOK: Duration = Duration::from_secs(1);
+/// Long enough for a busy machine.
+const READY_TIMEOUT: Duration = Duration::from_secs(900);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Runs the verb.
+/// Runs the subcommand.
 pub fn run(project: &Project, options: &Options) -> Result<ExitCode> {
     tokio::runtime::Runtime::new()?.block_on(perform(project, options))
 }
@@ -46,7 +45,7 @@ pub fn run(project: &Project, options: &Options) -> Result<ExitCode> {
 async fn perform(project: &Project, options: &Options) -> Result<ExitCode> {
     let mut watch = Stopwatch(Instant::now());
     build::infra(project)?;
-    let wanted = UpOptions {
+    let desired = UpOptions {
         name: options.infra.clone(),
         operator_binary: Some(operator::build(project)?),
         upgrades: false,
@@ -54,7 +53,7 @@ async fn perform(project: &Project, options: &Options) -> Result<ExitCode> {
     };
     let building = watch.lap();
     let progress = Progress::detect();
-    let infra = up::up(wanted, &progress).await?;
+    let infra = up::up(desired, &progress).await?;
     let standing = watch.lap();
     install(project, &infra, &progress)?;
     let installing = watch.lap();
@@ -117,19 +116,19 @@ fn install(project: &Project, infra: &Infra, progress: &Progress) -> Result<()> 
         "--wait",
         "--timeout=5m",
     ]);
-    helm.arg(format!("--set=infra.podCIDRs={{{}}}", addresses::POD_RANGE));
+    helm.arg(format!("--set=infra.podCIDRs={{{}}}", addresses::POD_CIDR));
     process::quiet(&mut helm)?;
-    step.done("two replicas, one leads");
+    step.done("");
     Ok(())
 }
 
-/// A namespace for guests, and the GuestCluster in it.
+/// Applies the GuestCluster and its namespace.
 fn apply(project: &Project, options: &Options, infra: &Infra) -> Result<()> {
     let image = infra
         .options()
         .image
         .as_ref()
-        .context("the infrastructure boots no machines")?;
+        .context("the infrastructure has no node image")?;
     let file = project.path(&options.file.to_string_lossy());
     let text =
         std::fs::read_to_string(&file).with_context(|| format!("read {}", file.display()))?;
@@ -150,14 +149,14 @@ fn apply(project: &Project, options: &Options, infra: &Infra) -> Result<()> {
     Ok(())
 }
 
-/// `kubectl wait`, with what the conditions say meanwhile.
+/// Runs `kubectl wait` and shows the Ready condition's message meanwhile.
 fn wait_until_ready(infra: &Infra, progress: &Progress) -> Result<()> {
     let step = progress.step(format!("kubectl wait --for=condition=Ready gc/{CLUSTER}"));
-    let mut command = guest_cluster(infra, &["wait", "--for=condition=Ready"]);
+    let mut command = kubectl_guest_cluster(infra, &["wait", "--for=condition=Ready"]);
     command
-        .arg(format!("--timeout={}s", PATIENCE.as_secs()))
+        .arg(format!("--timeout={}s", READY_TIMEOUT.as_secs()))
         .stdout(Stdio::null());
-    let ready = follow(infra, &mut command.spawn()?, &step)?;
+    let ready = report_until_exit(infra, &mut command.spawn()?, &step)?;
     if !ready {
         process::run(infra.command("kubectl").args([
             "-n",
@@ -166,30 +165,29 @@ fn wait_until_ready(infra: &Infra, progress: &Progress) -> Result<()> {
             "guestcluster",
             CLUSTER,
         ]))?;
-        bail!("the guest is not Ready; it is left as it is, for you to look at");
+        bail!("the guest did not become Ready; it was left running for debugging");
     }
     step.done("");
     Ok(())
 }
 
-fn follow(infra: &Infra, child: &mut Child, step: &Step) -> Result<bool> {
-    let mut said = String::new();
+fn report_until_exit(infra: &Infra, child: &mut Child, step: &Step) -> Result<bool> {
+    let mut last_message = String::new();
     loop {
         if let Some(status) = child.try_wait()? {
             return Ok(status.success());
         }
-        let news = ready_message(infra).unwrap_or_default();
-        if news != said {
-            step.detail(&news);
-            said = news;
+        let message = ready_message(infra).unwrap_or_default();
+        if message != last_message {
+            step.detail(&message);
+            last_message = message;
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
-/// What the Ready condition says.
 fn ready_message(infra: &Infra) -> Result<String> {
-    let json = process::output(&mut guest_cluster(infra, &["get", "-o", "json"]))?;
+    let json = process::output(&mut kubectl_guest_cluster(infra, &["get", "-o", "json"]))?;
     let object: Value = serde_json::from_str(&json)?;
     let conditions = object["status"]["conditions"]
         .as_array()
@@ -202,8 +200,8 @@ fn ready_message(infra: &Infra) -> Result<String> {
     Ok(message.unwrap_or_default().to_owned())
 }
 
-/// `kubectl VERB guestcluster/demo`, in the demo's namespace.
-fn guest_cluster(infra: &Infra, verb: &[&str]) -> Command {
+/// Builds `kubectl VERB guestcluster/demo`.
+fn kubectl_guest_cluster(infra: &Infra, verb: &[&str]) -> Command {
     let mut command = infra.command("kubectl");
     command
         .args(["-n", NAMESPACE])
@@ -212,7 +210,7 @@ fn guest_cluster(infra: &Infra, verb: &[&str]) -> Command {
     command
 }
 
-/// The cluster, its nodes through its own API, and the hosts that carry them.
+/// Prints the GuestCluster, its Nodes and their hosts.
 async fn show(infra: &Infra) -> Result<()> {
     let kubeconfig = infra.run_dir().root().join(format!("{CLUSTER}.kubeconfig"));
     let secret = process::output(infra.command("kubectl").args([

@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn the_dockerfile_sets_the_same_user() {
-        let dockerfile = Project::of_this_checkout().unwrap().path("Dockerfile");
+        let dockerfile = Project::current().unwrap().path("Dockerfile");
         let dockerfile = fs::read_to_string(dockerfile).unwrap();
         assert!(dockerfile.contains(&format!("\nUSER {IMAGE_USER}\n")));
     }

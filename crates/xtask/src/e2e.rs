@@ -10,14 +10,14 @@ use crate::project::Project;
 use crate::tally::Tally;
 use crate::{build, process};
 
-/// Runs groups of end-to-end scenarios on the local infrastructure, which is brought up if it is not
-/// and stays up. Ends with `N passed, N failed, N skipped`. Needs root.
+/// Runs end-to-end tests on the local infrastructure, starting it if needed and leaving it up. Ends
+/// with `N passed, N failed, N skipped`. Needs root.
 #[expect(clippy::struct_excessive_bools, reason = "command-line flags")]
 #[derive(Args)]
 pub struct Options {
-    /// Groups (`guest`), or single scenarios as GROUP/SCENARIO; all if none is named.
+    /// Groups (`guest`) or single scenarios (GROUP/SCENARIO) to run (default: all).
     names: Vec<String>,
-    /// List the scenarios and run none.
+    /// List the scenarios without running them.
     #[arg(long)]
     list: bool,
     /// Name of the local infrastructure.
@@ -29,7 +29,7 @@ pub struct Options {
     /// With --kubeconfig: the guest node image, as in spec.image.registry.
     #[arg(long, requires = "kubeconfig")]
     image: Option<String>,
-    /// Also the scenarios that take long, and the longer form of those that have one.
+    /// Include slow scenarios and the long variants of others.
     #[arg(long)]
     full: bool,
     /// Reuse a group's dedicated infrastructure (INFRA-own) and leave it up, for debugging.
@@ -40,7 +40,7 @@ pub struct Options {
     kvm: bool,
 }
 
-/// Runs the verb.
+/// Runs the subcommand.
 pub fn run(project: &Project, options: &Options) -> Result<ExitCode> {
     let mut command = project.command(build::e2e(project)?);
     command.args(&options.names);
@@ -70,7 +70,12 @@ pub fn run(project: &Project, options: &Options) -> Result<ExitCode> {
 }
 
 /// Runs groups for `cargo xtask test` and counts their scenarios.
-pub fn counted(project: &Project, infra: &str, names: &[String], full: bool) -> Result<Tally> {
+pub fn run_and_tally(
+    project: &Project,
+    infra: &str,
+    names: &[String],
+    full: bool,
+) -> Result<Tally> {
     let mut command = project.command(build::e2e(project)?);
     command.args(["--infra", infra]).args(names);
     command.arg("--operator").arg(build::dev_operator(project)?);

@@ -1,5 +1,5 @@
-//! `cargo xtask gen`: files that are written from the code and committed, so that a reader sees them
-//! and a diff shows what a change of the code means to users.
+//! `cargo xtask gen`: generates files from the code. They are committed so that diffs show
+//! user-facing changes.
 
 mod argocd;
 pub mod clusterctl;
@@ -16,15 +16,15 @@ use crate::project::Project;
 
 /// A generated file.
 struct Generated {
-    /// Its place in the checkout.
+    /// Path relative to the checkout.
     path: &'static str,
     content: String,
 }
 
-type Turn = fn(&Project) -> Result<Vec<Generated>>;
+type Pass = fn(&Project) -> Result<Vec<Generated>>;
 
-/// What is made in each turn; a later one reads what an earlier one wrote.
-const TURNS: [Turn; 2] = [from_code, from_chart];
+/// Generator passes in order; the second reads the output of the first.
+const PASSES: [Pass; 2] = [from_code, from_chart];
 
 fn from_chart(project: &Project) -> Result<Vec<Generated>> {
     Ok(vec![Generated {
@@ -78,8 +78,8 @@ fn from_code(project: &Project) -> Result<Vec<Generated>> {
 
 /// Writes every file whose content differs.
 pub fn write(project: &Project) -> Result<ExitCode> {
-    for turn in TURNS {
-        turn(project)?
+    for pass in PASSES {
+        pass(project)?
             .into_iter()
             .try_for_each(|file| file.write(project))?;
     }
@@ -90,11 +90,11 @@ impl Generated {
     fn write(self, project: &Project) -> Result<()> {
         let Self { path, content } = self;
         let file = project.path(path);
-        if fs::read_to_string(&file).is_ok_and(|present| present == content) {
+        if fs::read_to_string(&file).is_ok_and(|existing| existing == content) {
             return Ok(());
         }
-        if let Some(folder) = file.parent() {
-            fs::create_dir_all(folder).with_context(|| format!("create {}", folder.display()))?;
+        if let Some(dir) = file.parent() {
+            fs::create_dir_all(dir).with_context(|| format!("create {}", dir.display()))?;
         }
         fs::write(&file, content).with_context(|| format!("write {path}"))?;
         println!("wrote {path}");
@@ -102,18 +102,18 @@ impl Generated {
     }
 }
 
-/// Fails when a committed file is not what would be written.
+/// Fails if a generated file is out of date.
 pub fn check(project: &Project) -> Result<()> {
     let mut stale = Vec::new();
-    let files = TURNS.iter().map(|turn| turn(project));
+    let files = PASSES.iter().map(|pass| pass(project));
     for Generated { path, content } in files.collect::<Result<Vec<_>>>()?.into_iter().flatten() {
-        if !fs::read_to_string(project.path(path)).is_ok_and(|present| present == content) {
+        if !fs::read_to_string(project.path(path)).is_ok_and(|existing| existing == content) {
             stale.push(path);
         }
     }
     if !stale.is_empty() {
         bail!(
-            "not what the code says: {}; run `cargo xtask gen` and commit",
+            "out of date: {}; run `cargo xtask gen` and commit the result",
             stale.join(", ")
         );
     }

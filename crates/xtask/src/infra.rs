@@ -1,4 +1,4 @@
-//! `cargo xtask infra`: the local infrastructure.
+//! `cargo xtask infra`: manages the local infrastructure.
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -14,58 +14,58 @@ use guestcluster_infra::{cluster_api, node_image, tools};
 use crate::project::Project;
 use crate::{build, operator};
 
-/// Looks after an infrastructure cluster on this box: real Kubernetes and KubeVirt programs, four
-/// hosts, and machines that really boot. Needs root for all but `build`.
+/// Manages a local infrastructure cluster with real Kubernetes and KubeVirt controllers, four hosts
+/// and machines that boot. Needs root, except for a cached `build`.
 #[derive(Args)]
 pub struct Options {
-    /// Name of the local infrastructure; several stand side by side.
+    /// Name of the local infrastructure; several can run at once.
     #[arg(long, global = true, default_value = "infra")]
     name: String,
     #[command(subcommand)]
-    verb: Verb,
+    verb: Task,
 }
 
 #[derive(Subcommand)]
-enum Verb {
-    /// Build its programs and the node image; what is cached is not built again.
+enum Task {
+    /// Build the binaries and the node image, unless cached.
     Build {
         /// Also build the node image of the next Kubernetes minor, to upgrade guests to.
         #[arg(long)]
         upgrades: bool,
     },
-    /// Bring it up, building what is missing; one that is up stays.
+    /// Build and start the infrastructure, unless it is already running.
     Up {
         /// Number of hosts, in two zones.
         #[arg(long, default_value_t = UpOptions::default().hosts)]
         hosts: u8,
-        /// Boot no machines: instances run as soon as they are scheduled.
+        /// Fake the machines: VMIs report Running once scheduled, without booting.
         #[arg(long)]
         paper: bool,
-        /// Build the operator too, so that Pods of its image run.
+        /// Also build the operator, so that its Pods can run.
         #[arg(long)]
         operator: bool,
         /// Also build the node image of the next Kubernetes minor, to upgrade guests to.
         #[arg(long)]
         upgrades: bool,
     },
-    /// Take it down and remove everything of it.
+    /// Stop the infrastructure and delete its data.
     Down,
-    /// Show hosts and the machines on them, programs and logs.
+    /// Show hosts, machines, processes and log files.
     Status,
-    /// Break or mend something.
+    /// Inject or clear a fault.
     #[command(after_help = faults())]
     Fault {
         /// The fault, as listed below.
         #[arg(required = true)]
         words: Vec<String>,
     },
-    /// Install Cluster API's controllers on one that is up; done again, it brings back what was changed.
+    /// Install Cluster API on a running infrastructure. Running it again reverts any changes.
     ClusterApi {
-        /// Who provides its machines.
+        /// The infrastructure provider to install.
         #[arg(long, value_enum, default_value_t = Provider::Capk)]
         provider: Provider,
     },
-    /// Run a command where the cluster can be reached, with KUBECONFIG set: exec -- kubectl get nodes
+    /// Run a command in the cluster's network with KUBECONFIG set: exec -- kubectl get nodes
     Exec {
         /// The command and its arguments.
         #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
@@ -73,12 +73,12 @@ enum Verb {
     },
 }
 
-/// Who provides machines for Cluster API.
+/// A Cluster API infrastructure provider.
 #[derive(Clone, Copy, clap::ValueEnum)]
 enum Provider {
     /// The KubeVirt provider of the Cluster API project.
     Capk,
-    /// Nobody: its kinds are defined only.
+    /// CAPK's CRDs without its controller.
     None,
 }
 
@@ -95,17 +95,17 @@ fn faults() -> String {
     format!("Faults:\n  {}", USAGE.join("\n  "))
 }
 
-/// Runs the verb.
+/// Runs the subcommand.
 pub fn run(project: &Project, options: Options) -> Result<ExitCode> {
     tokio::runtime::Runtime::new()?.block_on(perform(project, options))
 }
 
-async fn perform(project: &Project, Options { name, verb }: Options) -> Result<ExitCode> {
-    match verb {
-        Verb::Build { upgrades } => {
+async fn perform(project: &Project, Options { name, verb: task }: Options) -> Result<ExitCode> {
+    match task {
+        Task::Build { upgrades } => {
             let progress = Progress::detect();
             let tools = tools::ensure(&progress)?;
-            println!("programs: {}", tools.programs.bin.display());
+            println!("binaries: {}", tools.binaries.bin.display());
             for release in
                 std::iter::once(Release::Current).chain(upgrades.then_some(Release::Next))
             {
@@ -113,7 +113,7 @@ async fn perform(project: &Project, Options { name, verb }: Options) -> Result<E
                 println!("node image: {}", image.reference);
             }
         }
-        Verb::Up {
+        Task::Up {
             hosts,
             paper,
             operator,
@@ -121,7 +121,7 @@ async fn perform(project: &Project, Options { name, verb }: Options) -> Result<E
         } => {
             build::infra(project)?;
             let operator_binary = operator.then(|| operator::build(project)).transpose()?;
-            let wanted = UpOptions {
+            let up_options = UpOptions {
                 name,
                 hosts,
                 paper,
@@ -129,26 +129,26 @@ async fn perform(project: &Project, Options { name, verb }: Options) -> Result<E
                 operator_binary,
                 ..UpOptions::default()
             };
-            let infra = up::up(wanted, &Progress::detect()).await?;
+            let infra = up::up(up_options, &Progress::detect()).await?;
             println!("{}", infra.status().await?);
         }
-        Verb::Down => {
+        Task::Down => {
             for removed in up::down(&name).await? {
                 println!("removed {removed}");
             }
         }
-        Verb::Status => println!("{}", Infra::open(&name).await?.status().await?),
-        Verb::Fault { words } => {
+        Task::Status => println!("{}", Infra::open(&name).await?.status().await?),
+        Task::Fault { words } => {
             let fault: Fault = words.join(" ").parse()?;
             Infra::open(&name).await?.fault(fault).await?;
         }
-        Verb::ClusterApi { provider } => {
+        Task::ClusterApi { provider } => {
             let built = tools::ensure_cluster_api(&Progress::detect())?;
             let infra = Infra::open(&name).await?;
             infra.install_cluster_api(&built, provider.into()).await?;
-            println!("programs: {}", built.bin.display());
+            println!("binaries: {}", built.bin.display());
         }
-        Verb::Exec { command } => {
+        Task::Exec { command } => {
             let status = Infra::open(&name).await?.exec(&command)?;
             let code = status.code().and_then(|code| u8::try_from(code).ok());
             return Ok(ExitCode::from(code.unwrap_or(1)));

@@ -1,4 +1,4 @@
-//! `cargo xtask`: the single list of verbs of this project. Each explains itself with `--help`.
+//! `cargo xtask`: development tasks. Each subcommand has `--help`.
 
 mod bench;
 mod build;
@@ -23,7 +23,7 @@ use clap::{Parser, Subcommand};
 
 use crate::project::Project;
 
-/// Everything that a developer does with this project, each as one command.
+/// Development tasks for the GuestCluster operator.
 #[derive(Parser)]
 #[command(
     name = "xtask",
@@ -34,24 +34,24 @@ use crate::project::Project;
 )]
 struct Cli {
     #[command(subcommand)]
-    verb: Verb,
+    verb: Task,
 }
 
 #[derive(Subcommand)]
-enum Verb {
-    /// Show the main job on this machine: a GuestCluster applied, its nodes Ready.
+enum Task {
+    /// Create a guest cluster on this machine.
     Demo(demo::Options),
-    /// Run everything that must hold: unit tests, laws, snapshots and the e2e suite.
+    /// Run the crate tests and the e2e smoke test.
     Test(test::Options),
     /// Run the end-to-end suite, or groups of it.
     E2e(e2e::Options),
-    /// Let the operator die at its writes, and see that the same is left.
+    /// Inject operator faults at API writes and check that guests converge.
     Crash(crash::Options),
-    /// Measure, and print figures.
+    /// Run the benchmarks.
     Bench(bench::Options),
     /// Build a bootable node image and its containerDisk archive.
     Image(image::Options),
-    /// Build, bring up, look at, break and take down the local infrastructure.
+    /// Manage the local infrastructure cluster.
     Infra(infra::Options),
     /// Check format, lints, layers, sizes, generated files, docs and licences.
     Check(check::Options),
@@ -72,18 +72,18 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(verb: Verb) -> Result<ExitCode> {
-    let project = Project::of_this_checkout()?;
-    match verb {
-        Verb::Demo(options) => demo::run(&project, &options),
-        Verb::Test(options) => test::run(&project, &options),
-        Verb::E2e(options) => e2e::run(&project, &options),
-        Verb::Crash(options) => crash::run(&project, &options),
-        Verb::Bench(options) => bench::run(&project, &options),
-        Verb::Image(options) => image::run(&options),
-        Verb::Infra(options) => infra::run(&project, options),
-        Verb::Check(options) => Ok(check::run(&project, &options)),
-        Verb::Dist(options) => dist::run(&project, &options),
-        Verb::Gen => generate::write(&project),
+fn run(task: Task) -> Result<ExitCode> {
+    let project = Project::current()?;
+    match task {
+        Task::Demo(options) => demo::run(&project, &options),
+        Task::Test(options) => test::run(&project, &options),
+        Task::E2e(options) => e2e::run(&project, &options),
+        Task::Crash(options) => crash::run(&project, &options),
+        Task::Bench(options) => bench::run(&project, &options),
+        Task::Image(options) => image::run(&options),
+        Task::Infra(options) => infra::run(&project, options),
+        Task::Check(options) => Ok(check::run(&project, &options)),
+        Task::Dist(options) => dist::run(&project, &options),
+        Task::Gen => generate::write(&project),
     }
 }

@@ -1,5 +1,4 @@
-//! The operator's static binary: what the container image holds and what the local infrastructure
-//! runs.
+//! Static release builds of the operator and the kubectl plugin.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,18 +10,18 @@ use crate::project::Project;
 
 const PACKAGE: &str = "guestcluster-operator";
 
-/// Named although it is the host's own: with it, the flags below reach the binary alone and not the
-/// build scripts and macros, which cannot be static.
+/// An explicit target keeps RUSTFLAGS away from build scripts and proc macros, which cannot be
+/// static.
 const TARGET: &str = "x86_64-unknown-linux-gnu";
 
-/// Builds the binary and makes sure that it needs nothing around it.
+/// Builds the operator as a static release binary.
 pub fn build(project: &Project) -> Result<PathBuf> {
     build_static(project, PACKAGE, PACKAGE)
 }
 
 /// Builds `package` optimised and statically linked, and returns its binary `name`.
 pub fn build_static(project: &Project, package: &str, name: &str) -> Result<PathBuf> {
-    process::say(&format!("build {name} as one static binary"));
+    process::announce(&format!("build {name} as one static binary"));
     let mut command = project.cargo();
     command.args([
         "build",
@@ -36,7 +35,7 @@ pub fn build_static(project: &Project, package: &str, name: &str) -> Result<Path
     command.env("RUSTFLAGS", "-C target-feature=+crt-static");
     process::run(&mut command)?;
     let binary = project
-        .target_folder()?
+        .target_dir()?
         .join(TARGET)
         .join("release")
         .join(name);
@@ -93,7 +92,7 @@ mod tests {
     use super::*;
 
     /// An ELF header and one program header of a type.
-    fn program(header_type: u8) -> Vec<u8> {
+    fn binary(header_type: u8) -> Vec<u8> {
         let mut elf = vec![0; 0x40];
         elf[..6].copy_from_slice(b"\x7fELF\x02\x01");
         (elf[0x20], elf[0x36], elf[0x38]) = (0x40, 0x38, 1);
@@ -103,13 +102,13 @@ mod tests {
 
     #[test]
     fn a_program_with_an_interpreter_is_not_static() {
-        assert_eq!(asks_for_interpreter(&program(3)), Some(true));
-        assert_eq!(asks_for_interpreter(&program(1)), Some(false));
+        assert_eq!(asks_for_interpreter(&binary(3)), Some(true));
+        assert_eq!(asks_for_interpreter(&binary(1)), Some(false));
     }
 
     #[test]
     fn what_is_no_elf_file_is_no_answer() {
         assert_eq!(asks_for_interpreter(b"#!/bin/sh"), None);
-        assert_eq!(asks_for_interpreter(&program(1)[..0x40]), None);
+        assert_eq!(asks_for_interpreter(&binary(1)[..0x40]), None);
     }
 }

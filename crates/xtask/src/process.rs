@@ -1,4 +1,4 @@
-//! Other programs, run in sight of the person who waits for them.
+//! Helpers for running subprocesses.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
@@ -7,13 +7,13 @@ use anyhow::{Context, Result, bail};
 
 use crate::tally::Tally;
 
-/// Announces what comes next. Standard error, so that figures on standard output stay clean.
-pub fn say(what: &str) {
-    eprintln!("==> {what}");
+/// Prints a heading to stderr, keeping stdout for results.
+pub fn announce(message: &str) {
+    eprintln!("==> {message}");
 }
 
-/// A command as one line, for messages.
-pub fn shown(command: &Command) -> String {
+/// Formats a command for error messages.
+pub fn command_line(command: &Command) -> String {
     let words = std::iter::once(command.get_program()).chain(command.get_args());
     words
         .map(|word| word.to_string_lossy().into_owned())
@@ -21,56 +21,60 @@ pub fn shown(command: &Command) -> String {
         .join(" ")
 }
 
-/// Runs a command whose output goes to the terminal; its failure is an error.
+/// Runs a command with inherited output and fails if it does.
 pub fn run(command: &mut Command) -> Result<()> {
     let status = command
         .status()
-        .with_context(|| format!("start `{}`", shown(command)))?;
+        .with_context(|| format!("start `{}`", command_line(command)))?;
     if !status.success() {
-        bail!("`{}` failed: {status}", shown(command));
+        bail!("`{}` failed: {status}", command_line(command));
     }
     Ok(())
 }
 
-/// Runs a command and shows what it printed only when it fails.
+/// Runs a command and shows its output only on failure.
 pub fn quiet(command: &mut Command) -> Result<()> {
     let output = command
         .output()
-        .with_context(|| format!("start `{}`", shown(command)))?;
+        .with_context(|| format!("start `{}`", command_line(command)))?;
     if !output.status.success() {
         let (out, err) = (
             String::from_utf8_lossy(&output.stdout),
             String::from_utf8_lossy(&output.stderr),
         );
-        bail!("`{}` failed: {}\n{out}{err}", shown(command), output.status);
+        bail!(
+            "`{}` failed: {}\n{out}{err}",
+            command_line(command),
+            output.status
+        );
     }
     Ok(())
 }
 
-/// Runs a command and returns what it printed on standard output; its failure is an error.
+/// Runs a command and returns its stdout.
 pub fn output(command: &mut Command) -> Result<String> {
     let output = command
         .stderr(Stdio::inherit())
         .output()
-        .with_context(|| format!("start `{}`", shown(command)))?;
+        .with_context(|| format!("start `{}`", command_line(command)))?;
     if !output.status.success() {
-        bail!("`{}` failed: {}", shown(command), output.status);
+        bail!("`{}` failed: {}", command_line(command), output.status);
     }
     String::from_utf8(output.stdout)
-        .with_context(|| format!("read what `{}` printed", shown(command)))
+        .with_context(|| format!("decode the output of `{}`", command_line(command)))
 }
 
-/// Runs a command, shows its standard output as it comes and hands each line to `line` as well.
-/// Returns whether the command succeeded.
+/// Runs a command, echoing its stdout and passing each line to `line`. Returns whether it
+/// succeeded.
 pub fn follow(command: &mut Command, mut line: impl FnMut(&str)) -> Result<bool> {
-    let describe = shown(command);
+    let description = command_line(command);
     let mut child = command
         .stdout(Stdio::piped())
         .spawn()
-        .with_context(|| format!("start `{describe}`"))?;
+        .with_context(|| format!("start `{description}`"))?;
     if let Some(stdout) = child.stdout.take() {
         for read in BufReader::new(stdout).split(b'\n') {
-            let read = read.with_context(|| format!("read what `{describe}` prints"))?;
+            let read = read.with_context(|| format!("read the output of `{description}`"))?;
             let text = String::from_utf8_lossy(&read);
             writeln!(std::io::stdout(), "{text}")?;
             line(&text);
@@ -78,17 +82,17 @@ pub fn follow(command: &mut Command, mut line: impl FnMut(&str)) -> Result<bool>
     }
     Ok(child
         .wait()
-        .with_context(|| format!("wait for `{describe}`"))?
+        .with_context(|| format!("wait for `{description}`"))?
         .success())
 }
 
-/// Runs a command that runs tests, shows what it prints and counts its closing lines.
+/// Runs a test command, echoing its output and counting the results.
 pub fn follow_tests(command: &mut Command) -> Result<Tally> {
     let mut tally = Tally::default();
     let succeeded = follow(command, |line| tally.read(line))?;
-    // What does not compile or dies runs no test, and must not look like something without tests.
+    // A compile error or crash reports no failed test, but must still count as a failure.
     if !succeeded && tally.failed == 0 {
-        tally += Tally::failure(format!("`{}`", shown(command)));
+        tally += Tally::failure(format!("`{}`", command_line(command)));
     }
     Ok(tally)
 }

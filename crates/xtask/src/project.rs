@@ -1,4 +1,4 @@
-//! The checkout that this program was built from, and the folders that belong to it.
+//! Paths and commands relative to the checkout.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,8 +14,8 @@ pub struct Project {
 }
 
 impl Project {
-    /// The checkout whose `cargo xtask` is running.
-    pub fn of_this_checkout() -> Result<Self> {
+    /// Returns the checkout that xtask was built from.
+    pub fn current() -> Result<Self> {
         let root = Path::new(env!("GUESTCLUSTER_CHECKOUT"));
         let root = root
             .canonicalize()
@@ -23,27 +23,27 @@ impl Project {
         Ok(Self { root })
     }
 
-    /// The folder that holds the workspace's `Cargo.toml`.
+    /// Returns the workspace root.
     pub fn root(&self) -> &Path {
         &self.root
     }
 
-    /// A path inside the checkout.
+    /// Resolves a path relative to the checkout.
     pub fn path(&self, relative: &str) -> PathBuf {
         self.root.join(relative)
     }
 
-    /// The same `cargo` that runs us, started in the checkout.
+    /// Returns a command for the `cargo` that started xtask.
     pub fn cargo(&self) -> Command {
         self.command(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
     }
 
-    /// A command that starts in the checkout.
-    pub fn command(&self, program: impl AsRef<std::ffi::OsStr>) -> Command {
-        let mut command = Command::new(program);
+    /// Returns a command that runs in the checkout.
+    pub fn command(&self, binary: impl AsRef<std::ffi::OsStr>) -> Command {
+        let mut command = Command::new(binary);
         command.current_dir(&self.root);
-        // What `cargo run` tells us of our own package is nothing to other builds: build scripts that look at
-        // it would run again each time, and everything after them.
+        // Drop the package variables set by `cargo run`: build scripts that track them would
+        // trigger rebuilds.
         for (name, _) in std::env::vars_os() {
             let text = name.to_string_lossy();
             if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
@@ -53,8 +53,8 @@ impl Project {
         command
     }
 
-    /// Where cargo puts what it builds.
-    pub fn target_folder(&self) -> Result<PathBuf> {
+    /// Returns cargo's target directory.
+    pub fn target_dir(&self) -> Result<PathBuf> {
         #[derive(serde::Deserialize)]
         struct Metadata {
             target_directory: PathBuf,
@@ -67,8 +67,7 @@ impl Project {
         Ok(metadata.target_directory)
     }
 
-    /// Files of the checkout whose name ends with `suffix`, sorted; build results and hidden folders
-    /// are left out.
+    /// Lists files ending in `suffix`, sorted, skipping `target` and hidden directories.
     pub fn files(&self, suffix: &str) -> Result<Vec<PathBuf>> {
         let mut found = Vec::new();
         collect(&self.root, suffix, &mut found)?;
@@ -76,14 +75,14 @@ impl Project {
         Ok(found)
     }
 
-    /// A path as a reader of this checkout writes it.
-    pub fn shown<'a>(&self, path: &'a Path) -> std::path::Display<'a> {
+    /// Displays a path relative to the checkout.
+    pub fn display_path<'a>(&self, path: &'a Path) -> std::path::Display<'a> {
         path.strip_prefix(&self.root).unwrap_or(path).display()
     }
 }
 
-fn collect(folder: &Path, suffix: &str, found: &mut Vec<PathBuf>) -> Result<()> {
-    for entry in fs::read_dir(folder).with_context(|| format!("read {}", folder.display()))? {
+fn collect(dir: &Path, suffix: &str, found: &mut Vec<PathBuf>) -> Result<()> {
+    for entry in fs::read_dir(dir).with_context(|| format!("read {}", dir.display()))? {
         let entry = entry?;
         let name = entry.file_name();
         let name = name.to_string_lossy();

@@ -1,18 +1,17 @@
-//! Counting of tests over everything that runs them.
+//! Sums test results across cargo and the e2e runners.
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::AddAssign;
 
-/// How many tests passed and failed. Shown, it names what failed and ends with the closing line
-/// `N passed, N failed, N skipped`.
+/// Test results. Displays as a list of failures followed by `N passed, N failed, N skipped`.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     /// Tests that passed.
     pub passed: u64,
     /// Tests that failed; a suite that could not run counts as one.
     pub failed: u64,
-    /// What is known of those that failed, a line each.
+    /// One line per failure.
     failures: Vec<String>,
     /// Tests that did not run.
     skipped: u64,
@@ -21,24 +20,23 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// One failure: something that should have run did not.
-    pub fn failure(why: String) -> Self {
+    /// Returns a single failure, for a suite that could not run.
+    pub fn failure(reason: String) -> Self {
         Self {
             failed: 1,
-            failures: vec![why],
+            failures: vec![reason],
             ..Self::default()
         }
     }
 
-    /// Counts what a line of output says: one that closes a test binary (`test result: ok. 3 passed;
-    /// 0 failed; …`) or one of our suites (`3 passed, 0 failed`), or one that names a failure.
+    /// Records a line of output: a libtest or e2e summary, a failure, or a skipped test.
     pub fn read(&mut self, line: &str) {
         if let Some((passed, failed, skipped)) = counts(line) {
             self.skipped += skipped;
             self.passed += passed;
             self.failed += failed;
         }
-        self.failures.extend(named(line).map(str::to_owned));
+        self.failures.extend(failed_test(line).map(str::to_owned));
         let test = line.strip_prefix("test ").unwrap_or_default();
         if let Some((name, need)) = test.split_once(" ... ignored, needs ") {
             self.waiting.push((name.to_owned(), need.to_owned()));
@@ -59,7 +57,7 @@ impl Tally {
     }
 }
 
-/// How many passed, failed and were skipped, in a closing line.
+/// Parses (passed, failed, skipped) from a summary line.
 fn counts(line: &str) -> Option<(u64, u64, u64)> {
     let (counts, separator, skipped) = match line.strip_prefix("test result: ") {
         Some(rest) => (rest.split_once(". ")?.1, ';', " ignored"),
@@ -74,11 +72,10 @@ fn counts(line: &str) -> Option<(u64, u64, u64)> {
     ))
 }
 
-/// The failure that a line names, as cargo's tests (`test a ... FAILED`) and our suites (`failed: a`)
-/// do.
-fn named(line: &str) -> Option<&str> {
-    let of_cargo = || line.strip_prefix("test ")?.strip_suffix(" ... FAILED");
-    line.strip_prefix("failed: ").or_else(of_cargo)
+/// Parses the test name from `test a ... FAILED` (libtest) or `failed: a` (e2e).
+fn failed_test(line: &str) -> Option<&str> {
+    let from_libtest = || line.strip_prefix("test ")?.strip_suffix(" ... FAILED");
+    line.strip_prefix("failed: ").or_else(from_libtest)
 }
 
 impl AddAssign for Tally {
@@ -112,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_test_stays_skipped_unless_it_is_taken_to_run() {
+    fn take_waiting_reduces_skipped_count() {
         let mut tally = Tally::default();
         tally.read("test a ... ignored, needs tools");
         tally.read("test b ... ignored, needs root");
@@ -126,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn closing_lines_of_cargo_and_of_our_own_suites_are_counted() {
+    fn parses_summary_lines() {
         let cargo = "test result: FAILED. 3 passed; 1 failed; 2 ignored; 0 measured; 0 filtered out; finished in 0.00s";
         assert_eq!(counts(cargo), Some((3, 1, 2)));
         assert_eq!(counts("12 passed, 0 failed"), Some((12, 0, 0)));
@@ -146,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn what_failed_is_named_before_the_closing_line() {
+    fn lists_failures_before_summary() {
         let mut tally = Tally::default();
         let lines = [
             "test one ... ok",

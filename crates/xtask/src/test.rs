@@ -16,7 +16,7 @@ use shard::Shard;
 
 /// The tests use a local infrastructure of their own, so a developer's stays untouched.
 const INFRA: &str = "test";
-/// Estimated minutes of the jobs that are no e2e group.
+/// Estimated durations of the jobs other than e2e groups.
 const CRATES_MINUTES: u32 = 15;
 const CRASH_MINUTES: u32 = 7;
 
@@ -28,7 +28,7 @@ pub struct Options {
     /// kubeadm of older Kubernetes minors. Takes hours unless sharded.
     #[arg(long)]
     full: bool,
-    /// Run only the K-th of N shares of --full, counted from 1.
+    /// Run only shard K of N, counted from 1.
     #[arg(long, value_name = "K/N", requires = "full")]
     shard: Option<Shard>,
     /// Print the jobs of --full with their estimated minutes, and run nothing.
@@ -67,8 +67,8 @@ pub fn run(project: &Project, options: &Options) -> Result<ExitCode> {
     for job in jobs {
         let outcome = match &job {
             Job::Crates => crates::run(project, options.full),
-            Job::E2e(names) => isolated(|| e2e::counted(project, INFRA, names, options.full)),
-            Job::CrashTables => isolated(|| crash::counted(project, INFRA)),
+            Job::E2e(names) => isolated(|| e2e::run_and_tally(project, INFRA, names, options.full)),
+            Job::CrashTables => isolated(|| crash::run_and_tally(project, INFRA)),
         };
         tally += outcome
             .unwrap_or_else(|error| Tally::failure(format!("{job:?} could not run: {error:#}")));
@@ -96,7 +96,7 @@ fn full_jobs(project: &Project, shard: Option<Shard>) -> Result<Vec<(u32, Job)>>
     }
     jobs.push((CRASH_MINUTES, Job::CrashTables));
     let needed = shard::needed(&jobs)?;
-    process::say(&format!(
+    process::announce(&format!(
         "use at least {needed} shards to stay within 30 minutes each"
     ));
     Ok(match shard {

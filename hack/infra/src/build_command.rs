@@ -1,7 +1,8 @@
-//! Programs that a build runs to their end.
+//! Subprocess helpers for builds.
 //!
-//! Guarantees: a killed build leaves no program behind (each is killed with the thread that waits for it), and
-//! [`Confined`] ones leave no mounts either: they have mount and process namespaces of their own.
+//! Children are killed with the thread that waits for them, so an interrupted build leaks no
+//! processes. [`Sandbox`] commands run in their own mount and PID namespaces and leak no mounts
+//! either.
 
 use std::ffi::OsStr;
 use std::path::Path;
@@ -9,29 +10,29 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail};
 
-/// How many of the last lines of a failed program an error repeats.
-const TOLD_LINES: usize = 30;
+/// Number of trailing output lines included in an error.
+const ERROR_TAIL_LINES: usize = 30;
 
-/// A command that ends when its caller does.
-pub(crate) fn bound(program: impl AsRef<OsStr>) -> Command {
-    // The death signal survives the exec of the program. Setting it from here would need unsafe code.
+/// Builds a command that is killed when the calling thread exits.
+pub(crate) fn child_command(program: impl AsRef<OsStr>) -> Command {
+    // The parent-death signal survives exec. Setting it directly would need unsafe code.
     let mut command = Command::new("setpriv");
     command.args(["--pdeathsig", "KILL", "--"]).arg(program);
     command
 }
 
-/// Where a confined command runs.
-pub(crate) enum Confined<'a> {
-    /// With the host's files.
+/// Root filesystem of a sandboxed command.
+pub(crate) enum Sandbox<'a> {
+    /// The host's root.
     Host,
-    /// With another root folder.
+    /// A chroot into this directory.
     Root(&'a Path),
 }
 
-impl Confined<'_> {
-    /// A bound command whose mounts and children vanish with it.
+impl Sandbox<'_> {
+    /// Builds a command whose mounts and children are removed when it exits.
     pub(crate) fn command(&self, program: impl AsRef<OsStr>) -> Command {
-        let mut command = bound("unshare");
+        let mut command = child_command("unshare");
         command.args(["--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]);
         if let Self::Root(root) = self {
             command.arg("--root").arg(root);
@@ -41,22 +42,22 @@ impl Confined<'_> {
     }
 }
 
-/// Runs the command to its end and returns what it wrote to standard output.
+/// Runs the command to completion and returns its stdout.
 pub(crate) fn run(command: &mut Command) -> Result<String> {
-    let shown = format!("{command:?}");
+    let command_line = format!("{command:?}");
     let output = command
         .stdin(Stdio::null())
         .output()
-        .with_context(|| format!("start {shown}"))?;
+        .with_context(|| format!("start {command_line}"))?;
     let text = String::from_utf8_lossy(&output.stdout);
     if output.status.success() {
         return Ok(text.into_owned());
     }
-    let said = format!("{text}{}", String::from_utf8_lossy(&output.stderr));
+    let combined = format!("{text}{}", String::from_utf8_lossy(&output.stderr));
     bail!(
-        "{shown}: {}\n{}",
+        "{command_line}: {}\n{}",
         output.status,
-        last_lines(&said, TOLD_LINES)
+        last_lines(&combined, ERROR_TAIL_LINES)
     )
 }
 
@@ -70,15 +71,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_error_repeats_the_end_of_what_was_said() {
+    fn error_includes_output_tail() {
         assert_eq!(last_lines("a\nb\nc\n", 2), "b\nc");
         assert_eq!(last_lines("a", 2), "a");
-        let error = run(bound("sh").args(["-c", "echo gone wrong >&2; exit 3"])).unwrap_err();
+        let error =
+            run(child_command("sh").args(["-c", "echo gone wrong >&2; exit 3"])).unwrap_err();
         assert!(error.to_string().contains("gone wrong"), "{error}");
     }
 
     #[test]
-    fn the_output_of_a_program_that_ends_well_is_returned() {
-        assert_eq!(run(bound("echo").arg("hello")).unwrap(), "hello\n");
+    fn returns_stdout_on_success() {
+        assert_eq!(run(child_command("echo").arg("hello")).unwrap(), "hello\n");
     }
 }

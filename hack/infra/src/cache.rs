@@ -1,8 +1,8 @@
-//! What is built once and kept: keyed folders under one root, complete or absent.
+//! Build cache with one directory per key.
 //!
-//! Guarantees: a folder that [`Cache::ensure`] returns was filled by a run that finished; a killed run leaves a
-//! temporary folder only, which the next one removes; two runs that want the same folder build it once.
-//! Assumes: keys are digests of everything that the content depends on, and nobody edits a finished folder.
+//! Entries are published atomically: an interrupted build leaves only a temporary directory, which
+//! the next build removes. Concurrent runs build an entry once. Keys must cover every input, and
+//! finished entries must not be modified.
 
 use std::fs::{self, File, TryLockError};
 use std::io;
@@ -13,37 +13,39 @@ use ring::digest::{Context as Sha256, SHA256};
 
 use crate::progress::Progress;
 
-/// The environment variable that moves the cache.
+/// Environment variable that overrides the cache location.
 pub const ROOT_VARIABLE: &str = "GUESTCLUSTER_CACHE";
 
-/// The folder that survives runs and checkouts.
+/// A build cache shared between runs and checkouts.
 #[derive(Clone, Debug)]
 pub struct Cache {
     root: PathBuf,
 }
 
 impl Cache {
-    /// The cache of this user: `$GUESTCLUSTER_CACHE`, or `.cache/guestcluster` in the home directory.
+    /// Opens `$GUESTCLUSTER_CACHE`, or `~/.cache/guestcluster` by default.
     pub fn open() -> Result<Self> {
         let root = match std::env::var_os(ROOT_VARIABLE) {
             Some(root) => PathBuf::from(root),
             None => std::env::home_dir()
                 .with_context(|| {
-                    format!("no home directory: set {ROOT_VARIABLE} to a folder for build results")
+                    format!(
+                        "no home directory: set {ROOT_VARIABLE} to a directory for the build cache"
+                    )
                 })?
                 .join(".cache/guestcluster"),
         };
         Ok(Self::at(root))
     }
 
-    /// A cache in a folder of the caller's choice.
+    /// Opens a cache at `root`.
     pub fn at(root: PathBuf) -> Self {
         Self { root }
     }
 
-    /// The folder `kind/key`, filled by `build` if it isn't there yet.
+    /// Returns the directory `kind/key`, building it if it is missing.
     ///
-    /// `build` gets an empty folder that becomes the result when it returns without error.
+    /// `build` fills an empty directory, which is published on success.
     pub fn ensure(
         &self,
         kind: &str,
@@ -63,7 +65,7 @@ impl Cache {
             return Ok(finished);
         }
         let partial = parent.join(format!(".{key}.partial"));
-        remove_folder(&partial)?;
+        remove_dir_if_exists(&partial)?;
         fs::create_dir(&partial).with_context(|| format!("create {}", partial.display()))?;
         build(&partial)?;
         fs::rename(&partial, &finished)
@@ -72,7 +74,7 @@ impl Cache {
     }
 }
 
-/// A digest that names a folder of the cache.
+/// Digest that identifies a cache entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Key(String);
 
@@ -92,7 +94,7 @@ impl Default for KeyBuilder {
 }
 
 impl KeyBuilder {
-    /// Adds one input. Name and value are length-prefixed, so that no two lists of inputs read the same.
+    /// Adds an input. Name and value are length-prefixed to keep the encoding unambiguous.
     #[must_use]
     pub fn input(mut self, name: &str, value: impl AsRef<[u8]>) -> Self {
         for part in [name.as_bytes(), value.as_ref()] {
@@ -102,44 +104,43 @@ impl KeyBuilder {
         self
     }
 
-    /// The key: the first 16 hexadecimal digits, enough among the few folders of a cache.
+    /// Returns the digest truncated to 16 hex digits, which is enough for a small cache.
     pub fn key(self) -> Key {
         let mut key = self.digest();
         key.truncate(16);
         Key(key)
     }
 
-    /// The whole digest, in hexadecimal.
+    /// Returns the full digest in hex.
     pub fn digest(self) -> String {
-        hexadecimal(self.0.finish().as_ref())
+        to_hex(self.0.finish().as_ref())
     }
 }
 
-/// Bytes as lower-case hexadecimal digits.
-pub fn hexadecimal(bytes: &[u8]) -> String {
+/// Encodes bytes as lower-case hex.
+pub fn to_hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |mut text, byte| {
-        text.push(digit(byte >> 4));
-        text.push(digit(byte & 15));
+        text.push(hex_digit(byte >> 4));
+        text.push(hex_digit(byte & 15));
         text
     })
 }
 
-/// The digit for a value below 16.
-fn digit(value: u8) -> char {
+fn hex_digit(value: u8) -> char {
     char::from_digit(u32::from(value), 16).unwrap_or_default()
 }
 
-/// Removes a folder with all it holds; one that isn't there is fine.
-pub fn remove_folder(folder: &Path) -> Result<()> {
-    match fs::remove_dir_all(folder) {
+/// Removes a directory recursively, if it exists.
+pub fn remove_dir_if_exists(dir: &Path) -> Result<()> {
+    match fs::remove_dir_all(dir) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            Err(error).with_context(|| format!("remove {}", folder.display()))
+            Err(error).with_context(|| format!("remove {}", dir.display()))
         }
         _ => Ok(()),
     }
 }
 
-/// Takes the lock; it is released when the file is closed, so also by a kill.
+/// Takes a file lock, which is released on close or when the process dies.
 fn lock(path: &Path, progress: &Progress) -> Result<File> {
     let describe = || format!("lock {}", path.display());
     let file = File::options()
@@ -151,7 +152,7 @@ fn lock(path: &Path, progress: &Progress) -> Result<File> {
     match file.try_lock() {
         Ok(()) => {}
         Err(TryLockError::WouldBlock) => {
-            let step = progress.step("wait for another run that builds the same");
+            let step = progress.step("wait for a concurrent build");
             file.lock().with_context(describe)?;
             step.done("");
         }
@@ -165,10 +166,10 @@ mod tests {
     use super::*;
 
     fn scratch(name: &str) -> PathBuf {
-        let folder =
+        let dir =
             std::env::temp_dir().join(format!("guestcluster-cache-{name}-{}", std::process::id()));
-        remove_folder(&folder).unwrap();
-        folder
+        remove_dir_if_exists(&dir).unwrap();
+        dir
     }
 
     fn key(value: &str) -> Key {
@@ -176,47 +177,47 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_is_built_once() {
+    fn builds_entry_once() {
         let root = scratch("once");
         let cache = Cache::at(root.clone());
         let mut builds = 0;
         for _ in 0..2 {
-            let folder = cache
-                .ensure("things", &key("a"), &Progress::plain(), |folder| {
+            let dir = cache
+                .ensure("things", &key("a"), &Progress::plain(), |dir| {
                     builds += 1;
-                    Ok(fs::write(folder.join("file"), "content")?)
+                    Ok(fs::write(dir.join("file"), "content")?)
                 })
                 .unwrap();
-            assert!(folder.join("file").is_file());
+            assert!(dir.join("file").is_file());
         }
         assert_eq!(builds, 1);
         fs::remove_dir_all(root).unwrap();
     }
 
     #[test]
-    fn a_failed_build_leaves_nothing_that_looks_finished() {
+    fn failed_build_is_not_published() {
         let root = scratch("failed");
         let cache = Cache::at(root.clone());
-        let failed = cache.ensure("things", &key("a"), &Progress::plain(), |folder| {
-            fs::write(folder.join("half"), "")?;
+        let failed = cache.ensure("things", &key("a"), &Progress::plain(), |dir| {
+            fs::write(dir.join("half"), "")?;
             anyhow::bail!("power cut")
         });
         assert!(failed.is_err());
-        let folder = cache
-            .ensure("things", &key("a"), &Progress::plain(), |folder| {
+        let dir = cache
+            .ensure("things", &key("a"), &Progress::plain(), |dir| {
                 assert!(
-                    fs::read_dir(folder)?.next().is_none(),
-                    "the next build starts from nothing"
+                    fs::read_dir(dir)?.next().is_none(),
+                    "the next build must start in an empty directory"
                 );
                 Ok(())
             })
             .unwrap();
-        assert!(!folder.join("half").exists());
+        assert!(!dir.join("half").exists());
         fs::remove_dir_all(root).unwrap();
     }
 
     #[test]
-    fn two_runs_at_once_build_once() {
+    fn concurrent_runs_build_once() {
         let root = scratch("twice");
         let builds = std::sync::atomic::AtomicU32::new(0);
         std::thread::scope(|scope| {
@@ -237,10 +238,10 @@ mod tests {
     }
 
     #[test]
-    fn inputs_that_only_concatenate_alike_have_different_keys() {
-        let one = KeyBuilder::default().input("a", "bc").key();
-        let other = KeyBuilder::default().input("ab", "c").key();
-        assert_ne!(one, other);
-        assert_eq!(one.to_string().len(), 16);
+    fn key_encoding_is_unambiguous() {
+        let first = KeyBuilder::default().input("a", "bc").key();
+        let second = KeyBuilder::default().input("ab", "c").key();
+        assert_ne!(first, second);
+        assert_eq!(first.to_string().len(), 16);
     }
 }

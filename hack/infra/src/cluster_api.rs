@@ -1,8 +1,7 @@
-//! Cluster API's controllers on the infrastructure cluster, with the KubeVirt provider or without it.
+//! Installs the Cluster API controllers, with or without CAPK.
 //!
-//! They are installed as any cluster has them: Deployments under accounts of their own with the rights that they
-//! ship, and webhooks behind Services. Only cert-manager is stood in for: the run's own authority issues what it
-//! would, and each Deployment's image is a program of the box.
+//! The upstream manifests are applied with their ServiceAccounts, RBAC and webhooks. The run's CA
+//! replaces cert-manager, and each image maps to a local binary.
 
 use std::path::PathBuf;
 
@@ -15,44 +14,44 @@ use tokio::sync::watch;
 
 use crate::kubectl::Kubectl;
 use crate::kubelet::images::{Image, Images};
-use crate::pki::Authority;
+use crate::pki::Ca;
 use crate::tools::ClusterApi;
 
-/// Core, whose kinds all others look for when they start.
+/// The core provider. The others need its CRDs at start-up.
 const CORE: &str = "capi-core";
 /// The kubeadm bootstrap provider and the kubeadm control-plane provider.
 const KUBEADM: [&str; 2] = ["capi-kubeadm-bootstrap", "capi-kubeadm-control-plane"];
 /// The KubeVirt provider.
 const CAPK: &str = "capk";
 
-/// The annotation by which cert-manager knows whose authority an object wants: `namespace/certificate`.
-const WANTS_AUTHORITY: &str = "cert-manager.io/inject-ca-from";
+/// cert-manager's CA injection annotation; the value is `namespace/certificate`.
+const INJECT_CA_ANNOTATION: &str = "cert-manager.io/inject-ca-from";
 
-/// Where every provider's image has its program.
+/// Entry point of every provider image.
 const ENTRY_POINT: &str = "/manager";
 
-/// Who provides machines for Cluster API.
+/// The Cluster API infrastructure provider to install.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Provider {
     /// The KubeVirt provider of the Cluster API project.
     Capk,
-    /// Nobody yet: its kinds are defined, and whoever serves them can be started.
+    /// Only CAPK's CRDs, so that another controller can serve them.
     None,
 }
 
-/// What is to be installed.
+/// The Cluster API components to install.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Order {
-    /// The folder of the programs.
+pub struct InstallOptions {
+    /// Directory of the binaries.
     bin: PathBuf,
-    /// The folder of the objects.
+    /// Directory of the manifests.
     objects: PathBuf,
     provider: Provider,
 }
 
-impl Order {
-    /// Everything that was built, with this provider.
+impl InstallOptions {
+    /// Selects the built components and `provider`.
     pub fn new(built: &ClusterApi, provider: Provider) -> Self {
         Self {
             bin: built.bin.clone(),
@@ -62,10 +61,10 @@ impl Order {
     }
 }
 
-/// What it is installed with.
+/// Installer for the Cluster API controllers.
 pub struct Installer<'a> {
-    /// The authority of the run.
-    pub authority: &'a Authority,
+    /// The run's CA.
+    pub ca: &'a Ca,
     /// kubectl as administrator.
     pub kubectl: &'a Kubectl,
     /// The images that hosts can pull.
@@ -73,38 +72,45 @@ pub struct Installer<'a> {
 }
 
 impl Installer<'_> {
-    /// Installs everything and returns once each controller is available, and with it its webhooks. Doing it again
-    /// brings back what was changed since.
+    /// Installs all components and waits for their controllers and webhooks. Reinstalling reverts
+    /// any changes.
     ///
     /// # Errors
-    /// When an object is refused or a controller does not become available.
-    pub async fn install(&self, order: &Order) -> anyhow::Result<()> {
-        self.component(order, CORE).await?;
-        let kubeadm = KUBEADM.map(|program| self.component(order, program));
+    /// Fails if an object is rejected or a controller does not become available.
+    pub async fn install(&self, options: &InstallOptions) -> anyhow::Result<()> {
+        self.install_component(options, CORE).await?;
+        let kubeadm = KUBEADM.map(|component| self.install_component(options, component));
         futures::future::try_join_all(kubeadm).await?;
-        match order.provider {
-            Provider::Capk => self.component(order, CAPK).await,
+        match options.provider {
+            Provider::Capk => self.install_component(options, CAPK).await,
             Provider::None => {
-                let objects = read(order, CAPK)?.into_iter();
-                let definitions = objects.filter(|object| object["kind"] == DEFINITION);
-                self.kubectl.apply(definitions.collect()).await
+                let objects = read_manifests(options, CAPK)?.into_iter();
+                let crds = objects.filter(|object| object["kind"] == CRD_KIND);
+                self.kubectl.apply(crds.collect()).await
             }
         }
     }
 
-    async fn component(&self, order: &Order, program: &str) -> anyhow::Result<()> {
-        let objects = self.without_cert_manager(read(order, program)?)?;
+    async fn install_component(
+        &self,
+        options: &InstallOptions,
+        component: &str,
+    ) -> anyhow::Result<()> {
+        let objects = self.without_cert_manager(read_manifests(options, component)?)?;
         let deployment = objects.iter().find(|object| object["kind"] == "Deployment");
-        let deployment = deployment.with_context(|| format!("{program} has no Deployment"))?;
-        let image = text(deployment, "/spec/template/spec/containers/0/image")?;
-        let namespace = format!("--namespace={}", text(deployment, "/metadata/namespace")?);
-        let name = format!("deployment/{}", text(deployment, "/metadata/name")?);
+        let deployment = deployment.with_context(|| format!("{component} has no Deployment"))?;
+        let image = string_at(deployment, "/spec/template/spec/containers/0/image")?;
+        let namespace = format!(
+            "--namespace={}",
+            string_at(deployment, "/metadata/namespace")?
+        );
+        let name = format!("deployment/{}", string_at(deployment, "/metadata/name")?);
         self.images.send_modify(|images| {
-            let image_of_box = Image {
+            let local_image = Image {
                 entry_point: ENTRY_POINT.to_owned(),
-                binary: order.bin.join(program),
+                binary: options.bin.join(component),
             };
-            images.set(image, image_of_box);
+            images.set(image, local_image);
         });
         let wait = [
             "wait",
@@ -117,16 +123,16 @@ impl Installer<'_> {
         self.kubectl.run(&wait, String::new()).await
     }
 
-    /// The objects with what cert-manager would make of and put into them.
+    /// Replaces Certificates with Secrets and injects the CA bundle, as cert-manager would.
     fn without_cert_manager(&self, objects: Vec<Value>) -> anyhow::Result<Vec<Value>> {
-        let authority = std::fs::read_to_string(self.authority.file())?;
+        let ca = std::fs::read_to_string(self.ca.file())?;
         let mut kept = Vec::new();
         for mut object in objects {
             match object["kind"].as_str() {
-                Some("Certificate") => kept.push(self.secret(&object, &authority)?),
+                Some("Certificate") => kept.push(self.secret(&object, &ca)?),
                 Some("Issuer") => {}
                 _ => {
-                    trust(&mut object, &authority);
+                    inject_ca(&mut object, &ca);
                     kept.push(object);
                 }
             }
@@ -134,45 +140,45 @@ impl Installer<'_> {
         Ok(kept)
     }
 
-    /// The Secret that a Certificate asks for.
-    fn secret(&self, certificate: &Value, authority: &str) -> anyhow::Result<Value> {
-        let name = text(certificate, "/spec/secretName")?;
+    /// Issues the Secret for a Certificate.
+    fn secret(&self, certificate: &Value, ca: &str) -> anyhow::Result<Value> {
+        let name = string_at(certificate, "/spec/secretName")?;
         let names = certificate["spec"]["dnsNames"].as_array();
         let names = names.into_iter().flatten().filter_map(Value::as_str);
         let leaf = self
-            .authority
+            .ca
             .issue(name, name, names.map(str::to_owned).collect())?;
         Ok(json!({
             "apiVersion": "v1", "kind": "Secret",
-            "metadata": {"name": name, "namespace": text(certificate, "/metadata/namespace")?},
+            "metadata": {"name": name, "namespace": string_at(certificate, "/metadata/namespace")?},
             "type": "kubernetes.io/tls",
             "stringData": {
                 "tls.crt": std::fs::read_to_string(leaf.certificate)?,
                 "tls.key": std::fs::read_to_string(leaf.key)?,
-                "ca.crt": authority,
+                "ca.crt": ca,
             },
         }))
     }
 }
 
-const DEFINITION: &str = "CustomResourceDefinition";
+const CRD_KIND: &str = "CustomResourceDefinition";
 
-fn read(order: &Order, program: &str) -> anyhow::Result<Vec<Value>> {
-    let file = order.objects.join(format!("{program}.json"));
+fn read_manifests(options: &InstallOptions, component: &str) -> anyhow::Result<Vec<Value>> {
+    let file = options.objects.join(format!("{component}.json"));
     let bytes = std::fs::read(&file).with_context(|| format!("read {}", file.display()))?;
     serde_json::from_slice(&bytes).with_context(|| format!("parse {}", file.display()))
 }
 
-/// Puts the authority where the API server looks for whom to trust, in an object that asks for one.
-fn trust(object: &mut Value, authority: &str) {
+/// Sets `caBundle` on an object that has the CA injection annotation.
+fn inject_ca(object: &mut Value, ca: &str) {
     let annotations = object.pointer_mut("/metadata/annotations");
-    let wanted = annotations
+    let annotation = annotations
         .and_then(Value::as_object_mut)
-        .and_then(|annotations| annotations.remove(WANTS_AUTHORITY));
-    if wanted.is_none() {
+        .and_then(|annotations| annotations.remove(INJECT_CA_ANNOTATION));
+    if annotation.is_none() {
         return;
     }
-    let bundle = STANDARD.encode(authority);
+    let bundle = STANDARD.encode(ca);
     if let Some(client) = object.pointer_mut("/spec/conversion/webhook/clientConfig") {
         client["caBundle"] = json!(bundle);
     }
@@ -182,7 +188,7 @@ fn trust(object: &mut Value, authority: &str) {
     }
 }
 
-fn text<'a>(object: &'a Value, path: &str) -> anyhow::Result<&'a str> {
+fn string_at<'a>(object: &'a Value, path: &str) -> anyhow::Result<&'a str> {
     let found = object.pointer(path).and_then(Value::as_str);
     found.with_context(|| {
         format!(
@@ -194,23 +200,22 @@ fn text<'a>(object: &'a Value, path: &str) -> anyhow::Result<&'a str> {
 
 #[cfg(test)]
 mod tests {
-    use super::{WANTS_AUTHORITY, trust};
+    use super::{INJECT_CA_ANNOTATION, inject_ca};
     use serde_json::{Value, json};
 
-    fn asking(mut object: Value) -> Value {
-        object["metadata"] = json!({"annotations": {WANTS_AUTHORITY: "ns/cert"}});
+    fn annotated(mut object: Value) -> Value {
+        object["metadata"] = json!({"annotations": {INJECT_CA_ANNOTATION: "ns/cert"}});
         object
     }
 
     #[test]
-    fn definitions_and_webhooks_that_ask_for_an_authority_get_it() {
-        let mut definition =
-            asking(json!({"spec": {"conversion": {"webhook": {"clientConfig": {}}}}}));
-        trust(&mut definition, "pem");
-        let client = &definition["spec"]["conversion"]["webhook"]["clientConfig"];
+    fn injects_ca_into_crds_and_webhooks() {
+        let mut crd = annotated(json!({"spec": {"conversion": {"webhook": {"clientConfig": {}}}}}));
+        inject_ca(&mut crd, "pem");
+        let client = &crd["spec"]["conversion"]["webhook"]["clientConfig"];
         assert_eq!(client["caBundle"], "cGVt");
-        let mut webhooks = asking(json!({"webhooks": [{"clientConfig": {"service": {}}}]}));
-        trust(&mut webhooks, "pem");
+        let mut webhooks = annotated(json!({"webhooks": [{"clientConfig": {"service": {}}}]}));
+        inject_ca(&mut webhooks, "pem");
         assert_eq!(webhooks["webhooks"][0]["clientConfig"]["caBundle"], "cGVt");
         assert!(
             webhooks["metadata"]["annotations"]
@@ -221,10 +226,10 @@ mod tests {
     }
 
     #[test]
-    fn an_object_that_asks_for_nothing_stays_as_it_is() {
+    fn skips_objects_without_annotation() {
         let before = json!({"metadata": {"name": "a"}, "webhooks": [{"clientConfig": {}}]});
         let mut after = before.clone();
-        trust(&mut after, "pem");
+        inject_ca(&mut after, "pem");
         assert_eq!(after, before);
     }
 }

@@ -1,6 +1,6 @@
-//! How other processes talk to the runner: JSON lines over a socket in the run's folder.
+//! The runner's control protocol: JSON lines over a Unix socket in the run directory.
 //!
-//! A socket in the file system is reached from outside the network namespace, and by root only.
+//! The socket is reachable from outside the network namespace, and only by root.
 
 use std::path::PathBuf;
 
@@ -11,64 +11,64 @@ use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
-use crate::cluster_api::Order;
+use crate::cluster_api::InstallOptions;
 use crate::faults::{Fault, Target};
 use crate::run_dir::RunDir;
 
-/// A question to the runner.
+/// A request to the runner.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Request {
-    /// What it has done so far: every step, the newest last; answers again with each step.
+    /// Stream the start-up steps, oldest first.
     Follow,
-    /// Hosts, guests, programs.
+    /// List hosts, VMs and processes.
     Status,
-    /// Break or mend something.
+    /// Inject or clear a fault.
     Fault(Fault),
-    /// From now on Pods of the operator's image run this binary; present ones when they restart.
+    /// Use this binary for the operator image. Running Pods pick it up on restart.
     OperatorBinary(PathBuf),
     /// Install Cluster API.
-    ClusterApi(Order),
-    /// Run a program inside a machine.
+    ClusterApi(InstallOptions),
+    /// Run a command inside a machine.
     MachineExec(Target, Vec<String>),
 }
 
-/// How a start goes on.
+/// Start-up progress.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum StartUp {
-    /// A step is being done.
+    /// A step has begun.
     Step(String),
     /// Everything is up.
     Ready,
-    /// It cannot be brought up.
+    /// Start-up failed.
     Failed(String),
 }
 
-/// What a program in a machine said.
+/// Output of a command run in a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExecOutput {
-    /// Its exit code; none when a signal ended it.
+    /// Exit code, or `None` if killed by a signal.
     pub code: Option<i32>,
-    /// Its standard output.
+    /// Standard output.
     pub stdout: String,
-    /// Its standard error.
+    /// Standard error.
     pub stderr: String,
 }
 
-/// One line of an answer.
+/// One line of a response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Answer {
-    /// The answer.
+pub enum Response {
+    /// The result.
     Ok(Value),
-    /// Why there is none.
+    /// An error message.
     Error(String),
 }
 
-impl Answer {
-    /// The answer that carries this result.
-    pub fn of<T: Serialize>(result: anyhow::Result<T>) -> Self {
+impl Response {
+    /// Converts a result into a response.
+    pub fn from_result<T: Serialize>(result: anyhow::Result<T>) -> Self {
         match result.and_then(|value| Ok(serde_json::to_value(value)?)) {
             Ok(value) => Self::Ok(value),
             Err(error) => Self::Error(format!("{error:#}")),
@@ -82,7 +82,7 @@ pub struct Control {
 }
 
 impl Control {
-    /// Connects to the runner of `run`; an error says that it is not up.
+    /// Connects to the runner of `run`. Fails if it is not running.
     pub async fn connect(run: &RunDir) -> anyhow::Result<Self> {
         let stream = UnixStream::connect(run.control_socket())
             .await
@@ -92,21 +92,22 @@ impl Control {
         })
     }
 
-    /// The process id of the runner, as seen from here.
+    /// Returns the runner's PID in the caller's PID namespace.
     pub fn runner_pid(&self) -> anyhow::Result<i32> {
         let peer = self.stream.get_ref().peer_cred()?;
-        peer.pid().context("the runner has no process id here")
+        peer.pid()
+            .context("the runner's PID is not visible in this namespace")
     }
 
-    /// Asks and waits for the answer.
-    pub async fn ask<T: DeserializeOwned>(&mut self, request: &Request) -> anyhow::Result<T> {
+    /// Sends a request and waits for the response.
+    pub async fn call<T: DeserializeOwned>(&mut self, request: &Request) -> anyhow::Result<T> {
         self.send(request).await?;
         self.next()
             .await?
-            .context("the runner ended before it answered")
+            .context("the runner exited before responding")
     }
 
-    /// Sends a question whose answers are read with [`Control::next`].
+    /// Sends a request. Read the responses with [`Control::next`].
     pub async fn send(&mut self, request: &Request) -> anyhow::Result<()> {
         let mut line = serde_json::to_vec(request)?;
         line.push(b'\n');
@@ -114,15 +115,15 @@ impl Control {
         Ok(())
     }
 
-    /// The next line of the answer; none when the runner has closed the connection.
+    /// Reads the next response, or `None` once the runner has closed the connection.
     pub async fn next<T: DeserializeOwned>(&mut self) -> anyhow::Result<Option<T>> {
         let mut line = String::new();
         if self.stream.read_line(&mut line).await? == 0 {
             return Ok(None);
         }
-        match serde_json::from_str(&line).context("the runner answered what is no answer")? {
-            Answer::Ok(value) => Ok(Some(serde_json::from_value(value)?)),
-            Answer::Error(message) => anyhow::bail!("{message}"),
+        match serde_json::from_str(&line).context("invalid response from the runner")? {
+            Response::Ok(value) => Ok(Some(serde_json::from_value(value)?)),
+            Response::Error(message) => anyhow::bail!("{message}"),
         }
     }
 }

@@ -7,17 +7,16 @@ use std::time::Duration;
 use anyhow::Context;
 use kube::Client;
 
-use crate::addresses::{API_PORT, KUBERNETES_SERVICE, POD_RANGE, ROUTER, SERVICE_RANGE};
+use crate::addresses::{API_PORT, KUBERNETES_SERVICE, POD_CIDR, ROUTER, SERVICE_CIDR};
 use crate::identity::{Identity, Tokens};
-use crate::pki::{Authority, api_server_names, service_account_keys};
-use crate::process::{Program, Supervisor};
+use crate::pki::{Ca, api_server_sans, service_account_keys};
+use crate::process::{ProcessSpec, Supervisor};
 use crate::run_dir::RunDir;
 
-/// The name of the API server among the programs.
+/// The API server's process name in the supervisor.
 pub const API_SERVER: &str = "kube-apiserver";
 
-/// Writes only, each with user, verb and object but without bodies. Leases and Events are left
-/// out: they are the machinery's noise, and write counts do not include them.
+/// Logs writes at Metadata level. Leases and Events are excluded, because write counts ignore them.
 const AUDIT_POLICY: &str = r#"apiVersion: audit.k8s.io/v1
 kind: Policy
 omitStages: [RequestReceived]
@@ -34,17 +33,17 @@ rules:
 - level: None
 "#;
 
-/// What the programs of the control plane are started with.
+/// Starts the control-plane components.
 pub struct ControlPlane<'a> {
-    /// The run's folder.
+    /// The run directory.
     pub run: &'a RunDir,
-    /// The folder of the programs.
-    pub programs: &'a Path,
-    /// The authority of the run.
-    pub authority: &'a Authority,
+    /// Directory of the binaries.
+    pub bin_dir: &'a Path,
+    /// The run's CA.
+    pub ca: &'a Ca,
     /// The bearer tokens of the run.
     pub tokens: &'a Tokens,
-    /// The keeper of the programs.
+    /// The process supervisor.
     pub supervisor: &'a Supervisor,
 }
 
@@ -58,7 +57,7 @@ impl ControlPlane<'_> {
         wait_ready(admin, Duration::from_secs(120)).await
     }
 
-    /// Starts the controllers that every cluster has.
+    /// Starts kube-controller-manager and kube-scheduler.
     pub fn start_controllers(&self) -> anyhow::Result<()> {
         let signing = self.run.pki().join("sa.key");
         self.start(
@@ -76,8 +75,8 @@ impl ControlPlane<'_> {
                 ("bind-address", "127.0.0.1"),
                 ("leader-elect", "false"),
                 ("use-service-account-credentials", "true"),
-                ("service-account-private-key-file", &text(&signing)),
-                ("root-ca-file", &text(&self.authority.file())),
+                ("service-account-private-key-file", &path_string(&signing)),
+                ("root-ca-file", &path_string(&self.ca.file())),
                 ("allocate-node-cidrs", "false"),
             ]),
         )?;
@@ -99,15 +98,15 @@ impl ControlPlane<'_> {
         )
     }
 
-    /// Starts the one kube-proxy, on behalf of the host `host`.
+    /// Starts kube-proxy with the Node name `host`.
     ///
-    /// One is enough, since all hosts share the network namespace; the conntrack limits can be
-    /// written in the box's first network namespace only, so it must leave them alone.
+    /// All hosts share one network namespace, so one kube-proxy is enough. Conntrack tuning is
+    /// disabled, because those limits are writable only in the initial network namespace.
     pub fn start_proxy(&self, host: &str) -> anyhow::Result<()> {
         let file = self.run.root().join("kube-proxy.yaml");
         let config = format!(
             "apiVersion: kubeproxy.config.k8s.io/v1alpha1\nkind: KubeProxyConfiguration\n\
-             mode: iptables\nclusterCIDR: {POD_RANGE}\nhostnameOverride: {host}\n\
+             mode: iptables\nclusterCIDR: {POD_CIDR}\nhostnameOverride: {host}\n\
              clientConnection: {{kubeconfig: \"{}\"}}\n\
              conntrack: {{maxPerCore: 0, min: 0, tcpEstablishedTimeout: 0s, tcpCloseWaitTimeout: 0s}}\n\
              iptables: {{syncPeriod: 60s, minSyncPeriod: 100ms}}\n\
@@ -115,97 +114,99 @@ impl ControlPlane<'_> {
             self.kubeconfig(Identity::Proxy)
         );
         std::fs::write(&file, config)?;
-        self.start("kube-proxy", flags(&[("config", &text(&file))]))
+        self.start("kube-proxy", flags(&[("config", &path_string(&file))]))
     }
 
-    /// Starts the name server of Pods and machines, which knows only [`RunDir::site_hosts`].
-    /// Where none listens, a
-    /// question is refused by ICMP at first and then, the kernel sends such answers seldom, not at
-    /// all: whoever asks waits for seconds, as on no real network.
-    pub fn start_name_server(&self) -> anyhow::Result<()> {
+    /// Starts the DNS server for Pods and machines, which serves only [`RunDir::site_hosts`].
+    ///
+    /// Without it, lookups would hang for seconds, because the kernel rate-limits ICMP errors.
+    pub fn start_dns(&self) -> anyhow::Result<()> {
         let file = self.run.root().join("Corefile");
         std::fs::write(self.run.site_hosts(), "")?;
-        let hosts = text(&self.run.site_hosts());
+        let hosts = path_string(&self.run.site_hosts());
         let config = format!(
             "site.test {{\n    bind {ROUTER}\n    hosts {hosts} {{\n        reload 1s\n    }}\n}}\n\
              . {{\n    bind {ROUTER}\n    template ANY ANY {{\n        rcode NXDOMAIN\n    }}\n}}\n"
         );
         std::fs::write(&file, config)?;
-        let conf = text(&file);
+        let conf = path_string(&file);
         self.start("coredns", vec!["-conf".to_owned(), conf])
     }
 
     fn start(&self, name: &'static str, arguments: Vec<String>) -> anyhow::Result<()> {
-        self.supervisor.start(Program {
+        self.supervisor.start(ProcessSpec {
             name,
-            executable: self.programs.join(name),
+            executable: self.bin_dir.join(name),
             arguments,
             log: self.run.logs().join(format!("{name}.log")),
         })
     }
 
     fn kubeconfig(&self, identity: Identity) -> String {
-        text(&kubeconfig_path(self.run, identity))
+        path_string(&kubeconfig_path(self.run, identity))
     }
 
     fn etcd_arguments(&self) -> Vec<String> {
         let mut arguments = flags(&[
-            ("data-dir", &text(&self.run.root().join("etcd"))),
+            ("data-dir", &path_string(&self.run.root().join("etcd"))),
             ("listen-client-urls", "http://127.0.0.1:2379"),
             ("advertise-client-urls", "http://127.0.0.1:2379"),
             ("listen-peer-urls", "http://127.0.0.1:2380"),
             ("initial-advertise-peer-urls", "http://127.0.0.1:2380"),
             ("initial-cluster", "default=http://127.0.0.1:2380"),
         ]);
-        // Its state is thrown away at the end of the run.
+        // The data is discarded after the run.
         arguments.push("--unsafe-no-fsync".to_owned());
         arguments
     }
 
     fn api_server_arguments(&self, signing: &Path, public: &Path) -> anyhow::Result<Vec<String>> {
-        let authority = self.authority;
-        let serving = authority.issue("api-server", "kube-apiserver", api_server_names())?;
-        let kubelet = authority.issue("kubelet-client", "kube-apiserver-kubelet-client", vec![])?;
-        let proxy = authority.issue("front-proxy", "front-proxy-client", vec![])?;
+        let issuer = self.ca;
+        let serving = issuer.issue("api-server", "kube-apiserver", api_server_sans())?;
+        let kubelet = issuer.issue("kubelet-client", "kube-apiserver-kubelet-client", vec![])?;
+        let proxy = issuer.issue("front-proxy", "front-proxy-client", vec![])?;
         let (policy, tokens) = (
             self.run.root().join("audit-policy.yaml"),
             self.run.pki().join("tokens.csv"),
         );
         std::fs::write(&policy, AUDIT_POLICY)?;
         std::fs::write(&tokens, self.tokens.auth_file())?;
-        let ca = text(&authority.file());
+        let ca = path_string(&issuer.file());
         Ok(flags(&[
             ("etcd-servers", "http://127.0.0.1:2379"),
             ("secure-port", &API_PORT.to_string()),
             ("advertise-address", &ROUTER.to_string()),
-            ("tls-cert-file", &text(&serving.certificate)),
-            ("tls-private-key-file", &text(&serving.key)),
+            ("tls-cert-file", &path_string(&serving.certificate)),
+            ("tls-private-key-file", &path_string(&serving.key)),
             ("client-ca-file", &ca),
-            ("token-auth-file", &text(&tokens)),
+            ("token-auth-file", &path_string(&tokens)),
             ("authorization-mode", "RBAC"),
             ("allow-privileged", "true"),
-            ("service-cluster-ip-range", SERVICE_RANGE),
+            ("service-cluster-ip-range", SERVICE_CIDR),
             ("service-account-issuer", "https://kubernetes.default.svc"),
-            ("service-account-key-file", &text(public)),
-            ("service-account-signing-key-file", &text(signing)),
+            ("service-account-key-file", &path_string(public)),
+            ("service-account-signing-key-file", &path_string(signing)),
             ("requestheader-client-ca-file", &ca),
             ("requestheader-allowed-names", "front-proxy-client"),
             ("requestheader-username-headers", "X-Remote-User"),
             ("requestheader-group-headers", "X-Remote-Group"),
             ("requestheader-extra-headers-prefix", "X-Remote-Extra-"),
-            ("proxy-client-cert-file", &text(&proxy.certificate)),
-            ("proxy-client-key-file", &text(&proxy.key)),
+            ("proxy-client-cert-file", &path_string(&proxy.certificate)),
+            ("proxy-client-key-file", &path_string(&proxy.key)),
             ("kubelet-certificate-authority", &ca),
-            ("kubelet-client-certificate", &text(&kubelet.certificate)),
-            ("kubelet-client-key", &text(&kubelet.key)),
+            (
+                "kubelet-client-certificate",
+                &path_string(&kubelet.certificate),
+            ),
+            ("kubelet-client-key", &path_string(&kubelet.key)),
             ("kubelet-preferred-address-types", "InternalIP"),
-            ("audit-policy-file", &text(&policy)),
-            ("audit-log-path", &text(&self.run.audit_log())),
+            ("audit-policy-file", &path_string(&policy)),
+            ("audit-log-path", &path_string(&self.run.audit_log())),
         ]))
     }
 }
 
-/// Where the kubeconfig of `identity` lies.
+/// Returns the path of the kubeconfig for `identity`.
 pub fn kubeconfig_path(run: &RunDir, identity: Identity) -> PathBuf {
     match identity {
         Identity::Admin => run.kubeconfig(),
@@ -213,8 +214,8 @@ pub fn kubeconfig_path(run: &RunDir, identity: Identity) -> PathBuf {
     }
 }
 
-/// Waits until the API server says that it is ready.
-pub async fn wait_ready(client: &Client, limit: Duration) -> anyhow::Result<()> {
+/// Waits until `/readyz` succeeds.
+pub async fn wait_ready(client: &Client, timeout: Duration) -> anyhow::Result<()> {
     let ready = async {
         loop {
             let request = http::Request::get("/readyz").body(Vec::new())?;
@@ -224,12 +225,12 @@ pub async fn wait_ready(client: &Client, limit: Duration) -> anyhow::Result<()> 
             }
         }
     };
-    tokio::time::timeout(limit, ready)
+    tokio::time::timeout(timeout, ready)
         .await
         .with_context(|| format!("the API server at {KUBERNETES_SERVICE} is not ready"))?
 }
 
-/// `--name=value` for each pair.
+/// Formats each pair as `--name=value`.
 pub fn flags(pairs: &[(&str, &str)]) -> Vec<String> {
     pairs
         .iter()
@@ -237,6 +238,6 @@ pub fn flags(pairs: &[(&str, &str)]) -> Vec<String> {
         .collect()
 }
 
-fn text(path: &Path) -> String {
+fn path_string(path: &Path) -> String {
     path.display().to_string()
 }

@@ -1,4 +1,4 @@
-//! What tests and people can break, and mend again.
+//! Fault injection for hosts, VMs, the network and the control plane.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,8 +9,8 @@ use kube::api::DeleteParams;
 use kube::core::DynamicObject;
 use serde::{Deserialize, Serialize};
 
+use crate::context::{InfraContext, vmi_resource};
 use crate::control_plane::API_SERVER;
-use crate::data_centre::{DataCentre, instance_resource};
 use crate::hosts::Hosts;
 use crate::kubevirt::VIRT_API;
 use crate::process::Supervisor;
@@ -25,7 +25,7 @@ pub struct Target {
 }
 
 impl Target {
-    /// The object `name` in `namespace`.
+    /// Creates a reference to `namespace/name`.
     pub fn new(namespace: impl Into<String>, name: impl Into<String>) -> Self {
         Self {
             namespace: namespace.into(),
@@ -40,80 +40,79 @@ impl fmt::Display for Target {
     }
 }
 
-/// How a live migration goes wrong.
+/// A live migration failure mode.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum MigrationFault {
-    /// It starts and never ends.
+    /// The migration starts but never completes.
     Stall,
-    /// It starts and fails, for this reason.
+    /// The migration starts, then fails with this reason.
     Fail(String),
 }
 
-/// One thing that breaks, or is mended.
+/// A fault to inject or clear.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Fault {
-    /// A host loses power: its machines, its kubelet, its virt-handler.
+    /// Power off a host with its VMs, kubelet and virt-handler.
     KillHost(String),
-    /// A host is switched on again.
+    /// Power a host back on.
     ReviveHost(String),
-    /// A machine is reset in place: same disk, same address.
+    /// Hard-reset a VM, keeping its disk and IP.
     Reset(Target),
-    /// A machine's hypervisor crashes: the instance fails.
+    /// Crash a VM's hypervisor, which fails the VMI.
     Crash(Target),
-    /// A machine stops where it stands.
+    /// Pause a VM.
     Freeze(Target),
-    /// A frozen machine goes on.
+    /// Resume a paused VM.
     Thaw(Target),
-    /// A machine's packets vanish.
+    /// Drop all of a VM's traffic.
     Cut(Target),
-    /// A cut machine is connected again.
+    /// Undo `Cut`.
     Restore(Target),
-    /// Packets between two machines vanish, until one of them has another address.
+    /// Drop traffic between two VMs until either changes its IP.
     CutBetween(Target, Target),
-    /// Two machines reach each other again.
+    /// Undo `CutBetween`.
     RestoreBetween(Target, Target),
-    /// The disk that holds a machine's etcd has no space left.
+    /// Fill a VM's etcd disk.
     FillDisk(Target),
-    /// It has space again.
+    /// Undo `FillDisk`.
     FreeDisk(Target),
-    /// Each fsync and fdatasync of a machine's etcd is held back, until the machine is switched off.
+    /// Delay each fsync and fdatasync of a VM's etcd until the VM stops.
     SlowDisk(Target, Duration),
-    /// They take what they take.
+    /// Undo `SlowDisk`.
     FastDisk(Target),
-    /// A machine is stopped and started with a new Pod, which has another address.
+    /// Restart a VM in a new Pod with a new IP.
     Restart(Target),
-    /// Live migrations of a machine go wrong, until they are mended.
+    /// Stall or fail a VM's live migrations.
     BreakMigration(Target, MigrationFault),
-    /// They go well again; one that was stalled goes on.
+    /// Undo `BreakMigration`. A stalled migration resumes.
     MendMigration(Target),
-    /// virt-api, with its webhooks, is away.
+    /// Stop virt-api and its webhooks.
     StopVirtApi,
-    /// virt-api is back.
+    /// Start virt-api.
     StartVirtApi,
-    /// The infrastructure's API server is away.
+    /// Stop the infrastructure API server.
     StopApiServer,
-    /// The infrastructure's API server is back.
+    /// Start the infrastructure API server.
     StartApiServer,
-    /// The load balancer is dead: packets to its addresses vanish, and nobody is told.
+    /// Silently drop traffic to load balancer IPs.
     StopLoadBalancer,
-    /// The load balancer forwards again.
+    /// Undo `StopLoadBalancer`.
     StartLoadBalancer,
-    /// New Services of a namespace, or one Service (`namespace/name`), get no address.
+    /// Stop assigning IPs to new Services in a namespace, or to one Service (`namespace/name`).
     MuteLoadBalancer(String),
-    /// They get one again.
+    /// Undo `MuteLoadBalancer`.
     UnmuteLoadBalancer(String),
 }
 
-/// How long a slow disk takes for a sync unless it is said: half of what etcd's members wait for a leader, so that
-/// they are late and still have one.
-pub const SLOW: Duration = Duration::from_millis(500);
+/// Default delay of `slow-disk`: half of etcd's election timeout, so that members lag but keep
+/// their leader.
+pub const DEFAULT_SYNC_DELAY: Duration = Duration::from_millis(500);
 
-/// Why a migration fails unless it is said.
-const NO_REASON: &str = "the connection between the hosts broke";
+const DEFAULT_FAILURE_REASON: &str = "the connection between the hosts broke";
 
-/// Every fault as it is written, for help texts.
+/// Syntax of every fault, for help output.
 pub const USAGE: &[&str] = &[
     "kill-host HOST",
     "revive-host HOST",
@@ -159,7 +158,7 @@ impl FromStr for Target {
 impl FromStr for Fault {
     type Err = anyhow::Error;
 
-    /// Reads a fault as [`USAGE`] writes it.
+    /// Parses the syntax in [`USAGE`].
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let words: Vec<_> = text.split_whitespace().collect();
         Ok(match words[..] {
@@ -171,19 +170,23 @@ impl FromStr for Fault {
             ["thaw", target] => Self::Thaw(target.parse()?),
             ["cut", target] => Self::Cut(target.parse()?),
             ["restore", target] => Self::Restore(target.parse()?),
-            ["cut-between", one, other] => Self::CutBetween(one.parse()?, other.parse()?),
-            ["restore-between", one, other] => Self::RestoreBetween(one.parse()?, other.parse()?),
+            ["cut-between", first, second] => Self::CutBetween(first.parse()?, second.parse()?),
+            ["restore-between", first, second] => {
+                Self::RestoreBetween(first.parse()?, second.parse()?)
+            }
             ["fill-disk", target] => Self::FillDisk(target.parse()?),
             ["free-disk", target] => Self::FreeDisk(target.parse()?),
-            ["slow-disk", target] => Self::SlowDisk(target.parse()?, SLOW),
-            ["slow-disk", target, delay] => Self::SlowDisk(target.parse()?, milliseconds(delay)?),
+            ["slow-disk", target] => Self::SlowDisk(target.parse()?, DEFAULT_SYNC_DELAY),
+            ["slow-disk", target, delay] => Self::SlowDisk(target.parse()?, parse_millis(delay)?),
             ["fast-disk", target] => Self::FastDisk(target.parse()?),
             ["restart", target] => Self::Restart(target.parse()?),
             ["stall-migration", target] => {
                 Self::BreakMigration(target.parse()?, MigrationFault::Stall)
             }
-            ["fail-migration", target] => failing(target, NO_REASON)?,
-            ["fail-migration", target, ref reason @ ..] => failing(target, &reason.join(" "))?,
+            ["fail-migration", target] => fail_migration(target, DEFAULT_FAILURE_REASON)?,
+            ["fail-migration", target, ref reason @ ..] => {
+                fail_migration(target, &reason.join(" "))?
+            }
             ["mend-migration", target] => Self::MendMigration(target.parse()?),
             ["stop-virt-api"] => Self::StopVirtApi,
             ["start-virt-api"] => Self::StartVirtApi,
@@ -193,76 +196,78 @@ impl FromStr for Fault {
             ["start-load-balancer"] => Self::StartLoadBalancer,
             ["mute-load-balancer", scope] => Self::MuteLoadBalancer(scope.to_owned()),
             ["unmute-load-balancer", scope] => Self::UnmuteLoadBalancer(scope.to_owned()),
-            _ => anyhow::bail!("no such fault; write one of:\n  {}", USAGE.join("\n  ")),
+            _ => anyhow::bail!("unknown fault; expected one of:\n  {}", USAGE.join("\n  ")),
         })
     }
 }
 
-fn failing(target: &str, reason: &str) -> anyhow::Result<Fault> {
+fn fail_migration(target: &str, reason: &str) -> anyhow::Result<Fault> {
     let fault = MigrationFault::Fail(reason.to_owned());
     Ok(Fault::BreakMigration(target.parse()?, fault))
 }
 
-/// A delay in milliseconds, of which none would be no fault.
-fn milliseconds(text: &str) -> anyhow::Result<Duration> {
+/// Parses a positive number of milliseconds.
+fn parse_millis(text: &str) -> anyhow::Result<Duration> {
     match text.parse() {
         Ok(delay @ 1..) => Ok(Duration::from_millis(delay)),
-        _ => anyhow::bail!("\"{text}\" is no number of milliseconds"),
+        _ => anyhow::bail!("\"{text}\" is not a positive number of milliseconds"),
     }
 }
 
-/// What faults act on.
-pub struct Breaker<'a> {
-    /// The shared parts.
-    pub centre: &'a DataCentre,
+/// Applies faults to the running infrastructure.
+pub struct FaultInjector<'a> {
+    /// Shared state.
+    pub ctx: &'a InfraContext,
     /// The hosts.
     pub hosts: &'a Hosts,
-    /// The programs.
+    /// The process supervisor.
     pub supervisor: &'a Supervisor,
 }
 
-impl Breaker<'_> {
-    /// Makes `fault` happen; returns once it has.
+impl FaultInjector<'_> {
+    /// Applies `fault` and returns once it is in effect.
     pub async fn inject(&self, fault: Fault) -> anyhow::Result<()> {
-        let guests = &self.centre.guests;
+        let vms = &self.ctx.vms;
         match fault {
             Fault::KillHost(host) => self.hosts.kill(&host).await,
             Fault::ReviveHost(host) => self.hosts.revive(&host),
-            Fault::Reset(at) => guests.reset(&at.namespace, &at.name).await,
-            Fault::Crash(at) => guests.crash(&at.namespace, &at.name).await,
-            Fault::Freeze(at) => guests.set_frozen(&at.namespace, &at.name, true).await,
-            Fault::Thaw(at) => guests.set_frozen(&at.namespace, &at.name, false).await,
-            Fault::Cut(at) => guests.set_cut(&at.namespace, &at.name, true).await,
-            Fault::Restore(at) => guests.set_cut(&at.namespace, &at.name, false).await,
-            Fault::CutBetween(one, other) => guests.set_cut_between(&one, &other, true).await,
-            Fault::RestoreBetween(one, other) => guests.set_cut_between(&one, &other, false).await,
-            Fault::FillDisk(at) => guests.set_disk_full(&at, true).await,
-            Fault::FreeDisk(at) => guests.set_disk_full(&at, false).await,
-            Fault::SlowDisk(at, delay) => guests.set_slow_disk(&at, Some(delay)).await,
-            Fault::FastDisk(at) => guests.set_slow_disk(&at, None).await,
-            Fault::Restart(at) => self.restart(&at).await,
-            Fault::BreakMigration(at, fault) => {
-                let faults = &self.centre.migration_faults;
-                faults.send_modify(|faults| faults.extend([(at, fault)]));
+            Fault::Reset(vm) => vms.reset(&vm.namespace, &vm.name).await,
+            Fault::Crash(vm) => vms.crash(&vm.namespace, &vm.name).await,
+            Fault::Freeze(vm) => vms.set_frozen(&vm.namespace, &vm.name, true).await,
+            Fault::Thaw(vm) => vms.set_frozen(&vm.namespace, &vm.name, false).await,
+            Fault::Cut(vm) => vms.set_cut(&vm.namespace, &vm.name, true).await,
+            Fault::Restore(vm) => vms.set_cut(&vm.namespace, &vm.name, false).await,
+            Fault::CutBetween(first, second) => vms.set_cut_between(&first, &second, true).await,
+            Fault::RestoreBetween(first, second) => {
+                vms.set_cut_between(&first, &second, false).await
+            }
+            Fault::FillDisk(vm) => vms.set_disk_full(&vm, true).await,
+            Fault::FreeDisk(vm) => vms.set_disk_full(&vm, false).await,
+            Fault::SlowDisk(vm, delay) => vms.set_slow_disk(&vm, Some(delay)).await,
+            Fault::FastDisk(vm) => vms.set_slow_disk(&vm, None).await,
+            Fault::Restart(vm) => self.restart(&vm).await,
+            Fault::BreakMigration(vm, fault) => {
+                let faults = &self.ctx.migration_faults;
+                faults.send_modify(|faults| faults.extend([(vm, fault)]));
                 Ok(())
             }
-            Fault::MendMigration(at) => {
-                let faults = &self.centre.migration_faults;
-                faults.send_modify(|faults| faults.retain(|known, _| *known != at));
+            Fault::MendMigration(vm) => {
+                let faults = &self.ctx.migration_faults;
+                faults.send_modify(|faults| faults.retain(|known, _| *known != vm));
                 Ok(())
             }
             Fault::StopVirtApi => self.supervisor.hold(VIRT_API),
             Fault::StartVirtApi => self.supervisor.release(VIRT_API),
             Fault::StopApiServer => self.supervisor.hold(API_SERVER),
             Fault::StartApiServer => self.supervisor.release(API_SERVER),
-            Fault::StopLoadBalancer => self.centre.network.set_load_balancer(false).await,
-            Fault::StartLoadBalancer => self.centre.network.set_load_balancer(true).await,
+            Fault::StopLoadBalancer => self.ctx.network.set_load_balancer(false).await,
+            Fault::StartLoadBalancer => self.ctx.network.set_load_balancer(true).await,
             Fault::MuteLoadBalancer(scope) => {
-                self.centre.muted.send_modify(|muted| muted.extend([scope]));
+                self.ctx.muted.send_modify(|muted| muted.extend([scope]));
                 Ok(())
             }
             Fault::UnmuteLoadBalancer(scope) => {
-                self.centre
+                self.ctx
                     .muted
                     .send_modify(|muted| muted.retain(|known| *known != scope));
                 Ok(())
@@ -270,14 +275,14 @@ impl Breaker<'_> {
         }
     }
 
-    /// Deletes the instance: its owner makes a new one, with a new Pod.
-    async fn restart(&self, at: &Target) -> anyhow::Result<()> {
+    /// Deletes the VMI, so that KubeVirt recreates it with a new Pod.
+    async fn restart(&self, vm: &Target) -> anyhow::Result<()> {
         let api: Api<DynamicObject> = Api::namespaced_with(
-            self.centre.clients.admin.clone(),
-            &at.namespace,
-            &instance_resource(),
+            self.ctx.clients.admin.clone(),
+            &vm.namespace,
+            &vmi_resource(),
         );
-        api.delete(&at.name, &DeleteParams::default()).await?;
+        api.delete(&vm.name, &DeleteParams::default()).await?;
         Ok(())
     }
 }
@@ -286,10 +291,10 @@ impl Breaker<'_> {
 mod tests {
     use std::time::Duration;
 
-    use super::{Fault, MigrationFault, SLOW, Target, USAGE};
+    use super::{DEFAULT_SYNC_DELAY, Fault, MigrationFault, Target, USAGE};
 
     #[test]
-    fn every_fault_is_read_as_the_usage_writes_it() {
+    fn parses_every_usage_line() {
         for usage in USAGE {
             let example = usage
                 .replace("NAMESPACE[/SERVICE]", "guests/api")
@@ -302,28 +307,28 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_is_what_was_written() {
+    fn parses_target() {
         let fault: Fault = "cut guests/prod-cp-1".parse().unwrap();
         assert_eq!(fault, Fault::Cut(Target::new("guests", "prod-cp-1")));
     }
 
     #[test]
-    fn a_slow_disk_is_as_slow_as_it_is_said() {
+    fn parses_slow_disk_delay() {
         let read = |text: &str| text.parse::<Fault>().unwrap();
-        let at = Target::new("guests", "prod-cp-1");
+        let vm = Target::new("guests", "prod-cp-1");
         let delay = Duration::from_millis(250);
         assert_eq!(
             read("slow-disk guests/prod-cp-1 250"),
-            Fault::SlowDisk(at.clone(), delay)
+            Fault::SlowDisk(vm.clone(), delay)
         );
         assert_eq!(
             read("slow-disk guests/prod-cp-1"),
-            Fault::SlowDisk(at, SLOW)
+            Fault::SlowDisk(vm, DEFAULT_SYNC_DELAY)
         );
     }
 
     #[test]
-    fn a_failed_migration_fails_for_the_reason_that_is_said() {
+    fn parses_migration_failure_reason() {
         let fault: Fault = "fail-migration guests/vm no route to host".parse().unwrap();
         let reason = MigrationFault::Fail("no route to host".to_owned());
         assert_eq!(
@@ -333,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_fault_is_answered_with_the_list() {
+    fn invalid_fault_prints_usage() {
         for text in [
             "",
             "kill-host",

@@ -1,16 +1,16 @@
-//! The Debian packages that the host needs, installed when their programs are missing.
+//! Installs missing Debian packages on the developer machine.
 
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
 
-use crate::build_command::{bound, run};
+use crate::build_command::{child_command, run};
 use crate::progress::Progress;
 
-/// How a package shows that it is installed.
-pub enum Evidence {
-    /// A program in the search path.
-    Program(&'static str),
+/// How to detect that a package is installed.
+pub enum Marker {
+    /// A binary in `PATH`.
+    Binary(&'static str),
     /// A file.
     File(&'static str),
 }
@@ -18,37 +18,35 @@ pub enum Evidence {
 /// A Debian package.
 pub struct Package {
     name: &'static str,
-    evidence: Evidence,
+    marker: Marker,
 }
 
-/// What building and running need, with what shows that it is there.
+/// Packages required to build and run the infrastructure.
 const PACKAGES: &[Package] = &[
-    // Builds the root of the guest machines.
-    package("debootstrap", Evidence::Program("debootstrap")),
-    // Link flanneld, the one program that has C code.
-    package("gcc", Evidence::Program("gcc")),
-    package("libc6-dev", Evidence::File("/usr/include/stdlib.h")),
+    // Builds the root filesystem of the node image.
+    package("debootstrap", Marker::Binary("debootstrap")),
+    // Needed to link flanneld, which uses cgo.
+    package("gcc", Marker::Binary("gcc")),
+    package("libc6-dev", Marker::File("/usr/include/stdlib.h")),
     // Namespaces, their links and routes.
-    package("iproute2", Evidence::Program("ip")),
-    package("util-linux", Evidence::Program("nsenter")),
+    package("iproute2", Marker::Binary("ip")),
+    package("util-linux", Marker::Binary("nsenter")),
     // kube-proxy of the infrastructure runs these.
-    package("iptables", Evidence::Program("iptables")),
-    package("nftables", Evidence::Program("nft")),
-    package("conntrack", Evidence::Program("conntrack")),
-    // The disk under a machine's etcd is a file system of its own.
-    package("e2fsprogs", Evidence::Program("mkfs.ext4")),
-    // A disk that is slow is played by holding back system calls.
-    package("strace", Evidence::Program("strace")),
+    package("iptables", Marker::Binary("iptables")),
+    package("nftables", Marker::Binary("nft")),
+    package("conntrack", Marker::Binary("conntrack")),
+    // Formats the etcd disks.
+    package("e2fsprogs", Marker::Binary("mkfs.ext4")),
+    // Simulates slow disks by delaying system calls.
+    package("strace", Marker::Binary("strace")),
 ];
 
-/// The package `name`, which counts as installed when `evidence` exists.
-pub const fn package(name: &'static str, evidence: Evidence) -> Package {
-    Package { name, evidence }
+/// Declares a package that counts as installed when `marker` exists.
+pub const fn package(name: &'static str, marker: Marker) -> Package {
+    Package { name, marker }
 }
 
-/// Installs what is missing; returns at once when nothing is.
-///
-/// Fails, saying what to do, when something is missing and the caller is not root or the host has no apt-get.
+/// Installs any missing packages, which requires root and apt-get.
 pub fn ensure(progress: &Progress) -> Result<()> {
     install(PACKAGES, progress)
 }
@@ -57,23 +55,23 @@ pub fn ensure(progress: &Progress) -> Result<()> {
 pub fn install(packages: &[Package], progress: &Progress) -> Result<()> {
     let missing: Vec<&str> = packages
         .iter()
-        .filter(|package| !present(&package.evidence))
+        .filter(|package| !present(&package.marker))
         .map(|package| package.name)
         .collect();
     if missing.is_empty() {
         return Ok(());
     }
     let names = missing.join(" ");
-    if find_program("apt-get").is_none() {
+    if find_binary("apt-get").is_none() {
         bail!(
-            "this host lacks {names}, and has no apt-get to install them: the local infrastructure wants Debian"
+            "cannot install {names}: apt-get not found; the local infrastructure requires Debian"
         );
     }
     require_root(&format!("install {names}"))?;
     let step = progress.step(format!("install {names}"));
-    // A package list that is missing or old makes the installation fail with names that nobody knows.
-    run(bound("apt-get").args(["-q", "update"]))?;
-    run(bound("apt-get")
+    // A missing or stale package index would fail the install with unknown packages.
+    run(child_command("apt-get").args(["-q", "update"]))?;
+    run(child_command("apt-get")
         .env("DEBIAN_FRONTEND", "noninteractive")
         .args([
             "-q",
@@ -88,7 +86,7 @@ pub fn install(packages: &[Package], progress: &Progress) -> Result<()> {
     Ok(())
 }
 
-/// Fails unless the caller is root, saying what root is needed for.
+/// Fails unless the caller is root. The error includes `purpose`.
 pub fn require_root(purpose: &str) -> Result<()> {
     if nix::unistd::geteuid().is_root() {
         return Ok(());
@@ -96,19 +94,19 @@ pub fn require_root(purpose: &str) -> Result<()> {
     bail!("root is needed to {purpose}: run this again as root, for example with sudo")
 }
 
-fn present(evidence: &Evidence) -> bool {
-    match evidence {
-        Evidence::Program(name) => find_program(name).is_some(),
-        Evidence::File(path) => Path::new(path).exists(),
+fn present(marker: &Marker) -> bool {
+    match marker {
+        Marker::Binary(name) => find_binary(name).is_some(),
+        Marker::File(path) => Path::new(path).exists(),
     }
 }
 
-/// Looks in the search path and where Debian keeps the administrator's programs, which a user's path may lack.
-fn find_program(name: &str) -> Option<PathBuf> {
+/// Searches `PATH` and the sbin directories, which a user's `PATH` may lack.
+fn find_binary(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path)
         .chain(["/usr/sbin".into(), "/sbin".into()])
-        .map(|folder| folder.join(name))
+        .map(|dir| dir.join(name))
         .find(|candidate| candidate.is_file())
 }
 
@@ -117,9 +115,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn programs_are_found_by_name() {
-        assert!(find_program("sh").is_some());
-        assert!(find_program("no-such-program").is_none());
-        assert!(present(&Evidence::File("/")));
+    fn finds_binaries_by_name() {
+        assert!(find_binary("sh").is_some());
+        assert!(find_binary("no-such-program").is_none());
+        assert!(present(&Marker::File("/")));
     }
 }

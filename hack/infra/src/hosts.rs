@@ -1,4 +1,4 @@
-//! The hosts: Node objects, and for each a kubelet and a virt-handler that can lose power.
+//! Simulated hosts: a Node with a fake kubelet and virt-handler that can be powered off.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -14,34 +14,34 @@ use kube::{Api, Client};
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
-use crate::addresses::{self, KUBELET_PORT, POD_RANGE};
-use crate::data_centre::DataCentre;
+use crate::addresses::{self, KUBELET_PORT, POD_CIDR};
+use crate::context::InfraContext;
 use crate::kubelet::server::ServerTls;
 use crate::tools::KUBERNETES_VERSION;
-use crate::{handler, kubelet};
+use crate::{kubelet, virt_handler};
 
-/// A kubelet renews its lease this often, and states its conditions at the same time.
+/// Node Lease renewal interval.
 const LEASE_PERIOD: Duration = Duration::from_secs(10);
-/// How long a lease holds: the default of kubelets.
+/// The kubelet's default Lease duration.
 const LEASE_SECONDS: u32 = 40;
-/// Conditions are stated anew after this many renewals of the lease.
+/// Number of Lease renewals between Node status updates.
 const RENEWALS_PER_STATUS: u64 = 6;
-/// virt-handler's heartbeat; virt-controller takes it for dead after five minutes without.
+/// virt-controller considers virt-handler dead after five minutes without a heartbeat.
 const HEARTBEAT_PERIOD: Duration = Duration::from_secs(60);
 
-/// One host.
+/// A simulated host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Host {
     /// `host-<n>`.
     pub name: String,
-    /// The zone that it stands in.
+    /// Topology zone.
     pub zone: &'static str,
-    /// The address of its kubelet.
+    /// IP of the kubelet.
     pub address: Ipv4Addr,
 }
 
 impl Host {
-    /// `count` hosts in two zones, the first half in `zone-a`.
+    /// Returns `count` hosts in two zones, the first half in `zone-a`.
     pub fn all(count: u8) -> Vec<Self> {
         (1..=count)
             .map(|number| Self {
@@ -56,7 +56,7 @@ impl Host {
             .collect()
     }
 
-    /// The Node object that the host registers, with 32 CPUs and 128 GiB.
+    /// Builds the host's Node, with 32 CPUs and 128 GiB.
     pub fn node(&self) -> Value {
         let resources = json!({
             "cpu": "32", "memory": "128Gi", "ephemeral-storage": "500Gi", "pods": "110",
@@ -64,8 +64,8 @@ impl Host {
             "devices.kubevirt.io/tun": "1k",
             "devices.kubevirt.io/vhost-net": "1k",
         });
-        // The labels under kubevirt.io are those that virt-handler finds out about a machine; the
-        // CPU model makes virtual machines migratable.
+        // The real virt-handler discovers the kubevirt.io labels. Live migration needs the CPU
+        // model.
         json!({
             "apiVersion": "v1", "kind": "Node",
             "metadata": {"name": self.name, "labels": {
@@ -81,7 +81,7 @@ impl Host {
                 "host-model-cpu.node.kubevirt.io/Skylake-Server": "true",
                 "cpu-model-migration.node.kubevirt.io/Skylake-Server": "true",
             }},
-            "spec": {"podCIDR": POD_RANGE, "podCIDRs": [POD_RANGE]},
+            "spec": {"podCIDR": POD_CIDR, "podCIDRs": [POD_CIDR]},
             "status": {"capacity": resources, "allocatable": resources},
         })
     }
@@ -92,19 +92,19 @@ struct Slot {
     agent: Option<JoinHandle<()>>,
 }
 
-/// All hosts. Clones share them.
+/// Shared handle to all hosts.
 #[derive(Clone)]
 pub struct Hosts {
-    centre: Arc<DataCentre>,
+    ctx: Arc<InfraContext>,
     tls: ServerTls,
     slots: Arc<Mutex<BTreeMap<String, Slot>>>,
 }
 
 impl Hosts {
-    /// Switches `hosts` on; their Node objects must be there.
-    pub fn start(centre: Arc<DataCentre>, tls: ServerTls, hosts: Vec<Host>) -> Self {
+    /// Powers on `hosts`. Their Nodes must already exist.
+    pub fn start(ctx: Arc<InfraContext>, tls: ServerTls, hosts: Vec<Host>) -> Self {
         let started = Self {
-            centre,
+            ctx,
             tls,
             slots: Arc::default(),
         };
@@ -118,26 +118,26 @@ impl Hosts {
         started
     }
 
-    /// The host loses power: its machines stop, its kubelet and its handler fall silent.
+    /// Powers off a host, stopping its VMs, kubelet and virt-handler.
     pub async fn kill(&self, name: &str) -> anyhow::Result<()> {
         let agent = self.slot(name, |slot| slot.agent.take())?;
-        let agent = agent.with_context(|| format!("{name} has no power already"))?;
+        let agent = agent.with_context(|| format!("{name} is already powered off"))?;
         agent.abort();
-        // It ends as aborted: waiting makes sure that it writes nothing any more.
+        // Wait for the abort, so that no write can follow.
         let _ = agent.await;
-        self.centre.guests.power_loss(name).await;
+        self.ctx.vms.power_loss(name).await;
         Ok(())
     }
 
-    /// The host is switched on again.
+    /// Powers a host back on.
     pub fn revive(&self, name: &str) -> anyhow::Result<()> {
         let host = self.slot(name, |slot| slot.agent.is_none().then(|| slot.host.clone()))?;
-        let host = host.with_context(|| format!("{name} has power"))?;
+        let host = host.with_context(|| format!("{name} is already powered on"))?;
         let agent = self.boot(host);
         self.slot(name, |slot| slot.agent = Some(agent))
     }
 
-    /// Each host with whether it has power.
+    /// Lists each host and whether it is powered on.
     pub fn rows(&self) -> Vec<(Arc<Host>, bool)> {
         self.lock()
             .values()
@@ -146,7 +146,7 @@ impl Hosts {
     }
 
     fn boot(&self, host: Arc<Host>) -> JoinHandle<()> {
-        tokio::spawn(live(host, self.centre.clone(), self.tls.clone()))
+        tokio::spawn(run_host(host, self.ctx.clone(), self.tls.clone()))
     }
 
     fn slot<T>(&self, name: &str, change: impl FnOnce(&mut Slot) -> T) -> anyhow::Result<T> {
@@ -154,7 +154,7 @@ impl Hosts {
         let known = slots.keys().cloned().collect::<Vec<_>>().join(", ");
         let slot = slots.get_mut(name);
         Ok(change(slot.with_context(|| {
-            format!("no host {name}; there are {known}")
+            format!("unknown host {name}; expected one of {known}")
         })?))
     }
 
@@ -163,14 +163,14 @@ impl Hosts {
     }
 }
 
-/// Everything that runs on a host; dropping it is a power loss.
-async fn live(host: Arc<Host>, centre: Arc<DataCentre>, tls: ServerTls) {
+/// Runs all components of a host. Dropping the future simulates a power loss.
+async fn run_host(host: Arc<Host>, ctx: Arc<InfraContext>, tls: ServerTls) {
     tokio::join!(
-        kubelet_heartbeat(&host, &centre.clients.kubelet),
-        handler_heartbeat(&host, &centre.clients.handler),
-        kubelet::server::serve(host.clone(), centre.clone(), tls),
-        kubelet::run(host.clone(), centre.clone()),
-        handler::run(host.clone(), centre.clone()),
+        kubelet_heartbeat(&host, &ctx.clients.kubelet),
+        handler_heartbeat(&host, &ctx.clients.handler),
+        kubelet::server::serve(host.clone(), ctx.clone(), tls),
+        kubelet::run(host.clone(), ctx.clone()),
+        virt_handler::run(host.clone(), ctx.clone()),
     );
 }
 
@@ -196,7 +196,7 @@ async fn kubelet_heartbeat(host: &Host, client: &Client) {
             .patch(&host.name, &apply, &Patch::Apply(lease))
             .await
             .map(drop);
-        let stated = if renewals.is_multiple_of(RENEWALS_PER_STATUS) {
+        let reported = if renewals.is_multiple_of(RENEWALS_PER_STATUS) {
             let status = node_status(host, booted);
             let patch = Patch::Strategic(status);
             nodes
@@ -206,11 +206,11 @@ async fn kubelet_heartbeat(host: &Host, client: &Client) {
         } else {
             Ok(())
         };
-        match renewed.and(stated) {
+        match renewed.and(reported) {
             Ok(()) => renewals += 1,
             Err(error) => {
-                tracing::debug!(host = host.name, %error, "heartbeat");
-                // Conditions are stated with the next success.
+                tracing::debug!(host = host.name, %error, "kubelet heartbeat failed");
+                // Update the Node status on the next attempt.
                 renewals = 0;
                 ticks.reset_after(Duration::from_secs(1));
             }
@@ -261,7 +261,7 @@ async fn handler_heartbeat(host: &Host, client: &Client) {
             .patch(&host.name, &PatchParams::default(), &Patch::Merge(patch))
             .await;
         if let Err(error) = beat {
-            tracing::debug!(host = host.name, %error, "virt-handler heartbeat");
+            tracing::debug!(host = host.name, %error, "virt-handler heartbeat failed");
             ticks.reset_after(Duration::from_secs(1));
         }
     }
@@ -283,7 +283,7 @@ mod tests {
     use k8s_openapi::jiff::Timestamp;
 
     #[test]
-    fn four_hosts_stand_in_two_zones() {
+    fn splits_hosts_across_two_zones() {
         let zones: Vec<_> = Host::all(4)
             .into_iter()
             .map(|host| (host.name, host.zone))
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_written_as_the_api_wants_them() {
+    fn formats_api_timestamps() {
         let time = Timestamp::UNIX_EPOCH;
         assert_eq!(seconds(time), "1970-01-01T00:00:00Z");
         assert_eq!(micro_time(time), "1970-01-01T00:00:00.000000Z");

@@ -1,4 +1,4 @@
-//! A small HTTPS server that answers JSON, for webhooks and for the services that tests fake.
+//! Minimal HTTPS JSON server for webhooks and fake services.
 
 use std::sync::Arc;
 
@@ -16,9 +16,9 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 
-pub use crate::pki::{Authority, Leaf};
+pub use crate::pki::{Ca, Leaf};
 
-/// Serves until it is dropped. `handler` gets the path and the body; `None` answers 404.
+/// Serves until dropped. `handler` receives the path and body, and returns `None` for a 404.
 pub async fn serve<H, F>(listener: TcpListener, leaf: Leaf, handler: H) -> anyhow::Result<()>
 where
     H: Fn(String, Value) -> F + Clone + Send + Sync + 'static,
@@ -55,9 +55,9 @@ async fn respond<F: Future<Output = Option<Value>>>(
     let path = request.uri().path().to_owned();
     let body = request.into_body().collect().await?.to_bytes();
     let response = Response::builder().header(header::CONTENT_TYPE, "application/json");
-    let answer = handler(path, serde_json::from_slice(&body).unwrap_or_default());
-    Ok(match answer.await {
-        Some(answer) => response.body(answer.to_string().into())?,
+    let reply = handler(path, serde_json::from_slice(&body).unwrap_or_default());
+    Ok(match reply.await {
+        Some(reply) => response.body(reply.to_string().into())?,
         None => response
             .status(StatusCode::NOT_FOUND)
             .body(Full::default())?,

@@ -1,8 +1,7 @@
-//! Who talks to the infrastructure's API server, and how each of them proves it.
+//! Users and bearer tokens for the infrastructure API server.
 //!
-//! Every component has its own user, so that the audit log says who wrote what. KubeVirt's
-//! webhooks go further: they silently revert status writes to a virtual machine instance unless
-//! the writer is one of KubeVirt's own service accounts.
+//! Each component has its own user, so the audit log attributes every write. KubeVirt's webhooks
+//! also silently revert VMI status updates that do not come from a KubeVirt ServiceAccount.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +14,7 @@ use crate::addresses::API_PORT;
 /// A component that talks to the API server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Identity {
-    /// The person at the keyboard, and the set-up itself.
+    /// The developer, and the set-up code.
     Admin,
     /// kube-controller-manager.
     ControllerManager,
@@ -23,9 +22,9 @@ pub enum Identity {
     Scheduler,
     /// kube-proxy.
     Proxy,
-    /// The stand-ins for the hosts' kubelets.
+    /// The fake kubelets.
     Kubelet,
-    /// The stand-in for the storage provisioner and CDI.
+    /// The fake provisioner and CDI.
     Storage,
     /// The load-balancer allocator.
     LoadBalancer,
@@ -33,7 +32,7 @@ pub enum Identity {
     VirtController,
     /// virt-api.
     VirtApi,
-    /// The stand-ins for the hosts' virt-handlers.
+    /// The fake virt-handlers.
     VirtHandler,
 }
 
@@ -52,7 +51,7 @@ impl Identity {
         Self::VirtHandler,
     ];
 
-    /// The name of its kubeconfig.
+    /// Returns the kubeconfig file name.
     pub fn file_name(self) -> &'static str {
         match self {
             Self::Admin => "admin",
@@ -68,7 +67,7 @@ impl Identity {
         }
     }
 
-    /// The user name that the API server sees.
+    /// Returns the Kubernetes user name.
     pub fn user(self) -> &'static str {
         match self {
             Self::Admin => "infra-admin",
@@ -84,8 +83,8 @@ impl Identity {
         }
     }
 
-    /// The groups of that user: KubeVirt's identities get no more than the RBAC that KubeVirt
-    /// ships, the programs of Kubernetes what its bootstrap policy gives them by name.
+    /// Returns the user's groups. KubeVirt components get only KubeVirt's RBAC, and Kubernetes
+    /// components only their bootstrap roles.
     fn groups(self) -> &'static str {
         match self {
             Self::Admin | Self::Kubelet | Self::Storage | Self::LoadBalancer => "system:masters",
@@ -97,12 +96,12 @@ impl Identity {
     }
 }
 
-/// The bearer tokens of one infrastructure, new at each start.
+/// Bearer tokens, regenerated at each start.
 #[derive(Debug, Clone)]
 pub struct Tokens(BTreeMap<Identity, String>);
 
 impl Tokens {
-    /// Draws a token for every identity.
+    /// Generates a token for every identity.
     pub fn generate() -> Self {
         let mut random = rand::thread_rng();
         Self(
@@ -117,7 +116,7 @@ impl Tokens {
         self.0.get(&identity).map_or("", String::as_str)
     }
 
-    /// The file for kube-apiserver's `--token-auth-file`.
+    /// Renders kube-apiserver's `--token-auth-file`.
     pub fn auth_file(&self) -> String {
         let lines = Identity::ALL.map(|identity| {
             let (token, user) = (self.token(identity), identity.user());
@@ -126,7 +125,7 @@ impl Tokens {
         lines.join("\n") + "\n"
     }
 
-    /// A kubeconfig for `identity`, with the authority's certificate (PEM) inside.
+    /// Renders a kubeconfig for `identity` that trusts the PEM file `ca_file`.
     pub fn kubeconfig(&self, identity: Identity, ca_file: &std::path::Path) -> String {
         format!(
             "apiVersion: v1\nkind: Config\ncurrent-context: infra\n\
@@ -140,7 +139,7 @@ impl Tokens {
         )
     }
 
-    /// A client that speaks as `identity`; `ca` is the authority's certificate (DER).
+    /// Creates a client for `identity`. `ca` is the DER-encoded CA certificate.
     pub fn client(&self, identity: Identity, ca: &[u8]) -> anyhow::Result<Client> {
         let mut config = Config::new(server().parse()?);
         config.root_cert = Some(vec![ca.to_vec()]);
@@ -148,13 +147,13 @@ impl Tokens {
             token: Some(self.token(identity).to_owned().into()),
             ..AuthInfo::default()
         };
-        // A stand-in must notice an outage that a test makes, not sit in retries for minutes.
+        // Fakes must notice an injected outage instead of retrying for minutes.
         config.default_retry = false;
         Ok(Client::try_from(config)?)
     }
 }
 
-/// The API server as seen from the processes of the network namespace.
+/// Returns the API server URL inside the network namespace.
 fn server() -> String {
     format!("https://127.0.0.1:{API_PORT}")
 }
@@ -164,7 +163,7 @@ mod tests {
     use super::{Identity, Tokens};
 
     #[test]
-    fn every_identity_has_a_token_of_its_own() {
+    fn tokens_are_unique() {
         let tokens = Tokens::generate();
         let file = tokens.auth_file();
         assert_eq!(file.lines().count(), Identity::ALL.len());
@@ -176,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn kubevirt_gets_no_more_than_its_own_rights() {
+    fn kubevirt_has_only_service_account_groups() {
         let tokens = Tokens::generate();
         let file = tokens.auth_file();
         let handler = file

@@ -1,7 +1,7 @@
-//! A local copy of all objects of one kind, with a feed of what changes in it.
+//! A watch-backed cache of one kind, with change notifications.
 //!
-//! kube's own shared reflector does not tell its subscribers of deletions, and a stand-in for a
-//! kubelet lives from them; this one also reports what vanished during an outage.
+//! Unlike kube's shared reflector, it notifies subscribers of deletions, including those missed
+//! during an outage. The fake kubelet depends on that.
 
 use std::collections::HashMap;
 use std::fmt::Debug;
@@ -14,15 +14,15 @@ use kube::{Api, Resource};
 use serde::de::DeserializeOwned;
 use tokio::sync::mpsc;
 
-/// How long to wait after a failed watch: an outage made by a test ends soon.
-const PAUSE: Duration = Duration::from_millis(300);
+/// Short, because injected outages are brief.
+const RETRY_INTERVAL: Duration = Duration::from_millis(300);
 
-/// What happened to an object.
+/// A change to a cached object.
 #[derive(Debug)]
 pub enum Change<K> {
-    /// It is there, in this state.
+    /// Created or updated.
     Applied(Arc<K>),
-    /// It is gone; its last known state.
+    /// Deleted, with the last known state.
     Deleted(Arc<K>),
 }
 
@@ -35,7 +35,7 @@ impl<K> Clone for Change<K> {
     }
 }
 
-/// The local copy. Clones share it.
+/// Shared handle to the cache.
 pub struct Informer<K> {
     state: Arc<Mutex<State<K>>>,
 }
@@ -49,7 +49,7 @@ impl<K> Clone for Informer<K> {
 }
 
 struct State<K> {
-    /// By uid: an object that was made anew under its old name is another object.
+    /// Keyed by UID, so that a recreated object is distinct.
     objects: HashMap<String, Arc<K>>,
     subscribers: Vec<mpsc::UnboundedSender<Change<K>>>,
 }
@@ -58,10 +58,10 @@ impl<K> Informer<K>
 where
     K: Resource + Clone + DeserializeOwned + Debug + Send + Sync + 'static,
 {
-    /// Begins to watch all objects behind `api`.
+    /// Starts watching all objects of `api`.
     pub fn start(api: Api<K>) -> Self {
         let informer = Self::empty();
-        tokio::spawn(informer.clone().follow(api));
+        tokio::spawn(informer.clone().run(api));
         informer
     }
 
@@ -75,31 +75,31 @@ where
         }
     }
 
-    /// All objects now, and every change from here on. Objects that are there come first.
+    /// Returns a channel that yields the current objects, then every change.
     pub fn subscribe(&self) -> mpsc::UnboundedReceiver<Change<K>> {
         let (sender, receiver) = mpsc::unbounded_channel();
         let mut state = self.lock();
         for object in state.objects.values() {
-            // The receiver is in hand: this cannot fail.
+            // Cannot fail: the receiver is still alive.
             let _ = sender.send(Change::Applied(object.clone()));
         }
         state.subscribers.push(sender);
         receiver
     }
 
-    /// The objects that `wanted` picks.
-    pub fn list(&self, wanted: impl Fn(&K) -> bool) -> Vec<Arc<K>> {
+    /// Lists the objects that match `filter`.
+    pub fn list(&self, filter: impl Fn(&K) -> bool) -> Vec<Arc<K>> {
         self.lock()
             .objects
             .values()
-            .filter(|object| wanted(object))
+            .filter(|object| filter(object))
             .cloned()
             .collect()
     }
 
-    /// The object with this name.
+    /// Looks up an object by name.
     pub fn find(&self, namespace: &str, name: &str) -> Option<Arc<K>> {
-        let is_it = |object: &Arc<K>| {
+        let is_match = |object: &Arc<K>| {
             let meta = object.meta();
             meta.name.as_deref() == Some(name)
                 && meta.namespace.as_deref().unwrap_or_default() == namespace
@@ -107,23 +107,23 @@ where
         self.lock()
             .objects
             .values()
-            .find(|object| is_it(object))
+            .find(|object| is_match(object))
             .cloned()
     }
 
-    /// The object with this uid.
+    /// Looks up an object by UID.
     pub fn get(&self, uid: &str) -> Option<Arc<K>> {
         self.lock().objects.get(uid).cloned()
     }
 
-    async fn follow(self, api: Api<K>) {
+    async fn run(self, api: Api<K>) {
         let mut stream = watcher(api, watcher::Config::default()).boxed();
         let mut listed = HashMap::new();
         while let Some(event) = stream.next().await {
             match event {
                 Ok(Event::Init) => listed.clear(),
                 Ok(Event::InitApply(mut object)) => {
-                    trim(&mut object);
+                    strip_managed_fields(&mut object);
                     listed.insert(uid(&object), Arc::new(object));
                 }
                 Ok(Event::InitDone) => self.replace(std::mem::take(&mut listed)),
@@ -131,7 +131,7 @@ where
                 Ok(Event::Delete(object)) => self.delete(&object),
                 Err(error) => {
                     tracing::debug!(%error, "watch failed");
-                    tokio::time::sleep(PAUSE).await;
+                    tokio::time::sleep(RETRY_INTERVAL).await;
                 }
             }
         }
@@ -140,35 +140,35 @@ where
     fn replace(&self, listed: HashMap<String, Arc<K>>) {
         let mut state = self.lock();
         let old = std::mem::replace(&mut state.objects, listed);
-        let gone: Vec<_> = old
+        let deleted: Vec<_> = old
             .into_iter()
             .filter(|(uid, _)| !state.objects.contains_key(uid))
             .map(|(_, object)| Change::Deleted(object))
             .collect();
-        let there: Vec<_> = state
+        let present: Vec<_> = state
             .objects
             .values()
             .cloned()
             .map(Change::Applied)
             .collect();
-        for change in gone.into_iter().chain(there) {
-            state.tell(&change);
+        for change in deleted.into_iter().chain(present) {
+            state.notify(&change);
         }
     }
 
     fn apply(&self, mut object: K) {
-        trim(&mut object);
+        strip_managed_fields(&mut object);
         let uid = uid(&object);
         let object = Arc::new(object);
         let mut state = self.lock();
         state.objects.insert(uid, object.clone());
-        state.tell(&Change::Applied(object));
+        state.notify(&Change::Applied(object));
     }
 
     fn delete(&self, object: &K) {
         let mut state = self.lock();
         state.objects.remove(&uid(object));
-        state.tell(&Change::Deleted(Arc::new(object.clone())));
+        state.notify(&Change::Deleted(Arc::new(object.clone())));
     }
 
     fn lock(&self) -> MutexGuard<'_, State<K>> {
@@ -177,15 +177,14 @@ where
 }
 
 impl<K> State<K> {
-    fn tell(&mut self, change: &Change<K>) {
+    fn notify(&mut self, change: &Change<K>) {
         self.subscribers
             .retain(|subscriber| subscriber.send(change.clone()).is_ok());
     }
 }
 
-/// Forgets who owns which field: it is half of an object, nothing here reads it, and a write
-/// without it leaves it as it is.
-fn trim<K: Resource>(object: &mut K) {
+/// Drops managedFields, which are large and unused. An update without them leaves them unchanged.
+fn strip_managed_fields<K: Resource>(object: &mut K) {
     object.meta_mut().managed_fields = None;
 }
 
@@ -207,16 +206,16 @@ mod tests {
     }
 
     #[test]
-    fn what_vanished_during_an_outage_is_reported_as_deleted() {
+    fn relist_reports_missed_deletions() {
         let informer = Informer::<Pod>::empty();
         informer.replace([pod("a"), pod("b")].map(|pod| (uid(&*pod), pod)).into());
-        let mut feed = informer.subscribe();
-        while feed.try_recv().is_ok() {}
+        let mut updates = informer.subscribe();
+        while updates.try_recv().is_ok() {}
         informer.replace([pod("b")].map(|pod| (uid(&*pod), pod)).into());
-        let Ok(Change::Deleted(gone)) = feed.try_recv() else {
+        let Ok(Change::Deleted(deleted)) = updates.try_recv() else {
             panic!("nothing was reported")
         };
-        assert_eq!(gone.metadata.name.as_deref(), Some("a"));
-        assert!(matches!(feed.try_recv(), Ok(Change::Applied(_))));
+        assert_eq!(deleted.metadata.name.as_deref(), Some("a"));
+        assert!(matches!(updates.try_recv(), Ok(Change::Applied(_))));
     }
 }

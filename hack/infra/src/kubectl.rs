@@ -1,4 +1,4 @@
-//! Objects that the set-up applies with the infrastructure's own kubectl.
+//! kubectl wrapper for applying objects during set-up.
 
 use std::path::PathBuf;
 use std::process::Stdio;
@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
-/// Applies server-side, and leaves the check of the fields to the server: the client's own would
-/// download every schema first, with each call.
+/// Arguments for server-side apply. Client-side validation is off, because it would download every
+/// schema on each call.
 pub const APPLY: [&str; 4] = [
     "apply",
     "--server-side",
@@ -20,20 +20,20 @@ pub const APPLY: [&str; 4] = [
 /// kubectl as the administrator of the infrastructure.
 #[derive(Debug, Clone)]
 pub struct Kubectl {
-    /// The program.
-    pub program: PathBuf,
+    /// Path to the binary.
+    pub binary: PathBuf,
     /// The administrator's kubeconfig.
     pub kubeconfig: PathBuf,
 }
 
 impl Kubectl {
-    /// Applies `objects` server-side, taking the fields over from whoever has them.
+    /// Applies `objects` server-side, forcing conflicts.
     pub async fn apply(&self, objects: Vec<Value>) -> anyhow::Result<()> {
         let list = json!({"apiVersion": "v1", "kind": "List", "items": objects});
         self.apply_text(list.to_string()).await
     }
 
-    /// Creates `objects`, with the status that they carry.
+    /// Creates `objects`, including their status.
     pub async fn create(&self, objects: Vec<Value>) -> anyhow::Result<()> {
         let list = json!({"apiVersion": "v1", "kind": "List", "items": objects});
         self.run(&["create", "--validate=false", "-f", "-"], list.to_string())
@@ -48,7 +48,7 @@ impl Kubectl {
 
     /// Runs kubectl with `arguments` and `input` on its standard input.
     pub async fn run(&self, arguments: &[&str], input: String) -> anyhow::Result<()> {
-        let mut child = Command::new(&self.program)
+        let mut child = Command::new(&self.binary)
             .args(arguments)
             .env("KUBECONFIG", &self.kubeconfig)
             .stdin(Stdio::piped())
@@ -56,7 +56,7 @@ impl Kubectl {
             .stderr(Stdio::piped())
             .kill_on_drop(true)
             .spawn()
-            .with_context(|| format!("cannot start {}", self.program.display()))?;
+            .with_context(|| format!("cannot start {}", self.binary.display()))?;
         if let Some(mut stdin) = child.stdin.take() {
             stdin.write_all(input.as_bytes()).await?;
         }

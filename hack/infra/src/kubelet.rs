@@ -1,8 +1,7 @@
-//! The stand-in for a host's kubelet.
+//! Fake kubelet.
 //!
-//! Pods of virtual machines become Running and ready as their probes say, Pods of the operator's
-//! image and of others that are registered are really run, and Pods of any other image stay Pending
-//! with the reason that a kubelet gives when an image cannot be pulled.
+//! Launcher Pods become Running, and Ready according to their probes. Pods with a registered image,
+//! such as the operator's, run as real processes. All other Pods stay in ImagePullBackOff.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,12 +15,12 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::data_centre::DataCentre;
+use crate::context::InfraContext;
 use crate::hosts::Host;
 use crate::informer::Change;
 use crate::kubevirt::HANDLER_IMAGE;
 use images::Images;
-use view::{ContainerView, Phase, PodView};
+use pod_status::{ContainerView, Phase, PodView};
 
 pub mod container;
 mod container_worker;
@@ -30,40 +29,40 @@ pub mod images;
 mod launcher;
 mod log_follow;
 mod log_query;
+mod pod_status;
 mod pod_worker;
 mod probe;
 mod prober;
 mod references;
 mod restarts;
-mod rights;
+mod security_context;
 pub mod server;
-mod view;
 mod volumes;
 
-/// How long to wait before a status is written again that the API server did not take.
-const RETRY: Duration = Duration::from_millis(500);
+/// Delay before a failed API request is retried.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The newest state of one Pod; the sender is dropped when the Pod is gone.
-type PodFeed = watch::Receiver<Arc<Pod>>;
+/// Receives the latest version of a Pod. The channel closes when the Pod is deleted.
+type PodWatch = watch::Receiver<Arc<Pod>>;
 
 /// Runs the kubelet of `host` until it is dropped.
-pub async fn run(host: Arc<Host>, centre: Arc<DataCentre>) {
-    let mut feed = centre.pods.subscribe();
+pub async fn run(host: Arc<Host>, ctx: Arc<InfraContext>) {
+    let mut updates = ctx.pods.subscribe();
     let mut known: HashMap<String, watch::Sender<Arc<Pod>>> = HashMap::new();
     let mut workers = JoinSet::new();
-    while let Some(change) = feed.recv().await {
+    while let Some(change) = updates.recv().await {
         match change {
             Change::Deleted(pod) => {
                 known.remove(&pod.uid().unwrap_or_default());
             }
-            Change::Applied(pod) if is_on(&pod, &host.name) => {
+            Change::Applied(pod) if is_on_host(&pod, &host.name) => {
                 let uid = pod.uid().unwrap_or_default();
                 if let Some(sender) = known.get(&uid) {
                     sender.send_replace(pod);
                 } else {
                     let (sender, receiver) = watch::channel(pod.clone());
                     known.insert(uid, sender);
-                    workers.spawn(keep(host.clone(), centre.clone(), receiver));
+                    workers.spawn(run_pod(host.clone(), ctx.clone(), receiver));
                 }
             }
             Change::Applied(_) => {}
@@ -72,26 +71,26 @@ pub async fn run(host: Arc<Host>, centre: Arc<DataCentre>) {
     }
 }
 
-/// What the kubelet knows how to do with a Pod.
+/// How the kubelet handles a Pod.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Kind {
-    /// A launcher: a virtual machine.
+enum PodKind {
+    /// A virt-launcher Pod.
     Launcher,
-    /// Programs of images that are there, or will be.
-    Programs,
-    /// A Pod that only has to be there.
-    Idle,
-    /// An image that nobody has.
-    Unknown(String),
+    /// All images are known and run as processes.
+    Processes,
+    /// Reported as Running, but runs nothing.
+    Placeholder,
+    /// This image cannot be pulled.
+    UnknownImage(String),
 }
 
-fn kind(pod: &Pod, known: &Images) -> Kind {
+fn kind(pod: &Pod, known: &Images) -> PodKind {
     if pod
         .labels()
         .get("kubevirt.io")
         .is_some_and(|label| label == "virt-launcher")
     {
-        return Kind::Launcher;
+        return PodKind::Launcher;
     }
     let spec = pod.spec.as_ref();
     let all = spec.into_iter().flat_map(|spec| {
@@ -104,54 +103,53 @@ fn kind(pod: &Pod, known: &Images) -> Kind {
         .map(|container| container.image.clone().unwrap_or_default())
         .collect();
     if images.iter().all(|image| image == HANDLER_IMAGE) {
-        return Kind::Idle;
+        return PodKind::Placeholder;
     }
-    match images.iter().find(|image| !known.knows(image)) {
-        Some(image) => Kind::Unknown(image.clone()),
-        None => Kind::Programs,
+    match images.iter().find(|image| !known.is_known(image)) {
+        Some(image) => PodKind::UnknownImage(image.clone()),
+        None => PodKind::Processes,
     }
 }
 
-async fn keep(host: Arc<Host>, centre: Arc<DataCentre>, feed: PodFeed) {
-    let pod = feed.borrow().clone();
-    let mut desk = Desk::new(host, centre, feed);
-    let kind = kind(&pod, &desk.centre.images.borrow());
+async fn run_pod(host: Arc<Host>, ctx: Arc<InfraContext>, updates: PodWatch) {
+    let pod = updates.borrow().clone();
+    let mut state = PodState::new(host, ctx, updates);
+    let kind = kind(&pod, &state.ctx.images.borrow());
     match kind {
-        _ if desk.has_ended() => desk.bury().await,
-        Kind::Launcher => launcher::run(desk).await,
-        Kind::Programs => pod_worker::run(desk).await,
-        Kind::Idle => {
-            desk.set_phase(Phase::Running);
-            desk.set_containers(&ContainerView {
+        _ if state.is_finished() => state.wait_for_deletion().await,
+        PodKind::Launcher => launcher::run(state).await,
+        PodKind::Processes => pod_worker::run(state).await,
+        PodKind::Placeholder => {
+            state.set_phase(Phase::Running);
+            state.set_containers(&ContainerView {
                 ready: true,
                 ..ContainerView::running(now())
             });
-            desk.hold().await;
+            state.sync_until_deleted().await;
         }
-        Kind::Unknown(image) => {
+        PodKind::UnknownImage(image) => {
             let message = format!(
-                "Back-off pulling image \"{image}\": the local infrastructure has no registry and \
-                 knows no such image"
+                "Back-off pulling image \"{image}\": not registered with the local infrastructure"
             );
-            desk.set_containers(&ContainerView::waiting("ImagePullBackOff", message));
-            desk.hold().await;
+            state.set_containers(&ContainerView::waiting("ImagePullBackOff", message));
+            state.sync_until_deleted().await;
         }
     }
 }
 
-/// Where one Pod is worked on: its newest state, and what the kubelet says about it.
-struct Desk {
+/// The kubelet's state for one Pod: the latest object and the status to report.
+struct PodState {
     host: Arc<Host>,
-    centre: Arc<DataCentre>,
-    feed: PodFeed,
+    ctx: Arc<InfraContext>,
+    updates: PodWatch,
     view: PodView,
-    /// The Pod as it was after our last write: the watch may lag behind it.
+    /// Result of the last status update, which the watch may not have delivered yet.
     written: Option<Arc<Pod>>,
 }
 
-impl Desk {
-    fn new(host: Arc<Host>, centre: Arc<DataCentre>, feed: PodFeed) -> Self {
-        let pod = feed.borrow().clone();
+impl PodState {
+    fn new(host: Arc<Host>, ctx: Arc<InfraContext>, updates: PodWatch) -> Self {
+        let pod = updates.borrow().clone();
         let spec = pod.spec.clone().unwrap_or_default();
         let waiting = ContainerView::waiting("ContainerCreating", "");
         let view = PodView {
@@ -160,7 +158,7 @@ impl Desk {
             host_address: host.address,
             since: now(),
             containers: vec![waiting.clone(); spec.containers.len()],
-            inits: vec![
+            init_containers: vec![
                 waiting;
                 spec.init_containers
                     .map_or(0, |containers| containers.len())
@@ -168,22 +166,22 @@ impl Desk {
         };
         Self {
             host,
-            centre,
-            feed,
+            ctx,
+            updates,
             view,
             written: None,
         }
     }
 
     fn pod(&self) -> Arc<Pod> {
-        let watched = self.feed.borrow().clone();
+        let watched = self.updates.borrow().clone();
         match &self.written {
             Some(written) if version(written) > version(&watched) => written.clone(),
             _ => watched,
         }
     }
 
-    fn phase_word(&self) -> String {
+    fn phase(&self) -> String {
         self.pod()
             .status
             .as_ref()
@@ -191,8 +189,8 @@ impl Desk {
             .unwrap_or_default()
     }
 
-    fn has_ended(&self) -> bool {
-        matches!(self.phase_word().as_str(), "Succeeded" | "Failed")
+    fn is_finished(&self) -> bool {
+        matches!(self.phase().as_str(), "Succeeded" | "Failed")
     }
 
     fn is_terminating(&self) -> bool {
@@ -205,15 +203,19 @@ impl Desk {
 
     /// Gives every container the same state.
     fn set_containers(&mut self, container: &ContainerView) {
-        let all = self.view.containers.iter_mut().chain(&mut self.view.inits);
+        let all = self
+            .view
+            .containers
+            .iter_mut()
+            .chain(&mut self.view.init_containers);
         all.for_each(|view| view.clone_from(container));
     }
 
-    /// Writes the status if that changes anything; true when nothing is left to write.
-    async fn report(&mut self) -> bool {
+    /// Patches the status if it changed. Returns false if a retry is needed.
+    async fn sync_status(&mut self) -> bool {
         let pod = self.pod();
-        let status = view::status(&pod, &self.view, now());
-        if !view::differs(&pod, &status) {
+        let status = pod_status::status(&pod, &self.view, now());
+        if !pod_status::differs(&pod, &status) {
             return true;
         }
         let mut patch = json!({"metadata": {"uid": pod.uid()}, "status": status});
@@ -231,51 +233,51 @@ impl Desk {
                 self.written = Some(Arc::new(pod));
                 true
             }
-            // Gone, or another Pod by now: the feed will say so.
+            // Deleted or recreated; the watch will report it.
             Err(kube::Error::Api(status)) if status.is_not_found() || status.is_conflict() => true,
             Err(error) => {
                 if matches!(&error, kube::Error::Api(status) if status.is_invalid()) {
-                    tracing::error!(pod = pod.name_any(), %error, "status refused");
+                    tracing::error!(pod = pod.name_any(), %error, "status update rejected");
                 }
                 false
             }
         }
     }
 
-    /// Writes the status, however long the API server is away; false when the Pod is gone.
-    async fn report_surely(&mut self) -> bool {
-        while !self.report().await {
-            tokio::time::sleep(RETRY).await;
+    /// Patches the status, retrying through API outages. Returns false if the Pod is gone.
+    async fn sync_status_with_retry(&mut self) -> bool {
+        while !self.sync_status().await {
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
-        self.feed.has_changed().is_ok()
+        self.updates.has_changed().is_ok()
     }
 
-    /// Keeps the status as it is until the Pod is deleted, then lets it go.
-    async fn hold(mut self) {
+    /// Keeps the status in sync until the Pod is deleted, then finalizes it.
+    async fn sync_until_deleted(mut self) {
         loop {
-            let written = self.report().await;
+            let written = self.sync_status().await;
             if self.is_terminating() {
-                return self.release().await;
+                return self.finalize().await;
             }
             tokio::select! {
-                changed = self.feed.changed() => if changed.is_err() { return },
-                () = tokio::time::sleep(RETRY), if !written => {}
+                changed = self.updates.changed() => if changed.is_err() { return },
+                () = tokio::time::sleep(RETRY_INTERVAL), if !written => {}
             }
         }
     }
 
-    /// A Pod that has ended stays until someone deletes it.
-    async fn bury(mut self) {
+    /// Waits until a finished Pod is deleted, then finalizes it.
+    async fn wait_for_deletion(mut self) {
         while !self.is_terminating() {
-            if self.feed.changed().await.is_err() {
-                return self.free_address();
+            if self.updates.changed().await.is_err() {
+                return self.release_ip();
             }
         }
-        self.release().await;
+        self.finalize().await;
     }
 
-    /// Removes the Pod from the API: nothing of it is left on the host.
-    async fn release(self) {
+    /// Completes the Pod's deletion and releases its IP.
+    async fn finalize(self) {
         let pod = self.pod();
         let parameters = DeleteParams {
             grace_period_seconds: Some(0),
@@ -291,25 +293,25 @@ impl Desk {
                 Err(kube::Error::Api(status)) if status.is_not_found() || status.is_conflict() => {
                     break;
                 }
-                Err(_) => tokio::time::sleep(RETRY).await,
+                Err(_) => tokio::time::sleep(RETRY_INTERVAL).await,
             }
         }
-        self.free_address();
+        self.release_ip();
     }
 
-    fn free_address(&self) {
+    fn release_ip(&self) {
         if let Some(address) = self
             .view
             .address
             .filter(|address| *address != self.host.address)
         {
-            self.centre.network.release_ip(address);
+            self.ctx.network.release_ip(address);
         }
     }
 
     fn api(&self) -> Api<Pod> {
         let namespace = self.pod().namespace().unwrap_or_default();
-        Api::namespaced(self.centre.clients.kubelet.clone(), &namespace)
+        Api::namespaced(self.ctx.clients.kubelet.clone(), &namespace)
     }
 }
 
@@ -323,27 +325,27 @@ fn replace_addresses(patch: &mut Value) {
     }
 }
 
-/// How new a state is. Versions of one object are ordered, whatever else they are.
+/// Parses the resourceVersion, which increases for a given object.
 fn version(pod: &Pod) -> u64 {
     pod.resource_version()
         .and_then(|version| version.parse().ok())
         .unwrap_or(0)
 }
 
-/// The time, to the second: finer parts do not survive the API, and an unchanged status would
+/// Returns the time truncated to seconds, as the API stores it. Otherwise an unchanged status would
 /// look changed.
 fn now() -> Timestamp {
     let now = Timestamp::now();
     Timestamp::from_second(now.as_second()).unwrap_or(now)
 }
 
-fn is_on(pod: &Pod, host: &str) -> bool {
+fn is_on_host(pod: &Pod, host: &str) -> bool {
     pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()) == Some(host)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Images, Kind, kind};
+    use super::{Images, PodKind, kind};
     use k8s_openapi::api::core::v1::Pod;
     use serde_json::json;
 
@@ -359,20 +361,20 @@ mod tests {
     }
 
     #[test]
-    fn only_known_images_are_run() {
+    fn runs_only_known_images() {
         let images = Images::default();
         let operator = "registry.local/guestcluster/operator:0.1.0";
         let found = kind(&pod(&json!({}), &[operator]), &images);
-        assert_eq!(found, Kind::Programs);
+        assert_eq!(found, PodKind::Processes);
         let other = "registry.local/guestcluster/operator-x:1";
         let found = kind(&pod(&json!({}), &[operator, other]), &images);
-        assert_eq!(found, Kind::Unknown(other.into()));
+        assert_eq!(found, PodKind::UnknownImage(other.into()));
     }
 
     #[test]
-    fn a_launcher_is_known_by_its_label() {
+    fn detects_launcher_by_label() {
         let labels = json!({"kubevirt.io": "virt-launcher"});
         let found = kind(&pod(&labels, &["anything"]), &Images::default());
-        assert_eq!(found, Kind::Launcher);
+        assert_eq!(found, PodKind::Launcher);
     }
 }

@@ -1,5 +1,5 @@
-//! KubeVirt's own virt-controller and virt-api with everything that its operator would install:
-//! definitions, RBAC, webhooks and the subresource API.
+//! Runs the real virt-controller and virt-api, and installs the CRDs, RBAC, webhooks and
+//! subresource API in place of virt-operator.
 
 use std::path::Path;
 use std::time::Duration;
@@ -11,16 +11,16 @@ use tokio::process::Command;
 use crate::control_plane::{flags, kubeconfig_path};
 use crate::identity::Identity;
 use crate::kubectl::{APPLY, Kubectl};
-use crate::pki::Authority;
-use crate::process::{Program, Supervisor, run};
+use crate::pki::Ca;
+use crate::process::{ProcessSpec, Supervisor, run};
 use crate::run_dir::RunDir;
 use crate::tools::KUBEVIRT_VERSION;
 
-/// The name of virt-api among the programs.
+/// virt-api's process name in the supervisor.
 pub const VIRT_API: &str = "virt-api";
-/// The image of the launcher Pods; the kubelet stand-in knows it.
+/// Image of the launcher Pods, which the fake kubelet simulates.
 pub const LAUNCHER_IMAGE: &str = "registry.local/kubevirt/virt-launcher:v1.8.0";
-/// The image of the Pods of the DaemonSet that stands for virt-handler.
+/// Image of the placeholder virt-handler DaemonSet.
 pub const HANDLER_IMAGE: &str = "registry.local/kubevirt/virt-handler:v1.8.0";
 const EXPORTER_IMAGE: &str = "registry.local/kubevirt/virt-exportserver:v1.8.0";
 
@@ -28,32 +28,32 @@ const VIRT_API_PORT: u16 = 28443;
 const VIRT_API_CONSOLE_PORT: u16 = 28186;
 const VIRT_CONTROLLER_PORT: u16 = 28182;
 
-/// What KubeVirt is installed with.
+/// Installer for KubeVirt.
 pub struct KubeVirt<'a> {
-    /// The run's folder.
+    /// The run directory.
     pub run: &'a RunDir,
-    /// The folder of the programs.
-    pub programs: &'a Path,
-    /// The folder of CDI's definitions.
+    /// Directory of the binaries.
+    pub bin_dir: &'a Path,
+    /// Directory of the CDI CRDs.
     pub cdi_crds: &'a Path,
-    /// The authority of the run.
-    pub authority: &'a Authority,
-    /// The keeper of the programs.
+    /// The run's CA.
+    pub ca: &'a Ca,
+    /// The process supervisor.
     pub supervisor: &'a Supervisor,
     /// kubectl as administrator.
     pub kubectl: &'a Kubectl,
 }
 
 impl KubeVirt<'_> {
-    /// Installs the definitions, CDI's first: virt-controller and virt-api end themselves when
-    /// they appear later.
-    pub async fn install_definitions(&self) -> anyhow::Result<()> {
-        let own = self.objects(&["crds"]).await?;
-        let importer = self.cdi_crds.display().to_string();
-        let apply = [&APPLY[..], &["-f", &importer]].concat();
+    /// Installs the KubeVirt and CDI CRDs. virt-controller and virt-api exit if the CDI CRDs appear
+    /// after they start.
+    pub async fn install_crds(&self) -> anyhow::Result<()> {
+        let kubevirt_crds = self.objects(&["crds"]).await?;
+        let cdi_crds = self.cdi_crds.display().to_string();
+        let apply = [&APPLY[..], &["-f", &cdi_crds]].concat();
         tokio::try_join!(
             self.kubectl.run(&apply, String::new()),
-            self.kubectl.apply_text(own)
+            self.kubectl.apply_text(kubevirt_crds)
         )?;
         let wait = [
             "wait",
@@ -65,14 +65,12 @@ impl KubeVirt<'_> {
         self.kubectl.run(&wait, String::new()).await
     }
 
-    /// Installs KubeVirt's RBAC and what its programs read at start.
+    /// Installs KubeVirt's RBAC and the objects that its components read at start-up.
     pub async fn install_objects(&self) -> anyhow::Result<()> {
         let namespaces = ["kube-system", "kubevirt", "cdi"].map(namespace);
         self.kubectl.apply(namespaces.into()).await?;
-        let mut objects = own_objects();
-        objects.push(front_proxy(&std::fs::read_to_string(
-            self.authority.file(),
-        )?));
+        let mut objects = static_objects();
+        objects.push(front_proxy(&std::fs::read_to_string(self.ca.file())?));
         let (rbac, priority) =
             tokio::try_join!(self.objects(&["rbac"]), self.objects(&["priority-class"]))?;
         tokio::try_join!(
@@ -80,7 +78,7 @@ impl KubeVirt<'_> {
             self.kubectl.apply_text(priority),
             self.kubectl.apply(objects),
         )?;
-        // Without a phase KubeVirt's programs take the object for one that is not installed yet.
+        // KubeVirt's components treat a CR without a phase as not yet installed.
         let status = json!({"status": {
             "phase": "Deployed",
             "defaultArchitecture": "amd64",
@@ -101,14 +99,14 @@ impl KubeVirt<'_> {
         self.kubectl.run(&patch, String::new()).await
     }
 
-    /// Starts both programs and returns once webhooks and the subresource API work.
+    /// Starts virt-controller and virt-api, and waits for the webhooks and the subresource API.
     pub async fn start(&self) -> anyhow::Result<()> {
-        let controller = self.authority.issue(
+        let controller = self.ca.issue(
             "virt-controller",
             "virt-controller",
             vec!["127.0.0.1".to_owned()],
         )?;
-        let api = self.authority.issue(
+        let api = self.ca.issue(
             VIRT_API,
             "virt-api.kubevirt.svc",
             ["virt-api.kubevirt.svc", "localhost", "127.0.0.1"]
@@ -129,7 +127,7 @@ impl KubeVirt<'_> {
                 ("port", &VIRT_CONTROLLER_PORT.to_string()),
                 ("prom-cert-file", &certificate),
                 ("prom-key-file", &key),
-                // A slow box must not make it lose its lease: it would end itself.
+                // virt-controller exits if it loses its Lease, so allow for slow machines.
                 ("leader-elect-lease-duration", "60s"),
                 ("leader-elect-renew-deadline", "45s"),
                 ("leader-elect-retry-period", "5s"),
@@ -152,10 +150,10 @@ impl KubeVirt<'_> {
         self.install_endpoints().await
     }
 
-    /// Registers webhooks and the subresource API, once virt-api answers: a registered API that
-    /// does not answer makes namespace deletion hang.
+    /// Registers the webhooks and the subresource API. virt-api must be up, because an unavailable
+    /// APIService blocks namespace deletion.
     async fn install_endpoints(&self) -> anyhow::Result<()> {
-        let ca = self.authority.file().display().to_string();
+        let ca = self.ca.file().display().to_string();
         let port = VIRT_API_PORT.to_string();
         let services = ["-ca", &ca, "-port", &port, "api-services"];
         let webhooks = ["-ca", &ca, "-port", &port, "webhooks"];
@@ -175,13 +173,13 @@ impl KubeVirt<'_> {
     }
 
     async fn objects(&self, arguments: &[&str]) -> anyhow::Result<String> {
-        run(Command::new(self.programs.join("kubevirt-objects")).args(arguments)).await
+        run(Command::new(self.bin_dir.join("kubevirt-objects")).args(arguments)).await
     }
 
     fn launch(&self, name: &'static str, pairs: &[(&str, &str)]) -> anyhow::Result<()> {
-        self.supervisor.start(Program {
+        self.supervisor.start(ProcessSpec {
             name,
-            executable: self.programs.join(name),
+            executable: self.bin_dir.join(name),
             arguments: flags(pairs),
             log: self.run.logs().join(format!("{name}.log")),
         })
@@ -196,12 +194,11 @@ fn namespace(name: &str) -> Value {
     json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
 }
 
-/// The KubeVirt object, the DaemonSet and the Service.
+/// Builds the KubeVirt CR, the virt-handler DaemonSet and the virt-api Service.
 ///
-/// virt-controller counts the DaemonSets that carry its label and fails no instance of a dead host
-/// unless it finds exactly one. The Service is of type ExternalName, because the API server's
-/// resolver then dials loopback, where no endpoint may point.
-fn own_objects() -> Vec<Value> {
+/// virt-controller fails the VMIs of a dead host only if it finds exactly one virt-handler
+/// DaemonSet. The Service is an ExternalName, because endpoints cannot point to loopback.
+fn static_objects() -> Vec<Value> {
     let labels = json!({"kubevirt.io": "virt-handler"});
     vec![
         json!({
@@ -235,16 +232,16 @@ fn own_objects() -> Vec<Value> {
     ]
 }
 
-/// What the API server publishes about its front proxy, which virt-api ends itself without.
+/// Builds the front-proxy ConfigMap, without which virt-api exits.
 ///
-/// The API server writes it too, but when its first try comes too early, a minute after its start.
-fn front_proxy(authority: &str) -> Value {
+/// The API server also writes it, but takes a minute to retry if its first attempt fails.
+fn front_proxy(ca: &str) -> Value {
     json!({
         "apiVersion": "v1", "kind": "ConfigMap",
         "metadata": {"name": "extension-apiserver-authentication", "namespace": "kube-system"},
         "data": {
-            "client-ca-file": authority,
-            "requestheader-client-ca-file": authority,
+            "client-ca-file": ca,
+            "requestheader-client-ca-file": ca,
             "requestheader-allowed-names": r#"["front-proxy-client"]"#,
             "requestheader-username-headers": r#"["X-Remote-User"]"#,
             "requestheader-group-headers": r#"["X-Remote-Group"]"#,
@@ -253,8 +250,8 @@ fn front_proxy(authority: &str) -> Value {
     })
 }
 
-async fn wait_for_port(port: u16, limit: Duration) -> anyhow::Result<()> {
-    let answers = async {
+async fn wait_for_port(port: u16, timeout: Duration) -> anyhow::Result<()> {
+    let listening = async {
         while tokio::net::TcpStream::connect(("127.0.0.1", port))
             .await
             .is_err()
@@ -262,7 +259,7 @@ async fn wait_for_port(port: u16, limit: Duration) -> anyhow::Result<()> {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    tokio::time::timeout(limit, answers)
+    tokio::time::timeout(timeout, listening)
         .await
-        .with_context(|| format!("nothing answers on port {port}"))
+        .with_context(|| format!("timed out waiting for port {port}"))
 }

@@ -1,15 +1,15 @@
-//! A local infrastructure cluster with KubeVirt's controllers, hosts and guest machines on one Linux box.
+//! A local infrastructure cluster on one Linux machine: real Kubernetes and KubeVirt controllers,
+//! simulated hosts and bootable VMs.
 
 pub mod addresses;
 mod build_command;
 pub mod cache;
 pub mod cluster_api;
+mod context;
 pub mod control;
 mod control_plane;
-mod data_centre;
+mod disk_space;
 pub mod faults;
-mod guests;
-mod handler;
 pub mod host_packages;
 mod hosts;
 pub mod https;
@@ -26,7 +26,6 @@ pub mod options;
 mod pki;
 pub mod process;
 pub mod progress;
-mod room;
 pub mod run_dir;
 pub mod runner;
 mod static_binary;
@@ -34,5 +33,7 @@ pub mod status;
 pub mod storage;
 pub mod tools;
 pub mod up;
+mod virt_handler;
+mod vms;
 
-pub use data_centre::{ANSWERS, PAPER_LABEL};
+pub use context::{FAKE_VMS_LABEL, FAKE_VMS_PROBED};

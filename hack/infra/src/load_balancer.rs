@@ -1,4 +1,4 @@
-//! Gives Services of type LoadBalancer an address, as a data centre's load balancer would.
+//! Fake load balancer controller that assigns IPs to Services of type LoadBalancer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -11,25 +11,24 @@ use kube::{Api, ResourceExt};
 use serde_json::json;
 
 use crate::addresses;
-use crate::data_centre::DataCentre;
+use crate::context::InfraContext;
 use crate::informer::{Change, Informer};
 
-/// How long to wait before an answer is written again that the API server did not take.
-const RETRY: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Which Service has which address of 10.79.0.0/24.
+/// Maps the last octet of each allocated IP to its Service UID.
 #[derive(Debug, Default)]
-struct Pool(BTreeMap<u8, String>);
+struct IpPool(BTreeMap<u8, String>);
 
-impl Pool {
-    /// The address of the Service `uid`: its own, or the lowest that is free.
-    fn take(&mut self, uid: &str) -> Option<Ipv4Addr> {
-        let own = self
+impl IpPool {
+    /// Returns the IP of Service `uid`, allocating the lowest free one if needed.
+    fn allocate(&mut self, uid: &str) -> Option<Ipv4Addr> {
+        let existing = self
             .0
             .iter()
             .find(|(_, owner)| *owner == uid)
             .map(|(index, _)| *index);
-        let index = own.or_else(|| (1..=254).find(|index| !self.0.contains_key(index)))?;
+        let index = existing.or_else(|| (1..=254).find(|index| !self.0.contains_key(index)))?;
         self.0.insert(index, uid.to_owned());
         Some(addresses::load_balancer(index))
     }
@@ -39,17 +38,16 @@ impl Pool {
     }
 }
 
-/// Answers Services until it is dropped.
-pub async fn run(centre: Arc<DataCentre>) {
-    let services: Informer<Service> =
-        Informer::start(Api::all(centre.clients.load_balancer.clone()));
-    let mut feed = services.subscribe();
-    let mut muted = centre.muted.subscribe();
-    let mut pool = Pool::default();
+/// Reconciles Services until dropped.
+pub async fn run(ctx: Arc<InfraContext>) {
+    let services: Informer<Service> = Informer::start(Api::all(ctx.clients.load_balancer.clone()));
+    let mut changes = services.subscribe();
+    let mut muted = ctx.muted.subscribe();
+    let mut pool = IpPool::default();
     let mut failed = false;
     loop {
         let waiting = tokio::select! {
-            Some(change) = feed.recv() => match change {
+            Some(change) = changes.recv() => match change {
                 Change::Applied(service) => vec![service],
                 Change::Deleted(service) => {
                     pool.release(&service.uid().unwrap_or_default());
@@ -57,22 +55,22 @@ pub async fn run(centre: Arc<DataCentre>) {
                 }
             },
             Ok(()) = muted.changed() => services.list(|_| true),
-            () = tokio::time::sleep(RETRY), if failed => services.list(|_| true),
+            () = tokio::time::sleep(RETRY_INTERVAL), if failed => services.list(|_| true),
             else => return,
         };
         failed = false;
         for service in waiting {
-            if wants_address(&service) && !is_muted(&service, &muted.borrow()) {
-                failed |= !answer(&centre, &service, &mut pool).await;
-            } else if !is_of_type(&service) {
+            if needs_ip(&service) && !is_muted(&service, &muted.borrow()) {
+                failed |= !assign_ip(&ctx, &service, &mut pool).await;
+            } else if !is_managed(&service) {
                 pool.release(&service.uid().unwrap_or_default());
             }
         }
     }
 }
 
-async fn answer(centre: &DataCentre, service: &Service, pool: &mut Pool) -> bool {
-    let Some(address) = pool.take(&service.uid().unwrap_or_default()) else {
+async fn assign_ip(ctx: &InfraContext, service: &Service, pool: &mut IpPool) -> bool {
+    let Some(address) = pool.allocate(&service.uid().unwrap_or_default()) else {
         tracing::warn!(
             service = service.name_any(),
             "every load balancer address is in use"
@@ -80,7 +78,7 @@ async fn answer(centre: &DataCentre, service: &Service, pool: &mut Pool) -> bool
         return true;
     };
     let api: Api<Service> = Api::namespaced(
-        centre.clients.load_balancer.clone(),
+        ctx.clients.load_balancer.clone(),
         &service.namespace().unwrap_or_default(),
     );
     let ingress = json!([{"ip": address.to_string(), "ipMode": "VIP"}]);
@@ -92,29 +90,29 @@ async fn answer(centre: &DataCentre, service: &Service, pool: &mut Pool) -> bool
         Ok(_) => true,
         Err(kube::Error::Api(status)) if status.is_not_found() => true,
         Err(error) => {
-            tracing::debug!(service = service.name_any(), %error, "no answer written");
+            tracing::debug!(service = service.name_any(), %error, "failed to update Service status");
             false
         }
     }
 }
 
-fn is_of_type(service: &Service) -> bool {
+fn is_managed(service: &Service) -> bool {
     let spec = service.spec.as_ref();
     spec.is_some_and(|spec| {
         spec.type_.as_deref() == Some("LoadBalancer") && spec.load_balancer_class.is_none()
     })
 }
 
-/// A Service of another class belongs to another load balancer.
-fn wants_address(service: &Service) -> bool {
+/// Ignores Services with a `loadBalancerClass`, which belong to another controller.
+fn needs_ip(service: &Service) -> bool {
     let status = service
         .status
         .as_ref()
         .and_then(|status| status.load_balancer.as_ref());
-    let has_one = status
+    let has_ip = status
         .and_then(|status| status.ingress.as_ref())
         .is_some_and(|i| !i.is_empty());
-    is_of_type(service) && !has_one && service.metadata.deletion_timestamp.is_none()
+    is_managed(service) && !has_ip && service.metadata.deletion_timestamp.is_none()
 }
 
 fn is_muted(service: &Service, muted: &BTreeSet<String>) -> bool {
@@ -124,7 +122,7 @@ fn is_muted(service: &Service, muted: &BTreeSet<String>) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{Pool, is_muted, wants_address};
+    use super::{IpPool, is_muted, needs_ip};
     use k8s_openapi::api::core::v1::Service;
     use serde_json::json;
 
@@ -136,25 +134,25 @@ mod tests {
     }
 
     #[test]
-    fn a_service_keeps_its_address_and_a_released_one_is_free() {
-        let mut pool = Pool::default();
-        let first = pool.take("a");
-        assert_eq!(pool.take("a"), first);
-        assert_ne!(pool.take("b"), first);
+    fn ips_are_stable_until_released() {
+        let mut pool = IpPool::default();
+        let first = pool.allocate("a");
+        assert_eq!(pool.allocate("a"), first);
+        assert_ne!(pool.allocate("b"), first);
         pool.release("a");
-        assert_eq!(pool.take("c"), first);
+        assert_eq!(pool.allocate("c"), first);
     }
 
     #[test]
-    fn only_load_balancers_of_no_class_are_answered() {
-        assert!(wants_address(&service(&json!({"type": "LoadBalancer"}))));
-        assert!(!wants_address(&service(&json!({"type": "ClusterIP"}))));
+    fn ignores_other_types_and_classes() {
+        assert!(needs_ip(&service(&json!({"type": "LoadBalancer"}))));
+        assert!(!needs_ip(&service(&json!({"type": "ClusterIP"}))));
         let classed = json!({"type": "LoadBalancer", "loadBalancerClass": "x/y"});
-        assert!(!wants_address(&service(&classed)));
+        assert!(!needs_ip(&service(&classed)));
     }
 
     #[test]
-    fn a_namespace_or_one_service_can_be_muted() {
+    fn mutes_namespace_or_service() {
         let service = service(&json!({"type": "LoadBalancer"}));
         assert!(is_muted(&service, &["guests".to_owned()].into()));
         assert!(is_muted(&service, &["guests/api".to_owned()].into()));

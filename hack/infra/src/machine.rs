@@ -1,17 +1,12 @@
-//! The machine host: boots real machines from a node image, on disks that persist.
+//! The machine host: boots machines from a node image on persistent disks.
 //!
-//! The node image's format selects the back end: Linux namespaces with systemd as PID 1, or a QEMU VM.
-//! Either way a machine has its own network namespace and cgroups.
+//! The image format selects the back end: Linux namespaces with systemd as PID 1, or a QEMU VM.
+//! Each machine has its own network namespace and cgroups under `gc-<name>`, which are removed
+//! before [`Machine::wait`] returns. Its mounts and processes die with its PID 1, and only network
+//! sysctls are writable, so the host system is unaffected.
 //!
-//! # Guarantees
-//! - A machine's mounts and processes die with its pid 1; the machine host then removes its network
-//!   namespace and control groups before [`Machine::wait`] returns.
-//! - Nothing of the box changes: mounts stay in the machine's namespace, kernel settings are read-only
-//!   but for the network's, and limits are control groups below `gc-<name>`.
-//!
-//! # Assumes
-//! Root, and a runner that is pid 1 of its own process namespace, so that machines die with it even when
-//! it is killed. [`sweep()`] removes what is left then.
+//! Requires root. The runner must be PID 1 of its own PID namespace, so that machines die with it
+//! even on SIGKILL. [`clean_up`] removes the leftovers.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -28,17 +23,18 @@ use tokio::task::spawn_blocking;
 
 use crate::network::{Binding, Network};
 use crate::node_image::ImageFormat;
-use cgroup::Group;
+use cgroup::Cgroup;
+pub use cleanup::clean_up;
 pub use disk::{delete_disk, import_image, imported_image};
 use etcd_disk::EtcdDisk;
 pub use limits::raise_limits;
 pub use qemu::{Accelerator, install_qemu};
 pub use slow_disk::SlowDisk;
 pub use spec::{Disk, DiskSource, Firmware, Hardware, MachineSpec, PowerState, Seed, SeedFormat};
-pub use sweep::sweep;
 
 mod boot;
 mod cgroup;
+mod cleanup;
 mod disk;
 mod etcd_disk;
 pub mod helper;
@@ -46,35 +42,34 @@ mod kernel_files;
 mod limits;
 mod namespaces;
 mod qemu;
-mod root;
+mod rootfs;
 mod slow_disk;
 mod spec;
-mod sweep;
 
-/// File name of the helper program, which is built with this crate.
+/// File name of the helper binary, which this crate builds.
 pub const HELPER: &str = "guestcluster-machine-init";
 
 /// Boots machines on one [`Network`].
 #[derive(Debug, Clone)]
 pub struct MachineHost {
     network: Arc<Network>,
-    group: Group,
+    cgroup: Cgroup,
     helper: PathBuf,
     accelerator: Accelerator,
 }
 
 impl MachineHost {
-    /// A machine host that uses `helper`, the program [`HELPER`].
+    /// Creates a machine host. `helper` is the path of the [`HELPER`] binary.
     ///
     /// # Errors
-    /// When the helper is missing, or the box has no control groups to freeze and kill machines with.
+    /// Fails if the helper is missing or cgroup v2 is not mounted.
     pub fn new(network: Arc<Network>, helper: &Path) -> Result<Self> {
         let helper = fs::canonicalize(helper)
-            .with_context(|| format!("no helper program {}", helper.display()))?;
-        let group = Group::of_run(network.name())?;
+            .with_context(|| format!("helper binary {} not found", helper.display()))?;
+        let cgroup = Cgroup::for_run(network.name())?;
         Ok(Self {
             network,
-            group,
+            cgroup,
             helper,
             accelerator: Accelerator::default(),
         })
@@ -89,25 +84,25 @@ impl MachineHost {
         }
     }
 
-    /// Starts a machine; returns once its init runs.
+    /// Starts a machine and returns once its init is running.
     ///
     /// # Errors
-    /// When anything it is made of cannot be made; nothing but its disk is left behind then.
+    /// On failure, all resources except the disk are removed.
     pub async fn start(&self, spec: &MachineSpec) -> Result<Machine> {
-        spec.check()?;
-        let parts = Parts {
+        spec.validate()?;
+        let resources = HostResources {
             network: Arc::clone(&self.network),
-            namespace: self.network.member_namespace(&spec.id),
-            group: self.group.of_machine(&spec.id),
+            namespace: self.network.netns_for(&spec.id),
+            cgroup: self.cgroup.for_machine(&spec.id),
             etcd: EtcdDisk::new(
                 spec.etcd_disk.as_ref().unwrap_or(&spec.disk),
                 spec.run.join("etcd"),
             ),
         };
-        // Before anything is touched: what cleans up after a failed start would end the other one.
+        // Check first: the cleanup after a failed start would kill the running machine.
         ensure!(
-            !parts.group.populated(),
-            "machine {} is running already",
+            !resources.cgroup.populated(),
+            "machine {} is already running",
             spec.id
         );
         let (backend, started) = match &spec.image.format {
@@ -115,18 +110,18 @@ impl MachineHost {
                 Backend::Namespaces {
                     helper: self.helper.clone(),
                 },
-                namespaces::start(&self.helper, spec, image, &parts).await,
+                namespaces::start(&self.helper, spec, image, &resources).await,
             ),
             ImageFormat::Qcow2(image) => (
                 Backend::Qemu,
-                qemu::start(self.accelerator, spec, image, &parts).await,
+                qemu::start(self.accelerator, spec, image, &resources).await,
             ),
         };
         match started {
-            Ok((child, pid)) => Ok(Machine::watch(spec, backend, parts, child, pid)),
+            Ok((child, pid)) => Ok(Machine::watch(spec, backend, resources, child, pid)),
             Err(error) => {
-                // The first error is the one to tell.
-                let _ = parts.remove().await;
+                // Report the original error.
+                let _ = resources.remove().await;
                 Err(error.context(format!("cannot start machine {}", spec.id)))
             }
         }
@@ -139,28 +134,28 @@ enum Backend {
     Qemu,
 }
 
-/// A machine that was started.
+/// Handle to a started machine.
 #[derive(Debug, Clone)]
 pub struct Machine {
     id: String,
     pid: Pid,
     backend: Backend,
     run: PathBuf,
-    group: Group,
+    cgroup: Cgroup,
     etcd: EtcdDisk,
-    ended: watch::Receiver<Option<PowerState>>,
+    exit_state: watch::Receiver<Option<PowerState>>,
 }
 
 impl Machine {
     fn watch(
         spec: &MachineSpec,
         backend: Backend,
-        parts: Parts,
+        resources: HostResources,
         mut child: Child,
         pid: Pid,
     ) -> Self {
-        let (end, ended) = watch::channel(None);
-        let (group, etcd) = (parts.group.clone(), parts.etcd.clone());
+        let (exit_tx, exit_state) = watch::channel(None);
+        let (cgroup, etcd) = (resources.cgroup.clone(), resources.etcd.clone());
         let id = spec.id.clone();
         let power_state = match backend {
             Backend::Namespaces { .. } => PowerState::from_exit_code,
@@ -168,49 +163,48 @@ impl Machine {
         };
         tokio::spawn(async move {
             let code = child.wait().await.ok().and_then(|status| status.code());
-            if let Err(error) = parts.remove().await {
-                tracing::warn!(machine = id, "left behind: {error:#}");
+            if let Err(error) = resources.remove().await {
+                tracing::warn!(machine = id, "cleanup failed: {error:#}");
             }
-            end.send_replace(Some(power_state(code)));
+            exit_tx.send_replace(Some(power_state(code)));
         });
         Self {
             id: spec.id.clone(),
             pid,
             backend,
             run: spec.run.clone(),
-            group,
+            cgroup,
             etcd,
-            ended,
+            exit_state,
         }
     }
 
-    /// Process ID of its init or QEMU, in the runner's process namespace.
+    /// Returns the PID of its init or QEMU in the runner's PID namespace.
     pub fn pid(&self) -> i32 {
         self.pid.as_raw()
     }
 
-    /// How it ended, if it has.
-    pub fn ended(&self) -> Option<PowerState> {
-        *self.ended.borrow()
+    /// Returns the exit state, or `None` while the machine runs.
+    pub fn exit_state(&self) -> Option<PowerState> {
+        *self.exit_state.borrow()
     }
 
-    /// Waits for its end; all that it was made of but its disk is gone then.
+    /// Waits until the machine has exited and all resources except its disk are removed.
     pub async fn wait(&self) -> PowerState {
-        let mut ended = self.ended.clone();
-        let state = ended.wait_for(Option::is_some).await.map(|state| *state);
-        // The watcher always tells before it goes, unless the runtime itself is torn down.
+        let mut exit_state = self.exit_state.clone();
+        let state = exit_state
+            .wait_for(Option::is_some)
+            .await
+            .map(|state| *state);
+        // The channel closes without a state only when the runtime shuts down.
         state.ok().flatten().unwrap_or(PowerState::Killed)
     }
 
-    /// Presses the power button: asks its systemd to stop everything and switch off.
+    /// Requests a graceful shutdown. Use [`Machine::wait`] to wait for it.
     ///
-    /// Returns at once; [`Machine::wait`] tells when it is off. A machine whose systemd is not up yet
-    /// does not hear it.
-    ///
-    /// # Errors
-    /// When the signal cannot be sent.
+    /// The request is lost if systemd has not started yet.
     pub async fn power_off(&self) -> Result<()> {
-        if self.ended().is_some() {
+        if self.exit_state().is_some() {
             return Ok(());
         }
         match self.backend {
@@ -219,14 +213,11 @@ impl Machine {
         }
     }
 
-    /// Pulls the plug and waits until it is dead. Works on a frozen machine too.
-    ///
-    /// # Errors
-    /// When its pid 1 cannot be killed.
-    pub async fn pull_plug(&self) -> Result<()> {
-        if self.ended().is_none() {
+    /// Kills the machine, even if frozen, and waits for it to exit.
+    pub async fn kill(&self) -> Result<()> {
+        if self.exit_state().is_none() {
             match kill(self.pid, Signal::SIGKILL) {
-                // Died at the same moment.
+                // ESRCH: it has just exited.
                 Ok(()) | Err(nix::errno::Errno::ESRCH) => {}
                 Err(error) => return Err(error).context("cannot kill the machine"),
             }
@@ -235,34 +226,24 @@ impl Machine {
         Ok(())
     }
 
-    /// Stops every process of the machine where it stands, as a hung hypervisor does.
-    ///
-    /// # Errors
-    /// When the machine has ended.
+    /// Freezes all processes, like a hung hypervisor. Fails if the machine has exited.
     pub async fn freeze(&self) -> Result<()> {
         self.set_frozen(true).await
     }
 
-    /// Lets a frozen machine go on.
-    ///
-    /// # Errors
-    /// When the machine has ended.
+    /// Resumes a frozen machine. Fails if the machine has exited.
     pub async fn thaw(&self) -> Result<()> {
         self.set_frozen(false).await
     }
 
     async fn set_frozen(&self, frozen: bool) -> Result<()> {
-        let group = self.group.clone();
-        spawn_blocking(move || group.set_frozen(frozen)).await?
+        let cgroup = self.cgroup.clone();
+        spawn_blocking(move || cgroup.set_frozen(frozen)).await?
     }
 
-    /// Fills the disk that holds etcd, or gives the space back.
+    /// Fills or frees the etcd disk.
     ///
-    /// It stays full when the machine is started again. Only etcd's folder is on it: what else lies on a machine's root
-    /// disk still has room.
-    ///
-    /// # Errors
-    /// When the disk cannot be written.
+    /// The disk stays full across restarts. The rest of the root disk is unaffected.
     pub fn set_disk_full(&self, full: bool) -> Result<()> {
         self.check_disk_faults()?;
         if full {
@@ -272,18 +253,18 @@ impl Machine {
         }
     }
 
-    /// Whether the disk that holds etcd was filled.
+    /// Returns whether the etcd disk was filled.
     pub fn is_disk_full(&self) -> bool {
         self.etcd.is_full()
     }
 
-    /// Holds back each fsync and fdatasync of its etcd by `delay`, until what is returned is dropped.
+    /// Delays each etcd fsync and fdatasync by `delay` until the returned guard is dropped.
     ///
     /// # Errors
-    /// When no etcd runs in the machine, or strace cannot trace it.
+    /// Fails if etcd is not running or strace cannot attach.
     pub async fn slow_disk(&self, delay: Duration) -> Result<SlowDisk> {
         self.check_disk_faults()?;
-        SlowDisk::begin(self.group.clone(), delay).await
+        SlowDisk::start(self.cgroup.clone(), delay).await
     }
 
     fn check_disk_faults(&self) -> Result<()> {
@@ -295,18 +276,16 @@ impl Machine {
         Ok(())
     }
 
-    /// The file with everything its console said, over all starts with the same run folder.
+    /// Returns the console log, which spans all boots with the same run directory.
     pub fn console(&self) -> PathBuf {
         console_path(&self.run)
     }
 
-    /// Runs a program inside the machine, as a login on its console would, and waits for its end.
-    ///
-    /// On a frozen machine it does not end before the machine is thawed.
+    /// Runs a command inside the machine and waits for it. Blocks while the machine is frozen.
     ///
     /// # Errors
-    /// When the helper or the guest agent is unavailable. A program that fails, or a machine that is gone, shows in the
-    /// output's status and standard error.
+    /// Fails if the helper or guest agent is unavailable. A failed command or stopped machine shows
+    /// in the exit status and stderr.
     pub async fn exec<S: AsRef<str>>(&self, argv: &[S]) -> Result<Output> {
         let argv: Vec<&str> = argv.iter().map(AsRef::as_ref).collect();
         match &self.backend {
@@ -315,37 +294,37 @@ impl Machine {
             }
             Backend::Qemu => qemu::exec(self.pid, &argv).await,
         }
-        .with_context(|| format!("cannot run a program in machine {}", self.id))
+        .with_context(|| format!("cannot run a command in machine {}", self.id))
     }
 }
 
-/// What exists outside a machine's own namespaces, and must go with it.
+/// Resources outside the machine's namespaces that must be removed with it.
 #[derive(Debug)]
-struct Parts {
+struct HostResources {
     network: Arc<Network>,
     namespace: String,
-    group: Group,
+    cgroup: Cgroup,
     etcd: EtcdDisk,
 }
 
-impl Parts {
+impl HostResources {
     async fn remove(&self) -> Result<()> {
-        let group = self.group.clone();
-        // Killed once more: a program that was being run in the machine may have outlived it.
-        let removed = spawn_blocking(move || group.kill().and_then(|()| group.remove())).await?;
+        let cgroup = self.cgroup.clone();
+        // An `exec` command may have outlived the machine.
+        let removed = spawn_blocking(move || cgroup.kill().and_then(|()| cgroup.remove())).await?;
         self.network.detach(&self.namespace).await?;
         self.etcd.detach()?;
         removed.map(drop)
     }
 }
 
-async fn attach(spec: &MachineSpec, parts: &Parts) -> Result<()> {
-    let (network, member) = (&parts.network, &parts.namespace);
+async fn attach(spec: &MachineSpec, resources: &HostResources) -> Result<()> {
+    let (network, netns) = (&resources.network, &resources.namespace);
     match &spec.binding {
-        Binding::Bridge => network.attach(member, spec.address, Some(&spec.mac)).await,
+        Binding::Bridge => network.attach(netns, spec.address, Some(&spec.mac)).await,
         Binding::Masquerade(forwarded) => {
             let pod = (spec.address, &forwarded[..]);
-            network.attach_behind(member, pod, &spec.mac).await
+            network.attach_masqueraded(netns, pod, &spec.mac).await
         }
     }
 }

@@ -1,16 +1,14 @@
-//! The data centre's network: one namespace with a bridge that routes between machines, Pods, Services and hosts.
+//! The infrastructure network: one namespace with a bridge that routes between machines, Pods,
+//! Services and hosts.
 //!
-//! Everything that dials a machine (the infrastructure's API server, kube-proxy, probes, the operator)
-//! runs inside the namespace `gc-<name>`. Nothing is routed out of it and nothing of the host's own
-//! network is touched, so two infrastructures can stand side by side.
+//! The API server, kube-proxy, probes and the operator all run inside the namespace `gc-<name>`. It
+//! is isolated from the host's network, so several infrastructures can run side by side.
 //!
-//! | range | used for |
-//! |---|---|
-//! | 10.244.0.0/16 | machines and Pods, each a /32 behind its own veth; the router is 10.244.0.1 on `br0` |
-//! | 10.0.2.0/24 | between a Pod and the masqueraded machine behind it, the same in each |
-//! | 10.78.0.0/24 | the hosts' kubelet addresses, on `lo` |
-//! | 10.79.0.0/24 | load balancers: local to the router, kube-proxy translates them |
-//! | 10.96.0.0/16 | Services of the infrastructure: kube-proxy translates them |
+//! - 10.244.0.0/16: machines and Pods, a /32 per veth; the router is 10.244.0.1 on `br0`
+//! - 10.0.2.0/24: the link between each Pod and its masqueraded machine
+//! - 10.78.0.0/24: kubelet IPs, on `lo`
+//! - 10.79.0.0/24: load balancer IPs, local to the router and translated by kube-proxy
+//! - 10.96.0.0/16: ClusterIPs, translated by kube-proxy
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -19,216 +17,194 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use anyhow::{Context, Result, bail, ensure};
 use sha2::{Digest, Sha256};
 
-use crate::addresses::{self, LOAD_BALANCER_RANGE, MAX_HOSTS, ROUTER};
-use crate::cache::hexadecimal;
+use crate::addresses::{self, LOAD_BALANCER_CIDR, MAX_HOSTS, ROUTER};
+use crate::cache::to_hex;
 use ip::{batch, ip};
-pub use masquerade::{Binding, INSIDE, Port};
-use pool::Pool;
-use severed::Pair;
+pub use masquerade::{Binding, MASQUERADE_IP, Port};
+use partition::Pair;
+use pool::IpPool;
 
 mod ip;
 mod masquerade;
+mod partition;
 mod pool;
-mod severed;
 pub mod tap;
 
 /// The network of one local infrastructure.
 #[derive(Debug)]
 pub struct Network {
     name: String,
-    pool: Mutex<Pool>,
-    severed: Mutex<BTreeSet<Pair>>,
-    /// The Pod addresses of masqueraded members.
-    behind: Mutex<BTreeMap<String, Ipv4Addr>>,
-    balancer_is_dead: tokio::sync::Mutex<bool>,
+    pool: Mutex<IpPool>,
+    partitions: Mutex<BTreeSet<Pair>>,
+    /// Pod IP of each masqueraded machine, by network namespace.
+    masqueraded: Mutex<BTreeMap<String, Ipv4Addr>>,
+    load_balancer_down: tokio::sync::Mutex<bool>,
 }
 
 impl Network {
-    /// Creates the namespace `gc-<name>` with bridge, router, and the addresses of `hosts` hosts.
+    /// Creates the namespace `gc-<name>` with the bridge and an IP for each host. Requires root.
     ///
     /// # Errors
-    /// When the name is unusable, the namespace already exists, or `ip`, `iptables` or `sysctl` fail
-    /// (all need root).
+    /// Fails if the name is invalid, the namespace exists, or `ip`, `iptables` or `sysctl` fails.
     pub async fn create(name: &str, hosts: u8) -> Result<Self> {
-        check_name(name)?;
+        validate_name(name)?;
         ensure!(
             hosts <= MAX_HOSTS,
-            "at most {MAX_HOSTS} hosts have an address, {hosts} asked for"
+            "at most {MAX_HOSTS} hosts are supported, got {hosts}"
         );
         let network = Self {
             name: name.to_owned(),
             pool: Mutex::default(),
-            severed: Mutex::default(),
-            behind: Mutex::default(),
-            balancer_is_dead: tokio::sync::Mutex::default(),
+            partitions: Mutex::default(),
+            masqueraded: Mutex::default(),
+            load_balancer_down: tokio::sync::Mutex::default(),
         };
         let namespace = network.namespace();
         ip(&["netns", "add", &namespace]).await?;
         batch(&namespace, &router_script(hosts)).await?;
         for setting in ROUTER_SYSCTLS {
-            inside(&namespace, &["sysctl", "-q", "-w", setting]).await?;
+            netns_exec(&namespace, &["sysctl", "-q", "-w", setting]).await?;
         }
-        // Without these a machine that dials an address nobody has waits half a minute for its own
-        // TCP timeout; CoreDNS does so before its kube-proxy has written the guest's Service rules.
-        // An ICMP answer is not enough for TCP, which goes on trying; a reset ends it at once.
-        for answer in [
+        // Reject unroutable traffic, or clients wait 30 s for a TCP timeout, as CoreDNS does before
+        // the guest's kube-proxy has synced. TCP needs a reset, because it retries after an ICMP
+        // error.
+        for action in [
             &["-p", "tcp", "-j", "REJECT", "--reject-with", "tcp-reset"][..],
             &["-j", "REJECT"],
         ] {
             let rule = [
                 "iptables", "-w", "-A", "FORWARD", "-i", "br0", "-o", "void0",
             ];
-            inside(&namespace, &[&rule, answer].concat()).await?;
+            netns_exec(&namespace, &[&rule, action].concat()).await?;
         }
         Ok(network)
     }
 
-    /// The network of an infrastructure that is already up, seen from another process.
-    ///
-    /// Addresses must be allocated by one process only: the one that created the network.
+    /// Opens a network that another process created. Only that process may allocate IPs.
     pub fn open(name: &str) -> Result<Self> {
-        check_name(name)?;
+        validate_name(name)?;
         Ok(Self {
             name: name.to_owned(),
             pool: Mutex::default(),
-            severed: Mutex::default(),
-            behind: Mutex::default(),
-            balancer_is_dead: tokio::sync::Mutex::default(),
+            partitions: Mutex::default(),
+            masqueraded: Mutex::default(),
+            load_balancer_down: tokio::sync::Mutex::default(),
         })
     }
 
-    /// The infrastructure's name.
+    /// Returns the infrastructure's name.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Name of the namespace that plays the data centre, as `ip netns` lists it.
+    /// Returns the name of the router's network namespace.
     pub fn namespace(&self) -> String {
         format!("gc-{}", self.name)
     }
 
-    /// Name for the network namespace of the machine or Pod `id`.
+    /// Returns the network namespace name for the machine or Pod `id`.
     ///
-    /// The dot keeps it apart from an infrastructure named `<name>-<something>`, because
-    /// infrastructure names have no dots.
-    pub fn member_namespace(&self, id: &str) -> String {
+    /// Infrastructure names contain no dots, so this cannot collide with another infrastructure.
+    pub fn netns_for(&self, id: &str) -> String {
         format!("gc-{}.{id}", self.name)
     }
 
-    /// Takes an address for a machine or Pod: never one in use, and not one used lately.
-    ///
-    /// # Errors
-    /// When all 65,000 are taken.
+    /// Allocates an IP for a machine or Pod, avoiding recently used ones. Fails if the pool is
+    /// exhausted.
     pub fn allocate_ip(&self) -> Result<Ipv4Addr> {
         self.pool()
-            .take()
+            .allocate()
             .context("every address of 10.244.0.0/16 is in use")
     }
 
-    /// Gives an address back. It is handed out again only after the whole range has been gone through.
+    /// Releases an IP. It is reused only after the pool wraps around.
     pub fn release_ip(&self, address: Ipv4Addr) {
         self.pool().release(address);
     }
 
-    /// Makes the namespace `member` with `eth0` on the bridge: a /32 whose only neighbour is the router.
+    /// Creates the namespace `netns` and connects its `eth0` to the bridge with a /32.
     ///
-    /// Hairpin is on, so that a machine reaches itself through a Service.
+    /// Hairpin mode lets a machine reach itself through a Service.
     ///
     /// # Errors
-    /// When the namespace exists already or `ip` fails; nothing of it is left behind then.
-    pub async fn attach(&self, member: &str, address: Ipv4Addr, mac: Option<&str>) -> Result<()> {
-        ip(&["netns", "add", member]).await?;
-        let wired = self.wire(member, address, mac).await;
-        if wired.is_err() {
-            // The first error is the one to tell; what cannot be removed is found by the sweep.
-            let _ = self.detach(member).await;
+    /// Fails if the namespace exists or `ip` fails. Partial changes are undone.
+    pub async fn attach(&self, netns: &str, address: Ipv4Addr, mac: Option<&str>) -> Result<()> {
+        ip(&["netns", "add", netns]).await?;
+        let result = self.connect(netns, address, mac).await;
+        if result.is_err() {
+            // Report the original error. The final cleanup removes any leftovers.
+            let _ = self.detach(netns).await;
         }
-        wired.with_context(|| format!("cannot attach {member} with address {address}"))
+        result.with_context(|| format!("cannot attach {netns} with address {address}"))
     }
 
-    async fn wire(&self, member: &str, address: Ipv4Addr, mac: Option<&str>) -> Result<()> {
-        let port = port_name(member);
+    async fn connect(&self, netns: &str, address: Ipv4Addr, mac: Option<&str>) -> Result<()> {
+        let port = port_name(netns);
         let script = format!(
-            "link add {port} type veth peer name eth0 netns {member}\n{}",
-            plug_script(&port)
+            "link add {port} type veth peer name eth0 netns {netns}\n{}",
+            bridge_port_script(&port)
         );
         batch(&self.namespace(), &script).await?;
-        batch(member, &member_script(address, mac)).await
+        batch(netns, &eth0_script(address, mac)).await
     }
 
-    /// Removes the namespace `member` and its port, and the Pod before it if there is one. One that is gone already is
-    /// fine.
-    ///
-    /// # Errors
-    /// When `ip` cannot remove what is there.
-    pub async fn detach(&self, member: &str) -> Result<()> {
-        self.detach_pod(member).await?;
-        self.remove_member(member).await
+    /// Removes `netns`, its bridge port and, with masquerade, its Pod's namespace. Idempotent.
+    pub async fn detach(&self, netns: &str) -> Result<()> {
+        self.detach_pod(netns).await?;
+        self.remove_netns(netns).await
     }
 
-    /// Cuts a member off: packets vanish both ways, its link stays up.
+    /// Drops all traffic of `netns`.
     ///
-    /// That is what a broken switch or fabric looks like; a link taken down would be seen and answered.
-    ///
-    /// # Errors
-    /// When the member has no port.
-    pub async fn cut(&self, member: &str) -> Result<()> {
-        let port = port_name(&self.edge(member));
+    /// The link stays up, as with a broken switch; the guest would notice and react to a link going
+    /// down.
+    pub async fn disconnect(&self, netns: &str) -> Result<()> {
+        let port = port_name(&self.bridged_netns(netns));
         batch(&self.namespace(), &format!("link set {port} nomaster\n")).await
     }
 
-    /// Undoes [`Network::cut`].
-    ///
-    /// # Errors
-    /// When the member has no port.
-    pub async fn restore(&self, member: &str) -> Result<()> {
-        let port = port_name(&self.edge(member));
-        batch(&self.namespace(), &plug_script(&port)).await
+    /// Undoes [`Network::disconnect`].
+    pub async fn reconnect(&self, netns: &str) -> Result<()> {
+        let port = port_name(&self.bridged_netns(netns));
+        batch(&self.namespace(), &bridge_port_script(&port)).await
     }
 
-    /// Makes all packets to load balancers vanish, from machines and from programs of the data centre alike, or lets
-    /// them through again.
+    /// Drops or restores all traffic to load balancer IPs, from machines and local processes.
     ///
-    /// The table `mangle` comes before kube-proxy has translated their addresses, so that connections that stand
-    /// already are dead too.
-    ///
-    /// # Errors
-    /// When `iptables` fails.
-    pub async fn set_load_balancer(&self, alive: bool) -> Result<()> {
-        let mut is_dead = self.balancer_is_dead.lock().await;
-        if *is_dead != alive {
+    /// The `mangle` table runs before kube-proxy's DNAT, so established connections are affected
+    /// too.
+    pub async fn set_load_balancer(&self, up: bool) -> Result<()> {
+        let mut is_down = self.load_balancer_down.lock().await;
+        if *is_down != up {
             return Ok(());
         }
-        let change = if alive { "-D" } else { "-I" };
+        let change = if up { "-D" } else { "-I" };
         for chain in ["PREROUTING", "OUTPUT"] {
             let command = ["iptables", "-w", "-t", "mangle", change, chain];
-            let rule = ["-d", LOAD_BALANCER_RANGE, "-j", "DROP"];
-            inside(&self.namespace(), &[&command[..], &rule].concat()).await?;
+            let rule = ["-d", LOAD_BALANCER_CIDR, "-j", "DROP"];
+            netns_exec(&self.namespace(), &[&command[..], &rule].concat()).await?;
         }
-        *is_dead = !alive;
+        *is_down = !up;
         Ok(())
     }
 
-    /// Removes every namespace of this infrastructure. Safe to call again.
-    ///
-    /// # Errors
-    /// When a namespace cannot be removed.
+    /// Removes all network namespaces of this infrastructure. Idempotent.
     pub async fn destroy(&self) -> Result<()> {
-        sweep(&self.name).await.map(drop)
+        remove_namespaces(&self.name).await.map(drop)
     }
 
-    fn pool(&self) -> MutexGuard<'_, Pool> {
-        // The pool is two plain values: they hold whatever happened to the thread that had the lock.
+    fn pool(&self) -> MutexGuard<'_, IpPool> {
+        // A panic cannot leave the pool inconsistent.
         self.pool.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Removes the namespaces `gc-<name>` and `gc-<name>.*` with all their links; says what it removed.
-pub(crate) async fn sweep(name: &str) -> Result<Vec<String>> {
-    check_name(name)?;
+/// Removes the namespaces `gc-<name>` and `gc-<name>.*`, and describes what was removed.
+pub(crate) async fn remove_namespaces(name: &str) -> Result<Vec<String>> {
+    validate_name(name)?;
     let mut removed = Vec::new();
     for namespace in namespaces().await? {
-        if is_of(name, &namespace) {
+        if belongs_to(name, &namespace) {
             ip(&["netns", "del", &namespace]).await?;
             removed.push(format!("network namespace {namespace}"));
         }
@@ -236,13 +212,13 @@ pub(crate) async fn sweep(name: &str) -> Result<Vec<String>> {
     Ok(removed)
 }
 
-/// Processes that live in one of this infrastructure's network namespaces.
-pub(crate) async fn inhabitants(name: &str) -> Result<Vec<i32>> {
+/// Lists the processes in this infrastructure's network namespaces.
+pub(crate) async fn pids(name: &str) -> Result<Vec<i32>> {
     let mut pids = Vec::new();
     for namespace in namespaces()
         .await?
         .iter()
-        .filter(|namespace| is_of(name, namespace))
+        .filter(|namespace| belongs_to(name, namespace))
     {
         let listed = ip(&["netns", "pids", namespace]).await?;
         pids.extend(
@@ -254,16 +230,16 @@ pub(crate) async fn inhabitants(name: &str) -> Result<Vec<i32>> {
     Ok(pids)
 }
 
-/// Refuses names that could be mistaken for another infrastructure's or do not fit a file name.
-pub(crate) fn check_name(name: &str) -> Result<()> {
-    let fits = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-    if name.is_empty() || name.len() > 40 || !name.chars().all(fits) {
+/// Rejects names that are unsafe as file names or could match another infrastructure.
+pub(crate) fn validate_name(name: &str) -> Result<()> {
+    let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    if name.is_empty() || name.len() > 40 || !name.chars().all(allowed) {
         bail!("infrastructure name {name:?}: use 1 to 40 of a-z, 0-9 and '-'");
     }
     Ok(())
 }
 
-fn is_of(name: &str, namespace: &str) -> bool {
+fn belongs_to(name: &str, namespace: &str) -> bool {
     namespace
         .strip_prefix("gc-")
         .and_then(|rest| rest.strip_prefix(name))
@@ -280,13 +256,13 @@ async fn namespaces() -> Result<Vec<String>> {
         .collect())
 }
 
-async fn inside(namespace: &str, argv: &[&str]) -> Result<String> {
+async fn netns_exec(namespace: &str, argv: &[&str]) -> Result<String> {
     ip(&[&["netns", "exec", namespace], argv].concat()).await
 }
 
-/// Kernel names of links have at most 15 bytes: a digest of the member's name always fits.
-fn port_name(member: &str) -> String {
-    let digest = hexadecimal(&Sha256::digest(member.as_bytes()));
+/// Hashes the namespace name, because interface names are limited to 15 bytes.
+fn port_name(netns: &str) -> String {
+    let digest = to_hex(&Sha256::digest(netns.as_bytes()));
     format!("p{}", &digest[..12])
 }
 
@@ -299,11 +275,11 @@ const ROUTER_SYSCTLS: [&str; 6] = [
     "net.ipv4.conf.br0.rp_filter=0",
 ];
 
-/// The `ip` commands that make the router.
+/// Builds the `ip` batch script for the router.
 ///
-/// The bridge's MAC is fixed: left alone it follows its ports, and machines would talk to a stale one
-/// whenever another machine comes or goes. The default route leads into a veth pair with no one behind
-/// it: a node has a default route, and programs look for one.
+/// The bridge MAC is fixed, or it would change with the ports and leave stale ARP entries in
+/// machines. The default route leads to an unconnected veth pair, because some components require
+/// one.
 fn router_script(hosts: u8) -> String {
     let hosts: Vec<String> = (1..=hosts)
         .map(|host| format!("addr add {}/32 dev lo", addresses::kubelet(host)))
@@ -318,18 +294,18 @@ link set void0 up
 link set void1 up
 addr add 10.99.0.1/30 dev void0
 route add default via 10.99.0.2 dev void0 src {ROUTER}
-route add local {LOAD_BALANCER_RANGE} dev lo src {ROUTER}
+route add local {LOAD_BALANCER_CIDR} dev lo src {ROUTER}
 {}
 ",
         hosts.join("\n")
     )
 }
 
-fn plug_script(port: &str) -> String {
+fn bridge_port_script(port: &str) -> String {
     format!("link set {port} master br0 up\nlink set {port} type bridge_slave hairpin on\n")
 }
 
-fn member_script(address: Ipv4Addr, mac: Option<&str>) -> String {
+fn eth0_script(address: Ipv4Addr, mac: Option<&str>) -> String {
     let mac = mac
         .map(|mac| format!("link set eth0 address {mac}\n"))
         .unwrap_or_default();
@@ -348,7 +324,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_given_back_is_not_the_next_one_handed_out() {
+    fn released_ip_is_not_reused_immediately() {
         let network = Network::open("test").unwrap();
         let first = network.allocate_ip().unwrap();
         network.release_ip(first);
@@ -356,25 +332,25 @@ mod tests {
     }
 
     #[test]
-    fn only_the_infrastructures_own_namespaces_are_its_own() {
-        assert!(is_of("infra", "gc-infra"));
-        assert!(is_of("infra", "gc-infra.default.cp-0"));
-        assert!(!is_of("infra", "gc-infra-2"));
-        assert!(!is_of("infra", "gc-infra-2.default.cp-0"));
-        assert!(!is_of("infra", "infra"));
-        assert!(!is_of("infra", "gc-inf"));
+    fn matches_only_own_namespaces() {
+        assert!(belongs_to("infra", "gc-infra"));
+        assert!(belongs_to("infra", "gc-infra.default.cp-0"));
+        assert!(!belongs_to("infra", "gc-infra-2"));
+        assert!(!belongs_to("infra", "gc-infra-2.default.cp-0"));
+        assert!(!belongs_to("infra", "infra"));
+        assert!(!belongs_to("infra", "gc-inf"));
     }
 
     #[test]
-    fn names_that_could_reach_beyond_their_own_are_refused() {
+    fn rejects_unsafe_names() {
         for name in ["", "a.b", "../x", "A", "a b", &"x".repeat(41)] {
-            assert!(check_name(name).is_err(), "{name:?}");
+            assert!(validate_name(name).is_err(), "{name:?}");
         }
-        assert!(check_name("infra-2").is_ok());
+        assert!(validate_name("infra-2").is_ok());
     }
 
     #[test]
-    fn port_names_fit_the_kernels_limit_and_differ() {
+    fn port_names_are_short_and_unique() {
         let (a, b) = (
             port_name("gc-infra.default.cp-0"),
             port_name("gc-infra.default.cp-1"),

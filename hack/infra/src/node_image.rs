@@ -1,9 +1,9 @@
-//! The image of the guest machines: a Debian root, Kubernetes' programs on top, and container images that are already
-//! in containerd's store.
+//! Builds the guest node image: a Debian root, Kubernetes binaries and a preloaded containerd
+//! store.
 //!
-//! It is three folders instead of a disk: a machine of the local infrastructure mounts the first two on top of each
-//! other and takes the third as its `/var/lib/containerd`. What a machine on this host needs and a virtual machine does
-//! not (cgroup v1, conntrack limits) is settled in the image, so that user data is the same for both.
+//! The image is three directories, not a disk. A machine overlays the first two and uses the third
+//! as `/var/lib/containerd`. Workarounds for running in namespaces (cgroup v1, conntrack limits)
+//! live in the image, so user-data is the same as on a VM.
 //!
 //! [`bootable`] builds a disk image for real VMs from the same parts, without those workarounds.
 
@@ -21,21 +21,21 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use crate::cache::{Cache, Key, KeyBuilder, remove_folder};
+use crate::cache::{Cache, Key, KeyBuilder, remove_dir_if_exists};
 use crate::host_packages;
 use crate::progress::{Progress, mebibytes};
-use crate::tools::{self, Programs, Release};
+use crate::tools::{self, Binaries, Release};
 use debian::Debian;
 
 /// The name of the image, without version and digest.
 pub const REPOSITORY: &str = "registry.local/guest/node";
 
-/// A node image, built.
+/// A built node image.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct NodeImage {
-    /// The version of Kubernetes in it, with its v.
+    /// Kubernetes version, with the `v` prefix.
     pub kubernetes: String,
-    /// `sha256:…` of everything that is in it: the same digest means the same content.
+    /// Content digest, as `sha256:…`.
     pub digest: String,
     /// `registry.local/guest/node:<version>@<digest>`.
     pub reference: String,
@@ -68,35 +68,35 @@ pub enum ImageFormat {
 /// The directories of a node image for the namespace back end.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Layers {
-    /// The root of a Debian system: the lower of a machine's read-only folders.
+    /// The Debian root: the lower read-only layer.
     pub base: PathBuf,
-    /// What the image adds to the root: the upper of a machine's read-only folders.
+    /// Binaries and configuration: the upper read-only layer.
     pub layer: PathBuf,
-    /// The containerd root folder with all images unpacked. Its files never change, except `*.db`: a machine links the
-    /// former and copies the latter.
+    /// containerd's root with all images unpacked. Machines copy the `*.db` files and hard-link the
+    /// rest, which is immutable.
     pub containerd: PathBuf,
 }
 
-/// Builds what is missing of the image of this release; returns at once when everything is cached.
+/// Builds the node image for `release` unless it is cached.
 ///
-/// All releases lie on the same Debian root. Building takes root, and Debian's package mirror for it.
+/// All releases share one Debian root. Building needs root and a Debian mirror.
 pub fn ensure(release: Release, progress: &Progress) -> Result<NodeImage> {
-    let programs = tools::ensure_node(release, progress)?;
+    let binaries = tools::ensure_node(release, progress)?;
     let cache = Cache::open()?;
-    let before = match release.before() {
-        Some(before) => Some((before.version(), tools::ensure_node(before, progress)?)),
+    let previous = match release.previous() {
+        Some(previous) => Some((previous.version(), tools::ensure_node(previous, progress)?)),
         None => None,
     };
     let recipe = Recipe {
         kubernetes: release.version(),
-        before,
+        previous,
         debian: debian::ensure(&cache, progress)?,
-        programs,
+        binaries,
     };
-    let folder = cache.ensure("node-images", &recipe.key()?, progress, |folder| {
-        recipe.build(folder, progress)
+    let dir = cache.ensure("node-images", &recipe.key()?, progress, |dir| {
+        recipe.build(dir, progress)
     })?;
-    let file = folder.join(DIGEST_FILE);
+    let file = dir.join(DIGEST_FILE);
     let digest = fs::read_to_string(&file).with_context(|| format!("read {}", file.display()))?;
     Ok(NodeImage {
         kubernetes: recipe.kubernetes.to_owned(),
@@ -104,41 +104,41 @@ pub fn ensure(release: Release, progress: &Progress) -> Result<NodeImage> {
         digest,
         format: ImageFormat::Layers(Layers {
             base: recipe.debian.root,
-            layer: folder.join(LAYER_FOLDER),
-            containerd: folder.join(STORE_FOLDER),
+            layer: dir.join(LAYER_DIR),
+            containerd: dir.join(STORE_DIR),
         }),
     })
 }
 
 const DIGEST_FILE: &str = "digest";
-const LAYER_FOLDER: &str = "layer";
-const STORE_FOLDER: &str = "containerd";
+const LAYER_DIR: &str = "layer";
+const STORE_DIR: &str = "containerd";
 
-/// Where the files of the image lie in this checkout.
+/// Returns the directory of the image's static files.
 fn sources() -> PathBuf {
     Path::new(env!("GUESTCLUSTER_CHECKOUT")).join("hack/infra/node-image")
 }
 
-/// What an image is made of.
+/// The inputs of an image build.
 struct Recipe {
     kubernetes: &'static str,
-    /// The release that guests are upgraded from, whose kube-proxy runs on until the last machine is replaced.
-    before: Option<(&'static str, Programs)>,
-    programs: Programs,
+    /// The previous release, whose kube-proxy keeps running until an upgrade has replaced every
+    /// machine.
+    previous: Option<(&'static str, Binaries)>,
+    binaries: Binaries,
     debian: Debian,
 }
 
 impl Recipe {
-    /// A digest of everything that the image depends on. The code that builds it is part of that: a number to raise
-    /// by hand would be forgotten.
+    /// Returns the cache key. It includes the build code, so there is no version number to bump.
     fn key(&self) -> Result<Key> {
         Ok(KeyBuilder::default()
-            .input("programs", &self.programs.digest)
+            .input("programs", &self.binaries.digest)
             .input(
                 "before",
-                self.before
+                self.previous
                     .as_ref()
-                    .map_or("", |(_, programs)| &programs.digest),
+                    .map_or("", |(_, binaries)| &binaries.digest),
             )
             .input("debian", &self.debian.packages)
             .input("files", tree::describe(&sources())?)
@@ -150,36 +150,36 @@ impl Recipe {
             .key())
     }
 
-    fn build(&self, folder: &Path, progress: &Progress) -> Result<()> {
+    fn build(&self, dir: &Path, progress: &Progress) -> Result<()> {
         host_packages::require_root("build a node image")?;
-        let (programs, debian) = (&self.programs, &self.debian.root);
-        let references = containers::References::of_kubeadm(programs, self.kubernetes)?;
+        let (binaries, debian) = (&self.binaries, &self.debian.root);
+        let references = containers::References::from_kubeadm(binaries, self.kubernetes)?;
 
-        let step = progress.step(format!("lay out the node image of {}", self.kubernetes));
-        let layer = folder.join(LAYER_FOLDER);
-        layer::write(&layer, programs, debian, &references.pause)?;
+        let step = progress.step(format!("assemble the node image for {}", self.kubernetes));
+        let layer = dir.join(LAYER_DIR);
+        layer::write(&layer, binaries, debian, &references.pause)?;
         let content = tree::describe(&layer)?;
         step.done(&mebibytes(tree::size(&layer)?));
 
         let step = progress.step("write the container images");
-        let scratch = folder.join("images");
-        let mut proxies = vec![(references.get("kube-proxy")?.to_owned(), programs)];
-        if let Some((version, programs)) = &self.before {
-            let names = containers::References::of_kubeadm(programs, version)?;
-            proxies.push((names.get("kube-proxy")?.to_owned(), programs));
+        let scratch = dir.join("images");
+        let mut proxies = vec![(references.get("kube-proxy")?.to_owned(), binaries)];
+        if let Some((version, binaries)) = &self.previous {
+            let names = containers::References::from_kubeadm(binaries, version)?;
+            proxies.push((names.get("kube-proxy")?.to_owned(), binaries));
         }
         let images = containers::write(
             &scratch,
-            (programs, debian),
+            (binaries, debian),
             (&references, &proxies),
             containers::KubeProxy::Wrapped,
         )?;
         step.done(&mebibytes(fs::metadata(&images.archive)?.len()));
 
         let step = progress.step("unpack the container images");
-        let containerd = folder.join(STORE_FOLDER);
-        store::import(&containerd, &images.archive, programs)?;
-        remove_folder(&scratch)?;
+        let containerd = dir.join(STORE_DIR);
+        store::import(&containerd, &images.archive, binaries)?;
+        remove_dir_if_exists(&scratch)?;
         step.done(&mebibytes(tree::size(&containerd)?));
 
         let digest = KeyBuilder::default()
@@ -188,7 +188,7 @@ impl Recipe {
             .input("layer", content)
             .input("containers", images.index)
             .digest();
-        fs::write(folder.join(DIGEST_FILE), format!("sha256:{digest}"))?;
+        fs::write(dir.join(DIGEST_FILE), format!("sha256:{digest}"))?;
         Ok(())
     }
 }

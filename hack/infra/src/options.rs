@@ -1,4 +1,4 @@
-//! What the runner of a local infrastructure is asked for.
+//! Options of the local infrastructure's runner.
 
 use std::path::{Path, PathBuf};
 
@@ -10,22 +10,22 @@ use crate::machine::Accelerator;
 use crate::node_image::NodeImage;
 use crate::run_dir::RunDir;
 
-/// Everything that the runner needs to know, written by `up` and read by the runner.
+/// Runner options, written to a file by `up`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunnerOptions {
     /// The name of the infrastructure.
     pub name: String,
-    /// How many hosts.
+    /// Number of hosts.
     pub hosts: u8,
-    /// Boot nothing: an instance runs as soon as its handler sees it.
+    /// Use fake VMs: VMIs become Running without booting anything.
     pub paper: bool,
-    /// The folder of the programs.
+    /// Directory of the binaries.
     pub programs: PathBuf,
-    /// The folder of CDI's definitions.
+    /// Directory of the CDI CRDs.
     pub cdi_crds: PathBuf,
-    /// The node image of the infrastructure's own Kubernetes; none on paper.
+    /// Node image with the infrastructure's Kubernetes version; `None` with fake VMs.
     pub image: Option<NodeImage>,
-    /// The node image of the minor after it, to upgrade guests to, if it is wanted; none on paper.
+    /// Node image of the next minor version, if requested for upgrade tests.
     pub next_image: Option<NodeImage>,
     /// The bootable node image. Machines whose root disk holds it run in QEMU.
     pub vm_image: Option<NodeImage>,
@@ -39,7 +39,7 @@ pub struct RunnerOptions {
 }
 
 impl RunnerOptions {
-    /// Reads what `up` wrote.
+    /// Reads the options from the run directory.
     pub fn read(run: &RunDir) -> anyhow::Result<Self> {
         let file = run.options();
         let text = std::fs::read_to_string(&file)
@@ -47,26 +47,26 @@ impl RunnerOptions {
         serde_json::from_str(&text).with_context(|| format!("cannot parse {}", file.display()))
     }
 
-    /// Writes them for the runner.
+    /// Writes the options to the run directory.
     pub fn write(&self, run: &RunDir) -> anyhow::Result<()> {
         let text = serde_json::to_string_pretty(self)?;
         std::fs::write(run.options(), text).context("cannot write the runner's options")
     }
 
-    /// Says what is wrong with them.
-    pub fn check(&self) -> anyhow::Result<()> {
+    /// Validates the options.
+    pub fn validate(&self) -> anyhow::Result<()> {
         anyhow::ensure!(
             (1..=MAX_HOSTS).contains(&self.hosts),
             "the number of hosts must be 1 to {MAX_HOSTS}"
         );
         anyhow::ensure!(
             self.paper || self.image.is_some(),
-            "machines need a node image; without one only paper machines are possible"
+            "a node image is required unless all VMs are fake (--paper)"
         );
         Ok(())
     }
 
-    /// Every node image that can be pulled; none on paper.
+    /// Lists the available node images.
     pub fn images(&self) -> impl Iterator<Item = &NodeImage> {
         self.image
             .iter()
@@ -74,21 +74,21 @@ impl RunnerOptions {
             .chain(&self.vm_image)
     }
 
-    /// The path of one of the programs.
-    pub fn program(&self, name: &str) -> PathBuf {
+    /// Returns the path of a binary.
+    pub fn binary(&self, name: &str) -> PathBuf {
         self.programs.join(name)
     }
 
-    /// Whether the folder of the programs has them all.
-    pub fn missing_program(&self) -> Option<&'static str> {
-        PROGRAMS
+    /// Returns the first required binary that is missing.
+    pub fn missing_binary(&self) -> Option<&'static str> {
+        REQUIRED_BINARIES
             .into_iter()
             .find(|name| !exists(&self.programs.join(name)))
     }
 }
 
-/// The programs that the infrastructure cluster is made of.
-pub const PROGRAMS: [&str; 9] = [
+/// Binaries that the infrastructure cluster requires.
+pub const REQUIRED_BINARIES: [&str; 9] = [
     "etcd",
     "kube-apiserver",
     "kube-controller-manager",

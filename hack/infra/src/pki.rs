@@ -1,4 +1,4 @@
-//! Certificates of the infrastructure cluster: one authority for everything in it.
+//! PKI of the infrastructure cluster, with a single CA.
 
 use std::path::{Path, PathBuf};
 
@@ -10,14 +10,14 @@ use rcgen::{
 
 use crate::addresses::{KUBERNETES_SERVICE, ROUTER};
 
-/// The authority of one infrastructure, with the folder that its leaves are written to.
-pub struct Authority {
+/// The infrastructure's CA, which writes issued certificates to a directory.
+pub struct Ca {
     issuer: Issuer<'static, KeyPair>,
     certificate: Vec<u8>,
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
-/// A certificate and its key, as files (PEM).
+/// Paths of a PEM certificate and key.
 #[derive(Debug, Clone)]
 pub struct Leaf {
     /// The certificate.
@@ -26,9 +26,9 @@ pub struct Leaf {
     pub key: PathBuf,
 }
 
-impl Authority {
-    /// Makes a new authority and writes `ca.crt` and `ca.key` into `folder`.
-    pub fn create(folder: &Path) -> anyhow::Result<Self> {
+impl Ca {
+    /// Generates a CA and writes `ca.crt` and `ca.key` to `dir`.
+    pub fn create(dir: &Path) -> anyhow::Result<Self> {
         let key = KeyPair::generate()?;
         let mut params = CertificateParams::default();
         params.distinguished_name = rcgen::DistinguishedName::new();
@@ -42,36 +42,31 @@ impl Authority {
         ];
         set_validity(&mut params);
         let certificate = params.self_signed(&key)?;
-        write(&folder.join("ca.crt"), &certificate.pem())?;
-        write(&folder.join("ca.key"), &key.serialize_pem())?;
+        write(&dir.join("ca.crt"), &certificate.pem())?;
+        write(&dir.join("ca.key"), &key.serialize_pem())?;
         Ok(Self {
             certificate: certificate.der().to_vec(),
             issuer: Issuer::new(params, key),
-            folder: folder.to_owned(),
+            dir: dir.to_owned(),
         })
     }
 
-    /// The authority's certificate (DER).
+    /// Returns the DER-encoded CA certificate.
     pub fn der(&self) -> &[u8] {
         &self.certificate
     }
 
-    /// The file with the authority's certificate (PEM).
+    /// Returns the path of the PEM CA certificate.
     pub fn file(&self) -> PathBuf {
-        self.folder.join("ca.crt")
+        self.dir.join("ca.crt")
     }
 
-    /// Issues `<name>.crt` and `<name>.key` for `common_name`, good for both ends of a connection.
+    /// Issues `<name>.crt` and `<name>.key` for server and client authentication.
     ///
-    /// `alternatives` are DNS names and IP addresses.
-    pub fn issue(
-        &self,
-        name: &str,
-        common_name: &str,
-        alternatives: Vec<String>,
-    ) -> anyhow::Result<Leaf> {
+    /// `sans` are DNS names and IP addresses.
+    pub fn issue(&self, name: &str, common_name: &str, sans: Vec<String>) -> anyhow::Result<Leaf> {
         let key = KeyPair::generate()?;
-        let mut params = CertificateParams::new(alternatives)?;
+        let mut params = CertificateParams::new(sans)?;
         params.distinguished_name = rcgen::DistinguishedName::new();
         params
             .distinguished_name
@@ -84,8 +79,8 @@ impl Authority {
         set_validity(&mut params);
         let certificate = params.signed_by(&key, &self.issuer)?;
         let leaf = Leaf {
-            certificate: self.folder.join(format!("{name}.crt")),
-            key: self.folder.join(format!("{name}.key")),
+            certificate: self.dir.join(format!("{name}.crt")),
+            key: self.dir.join(format!("{name}.key")),
         };
         write(&leaf.certificate, &certificate.pem())?;
         write(&leaf.key, &key.serialize_pem())?;
@@ -94,16 +89,16 @@ impl Authority {
 }
 
 /// Writes a key pair for signing service-account tokens; returns (private, public) key files.
-pub fn service_account_keys(folder: &Path) -> anyhow::Result<(PathBuf, PathBuf)> {
+pub fn service_account_keys(dir: &Path) -> anyhow::Result<(PathBuf, PathBuf)> {
     let key = KeyPair::generate()?;
-    let (private, public) = (folder.join("sa.key"), folder.join("sa.pub"));
+    let (private, public) = (dir.join("sa.key"), dir.join("sa.pub"));
     write(&private, &key.serialize_pem())?;
     write(&public, &key.public_key_pem())?;
     Ok((private, public))
 }
 
-/// Every name under which the API server of the infrastructure is dialled.
-pub fn api_server_names() -> Vec<String> {
+/// Returns the SANs of the API server's certificate.
+pub fn api_server_sans() -> Vec<String> {
     let mut names: Vec<String> = [
         "localhost",
         "kubernetes",
@@ -118,7 +113,7 @@ pub fn api_server_names() -> Vec<String> {
     names
 }
 
-/// A year, begun an hour ago: the infrastructure lives for hours.
+/// Valid for a year, backdated by an hour.
 fn set_validity(params: &mut CertificateParams) {
     let now = time::OffsetDateTime::now_utc();
     params.not_before = now - time::Duration::hours(1);

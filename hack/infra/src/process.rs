@@ -1,7 +1,7 @@
-//! Programs that the runner keeps alive, each with its log file.
+//! Process supervisor for the runner.
 //!
-//! A program that ends is started again after a pause that doubles, as a kubelet would do with a
-//! static Pod. A fault can hold it down until it is let go.
+//! Exited processes restart with exponential backoff, like static Pods. Faults can keep a process
+//! stopped.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -15,37 +15,35 @@ use tokio::process::{Child, Command};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// The first pause before a restart; it doubles up to [`MAX_PAUSE`].
-const FIRST_PAUSE: Duration = Duration::from_millis(500);
-const MAX_PAUSE: Duration = Duration::from_secs(10);
-/// A program that ran this long starts again with the first pause.
-const STABLE: Duration = Duration::from_secs(60);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
+const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(60);
 
-/// A program to keep alive.
+/// A process to supervise.
 #[derive(Debug, Clone)]
-pub struct Program {
-    /// Its name in `status` and of its log file.
+pub struct ProcessSpec {
+    /// Name in the `status` output and of the log file.
     pub name: &'static str,
     /// The executable.
     pub executable: PathBuf,
-    /// Its arguments.
+    /// Command-line arguments.
     pub arguments: Vec<String>,
-    /// Where its output goes.
+    /// File for stdout and stderr.
     pub log: PathBuf,
 }
 
-/// What `status` tells of one program.
+/// A process in the `status` output.
 #[derive(Debug, Clone, Serialize, Deserialize, PartialEq, Eq)]
 pub struct ProcessRow {
-    /// Its name.
+    /// Process name.
     pub name: String,
-    /// Its process id in the runner's namespace, while it runs.
+    /// PID in the runner's namespace, while running.
     pub pid: Option<u32>,
-    /// How often it was started again.
+    /// Restart count.
     pub restarts: u32,
-    /// Held down by a fault.
+    /// Stopped by a fault.
     pub held: bool,
-    /// Its log file.
+    /// Log file.
     pub log: PathBuf,
 }
 
@@ -54,40 +52,40 @@ struct Entry {
     row: ProcessRow,
 }
 
-/// The programs of one infrastructure. They are killed when the last clone is dropped.
+/// Supervises the infrastructure's processes, which are killed when the last clone is dropped.
 #[derive(Clone, Default)]
 pub struct Supervisor {
     entries: Arc<Mutex<BTreeMap<&'static str, Entry>>>,
 }
 
 impl Supervisor {
-    /// Starts `program` and keeps it alive; fails when it cannot be started at all.
-    pub fn start(&self, program: Program) -> anyhow::Result<()> {
-        let (held, wish) = watch::channel(false);
-        let child = spawn(&program)?;
+    /// Starts and supervises a process. Fails if the first spawn fails.
+    pub fn start(&self, spec: ProcessSpec) -> anyhow::Result<()> {
+        let (held, held_rx) = watch::channel(false);
+        let child = spawn(&spec)?;
         let row = ProcessRow {
-            name: program.name.to_owned(),
+            name: spec.name.to_owned(),
             pid: child.id(),
             restarts: 0,
             held: false,
-            log: program.log.clone(),
+            log: spec.log.clone(),
         };
-        self.lock().insert(program.name, Entry { held, row });
-        tokio::spawn(self.clone().keep(program, child, wish));
+        self.lock().insert(spec.name, Entry { held, row });
+        tokio::spawn(self.clone().supervise(spec, child, held_rx));
         Ok(())
     }
 
-    /// Kills the program `name` and keeps it down until [`Supervisor::release`].
+    /// Kills process `name` and keeps it stopped until [`Supervisor::release`].
     pub fn hold(&self, name: &str) -> anyhow::Result<()> {
         self.set_held(name, true)
     }
 
-    /// Lets the program `name` run again.
+    /// Lets process `name` restart.
     pub fn release(&self, name: &str) -> anyhow::Result<()> {
         self.set_held(name, false)
     }
 
-    /// All programs, by name.
+    /// Lists all processes by name.
     pub fn rows(&self) -> Vec<ProcessRow> {
         self.lock()
             .values()
@@ -99,49 +97,49 @@ impl Supervisor {
         let mut entries = self.lock();
         let entry = entries
             .get_mut(name)
-            .with_context(|| format!("no program {name}"))?;
+            .with_context(|| format!("unknown process {name}"))?;
         entry.row.held = held;
         entry.held.send_replace(held);
         Ok(())
     }
 
-    async fn keep(self, program: Program, first: Child, mut wish: watch::Receiver<bool>) {
+    async fn supervise(self, spec: ProcessSpec, first: Child, mut held_rx: watch::Receiver<bool>) {
         let mut child = Some(first);
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = INITIAL_BACKOFF;
         let mut started = Instant::now();
         loop {
             if let Some(running) = &mut child {
                 tokio::select! {
                     status = running.wait() => {
-                        tracing::warn!(program = program.name, status = describe(&status), "ended");
+                        tracing::warn!(program = spec.name, status = describe(&status), "process exited");
                     }
-                    () = becomes(&mut wish, true) => kill(running).await,
+                    () = wait_for_held(&mut held_rx, true) => kill(running).await,
                 }
-                self.update(program.name, |row| row.pid = None);
+                self.update(spec.name, |row| row.pid = None);
                 child = None;
             }
-            if started.elapsed() > STABLE {
-                pause = FIRST_PAUSE;
+            if started.elapsed() > BACKOFF_RESET_AFTER {
+                backoff = INITIAL_BACKOFF;
             }
-            let was_held = *wish.borrow();
-            becomes(&mut wish, false).await;
+            let was_held = *held_rx.borrow();
+            wait_for_held(&mut held_rx, false).await;
             if !was_held {
-                tokio::time::sleep(pause).await;
-                pause = (pause * 2).min(MAX_PAUSE);
-                if *wish.borrow() {
+                tokio::time::sleep(backoff).await;
+                backoff = (backoff * 2).min(MAX_BACKOFF);
+                if *held_rx.borrow() {
                     continue;
                 }
             }
             started = Instant::now();
-            match spawn(&program) {
+            match spawn(&spec) {
                 Ok(new) => {
-                    self.update(program.name, |row| {
+                    self.update(spec.name, |row| {
                         row.pid = new.id();
                         row.restarts += 1;
                     });
                     child = Some(new);
                 }
-                Err(error) => tracing::warn!(program = program.name, %error, "not started"),
+                Err(error) => tracing::warn!(program = spec.name, %error, "restart failed"),
             }
         }
     }
@@ -157,12 +155,11 @@ impl Supervisor {
     }
 }
 
-/// Waits until the wish is `held`; the supervisor keeps its sender as long as itself.
-async fn becomes(wish: &mut watch::Receiver<bool>, held: bool) {
-    drop(wish.wait_for(|value| *value == held).await);
+/// The channel cannot close, because the supervisor owns the sender.
+async fn wait_for_held(held_rx: &mut watch::Receiver<bool>, held: bool) {
+    drop(held_rx.wait_for(|value| *value == held).await);
 }
 
-/// The bare outcome of a process, for a log line.
 fn describe(status: &std::io::Result<ExitStatus>) -> String {
     match status {
         Ok(status) => status.to_string(),
@@ -172,37 +169,37 @@ fn describe(status: &std::io::Result<ExitStatus>) -> String {
 
 async fn kill(child: &mut Child) {
     if let Err(error) = child.kill().await {
-        tracing::warn!(%error, "cannot kill");
+        tracing::warn!(%error, "failed to kill process");
     }
 }
 
-fn spawn(program: &Program) -> anyhow::Result<Child> {
+fn spawn(spec: &ProcessSpec) -> anyhow::Result<Child> {
     let log = std::fs::OpenOptions::new()
         .create(true)
         .append(true)
-        .open(&program.log)
-        .with_context(|| format!("cannot open {}", program.log.display()))?;
-    Command::new(&program.executable)
-        .args(&program.arguments)
+        .open(&spec.log)
+        .with_context(|| format!("cannot open {}", spec.log.display()))?;
+    Command::new(&spec.executable)
+        .args(&spec.arguments)
         .stdin(Stdio::null())
         .stdout(log.try_clone()?)
         .stderr(log)
         .kill_on_drop(true)
         .spawn()
-        .with_context(|| format!("cannot start {}", program.executable.display()))
+        .with_context(|| format!("cannot start {}", spec.executable.display()))
 }
 
-/// Runs a command to its end and returns its output; a failure carries what it said.
+/// Runs a command and returns its stdout. Errors include its stderr.
 pub async fn run(command: &mut Command) -> anyhow::Result<String> {
-    let what = format!("{:?}", command.as_std());
+    let command_line = format!("{:?}", command.as_std());
     let output = command
         .kill_on_drop(true)
         .output()
         .await
-        .with_context(|| format!("cannot start {what}"))?;
+        .with_context(|| format!("cannot start {command_line}"))?;
     anyhow::ensure!(
         output.status.success(),
-        "{what}: {}: {}",
+        "{command_line}: {}: {}",
         output.status,
         String::from_utf8_lossy(&output.stderr).trim()
     );
@@ -211,44 +208,41 @@ pub async fn run(command: &mut Command) -> anyhow::Result<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Program, Supervisor};
+    use super::{ProcessSpec, Supervisor};
     use std::time::Duration;
 
-    fn sleeper(folder: &std::path::Path) -> Program {
-        Program {
+    fn sleeper(dir: &std::path::Path) -> ProcessSpec {
+        ProcessSpec {
             name: "sleeper",
             executable: "/bin/sleep".into(),
             arguments: vec!["1000".into()],
-            log: folder.join("sleeper.log"),
+            log: dir.join("sleeper.log"),
         }
     }
 
-    async fn until(supervisor: &Supervisor, wanted: impl Fn(Option<u32>) -> bool) {
+    async fn wait_for_pid(supervisor: &Supervisor, condition: impl Fn(Option<u32>) -> bool) {
         for _ in 0..6_000 {
-            if wanted(supervisor.rows()[0].pid) {
+            if condition(supervisor.rows()[0].pid) {
                 return;
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        panic!(
-            "the program did not reach the state: {:?}",
-            supervisor.rows()
-        );
+        panic!("timed out waiting for the process: {:?}", supervisor.rows());
     }
 
     #[tokio::test]
-    async fn a_held_program_is_down_until_it_is_released() {
-        let folder = std::env::temp_dir().join(format!("supervisor-{}", std::process::id()));
-        std::fs::create_dir_all(&folder).unwrap();
+    async fn held_process_stays_stopped_until_released() {
+        let dir = std::env::temp_dir().join(format!("supervisor-{}", std::process::id()));
+        std::fs::create_dir_all(&dir).unwrap();
         let supervisor = Supervisor::default();
-        supervisor.start(sleeper(&folder)).unwrap();
+        supervisor.start(sleeper(&dir)).unwrap();
         let first = supervisor.rows()[0].pid;
         supervisor.hold("sleeper").unwrap();
-        until(&supervisor, |pid| pid.is_none()).await;
+        wait_for_pid(&supervisor, |pid| pid.is_none()).await;
         supervisor.release("sleeper").unwrap();
-        until(&supervisor, |pid| pid.is_some() && pid != first).await;
+        wait_for_pid(&supervisor, |pid| pid.is_some() && pid != first).await;
         supervisor.hold("sleeper").unwrap();
-        until(&supervisor, |pid| pid.is_none()).await;
-        std::fs::remove_dir_all(&folder).unwrap();
+        wait_for_pid(&supervisor, |pid| pid.is_none()).await;
+        std::fs::remove_dir_all(&dir).unwrap();
     }
 }

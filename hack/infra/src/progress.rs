@@ -1,4 +1,4 @@
-//! What a person sees of long work: spinners on a terminal, plain lines with elapsed seconds elsewhere.
+//! Progress output: spinners on a terminal, timestamped lines otherwise.
 
 use std::io::{IsTerminal, Write, stderr};
 use std::sync::Arc;
@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 
 use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 
-/// How often plain output says that a step still runs: a log that is silent for minutes looks dead.
+/// Interval of "still running" lines, so that a long step does not look hung.
 const HEARTBEAT: Duration = Duration::from_secs(30);
 
-/// The display of one run. Clones share it; any thread may use it.
+/// A thread-safe handle to the progress display.
 #[derive(Clone, Debug)]
 pub struct Progress {
     shared: Arc<Shared>,
@@ -19,18 +19,18 @@ pub struct Progress {
 
 #[derive(Debug)]
 struct Shared {
-    /// The spinners; absent where standard error is no terminal.
+    /// `None` if stderr is not a terminal.
     bars: Option<MultiProgress>,
     start: Instant,
 }
 
 impl Progress {
-    /// Spinners when standard error is a terminal, plain lines otherwise.
+    /// Uses spinners if stderr is a terminal, and plain lines otherwise.
     pub fn detect() -> Self {
         Self::new(stderr().is_terminal().then(MultiProgress::new))
     }
 
-    /// Plain lines, whatever standard error is.
+    /// Always uses plain lines.
     pub fn plain() -> Self {
         Self::new(None)
     }
@@ -44,9 +44,9 @@ impl Progress {
         }
     }
 
-    /// Begins a step. The title says what is being done ("build kube-apiserver").
+    /// Starts a step with a title such as "build kube-apiserver".
     ///
-    /// A step that is dropped without [`Step::done`] shows as failed, so that `?` needs no care.
+    /// A step dropped without [`Step::done`] is reported as failed, which covers early returns.
     pub fn step(&self, title: impl Into<String>) -> Step {
         let title = title.into();
         let display = if let Some(bars) = &self.shared.bars {
@@ -68,14 +68,14 @@ impl Progress {
     pub fn note(&self, message: &str) {
         let line = format!("{} {message}", stamp(self.shared.start.elapsed()));
         match &self.shared.bars {
-            // A failure to draw is no reason to stop the work that is shown.
+            // Output errors must not abort the work.
             Some(bars) => drop(bars.println(line)),
             None => drop(writeln!(stderr(), "{line}")),
         }
     }
 }
 
-/// One piece of work that is being shown.
+/// A running step.
 #[derive(Debug)]
 pub struct Step {
     progress: Progress,
@@ -92,7 +92,7 @@ enum Display {
 }
 
 impl Step {
-    /// Says what the step is at ("3 of 6"). Plain output repeats it with its next heartbeat only.
+    /// Sets the step's detail text. Plain output shows it with the next heartbeat.
     pub fn detail(&self, detail: &str) {
         match &self.display {
             Display::Spinner(bar) => bar.set_message(format!("{}: {detail}", self.title)),
@@ -100,18 +100,22 @@ impl Step {
         }
     }
 
-    /// Ends the step well. The outcome ("85 MiB") may be empty.
+    /// Marks the step as successful. `outcome` (such as "85 MiB") may be empty.
     pub fn done(mut self, outcome: &str) {
         self.end("done", outcome);
     }
 
-    fn end(&mut self, word: &str, outcome: &str) {
+    fn end(&mut self, state: &str, outcome: &str) {
         self.ended = true;
         if let Display::Spinner(bar) = &self.display {
             bar.finish_and_clear();
         }
-        self.progress
-            .note(&closing(&self.title, word, self.start.elapsed(), outcome));
+        self.progress.note(&status_line(
+            &self.title,
+            state,
+            self.start.elapsed(),
+            outcome,
+        ));
     }
 }
 
@@ -125,7 +129,7 @@ impl Drop for Step {
 
 fn spin(bars: &MultiProgress, title: &str) -> ProgressBar {
     let bar = bars.add(ProgressBar::new_spinner());
-    // The template is a constant: should it ever be wrong, the default style still shows the message.
+    // The default style is an adequate fallback.
     if let Ok(style) = ProgressStyle::with_template("{spinner:.cyan} {msg} {elapsed:.dim}") {
         bar.set_style(style);
     }
@@ -134,7 +138,7 @@ fn spin(bars: &MultiProgress, title: &str) -> ProgressBar {
     bar
 }
 
-/// A thread that says now and then that a step still runs; it ends when this is dropped.
+/// A thread that prints "still running" lines until dropped.
 #[derive(Debug)]
 struct Heartbeat {
     details: Option<Sender<String>>,
@@ -151,7 +155,12 @@ impl Heartbeat {
                 match received.recv_timeout(next.saturating_duration_since(Instant::now())) {
                     Ok(new) => detail = new,
                     Err(RecvTimeoutError::Timeout) => {
-                        progress.note(&closing(&title, "still running", start.elapsed(), &detail));
+                        progress.note(&status_line(
+                            &title,
+                            "still running",
+                            start.elapsed(),
+                            &detail,
+                        ));
                         next += HEARTBEAT;
                     }
                     Err(RecvTimeoutError::Disconnected) => return,
@@ -166,7 +175,7 @@ impl Heartbeat {
 
     fn detail(&self, detail: &str) {
         if let Some(details) = &self.details {
-            // The thread lives as long as this sender: the send can't fail before the drop.
+            // Cannot fail: the thread outlives the sender.
             drop(details.send(detail.to_owned()));
         }
     }
@@ -174,7 +183,8 @@ impl Heartbeat {
 
 impl Drop for Heartbeat {
     fn drop(&mut self) {
-        // Closing the channel is the signal to end; a heartbeat after the closing line would mislead.
+        // Closing the channel stops the thread. Join it so that no heartbeat follows the final
+        // line.
         self.details = None;
         if let Some(thread) = self.thread.take() {
             drop(thread.join());
@@ -186,15 +196,15 @@ fn stamp(elapsed: Duration) -> String {
     format!("[{:7.1} s]", elapsed.as_secs_f64())
 }
 
-fn closing(title: &str, word: &str, elapsed: Duration, outcome: &str) -> String {
+fn status_line(title: &str, state: &str, elapsed: Duration, outcome: &str) -> String {
     let seconds = elapsed.as_secs_f64();
     match outcome {
-        "" => format!("{title}: {word} ({seconds:.1} s)"),
-        outcome => format!("{title}: {word} ({seconds:.1} s, {outcome})"),
+        "" => format!("{title}: {state} ({seconds:.1} s)"),
+        outcome => format!("{title}: {state} ({seconds:.1} s, {outcome})"),
     }
 }
 
-/// A size in bytes as a person reads it, in MiB.
+/// Formats a byte count in MiB, rounded up.
 pub fn mebibytes(bytes: u64) -> String {
     format!("{} MiB", bytes.div_ceil(1024 * 1024))
 }
@@ -204,20 +214,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_says_when_what_and_how_long() {
+    fn formats_status_lines() {
         assert_eq!(stamp(Duration::from_millis(12_340)), "[   12.3 s]");
         assert_eq!(
-            closing("build etcd", "done", Duration::from_millis(1500), "20 MiB"),
+            status_line("build etcd", "done", Duration::from_millis(1500), "20 MiB"),
             "build etcd: done (1.5 s, 20 MiB)"
         );
         assert_eq!(
-            closing("build etcd", "failed", Duration::from_secs(2), ""),
+            status_line("build etcd", "failed", Duration::from_secs(2), ""),
             "build etcd: failed (2.0 s)"
         );
     }
 
     #[test]
-    fn sizes_are_rounded_up_so_that_nothing_is_zero() {
+    fn rounds_sizes_up() {
         assert_eq!(mebibytes(1), "1 MiB");
         assert_eq!(mebibytes(2 * 1024 * 1024), "2 MiB");
     }

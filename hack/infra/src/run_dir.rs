@@ -1,14 +1,14 @@
-//! Where the local infrastructure keeps its state while it runs.
+//! Layout of the run directory, which holds the state of a running infrastructure.
 
 use std::path::{Path, PathBuf};
 
-/// The longest name: it becomes part of interface and network namespace names.
-const MAX_NAME: usize = 12;
+/// The name becomes part of interface and network namespace names.
+const MAX_NAME_LEN: usize = 12;
 
-/// Where the folders lie: not `/tmp`, because the disks of the machines must not lie in memory.
+/// Parent of all run directories. `/tmp` may be a tmpfs, which would keep disks in memory.
 pub const PARENT: &str = "/var/tmp";
 
-/// The folder of one local infrastructure, `/var/tmp/guestcluster-<name>`.
+/// The run directory, `/var/tmp/guestcluster-<name>`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RunDir {
     name: String,
@@ -16,16 +16,16 @@ pub struct RunDir {
 }
 
 impl RunDir {
-    /// The folder of the infrastructure called `name`; says what is wrong with a bad name.
+    /// Validates `name` and returns its run directory.
     pub fn new(name: &str) -> anyhow::Result<Self> {
         let valid = !name.is_empty()
-            && name.len() <= MAX_NAME
+            && name.len() <= MAX_NAME_LEN
             && name
                 .bytes()
                 .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-');
         anyhow::ensure!(
             valid,
-            "\"{name}\" is not a usable name: write 1 to {MAX_NAME} characters of a-z, 0-9 and -"
+            "invalid name \"{name}\": use 1 to {MAX_NAME_LEN} characters from a-z, 0-9 and -"
         );
         Ok(Self {
             name: name.to_owned(),
@@ -38,12 +38,12 @@ impl RunDir {
         &self.name
     }
 
-    /// The folder itself.
+    /// The run directory's path.
     pub fn root(&self) -> &Path {
         &self.root
     }
 
-    /// Log files of every process, one each.
+    /// Directory with one log per process.
     pub fn logs(&self) -> PathBuf {
         self.root.join("logs")
     }
@@ -53,27 +53,27 @@ impl RunDir {
         self.root.join("pki")
     }
 
-    /// Kubeconfigs of the components, one each.
+    /// Directory with one kubeconfig per component.
     pub fn kubeconfigs(&self) -> PathBuf {
         self.root.join("kubeconfigs")
     }
 
-    /// The administrator's kubeconfig; its server answers only inside the network namespace.
+    /// The admin kubeconfig, usable only inside the network namespace.
     pub fn kubeconfig(&self) -> PathBuf {
         self.root.join("kubeconfig")
     }
 
-    /// The socket on which the runner takes commands.
+    /// The runner's control socket.
     pub fn control_socket(&self) -> PathBuf {
         self.root.join("control.sock")
     }
 
-    /// The process id, outside, of the parent of the runner's first process.
+    /// File with the host PID of the runner's `unshare` parent.
     pub fn pid_file(&self) -> PathBuf {
         self.root.join("runner.pid")
     }
 
-    /// What `up` asked the runner for.
+    /// The runner's options file.
     pub fn options(&self) -> PathBuf {
         self.root.join("options.json")
     }
@@ -83,7 +83,7 @@ impl RunDir {
         self.logs().join("audit.log")
     }
 
-    /// The hosts file from which the name server answers for names under `site.test`.
+    /// The hosts file that the DNS server uses for `site.test`.
     pub fn site_hosts(&self) -> PathBuf {
         self.root().join("site-hosts")
     }
@@ -93,23 +93,22 @@ impl RunDir {
         self.logs().join("runner.log")
     }
 
-    /// The folder of the disk behind the persistent volume `volume`.
+    /// Backing directory of the PV `volume`.
     pub fn disk(&self, volume: &str) -> PathBuf {
         self.root.join("disks").join(volume)
     }
 
-    /// The folder of one run of a machine: console, what it is started with.
+    /// Runtime directory of a VMI, for its console log and boot configuration.
     ///
-    /// Each instance of a virtual machine has its own, so that a launcher's log is not its
-    /// predecessor's.
-    pub fn machine(&self, namespace: &str, instance: &str, uid: &str) -> PathBuf {
+    /// The name includes the UID, so a recreated VMI starts with an empty log.
+    pub fn machine(&self, namespace: &str, vmi: &str, uid: &str) -> PathBuf {
         let short = uid.split('-').next().unwrap_or_default();
         self.root
             .join("machines")
-            .join(format!("{namespace}.{instance}.{short}"))
+            .join(format!("{namespace}.{vmi}.{short}"))
     }
 
-    /// The folder of one Pod that is really run.
+    /// Directory of a Pod that runs as real processes.
     pub fn pod(&self, uid: &str) -> PathBuf {
         self.root.join("pods").join(uid)
     }
@@ -120,13 +119,13 @@ mod tests {
     use super::RunDir;
 
     #[test]
-    fn a_name_becomes_a_folder() {
+    fn derives_path_from_name() {
         let run = RunDir::new("infra").unwrap();
         assert_eq!(run.root().to_str(), Some("/var/tmp/guestcluster-infra"));
     }
 
     #[test]
-    fn a_name_that_could_leave_the_folder_is_refused() {
+    fn rejects_unsafe_names() {
         for name in ["", "../etc", "Upper", "much-too-long-a-name"] {
             assert!(RunDir::new(name).is_err(), "{name}");
         }

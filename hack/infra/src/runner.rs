@@ -1,6 +1,6 @@
-//! The process that is the local infrastructure: it brings everything up, keeps it alive and takes
-//! commands. Everything that belongs to the infrastructure lives in its process, mount and network
-//! namespaces, and ends with it.
+//! The runner: starts and supervises the local infrastructure and serves the control socket.
+//!
+//! Everything runs in the runner's PID, mount and network namespaces and dies with it.
 
 use std::fs::File;
 use std::os::unix::fs::PermissionsExt;
@@ -16,10 +16,9 @@ use nix::sys::wait::{WaitStatus, wait};
 use tokio::net::UnixListener;
 use tokio::sync::watch;
 
+use crate::context::{Clients, InfraContext};
 use crate::control::StartUp;
 use crate::control_plane::{ControlPlane, kubeconfig_path};
-use crate::data_centre::{Clients, DataCentre};
-use crate::guests::Guests;
 use crate::hosts::{Host, Hosts};
 use crate::identity::{Identity, Tokens};
 use crate::kubectl::Kubectl;
@@ -28,23 +27,24 @@ use crate::kubevirt::KubeVirt;
 use crate::machine::MachineHost;
 use crate::network::Network;
 use crate::options::RunnerOptions;
-use crate::pki::Authority;
+use crate::pki::Ca;
 use crate::process::Supervisor;
 use crate::run_dir::RunDir;
+use crate::vms::Vms;
 use crate::{load_balancer, storage};
 
-mod service;
+mod control_server;
 
-/// The first process of the namespace: starts the runner and collects what dies, until the runner
-/// does. Its own end ends every process of the infrastructure.
+/// Runs as PID 1: spawns the runner and reaps orphans until it exits, which kills the whole
+/// namespace.
 pub fn init(name: &str) -> anyhow::Result<ExitCode> {
-    // What `up` started, even when its file has been built anew meanwhile.
+    // /proc/self/exe still works if a rebuild has replaced the binary.
     let runner = Command::new("/proc/self/exe")
         .arg0("guestcluster-infra")
         .args(["run", name])
         .spawn()?;
     loop {
-        // The runner waits for its own children; here end those whose parents are gone.
+        // The runner reaps its own children, so only orphans arrive here.
         match wait() {
             Ok(WaitStatus::Exited(pid, code)) if pid.as_raw().cast_unsigned() == runner.id() => {
                 return Ok(ExitCode::from(u8::try_from(code).unwrap_or(1)));
@@ -58,13 +58,13 @@ pub fn init(name: &str) -> anyhow::Result<ExitCode> {
     }
 }
 
-/// Runs the infrastructure `name` as its options say; returns only when it cannot go on.
+/// Runs the infrastructure `name`. Returns only on a fatal error.
 pub fn run(name: &str) -> anyhow::Result<()> {
     let run = RunDir::new(name)?;
     let options = RunnerOptions::read(&run)?;
-    own_mounts()?;
+    isolate_mounts()?;
     let network = create_network(&options)?;
-    // Before there are other threads: each would have to enter by itself.
+    // setns applies per thread, so enter before the runtime starts any.
     enter(&network)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
@@ -72,11 +72,12 @@ pub fn run(name: &str) -> anyhow::Result<()> {
     runtime.block_on(serve(run, options, network))
 }
 
-/// Nothing that is mounted here is seen outside, and what `ip netns` keeps under /run is gone with
-/// the runner.
-fn own_mounts() -> anyhow::Result<()> {
+/// Makes mounts private and mounts a fresh /run, so that `ip netns` state disappears with the
+/// runner.
+fn isolate_mounts() -> anyhow::Result<()> {
     let none = None::<&str>;
-    mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none).context("private /")?;
+    mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none)
+        .context("make / private")?;
     mount(
         Some("tmpfs"),
         "/run",
@@ -101,20 +102,20 @@ fn enter(network: &Network) -> anyhow::Result<()> {
 }
 
 async fn serve(run: RunDir, options: RunnerOptions, network: Network) -> anyhow::Result<()> {
-    let listener = UnixListener::bind(run.control_socket()).context("the control socket")?;
+    let listener = UnixListener::bind(run.control_socket()).context("bind the control socket")?;
     std::fs::set_permissions(run.control_socket(), std::fs::Permissions::from_mode(0o600))?;
     let progress = watch::Sender::new(vec![StartUp::Step("network".to_owned())]);
     let steps = progress.subscribe();
-    let (parts, site) = watch::channel(None);
-    let service = tokio::spawn(service::serve(listener, steps, site));
+    let (infra_tx, infra) = watch::channel(None);
+    let service = tokio::spawn(control_server::serve(listener, steps, infra));
     let set_up = SetUp {
         run,
         options,
         progress: progress.clone(),
     };
     match set_up.bring_up(network).await {
-        Ok(site) => {
-            parts.send_replace(Some(Arc::new(site)));
+        Ok(infra) => {
+            infra_tx.send_replace(Some(Arc::new(infra)));
             progress.send_modify(|steps| steps.push(StartUp::Ready));
             tracing::info!("ready");
         }
@@ -127,12 +128,12 @@ async fn serve(run: RunDir, options: RunnerOptions, network: Network) -> anyhow:
     service.await?
 }
 
-/// The infrastructure once it is up.
-pub struct Site {
-    centre: Arc<DataCentre>,
+/// Handles to the started components.
+pub struct RunningInfra {
+    ctx: Arc<InfraContext>,
     hosts: Hosts,
     supervisor: Supervisor,
-    authority: Authority,
+    ca: Ca,
     kubectl: Kubectl,
 }
 
@@ -143,33 +144,33 @@ struct SetUp {
 }
 
 impl SetUp {
-    async fn bring_up(&self, network: Network) -> anyhow::Result<Site> {
+    async fn bring_up(&self, network: Network) -> anyhow::Result<RunningInfra> {
         self.step("API server");
-        let authority = Authority::create(&self.run.pki())?;
+        let ca = Ca::create(&self.run.pki())?;
         let tokens = Tokens::generate();
-        self.write_kubeconfigs(&tokens, &authority)?;
-        let clients = Clients::new(&tokens, &authority)?;
+        self.write_kubeconfigs(&tokens, &ca)?;
+        let clients = Clients::new(&tokens, &ca)?;
         let supervisor = Supervisor::default();
         let control_plane = ControlPlane {
             run: &self.run,
-            programs: &self.options.programs,
-            authority: &authority,
+            bin_dir: &self.options.programs,
+            ca: &ca,
             tokens: &tokens,
             supervisor: &supervisor,
         };
         control_plane.start_api(&clients.admin).await?;
 
-        self.step("definitions");
+        self.step("CRDs");
         let kubectl = self.kubectl();
         let kubevirt = KubeVirt {
             run: &self.run,
-            programs: &self.options.programs,
+            bin_dir: &self.options.programs,
             cdi_crds: &self.options.cdi_crds,
-            authority: &authority,
+            ca: &ca,
             supervisor: &supervisor,
             kubectl: &kubectl,
         };
-        kubevirt.install_definitions().await?;
+        kubevirt.install_crds().await?;
         kubevirt.install_objects().await?;
 
         self.step("hosts");
@@ -183,56 +184,52 @@ impl SetUp {
             .map(|host| host.name.clone())
             .unwrap_or_default();
         control_plane.start_proxy(&first)?;
-        control_plane.start_name_server()?;
-        let centre = self.data_centre(network, clients.clone())?;
-        let hosts = Hosts::start(
-            centre.clone(),
-            Self::kubelet_tls(&authority, &hosts)?,
-            hosts,
-        );
-        storage::start(centre.clone(), &authority, &kubectl).await?;
-        tokio::spawn(load_balancer::run(centre.clone()));
+        control_plane.start_dns()?;
+        let ctx = self.context(network, clients.clone())?;
+        let hosts = Hosts::start(ctx.clone(), Self::kubelet_tls(&ca, &hosts)?, hosts);
+        storage::start(ctx.clone(), &ca, &kubectl).await?;
+        tokio::spawn(load_balancer::run(ctx.clone()));
 
         self.step("KubeVirt");
         kubevirt.start().await?;
-        Ok(Site {
-            centre,
+        Ok(RunningInfra {
+            ctx,
             hosts,
             supervisor,
-            authority,
+            ca,
             kubectl,
         })
     }
 
-    fn step(&self, what: &str) {
-        tracing::info!(what, "step");
+    fn step(&self, name: &str) {
+        tracing::info!(name, "step");
         self.progress
-            .send_modify(|steps| steps.push(StartUp::Step(what.to_owned())));
+            .send_modify(|steps| steps.push(StartUp::Step(name.to_owned())));
     }
 
     fn kubectl(&self) -> Kubectl {
         Kubectl {
-            program: self.options.program("kubectl"),
+            binary: self.options.binary("kubectl"),
             kubeconfig: self.run.kubeconfig(),
         }
     }
 
-    fn write_kubeconfigs(&self, tokens: &Tokens, authority: &Authority) -> anyhow::Result<()> {
+    fn write_kubeconfigs(&self, tokens: &Tokens, ca: &Ca) -> anyhow::Result<()> {
         for identity in Identity::ALL {
             let file = kubeconfig_path(&self.run, identity);
-            std::fs::write(&file, tokens.kubeconfig(identity, &authority.file()))?;
+            std::fs::write(&file, tokens.kubeconfig(identity, &ca.file()))?;
             std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o600))?;
         }
         Ok(())
     }
 
-    fn kubelet_tls(authority: &Authority, hosts: &[Host]) -> anyhow::Result<ServerTls> {
+    fn kubelet_tls(ca: &Ca, hosts: &[Host]) -> anyhow::Result<ServerTls> {
         let addresses = hosts.iter().map(|host| host.address.to_string()).collect();
-        let leaf = authority.issue("kubelet-server", "kubelet", addresses)?;
-        ServerTls::new(authority, &leaf)
+        let leaf = ca.issue("kubelet-server", "kubelet", addresses)?;
+        ServerTls::new(ca, &leaf)
     }
 
-    fn data_centre(&self, network: Network, clients: Clients) -> anyhow::Result<Arc<DataCentre>> {
+    fn context(&self, network: Network, clients: Clients) -> anyhow::Result<Arc<InfraContext>> {
         let network = Arc::new(network);
         let machine_host = match self.options.image {
             Some(_) => Some(
@@ -241,8 +238,8 @@ impl SetUp {
             ),
             None => None,
         };
-        let guests = Guests::new(machine_host, network.clone());
+        let vms = Vms::new(machine_host, network.clone());
         let (run, options) = (self.run.clone(), self.options.clone());
-        Ok(DataCentre::new(run, options, clients, (network, guests)))
+        Ok(InfraContext::new(run, options, clients, (network, vms)))
     }
 }

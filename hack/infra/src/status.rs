@@ -1,38 +1,38 @@
-//! What a person sees of the infrastructure: hosts × machines, and what it is made of.
+//! Output of `cargo xtask infra status`.
 
 use std::fmt::{self, Write};
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use crate::guests::GuestRow;
 use crate::process::ProcessRow;
+use crate::vms::VmRow;
 
-/// One host.
+/// A host in the `status` output.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostRow {
-    /// Its name.
+    /// Node name.
     pub name: String,
-    /// Its zone.
+    /// Topology zone.
     pub zone: String,
-    /// Whether it has power.
+    /// Whether the host is powered on.
     pub power: bool,
 }
 
-/// The whole infrastructure at one moment.
+/// A snapshot of the infrastructure.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StatusReport {
     /// The hosts.
     pub hosts: Vec<HostRow>,
-    /// The guests that run.
-    pub guests: Vec<GuestRow>,
-    /// The programs.
+    /// The running VMs.
+    pub guests: Vec<VmRow>,
+    /// The supervised processes.
     pub programs: Vec<ProcessRow>,
-    /// What disks can be imported from, as in `spec.image.registry`; none on paper.
+    /// Node image references for `spec.image.registry`; empty with fake VMs.
     pub images: Vec<String>,
     /// The administrator's kubeconfig.
     pub kubeconfig: PathBuf,
-    /// The folder of the logs.
+    /// The log directory.
     pub logs: PathBuf,
 }
 
@@ -41,10 +41,10 @@ impl fmt::Display for StatusReport {
         f.write_str(&table(&self.host_lines()))?;
         if !self.guests.is_empty() {
             writeln!(f)?;
-            f.write_str(&table(&self.guest_lines()))?;
+            f.write_str(&table(&self.vm_lines()))?;
         }
         writeln!(f)?;
-        f.write_str(&table(&self.program_lines()))?;
+        f.write_str(&table(&self.process_lines()))?;
         writeln!(f)?;
         for image in &self.images {
             writeln!(f, "node image  {image}")?;
@@ -56,10 +56,10 @@ impl fmt::Display for StatusReport {
 
 impl StatusReport {
     fn host_lines(&self) -> Vec<Vec<String>> {
-        let mut lines = vec![words(["HOST", "ZONE", "POWER", "MACHINES"])];
+        let mut lines = vec![header(["HOST", "ZONE", "POWER", "MACHINES"])];
         lines.extend(self.hosts.iter().map(|host| {
-            let here = self.guests.iter().filter(|guest| guest.host == host.name);
-            let machines: Vec<_> = here.map(|guest| guest.name.clone()).collect();
+            let here = self.guests.iter().filter(|vm| vm.host == host.name);
+            let machines: Vec<_> = here.map(|vm| vm.name.clone()).collect();
             let power = if host.power { "on" } else { "off" };
             vec![
                 host.name.clone(),
@@ -71,42 +71,40 @@ impl StatusReport {
         lines
     }
 
-    fn guest_lines(&self) -> Vec<Vec<String>> {
-        let mut lines = vec![words(["MACHINE", "HOST", "ADDRESS", "STATE", "CONSOLE"])];
-        lines.extend(self.guests.iter().map(|guest| {
+    fn vm_lines(&self) -> Vec<Vec<String>> {
+        let mut lines = vec![header(["MACHINE", "HOST", "ADDRESS", "STATE", "CONSOLE"])];
+        lines.extend(self.guests.iter().map(|vm| {
             let mut state = Vec::new();
-            if guest.frozen {
+            if vm.frozen {
                 state.push("frozen".to_owned());
             }
-            if guest.cut {
-                state.push("cut off".to_owned());
+            if vm.cut {
+                state.push("disconnected".to_owned());
             }
             state.extend(
-                guest
-                    .cut_from
+                vm.cut_from
                     .iter()
-                    .map(|other| format!("cut off from {other}")),
+                    .map(|other| format!("partitioned from {other}")),
             );
-            if guest.disk_full {
+            if vm.disk_full {
                 state.push("disk full".to_owned());
             }
-            if let Some(delay) = guest.slow_disk {
+            if let Some(delay) = vm.slow_disk {
                 state.push(format!("slow disk ({} ms)", delay.as_millis()));
             }
-            if guest.pid.is_none() {
-                state.push("on paper".to_owned());
+            if vm.pid.is_none() {
+                state.push("fake".to_owned());
             }
             vec![
-                format!("{}/{}", guest.namespace, guest.name),
-                guest.host.clone(),
-                guest.address.to_string(),
+                format!("{}/{}", vm.namespace, vm.name),
+                vm.host.clone(),
+                vm.address.to_string(),
                 if state.is_empty() {
                     "running".to_owned()
                 } else {
                     state.join(", ")
                 },
-                guest
-                    .console
+                vm.console
                     .as_ref()
                     .map(|file| file.display().to_string())
                     .unwrap_or_default(),
@@ -115,29 +113,29 @@ impl StatusReport {
         lines
     }
 
-    fn program_lines(&self) -> Vec<Vec<String>> {
-        let mut lines = vec![words(["PROGRAM", "STATE", "RESTARTS"])];
-        lines.extend(self.programs.iter().map(|program| {
-            let state = match (program.held, program.pid) {
-                (true, _) => "held down",
+    fn process_lines(&self) -> Vec<Vec<String>> {
+        let mut lines = vec![header(["PROGRAM", "STATE", "RESTARTS"])];
+        lines.extend(self.programs.iter().map(|process| {
+            let state = match (process.held, process.pid) {
+                (true, _) => "stopped",
                 (false, Some(_)) => "running",
                 (false, None) => "restarting",
             };
             vec![
-                program.name.clone(),
+                process.name.clone(),
                 state.to_owned(),
-                program.restarts.to_string(),
+                process.restarts.to_string(),
             ]
         }));
         lines
     }
 }
 
-fn words<const N: usize>(words: [&str; N]) -> Vec<String> {
-    words.map(str::to_owned).into()
+fn header<const N: usize>(header: [&str; N]) -> Vec<String> {
+    header.map(str::to_owned).into()
 }
 
-/// Columns as wide as their widest cell, two spaces apart, no trailing blanks.
+/// Formats left-aligned columns, two spaces apart, without trailing whitespace.
 fn table(lines: &[Vec<String>]) -> String {
     let columns = lines.iter().map(Vec::len).max().unwrap_or(0);
     let width = |column: usize| {
@@ -166,8 +164,8 @@ fn table(lines: &[Vec<String>]) -> String {
 #[cfg(test)]
 mod tests {
     use super::{HostRow, StatusReport};
-    use crate::guests::GuestRow;
     use crate::process::ProcessRow;
+    use crate::vms::VmRow;
     use std::net::Ipv4Addr;
     use std::time::Duration;
 
@@ -179,8 +177,8 @@ mod tests {
         }
     }
 
-    fn guest(name: &str, host: &str, frozen: bool) -> GuestRow {
-        GuestRow {
+    fn vm(name: &str, host: &str, frozen: bool) -> VmRow {
+        VmRow {
             namespace: "guests".into(),
             name: name.into(),
             host: host.into(),
@@ -196,15 +194,15 @@ mod tests {
     }
 
     #[test]
-    fn a_person_sees_which_machine_is_where() {
+    fn renders_tables() {
         let report = StatusReport {
             hosts: vec![
                 host("host-1", "zone-a", true),
                 host("host-10", "zone-b", false),
             ],
             guests: vec![
-                guest("prod-cp-1", "host-1", false),
-                guest("prod-w-1", "host-1", true),
+                vm("prod-cp-1", "host-1", false),
+                vm("prod-w-1", "host-1", true),
             ],
             programs: vec![ProcessRow {
                 name: "etcd".into(),
@@ -237,20 +235,20 @@ logs        /run/logs
     }
 
     #[test]
-    fn everything_that_is_broken_about_a_machine_is_told() {
-        let mut guest = guest("prod-cp-1", "host-1", true);
-        guest.cut_from = vec!["guests/prod-cp-2".into()];
-        guest.disk_full = true;
-        guest.slow_disk = Some(Duration::from_millis(500));
+    fn lists_all_faults_of_a_vm() {
+        let mut vm = vm("prod-cp-1", "host-1", true);
+        vm.cut_from = vec!["guests/prod-cp-2".into()];
+        vm.disk_full = true;
+        vm.slow_disk = Some(Duration::from_millis(500));
         let report = StatusReport {
             hosts: Vec::new(),
-            guests: vec![guest],
+            guests: vec![vm],
             programs: Vec::new(),
             images: Vec::new(),
             kubeconfig: "/run/kubeconfig".into(),
             logs: "/run/logs".into(),
         };
-        let state = "frozen, cut off from guests/prod-cp-2, disk full, slow disk (500 ms)";
+        let state = "frozen, partitioned from guests/prod-cp-2, disk full, slow disk (500 ms)";
         assert!(report.to_string().contains(state), "{report}");
     }
 }

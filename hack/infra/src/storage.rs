@@ -15,10 +15,10 @@ use kube::runtime::controller::{Action, Config, Controller};
 use kube::runtime::watcher;
 use serde_json::{Value, json};
 
-use crate::data_centre::DataCentre;
+use crate::context::InfraContext;
 use crate::informer::Informer;
 use crate::kubectl::Kubectl;
-use crate::pki::Authority;
+use crate::pki::Ca;
 use class::Class;
 pub use class::{DEFAULT_CLASS, DEFAULT_VIRT_CLASS, Driver, TRANSFER_SECONDS};
 pub use registry::{PRIVATE_LOGIN, PRIVATE_REPOSITORY};
@@ -44,17 +44,17 @@ const REQUEUE_AFTER: Duration = Duration::from_secs(1);
 /// How many DataVolumes are reconciled at a time.
 const CONCURRENCY: u16 = 8;
 
-/// What the storage controllers share.
+/// State shared by the storage controllers.
 struct Storage {
-    centre: Arc<DataCentre>,
+    ctx: Arc<InfraContext>,
     classes: Informer<StorageClass>,
     profiles: Informer<DynamicObject>,
 }
 
 impl Storage {
-    /// The PVC's class, if it exists and its driver can provision the PVC.
-    fn class_of(&self, claim: &PersistentVolumeClaim) -> Option<Class> {
-        let spec = claim.spec.as_ref()?;
+    /// Returns the PVC's class, if it exists and its driver can provision the PVC.
+    fn class_of(&self, pvc: &PersistentVolumeClaim) -> Option<Class> {
+        let spec = pvc.spec.as_ref()?;
         let class = self.classes.find("", spec.storage_class_name.as_ref()?)?;
         Class::read(&class).filter(|class| class.driver.supports(spec))
     }
@@ -62,24 +62,24 @@ impl Storage {
 
 /// Installs the default class, CDI's objects and its webhook, and starts the controllers.
 pub(crate) async fn start(
-    centre: Arc<DataCentre>,
-    authority: &Authority,
+    ctx: Arc<InfraContext>,
+    ca: &Ca,
     kubectl: &Kubectl,
 ) -> anyhow::Result<()> {
-    let client = centre.clients.storage.clone();
+    let client = ctx.clients.storage.clone();
     let mut objects = objects();
-    objects.push(webhook::start(client.clone(), authority).await?);
+    objects.push(webhook::start(client.clone(), ca).await?);
     kubectl.create(objects).await?;
     let storage = Arc::new(Storage {
         classes: Informer::start(Api::all(client.clone())),
         profiles: Informer::start(Api::all_with(client, &resource("StorageProfile"))),
-        centre,
+        ctx,
     });
     tokio::spawn(async move {
         tokio::join!(
             profile::run(&storage),
             provisioner::provision(&storage),
-            provisioner::reclaim(storage.centre.clone()),
+            provisioner::reclaim(storage.ctx.clone()),
             import_all(storage.clone())
         )
     });
@@ -112,7 +112,7 @@ fn objects() -> Vec<Value> {
 
 /// Runs the DataVolume controller.
 async fn import_all(storage: Arc<Storage>) {
-    let client = storage.centre.clients.storage.clone();
+    let client = storage.ctx.clients.storage.clone();
     let resource = resource("DataVolume");
     let volumes: Api<DynamicObject> = Api::all_with(client.clone(), &resource);
     let config = Config::default().concurrency(CONCURRENCY);
@@ -135,7 +135,7 @@ async fn import_all(storage: Arc<Storage>) {
         .await;
 }
 
-/// One of CDI's kinds.
+/// Returns the API resource of a CDI kind.
 fn resource(kind: &str) -> ApiResource {
     ApiResource::from_gvk(&GroupVersionKind::gvk("cdi.kubevirt.io", "v1beta1", kind))
 }

@@ -1,8 +1,7 @@
-//! The programs of the infrastructure and of the node image, built from pinned Go modules.
+//! Builds the infrastructure and node binaries from the Go modules pinned in `hack/tools`.
 //!
-//! Each module under `hack/tools` pins its dependencies with a `go.mod` and a `go.sum`; what is built from it is kept
-//! in the cache under a digest of those files, the build flags and the Go version. A change of one module builds
-//! that module again and no other.
+//! Outputs are cached by a digest of the module's files, the build arguments and the Go version, so
+//! changing one Go module does not rebuild the others.
 
 mod build;
 mod catalogue;
@@ -26,39 +25,38 @@ pub use catalogue::{
 };
 pub use cluster_api::{CAPK_VERSION, CLUSTER_API_VERSION, ClusterApi, ensure_cluster_api};
 
-/// Programs, complete and ready to run.
+/// A set of built binaries.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Programs {
-    /// The folder of the programs.
+pub struct Binaries {
+    /// The directory that contains them.
     pub bin: PathBuf,
-    /// The digest of all pins, build flags and the compiler: the same digest means the same programs.
+    /// Digest of the pinned sources, build arguments and compiler.
     pub digest: String,
 }
 
-impl Programs {
-    /// Where a program is. Names are those of the programs themselves (`kube-apiserver`, `ctr`), except that
-    /// `kubevirt-objects` prints KubeVirt's own objects.
-    pub fn path(&self, program: &str) -> PathBuf {
-        self.bin.join(program)
+impl Binaries {
+    /// Returns the path of a binary, such as `kube-apiserver`.
+    pub fn path(&self, binary: &str) -> PathBuf {
+        self.bin.join(binary)
     }
 }
 
-/// What the infrastructure is made of.
+/// The binaries and CRDs of the local infrastructure.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tools {
-    /// Its programs.
-    pub programs: Programs,
-    /// The folder of the Containerized Data Importer's CustomResourceDefinitions, one YAML file each.
+    /// The built binaries.
+    pub binaries: Binaries,
+    /// Directory of CDI's CRDs, one YAML file each.
     pub cdi_crds: PathBuf,
 }
 
-/// Builds what is missing; returns at once when everything is cached.
+/// Builds the tools unless they are cached.
 ///
-/// Needs Go on the host (see the error otherwise) and, for what isn't cached, the module registry.
+/// Needs Go, and a module proxy for anything not cached.
 pub fn ensure(progress: &Progress) -> Result<Tools> {
     let (root, digest) = assemble("tools", catalogue::INFRASTRUCTURE, progress)?;
     Ok(Tools {
-        programs: Programs {
+        binaries: Binaries {
             bin: root.join("bin"),
             digest,
         },
@@ -66,19 +64,16 @@ pub fn ensure(progress: &Progress) -> Result<Tools> {
     })
 }
 
-/// What the file for clusterctl is made with.
+/// The tools needed to generate the clusterctl components file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Packaging {
-    /// Helm.
+    /// The Helm binary.
     pub helm: PathBuf,
-    /// The folder of the CustomResourceDefinitions of Cluster API's provider for KubeVirt, one YAML file each.
+    /// Directory of CAPK's CRDs, one YAML file each.
     pub capk_crds: PathBuf,
 }
 
-/// Builds what is missing of it, without the rest of the infrastructure.
-///
-/// # Errors
-/// Without Go; without the module registry for what isn't cached.
+/// Like [`ensure`], but builds only the packaging tools.
 pub fn ensure_packaging(progress: &Progress) -> Result<Packaging> {
     let (root, _) = assemble("packaging", catalogue::PACKAGING, progress)?;
     Ok(Packaging {
@@ -87,18 +82,18 @@ pub fn ensure_packaging(progress: &Progress) -> Result<Packaging> {
     })
 }
 
-/// Builds what is missing of the programs of a node of this release.
+/// Builds the node binaries of `release` unless they are cached.
 ///
-/// They have a digest of their own: what only the infrastructure runs doesn't change a node's image.
-pub fn ensure_node(release: Release, progress: &Progress) -> Result<Programs> {
+/// They have their own digest, so that a KubeVirt update does not change the node image.
+pub fn ensure_node(release: Release, progress: &Progress) -> Result<Binaries> {
     let (root, digest) = assemble("node-programs", &release.node_modules(), progress)?;
-    Ok(Programs {
+    Ok(Binaries {
         bin: root.join("bin"),
         digest,
     })
 }
 
-/// One folder with what all these modules build, and the digest of what they depend on.
+/// Builds `modules` into one directory, and returns it with the digest of their inputs.
 fn assemble(name: &str, modules: &[&Module], progress: &Progress) -> Result<(PathBuf, String)> {
     host_packages::ensure(progress)?;
     let (cache, compiler) = (Cache::open()?, build::Compiler::find()?);

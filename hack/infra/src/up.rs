@@ -1,14 +1,10 @@
-//! The local infrastructure from outside: bring it up, look at it, break it, take it down.
+//! Client API for the local infrastructure: start, inspect, inject faults and tear down.
 //!
-//! # Guarantees
-//! - [`up`] is rerunnable: an infrastructure that is up stays as it is.
-//! - Nothing of the box changes but one raised kernel limit, and [`down`] leaves nothing behind.
-//!   After a `kill -9` of the runner all its processes, mounts and network namespaces are gone at
-//!   once; the next [`up`] or [`down`] removes control groups and the run's folder.
+//! [`up`] is idempotent and changes only one kernel limit on the system. [`down`] removes
+//! everything else. If the runner is killed, its processes, mounts and network namespaces disappear
+//! at once, and the next [`up`] or [`down`] removes the cgroups and the run directory.
 //!
-//! # Assumes
-//! Root. Everything that talks to the infrastructure's API server must run inside its network
-//! namespace: see [`Infra::command`].
+//! Requires root. API clients must run inside the network namespace; see [`Infra::command`].
 
 use std::ffi::OsStr;
 use std::fs;
@@ -22,33 +18,32 @@ use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::cluster_api::{Order, Provider};
+use crate::cluster_api::{InstallOptions, Provider};
 use crate::control::{Control, ExecOutput, Request, StartUp};
 use crate::faults::{Fault, Target};
-use crate::machine::{Accelerator, HELPER, delete_disk, install_qemu, raise_limits, sweep};
+use crate::machine::{Accelerator, HELPER, clean_up, delete_disk, install_qemu, raise_limits};
 use crate::options::RunnerOptions;
 use crate::progress::{Progress, Step};
 use crate::run_dir::RunDir;
 use crate::status::StatusReport;
 use crate::tools::{ClusterApi, Release};
-use crate::{host_packages, node_image, room, run_dir, static_binary, tools};
+use crate::{disk_space, host_packages, node_image, run_dir, static_binary, tools};
 
 /// File name of the runner, which is built with this crate.
 pub const RUNNER: &str = "guestcluster-infra";
 
-/// The longest start on a busy box.
-const START_LIMIT: Duration = Duration::from_secs(300);
+const START_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// What is to be brought up.
+/// Options for [`up`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UpOptions {
-    /// The name: two infrastructures with different names stand side by side.
+    /// Name of the infrastructure. Different names can run side by side.
     pub name: String,
-    /// How many hosts.
+    /// Number of hosts.
     pub hosts: u8,
-    /// Boot no machines: instances run as soon as their handler sees them.
+    /// Use fake VMs: VMIs become Running without booting anything.
     pub paper: bool,
-    /// Have the node image of the next minor too, which guests can be upgraded to.
+    /// Also build the node image of the next minor version, for upgrades.
     pub upgrades: bool,
     /// Also offer the bootable node image, whose machines run in QEMU.
     pub qemu: Option<Accelerator>,
@@ -69,7 +64,7 @@ impl Default for UpOptions {
     }
 }
 
-/// An infrastructure that is up.
+/// Handle to a running infrastructure.
 #[derive(Debug, Clone)]
 pub struct Infra {
     run: RunDir,
@@ -77,44 +72,51 @@ pub struct Infra {
     pid: i32,
 }
 
-/// Brings an infrastructure up, building what it needs, and returns once it is ready for its first
-/// VirtualMachine.
+/// Builds and starts an infrastructure, and waits until it can run VirtualMachines.
 ///
 /// # Errors
-/// Without root; when something cannot be built; when one is up with other options; when the disk has
-/// no room for machines; when a program does not come up, with the place of its log.
+/// Fails without root or enough disk space, if a build or component fails, or if it is already
+/// running with other options.
 pub async fn up(options: UpOptions, progress: &Progress) -> anyhow::Result<Infra> {
     host_packages::require_root("bring up the local infrastructure")?;
     let run = RunDir::new(&options.name)?;
-    let wanted = {
+    let desired = {
         let progress = progress.clone();
         tokio::task::spawn_blocking(move || prepare(options, &progress)).await??
     };
     if let Ok(infra) = Infra::open(run.name()).await {
-        check_same(&infra, &wanted)?;
-        // It may still be on its way, begun by someone else; one that failed is begun anew.
+        check_reusable(&infra, &desired)?;
+        // Another process may still be starting it. If that start fails, start over.
         let step = progress.step(format!("local infrastructure {}", run.name()));
-        if follow(&run, None, &step).await.is_ok() {
-            if let Some(binary) = &wanted.operator_binary {
+        if wait_until_ready(&run, None, &step).await.is_ok() {
+            if let Some(binary) = &desired.operator_binary {
                 infra.set_operator_binary(binary).await?;
             }
-            step.done("is up already");
+            step.done("already running");
             return Ok(infra);
         }
     }
     down(run.name()).await?;
-    if !wanted.paper {
-        room::check(Path::new(run_dir::PARENT))?;
+    if !desired.paper {
+        disk_space::check(Path::new(run_dir::PARENT))?;
     }
     for change in raise_limits()? {
         progress.note(&change);
     }
-    create_folders(&run)?;
-    wanted.write(&run)?;
+    create_dirs(&run)?;
+    desired.write(&run)?;
     let mut runner = start_runner(&run)?;
     let step = progress.step(format!("local infrastructure {}", run.name()));
-    let followed = tokio::time::timeout(START_LIMIT, follow(&run, Some(&mut runner), &step)).await;
-    let outcome = followed.unwrap_or_else(|_| Err(anyhow::anyhow!("it is not up in time")));
+    let result = tokio::time::timeout(
+        START_TIMEOUT,
+        wait_until_ready(&run, Some(&mut runner), &step),
+    )
+    .await;
+    let outcome = result.unwrap_or_else(|_| {
+        Err(anyhow::anyhow!(
+            "timed out waiting for the infrastructure to start"
+        ))
+    });
     if let Err(error) = outcome {
         stop(&run).await?;
         return Err(error.context(format!("see the logs in {}", run.logs().display())));
@@ -124,22 +126,22 @@ pub async fn up(options: UpOptions, progress: &Progress) -> anyhow::Result<Infra
     Ok(infra)
 }
 
-/// Takes an infrastructure down and removes everything of it, whatever state it is in; says what
-/// was there beyond its processes.
+/// Stops and removes an infrastructure in any state. Returns what was removed besides its
+/// processes.
 pub async fn down(name: &str) -> anyhow::Result<Vec<String>> {
     let run = RunDir::new(name)?;
     stop(&run).await?;
-    let mut removed = sweep(name).await?;
+    let mut removed = clean_up(name).await?;
     if run.root().exists() {
         let root = run.root().to_owned();
         tokio::task::spawn_blocking(move || delete_disk(&root)).await??;
-        removed.push(format!("folder {}", run.root().display()));
+        removed.push(format!("directory {}", run.root().display()));
     }
     Ok(removed)
 }
 
 impl Infra {
-    /// The infrastructure `name`; an error says that it is not up.
+    /// Connects to the infrastructure `name`. Fails if it is not running.
     pub async fn open(name: &str) -> anyhow::Result<Self> {
         let run = RunDir::new(name)?;
         let pid = Control::connect(&run).await?.runner_pid()?;
@@ -147,50 +149,50 @@ impl Infra {
         Ok(Self { run, options, pid })
     }
 
-    /// The folder of its run: kubeconfig, logs, audit log.
+    /// Returns the run directory, which holds the kubeconfig and logs.
     pub fn run_dir(&self) -> &RunDir {
         &self.run
     }
 
-    /// What it was brought up with.
+    /// Returns the options that the infrastructure was started with.
     pub fn options(&self) -> &RunnerOptions {
         &self.options
     }
 
-    /// Hosts, machines and programs, as they are now.
+    /// Lists the hosts, VMs and processes.
     pub async fn status(&self) -> anyhow::Result<StatusReport> {
-        self.ask(Request::Status).await
+        self.call(Request::Status).await
     }
 
-    /// Breaks or mends something; returns once that is done.
+    /// Injects or clears a fault, and returns once it is in effect.
     pub async fn fault(&self, fault: Fault) -> anyhow::Result<()> {
-        self.ask(Request::Fault(fault)).await
+        self.call(Request::Fault(fault)).await
     }
 
-    /// From now on Pods of the operator's image run `binary`; present ones when they restart.
+    /// Uses `binary` for the operator image. Running Pods pick it up on restart.
     pub async fn set_operator_binary(&self, binary: &Path) -> anyhow::Result<()> {
         let binary = static_binary::check(binary)?;
-        self.ask(Request::OperatorBinary(binary)).await
+        self.call(Request::OperatorBinary(binary)).await
     }
 
-    /// Installs Cluster API with this provider; returns once its controllers and webhooks work.
+    /// Installs Cluster API with `provider` and waits for its controllers and webhooks.
     pub async fn install_cluster_api(
         &self,
         built: &ClusterApi,
         provider: Provider,
     ) -> anyhow::Result<()> {
-        self.ask(Request::ClusterApi(Order::new(built, provider)))
+        self.call(Request::ClusterApi(InstallOptions::new(built, provider)))
             .await
     }
 
-    /// Runs a program inside a machine, as on its console.
-    pub async fn machine_exec(&self, at: Target, argv: &[&str]) -> anyhow::Result<ExecOutput> {
-        let argv = argv.iter().map(|&word| word.to_owned()).collect();
-        self.ask(Request::MachineExec(at, argv)).await
+    /// Runs a command inside a machine.
+    pub async fn machine_exec(&self, target: Target, argv: &[&str]) -> anyhow::Result<ExecOutput> {
+        let argv = argv.iter().map(|&arg| arg.to_owned()).collect();
+        self.call(Request::MachineExec(target, argv)).await
     }
 
-    /// A command that will run inside the network namespace, with `KUBECONFIG` set and the
-    /// infrastructure's programs (kubectl, helm, …) first on `PATH`.
+    /// Builds a command that runs in the network namespace, with `KUBECONFIG` set and the
+    /// infrastructure's binaries (kubectl, helm, …) first in `PATH`.
     pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new("nsenter");
         command
@@ -213,24 +215,24 @@ impl Infra {
     }
 
     fn path(&self) -> String {
-        let programs = self.options.programs.display();
+        let bin_dir = self.options.programs.display();
         let inherited = std::env::vars_os().find(|(name, _)| name == "PATH");
         match inherited.and_then(|(_, path)| path.into_string().ok()) {
-            Some(path) => format!("{programs}:{path}"),
-            None => programs.to_string(),
+            Some(path) => format!("{bin_dir}:{path}"),
+            None => bin_dir.to_string(),
         }
     }
 
-    async fn ask<T: serde::de::DeserializeOwned>(&self, request: Request) -> anyhow::Result<T> {
-        Control::connect(&self.run).await?.ask(&request).await
+    async fn call<T: serde::de::DeserializeOwned>(&self, request: Request) -> anyhow::Result<T> {
+        Control::connect(&self.run).await?.call(&request).await
     }
 }
 
-/// Builds programs and images, and writes down what the runner is to do.
+/// Builds the binaries and images, and returns the runner options.
 fn prepare(options: UpOptions, progress: &Progress) -> anyhow::Result<RunnerOptions> {
     let tools = tools::ensure(progress)?;
-    let built = |release, is_wanted: bool| {
-        let built = is_wanted.then(|| node_image::ensure(release, progress));
+    let built = |release, enabled: bool| {
+        let built = enabled.then(|| node_image::ensure(release, progress));
         built.transpose()
     };
     let image = built(Release::Current, !options.paper)?;
@@ -243,56 +245,56 @@ fn prepare(options: UpOptions, progress: &Progress) -> anyhow::Result<RunnerOpti
         .operator_binary
         .map(|binary| static_binary::check(&binary))
         .transpose()?;
-    let wanted = RunnerOptions {
+    let desired = RunnerOptions {
         name: options.name,
         hosts: options.hosts,
         paper: options.paper,
-        programs: tools.programs.bin,
+        programs: tools.binaries.bin,
         cdi_crds: tools.cdi_crds,
         image,
         next_image,
         vm_image: vm_image.transpose()?,
         accelerator: options.qemu.unwrap_or_default(),
-        machine_helper: own_program(HELPER)?,
+        machine_helper: find_binary(HELPER)?,
         operator_binary,
     };
-    wanted.check()?;
-    Ok(wanted)
+    desired.validate()?;
+    Ok(desired)
 }
 
-/// One that is up can stay if it is what is wanted; only the operator's binary can change.
-fn check_same(infra: &Infra, wanted: &RunnerOptions) -> anyhow::Result<()> {
+/// Checks that a running infrastructure can be reused. Only the operator binary may differ.
+fn check_reusable(infra: &Infra, desired: &RunnerOptions) -> anyhow::Result<()> {
     let same = RunnerOptions {
         operator_binary: infra.options.operator_binary.clone(),
         // An image that is present but not needed does no harm.
-        next_image: wanted
+        next_image: desired
             .next_image
             .clone()
             .or(infra.options.next_image.clone()),
-        ..wanted.clone()
+        ..desired.clone()
     };
     anyhow::ensure!(
         same == infra.options,
-        "\"{}\" is up with other options or other programs: take it down first",
+        "\"{}\" is running with different options or binaries: run `cargo xtask infra down` first",
         infra.run.name()
     );
     Ok(())
 }
 
-fn create_folders(run: &RunDir) -> anyhow::Result<()> {
+fn create_dirs(run: &RunDir) -> anyhow::Result<()> {
     fs::DirBuilder::new()
         .mode(0o755)
         .create(run.root())
         .with_context(|| format!("cannot create {}", run.root().display()))?;
-    for folder in [run.logs(), run.pki(), run.kubeconfigs()] {
-        fs::create_dir(&folder)?;
+    for dir in [run.logs(), run.pki(), run.kubeconfigs()] {
+        fs::create_dir(&dir)?;
     }
     Ok(())
 }
 
-/// Starts the runner as the first process of a process namespace of its own.
+/// Starts the runner in a new PID namespace.
 ///
-/// `unshare` stays outside as its parent: killing that one, or the runner, ends everything.
+/// `unshare` stays outside as its parent. Killing either process stops everything.
 fn start_runner(run: &RunDir) -> anyhow::Result<Child> {
     let log = fs::File::create(run.runner_log())?;
     let child = Command::new("setsid")
@@ -304,7 +306,7 @@ fn start_runner(run: &RunDir) -> anyhow::Result<Child> {
             "--kill-child",
             "--mount-proc",
         ])
-        .arg(own_program(RUNNER)?)
+        .arg(find_binary(RUNNER)?)
         .args(["init", run.name()])
         .stdin(Stdio::null())
         .stdout(log.try_clone()?)
@@ -316,26 +318,29 @@ fn start_runner(run: &RunDir) -> anyhow::Result<Child> {
     Ok(child)
 }
 
-/// A program that is built with this crate: beside the running one, or one folder up, where tests
-/// have it.
-fn own_program(name: &str) -> anyhow::Result<PathBuf> {
-    let itself = std::env::current_exe()?;
-    itself
-        .ancestors()
+/// Finds one of this crate's binaries next to the current executable or, for tests, one directory
+/// up.
+fn find_binary(name: &str) -> anyhow::Result<PathBuf> {
+    let exe = std::env::current_exe()?;
+    exe.ancestors()
         .skip(1)
         .take(2)
-        .map(|folder| folder.join(name))
+        .map(|dir| dir.join(name))
         .find(|candidate| candidate.is_file())
         .with_context(|| {
             format!("{name} is not built: run `cargo build --package guestcluster-infra --bins`")
         })
 }
 
-async fn follow(run: &RunDir, mut runner: Option<&mut Child>, step: &Step) -> anyhow::Result<()> {
+async fn wait_until_ready(
+    run: &RunDir,
+    mut runner: Option<&mut Child>,
+    step: &Step,
+) -> anyhow::Result<()> {
     let mut control = loop {
         match Control::connect(run).await {
             Ok(control) => break control,
-            Err(_) if starts(runner.as_deref_mut())? => {
+            Err(_) if is_alive(runner.as_deref_mut())? => {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
             Err(_) => anyhow::bail!("the runner did not start"),
@@ -343,24 +348,23 @@ async fn follow(run: &RunDir, mut runner: Option<&mut Child>, step: &Step) -> an
     };
     control.send(&Request::Follow).await?;
     loop {
-        match control.next().await?.context("the runner ended")? {
-            StartUp::Step(what) => step.detail(&what),
+        match control.next().await?.context("the runner exited")? {
+            StartUp::Step(detail) => step.detail(&detail),
             StartUp::Ready => return Ok(()),
-            StartUp::Failed(why) => anyhow::bail!("{why}"),
+            StartUp::Failed(reason) => anyhow::bail!("{reason}"),
         }
     }
 }
 
-/// Whether the runner may still come to listen.
-fn starts(runner: Option<&mut Child>) -> anyhow::Result<bool> {
+fn is_alive(runner: Option<&mut Child>) -> anyhow::Result<bool> {
     match runner {
         Some(runner) => Ok(runner.try_wait()?.is_none()),
         None => Ok(false),
     }
 }
 
-/// The `unshare` that is the runner's parent, if it still runs: process ids are used again, so its
-/// command line must be the one that was started.
+/// Returns the runner's `unshare` parent, if it is running. The command line is checked, because
+/// PIDs are reused.
 fn runner_parent(run: &RunDir) -> Option<Pid> {
     let pid: i32 = fs::read_to_string(run.pid_file())
         .ok()?
@@ -368,23 +372,23 @@ fn runner_parent(run: &RunDir) -> Option<Pid> {
         .parse()
         .ok()?;
     let command = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
-    let words: Vec<_> = command.split(|byte| *byte == 0).collect();
-    let is_ours = words.contains(&b"init".as_slice()) && words.contains(&run.name().as_bytes());
+    let args: Vec<_> = command.split(|byte| *byte == 0).collect();
+    let is_ours = args.contains(&b"init".as_slice()) && args.contains(&run.name().as_bytes());
     is_ours.then(|| Pid::from_raw(pid))
 }
 
 /// Kills the runner with everything in its namespaces and waits until all of it is gone.
 async fn stop(run: &RunDir) -> anyhow::Result<()> {
-    // The first process before its parent: its end waits for all others of its namespace.
-    let family = match runner_parent(run) {
+    // Kill PID 1 before its parent: it exits only after the rest of its namespace.
+    let pids = match runner_parent(run) {
         Some(parent) => children(parent).into_iter().chain([parent]).collect(),
-        // An `up` that was killed may not have written down whom it started: the runner tells.
+        // A killed `up` may not have written the PID file, so ask the runner.
         None => match Control::connect(run).await {
             Ok(control) => vec![Pid::from_raw(control.runner_pid()?)],
             Err(_) => Vec::new(),
         },
     };
-    for pid in family {
+    for pid in pids {
         match kill(pid, Signal::SIGKILL) {
             Ok(()) | Err(Errno::ESRCH) => {}
             Err(error) => return Err(error).context("cannot kill the runner"),
@@ -403,7 +407,7 @@ fn children(parent: Pid) -> Vec<Pid> {
     pids.map(Pid::from_raw).collect()
 }
 
-/// Whether a process still runs; one that is dead and not yet waited for does not.
+/// Returns whether the process exists and is not a zombie.
 fn is_running(pid: Pid) -> bool {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     let state = stat

@@ -1,17 +1,16 @@
-//! Real machines: booted, restarted with other addresses, frozen, cut off, unplugged, and swept away.
+//! Boots real machines and tests restarts, IP changes, freezing, network faults and cleanup.
 //!
-//! Needs root; `cargo xtask test --full` runs them. Everything runs below its own
-//! infrastructure names, beside any other.
+//! Requires root; run with `cargo xtask test --full`. Each test uses its own infrastructure name.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
+#![allow(clippy::unwrap_used, reason = "test helpers")]
 
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use guestcluster_infra::machine::{self, Machine, MachineSpec, PowerState, sweep};
-use support::{Rig, inside_a_process_namespace, prepare};
+use guestcluster_infra::machine::{self, Machine, MachineSpec, PowerState, clean_up};
+use support::{Rig, in_pid_namespace, prepare};
 use user_data::Role;
 
 #[path = "machine/support.rs"]
@@ -19,45 +18,45 @@ mod support;
 #[path = "machine/user_data.rs"]
 mod user_data;
 
-/// A control plane goes through everything that can happen to a VM, on one disk.
+/// Takes one control-plane machine through every power and network fault.
 #[test]
 #[ignore = "needs machines"]
-fn a_control_plane_survives_what_happens_to_vms() {
+fn control_plane_survives_faults() {
     prepare();
     assert!(
-        inside_a_process_namespace("life_of_a_control_plane")
+        in_pid_namespace("control_plane_lifecycle")
             .status()
             .unwrap()
             .success()
     );
 }
 
-/// Runs as pid 1 of its own process namespace, like the infrastructure's runner.
+/// Runs as PID 1 of its own PID namespace, like the runner.
 #[tokio::test]
-#[ignore = "started by a_control_plane_survives_what_happens_to_vms"]
-async fn life_of_a_control_plane() {
+#[ignore = "started by control_plane_survives_faults"]
+async fn control_plane_lifecycle() {
     let rig = Rig::up("mt-life").await;
     let mut spec = rig.node(Role::Init, "cp-0", 0);
     spec.cpus = 4;
     first_boot(&rig, &spec).await;
-    another_address(&rig, &mut spec).await;
+    restart_with_new_ip(&rig, &mut spec).await;
     let machine = rig.host.start(&spec).await.unwrap();
     rig.wait_for(&machine, support::API_READY, 60).await;
     assert!(
         rig.host.start(&spec).await.is_err(),
-        "the same machine twice"
+        "starting a running machine must fail"
     );
-    cut_network(&rig, &spec, &machine).await;
-    // A restart that the guest itself asks for.
+    disconnect_network(&rig, &spec, &machine).await;
+    // Reboot from inside the guest.
     let _ = rig.shell(&machine, "systemctl reboot").await;
     assert_eq!(machine.wait().await, PowerState::Reboot);
     let machine = rig.host.start(&spec).await.unwrap();
     rig.wait_for(&machine, support::API_READY, 60).await;
-    frozen(&rig, &spec, &machine).await;
+    freeze_and_thaw(&rig, &spec, &machine).await;
     rig.down().await;
 }
 
-/// The machine is what its specification says, tells it on its console, and hears the power button.
+/// Checks the Node against the spec, the console log, and graceful shutdown.
 async fn first_boot(rig: &Rig, spec: &MachineSpec) {
     let machine = rig.host.start(spec).await.unwrap();
     rig.wait_for(&machine, "test -e /run/bootstrapped", 240)
@@ -75,11 +74,11 @@ async fn first_boot(rig: &Rig, spec: &MachineSpec) {
     assert!(console.contains("initialized successfully"), "{console}");
     machine.power_off().await.unwrap();
     assert_eq!(machine.wait().await, PowerState::PowerOff);
-    rig.assert_nothing_of("cp-0");
+    rig.assert_cleaned_up("cp-0");
 }
 
-/// With another address it is the same machine at a new start; then the plug is pulled.
-async fn another_address(rig: &Rig, spec: &mut MachineSpec) {
+/// Checks that the machine keeps its state when it restarts with a new IP, then kills it.
+async fn restart_with_new_ip(rig: &Rig, spec: &mut MachineSpec) {
     spec.address = rig.network.allocate_ip().unwrap();
     rig.route(user_data::ENDPOINT, spec.address);
     let machine = rig.host.start(spec).await.unwrap();
@@ -98,81 +97,81 @@ async fn another_address(rig: &Rig, spec: &mut MachineSpec) {
             .await
             .contains(boot_id.trim())
     );
-    machine.pull_plug().await.unwrap();
-    assert_eq!(machine.ended(), Some(PowerState::Killed));
-    rig.assert_nothing_of("cp-0");
+    machine.kill().await.unwrap();
+    assert_eq!(machine.exit_state(), Some(PowerState::Killed));
+    rig.assert_cleaned_up("cp-0");
 }
 
-/// A cut network is silent both ways, and nothing in the machine shows it.
-async fn cut_network(rig: &Rig, spec: &MachineSpec, machine: &Machine) {
-    let member = rig.network.member_namespace(&spec.id);
-    assert!(rig.answers(spec.address));
-    rig.network.cut(&member).await.unwrap();
-    assert!(!rig.answers(spec.address));
+/// Checks that a disconnect drops traffic while the link stays up.
+async fn disconnect_network(rig: &Rig, spec: &MachineSpec, machine: &Machine) {
+    let netns = rig.network.netns_for(&spec.id);
+    assert!(rig.accepts_tcp(spec.address));
+    rig.network.disconnect(&netns).await.unwrap();
+    assert!(!rig.accepts_tcp(spec.address));
     assert!(
         rig.shell(machine, "cat /sys/class/net/eth0/carrier")
             .await
             .starts_with('1')
     );
-    rig.network.restore(&member).await.unwrap();
-    // The router has given up on it, and asks for its link address anew.
-    support::wait_until(10, || rig.answers(spec.address));
+    rig.network.reconnect(&netns).await.unwrap();
+    // The router must resolve the machine's MAC again.
+    support::wait_until(10, || rig.accepts_tcp(spec.address));
 }
 
-/// Frozen it does nothing, and can be thawed, and unplugged.
-async fn frozen(rig: &Rig, spec: &MachineSpec, machine: &Machine) {
+/// Checks that a frozen machine is unresponsive, and can be thawed or killed.
+async fn freeze_and_thaw(rig: &Rig, spec: &MachineSpec, machine: &Machine) {
     machine.freeze().await.unwrap();
-    assert!(!rig.answers_tls(spec.address));
+    assert!(!rig.serves_https(spec.address));
     let run = tokio::time::timeout(Duration::from_secs(2), machine.exec(&["true"])).await;
     assert!(run.is_err(), "nothing runs in a frozen machine");
     machine.thaw().await.unwrap();
-    assert!(rig.answers_tls(spec.address));
+    assert!(rig.serves_https(spec.address));
     machine.freeze().await.unwrap();
-    let began = Instant::now();
-    machine.pull_plug().await.unwrap();
+    let started = Instant::now();
+    machine.kill().await.unwrap();
     assert!(
-        began.elapsed() < Duration::from_secs(5),
+        started.elapsed() < Duration::from_secs(5),
         "took {:?}",
-        began.elapsed()
+        started.elapsed()
     );
-    rig.assert_nothing_of("cp-0");
+    rig.assert_cleaned_up("cp-0");
 }
 
-/// A runner that is killed takes its machines with it; the sweep removes the rest.
+/// Killing the runner kills its machines, and `clean_up` removes the rest.
 #[tokio::test]
 #[ignore = "needs machines"]
-async fn a_killed_run_leaves_nothing_after_a_sweep() {
+async fn cleans_up_after_killed_runner() {
     prepare();
-    let folder = Path::new("/var/tmp/guestcluster-mt-kill");
-    sweep("mt-kill").await.unwrap();
-    machine::delete_disk(folder).unwrap();
-    let mut runner = inside_a_process_namespace("machines_until_killed")
+    let dir = Path::new("/var/tmp/guestcluster-mt-kill");
+    clean_up("mt-kill").await.unwrap();
+    machine::delete_disk(dir).unwrap();
+    let mut runner = in_pid_namespace("machines_until_killed")
         .stdout(Stdio::null())
         .spawn()
         .unwrap();
-    let up = folder.join("up");
+    let up = dir.join("up");
     support::wait_until(60, || up.exists());
     runner.kill().unwrap();
     runner.wait().unwrap();
     support::wait_until(10, || support::processes("mt-kill") == 0);
     assert!(
-        !support::traces("mt-kill").is_empty(),
+        !support::leftovers("mt-kill").is_empty(),
         "a killed run cannot have cleaned up"
     );
 
-    let removed = sweep("mt-kill").await.unwrap();
+    let removed = clean_up("mt-kill").await.unwrap();
     assert!(!removed.is_empty());
-    assert_eq!(support::traces("mt-kill"), Vec::<String>::new());
+    assert_eq!(support::leftovers("mt-kill"), Vec::<String>::new());
     assert_eq!(
-        sweep("mt-kill").await.unwrap(),
+        clean_up("mt-kill").await.unwrap(),
         Vec::<String>::new(),
-        "nothing to do twice"
+        "a second cleanup must find nothing"
     );
-    machine::delete_disk(folder).unwrap();
+    machine::delete_disk(dir).unwrap();
 }
 
 #[tokio::test]
-#[ignore = "started by a_killed_run_leaves_nothing_after_a_sweep"]
+#[ignore = "started by cleans_up_after_killed_runner"]
 async fn machines_until_killed() {
     let rig = Rig::up("mt-kill").await;
     let running = rig.host.start(&rig.plain("m-1")).await.unwrap();
@@ -180,17 +179,18 @@ async fn machines_until_killed() {
     frozen.freeze().await.unwrap();
     rig.wait_for(&running, "systemctl is-active containerd", 60)
         .await;
-    fs::write(rig.folder.join("up"), "").unwrap();
+    fs::write(rig.dir.join("up"), "").unwrap();
     let _ = Command::new("sleep").arg("600").status();
 }
 
-/// Prints how long 3 control planes, joining one after another, and 3 workers take, and what they weigh.
+/// Prints the boot time and resource usage of 3 control-plane machines, joined serially, and 3
+/// workers.
 #[test]
-#[ignore = "prints figures; takes the whole box for a minute"]
-fn three_and_three() {
+#[ignore = "benchmark; uses all CPUs for a minute"]
+fn benchmark_six_nodes() {
     prepare();
     assert!(
-        inside_a_process_namespace("guest_of_six")
+        in_pid_namespace("boot_six_nodes")
             .status()
             .unwrap()
             .success()
@@ -198,10 +198,10 @@ fn three_and_three() {
 }
 
 #[tokio::test]
-#[ignore = "started by three_and_three"]
-async fn guest_of_six() {
+#[ignore = "started by benchmark_six_nodes"]
+async fn boot_six_nodes() {
     let rig = Rig::up("mt-six").await;
-    let began = Instant::now();
+    let started = Instant::now();
     let first = rig
         .host
         .start(&rig.node(Role::Init, "cp-0", 0))
@@ -224,12 +224,12 @@ async fn guest_of_six() {
     let ready =
         "test $(kubectl --kubeconfig /etc/kubernetes/admin.conf get nodes | grep -cw Ready) = 6";
     rig.wait_for(&first, ready, 240).await;
-    eprintln!("3 + 3 Ready after {:.1} s", began.elapsed().as_secs_f64());
+    eprintln!("3 + 3 Ready after {:.1} s", started.elapsed().as_secs_f64());
     for name in ["cp-0", "cp-1", "cp-2", "w-3", "w-4", "w-5"] {
         eprintln!("{name}: {}", rig.usage(name));
     }
     for machine in &machines {
-        machine.pull_plug().await.unwrap();
+        machine.kill().await.unwrap();
     }
     rig.down().await;
 }

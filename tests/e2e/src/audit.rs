@@ -1,4 +1,4 @@
-//! The infrastructure API server's audit log: who wrote what.
+//! Reads writes from the audit log of the infrastructure API server.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Seek, SeekFrom};
@@ -7,13 +7,13 @@ use anyhow::Context as _;
 use k8s_openapi::jiff::Timestamp;
 use serde::Deserialize;
 
-use crate::stage::{RELEASE, SYSTEM, Stage};
+use crate::env::{RELEASE, SYSTEM, TestEnv};
 
-/// A request that changes objects.
+/// A mutating request.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Write {
-    /// Verb.
+    /// The API verb.
     pub verb: String,
     user: User,
     request_received_timestamp: Timestamp,
@@ -40,10 +40,10 @@ struct ResponseStatus {
     code: Option<u16>,
 }
 
-const WRITING: [&str; 5] = ["create", "update", "patch", "delete", "deletecollection"];
+const WRITE_VERBS: [&str; 5] = ["create", "update", "patch", "delete", "deletecollection"];
 
 impl Write {
-    /// `verb resource[/subresource] namespace/name`.
+    /// Formats the request as `verb resource[/subresource] namespace/name`.
     pub fn line(&self) -> String {
         let object = self.object_ref.clone().unwrap_or_default();
         let sub = if object.subresource.is_empty() {
@@ -71,18 +71,18 @@ impl Write {
             .map_or("", |object| &object.namespace)
     }
 
-    /// The name of the object; empty if the server chose it.
+    /// The name of the object, or empty if the server generated it.
     pub fn name(&self) -> &str {
         self.object_ref.as_ref().map_or("", |object| &object.name)
     }
 
-    /// Whose it is.
+    /// The user who sent the request.
     pub fn user(&self) -> &str {
         &self.user.username
     }
 
-    /// When it was asked for.
-    pub const fn at(&self) -> Timestamp {
+    /// When the API server received the request.
+    pub const fn timestamp(&self) -> Timestamp {
         self.request_received_timestamp
     }
 
@@ -93,18 +93,18 @@ impl Write {
             .unwrap_or_default()
     }
 
-    /// The operator's own.
-    fn is_operators(&self) -> bool {
+    fn is_from_operator(&self) -> bool {
         self.user.username == format!("system:serviceaccount:{SYSTEM}:{RELEASE}")
     }
 
     /// Leases and Events are not counted.
-    fn counts(&self) -> bool {
-        WRITING.contains(&self.verb.as_str()) && !["leases", "events"].contains(&self.resource())
+    fn is_counted(&self) -> bool {
+        WRITE_VERBS.contains(&self.verb.as_str())
+            && !["leases", "events"].contains(&self.resource())
     }
 }
 
-/// A place in the audit log.
+/// A position in the audit log.
 #[derive(Clone, Copy, Debug)]
 pub struct Mark(u64);
 
@@ -112,64 +112,64 @@ impl Mark {
     /// The beginning of the log.
     pub const START: Self = Self(0);
 
-    /// The end of the log, now.
-    pub fn now(stage: &Stage) -> anyhow::Result<Self> {
-        let file = stage.infra()?.run_dir().audit_log();
+    /// Returns the current end of the log.
+    pub fn now(env: &TestEnv) -> anyhow::Result<Self> {
+        let file = env.infra()?.run_dir().audit_log();
         let length = std::fs::metadata(&file)
             .with_context(|| format!("{}", file.display()))?
             .len();
         Ok(Self(length))
     }
 
-    /// What the operator wrote since: requests that changed an object.
-    pub fn writes(self, stage: &Stage) -> anyhow::Result<Vec<Write>> {
+    /// Returns the operator's successful writes since the mark.
+    pub fn writes(self, env: &TestEnv) -> anyhow::Result<Vec<Write>> {
         Ok(self
-            .requests(stage)?
+            .requests(env)?
             .into_iter()
             .filter(|write| write.code() < 300)
             .collect())
     }
 
-    /// What everyone wrote since: requests that changed an object.
-    pub fn everyones_writes(self, stage: &Stage) -> anyhow::Result<Vec<Write>> {
-        let mut writes = self.everyones_requests(stage)?;
+    /// Returns all users' successful writes since the mark.
+    pub fn all_writes(self, env: &TestEnv) -> anyhow::Result<Vec<Write>> {
+        let mut writes = self.all_requests(env)?;
         writes.retain(|write| write.code() < 300);
         Ok(writes)
     }
 
-    /// How many times each user changed an object since.
-    pub fn writes_by_user(self, stage: &Stage) -> anyhow::Result<BTreeMap<String, usize>> {
+    /// Counts successful writes per user since the mark.
+    pub fn writes_by_user(self, env: &TestEnv) -> anyhow::Result<BTreeMap<String, usize>> {
         let mut counts = BTreeMap::new();
-        for write in self.everyones_writes(stage)? {
+        for write in self.all_writes(env)? {
             *counts.entry(write.user.username).or_default() += 1;
         }
         Ok(counts)
     }
 
-    /// What the operator was refused since.
-    pub fn refused(self, stage: &Stage) -> anyhow::Result<Vec<Write>> {
+    /// Returns the operator's writes that were denied with 403.
+    pub fn denied(self, env: &TestEnv) -> anyhow::Result<Vec<Write>> {
         Ok(self
-            .requests(stage)?
+            .requests(env)?
             .into_iter()
             .filter(|write| write.code() == 403)
             .collect())
     }
 
-    /// What the operator asked to change since, whatever came of it.
-    pub fn requests(self, stage: &Stage) -> anyhow::Result<Vec<Write>> {
-        let mut requests = self.everyones_requests(stage)?;
-        requests.retain(Write::is_operators);
+    /// Returns the operator's writes, including failed ones.
+    pub fn requests(self, env: &TestEnv) -> anyhow::Result<Vec<Write>> {
+        let mut requests = self.all_requests(env)?;
+        requests.retain(Write::is_from_operator);
         Ok(requests)
     }
 
-    fn everyones_requests(self, stage: &Stage) -> anyhow::Result<Vec<Write>> {
-        let mut file = std::fs::File::open(stage.infra()?.run_dir().audit_log())?;
+    fn all_requests(self, env: &TestEnv) -> anyhow::Result<Vec<Write>> {
+        let mut file = std::fs::File::open(env.infra()?.run_dir().audit_log())?;
         file.seek(SeekFrom::Start(self.0))?;
         let mut writes = Vec::new();
         for line in BufReader::new(file).lines() {
             // The last line may be half written.
             if let Ok(write) = serde_json::from_str::<Write>(&line?)
-                && write.counts()
+                && write.is_counted()
             {
                 writes.push(write);
             }

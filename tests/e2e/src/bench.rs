@@ -1,11 +1,11 @@
-//! Figures: how long a guest takes, beside a yardstick driven by hand in the same run, and what the
-//! operator costs with many guests.
+//! Benchmarks: lifecycle durations against a baseline without the operator, and resource use with
+//! many guests.
 
-pub mod figures;
+mod baseline;
 pub mod fleet;
 pub mod guest;
-mod hand;
 pub mod life;
 mod operator;
+pub mod results;
 
-pub use figures::Figures;
+pub use results::Results;

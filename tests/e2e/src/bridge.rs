@@ -1,22 +1,22 @@
-//! Group `bridge`: guests of Cluster API, on the same hosts and from the same node image as native ones, with
-//! its own controllers for everything but the machines.
+//! Group `bridge`: guests managed by the real Cluster API controllers, on the same hosts and node
+//! image as GuestClusters.
 
 mod adoption;
 pub mod bench;
-mod choices;
+mod capk_regressions;
 mod clusterctl;
 mod differential;
-mod elsewhere;
-mod exchange;
-mod exported;
-mod faults;
+mod export;
+mod external_infra;
 mod guest;
-mod life;
+mod lifecycle;
 mod maintenance;
 mod manifests;
-mod native;
+mod options;
+mod post_adoption;
+mod provider_switch;
 mod schemas;
-mod single;
+mod single_worker;
 pub(crate) mod smoke;
 
 use std::time::{Duration, Instant};
@@ -27,109 +27,101 @@ use guestcluster_infra::progress::Progress;
 use guestcluster_infra::tools::ensure_cluster_api;
 
 use crate::audit::Mark;
+use crate::env::{RELEASE, SYSTEM, TestEnv};
 use crate::install::install_operator;
 use crate::scenario;
-use crate::stage::{RELEASE, SYSTEM, Stage};
 use crate::suite::Scenario;
 use guest::Guest;
 
-/// The longest that a step of a guest's life may take.
-const STEP: Duration = Duration::from_secs(420);
+/// Timeout of one lifecycle step.
+const STEP_TIMEOUT: Duration = Duration::from_secs(420);
 
 /// The scenarios, in order.
 pub fn scenarios() -> Vec<Scenario> {
     vec![
-        scenario!(capk_makes_a_guest, peers, long),
-        scenario!(we_make_a_guest, peers, long),
+        scenario!(create_with_capk, cluster_api, long),
+        scenario!(create_with_operator, cluster_api, long),
         scenario!(
-            life::a_guest_is_repaired_drained_and_upgraded,
+            lifecycle::remediate_drain_upgrade,
             upgrades,
-            peers,
+            cluster_api,
             long
         ),
+        scenario!(options::template_options, cluster_api, long),
+        scenario!(maintenance::host_maintenance, cluster_api, long),
+        scenario!(external_infra::external_infra_cluster, cluster_api, long),
+        scenario!(differential::compare_with_capk, cluster_api, long),
+        scenario!(capk_regressions::known_capk_bugs, cluster_api, long),
+        scenario!(schemas::capk_main_branch_crds, cluster_api, long),
+        scenario!(clusterctl::clusterctl_init_and_move, cluster_api, long),
+        scenario!(provider_switch::switch_provider, cluster_api, long),
         scenario!(
-            choices::a_guest_has_names_keys_and_an_endpoint_of_its_own,
-            peers,
+            provider_switch::switch_provider_with_clusterctl,
+            cluster_api,
             long
         ),
+        scenario!(export::export_guest, cluster_api, long),
+        scenario!(adoption::undo_adoption, cluster_api, long),
+        scenario!(adoption::adopt_guest, cluster_api, long),
         scenario!(
-            maintenance::a_host_is_emptied_of_cluster_apis_machines,
-            peers,
+            post_adoption::upgrade_adopted_guest,
+            upgrades,
+            cluster_api,
             long
         ),
-        scenario!(
-            elsewhere::machines_run_where_a_kubeconfig_leads,
-            peers,
-            long
-        ),
-        scenario!(differential::same_manifests_same_machines, peers, long),
-        scenario!(faults::faults_of_the_peer_do_not_happen_here, peers, long),
-        scenario!(schemas::the_main_branchs_schema_is_served, peers, long),
-        scenario!(
-            clusterctl::clusterctl_installs_templates_and_moves,
-            peers,
-            long
-        ),
-        scenario!(exchange::capk_and_the_operator_take_turns, peers, long),
-        scenario!(exchange::clusterctl_exchanges_providers, peers, long),
-        scenario!(exported::exported_manifests_make_a_guest, peers, long),
-        scenario!(adoption::cluster_api_gets_its_guest_back, peers, long),
-        scenario!(adoption::a_guest_is_taken_over, peers, long),
-        scenario!(native::an_adopted_guest_becomes_ours, upgrades, peers, long),
-        scenario!(native::adopted_machines_are_replaced, peers, long),
+        scenario!(post_adoption::replace_adopted_machines, cluster_api, long),
     ]
 }
 
-/// Who provides the machines.
+/// A Cluster API infrastructure provider.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Provider {
-    /// The KubeVirt provider of the Cluster API project, to compare with.
+    /// The upstream KubeVirt provider, for comparison.
     Capk,
     /// The operator.
-    Ours,
+    Operator,
 }
 
 impl Provider {
-    /// Makes it the only one that runs.
-    async fn take_over(self, stage: &Stage) -> anyhow::Result<()> {
-        install_operator(stage).await?;
+    /// Makes this the only running provider.
+    async fn activate(self, env: &TestEnv) -> anyhow::Result<()> {
+        install_operator(env).await?;
         match self {
             Self::Capk => {
-                serve(stage, false).await?;
-                install_cluster_api(stage, cluster_api::Provider::Capk).await
+                set_provider_enabled(env, false).await?;
+                install_cluster_api(env, cluster_api::Provider::Capk).await
             }
-            Self::Ours => {
-                stop_capk(stage).await?;
-                install_cluster_api(stage, cluster_api::Provider::None).await?;
-                serve(stage, true).await
+            Self::Operator => {
+                stop_capk(env).await?;
+                install_cluster_api(env, cluster_api::Provider::None).await?;
+                set_provider_enabled(env, true).await
             }
         }
     }
 
-    /// Its user at the API server.
+    /// The provider's user name in the audit log.
     const fn user(self) -> &'static str {
         match self {
             Self::Capk => "system:serviceaccount:capk-system:capk-manager",
-            Self::Ours => "system:serviceaccount:guestcluster-system:guestcluster-operator",
+            Self::Operator => "system:serviceaccount:guestcluster-system:guestcluster-operator",
         }
     }
 }
 
-/// Installs Cluster API's controllers. They are built already: what takes minutes is done before the scenarios
-/// begin.
-async fn install_cluster_api(stage: &Stage, provider: cluster_api::Provider) -> anyhow::Result<()> {
+/// Installs Cluster API's controllers, which were built before the scenarios started.
+async fn install_cluster_api(env: &TestEnv, provider: cluster_api::Provider) -> anyhow::Result<()> {
     let built = tokio::task::spawn_blocking(|| ensure_cluster_api(&Progress::detect()));
     let built = built.await??;
-    stage.infra()?.install_cluster_api(&built, provider).await
+    env.infra()?.install_cluster_api(&built, provider).await
 }
 
-/// Switches the operator's own provider on or off, as the guide says.
-async fn serve(stage: &Stage, on: bool) -> anyhow::Result<()> {
-    let chart = stage
+/// Enables or disables the operator's provider, as documented.
+async fn set_provider_enabled(env: &TestEnv, enabled: bool) -> anyhow::Result<()> {
+    let chart = env
         .file("charts/guestcluster-operator")
         .display()
         .to_string();
-    let value = format!("capkProvider.enabled={on}");
+    let value = format!("capkProvider.enabled={enabled}");
     let upgrade = [
         "upgrade",
         RELEASE,
@@ -139,15 +131,14 @@ async fn serve(stage: &Stage, on: bool) -> anyhow::Result<()> {
         "--reuse-values",
     ];
     let force = ["--force-conflicts", "--wait", "--timeout", "280s"];
-    stage
-        .helm(&[&upgrade[..], &["--set", &value], &force].concat())
+    env.helm(&[&upgrade[..], &["--set", &value], &force].concat())
         .await
         .map(drop)
 }
 
-/// Scales CAPK's controller manager down where there is one, and lets templates be made without its webhook, as
-/// the guide says.
-async fn stop_capk(stage: &Stage) -> anyhow::Result<()> {
+/// Scales CAPK down, if installed, and makes its webhook optional so that templates can be created,
+/// as documented.
+async fn stop_capk(env: &TestEnv) -> anyhow::Result<()> {
     let capk = ["--namespace", "capk-system"];
     let name = "deployment/capk-controller-manager";
     let found = [
@@ -155,74 +146,71 @@ async fn stop_capk(stage: &Stage) -> anyhow::Result<()> {
         &["get", name, "--ignore-not-found", "-o", "name"],
     ]
     .concat();
-    if stage.kubectl(&found).await?.is_empty() {
+    if env.kubectl(&found).await?.is_empty() {
         return Ok(());
     }
-    stage
-        .kubectl(&[&capk[..], &["scale", name, "--replicas=0"]].concat())
+    env.kubectl(&[&capk[..], &["scale", name, "--replicas=0"]].concat())
         .await?;
     let gone = ["wait", "pod", "--all", "--for=delete", "--timeout=60s"];
-    stage.kubectl(&[&capk[..], &gone].concat()).await?;
+    env.kubectl(&[&capk[..], &gone].concat()).await?;
     let webhooks = "validatingwebhookconfiguration/capk-validating-webhook-configuration";
     let ignore = r#"[{"op": "replace", "path": "/webhooks/0/failurePolicy", "value": "Ignore"}]"#;
-    stage
-        .kubectl(&["patch", webhooks, "--type=json", "-p", ignore])
+    env.kubectl(&["patch", webhooks, "--type=json", "-p", ignore])
         .await
         .map(drop)
 }
 
-/// What a provider must do: a control plane of one and then three, workers, and an end that leaves nothing.
-async fn a_guest_lives(stage: &Stage, provider: Provider) -> anyhow::Result<()> {
-    provider.take_over(stage).await?;
-    let guest = Guest::new((stage, provider), "bridge", "peer");
-    let (begun, mark) = (Instant::now(), Mark::now(stage)?);
+/// Creates a guest, scales it from 1 + 0 to 3 + 3, deletes it and checks for leftovers.
+async fn create_scale_delete(env: &TestEnv, provider: Provider) -> anyhow::Result<()> {
+    provider.activate(env).await?;
+    let guest = Guest::new((env, provider), "bridge", "peer");
+    let (started, mark) = (Instant::now(), Mark::now(env)?);
     guest.apply().await?;
-    guest.has_machines(1, 0).await?;
-    println!("  1 + 0 after {:.1} s", begun.elapsed().as_secs_f32());
-    tell_first_machine(stage, mark, provider)?;
+    guest.wait_for_machines(1, 0).await?;
+    println!("  1 + 0 after {:.1} s", started.elapsed().as_secs_f32());
+    print_time_to_first_vm(env, mark, provider)?;
     let scaled = Instant::now();
     guest.scale(3, 3).await?;
-    guest.has_machines(3, 3).await?;
+    guest.wait_for_machines(3, 3).await?;
     println!(
         "  3 + 3 after another {:.1} s",
         scaled.elapsed().as_secs_f32()
     );
-    for (user, writes) in mark.writes_by_user(stage)? {
-        println!("  {writes:5} writes of {user}");
+    for (user, writes) in mark.writes_by_user(env)? {
+        println!("  {writes:5} writes by {user}");
     }
     if provider == Provider::Capk {
-        guest.can_be_adopted().await?;
+        guest.wait_until_adoptable().await?;
     }
     let deleted = Instant::now();
     guest.delete().await?;
-    guest.nothing_is_left().await?;
-    println!("  gone after {:.1} s", deleted.elapsed().as_secs_f32());
+    guest.ensure_no_leftovers().await?;
+    println!("  deleted after {:.1} s", deleted.elapsed().as_secs_f32());
     Ok(())
 }
 
-/// How long the provider took from the first of the user's writes to the first VM.
-fn tell_first_machine(stage: &Stage, mark: Mark, provider: Provider) -> anyhow::Result<()> {
-    let writes = mark.everyones_writes(stage)?;
-    let first = writes.first().context("nobody wrote anything")?;
+/// Prints the time from the user's first write to the first VM.
+fn print_time_to_first_vm(env: &TestEnv, mark: Mark, provider: Provider) -> anyhow::Result<()> {
+    let writes = mark.all_writes(env)?;
+    let first = writes.first().context("no writes in the audit log")?;
     let machine = writes
         .iter()
         .find(|write| {
             let creates = write.verb == "create" && write.resource() == "virtualmachines";
             creates && write.user() == provider.user()
         })
-        .context("the provider made no VM")?;
-    let taken = machine.at().duration_since(first.at());
-    println!("  first VM after {:.1} s", taken.as_secs_f32());
+        .context("the provider created no VM")?;
+    let elapsed = machine.timestamp().duration_since(first.timestamp());
+    println!("  first VM after {:.1} s", elapsed.as_secs_f32());
     Ok(())
 }
 
-/// Cluster API's own KubeVirt provider makes a guest here: what is built for it elsewhere can be tried on this
-/// infrastructure, and what it does can be measured.
-pub async fn capk_makes_a_guest(stage: &Stage) -> anyhow::Result<()> {
-    a_guest_lives(stage, Provider::Capk).await
+/// CAPK creates a guest, which validates the local infrastructure and gives a baseline.
+pub async fn create_with_capk(env: &TestEnv) -> anyhow::Result<()> {
+    create_scale_delete(env, Provider::Capk).await
 }
 
-/// The operator makes the same guest, from the same manifests.
-pub async fn we_make_a_guest(stage: &Stage) -> anyhow::Result<()> {
-    a_guest_lives(stage, Provider::Ours).await
+/// The operator creates the same guest from the same manifests.
+pub async fn create_with_operator(env: &TestEnv) -> anyhow::Result<()> {
+    create_scale_delete(env, Provider::Operator).await
 }

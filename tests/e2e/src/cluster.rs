@@ -1,4 +1,4 @@
-//! A guest cluster under test: applied with kubectl, read as a user reads it.
+//! A GuestCluster under test, driven through kubectl.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,19 +12,19 @@ use kube::api::ListParams;
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Api, Client, Config, ResourceExt};
 
-use crate::stage::Stage;
+use crate::env::TestEnv;
 use crate::wait::until;
 
-/// Longest time from an apply to Ready; a 3 + 3 guest takes less than a minute on two idle cores.
-pub const READY: Duration = Duration::from_secs(300);
+/// Timeout from apply to Ready. A 3 + 3 guest takes under a minute on two idle cores.
+pub const READY_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Longest time until status tells what has happened. A host is given up by Kubernetes after a minute.
-const TOLD: Duration = Duration::from_secs(100);
+/// Timeout for a condition to change. Kubernetes takes a minute to mark a host unreachable.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(100);
 
 /// A GuestCluster by name.
 pub struct Cluster<'a> {
-    /// Where.
-    pub stage: &'a Stage,
+    /// The test environment.
+    pub env: &'a TestEnv,
     /// Namespace.
     pub namespace: &'a str,
     /// Name.
@@ -32,18 +32,18 @@ pub struct Cluster<'a> {
 }
 
 impl<'a> Cluster<'a> {
-    /// The cluster of that name.
-    pub const fn new(stage: &'a Stage, namespace: &'a str, name: &'a str) -> Self {
+    /// Creates a handle. The cluster need not exist yet.
+    pub const fn new(env: &'a TestEnv, namespace: &'a str, name: &'a str) -> Self {
         Self {
-            stage,
+            env,
             namespace,
             name,
         }
     }
 
-    /// Makes the namespace and gives it to guests.
-    pub async fn namespace(&self) -> anyhow::Result<()> {
-        let document = serde_json::json!({
+    /// Creates the namespace and labels it for guests.
+    pub async fn create_namespace(&self) -> anyhow::Result<()> {
+        let manifest = serde_json::json!({
             "apiVersion": "v1",
             "kind": "Namespace",
             "metadata": {
@@ -51,57 +51,57 @@ impl<'a> Cluster<'a> {
                 "labels": { labels::GUESTS_NAMESPACE: "true" },
             },
         });
-        self.stage
-            .kubectl_with(&["apply", "-f", "-"], &document.to_string())
+        self.env
+            .kubectl_with(&["apply", "-f", "-"], &manifest.to_string())
             .await?;
         Ok(())
     }
 
-    /// The specification as a document: ten lines and what is added to them.
-    pub fn document(&self, workers: u32, extra: &serde_json::Value) -> anyhow::Result<String> {
+    /// Builds a minimal manifest with `extra` merged into its spec.
+    pub fn manifest(&self, workers: u32, extra: &serde_json::Value) -> anyhow::Result<String> {
         let mut spec = serde_json::json!({
             "version": "v1.36.3",
-            "image": { "registry": self.stage.image()? },
+            "image": { "registry": self.env.image()? },
             "workers": [{ "name": "general", "replicas": workers }],
         });
         merge(&mut spec, extra);
-        let document = serde_json::json!({
+        let manifest = serde_json::json!({
             "apiVersion": "guestcluster.dev/v1alpha1",
             "kind": "GuestCluster",
             "metadata": { "name": self.name, "namespace": self.namespace },
             "spec": spec,
         });
-        Ok(document.to_string())
+        Ok(manifest.to_string())
     }
 
-    /// Applies it.
+    /// Applies the namespace and the manifest.
     pub async fn apply(&self, workers: u32, extra: &serde_json::Value) -> anyhow::Result<()> {
-        self.namespace().await?;
-        let document = self.document(workers, extra)?;
-        self.stage
-            .kubectl_with(&["apply", "-f", "-"], &document)
+        self.create_namespace().await?;
+        let manifest = self.manifest(workers, extra)?;
+        self.env
+            .kubectl_with(&["apply", "-f", "-"], &manifest)
             .await?;
         Ok(())
     }
 
-    /// Deletes it and waits until it is gone.
+    /// Deletes the cluster and waits until it is gone.
     pub async fn delete(&self) -> anyhow::Result<()> {
         let arguments = ["-n", self.namespace, "delete", "gc", self.name];
         let arguments = [&arguments[..], &["--timeout=240s"]].concat();
-        self.stage.kubectl(&arguments).await.map(drop)
+        self.env.kubectl(&arguments).await.map(drop)
     }
 
-    /// The object.
+    /// Fetches the GuestCluster.
     pub async fn get(&self) -> anyhow::Result<GuestCluster> {
-        let api = Api::<GuestCluster>::namespaced(self.stage.client(), self.namespace);
+        let api = Api::<GuestCluster>::namespaced(self.env.client(), self.namespace);
         api.get(self.name)
             .await
             .with_context(|| format!("no GuestCluster {}", self.name))
     }
 
-    /// Waits for Ready as a user does.
-    pub async fn ready(&self) -> anyhow::Result<()> {
-        let timeout = format!("--timeout={}s", READY.as_secs());
+    /// Waits for Ready with `kubectl wait`.
+    pub async fn wait_until_ready(&self) -> anyhow::Result<()> {
+        let timeout = format!("--timeout={}s", READY_TIMEOUT.as_secs());
         let object = format!("gc/{}", self.name);
         let arguments = [
             "-n",
@@ -111,25 +111,25 @@ impl<'a> Cluster<'a> {
             &object,
             &timeout,
         ];
-        self.stage.kubectl(&arguments).await.map(drop)
+        self.env.kubectl(&arguments).await.map(drop)
     }
 
-    /// Fails unless status speaks of today's specification and says that nothing is left to do.
-    pub async fn has_settled(&self) -> anyhow::Result<()> {
+    /// Fails unless the status is current, Ready, up to date and not reconciling.
+    pub async fn ensure_settled(&self) -> anyhow::Result<()> {
         let cluster = self.get().await?;
         let status = cluster.status.unwrap_or_default();
         anyhow::ensure!(
             status.observed_generation == cluster.metadata.generation,
-            "status is of an earlier specification"
+            "status.observedGeneration is stale"
         );
-        for (type_, wanted) in [
+        for (type_, expected) in [
             ("Ready", "True"),
             ("Reconciling", "False"),
             ("UpToDate", "True"),
         ] {
             let found = status.conditions.iter().find(|c| c.type_ == type_);
             anyhow::ensure!(
-                found.is_some_and(|c| c.status == wanted),
+                found.is_some_and(|c| c.status == expected),
                 "{type_} is {:?}",
                 found.map(|c| (&c.status, &c.reason, &c.message))
             );
@@ -138,31 +138,36 @@ impl<'a> Cluster<'a> {
     }
 
     /// Waits until a condition has a status and reason.
-    pub async fn condition(&self, type_: &str, status: &str, reason: &str) -> anyhow::Result<()> {
-        self.condition_says(type_, status, reason, &[""]).await
-    }
-
-    /// Waits until a condition has a status and reason and its message all of these words.
-    pub async fn condition_says(
+    pub async fn wait_for_condition(
         &self,
         type_: &str,
         status: &str,
         reason: &str,
-        words: &[&str],
     ) -> anyhow::Result<()> {
-        let what = format!("{type_}={status} {reason} saying {words:?}");
-        until(&what, TOLD, || async {
+        self.wait_for_message(type_, status, reason, &[""]).await
+    }
+
+    /// Waits until a condition has a status and reason, and its message contains all `fragments`.
+    pub async fn wait_for_message(
+        &self,
+        type_: &str,
+        status: &str,
+        reason: &str,
+        fragments: &[&str],
+    ) -> anyhow::Result<()> {
+        let what = format!("{type_}={status} {reason} containing {fragments:?}");
+        until(&what, STATUS_TIMEOUT, || async {
             let cluster = self.get().await?;
             let conditions = cluster.status.unwrap_or_default().conditions;
             let found = conditions
                 .iter()
                 .find(|c| c.type_ == type_)
                 .context("no such condition")?;
-            let says = words.iter().all(|word| found.message.contains(word));
-            if found.status == status && found.reason == reason && says {
+            let matches = fragments.iter().all(|word| found.message.contains(word));
+            if found.status == status && found.reason == reason && matches {
                 return Ok(Some(()));
             }
-            anyhow::bail!("it is {} {}: {}", found.status, found.reason, found.message)
+            anyhow::bail!("found {} {}: {}", found.status, found.reason, found.message)
         })
         .await
     }
@@ -171,27 +176,27 @@ impl<'a> Cluster<'a> {
         ListParams::default().labels(&format!("{}={}", labels::CLUSTER, self.name))
     }
 
-    /// Its VMs by name.
+    /// Returns the VMs by name.
     pub async fn vms(&self) -> anyhow::Result<BTreeMap<String, VirtualMachine>> {
-        let api = Api::<VirtualMachine>::namespaced(self.stage.client(), self.namespace);
+        let api = Api::<VirtualMachine>::namespaced(self.env.client(), self.namespace);
         Ok(by_name(api.list(&self.selector()).await?.items))
     }
 
-    /// Its instances by name.
-    pub async fn instances(&self) -> anyhow::Result<BTreeMap<String, VirtualMachineInstance>> {
-        let api = Api::<VirtualMachineInstance>::namespaced(self.stage.client(), self.namespace);
+    /// Returns the VMIs by name.
+    pub async fn vmis(&self) -> anyhow::Result<BTreeMap<String, VirtualMachineInstance>> {
+        let api = Api::<VirtualMachineInstance>::namespaced(self.env.client(), self.namespace);
         Ok(by_name(api.list(&self.selector()).await?.items))
     }
 
-    /// Its launcher Pods that are not finished, by machine.
+    /// Returns the active launcher Pods by machine.
     pub async fn launchers(&self) -> anyhow::Result<BTreeMap<String, Pod>> {
-        let api = Api::<Pod>::namespaced(self.stage.client(), self.namespace);
+        let api = Api::<Pod>::namespaced(self.env.client(), self.namespace);
         let pods = api.list(&self.selector()).await?.items.into_iter();
-        let alive = pods.filter(|pod| {
+        let active = pods.filter(|pod| {
             let phase = pod.status.as_ref().and_then(|s| s.phase.as_deref());
             !matches!(phase, Some("Succeeded" | "Failed"))
         });
-        Ok(alive
+        Ok(active
             .filter_map(|pod| {
                 let machine = pod.metadata.labels.as_ref()?.get(labels::MACHINE)?.clone();
                 Some((machine, pod))
@@ -199,7 +204,7 @@ impl<'a> Cluster<'a> {
             .collect())
     }
 
-    /// Names of its control-plane machines.
+    /// Returns the names of the control-plane machines.
     pub async fn control_plane(&self) -> anyhow::Result<Vec<String>> {
         let is_control_plane = |vm: &VirtualMachine| {
             let role = vm.labels().get(labels::ROLE);
@@ -210,41 +215,41 @@ impl<'a> Cluster<'a> {
         Ok(machines.map(|(name, _)| name).collect())
     }
 
-    /// Hosts of its control-plane machines.
+    /// Returns the hosts of the control-plane machines.
     pub async fn control_plane_hosts(&self) -> anyhow::Result<BTreeSet<String>> {
         let machines = self.control_plane().await?;
-        let instances = self.instances().await?;
-        let host = |name: &String| instances.get(name)?.status.as_ref()?.node_name.clone();
+        let vmis = self.vmis().await?;
+        let host = |name: &String| vmis.get(name)?.status.as_ref()?.node_name.clone();
         Ok(machines.iter().filter_map(host).collect())
     }
 
-    /// The host that a machine runs on.
+    /// Returns the host that a machine runs on.
     pub async fn host_of(&self, machine: &str) -> anyhow::Result<String> {
-        let instances = self.instances().await?;
-        let host = instances
+        let vmis = self.vmis().await?;
+        let host = vmis
             .get(machine)
             .and_then(|i| i.status.as_ref()?.node_name.clone());
         host.with_context(|| format!("{machine} has no host"))
     }
 
-    /// One of its machines, for faults.
+    /// Returns a machine as a fault-injection target.
     pub fn target(&self, machine: &str) -> Target {
         Target::new(self.namespace, machine)
     }
 
-    /// The kubeconfig that the operator made.
+    /// Reads the admin kubeconfig from its Secret.
     pub async fn kubeconfig(&self) -> anyhow::Result<Kubeconfig> {
-        let api = Api::<Secret>::namespaced(self.stage.client(), self.namespace);
+        let api = Api::<Secret>::namespaced(self.env.client(), self.namespace);
         let secret = api.get(&names::secrets::kubeconfig(self.name)).await?;
         let value = secret
             .data
             .unwrap_or_default()
             .remove("value")
-            .context("no key value")?;
+            .context("the kubeconfig Secret has no `value` key")?;
         Ok(Kubeconfig::from_yaml(&String::from_utf8(value.0)?)?)
     }
 
-    /// How the guest is reached with it.
+    /// Returns the guest's admin client config.
     pub async fn guest_config(&self) -> anyhow::Result<Config> {
         let kubeconfig = self.kubeconfig().await?;
         let options = KubeConfigOptions::default();
@@ -254,25 +259,29 @@ impl<'a> Cluster<'a> {
         Ok(config)
     }
 
-    /// The guest, as its administrator.
+    /// Returns an admin client for the guest.
     pub async fn guest(&self) -> anyhow::Result<Client> {
         Ok(Client::try_from(self.guest_config().await?)?)
     }
 
-    /// The guest's Nodes by name.
+    /// Returns the guest's Nodes by name.
     pub async fn nodes(&self) -> anyhow::Result<BTreeMap<String, Node>> {
         let api = Api::<Node>::all(self.guest().await?);
         Ok(by_name(api.list(&ListParams::default()).await?.items))
     }
 
-    /// Waits until exactly these many Nodes are Ready and every machine runs.
-    pub async fn nodes_ready(&self, count: usize) -> anyhow::Result<()> {
-        until(&format!("{count} Nodes are Ready"), READY, || async {
-            let nodes = self.nodes().await?;
-            let ready = nodes.values().filter(|node| is_ready(node)).count();
-            anyhow::ensure!(ready == count, "{ready} of {} are", nodes.len());
-            Ok(Some(()))
-        })
+    /// Waits until exactly `count` Nodes are Ready.
+    pub async fn wait_for_nodes(&self, count: usize) -> anyhow::Result<()> {
+        until(
+            &format!("{count} Nodes are Ready"),
+            READY_TIMEOUT,
+            || async {
+                let nodes = self.nodes().await?;
+                let ready = nodes.values().filter(|node| is_ready(node)).count();
+                anyhow::ensure!(ready == count, "{ready} of {} are Ready", nodes.len());
+                Ok(Some(()))
+            },
+        )
         .await
     }
 }
@@ -296,7 +305,7 @@ fn by_name<K: ResourceExt>(items: Vec<K>) -> BTreeMap<String, K> {
         .collect()
 }
 
-/// Lays `extra` over `base`, member by member.
+/// Merges `extra` into `base` recursively.
 pub fn merge(base: &mut serde_json::Value, extra: &serde_json::Value) {
     match (base, extra) {
         (serde_json::Value::Object(base), serde_json::Value::Object(extra)) => {

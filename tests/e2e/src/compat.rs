@@ -13,8 +13,8 @@ use kube::{Api, ResourceExt};
 use serde_json::json;
 
 use crate::audit::{Mark, Write};
-use crate::cluster::{Cluster, READY};
-use crate::stage::{SYSTEM, Stage};
+use crate::cluster::{Cluster, READY_TIMEOUT};
+use crate::env::{SYSTEM, TestEnv};
 use crate::suite::Scenario;
 use crate::wait::until;
 use crate::{guest, install, scenario};
@@ -25,8 +25,8 @@ const DATA: &str = "written before the upgrade";
 /// The scenarios, in order.
 pub fn scenarios() -> Vec<Scenario> {
     vec![
-        scenario!(create_with_the_release, faults, foundation),
-        scenario!(upgrade_touches_no_vm, faults, foundation),
+        scenario!(create_with_release, faults, prerequisite),
+        scenario!(upgrade_touches_no_vm, faults, prerequisite),
         scenario!(scale, faults),
         scenario!(delete, faults),
     ]
@@ -37,49 +37,50 @@ pub fn prepare(project: &Path, progress: &Progress) -> anyhow::Result<()> {
     release::ensure(project, progress).map(drop)
 }
 
-async fn create_with_the_release(stage: &Stage) -> anyhow::Result<()> {
-    let release = release::ensure(&stage.file("."), &Progress::plain())?;
-    stage
-        .infra()?
-        .set_operator_binary(&release.operator)
-        .await?;
+async fn create_with_release(env: &TestEnv) -> anyhow::Result<()> {
+    let release = release::ensure(&env.file("."), &Progress::plain())?;
+    env.infra()?.set_operator_binary(&release.operator).await?;
     // A tag of its own makes the upgrade roll the Deployment even if the chart's version is the same.
     let tag = format!("--set=image.tag={}", release::COMMIT);
-    install::install_chart(stage, &release.chart.to_string_lossy(), &[&tag]).await?;
-    let cluster = Cluster::new(stage, NAME, NAME);
+    install::install_chart(env, &release.chart.to_string_lossy(), &[&tag]).await?;
+    let cluster = Cluster::new(env, NAME, NAME);
     let control_plane = json!({ "replicas": 1, "machine": { "etcdDisk": {} } });
     cluster
         .apply(1, &json!({ "controlPlane": control_plane }))
         .await?;
-    cluster.is_whole_with(1, 1).await?;
+    cluster.wait_until_healthy(1, 1).await?;
     let secret = json!({ "metadata": { "name": NAME }, "stringData": { NAME: DATA } });
     let secret = serde_json::from_value(secret)?;
     secrets(&cluster)
         .await?
         .create(&PostParams::default(), &secret)
         .await?;
-    cluster.guest_deploys("web", 1, None).await
+    cluster.deploy_workload("web", 1, None).await
 }
 
-async fn upgrade_touches_no_vm(stage: &Stage) -> anyhow::Result<()> {
-    let (cluster, infra) = (Cluster::new(stage, NAME, NAME), stage.infra()?);
-    let (before, mark) = (identities(&cluster).await?, Mark::now(stage)?);
+async fn upgrade_touches_no_vm(env: &TestEnv) -> anyhow::Result<()> {
+    let (cluster, infra) = (Cluster::new(env, NAME, NAME), env.infra()?);
+    let (before, mark) = (identities(&cluster).await?, Mark::now(env)?);
     let current = infra.options().operator_binary.as_ref();
     infra
         .set_operator_binary(current.context("no operator binary")?)
         .await?;
-    install::install_operator(stage).await?;
-    until("the released operator has stopped", READY, || async {
-        let images = ["-n", SYSTEM, "get", "pods", "-o", "jsonpath={..image}"];
-        Ok((!stage.kubectl(&images).await?.contains(release::COMMIT)).then_some(()))
-    })
+    install::install_operator(env).await?;
+    until(
+        "the released operator has stopped",
+        READY_TIMEOUT,
+        || async {
+            let images = ["-n", SYSTEM, "get", "pods", "-o", "jsonpath={..image}"];
+            Ok((!env.kubectl(&images).await?.contains(release::COMMIT)).then_some(()))
+        },
+    )
     .await?;
     // A new generation in the status proves that the new operator has reconciled the guest.
     cluster
         .edit(&json!({ "controlPlane": { "drainTimeoutSeconds": 600 } }))
         .await?;
-    cluster.is_whole_with(1, 1).await?;
-    let mut writes = mark.requests(stage)?;
+    cluster.wait_until_healthy(1, 1).await?;
+    let mut writes = mark.requests(env)?;
     println!(
         "  writes: {:?}",
         writes.iter().map(Write::line).collect::<Vec<_>>()
@@ -90,32 +91,32 @@ async fn upgrade_touches_no_vm(stage: &Stage) -> anyhow::Result<()> {
 }
 
 /// New machines join the released ones, which keep running. Then a worker is removed.
-async fn scale(stage: &Stage) -> anyhow::Result<()> {
-    let cluster = Cluster::new(stage, NAME, NAME);
+async fn scale(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = Cluster::new(env, NAME, NAME);
     let before = identities(&cluster).await?;
     let size = |workers: u32| {
         let pool = json!({ "name": "general", "replicas": workers });
         json!({ "controlPlane": { "replicas": 3 }, "workers": [pool] })
     };
     cluster.edit(&size(2)).await?;
-    cluster.is_whole_with(3, 2).await?;
+    cluster.wait_until_healthy(3, 2).await?;
     ensure_intact(&cluster, &before).await?;
     cluster.edit(&size(1)).await?;
-    cluster.is_whole_with(3, 1).await
+    cluster.wait_until_healthy(3, 1).await
 }
 
-async fn delete(stage: &Stage) -> anyhow::Result<()> {
-    let cluster = Cluster::new(stage, NAME, NAME);
+async fn delete(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = Cluster::new(env, NAME, NAME);
     cluster.delete().await?;
-    guest::nothing_is_left(&cluster).await
+    guest::ensure_no_leftovers(&cluster).await
 }
 
 /// For each machine, the values that change when its VM is edited, restarted or recreated.
 async fn identities(cluster: &Cluster<'_>) -> anyhow::Result<BTreeMap<String, String>> {
-    let instances = cluster.instances().await?;
+    let vmis = cluster.vmis().await?;
     let mut identities = BTreeMap::new();
     for (name, vm) in cluster.vms().await? {
-        let vmi = instances
+        let vmi = vmis
             .get(&name)
             .with_context(|| format!("{name} has no VMI"))?;
         identities.insert(

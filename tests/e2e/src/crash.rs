@@ -1,18 +1,18 @@
-//! Crash tables: a paper guest lives through everything that is done to guests, and at chosen writes
-//! the operator dies, is refused, waits in vain, sees nothing new or stands still. However it goes,
-//! the same must be left.
+//! The fault-injection matrix. A fake guest goes through its lifecycle while chosen writes crash or
+//! freeze the operator, fail, time out or stall its watches. The final state must match a run
+//! without faults.
 //!
-//! Real are the infrastructure's API server, etcd, controllers, KubeVirt's controllers, and the
-//! operator's binary with its own rights; on paper are machines and guests.
+//! The infrastructure's control plane, KubeVirt's controllers and the operator with its RBAC are
+//! real. Machines and guests are fakes.
 
-mod course;
-mod mishap;
+mod fault;
+mod injector;
 mod operation;
 mod process;
 mod proxy;
-mod remains;
+mod schedule;
+mod snapshot;
 mod table;
-mod tripwire;
 mod watches;
 
 use std::collections::BTreeMap;
@@ -21,215 +21,222 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use guestcluster_paper::{Pace, Paper};
+use guestcluster_paper::{FakeGuests, Timing};
 use kube::config::{AuthInfo, KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
 use serde_json::json;
 
 use crate::cluster::Cluster;
-use crate::stage::{RELEASE, SYSTEM, Stage};
-use crate::suite::on_one_line;
+use crate::env::{RELEASE, SYSTEM, TestEnv};
+use crate::suite::summarize;
 use crate::wait::until;
-use course::Course;
-use mishap::Trouble;
+use fault::Injection;
+use injector::Injector;
 use operation::Operation;
-use process::{Process, Program, write_kubeconfig};
-use proxy::{Proxy, Road};
-use remains::{Remains, Told, remains};
+use process::{OperatorConfig, Process, write_kubeconfig};
+use proxy::{Handler, Proxy};
+use schedule::Schedule;
+use snapshot::{GuestState, Snapshot, snapshot};
 pub use table::COLUMNS;
 use table::Table;
-use tripwire::Tripwire;
 use watches::Watches;
 
 /// Namespace of the clusters.
 const NAMESPACE: &str = "crash";
-/// How long what is left may differ from what is left without mishap.
-const SETTLING: Duration = Duration::from_secs(60);
-/// How long it must stay the same to count as what is left without mishap.
-const STILL: Duration = Duration::from_secs(2);
+/// Timeout for the state to match the baseline.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long the state must stay unchanged to become the baseline.
+const STABLE_FOR: Duration = Duration::from_secs(2);
 
-/// How often it is looked at meanwhile.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Ends of lines that tell that something is still to come.
-const UNFINISHED: [&str; 2] = [" scrubbed=false", " going"];
+/// Suffixes of snapshot lines that indicate pending work.
+const UNFINISHED: [&str; 2] = [" scrubbed=false", " terminating"];
 
-/// Everything that a run needs.
-struct Rig<'a> {
-    stage: &'a Stage,
-    paper: Paper,
-    tripwire: Arc<Tripwire>,
-    program: Program,
+/// State shared by all runs.
+struct Harness<'a> {
+    env: &'a TestEnv,
+    fakes: FakeGuests,
+    injector: Arc<Injector>,
+    operator: OperatorConfig,
     _proxy: Proxy,
 }
 
-/// Fills the table, of all columns or of these; more of it if `stage` is full; returns how many cells are as they must be, and how many are not.
+/// Runs the given columns, or all if none is given. Returns the numbers of passed and failed cells.
 pub async fn run(
-    stage: &Stage,
+    env: &TestEnv,
     binary: &Path,
     columns: &[String],
 ) -> anyhow::Result<(usize, usize)> {
-    let rig = Rig::set_up(stage, binary).await?;
-    let (mut wanted, mut table) = (BTreeMap::new(), Table::default());
-    let begun = Instant::now();
-    let calm = Course::calm(Operation::SHORT);
-    rig.live("calm", &calm, (&mut wanted, &mut table)).await?;
-    let mut courses = if stage.full {
-        course::all(&table)
+    let harness = Harness::set_up(env, binary).await?;
+    let (mut baseline, mut table) = (BTreeMap::new(), Table::default());
+    let started = Instant::now();
+    let fault_free = Schedule::fault_free(Operation::SHORT);
+    harness
+        .execute("calm", &fault_free, (&mut baseline, &mut table))
+        .await?;
+    let mut schedules = if env.full {
+        schedule::exhaustive(&table)
     } else {
-        course::few()
+        schedule::quick()
     };
-    courses.retain(|course| course.is_of(columns));
-    // What must be left of the operation that short lives do not have.
-    if courses.iter().any(|course| course.life == Operation::LONG) {
-        courses.insert(0, Course::calm(Operation::LONG));
+    schedules.retain(|schedule| schedule.covers(columns));
+    // Record a baseline for the operation that short runs skip.
+    if schedules
+        .iter()
+        .any(|schedule| schedule.operations == Operation::LONG)
+    {
+        schedules.insert(0, Schedule::fault_free(Operation::LONG));
     }
-    for (number, course) in courses.iter().enumerate() {
+    for (number, schedule) in schedules.iter().enumerate() {
         let name = format!("c{number}");
-        rig.live(&name, course, (&mut wanted, &mut table)).await?;
+        harness
+            .execute(&name, schedule, (&mut baseline, &mut table))
+            .await?;
     }
     println!(
-        "\n{}\n{:.0} s in all",
-        table.show(),
-        begun.elapsed().as_secs_f32()
+        "\n{}\n{:.0} s total",
+        table.render(),
+        started.elapsed().as_secs_f32()
     );
-    let untried = table.untried(courses.iter().flat_map(Course::columns));
+    let untried = table.untried(schedules.iter().flat_map(Schedule::columns));
     for column in &untried {
-        println!("failed: {column} never came about");
+        println!("failed: {column} was never injected");
     }
     let (passed, failed) = table.tally();
     Ok((passed, failed + untried.len()))
 }
 
-impl<'a> Rig<'a> {
-    async fn set_up(stage: &'a Stage, binary: &Path) -> anyhow::Result<Self> {
-        install_rights(stage).await?;
+impl<'a> Harness<'a> {
+    async fn set_up(env: &'a TestEnv, binary: &Path) -> anyhow::Result<Self> {
+        install_crds_and_rbac(env).await?;
         let document = json!({
             "apiVersion": "v1", "kind": "Namespace",
             "metadata": { "name": NAMESPACE, "labels": {
                 guestcluster_api::labels::GUESTS_NAMESPACE: "true",
-                guestcluster_infra::PAPER_LABEL: guestcluster_infra::ANSWERS,
+                guestcluster_infra::FAKE_VMS_LABEL: guestcluster_infra::FAKE_VMS_PROBED,
             }},
         });
-        stage
-            .kubectl_with(&["apply", "-f", "-"], &document.to_string())
+        env.kubectl_with(&["apply", "-f", "-"], &document.to_string())
             .await?;
         let watches = Arc::<Watches>::default();
-        let tripwire = Arc::new(Tripwire::new(watches.clone()));
-        let run = stage.infra()?.run_dir().clone();
-        let paper =
-            Paper::open((stage.client(), run.clone()), Pace::QUICK, tripwire.clone()).await?;
-        let road = Road {
-            upstream: operator_client(stage).await?,
-            judge: tripwire.clone(),
+        let injector = Arc::new(Injector::new(watches.clone()));
+        let run = env.infra()?.run_dir().clone();
+        let fakes =
+            FakeGuests::start((env.client(), run.clone()), Timing::FAST, injector.clone()).await?;
+        let handler = Handler {
+            upstream: operator_client(env).await?,
+            injector: injector.clone(),
             watches,
         };
-        let proxy = Proxy::open(road).await?;
+        let proxy = Proxy::start(handler).await?;
         let kubeconfig = run.root().join("operator.kubeconfig");
         write_kubeconfig(&kubeconfig, &proxy.url())?;
-        let program = Program {
+        let operator = OperatorConfig {
             binary: binary.to_owned(),
             kubeconfig,
             log: run.logs().join("operator.log"),
-            client: stage.client(),
+            client: env.client(),
         };
-        let _process = Process::start(&program, 1, &tripwire).await?;
-        // What a run before left that was broken off.
+        let _process = Process::start(&operator, 1, &injector).await?;
+        // Clean up after an interrupted run.
         let leftover = ["-n", NAMESPACE, "delete", "gc", "--all", "--timeout=120s"];
-        stage.kubectl(&leftover).await?;
+        env.kubectl(&leftover).await?;
         Ok(Self {
-            stage,
-            paper,
-            tripwire,
-            program,
+            env,
+            fakes,
+            injector,
+            operator,
             _proxy: proxy,
         })
     }
 
-    /// A cluster from its creation to its end. An operation that does not come to the right end is
-    /// the last of its life.
-    async fn live(
+    /// Runs one cluster from creation to deletion, and stops at the first failed operation.
+    async fn execute(
         &self,
         name: &str,
-        course: &Course,
-        (wanted, table): (&mut BTreeMap<Operation, Remains>, &mut Table),
+        schedule: &Schedule,
+        (baseline, table): (&mut BTreeMap<Operation, Snapshot>, &mut Table),
     ) -> anyhow::Result<()> {
-        let _process = Process::start(&self.program, course.replicas(), &self.tripwire).await?;
-        let cluster = Cluster::new(self.stage, NAMESPACE, name);
-        for (operation, trouble) in course.steps() {
+        let _process = Process::start(&self.operator, schedule.replicas(), &self.injector).await?;
+        let cluster = Cluster::new(self.env, NAMESPACE, name);
+        for (operation, injection) in schedule.steps() {
             let started = Instant::now();
-            self.tripwire.set(trouble);
-            let outcome = self.carry_out(operation, &cluster, wanted).await;
-            let (lines, mishaps) = self.tripwire.count();
-            self.tripwire.set(Trouble::NONE);
+            self.injector.set(injection);
+            let outcome = self.run_operation(operation, &cluster, baseline).await;
+            let (lines, faults) = self.injector.count();
+            self.injector.set(Injection::NONE);
             let seconds = started.elapsed().as_secs_f32();
             let writes = lines.len();
             println!(
-                "{name} {trouble}: {} … {} ({writes} writes, {mishaps} went wrong, {seconds:.1} s)",
+                "{name} {injection}: {} … {} ({writes} writes, {faults} faults, {seconds:.1} s)",
                 operation.name(),
                 if outcome.is_ok() { "ok" } else { "FAILED" },
             );
-            table.enter(operation, trouble, (writes, mishaps), outcome.is_ok());
+            table.record(operation, injection, (writes, faults), outcome.is_ok());
             if let Err(error) = outcome {
-                let what = format!("{name} {trouble}: {}: {error:#}", operation.name());
-                println!("failed: {}", on_one_line(&what));
+                let message = format!("{name} {injection}: {}: {error:#}", operation.name());
+                println!("failed: {}", summarize(&message));
                 let last = lines.iter().rev().take(12).rev();
                 last.for_each(|line| println!("    {line}"));
-                self.stage.describe_failure().await;
-                let _ = Operation::Delete.begin(&cluster).await;
-                let _ = Operation::Delete.is_over(&cluster).await;
+                self.env.describe_failure().await;
+                let _ = Operation::Delete.start(&cluster).await;
+                let _ = Operation::Delete.wait(&cluster).await;
                 break;
             }
         }
         Ok(())
     }
 
-    async fn carry_out(
+    async fn run_operation(
         &self,
         operation: Operation,
         cluster: &Cluster<'_>,
-        wanted: &mut BTreeMap<Operation, Remains>,
+        baseline: &mut BTreeMap<Operation, Snapshot>,
     ) -> anyhow::Result<()> {
-        operation.begin(cluster).await?;
-        operation.is_over(cluster).await?;
-        self.quiet().await?;
-        self.nothing_strange()?;
-        let Some(wanted) = wanted.get(&operation) else {
-            let found = self.stillness(cluster).await?;
-            wanted.insert(operation, found);
+        operation.start(cluster).await?;
+        operation.wait(cluster).await?;
+        self.wait_for_faults().await?;
+        self.check_invariants()?;
+        let Some(baseline) = baseline.get(&operation) else {
+            let found = self.stable_snapshot(cluster).await?;
+            baseline.insert(operation, found);
             return Ok(());
         };
-        until("the same is left as without mishap", SETTLING, || async {
-            let found = self.remains(cluster).await?;
-            let missing: Vec<_> = wanted.difference(&found).collect();
-            let surplus: Vec<_> = found.difference(wanted).collect();
+        until("the state matches the baseline", SETTLE_TIMEOUT, || async {
+            let found = self.snapshot(cluster).await?;
+            let missing: Vec<_> = baseline.difference(&found).collect();
+            let surplus: Vec<_> = found.difference(baseline).collect();
             anyhow::ensure!(
                 missing.is_empty() && surplus.is_empty(),
-                "missing {missing:?}, too much {surplus:?}"
+                "missing {missing:?}, unexpected {surplus:?}"
             );
             Ok(Some(()))
         })
         .await?;
-        self.nothing_strange()
+        self.check_invariants()
     }
 
-    /// Waits until nothing more is to come of what went wrong: a request may still be on its way.
-    async fn quiet(&self) -> anyhow::Result<()> {
-        until("mishaps end", SETTLING, || async {
-            Ok(self.tripwire.is_quiet().then_some(()))
+    /// Waits for faults in progress, such as a delayed request.
+    async fn wait_for_faults(&self) -> anyhow::Result<()> {
+        until("all faults have ended", SETTLE_TIMEOUT, || async {
+            Ok(self.injector.is_idle().then_some(()))
         })
         .await
     }
 
-    /// What is left once nothing changes any more.
-    async fn stillness(&self, cluster: &Cluster<'_>) -> anyhow::Result<Remains> {
-        let begun = Instant::now();
-        let (mut before, mut since) = (self.remains(cluster).await?, begun);
-        while since.elapsed() < STILL {
-            anyhow::ensure!(begun.elapsed() < SETTLING, "it does not come to rest");
-            tokio::time::sleep(LOOK).await;
-            let found = self.remains(cluster).await?;
-            let unfinished = |line: &String| UNFINISHED.iter().any(|word| line.ends_with(word));
+    /// Returns the state once it stops changing.
+    async fn stable_snapshot(&self, cluster: &Cluster<'_>) -> anyhow::Result<Snapshot> {
+        let started = Instant::now();
+        let (mut before, mut since) = (self.snapshot(cluster).await?, started);
+        while since.elapsed() < STABLE_FOR {
+            anyhow::ensure!(
+                started.elapsed() < SETTLE_TIMEOUT,
+                "the state keeps changing"
+            );
+            tokio::time::sleep(POLL_INTERVAL).await;
+            let found = self.snapshot(cluster).await?;
+            let unfinished = |line: &String| UNFINISHED.iter().any(|suffix| line.ends_with(suffix));
             if found != before || found.iter().any(unfinished) {
                 (before, since) = (found, Instant::now());
             }
@@ -237,31 +244,31 @@ impl<'a> Rig<'a> {
         Ok(before)
     }
 
-    async fn remains(&self, cluster: &Cluster<'_>) -> anyhow::Result<Remains> {
-        let told = Told::of(&self.paper.world(), cluster.namespace, cluster.name);
-        remains(cluster, &told).await
+    async fn snapshot(&self, cluster: &Cluster<'_>) -> anyhow::Result<Snapshot> {
+        let guest = GuestState::capture(&self.fakes.world(), cluster.namespace, cluster.name);
+        snapshot(cluster, &guest).await
     }
 
-    /// Nothing that must never happen has happened, and every question was understood.
-    fn nothing_strange(&self) -> anyhow::Result<()> {
-        let world = self.paper.world();
+    /// Fails if an invariant was violated or the fake guest got an unsupported request.
+    fn check_invariants(&self) -> anyhow::Result<()> {
+        let world = self.fakes.world();
         anyhow::ensure!(world.violations.is_empty(), "{:?}", world.violations);
         anyhow::ensure!(
             world.unknown.is_empty(),
-            "not understood: {:?}",
+            "unsupported requests: {:?}",
             world.unknown
         );
         Ok(())
     }
 }
 
-/// The chart without its Deployment: definitions and rights.
-async fn install_rights(stage: &Stage) -> anyhow::Result<()> {
-    let chart = stage
+/// Installs the chart without its Deployment.
+async fn install_crds_and_rbac(env: &TestEnv) -> anyhow::Result<()> {
+    let chart = env
         .file("charts/guestcluster-operator")
         .display()
         .to_string();
-    let rendered = stage
+    let rendered = env
         .helm(&["template", RELEASE, &chart, "--namespace", SYSTEM])
         .await?;
     let documents: Vec<&str> = rendered
@@ -271,23 +278,20 @@ async fn install_rights(stage: &Stage) -> anyhow::Result<()> {
     let namespace =
         json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": SYSTEM } });
     let apply = ["apply", "--server-side", "--force-conflicts", "-f", "-"];
-    stage.kubectl_with(&apply, &namespace.to_string()).await?;
-    stage
-        .kubectl_with(&apply, &documents.join("\n---\n"))
-        .await?;
+    env.kubectl_with(&apply, &namespace.to_string()).await?;
+    env.kubectl_with(&apply, &documents.join("\n---\n")).await?;
     let established = "--for=condition=Established";
     let crd = "crd/guestclusters.guestcluster.dev";
-    stage
-        .kubectl(&["wait", established, crd, "--timeout=30s"])
+    env.kubectl(&["wait", established, crd, "--timeout=30s"])
         .await
         .map(drop)
 }
 
-/// The infrastructure cluster as the operator's own account sees it.
-async fn operator_client(stage: &Stage) -> anyhow::Result<Client> {
+/// Builds a client with the operator's ServiceAccount.
+async fn operator_client(env: &TestEnv) -> anyhow::Result<Client> {
     let token = ["-n", SYSTEM, "create", "token", RELEASE, "--duration=12h"];
-    let token = stage.kubectl(&token).await?;
-    let kubeconfig = Kubeconfig::read_from(stage.infra()?.run_dir().kubeconfig())?;
+    let token = env.kubectl(&token).await?;
+    let kubeconfig = Kubeconfig::read_from(env.infra()?.run_dir().kubeconfig())?;
     let options = KubeConfigOptions::default();
     let mut config = Config::from_custom_kubeconfig(kubeconfig, &options).await?;
     config.auth_info = AuthInfo {
@@ -296,5 +300,5 @@ async fn operator_client(stage: &Stage) -> anyhow::Result<Client> {
     };
     config.read_timeout = None;
     config.default_retry = false;
-    Client::try_from(config).context("no client for the operator's account")
+    Client::try_from(config).context("cannot create a client for the operator's ServiceAccount")
 }

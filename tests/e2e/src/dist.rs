@@ -7,8 +7,8 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
+use crate::env::{RELEASE, SYSTEM, TestEnv};
 use crate::scenario;
-use crate::stage::{RELEASE, SYSTEM, Stage};
 use crate::suite::Scenario;
 
 /// The tag differs from the chart's default, to show that `--image` reaches every artifact.
@@ -19,16 +19,16 @@ const NAMESPACE: &str = "dist";
 /// The scenarios, in order.
 pub fn scenarios() -> Vec<Scenario> {
     vec![
-        scenario!(artifacts_match_their_checksums, faults, foundation),
-        scenario!(check_reports_what_is_missing, faults),
-        scenario!(install_yaml_creates_a_guest, faults, foundation),
-        scenario!(chart_package_creates_a_guest_under_any_uid, faults),
+        scenario!(checksums, faults, prerequisite),
+        scenario!(preflight_check, faults),
+        scenario!(install_from_manifest, faults, prerequisite),
+        scenario!(install_chart_with_any_uid, faults),
     ]
 }
 
 /// Runs `dist`, and makes the hosts run the binary from its image archive.
-async fn artifacts_match_their_checksums(stage: &Stage) -> Result<()> {
-    let infra = stage.infra()?;
+async fn checksums(env: &TestEnv) -> Result<()> {
+    let infra = env.infra()?;
     let operator = infra.options().operator_binary.as_ref();
     let operator = operator.context("no operator binary")?;
     let suite = std::env::current_exe()?;
@@ -36,27 +36,23 @@ async fn artifacts_match_their_checksums(stage: &Stage) -> Result<()> {
     let arguments = [
         "dist",
         &format!("--image={IMAGE}"),
-        &format!("--out={}", directory(stage)?.display()),
+        &format!("--out={}", directory(env)?.display()),
         &format!("--operator={}", operator.display()),
         &format!("--plugin={}", plugin.display()),
     ];
     let xtask = suite.with_file_name("guestcluster-xtask");
-    stage.run(&xtask, &arguments, "").await?;
+    env.run(&xtask, &arguments, "").await?;
 
-    let verified = shell(stage, "sha256sum --check --strict SHA256SUMS").await?;
-    let others = fs::read_dir(directory(stage)?)?.count() - 1;
+    let verified = shell(env, "sha256sum --check --strict SHA256SUMS").await?;
+    let others = fs::read_dir(directory(env)?)?.count() - 1;
     ensure!(verified.lines().count() == others, "only {verified}");
-    infra.set_operator_binary(&unpack_image(stage).await?).await
+    infra.set_operator_binary(&unpack_image(env).await?).await
 }
 
 /// Unpacks the archive as a container runtime would, and returns the entrypoint.
-async fn unpack_image(stage: &Stage) -> Result<PathBuf> {
-    let directory = directory(stage)?;
-    shell(
-        stage,
-        "mkdir rootfs && tar -xf guestcluster-operator.oci.tar",
-    )
-    .await?;
+async fn unpack_image(env: &TestEnv) -> Result<PathBuf> {
+    let directory = directory(env)?;
+    shell(env, "mkdir rootfs && tar -xf guestcluster-operator.oci.tar").await?;
     let read = |path: &str| -> Result<Value> {
         Ok(serde_json::from_slice(&fs::read(directory.join(path))?)?)
     };
@@ -68,7 +64,7 @@ async fn unpack_image(stage: &Stage) -> Result<PathBuf> {
     ensure!(image["annotations"]["io.containerd.image.name"] == IMAGE);
     let manifest = read(&blob(image))?;
     for layer in manifest["layers"].as_array().context("no layers")? {
-        shell(stage, &format!("tar -C rootfs -xf {}", blob(layer))).await?;
+        shell(env, &format!("tar -C rootfs -xf {}", blob(layer))).await?;
     }
     let config = &read(&blob(&manifest["config"]))?["config"];
     ensure!(config["User"] == "65532:65532");
@@ -76,14 +72,14 @@ async fn unpack_image(stage: &Stage) -> Result<PathBuf> {
     Ok(directory.join(format!("rootfs{entrypoint}")))
 }
 
-async fn check_reports_what_is_missing(stage: &Stage) -> Result<()> {
-    let found = unpassed_checks(stage, "").await?;
+async fn preflight_check(env: &TestEnv) -> Result<()> {
+    let found = unpassed_checks(env, "").await?;
     ensure!(
         found["operator"] == "warn" && found["namespace"] == "warn",
         "{found}"
     );
 
-    let failure = unpassed_checks(stage, "-n default").await.err();
+    let failure = unpassed_checks(env, "-n default").await.err();
     let failure = failure
         .context("an unlabelled namespace passes")?
         .to_string();
@@ -91,8 +87,8 @@ async fn check_reports_what_is_missing(stage: &Stage) -> Result<()> {
 
     let impersonate = "kubectl config view --raw --flatten --minify \
                        | sed 's/^  user:$/&\\n    as: nobody/' >nobody.kubeconfig";
-    shell(stage, impersonate).await?;
-    let found = unpassed_checks(stage, "--kubeconfig nobody.kubeconfig").await?;
+    shell(env, impersonate).await?;
+    let found = unpassed_checks(env, "--kubeconfig nobody.kubeconfig").await?;
     ensure!(
         found["hosts"] == "unknown" && found["operator"] == "unknown",
         "{found}"
@@ -100,36 +96,34 @@ async fn check_reports_what_is_missing(stage: &Stage) -> Result<()> {
     Ok(())
 }
 
-async fn install_yaml_creates_a_guest(stage: &Stage) -> Result<()> {
-    shell(stage, "kubectl apply --server-side -f install.yaml").await?;
-    create_and_delete_guest(stage, "manifest").await?;
-    shell(stage, "kubectl delete -f install.yaml")
-        .await
-        .map(drop)
+async fn install_from_manifest(env: &TestEnv) -> Result<()> {
+    shell(env, "kubectl apply --server-side -f install.yaml").await?;
+    create_and_delete_guest(env, "manifest").await?;
+    shell(env, "kubectl delete -f install.yaml").await.map(drop)
 }
 
-async fn chart_package_creates_a_guest_under_any_uid(stage: &Stage) -> Result<()> {
+async fn install_chart_with_any_uid(env: &TestEnv) -> Result<()> {
     let install = format!("helm install {RELEASE} {CHART} -n {SYSTEM} --create-namespace --wait");
-    shell(stage, &install).await?;
+    shell(env, &install).await?;
     // The IDs with which OpenShift runs a Pod that sets none.
     let ids = json!({ "runAsUser": 1_000_680_000, "runAsGroup": 0, "fsGroup": 1_000_680_000 });
     let patch = json!({ "spec": { "template": { "spec": { "securityContext": ids } } } });
     let patch = format!("kubectl -n {SYSTEM} patch deployment/{RELEASE} -p '{patch}'");
-    shell(stage, &patch).await?;
-    create_and_delete_guest(stage, "chart").await
+    shell(env, &patch).await?;
+    create_and_delete_guest(env, "chart").await
 }
 
-async fn create_and_delete_guest(stage: &Stage, name: &str) -> Result<()> {
+async fn create_and_delete_guest(env: &TestEnv, name: &str) -> Result<()> {
     let deployment = format!("-n {SYSTEM} deployment/{RELEASE}");
-    shell(stage, &format!("kubectl rollout status {deployment}")).await?;
+    shell(env, &format!("kubectl rollout status {deployment}")).await?;
     let image = shell(
-        stage,
+        env,
         &format!("kubectl get {deployment} -o jsonpath={{..image}}"),
     )
     .await?;
     ensure!(image == IMAGE);
 
-    let guest = Cluster::new(stage, NAMESPACE, name);
+    let guest = Cluster::new(env, NAMESPACE, name);
     let spec = json!({
         "profile": "Lab",
         "topology": "Converged",
@@ -137,9 +131,9 @@ async fn create_and_delete_guest(stage: &Stage, name: &str) -> Result<()> {
         "workers": [],
     });
     guest.apply(0, &spec).await?;
-    guest.ready().await?;
-    guest.nodes_ready(1).await?;
-    let found = unpassed_checks(stage, &format!("-n {NAMESPACE}")).await?;
+    guest.wait_until_ready().await?;
+    guest.wait_for_nodes(1).await?;
+    let found = unpassed_checks(env, &format!("-n {NAMESPACE}")).await?;
     // The local infrastructure imitates CDI 1.64, which cannot verify `image.http`.
     ensure!(
         found == json!({ "cdi": "warn" }),
@@ -149,9 +143,9 @@ async fn create_and_delete_guest(stage: &Stage, name: &str) -> Result<()> {
 }
 
 /// Runs the packaged plugin through kubectl. Returns the status of each check that did not pass.
-async fn unpassed_checks(stage: &Stage, flags: &str) -> Result<Value> {
+async fn unpassed_checks(env: &TestEnv, flags: &str) -> Result<Value> {
     let command = format!("PATH=$PWD:$PATH kubectl guestcluster check -o json {flags}");
-    let findings: Vec<Value> = serde_json::from_str(&shell(stage, &command).await?)?;
+    let findings: Vec<Value> = serde_json::from_str(&shell(env, &command).await?)?;
     Ok(findings
         .iter()
         .filter(|finding| finding["status"] != "pass")
@@ -160,14 +154,13 @@ async fn unpassed_checks(stage: &Stage, flags: &str) -> Result<Value> {
 }
 
 /// The output of `dist`: outside the checkout, and removed with the infrastructure.
-fn directory(stage: &Stage) -> Result<PathBuf> {
-    Ok(stage.infra()?.run_dir().root().join("dist"))
+fn directory(env: &TestEnv) -> Result<PathBuf> {
+    Ok(env.infra()?.run_dir().root().join("dist"))
 }
 
 /// Runs a command line in the output directory.
-async fn shell(stage: &Stage, command: &str) -> Result<String> {
-    let chdir = format!("--chdir={}", directory(stage)?.display());
-    stage
-        .run(Path::new("env"), &[&chdir, "sh", "-ec", command], "")
+async fn shell(env: &TestEnv, command: &str) -> Result<String> {
+    let chdir = format!("--chdir={}", directory(env)?.display());
+    env.run(Path::new("env"), &[&chdir, "sh", "-ec", command], "")
         .await
 }

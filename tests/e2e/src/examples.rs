@@ -10,10 +10,10 @@ use guestcluster_api::labels::GUESTS_NAMESPACE;
 use guestcluster_api::names;
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, READY};
+use crate::cluster::{Cluster, READY_TIMEOUT};
+use crate::env::TestEnv;
 use crate::scenario;
 use crate::site::{apply, ensure_fields, kubectl};
-use crate::stage::Stage;
 use crate::suite::Scenario;
 use crate::wait::until;
 
@@ -25,14 +25,14 @@ pub fn scenarios() -> Vec<Scenario> {
     vec![scenario!(every_example_becomes_ready, faults)]
 }
 
-async fn every_example_becomes_ready(stage: &Stage) -> anyhow::Result<()> {
-    let files = files(&stage.file("examples"))?;
+async fn every_example_becomes_ready(env: &TestEnv) -> anyhow::Result<()> {
+    let files = files(&env.file("examples"))?;
     anyhow::ensure!(!files.is_empty(), "no examples found");
     let mut failures = Vec::new();
     for file in files {
         println!("  {}", file.display());
         for object in serde_saphyr::from_multiple(&std::fs::read_to_string(&file)?)? {
-            if let Err(error) = check(stage, object).await {
+            if let Err(error) = check(env, object).await {
                 println!("    {error:#}");
                 failures.push(format!("{}: {error:#}", file.display()));
             }
@@ -56,23 +56,23 @@ fn files(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-async fn check(stage: &Stage, object: Value) -> anyhow::Result<()> {
+async fn check(env: &TestEnv, object: Value) -> anyhow::Result<()> {
     let name = object["metadata"]["name"].as_str().context("no name")?;
     let namespace = object["metadata"]["namespace"].as_str().unwrap_or_default();
-    let cluster = Cluster::new(stage, namespace, name);
+    let cluster = Cluster::new(env, namespace, name);
     match object["kind"].as_str().context("no kind")? {
         "GuestCluster" => run_guest(&cluster, object.clone()).await,
         "HostMaintenance" => {
-            apply(stage, &object).await?;
+            apply(env, &object).await?;
             let wait = format!("wait hm/{name} --for=condition=Ready --timeout=120s");
-            let ready = kubectl(stage, &wait).await;
-            kubectl(stage, &format!("delete hm/{name}")).await?;
+            let ready = kubectl(env, &wait).await;
+            kubectl(env, &format!("delete hm/{name}")).await?;
             ready.map(drop)
         }
-        "Namespace" => apply(stage, &object).await,
+        "Namespace" => apply(env, &object).await,
         "Secret" | "ConfigMap" => {
-            cluster.namespace().await?;
-            apply(stage, &object).await
+            cluster.create_namespace().await?;
+            apply(env, &object).await
         }
         // Argo CD is not installed. Its guests would be refused without this label.
         "Application" => ensure_fields(
@@ -84,16 +84,16 @@ async fn check(stage: &Stage, object: Value) -> anyhow::Result<()> {
 }
 
 async fn run_guest(cluster: &Cluster<'_>, mut object: Value) -> anyhow::Result<()> {
-    let stage = cluster.stage;
-    cluster.namespace().await?;
+    let env = cluster.env;
+    cluster.create_namespace().await?;
     // The API server must accept the file as it is, too. Only the demo has a placeholder.
     if object["spec"]["image"]["registry"] != "IMAGE" {
         let dry_run = ["create", "--dry-run=server", "-f", "-"];
-        stage.kubectl_with(&dry_run, &object.to_string()).await?;
+        env.kubectl_with(&dry_run, &object.to_string()).await?;
     }
-    localise(&mut object["spec"], stage)?;
-    prerequisites::provide(stage, &serde_json::from_value(object["spec"].clone())?).await?;
-    apply(stage, &object).await?;
+    localise(&mut object["spec"], env)?;
+    prerequisites::provide(env, &serde_json::from_value(object["spec"].clone())?).await?;
+    apply(env, &object).await?;
     let outcome = async {
         if object["spec"]["controlPlane"]["endpoint"]["host"].is_string() {
             publish_endpoint(cluster).await?;
@@ -102,7 +102,7 @@ async fn run_guest(cluster: &Cluster<'_>, mut object: Value) -> anyhow::Result<(
     }
     .await;
     if outcome.is_err() {
-        stage.describe_failure().await;
+        env.describe_failure().await;
     }
     cluster
         .edit(&json!({ "deletion": { "protected": false, "disks": "Delete" } }))
@@ -111,9 +111,9 @@ async fn run_guest(cluster: &Cluster<'_>, mut object: Value) -> anyhow::Result<(
 }
 
 /// Everything that the test changes in an example. With `--full`, the control plane keeps its size.
-fn localise(spec: &mut Value, stage: &Stage) -> anyhow::Result<()> {
-    spec["image"] = json!({ "registry": stage.image()? });
-    if !stage.full && spec["profile"] != "Lab" {
+fn localise(spec: &mut Value, env: &TestEnv) -> anyhow::Result<()> {
+    spec["image"] = json!({ "registry": env.image()? });
+    if !env.full && spec["profile"] != "Lab" {
         spec["controlPlane"]["replicas"] = json!(1);
     }
     if let Some(host) = spec.pointer_mut("/controlPlane/endpoint/host") {
@@ -129,14 +129,18 @@ fn localise(spec: &mut Value, stage: &Stage) -> anyhow::Result<()> {
 /// Points the endpoint's name at its load balancer, as the site's DNS would.
 async fn publish_endpoint(cluster: &Cluster<'_>) -> anyhow::Result<()> {
     let service = format!("service/{}", names::endpoint_service(cluster.name));
-    let address = until("the load balancer has an address", READY, || async {
-        let service = cluster.infra_object(&service).await?;
-        Ok(service["status"]["loadBalancer"]["ingress"][0]["ip"]
-            .as_str()
-            .map(str::to_owned))
-    })
+    let address = until(
+        "the load balancer has an address",
+        READY_TIMEOUT,
+        || async {
+            let service = cluster.infra_object(&service).await?;
+            Ok(service["status"]["loadBalancer"]["ingress"][0]["ip"]
+                .as_str()
+                .map(str::to_owned))
+        },
+    )
     .await?;
-    let hosts = cluster.stage.infra()?.run_dir().site_hosts();
+    let hosts = cluster.env.infra()?.run_dir().site_hosts();
     Ok(std::fs::write(
         hosts,
         format!("{address} {ENDPOINT_HOST}\n"),

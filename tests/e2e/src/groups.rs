@@ -18,9 +18,9 @@ pub fn all() -> Vec<Group> {
         Group::new("dist", crate::dist::scenarios, 4).installs_operator(),
         Group::new("guest", crate::guest::scenarios, 20),
         Group::new("life", crate::life::scenarios, 20)
-            .split_at("a_frozen_member_is_replaced", 19)
-            .split_at("a_host_dies_amid_an_upgrade", 15)
-            .split_at("an_endpoint_moves_without_a_lost_request", 15),
+            .split_at("remediate_frozen_member", 19)
+            .split_at("host_loss_during_upgrade", 15)
+            .split_at("change_endpoint", 15),
         Group::new("layers", crate::layers::scenarios, 16),
         Group::new("site", crate::site::scenarios, 8),
         Group::new("settings", crate::settings::scenarios, 5),
@@ -28,18 +28,18 @@ pub fn all() -> Vec<Group> {
         Group::new("examples", crate::examples::scenarios, 10)
             .rig(|_| {})
             .timeout(25),
-        Group::new("moves", crate::layers::moving, 8),
-        Group::new("truth", crate::truth::scenarios, 4),
+        Group::new("moves", crate::layers::migration_scenarios, 8),
+        Group::new("truth", crate::fake_conformance::scenarios, 4),
         Group::new("vm", crate::vm::scenarios, 20)
             .rig(crate::vm::rig)
             .prepare(crate::vm::prepare)
             .timeout(25),
         Group::new("bridge", crate::bridge::scenarios, 13)
-            .split_at("a_guest_is_repaired_drained_and_upgraded", 19)
-            .split_at("a_guest_has_names_keys_and_an_endpoint_of_its_own", 17)
-            .split_at("same_manifests_same_machines", 20)
-            .split_at("capk_and_the_operator_take_turns", 16)
-            .split_at("cluster_api_gets_its_guest_back", 10)
-            .split_at("an_adopted_guest_becomes_ours", 20),
+            .split_at("remediate_drain_upgrade", 19)
+            .split_at("template_options", 17)
+            .split_at("compare_with_capk", 20)
+            .split_at("switch_provider", 16)
+            .split_at("undo_adoption", 10)
+            .split_at("upgrade_adopted_guest", 20),
     ]
 }

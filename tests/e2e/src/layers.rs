@@ -1,52 +1,48 @@
-//! Group `layers`: hosts and guests seen together: what machines ask of hosts and offer as Nodes, what a
-//! lost host would cost, machines that share one, hosts that are emptied, and what the infrastructure's
-//! API server refuses.
+//! Group `layers`: features that span hosts and guests. Covers admission policies, resource
+//! accounting, N+1 analysis, co-location and host maintenance.
 
 mod admission;
-mod alive;
-mod chain;
-mod co_location;
+mod colocation;
+mod host_labels;
+mod live_migration;
 pub(crate) mod maintenance;
 mod masquerade;
-mod moves;
 mod n_plus_one;
-mod sizes;
+mod resources;
 mod storage;
+mod vm_migration;
 
+use crate::env::TestEnv;
 use crate::scenario;
-use crate::stage::Stage;
 use crate::suite::Scenario;
 
 /// The scenarios, in order.
 pub fn scenarios() -> Vec<Scenario> {
     vec![
-        scenario!(admission::machines_of_guests_are_held_to_the_rules),
-        scenario!(admission::machines_from_before_the_rules_stay_usable),
-        scenario!(sizes::launcher_pods_ask_for_what_is_counted),
-        scenario!(sizes::guests_offer_what_is_counted),
-        scenario!(n_plus_one::a_guest_without_room_for_a_lost_host_is_refused_or_told),
-        scenario!(
-            co_location::machines_on_one_host_are_found_and_moved_apart,
-            faults
-        ),
-        scenario!(storage::etcd_disks_on_one_storage_host_are_found, long),
-        scenario!(maintenance::a_host_is_emptied_without_a_lost_request),
-        scenario!(maintenance::a_maintenance_can_be_called_off_and_waits_for_a_host),
-        scenario!(alive::machines_leave_an_emptied_host_while_they_run, faults),
+        scenario!(admission::admission_policies),
+        scenario!(admission::admission_exempts_existing_vms),
+        scenario!(resources::launcher_pod_requests),
+        scenario!(resources::node_allocatable),
+        scenario!(n_plus_one::capacity_policy),
+        scenario!(colocation::separates_colocated_members, faults),
+        scenario!(storage::shared_storage_host, long),
+        scenario!(maintenance::maintenance_drains_host),
+        scenario!(maintenance::maintenance_cancelled_or_blocked),
+        scenario!(live_migration::maintenance_live_migrates, faults),
     ]
 }
 
-/// Group `moves`: machines that move to another host while they run, and guests that could.
-pub fn moving() -> Vec<Scenario> {
+/// Group `moves`: live migration of plain VMs, and a migratable guest.
+pub fn migration_scenarios() -> Vec<Scenario> {
     vec![
-        scenario!(moves::a_machine_moves_while_it_runs, faults),
-        scenario!(moves::a_move_that_comes_to_nothing_changes_nothing, faults),
-        scenario!(masquerade::a_guest_behind_masquerade_serves, faults),
+        scenario!(vm_migration::migrate_vm, faults),
+        scenario!(vm_migration::failed_migration, faults),
+        scenario!(masquerade::masquerade_guest, faults),
     ]
 }
 
-/// Names of the hosts that carry machines, in order.
-async fn hosts(stage: &Stage) -> anyhow::Result<Vec<String>> {
+/// Lists the hosts that can run VMs, sorted by name.
+async fn hosts(env: &TestEnv) -> anyhow::Result<Vec<String>> {
     let arguments = [
         "get",
         "nodes",
@@ -55,7 +51,7 @@ async fn hosts(stage: &Stage) -> anyhow::Result<Vec<String>> {
         "-o",
         "jsonpath={.items[*].metadata.name}",
     ];
-    let names = stage.kubectl(&arguments).await?;
+    let names = env.kubectl(&arguments).await?;
     let mut names: Vec<String> = names.split_whitespace().map(str::to_owned).collect();
     names.sort();
     Ok(names)

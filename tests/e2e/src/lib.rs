@@ -1,5 +1,5 @@
-//! The operator, the chart and the CRDs together, on the local infrastructure or any cluster with
-//! KubeVirt. Scenarios of a group run in order and may build on one another's cluster.
+//! End-to-end tests of the operator, chart and CRDs, on the local infrastructure or any KubeVirt
+//! cluster. A group's scenarios run in order and may share a guest.
 
 pub mod audit;
 pub mod bench;
@@ -8,10 +8,12 @@ pub mod cluster;
 pub mod compat;
 pub mod crash;
 pub mod dist;
+pub mod env;
+pub mod etcd;
 pub mod examples;
+pub mod fake_conformance;
 pub mod groups;
 pub mod guest;
-pub mod inside;
 pub mod install;
 pub mod layers;
 pub mod life;
@@ -19,8 +21,6 @@ pub mod prober;
 pub mod settings;
 pub mod site;
 pub mod smoke;
-pub mod stage;
 pub mod suite;
-pub mod truth;
 pub mod vm;
 pub mod wait;

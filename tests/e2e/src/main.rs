@@ -1,5 +1,4 @@
-//! The end-to-end suite: the operator, its chart and its CRDs together, on the local infrastructure
-//! or on any cluster with KubeVirt.
+//! Runs the end-to-end suite on the local infrastructure or on any KubeVirt cluster.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -7,7 +6,7 @@ use std::time::Instant;
 
 use anyhow::Context as _;
 use clap::Parser;
-use guestcluster_e2e::stage::{Place, Stage};
+use guestcluster_e2e::env::{Backend, TestEnv};
 use guestcluster_e2e::suite::{self, Group, Outcome};
 use guestcluster_infra::machine::Accelerator;
 use guestcluster_infra::progress::Progress;
@@ -28,10 +27,10 @@ struct Arguments {
     /// The operator's static binary, for the local infrastructure.
     #[arg(long, required_unless_present_any = ["list", "kubeconfig"])]
     operator: Option<PathBuf>,
-    /// The project's folder, for chart and examples.
+    /// The project directory, which contains the chart and examples.
     #[arg(long, default_value = ".")]
     project: PathBuf,
-    /// Which local infrastructure; it is brought up if it is not.
+    /// The local infrastructure to use. It is started if necessary.
     #[arg(long, default_value = "infra")]
     infra: String,
     /// Run against this cluster with KubeVirt instead; scenarios that break hosts are skipped.
@@ -40,7 +39,7 @@ struct Arguments {
     /// Guest node image for --kubeconfig, as in spec.image.registry.
     #[arg(long, requires = "kubeconfig")]
     image: Option<String>,
-    /// Also the scenarios that take long, and the longer forms of those that have one.
+    /// Include long scenarios and the longer variants of the others.
     #[arg(long)]
     full: bool,
     /// Reuse a group's dedicated infrastructure (INFRA-own) and leave it up, for debugging.
@@ -70,8 +69,8 @@ async fn main() -> anyhow::Result<ExitCode> {
         let group = groups.iter().find(|known| known.name == group);
         let infra = Infra::open(infra).await?;
         let file = outcome_file(&infra);
-        let place = Place::Local(Box::new(infra));
-        let outcome = run_at(&arguments, group.context("no such group")?, place).await?;
+        let backend = Backend::Local(Box::new(infra));
+        let outcome = run_at(&arguments, group.context("no such group")?, backend).await?;
         std::fs::write(file, serde_json::to_vec(&outcome)?)?;
     } else {
         return Ok(run_all(&arguments, &groups).await.report());
@@ -82,7 +81,7 @@ async fn main() -> anyhow::Result<ExitCode> {
 async fn run_all(arguments: &Arguments, groups: &[Group]) -> Outcome {
     let shared = UpOptions {
         name: arguments.infra.clone(),
-        // A control plane of five needs as many.
+        // A five-member control plane needs five hosts.
         hosts: 5,
         upgrades: groups.iter().any(Group::needs_upgrades),
         operator_binary: arguments.operator.clone(),
@@ -92,19 +91,19 @@ async fn run_all(arguments: &Arguments, groups: &[Group]) -> Outcome {
     for group in groups {
         let outcome = match arguments.kubeconfig.clone().zip(arguments.image.clone()) {
             Some((kubeconfig, image)) => {
-                run_at(arguments, group, Place::Real { kubeconfig, image }).await
+                run_at(arguments, group, Backend::Real { kubeconfig, image }).await
             }
             None => run_locally(arguments, group, &shared).await,
         };
         total.add(group, outcome);
     }
-    println!("{:.0} s in all", started.elapsed().as_secs_f32());
+    println!("{:.0} s total", started.elapsed().as_secs_f32());
     total
 }
 
-async fn run_at(arguments: &Arguments, group: &Group, place: Place) -> anyhow::Result<Outcome> {
-    let mut stage = Stage::set(place, &arguments.project, arguments.full).await?;
-    suite::run(group, &mut stage).await
+async fn run_at(arguments: &Arguments, group: &Group, backend: Backend) -> anyhow::Result<Outcome> {
+    let mut env = TestEnv::connect(backend, &arguments.project, arguments.full).await?;
+    suite::run(group, &mut env).await
 }
 
 async fn run_locally(

@@ -1,6 +1,5 @@
-//! Asks a guest's API without pause and counts what fails: five requests a second, each over a TLS
-//! connection of its own, half of them writes. One that was not answered within two seconds failed; it is
-//! waited for longer, to tell one that is lost from one that is late.
+//! Probes a guest's API five times a second, alternating writes and reads, each on a new TLS
+//! connection. A request fails after two seconds, but is awaited longer to tell slow from lost.
 
 use std::time::{Duration, Instant};
 
@@ -11,19 +10,17 @@ use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, JoinSet};
 
 const PERIOD: Duration = Duration::from_millis(200);
-const LIMIT: Duration = Duration::from_secs(2);
-/// A connection to a dead address is never answered. An overloaded guest answers well within this.
-const PATIENCE: Duration = Duration::from_secs(45);
-/// Objects that the requests take turns with, each written and then read, many more than are on their way
-/// at once. Two writes to one object through two API servers refuse each other, and slow ones might do so
-/// for ever.
+const SLOW_AFTER: Duration = Duration::from_secs(2);
+/// An overloaded guest responds well within this. A dead address never does.
+const TIMEOUT: Duration = Duration::from_secs(45);
+/// Requests rotate through many more objects than are in flight. Concurrent writes to one object
+/// through two API servers could conflict indefinitely.
 const OBJECTS: u32 = 128;
-/// What the API server passes on of etcd. A follower sends a proposal on to the leader, who drops it
-/// without a word while it hands its leadership over: however gently a member leaves, a write that comes
-/// in that moment is answered so.
-const DROPPED: &str = "etcdserver: request timed out";
+/// An etcd leader silently drops forwarded proposals during a leadership transfer, so even a
+/// graceful member removal can cause this error.
+const PROPOSAL_DROPPED: &str = "etcdserver: request timed out";
 
-/// A prober at work.
+/// A running prober.
 pub struct Prober {
     stop: oneshot::Sender<()>,
     task: JoinHandle<Outcome>,
@@ -32,100 +29,102 @@ pub struct Prober {
 /// One request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Request {
-    /// Counted from the first.
-    begun: Duration,
-    writes: bool,
-    took: Duration,
-    /// Why it was not answered, if it was not.
+    /// Time since the prober started.
+    started: Duration,
+    is_write: bool,
+    elapsed: Duration,
     error: Option<String>,
 }
 
 impl Request {
     fn has_failed(&self) -> bool {
-        self.error.is_some() || self.took > LIMIT
+        self.error.is_some() || self.elapsed > SLOW_AFTER
     }
 
-    /// It reached the guest, which took too long.
-    fn is_late(&self) -> bool {
+    /// Whether the request reached the guest but took too long.
+    fn is_slow(&self) -> bool {
         let error = self.error.as_ref();
-        self.has_failed() && error.is_none_or(|error| error.contains(DROPPED))
+        self.has_failed() && error.is_none_or(|error| error.contains(PROPOSAL_DROPPED))
     }
 
-    fn told(&self) -> String {
-        let verb = if self.writes { "write" } else { "read" };
-        let (begun, took) = (self.begun.as_secs_f32(), self.took.as_secs_f32());
-        let why = self.error.as_deref().unwrap_or("answered");
-        format!("the {verb} begun after {begun:.1} s ({why} after {took:.1} s)")
+    fn describe(&self) -> String {
+        let verb = if self.is_write { "write" } else { "read" };
+        let (started, elapsed) = (self.started.as_secs_f32(), self.elapsed.as_secs_f32());
+        let reason = self.error.as_deref().unwrap_or("succeeded");
+        format!("the {verb} at {started:.1} s ({reason} after {elapsed:.1} s)")
     }
 }
 
-/// What it found.
+/// The recorded requests.
 #[derive(Debug)]
 pub struct Outcome(Vec<Request>);
 
 impl Outcome {
-    /// Requests begun from then on, and how many of them failed.
-    pub fn since(&self, then: Duration) -> (usize, usize) {
-        let asked = || self.0.iter().filter(|request| request.begun >= then);
+    /// Counts the sent and failed requests from `offset` on.
+    pub fn since(&self, offset: Duration) -> (usize, usize) {
+        let sent = || self.0.iter().filter(|request| request.started >= offset);
         (
-            asked().count(),
-            asked().filter(|request| request.has_failed()).count(),
+            sent().count(),
+            sent().filter(|request| request.has_failed()).count(),
         )
     }
 
-    /// What it found of the requests begun from then on.
+    /// Keeps only the requests from `offset` on.
     #[must_use]
-    pub fn after(self, then: Duration) -> Self {
-        let late = self.0.into_iter().filter(|request| request.begun >= then);
+    pub fn after(self, offset: Duration) -> Self {
+        let late = self
+            .0
+            .into_iter()
+            .filter(|request| request.started >= offset);
         Self(late.collect())
     }
 
-    /// Fails if a request was lost, or none was answered. Slow answers depend on the machine's load
-    /// and are only counted.
-    pub fn has_lost_nothing(&self) -> anyhow::Result<()> {
+    /// Fails if a request was lost or none succeeded. Slow responses depend on load and are only
+    /// counted.
+    pub fn ensure_none_lost(&self) -> anyhow::Result<()> {
         let failed = self.0.iter().filter(|request| request.has_failed());
-        let (late, lost): (Vec<_>, Vec<_>) = failed.partition(|request| request.is_late());
-        let asked = self.0.len();
+        let (late, lost): (Vec<_>, Vec<_>) = failed.partition(|request| request.is_slow());
+        let sent = self.0.len();
         println!(
-            "  {} of {asked} requests were lost, {} were slow",
+            "  {} of {sent} requests were lost, {} were slow",
             lost.len(),
             late.len()
         );
-        let lost: Vec<_> = lost.into_iter().map(Request::told).collect();
+        let lost: Vec<_> = lost.into_iter().map(Request::describe).collect();
         anyhow::ensure!(lost.is_empty(), "lost {}", lost.join(", "));
-        let answered = self.0.iter().any(|request| request.error.is_none());
-        anyhow::ensure!(answered, "none of {asked} requests was answered");
+        let succeeded = self.0.iter().any(|request| request.error.is_none());
+        anyhow::ensure!(succeeded, "none of {sent} requests succeeded");
         Ok(())
     }
 
-    /// The longest time within which no request began that was answered.
-    pub fn longest_silence(&self) -> Duration {
+    /// Returns the longest gap between successful requests.
+    pub fn longest_outage(&self) -> Duration {
         let mut all: Vec<_> = self.0.clone();
         all.sort();
-        let end = all.last().map(|request| request.begun);
-        let answered = all.iter().filter(|request| !request.has_failed());
-        let answered = answered.map(|request| request.begun);
+        let end = all.last().map(|request| request.started);
+        let succeeded = all.iter().filter(|request| !request.has_failed());
+        let succeeded = succeeded.map(|request| request.started);
         let mut before = Duration::ZERO;
-        let gaps = answered.chain(end).map(|begun| {
-            let gap = begun.saturating_sub(before);
-            before = begun;
+        let gaps = succeeded.chain(end).map(|started| {
+            let gap = started.saturating_sub(before);
+            before = started;
             gap
         });
         gaps.max().unwrap_or_default()
     }
 
-    /// The last of the requests that failed, in words.
+    /// Describes the last failed request.
     pub fn last_failure(&self) -> Option<String> {
         let failed = self.0.iter().filter(|request| request.has_failed());
-        failed.max().map(Request::told)
+        failed.max().map(Request::describe)
     }
 }
 
 impl Prober {
-    /// Starts asking.
+    /// Starts probing.
     pub fn start(mut config: Config) -> Self {
-        config.connect_timeout = Some(PATIENCE);
-        config.read_timeout = Some(PATIENCE);
+        config.connect_timeout = Some(TIMEOUT);
+        config.read_timeout = Some(TIMEOUT);
         config.default_retry = false;
         let (stop, stopped) = oneshot::channel();
         Self {
@@ -134,7 +133,7 @@ impl Prober {
         }
     }
 
-    /// Stops and says what was found.
+    /// Stops probing and returns the results.
     pub async fn stop(self) -> anyhow::Result<Outcome> {
         let _ = self.stop.send(());
         Ok(self.task.await?)
@@ -150,19 +149,19 @@ async fn probe(config: Config, mut stopped: oneshot::Receiver<()>) -> Outcome {
         tokio::select! {
             _ = ticks.tick() => {
                 let config = config.clone();
-                let begun = start.elapsed();
+                let started = start.elapsed();
                 let name = format!("prober-{}", number / 2 % OBJECTS);
-                let writes = number.is_multiple_of(2);
+                let is_write = number.is_multiple_of(2);
                 number += 1;
                 requests.spawn(async move {
-                    let answered = tokio::time::timeout(PATIENCE, ask(config, &name, writes)).await;
-                    let error = match answered {
+                    let result = tokio::time::timeout(TIMEOUT, send(config, &name, is_write)).await;
+                    let error = match result {
                         Ok(Ok(())) => None,
                         Ok(Err(error)) => Some(format!("{error:#}")),
-                        Err(_) => Some("no answer".to_owned()),
+                        Err(_) => Some("timed out".to_owned()),
                     };
-                    let took = start.elapsed().saturating_sub(begun);
-                    Request { begun, writes, took, error }
+                    let elapsed = start.elapsed().saturating_sub(started);
+                    Request { started, is_write, elapsed, error }
                 });
             }
             _ = &mut stopped => break,
@@ -171,9 +170,9 @@ async fn probe(config: Config, mut stopped: oneshot::Receiver<()>) -> Outcome {
     Outcome(requests.join_all().await)
 }
 
-async fn ask(config: Config, name: &str, writes: bool) -> anyhow::Result<()> {
+async fn send(config: Config, name: &str, is_write: bool) -> anyhow::Result<()> {
     let api = Api::<ConfigMap>::namespaced(Client::try_from(config)?, "default");
-    if !writes {
+    if !is_write {
         return Ok(api.get_opt(name).await.map(drop)?);
     }
     let stamp = format!("{:?}", Instant::now());
@@ -196,29 +195,31 @@ async fn ask(config: Config, name: &str, writes: bool) -> anyhow::Result<()> {
 mod tests {
     use super::*;
 
-    fn request(took: u64, error: Option<&str>) -> Request {
+    fn request(elapsed: u64, error: Option<&str>) -> Request {
         Request {
-            begun: Duration::from_secs(1),
-            writes: true,
-            took: Duration::from_secs(took),
+            started: Duration::from_secs(1),
+            is_write: true,
+            elapsed: Duration::from_secs(elapsed),
             error: error.map(str::to_owned),
         }
     }
 
     #[test]
     fn requests_may_be_slow_but_not_lost() {
-        let of = |count: usize, others: &[Request]| {
+        let passes = |count: usize, others: &[Request]| {
             let mut all = vec![request(0, None); count];
             all.extend_from_slice(others);
-            Outcome(all).has_lost_nothing().is_ok()
+            Outcome(all).ensure_none_lost().is_ok()
         };
-        let (slow, dropped) = (request(3, None), request(7, Some(DROPPED)));
-        assert!(of(20, &[]));
-        assert!(of(19, std::slice::from_ref(&slow)) && of(19, std::slice::from_ref(&dropped)));
-        assert!(of(38, &[slow.clone(), dropped.clone()]));
-        assert!(of(0, &[slow]));
-        assert!(!of(0, &[dropped]) && !of(0, &[]));
-        assert!(!of(1_000, &[request(10, Some("no answer"))]));
-        assert!(!of(1_000, &[request(0, Some("connection refused"))]));
+        let (slow, dropped) = (request(3, None), request(7, Some(PROPOSAL_DROPPED)));
+        assert!(passes(20, &[]));
+        assert!(
+            passes(19, std::slice::from_ref(&slow)) && passes(19, std::slice::from_ref(&dropped))
+        );
+        assert!(passes(38, &[slow.clone(), dropped.clone()]));
+        assert!(passes(0, &[slow]));
+        assert!(!passes(0, &[dropped]) && !passes(0, &[]));
+        assert!(!passes(1_000, &[request(10, Some("no answer"))]));
+        assert!(!passes(1_000, &[request(0, Some("connection refused"))]));
     }
 }

@@ -10,43 +10,42 @@ mod storage;
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use guestcluster_infra::{ANSWERS, PAPER_LABEL};
-use guestcluster_paper::{Lenient, Pace, Paper};
+use guestcluster_infra::{FAKE_VMS_LABEL, FAKE_VMS_PROBED};
+use guestcluster_paper::{FakeGuests, PassThrough, Timing};
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, READY, merge};
+use crate::cluster::{Cluster, READY_TIMEOUT, merge};
+use crate::env::TestEnv;
 use crate::scenario;
-use crate::stage::Stage;
 use crate::suite::Scenario;
 use crate::wait::until;
 
 /// The scenarios. Each stands alone.
 pub fn scenarios() -> Vec<Scenario> {
     vec![
-        scenario!(images::a_corrected_tag_becomes_ready, faults),
-        scenario!(images::private_registry_errors_are_shown_and_fixed, faults),
-        scenario!(images::shared_images_need_an_allowed_namespace, faults),
-        scenario!(images::an_unverifiable_checksum_is_refused, faults),
-        scenario!(storage::an_empty_storage_profile_works, faults),
-        scenario!(storage::the_default_virt_class_is_used, faults),
-        scenario!(hosts::a_newer_kubevirt_is_only_a_warning, faults),
-        scenario!(storage::control_planes_run_on_host_local_storage, faults),
-        scenario!(images::a_version_mismatch_is_a_lasting_condition, faults),
-        scenario!(source_ranges::source_ranges_refuse_only_outsiders, faults),
-        scenario!(hosts::a_guest_runs_without_the_cpu_manager, faults),
+        scenario!(images::wrong_image_tag, faults),
+        scenario!(images::private_registry, faults),
+        scenario!(images::shared_images, faults),
+        scenario!(images::unsupported_checksum, faults),
+        scenario!(storage::empty_storage_profile, faults),
+        scenario!(storage::default_virt_class, faults),
+        scenario!(hosts::newer_kubevirt, faults),
+        scenario!(storage::host_local_storage, faults),
+        scenario!(images::image_version_mismatch, faults),
+        scenario!(source_ranges::source_ranges, faults),
+        scenario!(hosts::no_cpu_manager, faults),
     ]
 }
 
 /// Runs kubectl with arguments that contain no spaces.
-pub(crate) async fn kubectl(stage: &Stage, line: &str) -> anyhow::Result<String> {
-    stage.kubectl(&line.split(' ').collect::<Vec<_>>()).await
+pub(crate) async fn kubectl(env: &TestEnv, line: &str) -> anyhow::Result<String> {
+    env.kubectl(&line.split(' ').collect::<Vec<_>>()).await
 }
 
 /// Applies an object to the infrastructure cluster.
-pub(crate) async fn apply(stage: &Stage, object: &Value) -> anyhow::Result<()> {
+pub(crate) async fn apply(env: &TestEnv, object: &Value) -> anyhow::Result<()> {
     let arguments = ["apply", "--server-side", "-f", "-"];
-    stage
-        .kubectl_with(&arguments, &object.to_string())
+    env.kubectl_with(&arguments, &object.to_string())
         .await
         .map(drop)
 }
@@ -73,7 +72,7 @@ impl Cluster<'_> {
     /// An object of the guest's namespace, named as for `kubectl get`.
     pub(crate) async fn infra_object(&self, name: &str) -> anyhow::Result<Value> {
         let line = format!("-n {} get {name} -o json", self.namespace);
-        Ok(serde_json::from_str(&kubectl(self.stage, &line).await?)?)
+        Ok(serde_json::from_str(&kubectl(self.env, &line).await?)?)
     }
 
     /// Applies a Secret or ConfigMap with these fields to the guest's namespace.
@@ -88,31 +87,44 @@ impl Cluster<'_> {
             &mut fields,
             &json!({ "apiVersion": "v1", "kind": kind, "metadata": metadata }),
         );
-        apply(self.stage, &fields).await
+        apply(self.env, &fields).await
     }
 
-    /// Waits until the current spec is carried out.
+    /// Waits until the current spec is reconciled.
     pub(crate) async fn settle(&self) -> anyhow::Result<()> {
-        until("Ready and up to date", READY, || async {
-            self.has_settled().await.map(Some)
+        until("Ready and up to date", READY_TIMEOUT, || async {
+            self.ensure_settled().await.map(Some)
         })
         .await
     }
 
     /// Waits until Ready explains why the guest cannot start, and checks that no VM was created.
-    pub(crate) async fn is_blocked(&self, reason: &str, words: &[&str]) -> anyhow::Result<()> {
-        self.condition_says("Ready", "False", reason, words).await?;
+    pub(crate) async fn wait_until_blocked(
+        &self,
+        reason: &str,
+        expected: &[&str],
+    ) -> anyhow::Result<()> {
+        self.wait_for_message("Ready", "False", reason, expected)
+            .await?;
         let vms = self.vms().await?;
         anyhow::ensure!(vms.is_empty(), "{:?} exist despite {reason}", vms.keys());
         Ok(())
     }
 
     /// Creates the namespace and fakes its machines until the result is dropped.
-    async fn fake_machines(&self) -> anyhow::Result<Paper> {
-        self.namespace().await?;
-        let label = format!("label ns {} {PAPER_LABEL}={ANSWERS}", self.namespace);
-        kubectl(self.stage, &label).await?;
-        let run = self.stage.infra()?.run_dir().clone();
-        Paper::open((self.stage.client(), run), Pace::QUICK, Arc::new(Lenient)).await
+    async fn fake_machines(&self) -> anyhow::Result<FakeGuests> {
+        self.create_namespace().await?;
+        let label = format!(
+            "label ns {} {FAKE_VMS_LABEL}={FAKE_VMS_PROBED}",
+            self.namespace
+        );
+        kubectl(self.env, &label).await?;
+        let run = self.env.infra()?.run_dir().clone();
+        FakeGuests::start(
+            (self.env.client(), run),
+            Timing::FAST,
+            Arc::new(PassThrough),
+        )
+        .await
     }
 }

@@ -8,9 +8,9 @@ use kube::ResourceExt;
 use serde_json::json;
 
 use crate::audit::{Mark, Write};
-use crate::cluster::{Cluster, READY};
+use crate::cluster::{Cluster, READY_TIMEOUT};
+use crate::env::TestEnv;
 use crate::prober::Prober;
-use crate::stage::Stage;
 use crate::suite::Scenario;
 use crate::wait::until;
 use crate::{bridge, guest, install, life, scenario};
@@ -18,8 +18,8 @@ use crate::{bridge, guest, install, life, scenario};
 /// The scenarios, in order.
 pub fn scenarios() -> Vec<Scenario> {
     vec![
-        scenario!(install::helm_installs_with_least_rights, foundation),
-        scenario!(create, foundation),
+        scenario!(install::helm_install, prerequisite),
+        scenario!(create, prerequisite),
         scenario!(restart, faults),
         scenario!(drain, faults),
         scenario!(replace, faults),
@@ -28,60 +28,62 @@ pub fn scenarios() -> Vec<Scenario> {
     ]
 }
 
-const fn cluster(stage: &Stage) -> Cluster<'_> {
-    Cluster::new(stage, "smoke", "smoke")
+const fn cluster(env: &TestEnv) -> Cluster<'_> {
+    Cluster::new(env, "smoke", "smoke")
 }
 
 /// Three control-plane machines and a worker become Ready and run a Pod.
-async fn create(stage: &Stage) -> anyhow::Result<()> {
-    let cluster = cluster(stage);
+async fn create(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = cluster(env);
     cluster.apply(1, &json!({})).await?;
-    until("the guest is Ready", READY * 3, || async {
-        cluster.has_settled().await.map(Some)
+    until("the guest is Ready", READY_TIMEOUT * 3, || async {
+        cluster.ensure_settled().await.map(Some)
     })
     .await?;
-    cluster.nodes_ready(4).await?;
+    cluster.wait_for_nodes(4).await?;
     let hosts = cluster.control_plane_hosts().await?;
     anyhow::ensure!(hosts.len() == 3, "the control plane runs on {hosts:?}");
-    cluster.guest_deploys("web", 1, None).await
+    cluster.deploy_workload("web", 1, None).await
 }
 
 /// A control-plane machine restarts with a new IP and rejoins as the same etcd member.
-async fn restart(stage: &Stage) -> anyhow::Result<()> {
-    let cluster = cluster(stage);
-    cluster.is_whole_with(3, 1).await?;
+async fn restart(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = cluster(env);
+    cluster.wait_until_healthy(3, 1).await?;
     let machine = cluster.control_plane().await?.pop().context("no machine")?;
     guest::restart(&cluster, &[machine]).await
 }
 
 /// Draining the etcd leader's host fails no request.
-async fn drain(stage: &Stage) -> anyhow::Result<()> {
-    life::drain::drain_leaders_host(&cluster(stage)).await
+async fn drain(env: &TestEnv) -> anyhow::Result<()> {
+    life::drain::drain_leader_host(&cluster(env)).await
 }
 
 /// A spec change replaces the control plane without a failed request. Each old machine is taken out
 /// of the endpoint before it is removed from etcd.
-async fn replace(stage: &Stage) -> anyhow::Result<()> {
-    let cluster = cluster(stage);
+async fn replace(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = cluster(env);
     let mut launchers = cluster.launchers().await?;
     let mut old = Vec::new();
     for machine in cluster.control_plane().await? {
         let pod = launchers.remove(&machine).context("no launcher Pod")?;
         old.push((cluster.member_id(&machine).await?, pod.name_any(), machine));
     }
-    let mark = Mark::now(stage)?;
+    let mark = Mark::now(env)?;
     let prober = Prober::start(cluster.guest_config().await?);
     let change = json!({ "controlPlane": { "machine": { "memory": "9Gi" } } });
     cluster.edit(&change).await?;
     for (.., machine) in &old {
-        until(&format!("{machine} is deleted"), READY * 2, || async {
-            Ok((!cluster.vms().await?.contains_key(machine)).then_some(()))
-        })
+        until(
+            &format!("{machine} is deleted"),
+            READY_TIMEOUT * 2,
+            || async { Ok((!cluster.vms().await?.contains_key(machine)).then_some(())) },
+        )
         .await?;
     }
-    cluster.is_whole_with(3, 1).await?;
+    cluster.wait_until_healthy(3, 1).await?;
     let requests = prober.stop().await?;
-    let writes = mark.writes(stage)?;
+    let writes = mark.writes(env)?;
     for (member, pod, machine) in &old {
         // The operator patches a launcher Pod only to change its endpoint label.
         let patch = writes
@@ -89,14 +91,14 @@ async fn replace(stage: &Stage) -> anyhow::Result<()> {
             .rfind(|w| w.verb == "patch" && w.name() == pod);
         let left = patch
             .with_context(|| format!("{machine} never left the endpoint"))?
-            .at();
+            .timestamp();
         let removed = removal_time(&cluster, *member).await?;
         anyhow::ensure!(
             left < removed,
             "{machine} was removed from etcd at {removed}, but left the endpoint only at {left}"
         );
     }
-    requests.has_lost_nothing()
+    requests.ensure_none_lost()
 }
 
 /// When etcd logged the removal of a member. Local machines share the audit log's clock.
@@ -106,10 +108,7 @@ async fn removal_time(cluster: &Cluster<'_>, member: u64) -> anyhow::Result<Time
     let witness = cluster.target(machines.first().context("no machine")?);
     let logs = "/var/log/pods/kube-system_etcd-*/etcd/*.log";
     let script = format!("grep -h 'removed member.*{member:x}' {logs}");
-    let lines = cluster
-        .stage
-        .on_console(witness, &["sh", "-c", &script])
-        .await?;
+    let lines = cluster.env.exec(witness, &["sh", "-c", &script]).await?;
     let (time, _) = lines
         .split_once(' ')
         .context("no timestamp in etcd's log")?;
@@ -117,16 +116,12 @@ async fn removal_time(cluster: &Cluster<'_>, member: u64) -> anyhow::Result<Time
 }
 
 /// Deletion leaves nothing, and RBAC denied none of the operator's writes during the whole pass.
-async fn delete(stage: &Stage) -> anyhow::Result<()> {
-    let cluster = cluster(stage);
+async fn delete(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = cluster(env);
     cluster.delete().await?;
-    guest::nothing_is_left(&cluster).await?;
-    if stage.infra().is_ok() {
-        let denied: Vec<_> = Mark::START
-            .refused(stage)?
-            .iter()
-            .map(Write::line)
-            .collect();
+    guest::ensure_no_leftovers(&cluster).await?;
+    if env.infra().is_ok() {
+        let denied: Vec<_> = Mark::START.denied(env)?.iter().map(Write::line).collect();
         anyhow::ensure!(denied.is_empty(), "denied: {denied:?}");
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! Scenarios, their order, and what is printed of them.
+//! Selects, runs and reports scenarios.
 
 mod group;
 
@@ -8,59 +8,58 @@ use std::time::{Duration, Instant};
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
+use crate::env::TestEnv;
 use crate::install;
-use crate::stage::Stage;
 pub use group::{Group, Part};
 
-/// One trial as a future.
-type Trial = for<'a> fn(&'a Stage) -> BoxFuture<'a, anyhow::Result<()>>;
+type ScenarioFn = for<'a> fn(&'a TestEnv) -> BoxFuture<'a, anyhow::Result<()>>;
 
-/// Where a scenario can be played.
+/// What a scenario requires.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Needs {
-    /// Wherever there is KubeVirt.
+    /// Any KubeVirt cluster.
     KubeVirt,
-    /// On hosts and machines that can be broken: on the local infrastructure.
+    /// The local infrastructure, for fault injection.
     Faults,
-    /// There too, once Cluster API's controllers are built.
-    Peers,
+    /// The local infrastructure and Cluster API's controllers.
+    ClusterApi,
 }
 
-/// One thing that must hold, tried for real.
+/// One end-to-end test.
 pub struct Scenario {
     /// Name within its group.
     pub name: &'static str,
     needs: Needs,
-    is_foundation: bool,
+    is_prerequisite: bool,
     is_long: bool,
     upgrades: bool,
-    run: Trial,
+    run: ScenarioFn,
 }
 
 impl Scenario {
-    /// A scenario that runs wherever there is KubeVirt.
-    pub const fn new(name: &'static str, run: Trial) -> Self {
+    /// Creates a scenario that runs on any KubeVirt cluster.
+    pub const fn new(name: &'static str, run: ScenarioFn) -> Self {
         Self {
             name,
             needs: Needs::KubeVirt,
-            is_foundation: false,
+            is_prerequisite: false,
             is_long: false,
             upgrades: false,
             run,
         }
     }
 
-    /// It needs hosts and machines that can be broken.
+    /// Needs the local infrastructure, for fault injection.
     #[must_use]
     pub const fn faults(mut self) -> Self {
         self.needs = Needs::Faults;
         self
     }
 
-    /// It needs hosts on which Cluster API's controllers can be installed, which are built before it begins.
+    /// Needs Cluster API's controllers, which are built before the group starts.
     #[must_use]
-    pub const fn peers(mut self) -> Self {
-        self.needs = Needs::Peers;
+    pub const fn cluster_api(mut self) -> Self {
+        self.needs = Needs::ClusterApi;
         self
     }
 
@@ -71,10 +70,10 @@ impl Scenario {
         self
     }
 
-    /// Without it the rest of the group means nothing.
+    /// Skips the rest of the group if this scenario fails.
     #[must_use]
-    pub const fn foundation(mut self) -> Self {
-        self.is_foundation = true;
+    pub const fn prerequisite(mut self) -> Self {
+        self.is_prerequisite = true;
         self
     }
 
@@ -86,8 +85,8 @@ impl Scenario {
     }
 }
 
-/// Makes a scenario of an async function and what is to be known of it, as in
-/// `scenario!(drain::hosts, faults, long)`.
+/// Builds a scenario from an async function and options, as in `scenario!(drain::drain_host,
+/// faults, long)`.
 #[macro_export]
 macro_rules! scenario {
     ($function:path $(, $trait:ident)*) => {
@@ -103,10 +102,10 @@ pub fn last_segment(path: &'static str) -> &'static str {
     path.rsplit("::").next().unwrap_or(path).trim()
 }
 
-/// No scenario may take longer; what does has hung.
-const LIMIT: Duration = Duration::from_secs(600);
-/// The same for the longer forms of scenarios.
-const FULL_LIMIT: Duration = Duration::from_secs(1_200);
+/// Timeout of one scenario.
+const TIMEOUT: Duration = Duration::from_secs(600);
+/// Timeout of one scenario with `--full`.
+const FULL_TIMEOUT: Duration = Duration::from_secs(1_200);
 
 /// The groups with the scenarios that `names` (GROUP or GROUP/SCENARIO) select; no name selects all
 /// groups. A long scenario is selected only by `full` or by its own name.
@@ -118,7 +117,7 @@ pub fn select(names: &[String], full: bool) -> anyhow::Result<Vec<Group>> {
         };
         anyhow::ensure!(
             groups.iter().any(is_known),
-            "no group or scenario is called {name:?}; see --list"
+            "unknown group or scenario {name:?}; see --list"
         );
     }
     for group in &mut groups {
@@ -165,7 +164,7 @@ impl Outcome {
     /// Prints the failures and the summary line.
     pub fn report(&self) -> ExitCode {
         for failure in &self.failed {
-            println!("failed: {}", on_one_line(failure));
+            println!("failed: {}", summarize(failure));
         }
         let (passed, failed, skipped) = (self.passed, self.failed.len(), self.skipped);
         println!("{passed} passed, {failed} failed, {skipped} skipped");
@@ -177,38 +176,39 @@ impl Outcome {
     }
 }
 
-/// Runs the scenarios of one group until a foundation fails.
-pub async fn run(group: &Group, stage: &mut Stage) -> anyhow::Result<Outcome> {
+/// Runs the scenarios of one group until a prerequisite fails.
+pub async fn run(group: &Group, env: &mut TestEnv) -> anyhow::Result<Outcome> {
     if !group.installs_operator {
-        install::the_operator_runs(stage).await?;
+        install::ensure_operator(env).await?;
     }
-    let default = if stage.full { FULL_LIMIT } else { LIMIT };
-    let limit = group.timeout.unwrap_or(default);
+    let default = if env.full { FULL_TIMEOUT } else { TIMEOUT };
+    let timeout = group.timeout.unwrap_or(default);
     let mut outcome = Outcome::default();
     for scenario in &group.scenarios {
         let name = format!("{}/{}", group.name, scenario.name);
-        if (scenario.needs != Needs::KubeVirt || scenario.upgrades) && stage.infra().is_err() {
+        if (scenario.needs != Needs::KubeVirt || scenario.upgrades) && env.infra().is_err() {
             println!("{name}: skipped, it needs the local infrastructure");
             continue;
         }
         println!("{name} …");
-        stage.connect_anew();
-        let before = stage.made().await;
+        env.reconnect();
+        let before = env.inventory().await;
         let started = Instant::now();
-        let trial = tokio::time::timeout(limit, (scenario.run)(stage)).await;
-        let trial = trial.unwrap_or_else(|_| Err(anyhow::anyhow!("not over in {limit:?}")));
+        let result = tokio::time::timeout(timeout, (scenario.run)(env)).await;
+        let result = result.unwrap_or_else(|_| Err(anyhow::anyhow!("timed out after {timeout:?}")));
         let seconds = started.elapsed().as_secs_f32();
-        let Err(error) = trial else {
+        let Err(error) = result else {
             println!("{name} … ok ({seconds:.1} s)");
             outcome.passed += 1;
             continue;
         };
         println!("{name} … FAILED ({seconds:.1} s): {error:#}");
-        stage.describe_failure().await;
-        // A guest in trouble takes the processors from the trials that follow, a maintenance a host.
-        stage.deletes_all_but(&before).await;
+        env.describe_failure().await;
+        // A leftover guest would take CPU time from later scenarios, and a maintenance would block
+        // a host.
+        env.delete_new_objects(&before).await;
         outcome.failed.push(format!("{name}: {error:#}"));
-        if scenario.is_foundation {
+        if scenario.is_prerequisite {
             println!("skipping the rest of {}, which depends on it", group.name);
             break;
         }
@@ -217,11 +217,11 @@ pub async fn run(group: &Group, stage: &mut Stage) -> anyhow::Result<Outcome> {
     Ok(outcome)
 }
 
-/// A failure short enough for a list; its whole text stands where it was met.
-pub(crate) fn on_one_line(failure: &str) -> String {
-    const ENOUGH: usize = 600;
+/// Shortens a failure for the summary. The full text was printed earlier.
+pub(crate) fn summarize(failure: &str) -> String {
+    const MAX_CHARS: usize = 600;
     let line = failure.split_whitespace().collect::<Vec<_>>().join(" ");
-    match line.char_indices().nth(ENOUGH) {
+    match line.char_indices().nth(MAX_CHARS) {
         Some((end, _)) => format!("{}…", line.get(..end).unwrap_or_default()),
         None => line,
     }
@@ -237,20 +237,20 @@ mod tests {
     }
 
     #[test]
-    fn only_selected_scenarios_ask_for_the_next_image() {
+    fn next_image_depends_on_selection() {
         let needs = |name: &str| select(&[name.to_owned()], false).unwrap()[0].needs_upgrades();
         assert!(needs("life"));
-        assert!(!needs("life/a_control_plane_grows"));
+        assert!(!needs("life/scale_up"));
         assert!(!needs("guest"));
     }
 
     #[test]
-    fn names_that_select_nothing_are_refused() {
-        assert!(check("gast", false).contains("is called \"gast\""));
-        assert!(check("guest/birth", false).contains("is called \"guest/birth\""));
+    fn rejects_empty_selection() {
+        assert!(check("gast", false).contains("scenario \"gast\""));
+        assert!(check("guest/nope", false).contains("scenario \"guest/nope\""));
         assert!(check("bridge", false).contains("add --full"));
         assert_eq!(check("bridge", true), "");
-        assert_eq!(check("bridge/we_make_a_guest", false), "");
+        assert_eq!(check("bridge/create_with_operator", false), "");
         assert_eq!(check("guest", false), "");
     }
 }

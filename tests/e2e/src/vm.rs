@@ -10,7 +10,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
-use guestcluster_infra::host_packages::{self, Evidence, package};
+use guestcluster_infra::host_packages::{self, Marker, package};
 use guestcluster_infra::machine::Accelerator;
 use guestcluster_infra::progress::Progress;
 use guestcluster_infra::up::UpOptions;
@@ -19,8 +19,8 @@ use kube::api::{Api, LogParams};
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, merge};
+use crate::env::TestEnv;
 use crate::scenario;
-use crate::stage::Stage;
 use crate::suite::Scenario;
 use crate::wait::until;
 
@@ -32,23 +32,15 @@ const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// The scenarios, in order.
 pub fn scenarios() -> Vec<Scenario> {
     vec![
-        scenario!(lifecycle::a_guest_becomes_ready, faults, foundation),
-        scenario!(
-            workload::a_pod_runs_and_resolves_a_service,
-            faults,
-            foundation
-        ),
-        scenario!(node::disks_match_the_spec, faults),
+        scenario!(lifecycle::create, faults, prerequisite),
+        scenario!(workload::pod_dns, faults, prerequisite),
+        scenario!(node::disks, faults),
         scenario!(node::cloud_init_applies_ssh_keys_and_ntp, faults),
         scenario!(node::dhcp_search_domains_do_not_reach_pods, faults),
         scenario!(node::cloud_init_keeps_no_private_keys, faults),
-        scenario!(lifecycle::data_survives_a_new_mac_and_ip, faults),
+        scenario!(lifecycle::restart_with_new_mac_and_ip, faults),
         scenario!(lifecycle::deletion_stops_qemu, faults),
-        scenario!(
-            node::efi_masquerade_multiqueue_and_trusted_cas_work,
-            faults,
-            long
-        ),
+        scenario!(node::efi_masquerade_and_trusted_cas, faults, long),
     ]
 }
 
@@ -60,7 +52,7 @@ pub fn rig(options: &mut UpOptions) {
 /// Installs the SSH client.
 pub fn prepare(_project: &Path, progress: &Progress) -> Result<()> {
     host_packages::install(
-        &[package("openssh-client", Evidence::Program("ssh"))],
+        &[package("openssh-client", Marker::Binary("ssh"))],
         progress,
     )
 }
@@ -75,20 +67,20 @@ struct Vm<'a> {
 
 impl<'a> Vm<'a> {
     /// The guest that most scenarios share.
-    fn lab(stage: &'a Stage) -> Self {
-        Self::new(stage, "lab")
+    fn lab(env: &'a TestEnv) -> Self {
+        Self::new(env, "lab")
     }
 
-    fn new(stage: &'a Stage, name: &'a str) -> Self {
+    fn new(env: &'a TestEnv, name: &'a str) -> Self {
         Self {
-            cluster: Cluster::new(stage, "tenant-vm", name),
+            cluster: Cluster::new(env, "tenant-vm", name),
             machine: format!("{name}-cp-1"),
             started: Instant::now(),
         }
     }
 
     async fn apply(&self, extra: &Value) -> Result<()> {
-        let image = self.cluster.stage.infra()?.options().vm_image.as_ref();
+        let image = self.cluster.env.infra()?.options().vm_image.as_ref();
         let image = image.context("the infrastructure has no QEMU back end")?;
         // Under emulation these components miss their lease renewals and exit.
         let no_election = json!({ "extraArgs": { "leader-elect": "false" } });
@@ -114,8 +106,8 @@ impl<'a> Vm<'a> {
         let target = self.cluster.target(&self.machine);
         let output = self
             .cluster
-            .stage
-            .on_console(target, &["sh", "-ec", script])
+            .env
+            .exec(target, &["sh", "-ec", script])
             .await?;
         Ok(output.trim().to_owned())
     }
@@ -153,7 +145,7 @@ impl<'a> Vm<'a> {
 
     /// Waits for `text` in the launcher Pod's console log. Fails early if the bootstrap fails.
     async fn wait_for_console(&self, text: &str) -> Result<()> {
-        let pods = Api::<Pod>::namespaced(self.cluster.stage.client(), self.cluster.namespace);
+        let pods = Api::<Pod>::namespaced(self.cluster.env.client(), self.cluster.namespace);
         let params = LogParams {
             container: Some("guest-console-log".to_owned()),
             ..Default::default()

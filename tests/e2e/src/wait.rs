@@ -1,28 +1,30 @@
-//! Waiting until something holds, with a reason when it does not.
+//! Polling with a timeout.
 
 use std::future::Future;
 use std::time::{Duration, Instant};
 
-const PAUSE: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Asks until the answer is `Ok(Some(_))`. When `limit` has passed, the error carries the last
-/// complaint: an `Err`, or that it was not so yet.
-pub async fn until<T, F, R>(what: &str, limit: Duration, mut ask: F) -> anyhow::Result<T>
+/// Polls until `check` returns `Ok(Some(_))`. A timeout error includes the last failure.
+pub async fn until<T, F, R>(what: &str, timeout: Duration, mut check: F) -> anyhow::Result<T>
 where
     F: FnMut() -> R,
     R: Future<Output = anyhow::Result<Option<T>>>,
 {
     let started = Instant::now();
     loop {
-        let complaint = match tokio::time::timeout(Duration::from_secs(20), ask()).await {
+        let last_error = match tokio::time::timeout(Duration::from_secs(20), check()).await {
             Ok(Ok(Some(value))) => return Ok(value),
-            Ok(Ok(None)) => "not so yet".to_owned(),
+            Ok(Ok(None)) => "condition not met".to_owned(),
             Ok(Err(error)) => format!("{error:#}"),
-            Err(_) => "no answer within 20 s".to_owned(),
+            Err(_) => "the check took over 20 s".to_owned(),
         };
-        if started.elapsed() > limit {
-            anyhow::bail!("{what}: not within {} s: {complaint}", limit.as_secs());
+        if started.elapsed() > timeout {
+            anyhow::bail!(
+                "timed out after {} s waiting for \"{what}\": {last_error}",
+                timeout.as_secs()
+            );
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -4,10 +4,10 @@
 use std::path::Path;
 use std::process::Command;
 
-use guestcluster_e2e::cluster::READY;
+use guestcluster_e2e::cluster::READY_TIMEOUT;
 use guestcluster_e2e::wait::until;
-use guestcluster_planner::wanted::Settings;
-use guestcluster_planner::{Wanted, render};
+use guestcluster_planner::desired::Settings;
+use guestcluster_planner::{Desired, render};
 use guestcluster_real::{Server, tools};
 use serde_json::Value;
 
@@ -31,7 +31,9 @@ async fn stored_objects_are_admitted_and_keep_their_hashes() {
     kubectl("create namespace tenant-a").unwrap();
     kubectl("create -f ../../config/crd").unwrap();
     let list = || async { Ok(kubectl("get guestclusters,hostmaintenances").ok()) };
-    until("the CRDs are served", READY, list).await.unwrap();
+    until("the CRDs are served", READY_TIMEOUT, list)
+        .await
+        .unwrap();
     let create = |name: &str| {
         kubectl(&format!(
             "create --validate=strict -o json -f {FIXTURES}/objects/{name}.json"
@@ -43,9 +45,9 @@ async fn stored_objects_are_admitted_and_keep_their_hashes() {
     let hashes: Value = serde_json::from_slice(&hashes).unwrap();
     for (name, released) in hashes.as_object().unwrap() {
         let admitted = serde_json::from_slice(&create(name)).unwrap();
-        let wanted = Wanted::parse(&admitted, &Settings::default()).unwrap();
-        for pool in &wanted.pools {
-            let hash = render::template_hash(&wanted, pool);
+        let desired = Desired::parse(&admitted, &Settings::default()).unwrap();
+        for pool in &desired.pools {
+            let hash = render::template_hash(&desired, pool);
             assert_eq!(
                 released["templates"][&pool.name], hash,
                 "{name}/{}",
@@ -56,7 +58,7 @@ async fn stored_objects_are_admitted_and_keep_their_hashes() {
         let patch = r#"--type=merge --patch={"spec":{"capacityPolicy":"Ignore"}}"#;
         kubectl(&format!(
             "patch -n tenant-a gc {} {patch}",
-            wanted.identity.name
+            desired.identity.name
         ))
         .unwrap();
     }

@@ -1,38 +1,38 @@
-//! First boots: what kubeadm does on a machine, step by step, and what goes on without it.
+//! Simulates the steps of `kubeadm init` and `kubeadm join`.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::document::{FirstBoot, Verb};
-use crate::etcd::{Etcd, Member, Scene};
+use crate::etcd::{Environment, Etcd, Member};
 use crate::guest::Guest;
 use crate::objects::Objects;
-use crate::world::{Disk, Key, Run, Stage, World};
+use crate::user_data::{Command, FirstBoot};
+use crate::world::{Disk, Key, RunningMachine, Stage, World};
 
-/// How long kubeadm looks for the guest's API.
-const DISCOVERY: Duration = Duration::from_secs(600);
-/// How long it waits for etcd.
-const ETCD: Duration = Duration::from_secs(300);
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(600);
+const ETCD_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// What a step of a boot came to.
+/// The result of one boot step.
 #[derive(Clone, Copy)]
 enum Outcome {
-    /// The boot is at this stage now.
     Reached(Stage),
-    /// It waits, for so long at most.
+    /// Retry until this timeout.
     Waits(Duration),
-    /// kubeadm gives up.
     Failed,
 }
 
 impl World {
-    /// One step of a machine that runs.
+    /// Advances a running machine by one step.
     pub(crate) fn boot(&mut self, key: &Key, now: Instant) {
-        let on = self.runs.get(key).filter(|run| !run.dark && run.up <= now);
-        let disk = on.and_then(|run| self.disks.get(&run.disk));
-        let (Some(run), Some(disk)) = (on, disk.filter(|disk| disk.stage != Stage::Done)) else {
+        let running = self
+            .running
+            .get(key)
+            .filter(|run| !run.partitioned && run.up_at <= now);
+        let disk = running.and_then(|run| self.disks.get(&run.disk));
+        let (Some(run), Some(disk)) = (running, disk.filter(|disk| disk.stage != Stage::Done))
+        else {
             return;
         };
         let (run, disk) = (run.clone(), disk.clone());
@@ -40,10 +40,10 @@ impl World {
             self.start_member((id, &key.1), now);
         }
         let Some(boot) = &disk.boot else { return };
-        let waited = now.duration_since(run.reached);
+        let waited = now.duration_since(run.stage_since);
         let due = match disk.stage {
-            Stage::Started => waited >= self.pace.boot,
-            _ => waited >= self.pace.step,
+            Stage::Started => waited >= self.timing.boot,
+            _ => waited >= self.timing.step,
         };
         if !due {
             return;
@@ -54,30 +54,30 @@ impl World {
             disk: &disk,
             boot,
         };
-        let outcome = match (run.kubeadm, disk.stage, &boot.verb) {
-            (true, Stage::Started, Verb::Init { cluster }) => self.init(machine, cluster, now),
-            (true, Stage::Started, Verb::Join { .. }) => self.join(machine, now),
+        let outcome = match (run.kubeadm_running, disk.stage, &boot.command) {
+            (true, Stage::Started, Command::Init { cluster }) => self.init(machine, cluster, now),
+            (true, Stage::Started, Command::Join { .. }) => self.join(machine, now),
             (true, Stage::Learner, _) => self.promote(machine, now),
-            // A kubelet that has its token enters by itself, whatever became of kubeadm.
+            // The kubelet registers even if kubeadm was interrupted.
             (_, Stage::Voter, _) => self.register(machine),
             (true, Stage::Node, _) => self.finish(machine),
             _ => return,
         };
-        self.conclude(machine, outcome, now);
+        self.apply_outcome(machine, outcome, now);
     }
 
-    fn conclude(&mut self, machine: Machine<'_>, outcome: Outcome, now: Instant) {
-        let waited = now.duration_since(machine.run.reached);
+    fn apply_outcome(&mut self, machine: Machine<'_>, outcome: Outcome, now: Instant) {
+        let waited = now.duration_since(machine.run.stage_since);
         let (key, disk) = (machine.key, &machine.run.disk);
-        let Some(run) = self.runs.get_mut(key) else {
+        let Some(run) = self.running.get_mut(key) else {
             return;
         };
         match outcome {
             Outcome::Reached(stage) => {
-                run.reached = now;
+                run.stage_since = now;
                 if stage == Stage::Done {
-                    run.say("bootstrap succeeded");
-                    run.kubeadm = false;
+                    run.log("bootstrap succeeded");
+                    run.kubeadm_running = false;
                 }
                 if let Some(disk) = self.disks.get_mut(disk) {
                     disk.stage = stage;
@@ -85,21 +85,18 @@ impl World {
             }
             Outcome::Waits(limit) if waited < limit => {}
             Outcome::Waits(_) | Outcome::Failed => {
-                run.kubeadm = false;
-                run.say("| error execution phase");
-                run.say("bootstrap failed: kubeadm join");
+                run.kubeadm_running = false;
+                run.log("| error execution phase");
+                run.log("bootstrap failed: kubeadm join");
             }
         }
     }
 
     fn init(&mut self, machine: Machine<'_>, cluster: &Value, now: Instant) -> Outcome {
         let (namespace, name) = machine.key;
-        let authority = machine.boot.authority.clone();
-        let twin = self
-            .guests
-            .values()
-            .any(|guest| guest.authority == authority);
-        if twin {
+        let ca = machine.boot.ca_hash.clone();
+        let exists = self.guests.values().any(|guest| guest.ca_hash == ca);
+        if exists {
             self.violations.push(format!(
                 "kubeadm init for {namespace}/{name}: the guest exists"
             ));
@@ -113,30 +110,30 @@ impl World {
             started: Some(now),
         };
         let mut guest = Guest {
-            authority,
-            etcd: Etcd::begin(id, member),
+            ca_hash: ca,
+            etcd: Etcd::new(id, member),
             objects: Objects::default(),
-            heard: BTreeMap::new(),
-            settled: now,
+            heartbeats: BTreeMap::new(),
+            last_sync: now,
         };
-        guest.begin(cluster, machine.boot);
+        guest.init(cluster, machine.boot);
         self.guests.insert(id, guest);
-        self.belong(machine.key, id);
+        self.assign_to_guest(machine.key, id);
         Outcome::Reached(Stage::Voter)
     }
 
     fn join(&mut self, machine: Machine<'_>, now: Instant) -> Outcome {
-        let own = |guest: &Guest| guest.authority == machine.boot.authority;
+        let own = |guest: &Guest| guest.ca_hash == machine.boot.ca_hash;
         let found = self.guests.iter().rfind(|(_, guest)| own(guest));
-        let Some((&id, guest)) = found.filter(|(id, _)| self.answers(**id)) else {
-            return Outcome::Waits(DISCOVERY);
+        let Some((&id, guest)) = found.filter(|(id, _)| self.is_available(**id)) else {
+            return Outcome::Waits(DISCOVERY_TIMEOUT);
         };
-        if !guest.admits(&machine.boot.token) {
-            return Outcome::Waits(DISCOVERY);
+        if !guest.accepts_token(&machine.boot.token) {
+            return Outcome::Waits(DISCOVERY_TIMEOUT);
         }
         if machine.boot.is_control_plane() {
             let connected = self.connected(id);
-            let tempo = self.pace.etcd;
+            let timing = self.timing.etcd;
             let member = Member {
                 id: rand::random(),
                 machine: machine.key.1.clone(),
@@ -144,20 +141,20 @@ impl World {
                 learner: true,
                 started: None,
             };
-            let scene = Scene {
-                power: &connected,
-                tempo,
+            let env = Environment {
+                connectivity: &connected,
+                timing,
                 now,
             };
             let Some(guest) = self.guests.get_mut(&id) else {
                 return Outcome::Failed;
             };
             let via = guest.etcd.leader.unwrap_or_default();
-            if guest.etcd.add(member, (via, scene)).is_err() {
-                return Outcome::Waits(ETCD);
+            if guest.etcd.add(member, (via, env)).is_err() {
+                return Outcome::Waits(ETCD_TIMEOUT);
             }
         }
-        self.belong(machine.key, id);
+        self.assign_to_guest(machine.key, id);
         Outcome::Reached(if machine.boot.is_control_plane() {
             Stage::Learner
         } else {
@@ -165,7 +162,7 @@ impl World {
         })
     }
 
-    /// A member that runs publishes its name once there is a quorum.
+    /// A running member publishes its name once there is a quorum.
     fn start_member(&mut self, (id, machine): (u64, &str), now: Instant) {
         let runs = self.connected(id).contains_key(machine);
         if let Some(guest) = self
@@ -186,35 +183,35 @@ impl World {
             return Outcome::Failed;
         };
         let connected = self.connected(id);
-        let tempo = self.pace.etcd;
+        let timing = self.timing.etcd;
         let Some(guest) = self.guests.get_mut(&id) else {
             return Outcome::Failed;
         };
-        let Some(own) = guest.etcd.of(&machine.key.1).map(|own| own.id) else {
+        let Some(own) = guest.etcd.member_on(&machine.key.1).map(|own| own.id) else {
             return Outcome::Failed;
         };
-        let scene = Scene {
-            power: &connected,
-            tempo,
+        let env = Environment {
+            connectivity: &connected,
+            timing,
             now,
         };
-        match guest.etcd.promote(own, scene) {
+        match guest.etcd.promote(own, env) {
             Ok(()) => Outcome::Reached(Stage::Voter),
-            Err(_) => Outcome::Waits(ETCD),
+            Err(_) => Outcome::Waits(ETCD_TIMEOUT),
         }
     }
 
     fn register(&mut self, machine: Machine<'_>) -> Outcome {
-        let begins = matches!(machine.boot.verb, Verb::Init { .. });
-        let Some(id) = machine.disk.guest.filter(|id| self.answers(*id)) else {
-            return Outcome::Waits(DISCOVERY);
+        let is_init = matches!(machine.boot.command, Command::Init { .. });
+        let Some(id) = machine.disk.guest.filter(|id| self.is_available(*id)) else {
+            return Outcome::Waits(DISCOVERY_TIMEOUT);
         };
         let address = machine.run.address.to_string();
         let Some(guest) = self.guests.get_mut(&id) else {
             return Outcome::Failed;
         };
-        if !begins && !guest.admits(&machine.boot.token) {
-            return Outcome::Waits(DISCOVERY);
+        if !is_init && !guest.accepts_token(&machine.boot.token) {
+            return Outcome::Waits(DISCOVERY_TIMEOUT);
         }
         let version = machine.disk.version.clone();
         let version = version.unwrap_or_else(|| guest.version());
@@ -223,27 +220,27 @@ impl World {
     }
 
     fn finish(&mut self, machine: Machine<'_>) -> Outcome {
-        let Some(id) = machine.disk.guest.filter(|id| self.answers(*id)) else {
-            return Outcome::Waits(ETCD);
+        let Some(id) = machine.disk.guest.filter(|id| self.is_available(*id)) else {
+            return Outcome::Waits(ETCD_TIMEOUT);
         };
         let Some(guest) = self.guests.get_mut(&id) else {
             return Outcome::Failed;
         };
-        if machine.boot.is_control_plane() && machine.boot.marks {
-            guest.mark(machine.boot);
+        if machine.boot.is_control_plane() && machine.boot.mark_control_plane {
+            guest.mark_control_plane(machine.boot);
         }
-        if matches!(machine.boot.verb, Verb::Init { .. }) {
+        if matches!(machine.boot.command, Command::Init { .. }) {
             guest.add_addons(&guest.version());
         }
         Outcome::Reached(Stage::Done)
     }
 }
 
-/// A machine in the middle of its boot.
+/// A booting machine.
 #[derive(Clone, Copy)]
 struct Machine<'a> {
     key: &'a Key,
-    run: &'a Run,
+    run: &'a RunningMachine,
     disk: &'a Disk,
     boot: &'a FirstBoot,
 }

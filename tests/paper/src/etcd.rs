@@ -1,20 +1,19 @@
-//! The membership of one guest's etcd, with etcd's own rules (v3.6, `server/etcdserver/server.go`
-//! and `api/membership/cluster.go`): one learner at a time, no change without a quorum, and the
-//! strict check of reconfigurations.
+//! Simulates etcd v3.6 membership (`server/etcdserver/server.go`, `api/membership/cluster.go`): one
+//! learner at a time, no change without quorum, and the strict reconfiguration check.
 
 use std::time::{Duration, Instant};
 
-/// A refusal, as gRPC codes it.
+/// An etcd error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Refusal {
-    /// gRPC's code.
+pub struct GrpcError {
+    /// The gRPC status code.
     pub code: u8,
-    /// etcd's words.
+    /// The etcd message.
     pub message: &'static str,
 }
 
-impl Refusal {
-    /// What the gateway answers with for the code.
+impl GrpcError {
+    /// Returns the gateway's HTTP status for this error.
     pub const fn http_status(self) -> u16 {
         match self.code {
             NOT_FOUND => 404,
@@ -30,90 +29,92 @@ const NOT_FOUND: u8 = 5;
 const FAILED_PRECONDITION: u8 = 9;
 const UNAVAILABLE: u8 = 14;
 
-const fn precondition(message: &'static str) -> Refusal {
-    Refusal {
+const fn precondition(message: &'static str) -> GrpcError {
+    GrpcError {
         code: FAILED_PRECONDITION,
         message,
     }
 }
 
-const NO_SUCH_MEMBER: Refusal = Refusal {
+const NO_SUCH_MEMBER: GrpcError = GrpcError {
     code: NOT_FOUND,
     message: "etcdserver: member not found",
 };
-/// A request that needs a leader waits for one, and then says this.
-pub const TIMED_OUT: Refusal = Refusal {
+/// Returned after waiting in vain for a leader.
+pub const TIMED_OUT: GrpcError = GrpcError {
     code: UNAVAILABLE,
     message: "etcdserver: request timed out",
 };
-const UNHEALTHY: Refusal = Refusal {
+const UNHEALTHY: GrpcError = GrpcError {
     code: UNAVAILABLE,
     message: "etcdserver: unhealthy cluster",
 };
-/// What a learner says to all but questions about itself.
-pub const LEARNERS_DO_NOT: Refusal = precondition("etcdserver: rpc not supported for learner");
-/// etcd gives this one no code of its own.
-const NOT_STARTED: Refusal = Refusal {
+/// A learner's response to everything but status requests.
+pub const UNSUPPORTED_FOR_LEARNER: GrpcError =
+    precondition("etcdserver: rpc not supported for learner");
+/// etcd has no specific code for this error.
+const NOT_STARTED: GrpcError = GrpcError {
     code: UNKNOWN,
     message: "etcdserver: re-configuration failed due to not enough started members",
 };
-const TOO_MANY_LEARNERS: Refusal = precondition("etcdserver: too many learner members in cluster");
-/// A member's ID is made from its URLs.
-const EXISTS: Refusal = precondition("etcdserver: member ID already exist");
-const NOT_READY: Refusal =
+const TOO_MANY_LEARNERS: GrpcError =
+    precondition("etcdserver: too many learner members in cluster");
+/// Member IDs are derived from peer URLs.
+const EXISTS: GrpcError = precondition("etcdserver: member ID already exist");
+const NOT_READY: GrpcError =
     precondition("etcdserver: can only promote a learner member which is in sync with leader");
-const NOT_A_LEARNER: Refusal = precondition("etcdserver: can only promote a learner member");
-const NOT_LEADER: Refusal = precondition("etcdserver: not leader");
-const BAD_HEIR: Refusal = precondition("etcdserver: bad leader transferee");
+const NOT_A_LEARNER: GrpcError = precondition("etcdserver: can only promote a learner member");
+const NOT_LEADER: GrpcError = precondition("etcdserver: not leader");
+const BAD_TRANSFEREE: GrpcError = precondition("etcdserver: bad leader transferee");
 
 /// A member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     /// ID.
     pub id: u64,
-    /// The machine whose member it is, which etcd knows as its name once it has started.
+    /// The machine name, which becomes the member name on first start.
     pub machine: String,
-    /// Where its peers reach it.
+    /// Peer URL.
     pub peer_url: String,
-    /// Has no vote yet.
+    /// Whether the member is a non-voting learner.
     pub learner: bool,
-    /// Since when it has started for the first time.
+    /// Time of the first start.
     pub started: Option<Instant>,
 }
 
 impl Member {
-    /// Where its clients reach it; nobody knows before its first start.
+    /// Returns the client URL, which is published on first start.
     pub fn client_url(&self) -> Option<String> {
         self.started?;
         Some(self.peer_url.replace(":2380", ":2379"))
     }
 }
 
-/// Whose process runs and is reached by its peers, and since when.
-pub trait Power {
-    /// Since when the member of this machine runs, connected; none if it does not.
+/// Reports which members are running and reachable by their peers.
+pub trait Connectivity {
+    /// Returns when the machine's member connected, or `None` if it is down.
     fn since(&self, machine: &str) -> Option<Instant>;
 }
 
-/// The members, and who leads.
+/// An etcd cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Etcd {
     /// The cluster's ID.
     pub cluster_id: u64,
-    /// Members in the order in which they came.
+    /// Members in join order.
     pub members: Vec<Member>,
-    /// Who leads.
+    /// The leader's ID.
     pub leader: Option<u64>,
-    /// How often a leader was elected.
+    /// The Raft term.
     pub term: u64,
-    /// Since when there is a quorum without a leader.
+    /// When the current election started.
     leaderless: Option<Instant>,
 }
 
-/// How quick etcd is.
+/// Simulated etcd delays.
 #[derive(Clone, Copy, Debug)]
-pub struct Tempo {
-    /// From a quorum without a leader to one with.
+pub struct EtcdTiming {
+    /// Duration of a leader election.
     pub election: Duration,
     /// How long a peer must have been connected to count as healthy (etcd's `HealthInterval`).
     pub health: Duration,
@@ -122,8 +123,8 @@ pub struct Tempo {
 }
 
 impl Etcd {
-    /// The first member alone.
-    pub fn begin(cluster_id: u64, member: Member) -> Self {
+    /// Creates a single-member cluster.
+    pub fn new(cluster_id: u64, member: Member) -> Self {
         Self {
             cluster_id,
             leader: Some(member.id),
@@ -133,12 +134,12 @@ impl Etcd {
         }
     }
 
-    /// The member of a machine.
-    pub fn of(&self, machine: &str) -> Option<&Member> {
+    /// Returns a machine's member.
+    pub fn member_on(&self, machine: &str) -> Option<&Member> {
         self.members.iter().find(|member| member.machine == machine)
     }
 
-    /// The machine whose member alone votes: it needs nobody.
+    /// Returns the machine of the only voter, which needs no peers.
     pub fn sole_voter(&self) -> Option<&str> {
         let mut voters = self.voters();
         let first = voters.next()?;
@@ -149,35 +150,45 @@ impl Etcd {
         self.members.iter().filter(|member| !member.learner)
     }
 
-    /// Enough voters run.
-    pub fn has_quorum(&self, power: &dyn Power) -> bool {
-        let up = self.voters().filter(|m| runs(m, power)).count();
+    /// Returns whether a majority of voters is running.
+    pub fn has_quorum(&self, connectivity: &dyn Connectivity) -> bool {
+        let up = self
+            .voters()
+            .filter(|m| is_running(m, connectivity))
+            .count();
         up * 2 > self.voters().count()
     }
 
-    /// Elects a leader if there is none that runs, or gives leadership up with the quorum.
-    pub fn elect(&mut self, power: &dyn Power, (tempo, now): (Tempo, Instant)) {
-        if !self.has_quorum(power) {
+    /// Elects a leader if none is running. Clears the leader if quorum is lost.
+    pub fn elect(&mut self, connectivity: &dyn Connectivity, (timing, now): (EtcdTiming, Instant)) {
+        if !self.has_quorum(connectivity) {
             (self.leader, self.leaderless) = (None, None);
             return;
         }
-        let leads = |m: &Member| Some(m.id) == self.leader && runs(m, power);
+        let leads = |m: &Member| Some(m.id) == self.leader && is_running(m, connectivity);
         if self.voters().any(leads) {
             self.leaderless = None;
             return;
         }
         self.leader = None;
         let since = *self.leaderless.get_or_insert(now);
-        if now.duration_since(since) >= tempo.election {
-            let heir = self.voters().find(|m| runs(m, power)).map(|m| m.id);
-            (self.leader, self.leaderless) = (heir, None);
+        if now.duration_since(since) >= timing.election {
+            let new_leader = self
+                .voters()
+                .find(|m| is_running(m, connectivity))
+                .map(|m| m.id);
+            (self.leader, self.leaderless) = (new_leader, None);
             self.term += 1;
         }
     }
 
-    /// Adds a member that has not started (`mayAddMember`); `via` is the member that was asked.
-    pub fn add(&mut self, member: Member, (via, scene): (u64, Scene<'_>)) -> Result<(), Refusal> {
-        self.needs_leader()?;
+    /// Adds an unstarted member (`mayAddMember`). `via` received the request.
+    pub fn add(
+        &mut self,
+        member: Member,
+        (via, env): (u64, Environment<'_>),
+    ) -> Result<(), GrpcError> {
+        self.require_leader()?;
         let same_url = |known: &Member| known.peer_url == member.peer_url;
         if self.members.iter().any(same_url) {
             return Err(EXISTS);
@@ -191,26 +202,26 @@ impl Etcd {
         if !(member.learner || is_second) && started < quorum(voters + 1) {
             return Err(NOT_STARTED);
         }
-        // The new member counts as one that does not answer.
-        if voters > 1 && self.active(via, scene) < quorum(voters + 1) {
+        // The new member counts as inactive.
+        if voters > 1 && self.active(via, env) < quorum(voters + 1) {
             return Err(UNHEALTHY);
         }
         self.members.push(member);
         Ok(())
     }
 
-    /// Gives a learner its vote.
-    pub fn promote(&mut self, id: u64, scene: Scene<'_>) -> Result<(), Refusal> {
-        self.needs_leader()?;
-        let tempo = scene.tempo;
+    /// Promotes a learner.
+    pub fn promote(&mut self, id: u64, env: Environment<'_>) -> Result<(), GrpcError> {
+        self.require_leader()?;
+        let timing = env.timing;
         let member = self.member(id)?;
         if !member.learner {
             return Err(NOT_A_LEARNER);
         }
         let in_sync = member
             .started
-            .is_some_and(|since| scene.now.duration_since(since) >= tempo.sync);
-        if !in_sync || !runs(member, scene.power) {
+            .is_some_and(|since| env.now.duration_since(since) >= timing.sync);
+        if !in_sync || !is_running(member, env.connectivity) {
             return Err(NOT_READY);
         }
         self.members
@@ -220,9 +231,9 @@ impl Etcd {
         Ok(())
     }
 
-    /// Takes a member out (`mayRemoveMember`); `via` is the member that was asked.
-    pub fn remove(&mut self, id: u64, (via, scene): (u64, Scene<'_>)) -> Result<(), Refusal> {
-        self.needs_leader()?;
+    /// Removes a member (`mayRemoveMember`). `via` received the request.
+    pub fn remove(&mut self, id: u64, (via, env): (u64, Environment<'_>)) -> Result<(), GrpcError> {
+        self.require_leader()?;
         let member = self.member(id)?;
         if !member.learner {
             let others = || self.voters().filter(|m| m.id != id);
@@ -230,10 +241,10 @@ impl Etcd {
             if started < quorum(others().count()) {
                 return Err(NOT_STARTED);
             }
-            let goes_unseen = id != via && !runs(member, scene.power);
+            let is_down = id != via && !is_running(member, env.connectivity);
             let voters = self.voters().count();
-            let left = self.active(via, scene).saturating_sub(1);
-            if !goes_unseen && left < 1 + (voters - 1) / 2 {
+            let left = self.active(via, env).saturating_sub(1);
+            if !is_down && left < 1 + (voters - 1) / 2 {
                 return Err(UNHEALTHY);
             }
         }
@@ -244,49 +255,56 @@ impl Etcd {
         Ok(())
     }
 
-    /// Lets another member lead; only the leader can do so.
-    pub fn transfer(&mut self, via: u64, heir: u64, scene: Scene<'_>) -> Result<(), Refusal> {
-        self.needs_leader()?;
+    /// Transfers leadership. `via` must be the leader.
+    pub fn transfer(
+        &mut self,
+        via: u64,
+        new_leader: u64,
+        env: Environment<'_>,
+    ) -> Result<(), GrpcError> {
+        self.require_leader()?;
         if self.leader != Some(via) {
             return Err(NOT_LEADER);
         }
-        let fit = self.voters().any(|m| m.id == heir && runs(m, scene.power));
-        if !fit {
-            return Err(BAD_HEIR);
+        let is_eligible = self
+            .voters()
+            .any(|m| m.id == new_leader && is_running(m, env.connectivity));
+        if !is_eligible {
+            return Err(BAD_TRANSFEREE);
         }
-        self.leader = Some(heir);
+        self.leader = Some(new_leader);
         self.term += 1;
         Ok(())
     }
 
-    fn member(&self, id: u64) -> Result<&Member, Refusal> {
+    fn member(&self, id: u64) -> Result<&Member, GrpcError> {
         let found = self.members.iter().find(|member| member.id == id);
         found.ok_or(NO_SUCH_MEMBER)
     }
 
-    fn needs_leader(&self) -> Result<(), Refusal> {
+    fn require_leader(&self) -> Result<(), GrpcError> {
         self.leader.map(drop).ok_or(TIMED_OUT)
     }
 
-    /// Voters that the member `via` has been connected to for long enough, with itself.
-    fn active(&self, via: u64, scene: Scene<'_>) -> usize {
+    /// Counts `via` and the voters connected for at least the health interval.
+    fn active(&self, via: u64, env: Environment<'_>) -> usize {
         let steady = |member: &&Member| {
-            let since = scene.power.since(&member.machine);
-            let long = |since| scene.now.duration_since(since) >= scene.tempo.health;
+            let since = env.connectivity.since(&member.machine);
+            let long = |since| env.now.duration_since(since) >= env.timing.health;
             member.id == via || since.is_some_and(long)
         };
         self.voters().filter(steady).count()
     }
 }
 
-/// What a change of membership depends on.
+/// The conditions under which a membership change runs.
 #[derive(Clone, Copy)]
-pub struct Scene<'a> {
-    /// Who runs.
-    pub power: &'a dyn Power,
-    /// How quick etcd is.
-    pub tempo: Tempo,
-    /// When.
+pub struct Environment<'a> {
+    /// Which members are up.
+    pub connectivity: &'a dyn Connectivity,
+    /// Simulated delays.
+    pub timing: EtcdTiming,
+    /// The current time.
     pub now: Instant,
 }
 
@@ -294,8 +312,8 @@ const fn quorum(voters: usize) -> usize {
     voters / 2 + 1
 }
 
-fn runs(member: &Member, power: &dyn Power) -> bool {
-    member.started.is_some() && power.since(&member.machine).is_some()
+fn is_running(member: &Member, connectivity: &dyn Connectivity) -> bool {
+    member.started.is_some() && connectivity.since(&member.machine).is_some()
 }
 
 #[cfg(test)]

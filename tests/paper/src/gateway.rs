@@ -1,48 +1,50 @@
-//! etcd's JSON gateway: the requests that the operator and kubeadm make, in the form of protobuf's
-//! JSON, where 64-bit numbers are strings and fields that are zero are left out.
+//! A fake etcd JSON gateway. As in protobuf JSON, 64-bit integers are strings and zero values are
+//! omitted.
 
 use std::time::Duration;
 
 use serde_json::{Map, Value, json};
 
-use crate::etcd::{Etcd, LEARNERS_DO_NOT, Member, Refusal, Scene, TIMED_OUT};
+use crate::etcd::{Environment, Etcd, GrpcError, Member, TIMED_OUT, UNSUPPORTED_FOR_LEARNER};
 use crate::reply::Reply;
 
-/// How long etcd waits for a leader before it says that a request has timed out.
-const PATIENCE: Duration = Duration::from_secs(7);
+/// How long etcd waits for a leader.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
 
-/// Answers a request to the member `own`; `fresh` is an ID for a member that is added.
-pub fn answer(
+/// Handles a request to the member `local`. An added member gets `new_id`.
+pub fn handle(
     etcd: &mut Etcd,
-    (own, scene): (&Member, Scene<'_>),
+    (local, env): (&Member, Environment<'_>),
     (path, body): (&str, &Value),
-    fresh: u64,
+    new_id: u64,
 ) -> Reply {
     if path == "/v3/maintenance/status" {
-        return Reply::Json(200, status(etcd, own));
+        return Reply::Json(200, status(etcd, local));
     }
-    let outcome = if own.learner {
-        Err(LEARNERS_DO_NOT)
+    let outcome = if local.learner {
+        Err(UNSUPPORTED_FOR_LEARNER)
     } else {
-        change(etcd, (own.id, scene), (path, body), fresh)
+        dispatch(etcd, (local.id, env), (path, body), new_id)
     };
     match outcome {
-        Ok(Some(mut answer)) => {
-            answer["header"] = header(etcd, own);
-            Reply::Json(200, answer)
+        Ok(Some(mut response)) => {
+            response["header"] = header(etcd, local);
+            Reply::Json(200, response)
         }
         Ok(None) => Reply::Text(404, "Not Found\n".to_owned()),
-        Err(refusal) if refusal == TIMED_OUT => Reply::Late(PATIENCE, Box::new(refused(refusal))),
-        Err(refusal) => refused(refusal),
+        Err(error) if error == TIMED_OUT => {
+            Reply::Delayed(REQUEST_TIMEOUT, Box::new(error_reply(error)))
+        }
+        Err(error) => error_reply(error),
     }
 }
 
-fn change(
+fn dispatch(
     etcd: &mut Etcd,
-    (via, scene): (u64, Scene<'_>),
+    (via, env): (u64, Environment<'_>),
     (path, body): (&str, &Value),
-    fresh: u64,
-) -> Result<Option<Value>, Refusal> {
+    new_id: u64,
+) -> Result<Option<Value>, GrpcError> {
     let number = |key: &str| id(body.get(key).unwrap_or(&Value::Null));
     match path {
         "/v3/cluster/member/list" => {
@@ -52,45 +54,45 @@ fn change(
         "/v3/cluster/member/add" => {
             let url = body["peerURLs"][0].as_str().unwrap_or_default();
             let member = Member {
-                id: fresh,
+                id: new_id,
                 machine: String::new(),
                 peer_url: url.to_owned(),
                 learner: body["isLearner"] == true,
                 started: None,
             };
-            let told = member_json(&member);
-            etcd.add(member, (via, scene))?;
-            let mut answer = members(etcd);
-            answer["member"] = told;
-            Ok(Some(answer))
+            let fields = member_json(&member);
+            etcd.add(member, (via, env))?;
+            let mut response = members(etcd);
+            response["member"] = fields;
+            Ok(Some(response))
         }
         "/v3/cluster/member/promote" => {
-            etcd.promote(number("ID"), scene)?;
+            etcd.promote(number("ID"), env)?;
             Ok(Some(members(etcd)))
         }
         "/v3/cluster/member/remove" => {
-            etcd.remove(number("ID"), (via, scene))?;
+            etcd.remove(number("ID"), (via, env))?;
             Ok(Some(members(etcd)))
         }
         "/v3/maintenance/transfer-leadership" => {
-            etcd.transfer(via, number("targetID"), scene)?;
+            etcd.transfer(via, number("targetID"), env)?;
             Ok(Some(json!({})))
         }
         _ => Ok(None),
     }
 }
 
-fn header(etcd: &Etcd, own: &Member) -> Value {
+fn header(etcd: &Etcd, local: &Member) -> Value {
     json!({
         "cluster_id": etcd.cluster_id.to_string(),
-        "member_id": own.id.to_string(),
+        "member_id": local.id.to_string(),
         "raft_term": etcd.term.to_string(),
     })
 }
 
-fn status(etcd: &Etcd, own: &Member) -> Value {
+fn status(etcd: &Etcd, local: &Member) -> Value {
     let mut status = json!({
-        "header": header(etcd, own),
+        "header": header(etcd, local),
         "version": "3.6.15",
         "raftIndex": "100",
         "raftTerm": etcd.term.to_string(),
@@ -101,7 +103,7 @@ fn status(etcd: &Etcd, own: &Member) -> Value {
     } else {
         status["errors"] = json!(["etcdserver: no leader"]);
     }
-    if own.learner {
+    if local.learner {
         status["isLearner"] = json!(true);
     }
     status
@@ -113,25 +115,25 @@ fn members(etcd: &Etcd) -> Value {
 }
 
 fn member_json(member: &Member) -> Value {
-    let mut told = Map::new();
-    told.insert("ID".to_owned(), json!(member.id.to_string()));
-    told.insert("peerURLs".to_owned(), json!([member.peer_url]));
+    let mut fields = Map::new();
+    fields.insert("ID".to_owned(), json!(member.id.to_string()));
+    fields.insert("peerURLs".to_owned(), json!([member.peer_url]));
     if let Some(url) = member.client_url() {
-        told.insert("name".to_owned(), json!(member.machine));
-        told.insert("clientURLs".to_owned(), json!([url]));
+        fields.insert("name".to_owned(), json!(member.machine));
+        fields.insert("clientURLs".to_owned(), json!([url]));
     }
     if member.learner {
-        told.insert("isLearner".to_owned(), json!(true));
+        fields.insert("isLearner".to_owned(), json!(true));
     }
-    Value::Object(told)
+    Value::Object(fields)
 }
 
-fn refused(refusal: Refusal) -> Reply {
-    let body = json!({ "code": refusal.code, "message": refusal.message });
-    Reply::Json(refusal.http_status(), body)
+fn error_reply(error: GrpcError) -> Reply {
+    let body = json!({ "code": error.code, "message": error.message });
+    Reply::Json(error.http_status(), body)
 }
 
-/// The gateway takes numbers and strings alike.
+/// The gateway accepts numbers and strings.
 fn id(value: &Value) -> u64 {
     let text = value.as_str().and_then(|text| text.parse().ok());
     text.or_else(|| value.as_u64()).unwrap_or_default()

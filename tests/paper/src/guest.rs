@@ -1,4 +1,4 @@
-//! One guest: its etcd, the objects of its API, and what its own controllers do with them.
+//! A fake guest: its etcd, API objects and built-in controllers.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -8,44 +8,44 @@ use base64::engine::general_purpose::STANDARD;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
-use crate::document::FirstBoot;
-use crate::etcd::{Etcd, Power};
+use crate::etcd::{Connectivity, Etcd};
 use crate::objects::{Objects, now};
+use crate::user_data::FirstBoot;
 
 const ROLE: &str = "node-role.kubernetes.io/control-plane";
 const NOT_READY: &str = "node.kubernetes.io/not-ready";
 const SYSTEM: &str = "/api/v1/namespaces/kube-system";
 const NODES: &str = "/api/v1/nodes/";
-/// Two copies, as kubeadm makes them.
-const NAME_SERVERS: usize = 2;
+/// kubeadm's default.
+const COREDNS_REPLICAS: usize = 2;
 
-/// A guest as its etcd holds it.
+/// The state of a fake guest.
 #[derive(Clone, Debug)]
 pub struct Guest {
-    /// Digest of its authority's public key.
-    pub authority: String,
-    /// Its etcd.
+    /// Hash of the CA's public key.
+    pub ca_hash: String,
+    /// The etcd cluster.
     pub etcd: Etcd,
-    /// The objects of its API.
+    /// The API objects.
     pub objects: Objects,
-    /// When its kubelets were heard of last.
-    pub heard: BTreeMap<String, Instant>,
-    /// When its controllers looked at it last.
-    pub settled: Instant,
+    /// The last heartbeat of each kubelet.
+    pub heartbeats: BTreeMap<String, Instant>,
+    /// When the controllers last ran.
+    pub last_sync: Instant,
 }
 
 /// Machines whose etcd is connected, and since when.
 pub type Connected = BTreeMap<String, Instant>;
 
-impl Power for Connected {
+impl Connectivity for Connected {
     fn since(&self, machine: &str) -> Option<Instant> {
         self.get(machine).copied()
     }
 }
 
 impl Guest {
-    /// What `kubeadm init` writes first: its configuration and the token of the document.
-    pub fn begin(&mut self, cluster: &Value, boot: &FirstBoot) {
+    /// Writes kubeadm-config and the bootstrap token, as `kubeadm init` does first.
+    pub fn init(&mut self, cluster: &Value, boot: &FirstBoot) {
         let configuration = json!({
             "apiVersion": "v1", "kind": "ConfigMap",
             "metadata": { "name": "kubeadm-config", "namespace": "kube-system" },
@@ -54,7 +54,7 @@ impl Guest {
         let key = format!("{SYSTEM}/configmaps/kubeadm-config");
         self.objects.put(&key, configuration);
         if let Some((id, secret)) = boot.token.split_once('.') {
-            let lapses = now() + SignedDuration::from_mins(1);
+            let expires = now() + SignedDuration::from_mins(1);
             let encoded = |text: &str| json!(STANDARD.encode(text));
             let token = json!({
                 "apiVersion": "v1", "kind": "Secret", "type": "bootstrap.kubernetes.io/token",
@@ -62,7 +62,7 @@ impl Guest {
                 "data": {
                     "token-id": encoded(id),
                     "token-secret": encoded(secret),
-                    "expiration": encoded(&lapses.to_string()),
+                    "expiration": encoded(&expires.to_string()),
                 },
             });
             let key = format!("{SYSTEM}/secrets/bootstrap-token-{id}");
@@ -70,7 +70,7 @@ impl Guest {
         }
     }
 
-    /// What `kubeadm init` does last: its add-ons, kube-proxy after CoreDNS.
+    /// Installs CoreDNS and then kube-proxy, as `kubeadm init` does last.
     pub fn add_addons(&mut self, version: &str) {
         let meta = |name: &str| json!({ "name": name, "namespace": "kube-system" });
         let template = |name: &str, image: String| json!({ "spec": { "containers": [{ "name": name, "image": image }] } });
@@ -93,7 +93,7 @@ impl Guest {
             .put(&format!("{apps}/daemonsets/kube-proxy"), proxy);
     }
 
-    /// The version that kubeadm's configuration names.
+    /// Returns the Kubernetes version in kubeadm-config.
     pub fn version(&self) -> String {
         let map = self
             .objects
@@ -106,18 +106,18 @@ impl Guest {
             .to_owned()
     }
 
-    /// Whether `<id>.<secret>` lets a machine in.
-    pub fn admits(&self, token: &str) -> bool {
+    /// Returns whether `<id>.<secret>` is a valid bootstrap token.
+    pub fn accepts_token(&self, token: &str) -> bool {
         let (id, secret) = token.split_once('.').unwrap_or_default();
         let key = format!("{SYSTEM}/secrets/bootstrap-token-{id}");
         let Some(found) = self.objects.get(&key) else {
             return false;
         };
         text(found, "token-secret").is_some_and(|known| known == secret)
-            && expiry(found).is_none_or(|lapses| lapses > now())
+            && expiry(found).is_none_or(|expires| expires > now())
     }
 
-    /// A kubelet registers its Node.
+    /// Registers a Node and its system Pods.
     pub fn register(&mut self, boot: &FirstBoot, (address, version): (&str, &str)) {
         let name = &boot.name;
         let mut labels = json!({
@@ -153,19 +153,19 @@ impl Guest {
             "kube-controller-manager",
             "kube-scheduler",
         ];
-        for program in statics.iter().filter(|_| boot.is_control_plane()) {
+        for component in statics.iter().filter(|_| boot.is_control_plane()) {
             let meta = json!({ "annotations": { "kubernetes.io/config.mirror": "1" } });
-            self.run_pod(&format!("{program}-{name}"), name, meta);
+            self.run_pod(&format!("{component}-{name}"), name, meta);
         }
         let owner = json!({ "ownerReferences": [{ "apiVersion": "apps/v1", "kind": "DaemonSet",
             "name": "kube-proxy", "uid": "kube-proxy", "controller": true }] });
         self.run_pod(&format!("kube-proxy-{name}"), name, owner);
     }
 
-    /// kubeadm's mark of a control-plane Node.
-    pub fn mark(&mut self, boot: &FirstBoot) {
+    /// Labels and taints a control-plane Node.
+    pub fn mark_control_plane(&mut self, boot: &FirstBoot) {
         self.objects
-            .change(&format!("{NODES}{}", boot.name), |node| {
+            .update(&format!("{NODES}{}", boot.name), |node| {
                 let labels = &mut node["metadata"]["labels"];
                 labels[ROLE] = json!("");
                 labels["node.kubernetes.io/exclude-from-external-load-balancers"] = json!("");
@@ -173,30 +173,29 @@ impl Guest {
             });
     }
 
-    /// What the guest's controllers do: Nodes' readiness, expired tokens, Pods of Nodes that are
-    /// gone, and name servers where they can run.
-    pub fn settle(&mut self, grace: Duration) {
+    /// Updates Node readiness, deletes expired tokens and orphaned Pods, and schedules CoreDNS.
+    pub fn run_controllers(&mut self, grace: Duration) {
         let network = "/apis/apps/v1/namespaces/kube-flannel/daemonsets/kube-flannel";
         let connected = self.objects.get(network).is_some();
-        let now_settled = self.settled;
-        self.heard
-            .retain(|_, heard| now_settled.duration_since(*heard) < grace);
+        let last_sync = self.last_sync;
+        self.heartbeats
+            .retain(|_, heartbeat| last_sync.duration_since(*heartbeat) < grace);
         for name in self.nodes() {
-            let ready = connected && self.heard.contains_key(&name);
-            self.objects.change(&format!("{NODES}{name}"), |node| {
+            let ready = connected && self.heartbeats.contains_key(&name);
+            self.objects.update(&format!("{NODES}{name}"), |node| {
                 if is_ready(node) != ready {
                     node["status"]["conditions"] = json!([condition(ready)]);
                     taint(node, NOT_READY, !ready);
                 }
             });
         }
-        let lapsed: Vec<String> = self
+        let expired: Vec<String> = self
             .objects
-            .under(&format!("{SYSTEM}/secrets/bootstrap-token-"))
-            .filter(|(_, token)| expiry(token).is_some_and(|lapses| lapses <= now()))
+            .with_prefix(&format!("{SYSTEM}/secrets/bootstrap-token-"))
+            .filter(|(_, token)| expiry(token).is_some_and(|expires| expires <= now()))
             .map(|(key, _)| key.clone())
             .collect();
-        for key in lapsed {
+        for key in expired {
             self.objects.remove(&key);
         }
         self.place_pods();
@@ -205,25 +204,25 @@ impl Guest {
     fn place_pods(&mut self) {
         let nodes = self.nodes();
         let pods = format!("{SYSTEM}/pods/");
-        let stray: Vec<String> = self
+        let orphans: Vec<String> = self
             .objects
-            .under(&pods)
+            .with_prefix(&pods)
             .filter(|(_, pod)| !nodes.iter().any(|node| pod["spec"]["nodeName"] == **node))
             .map(|(key, _)| key.clone())
             .collect();
-        for key in stray {
+        for key in orphans {
             self.objects.remove(&key);
         }
         let deployment = "/apis/apps/v1/namespaces/kube-system/deployments/coredns";
-        let running = self.objects.under(&format!("{pods}coredns-")).count();
-        if self.objects.get(deployment).is_none() || running >= NAME_SERVERS {
+        let running = self.objects.with_prefix(&format!("{pods}coredns-")).count();
+        if self.objects.get(deployment).is_none() || running >= COREDNS_REPLICAS {
             return;
         }
-        let fit = |name: &&String| {
+        let is_schedulable = |name: &&String| {
             let node = self.objects.get(&format!("{NODES}{name}"));
             node.is_some_and(|node| is_ready(node) && node["spec"]["unschedulable"] != true)
         };
-        let Some(node) = nodes.iter().rfind(fit) else {
+        let Some(node) = nodes.iter().rfind(is_schedulable) else {
             return;
         };
         let owner = json!({ "ownerReferences": [{ "apiVersion": "apps/v1", "kind": "ReplicaSet",
@@ -242,17 +241,17 @@ impl Guest {
         self.objects.put(&format!("{SYSTEM}/pods/{name}"), pod);
     }
 
-    /// Names of its Nodes.
+    /// Returns the Node names.
     pub fn nodes(&self) -> Vec<String> {
-        let keys = self.objects.under(NODES).map(|(key, _)| key);
+        let keys = self.objects.with_prefix(NODES).map(|(key, _)| key);
         keys.filter_map(|key| key.strip_prefix(NODES).map(str::to_owned))
             .collect()
     }
 
-    /// Ids of its bootstrap tokens.
+    /// Returns the bootstrap token IDs.
     pub fn tokens(&self) -> Vec<String> {
         let prefix = format!("{SYSTEM}/secrets/bootstrap-token-");
-        let keys = self.objects.under(&prefix).map(|(key, _)| key);
+        let keys = self.objects.with_prefix(&prefix).map(|(key, _)| key);
         keys.filter_map(|key| key.strip_prefix(&prefix).map(str::to_owned))
             .collect()
     }
@@ -295,7 +294,7 @@ fn taint(node: &mut Value, key: &str, on: bool) {
     }
 }
 
-/// The value of a key of a Secret.
+/// Decodes a Secret value.
 fn text(secret: &Value, key: &str) -> Option<String> {
     let encoded = secret["data"][key].as_str()?;
     String::from_utf8(STANDARD.decode(encoded).ok()?).ok()

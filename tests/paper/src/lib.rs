@@ -1,40 +1,38 @@
-//! A stand-in for guest clusters, where hundreds of copies or crash tables are needed.
+//! Fake guest clusters for scale and fault-injection tests.
 //!
-//! Paper machines are instances that the local infrastructure runs without booting anything
-//! (`paper` in its options). This crate gives each of them what the operator asks of a real one:
-//! it reads its first-boot document, joins or begins a guest, and answers over mutual TLS as API
-//! server and as etcd, at its own address.
+//! With its `paper` option, the local infrastructure runs VMIs without booting them. This crate
+//! reads their user-data, simulates kubeadm, and serves a fake API server and etcd over mutual TLS
+//! at each VMI's address.
 //!
 //! # Guarantees
-//! - etcd's rules of membership are etcd's own ([`etcd`]).
-//! - What the operator decodes of an answer is as a real guest's: `tests/truth.rs` replays exchanges
-//!   that were recorded with one.
-//! - A request that the paper guest does not know is answered with a refusal and noted in
-//!   [`world::World::unknown`].
+//! - Membership changes follow etcd's rules ([`etcd`]).
+//! - The response fields that the operator reads match a real guest's: `tests/conformance.rs`
+//!   replays a recording.
+//! - Unsupported requests are rejected and recorded in [`world::World::`].
 //!
 //! # Caveats
-//! - A join looks for its guest by the digest of the authority, not through the endpoint.
-//! - Nothing that is applied is validated, and there is no authorization beyond the certificate.
+//! - A join finds its guest by CA hash, not through the endpoint.
+//! - Objects are not validated, and any valid client certificate is authorized.
 
 mod boot;
-pub mod document;
+pub mod conformance;
 pub mod etcd;
 pub mod gateway;
 pub mod guest;
-pub mod host;
+pub mod interceptor;
 pub mod json_patch;
-pub mod judge;
 pub mod network;
 pub mod objects;
-pub mod pace;
 pub mod reply;
 pub mod request;
-pub mod script;
+pub mod runtime;
 mod server;
+pub mod timing;
 mod tls;
+pub mod user_data;
 mod watch;
 pub mod world;
 
-pub use host::Paper;
-pub use judge::{Admission, Judge, Lenient, Outcome};
-pub use pace::Pace;
+pub use interceptor::{Admission, Interceptor, Outcome, PassThrough};
+pub use runtime::FakeGuests;
+pub use timing::Timing;

@@ -1,6 +1,5 @@
-//! A network namespace in which the addresses of paper machines are, on the infrastructure's bridge:
-//! who dials one finds the paper guest there, through Services or directly, as with a real machine.
-//! It is gone with the process.
+//! A network namespace on the infrastructure's bridge that holds the fake machines' IPs, so they
+//! are reachable directly and through Services. It ends with the process.
 
 use std::io::Write as _;
 use std::net::{Ipv4Addr, TcpListener};
@@ -13,15 +12,14 @@ use nix::sched::{CloneFlags, unshare};
 use nix::unistd::{getpid, gettid};
 use tokio::sync::oneshot;
 
-use crate::world::{API, ETCD};
+use crate::world::{API_PORT, ETCD_PORT};
 
-/// An address that stays, from above those that machines are given: with its last address an
-/// interface loses its routes.
+/// A permanent address outside the machine range: an interface without addresses loses its routes.
 const ANCHOR: Ipv4Addr = Ipv4Addr::new(10, 244, 255, 254);
-/// Name of the bridge's end of the wire.
-const PORT: &str = "paper0";
+/// The bridge end of the veth pair.
+const BRIDGE_PORT: &str = "paper0";
 
-/// The namespace, looked after by a thread that lives in it.
+/// The namespace, managed by a thread inside it.
 #[derive(Debug)]
 pub struct Network {
     work: mpsc::Sender<Work>,
@@ -39,86 +37,86 @@ pub struct Listeners {
 }
 
 impl Network {
-    /// Makes the namespace and wires it to the bridge. Needs root, inside the infrastructure's
-    /// network.
+    /// Creates the namespace and connects it to the bridge. Needs root in the infrastructure's
+    /// network namespace.
     pub async fn open() -> anyhow::Result<(Self, Listeners)> {
-        let (work, orders) = mpsc::channel();
-        let (born, place) = oneshot::channel();
+        let (work, requests) = mpsc::channel();
+        let (ready, netns) = oneshot::channel();
         std::thread::Builder::new()
             .name("paper-network".to_owned())
             .spawn(move || {
-                // Whoever waits for the answer may be gone.
+                // The receiver may have been dropped.
                 let entered = enter();
-                let fine = entered.is_ok();
-                let _ = born.send(entered);
-                if fine {
-                    serve(&orders);
+                let is_ok = entered.is_ok();
+                let _ = ready.send(entered);
+                if is_ok {
+                    serve(&requests);
                 }
             })?;
-        let (place, listeners) = place.await??;
-        let wire = format!(
-            "link add {PORT} type veth peer name eth0 netns {place}\n\
-             link set {PORT} master br0 up\n\
-             link set {PORT} type bridge_slave hairpin on\n"
+        let (netns, listeners) = netns.await??;
+        let veth = format!(
+            "link add {BRIDGE_PORT} type veth peer name eth0 netns {netns}\n\
+             link set {BRIDGE_PORT} master br0 up\n\
+             link set {BRIDGE_PORT} type bridge_slave hairpin on\n"
         );
         tokio::task::spawn_blocking(move || {
-            // A namespace dies some time after its process, and the wire with it.
-            let _ = batch(&format!("link del {PORT}\n"));
-            batch(&wire)
+            // The veth pair of a previous run can briefly outlive its process.
+            let _ = batch(&format!("link del {BRIDGE_PORT}\n"));
+            batch(&veth)
         })
         .await??;
         let network = Self { work };
-        let own = format!(
+        let setup = format!(
             "link set lo up\nlink set eth0 up\naddr add {ANCHOR}/32 dev eth0\nroute add {ROUTER} dev eth0 scope link\n\
              route add default via {ROUTER} dev eth0\n"
         );
-        network.run(own).await?;
+        network.run(setup).await?;
         Ok((network, listeners))
     }
 
-    /// Gives a machine its address.
+    /// Adds a machine's address.
     pub async fn add(&self, address: Ipv4Addr) -> anyhow::Result<()> {
         self.run(format!("addr replace {address}/32 dev eth0\n"))
             .await
     }
 
-    /// Takes it back: packets to it vanish.
+    /// Removes an address, so that packets to it are dropped.
     pub async fn remove(&self, address: Ipv4Addr) -> anyhow::Result<()> {
         self.run(format!("addr del {address}/32 dev eth0\n")).await
     }
 
     async fn run(&self, script: String) -> anyhow::Result<()> {
-        let (done, answer) = oneshot::channel();
+        let (done, result) = oneshot::channel();
         let sent = self.work.send((script, done));
-        sent.ok().context("the paper network is gone")?;
-        answer.await?
+        sent.ok().context("the network thread has exited")?;
+        result.await?
     }
 }
 
-/// Enters a namespace of its own with this thread, and tells where it is.
+/// Moves this thread into a new network namespace and returns its path.
 fn enter() -> anyhow::Result<(String, Listeners)> {
-    unshare(CloneFlags::CLONE_NEWNET).context("a network namespace (needs root)")?;
+    unshare(CloneFlags::CLONE_NEWNET).context("cannot create a network namespace (needs root)")?;
     let listen = |port| {
         let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port))?;
         listener.set_nonblocking(true)?;
         anyhow::Ok(listener)
     };
     let listeners = Listeners {
-        api: listen(API)?,
-        etcd: listen(ETCD)?,
+        api: listen(API_PORT)?,
+        etcd: listen(ETCD_PORT)?,
     };
-    let place = format!("/proc/{}/task/{}/ns/net", getpid(), gettid());
-    Ok((place, listeners))
+    let netns = format!("/proc/{}/task/{}/ns/net", getpid(), gettid());
+    Ok((netns, listeners))
 }
 
-fn serve(orders: &mpsc::Receiver<Work>) {
-    while let Ok((script, done)) = orders.recv() {
-        // Whoever asked may have stopped waiting.
+fn serve(requests: &mpsc::Receiver<Work>) {
+    while let Ok((script, done)) = requests.recv() {
+        // The receiver may have been dropped.
         let _ = done.send(batch(&script));
     }
 }
 
-/// Runs commands of `ip` in the network namespace of this thread.
+/// Runs `ip` commands in this thread's network namespace.
 fn batch(script: &str) -> anyhow::Result<()> {
     let mut child = Command::new("ip")
         .args(["-batch", "-"])
@@ -131,7 +129,7 @@ fn batch(script: &str) -> anyhow::Result<()> {
         stdin.write_all(script.as_bytes())?;
     }
     let output = child.wait_with_output()?;
-    let complaint = String::from_utf8_lossy(&output.stderr);
-    anyhow::ensure!(output.status.success(), "ip: {script}: {complaint}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    anyhow::ensure!(output.status.success(), "ip: {script}: {stderr}");
     Ok(())
 }

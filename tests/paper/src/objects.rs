@@ -1,5 +1,4 @@
-//! The objects of one guest's API, and what its API server does with them. Nothing is validated:
-//! what is stated is kept and told again.
+//! The object store and REST handlers of a fake API server. Nothing is validated.
 
 use std::collections::BTreeMap;
 
@@ -8,9 +7,9 @@ use serde_json::{Value, json};
 
 use crate::json_patch;
 use crate::reply::Reply;
-use crate::request::{Place, Request};
+use crate::request::{Request, ResourcePath};
 
-/// The objects by their keys.
+/// Objects by API path.
 #[derive(Clone, Debug, Default)]
 pub struct Objects {
     all: BTreeMap<String, Value>,
@@ -18,21 +17,24 @@ pub struct Objects {
 }
 
 impl Objects {
-    /// The object at a key.
+    /// Returns the object at a path.
     pub fn get(&self, key: &str) -> Option<&Value> {
         self.all.get(key)
     }
 
-    /// All objects whose key begins so.
-    pub fn under<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a String, &'a Value)> {
+    /// Returns the objects whose path starts with `prefix`.
+    pub fn with_prefix<'a>(
+        &'a self,
+        prefix: &'a str,
+    ) -> impl Iterator<Item = (&'a String, &'a Value)> {
         let range = self.all.range(prefix.to_owned()..);
         range.take_while(move |(key, _)| key.starts_with(prefix))
     }
 
-    /// Keeps an object as it is stated, with what the server adds.
+    /// Stores an object and sets its server-managed metadata.
     pub fn put(&mut self, key: &str, mut object: Value) -> &Value {
         self.version += 1;
-        // What is as if it were not stated is left out.
+        // The API server omits zero values.
         let spec = object.get_mut("spec").and_then(Value::as_object_mut);
         if let Some(spec) = spec.filter(|spec| spec.get("unschedulable") == Some(&json!(false))) {
             spec.remove("unschedulable");
@@ -52,78 +54,82 @@ impl Objects {
         &self.all[key]
     }
 
-    /// Changes an object, if it is there.
-    pub fn change(&mut self, key: &str, change: impl FnOnce(&mut Value)) {
+    /// Updates an object if it exists.
+    pub fn update(&mut self, key: &str, update: impl FnOnce(&mut Value)) {
         let Some(before) = self.all.get(key) else {
             return;
         };
         let mut object = before.clone();
-        change(&mut object);
+        update(&mut object);
         if object != *before {
             self.put(key, object);
         }
     }
 
-    /// Forgets an object.
+    /// Removes an object.
     pub fn remove(&mut self, key: &str) -> Option<Value> {
         self.version += 1;
         self.all.remove(key)
     }
 
-    /// Answers a request about objects.
-    pub fn answer(&mut self, request: &Request) -> Reply {
-        let Some(place) = request.place() else {
+    /// Handles a REST request.
+    pub fn handle(&mut self, request: &Request) -> Reply {
+        let Some(target) = request.resource_path() else {
             return not_found("", "");
         };
-        let reply = match (&*request.method, &place.name, place.subresource.as_deref()) {
-            ("GET", Some(name), None) => self.read(&place, name),
-            ("GET", None, _) => self.list(&place, request),
-            ("POST", None, _) => self.create(&place, request),
-            ("POST", Some(name), Some("eviction")) => self.evict(&place, name, request),
-            ("PATCH", Some(name), None) => self.patch(&place, name, request),
-            ("DELETE", Some(name), None) => self.delete(&place, name, &request.body),
-            _ => Reply::refusal(405, "MethodNotAllowed", "the paper guest does not do this"),
+        let reply = match (
+            &*request.method,
+            &target.name,
+            target.subresource.as_deref(),
+        ) {
+            ("GET", Some(name), None) => self.read(&target, name),
+            ("GET", None, _) => self.list(&target, request),
+            ("POST", None, _) => self.create(&target, request),
+            ("POST", Some(name), Some("eviction")) => self.evict(&target, name, request),
+            ("PATCH", Some(name), None) => self.patch(&target, name, request),
+            ("DELETE", Some(name), None) => self.delete(&target, name, &request.body),
+            _ => Reply::error(405, "MethodNotAllowed", "not supported by the fake guest"),
         };
         match reply {
             Reply::Json(status, body) if request.wants_metadata() && status < 300 => {
-                Reply::Json(status, metadata_alone(body))
+                Reply::Json(status, metadata_only(body))
             }
             other => other,
         }
     }
 
-    fn read(&self, place: &Place, name: &str) -> Reply {
-        match self.get(&place.key(name)) {
+    fn read(&self, target: &ResourcePath, name: &str) -> Reply {
+        match self.get(&target.key(name)) {
             Some(object) => Reply::Json(200, object.clone()),
-            None => not_found(&place.resource, name),
+            None => not_found(&target.resource, name),
         }
     }
 
-    fn list(&self, place: &Place, request: &Request) -> Reply {
+    fn list(&self, target: &ResourcePath, request: &Request) -> Reply {
         let fields = request.parameter("fieldSelector").unwrap_or_default();
         let labels = request.parameter("labelSelector").unwrap_or_default();
-        // Of all namespaces, if none is named.
-        let middle = format!("/{}/", place.resource);
-        let prefix = match place.namespace {
-            Some(_) => place.prefix(),
-            None => format!("{}/", place.version),
+        // Without a namespace, list across all namespaces.
+        let middle = format!("/{}/", target.resource);
+        let prefix = match target.namespace {
+            Some(_) => target.prefix(),
+            None => format!("{}/", target.version),
         };
         let is_of_kind = |key: &str| {
             let rest = key.strip_prefix(&prefix).unwrap_or_default();
-            place.namespace.is_some()
+            target.namespace.is_some()
                 || format!("/{rest}").starts_with(&middle)
                 || (rest.starts_with("namespaces/") && rest.contains(&middle))
         };
         let items: Vec<Value> = self
-            .under(&prefix)
+            .with_prefix(&prefix)
             .filter(|(key, _)| is_of_kind(key))
             .filter(|(_, object)| matches(object, fields, field))
             .filter(|(_, object)| matches(object, labels, label))
             .map(|(_, object)| without_type(object))
             .collect();
-        let version = place.version.trim_start_matches("/apis/");
+        let version = target.version.trim_start_matches("/apis/");
         let list = json!({
-            "kind": format!("{}List", place.kind()),
+            "kind": format!("{}List", target.kind()),
             "apiVersion": version.trim_start_matches("/api/"),
             "metadata": { "resourceVersion": self.version.to_string() },
             "items": items,
@@ -131,34 +137,34 @@ impl Objects {
         Reply::Json(200, list)
     }
 
-    fn create(&mut self, place: &Place, request: &Request) -> Reply {
+    fn create(&mut self, target: &ResourcePath, request: &Request) -> Reply {
         let name = request.body["metadata"]["name"]
             .as_str()
             .unwrap_or_default();
-        let key = place.key(name);
+        let key = target.key(name);
         if self.all.contains_key(&key) {
-            let message = format!("{} \"{name}\" already exists", place.resource);
-            return Reply::refusal(409, "AlreadyExists", message);
+            let message = format!("{} \"{name}\" already exists", target.resource);
+            return Reply::error(409, "AlreadyExists", message);
         }
         Reply::Json(201, self.put(&key, request.body.clone()).clone())
     }
 
-    fn patch(&mut self, place: &Place, name: &str, request: &Request) -> Reply {
-        let key = place.key(name);
+    fn patch(&mut self, target: &ResourcePath, name: &str, request: &Request) -> Reply {
+        let key = target.key(name);
         let before = self.all.get(&key).cloned();
         let changed = match (before, &*request.content_type) {
             (None, "application/apply-patch+yaml") => {
                 return Reply::Json(201, self.put(&key, request.body.clone()).clone());
             }
-            (None, _) => return not_found(&place.resource, name),
+            (None, _) => return not_found(&target.resource, name),
             (Some(before), "application/json-patch+json") => {
                 let Ok(changed) = json_patch::apply(&before, &request.body) else {
                     let message = "the server rejected our request due to an error in our request";
-                    return Reply::refusal(422, "Invalid", message);
+                    return Reply::error(422, "Invalid", message);
                 };
                 changed
             }
-            // An apply of ours states all that we ever stated, so that nothing is to be removed.
+            // The operator's applies never drop a field, so a merge is enough.
             (Some(before), _) => merged(before, &request.body),
         };
         if Some(&changed) != self.all.get(&key) {
@@ -167,17 +173,17 @@ impl Objects {
         Reply::Json(200, self.all[&key].clone())
     }
 
-    fn delete(&mut self, place: &Place, name: &str, options: &Value) -> Reply {
-        let key = place.key(name);
+    fn delete(&mut self, target: &ResourcePath, name: &str, options: &Value) -> Reply {
+        let key = target.key(name);
         let Some(object) = self.all.get(&key) else {
-            return not_found(&place.resource, name);
+            return not_found(&target.resource, name);
         };
         let uid = object["metadata"]["uid"].clone();
-        if let Some(refusal) = precondition(place, name, (options, &uid)) {
-            return refusal;
+        if let Some(error) = precondition(target, name, (options, &uid)) {
+            return error;
         }
         self.remove(&key);
-        let details = json!({ "name": name, "kind": place.resource, "uid": uid });
+        let details = json!({ "name": name, "kind": target.resource, "uid": uid });
         let status = json!({
             "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success",
             "details": details,
@@ -185,10 +191,10 @@ impl Objects {
         Reply::Json(200, status)
     }
 
-    fn evict(&mut self, place: &Place, name: &str, request: &Request) -> Reply {
-        let pod = Place {
+    fn evict(&mut self, target: &ResourcePath, name: &str, request: &Request) -> Reply {
+        let pod = ResourcePath {
             subresource: None,
-            ..place.clone()
+            ..target.clone()
         };
         match self.delete(&pod, name, &request.body["deleteOptions"]) {
             Reply::Json(200, _) => Reply::Json(
@@ -198,30 +204,34 @@ impl Objects {
                     "code": 201,
                 }),
             ),
-            refusal => refusal,
+            error => error,
         }
     }
 }
 
-fn precondition(place: &Place, name: &str, (options, uid): (&Value, &Value)) -> Option<Reply> {
-    let wanted = options["preconditions"]["uid"].as_str()?;
+fn precondition(
+    target: &ResourcePath,
+    name: &str,
+    (options, uid): (&Value, &Value),
+) -> Option<Reply> {
+    let desired = options["preconditions"]["uid"].as_str()?;
     let found = uid.as_str().unwrap_or_default();
-    (wanted != found).then(|| {
+    (desired != found).then(|| {
         let message = format!(
-            "Operation cannot be fulfilled on {} \"{name}\": the UID in the precondition ({wanted}) \
+            "Operation cannot be fulfilled on {} \"{name}\": the UID in the precondition ({desired}) \
              does not match the UID in record ({found})",
-            place.resource
+            target.resource
         );
-        Reply::refusal(409, "Conflict", message)
+        Reply::error(409, "Conflict", message)
     })
 }
 
 fn not_found(resource: &str, name: &str) -> Reply {
     let message = format!("{resource} \"{name}\" not found");
-    Reply::refusal(404, "NotFound", message)
+    Reply::error(404, "NotFound", message)
 }
 
-/// Lays `extra` over `base`, member by member; lists are replaced.
+/// Merges `extra` into `base` recursively. Lists are replaced.
 fn merged(mut base: Value, extra: &Value) -> Value {
     match (&mut base, extra) {
         (Value::Object(base), Value::Object(extra)) => {
@@ -235,7 +245,7 @@ fn merged(mut base: Value, extra: &Value) -> Value {
     base
 }
 
-/// Items of a list do not say their kind.
+/// List items have no `kind` or `apiVersion`.
 fn without_type(object: &Value) -> Value {
     let mut item = object.clone();
     if let Some(item) = item.as_object_mut() {
@@ -245,7 +255,7 @@ fn without_type(object: &Value) -> Value {
     item
 }
 
-fn metadata_alone(mut body: Value) -> Value {
+fn metadata_only(mut body: Value) -> Value {
     if body["kind"] == "Status" {
         return body;
     }
@@ -301,7 +311,7 @@ fn uid() -> String {
     parts.join("-")
 }
 
-/// The time to the second, as Kubernetes writes it.
+/// Returns the current time, truncated to seconds as in Kubernetes.
 pub fn now() -> Timestamp {
     let now = Timestamp::now();
     Timestamp::from_second(now.as_second()).unwrap_or(now)
@@ -311,13 +321,13 @@ pub fn now() -> Timestamp {
 mod tests {
     use super::*;
 
-    fn ask(objects: &mut Objects, (method, path): (&str, &str), body: Value) -> Reply {
+    fn send(objects: &mut Objects, (method, path): (&str, &str), body: Value) -> Reply {
         let request = Request {
             body,
             content_type: "application/json-patch+json".to_owned(),
             ..Request::new(method, path)
         };
-        objects.answer(&request)
+        objects.handle(&request)
     }
 
     fn pod(name: &str, node: &str) -> Value {
@@ -325,44 +335,44 @@ mod tests {
     }
 
     #[test]
-    fn an_object_is_made_once_and_deleted_if_it_is_the_one_that_is_meant() {
+    fn create_and_delete_detect_conflicts() {
         let mut objects = Objects::default();
         let pods = "/api/v1/namespaces/n/pods";
-        let made = ask(&mut objects, ("POST", pods), pod("a", "x"));
-        assert_eq!(made.status(), Some(201));
-        let again = ask(&mut objects, ("POST", pods), pod("a", "x"));
+        let created = send(&mut objects, ("POST", pods), pod("a", "x"));
+        assert_eq!(created.status(), Some(201));
+        let again = send(&mut objects, ("POST", pods), pod("a", "x"));
         assert_eq!(again.status(), Some(409));
         let other = json!({ "preconditions": { "uid": "other" } });
         let path = format!("{pods}/a");
-        let refused = ask(&mut objects, ("DELETE", &path), other);
-        assert_eq!(refused.status(), Some(409));
-        let gone = ask(&mut objects, ("DELETE", &path), json!({}));
+        let conflict = send(&mut objects, ("DELETE", &path), other);
+        assert_eq!(conflict.status(), Some(409));
+        let gone = send(&mut objects, ("DELETE", &path), json!({}));
         assert_eq!(gone.status(), Some(200));
         assert_eq!(
-            ask(&mut objects, ("GET", &path), Value::Null).status(),
+            send(&mut objects, ("GET", &path), Value::Null).status(),
             Some(404)
         );
     }
 
     #[test]
-    fn a_list_of_all_namespaces_is_selected_by_fields() {
+    fn lists_across_namespaces_by_field() {
         let mut objects = Objects::default();
         for (namespace, name, node) in [("n", "a", "x"), ("m", "b", "y"), ("m", "c", "x")] {
             let path = format!("/api/v1/namespaces/{namespace}/pods");
-            ask(&mut objects, ("POST", &path), pod(name, node));
+            send(&mut objects, ("POST", &path), pod(name, node));
         }
         let path = "/api/v1/pods?fieldSelector=spec.nodeName%3Dx%2Cstatus.phase%21%3DFailed";
-        let reply = ask(&mut objects, ("GET", path), Value::Null);
+        let reply = send(&mut objects, ("GET", path), Value::Null);
         let items = &reply.body().unwrap()["items"];
         assert_eq!(items.as_array().map(Vec::len), Some(2), "{items}");
     }
 
     #[test]
-    fn a_failed_test_of_a_patch_is_invalid_and_names_no_field() {
+    fn failed_patch_test_returns_422() {
         let mut objects = Objects::default();
         objects.put("/api/v1/nodes/a", json!({ "metadata": { "name": "a" } }));
         let steps = json!([{ "op": "test", "path": "/metadata/uid", "value": "other" }]);
-        let reply = ask(&mut objects, ("PATCH", "/api/v1/nodes/a"), steps);
+        let reply = send(&mut objects, ("PATCH", "/api/v1/nodes/a"), steps);
         assert_eq!(reply.status(), Some(422));
     }
 }

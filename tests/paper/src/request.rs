@@ -1,8 +1,8 @@
-//! A request to a guest's API server, taken apart.
+//! Parses requests to the fake API server.
 
 use serde_json::Value;
 
-/// What is asked for.
+/// An HTTP request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Request {
     /// `GET`, `POST`, …
@@ -11,17 +11,17 @@ pub struct Request {
     pub path: String,
     /// Parameters, decoded.
     pub query: Vec<(String, String)>,
-    /// `Accept`, which tells whether metadata alone is wanted.
+    /// The `Accept` header.
     pub accept: String,
-    /// `Content-Type`, which tells the kind of a patch.
+    /// The `Content-Type` header, which selects the patch type.
     pub content_type: String,
-    /// The document; null if there is none.
+    /// The JSON body, or null.
     pub body: Value,
 }
 
-/// Where objects of one kind are, or one of them.
+/// The path of a collection or object.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct ResourcePath {
     /// `/api/v1` or `/apis/<group>/<version>`.
     pub version: String,
     /// The namespace, if one is named.
@@ -30,12 +30,12 @@ pub struct Place {
     pub resource: String,
     /// Name of the object.
     pub name: Option<String>,
-    /// What follows the name.
+    /// The subresource, such as `eviction`.
     pub subresource: Option<String>,
 }
 
 impl Request {
-    /// Takes a path with its query apart.
+    /// Parses a path and query.
     pub fn new(method: &str, target: &str) -> Self {
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
@@ -49,24 +49,24 @@ impl Request {
         }
     }
 
-    /// A parameter.
+    /// Returns a query parameter.
     pub fn parameter(&self, name: &str) -> Option<&str> {
         let mut named = self.query.iter().filter(|(key, _)| key == name);
         named.next().map(|(_, value)| value.as_str())
     }
 
-    /// Whether it may change something.
-    pub fn writes(&self) -> bool {
+    /// Returns whether the method can modify state.
+    pub fn is_write(&self) -> bool {
         !matches!(&*self.method, "GET" | "HEAD")
     }
 
-    /// Metadata alone is wanted.
+    /// Returns whether the client requested PartialObjectMetadata.
     pub fn wants_metadata(&self) -> bool {
         self.accept.contains("as=PartialObjectMetadata")
     }
 
-    /// Which objects it is about; none if it is about no object.
-    pub fn place(&self) -> Option<Place> {
+    /// Parses the path. Returns `None` for non-resource URLs.
+    pub fn resource_path(&self) -> Option<ResourcePath> {
         let segments: Vec<&str> = self.path.trim_matches('/').split('/').collect();
         let (version, rest) = match *segments.as_slice() {
             ["api", version, ref rest @ ..] => (format!("/api/{version}"), rest),
@@ -74,12 +74,12 @@ impl Request {
             _ => return None,
         };
         let (namespace, rest) = match *rest {
-            // A namespace itself, and what is in it.
+            // Without further segments, the path is the Namespace object itself.
             ["namespaces", namespace, ref rest @ ..] if !rest.is_empty() => (Some(namespace), rest),
             ref rest => (None, rest),
         };
         let (&resource, rest) = rest.split_first()?;
-        Some(Place {
+        Some(ResourcePath {
             version,
             namespace: namespace.map(str::to_owned),
             resource: resource.to_owned(),
@@ -89,20 +89,20 @@ impl Request {
     }
 }
 
-impl Place {
-    /// The key of an object of that name.
+impl ResourcePath {
+    /// Returns the store key of the named object.
     pub fn key(&self, name: &str) -> String {
         format!("{}{name}", self.prefix())
     }
 
-    /// What the keys of all objects there begin with.
+    /// Returns the collection's key prefix.
     pub fn prefix(&self) -> String {
         let namespace = self.namespace.as_ref();
         let namespace = namespace.map_or_else(String::new, |name| format!("/namespaces/{name}"));
         format!("{}{namespace}/{}/", self.version, self.resource)
     }
 
-    /// The kind of the objects.
+    /// Returns the resource's kind.
     pub fn kind(&self) -> String {
         KINDS
             .iter()
@@ -111,7 +111,6 @@ impl Place {
     }
 }
 
-/// Kinds that a guest's objects have.
 const KINDS: [(&str, &str); 11] = [
     ("clusterrolebindings", "ClusterRoleBinding"),
     ("clusterroles", "ClusterRole"),
@@ -147,16 +146,16 @@ mod tests {
     use super::Request;
 
     #[test]
-    fn a_path_says_which_objects_are_meant() {
-        let place = |path| Request::new("GET", path).place().unwrap();
-        assert_eq!(place("/api/v1/nodes").prefix(), "/api/v1/nodes/");
-        assert_eq!(place("/api/v1/namespaces/a").resource, "namespaces");
-        let pod = place("/api/v1/namespaces/a/pods/p/eviction");
+    fn parses_resource_paths() {
+        let resource_path = |path| Request::new("GET", path).resource_path().unwrap();
+        assert_eq!(resource_path("/api/v1/nodes").prefix(), "/api/v1/nodes/");
+        assert_eq!(resource_path("/api/v1/namespaces/a").resource, "namespaces");
+        let pod = resource_path("/api/v1/namespaces/a/pods/p/eviction");
         assert_eq!(pod.subresource.as_deref(), Some("eviction"));
         assert_eq!(pod.key("p"), "/api/v1/namespaces/a/pods/p");
-        let set = place("/apis/apps/v1/namespaces/a/daemonsets/d");
+        let set = resource_path("/apis/apps/v1/namespaces/a/daemonsets/d");
         assert_eq!(set.key("d"), "/apis/apps/v1/namespaces/a/daemonsets/d");
-        assert!(Request::new("GET", "/readyz").place().is_none());
+        assert!(Request::new("GET", "/readyz").resource_path().is_none());
     }
 
     #[test]

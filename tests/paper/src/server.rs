@@ -1,4 +1,4 @@
-//! Answers connections to paper machines.
+//! The HTTPS server of the fake machines.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -14,25 +14,25 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 
-use crate::host::Shared;
-use crate::judge::{Admission, Outcome};
+use crate::interceptor::{Admission, Outcome};
 use crate::reply::Reply;
 use crate::request::Request;
-use crate::world::{API, ETCD};
+use crate::runtime::Shared;
+use crate::world::{API_PORT, ETCD_PORT};
 
-/// The connection ends instead of an answer.
+/// Closes the connection without a response.
 #[derive(Debug)]
-struct Ends;
+struct ConnectionClosed;
 
-impl std::fmt::Display for Ends {
+impl std::fmt::Display for ConnectionClosed {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("the connection ends")
+        f.write_str("connection closed")
     }
 }
 
-impl std::error::Error for Ends {}
+impl std::error::Error for ConnectionClosed {}
 
-/// Takes connections until it is dropped.
+/// Accepts connections until dropped.
 pub async fn serve(listener: std::net::TcpListener, port: u16, shared: Arc<Shared>) {
     let Ok(listener) = TcpListener::from_std(listener) else {
         return;
@@ -42,27 +42,33 @@ pub async fn serve(listener: std::net::TcpListener, port: u16, shared: Arc<Share
         if let Ok((stream, _)) = listener.accept().await {
             let shared = shared.clone();
             connections.spawn(async move {
-                // Who breaks off, or is refused, is no failure of ours.
-                let _ = converse(stream, port, shared).await;
+                // Disconnects and failed handshakes are expected.
+                let _ = serve_connection(stream, port, shared).await;
             });
         }
         while connections.try_join_next().is_some() {}
     }
 }
 
-async fn converse(stream: TcpStream, port: u16, shared: Arc<Shared>) -> anyhow::Result<()> {
+async fn serve_connection(stream: TcpStream, port: u16, shared: Arc<Shared>) -> anyhow::Result<()> {
     stream.set_nodelay(true)?;
     let SocketAddr::V4(local) = stream.local_addr()? else {
         return Ok(());
     };
     let address = *local.ip();
-    let config = shared.serving(address).context("nobody is there")?;
-    let config = if port == API { config.api } else { config.etcd };
+    let config = shared
+        .serving(address)
+        .context("no machine at this address")?;
+    let config = if port == API_PORT {
+        config.api
+    } else {
+        config.etcd
+    };
     let stream = TlsAcceptor::from(config).accept(stream).await?;
-    let known = stream.get_ref().1.peer_certificates().is_some();
+    let authenticated = stream.get_ref().1.peer_certificates().is_some();
     let service = service_fn(move |request| {
         let shared = shared.clone();
-        async move { answer((address, port), (request, known), shared).await }
+        async move { handle((address, port), (request, authenticated), shared).await }
     });
     hyper::server::conn::http1::Builder::new()
         .serve_connection(TokioIo::new(stream), service)
@@ -70,13 +76,17 @@ async fn converse(stream: TcpStream, port: u16, shared: Arc<Shared>) -> anyhow::
     Ok(())
 }
 
-async fn answer(
+async fn handle(
     at: (Ipv4Addr, u16),
-    (request, known): (http::Request<Incoming>, bool),
+    (request, authenticated): (http::Request<Incoming>, bool),
     shared: Arc<Shared>,
-) -> Result<http::Response<Full<Bytes>>, Ends> {
+) -> Result<http::Response<Full<Bytes>>, ConnectionClosed> {
     let (parts, body) = request.into_parts();
-    let body = body.collect().await.map_err(|_| Ends)?.to_bytes();
+    let body = body
+        .collect()
+        .await
+        .map_err(|_| ConnectionClosed)?
+        .to_bytes();
     let header = |name| {
         let value = parts.headers.get(name);
         value
@@ -90,71 +100,71 @@ async fn answer(
         body: serde_json::from_slice(&body).unwrap_or(Value::Null),
         ..Request::new(parts.method.as_str(), &parts.uri.to_string())
     };
-    if !changes(at.1, &request) {
-        return say(carry_out(at, (&request, known), &shared)).await;
+    if !is_write(at.1, &request) {
+        return respond(execute(at, (&request, authenticated), &shared)).await;
     }
     let line = format!("guest: {} {}", request.method, request.path);
-    let reply = match shared.judge.admit(&line) {
-        Admission::Pass => change(at, (&request, known), (&shared, &line)).await,
-        Admission::Refuse(status) if at.1 == ETCD => {
-            let body = json!({ "code": 2, "message": "refused on purpose" });
+    let reply = match shared.interceptor.admit(&line) {
+        Admission::Pass => execute_write(at, (&request, authenticated), (&shared, &line)).await,
+        Admission::Reject(status) if at.1 == ETCD_PORT => {
+            let body = json!({ "code": 2, "message": "injected fault" });
             Reply::Json(status, body)
         }
-        Admission::Refuse(status) => Reply::on_purpose(status),
+        Admission::Reject(status) => Reply::injected_error(status),
         Admission::Drop => Reply::Closed,
-        Admission::Lose => std::future::pending().await,
+        Admission::Hang => std::future::pending().await,
         Admission::Delay(wait) => {
-            // Not part of this conversation, which ends when the client gives up.
+            // Spawned, so that the write outlives the connection.
             tokio::spawn(async move {
                 tokio::time::sleep(wait).await;
-                change(at, (&request, known), (&shared, &line)).await
+                execute_write(at, (&request, authenticated), (&shared, &line)).await
             });
             std::future::pending().await
         }
     };
-    say(reply).await
+    respond(reply).await
 }
 
-fn carry_out(at: (Ipv4Addr, u16), asked: (&Request, bool), shared: &Shared) -> Reply {
-    shared.world().answer(at, asked, Instant::now())
+fn execute(at: (Ipv4Addr, u16), asked: (&Request, bool), shared: &Shared) -> Reply {
+    shared.world().handle(at, asked, Instant::now())
 }
 
-/// Carries out what was admitted and lets it be judged.
-async fn change(
+/// Executes an admitted write and reports it to the interceptor.
+async fn execute_write(
     at: (Ipv4Addr, u16),
     asked: (&Request, bool),
     (shared, line): (&Shared, &str),
 ) -> Reply {
-    let reply = carry_out(at, asked, shared);
+    let reply = execute(at, asked, shared);
     let sent = match reply.status() {
         Some(status) => {
-            let outcome = Outcome::of(status, reply.body());
-            shared.judge.landed(line, outcome).await
+            let outcome = Outcome::from_response(status, reply.body());
+            shared.interceptor.after_write(line, outcome).await
         }
         None => true,
     };
     if sent { reply } else { Reply::Closed }
 }
 
-/// Questions to etcd are POSTs as well.
-fn changes(port: u16, request: &Request) -> bool {
-    let asks = request.path.ends_with("/list") || request.path.ends_with("/status");
-    request.writes() && !(port == ETCD && asks)
+/// etcd reads use POST too.
+fn is_write(port: u16, request: &Request) -> bool {
+    let is_read = request.path.ends_with("/list") || request.path.ends_with("/status");
+    request.is_write() && !(port == ETCD_PORT && is_read)
 }
 
-async fn say(reply: Reply) -> Result<http::Response<Full<Bytes>>, Ends> {
+async fn respond(reply: Reply) -> Result<http::Response<Full<Bytes>>, ConnectionClosed> {
     let (status, kind, body) = match reply {
         Reply::Json(status, body) => (status, "application/json", body.to_string()),
         Reply::Text(status, text) => (status, "text/plain", text),
-        Reply::Late(wait, reply) => {
+        Reply::Delayed(wait, reply) => {
             tokio::time::sleep(wait).await;
-            return Box::pin(say(*reply)).await;
+            return Box::pin(respond(*reply)).await;
         }
-        Reply::Closed => return Err(Ends),
+        Reply::Closed => return Err(ConnectionClosed),
     };
     http::Response::builder()
         .status(status)
         .header(http::header::CONTENT_TYPE, kind)
         .body(Full::new(Bytes::from(body)))
-        .map_err(|_| Ends)
+        .map_err(|_| ConnectionClosed)
 }

@@ -1,4 +1,4 @@
-//! Certificates of paper machines, signed by the authorities of their guest.
+//! Serving certificates for fake machines, signed by their guest's CAs.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -10,22 +10,22 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
 
-use crate::document::FirstBoot;
+use crate::user_data::FirstBoot;
 
-/// A year, as kubeadm's.
+/// One year, as in kubeadm.
 const LIFETIME: i64 = 365 * 24 * 3600;
 
-/// How a machine serves its two ports.
+/// TLS configuration for a machine's two ports.
 #[derive(Clone, Debug)]
-pub struct Serving {
-    /// Its API server: clients may have a certificate.
+pub struct TlsConfigs {
+    /// API server: client certificates are optional.
     pub api: Arc<ServerConfig>,
-    /// Its etcd: clients must have one.
+    /// etcd: client certificates are required.
     pub etcd: Arc<ServerConfig>,
 }
 
-impl Serving {
-    /// With certificates for the names that kubeadm gives them.
+impl TlsConfigs {
+    /// Issues certificates with the SANs that kubeadm uses.
     pub fn new(
         (kubernetes, etcd): (&CertificateAuthority, &CertificateAuthority),
         boot: &FirstBoot,
@@ -60,20 +60,20 @@ impl Serving {
 }
 
 fn config(
-    authority: &CertificateAuthority,
+    ca: &CertificateAuthority,
     names: &[SubjectAltName],
-    must_know: bool,
+    require_client_cert: bool,
 ) -> anyhow::Result<Arc<ServerConfig>> {
     let validity = Validity::starting(Timestamp::now().as_second(), LIFETIME);
-    let credentials = authority.issue_server(names, validity)?;
+    let credentials = ca.issue_server(names, validity)?;
     let der = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes());
     let certificate = der(credentials.certificate.pem())?;
     let key = PrivateKeyDer::from_pem_slice(credentials.key.expose_pem().as_bytes())?;
     let mut roots = RootCertStore::empty();
-    roots.add(der(authority.certificate().pem())?)?;
+    roots.add(der(ca.certificate().pem())?)?;
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let clients = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider.clone());
-    let clients = if must_know {
+    let clients = if require_client_cert {
         clients.build()?
     } else {
         clients.allow_unauthenticated().build()?

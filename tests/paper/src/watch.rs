@@ -1,4 +1,4 @@
-//! What the infrastructure says: which machines run, and where their Services lead.
+//! Mirrors VMIs and EndpointSlices into the simulation.
 
 use std::collections::HashMap;
 use std::net::Ipv4Addr;
@@ -17,123 +17,118 @@ use kube::runtime::watcher::{Config, Event, watcher};
 use kube::{Api, ResourceExt};
 use serde_json::Value;
 
-use crate::document::Document;
-use crate::host::Shared;
-use crate::tls::Serving;
+use crate::runtime::Shared;
+use crate::tls::TlsConfigs;
+use crate::user_data::UserData;
 use crate::world::{Key, PowerOn};
 
-/// How long to wait after something could not be read.
-const PAUSE: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// Follows virtual machine instances: a machine runs while its instance does.
-pub async fn instances(shared: Arc<Shared>) {
+/// Powers machines on and off with their VMIs.
+pub async fn vmis(shared: Arc<Shared>) {
     let api =
         Api::<DynamicObject>::all_with(shared.client.clone(), &kubevirt("VirtualMachineInstance"));
     let config = Config::default().labels(labels::CLUSTER);
     let mut events = pin!(watcher(api, config));
-    let mut on: HashMap<Key, (String, Ipv4Addr)> = HashMap::new();
+    let mut running: HashMap<Key, (String, Ipv4Addr)> = HashMap::new();
     let mut listed: Vec<Key> = Vec::new();
     while let Some(event) = events.next().await {
         match event {
             Ok(Event::Init) => listed.clear(),
-            Ok(Event::InitApply(instance)) => {
-                listed.push(key(&instance));
-                follow(&shared, &mut on, &instance).await;
+            Ok(Event::InitApply(vmi)) => {
+                listed.push(key(&vmi));
+                sync_vmi(&shared, &mut running, &vmi).await;
             }
-            Ok(Event::Apply(instance)) => follow(&shared, &mut on, &instance).await,
-            Ok(Event::Delete(instance)) => stop(&shared, &mut on, &key(&instance)).await,
+            Ok(Event::Apply(vmi)) => sync_vmi(&shared, &mut running, &vmi).await,
+            Ok(Event::Delete(vmi)) => stop(&shared, &mut running, &key(&vmi)).await,
             Ok(Event::InitDone) => {
-                let gone: Vec<Key> = on
+                let gone: Vec<Key> = running
                     .keys()
                     .filter(|key| !listed.contains(key))
                     .cloned()
                     .collect();
                 for key in gone {
-                    stop(&shared, &mut on, &key).await;
+                    stop(&shared, &mut running, &key).await;
                 }
             }
-            Err(_) => tokio::time::sleep(PAUSE).await,
+            Err(_) => tokio::time::sleep(RETRY_DELAY).await,
         }
     }
 }
 
-async fn follow(
+async fn sync_vmi(
     shared: &Arc<Shared>,
-    on: &mut HashMap<Key, (String, Ipv4Addr)>,
-    instance: &DynamicObject,
+    running: &mut HashMap<Key, (String, Ipv4Addr)>,
+    vmi: &DynamicObject,
 ) {
-    let (key, uid) = (key(instance), instance.uid().unwrap_or_default());
-    let runs = text(&instance.data, "/status/phase") == Some("Running");
-    let address = text(&instance.data, "/status/interfaces/0/ipAddress");
+    let (key, uid) = (key(vmi), vmi.uid().unwrap_or_default());
+    let is_running = text(&vmi.data, "/status/phase") == Some("Running");
+    let address = text(&vmi.data, "/status/interfaces/0/ipAddress");
     let address = address.and_then(|address| address.parse::<Ipv4Addr>().ok());
-    let known = on.get(&key).is_some_and(|(known, _)| *known == uid);
-    match address.filter(|_| runs) {
+    let known = running.get(&key).is_some_and(|(known, _)| *known == uid);
+    match address.filter(|_| is_running) {
         Some(_) if known => {}
         Some(address) => {
-            stop(shared, on, &key).await;
-            on.insert(key, (uid.clone(), address));
-            tokio::spawn(start(shared.clone(), instance.clone(), address));
+            stop(shared, running, &key).await;
+            running.insert(key, (uid.clone(), address));
+            tokio::spawn(start(shared.clone(), vmi.clone(), address));
         }
-        None if known => stop(shared, on, &key).await,
+        None if known => stop(shared, running, &key).await,
         None => {}
     }
 }
 
-async fn stop(shared: &Shared, on: &mut HashMap<Key, (String, Ipv4Addr)>, key: &Key) {
-    if let Some((_, address)) = on.remove(key) {
+async fn stop(shared: &Shared, running: &mut HashMap<Key, (String, Ipv4Addr)>, key: &Key) {
+    if let Some((_, address)) = running.remove(key) {
         shared.world().power_off(key);
-        shared.silence(address);
-        // One that never got its address has none to lose.
+        shared.stop_serving(address);
+        // Fails if the address was never added.
         let _ = shared.network.remove(address).await;
     }
 }
 
-/// Powers a machine on, as soon as all is there that it boots from.
-async fn start(shared: Arc<Shared>, instance: DynamicObject, address: Ipv4Addr) {
-    while let Err(error) = power_on(&shared, &instance, address).await {
-        if !still_runs(&shared, &instance).await {
+/// Powers a machine on once its disk and Secrets exist.
+async fn start(shared: Arc<Shared>, vmi: DynamicObject, address: Ipv4Addr) {
+    while let Err(error) = power_on(&shared, &vmi, address).await {
+        if !is_still_running(&shared, &vmi).await {
             return;
         }
         shared
             .world()
             .unknown
-            .push(format!("{}: no boot: {error:#}", instance.name_any()));
-        tokio::time::sleep(PAUSE).await;
+            .push(format!("{}: cannot boot: {error:#}", vmi.name_any()));
+        tokio::time::sleep(RETRY_DELAY).await;
     }
-    // It may have gone meanwhile, unheard.
-    if !still_runs(&shared, &instance).await {
-        shared.world().power_off(&key(&instance));
-        shared.silence(address);
+    // The VMI may have stopped in the meantime.
+    if !is_still_running(&shared, &vmi).await {
+        shared.world().power_off(&key(&vmi));
+        shared.stop_serving(address);
         let _ = shared.network.remove(address).await;
     }
 }
 
-async fn still_runs(shared: &Shared, instance: &DynamicObject) -> bool {
+async fn is_still_running(shared: &Shared, vmi: &DynamicObject) -> bool {
     let resource = kubevirt("VirtualMachineInstance");
-    let namespace = instance.namespace().unwrap_or_default();
+    let namespace = vmi.namespace().unwrap_or_default();
     let api = Api::<DynamicObject>::namespaced_with(shared.client.clone(), &namespace, &resource);
-    match api.get_opt(&instance.name_any()).await {
+    match api.get_opt(&vmi.name_any()).await {
         Ok(Some(found)) => {
-            found.uid() == instance.uid() && text(&found.data, "/status/phase") == Some("Running")
+            found.uid() == vmi.uid() && text(&found.data, "/status/phase") == Some("Running")
         }
         Ok(None) => false,
         Err(_) => true,
     }
 }
 
-async fn power_on(
-    shared: &Shared,
-    instance: &DynamicObject,
-    address: Ipv4Addr,
-) -> anyhow::Result<()> {
-    let namespace = instance.namespace().unwrap_or_default();
-    let cluster = instance
+async fn power_on(shared: &Shared, vmi: &DynamicObject, address: Ipv4Addr) -> anyhow::Result<()> {
+    let namespace = vmi.namespace().unwrap_or_default();
+    let cluster = vmi
         .labels()
         .get(labels::CLUSTER)
-        .context("of no cluster")?;
+        .context("no cluster label")?;
     let secrets = Api::<Secret>::namespaced(shared.client.clone(), &namespace);
     let volume = |field: &str| {
-        let volumes = instance.data.pointer("/spec/volumes")?.as_array()?;
+        let volumes = vmi.data.pointer("/spec/volumes")?.as_array()?;
         volumes
             .iter()
             .find_map(|volume| text(volume, field).map(str::to_owned))
@@ -141,37 +136,37 @@ async fn power_on(
     let user_data = volume("/cloudInitNoCloud/secretRef/name").context("no user-data")?;
     let user_data = secrets.get(&user_data).await?.data.unwrap_or_default();
     let user_data = user_data.get("userdata").context("no key userdata")?;
-    let document = Document::read(std::str::from_utf8(&user_data.0)?)?;
+    let user_data = UserData::parse(std::str::from_utf8(&user_data.0)?)?;
     let root = volume("/dataVolume/name").context("no root disk")?;
-    let claims = Api::<PersistentVolumeClaim>::namespaced(shared.client.clone(), &namespace);
-    let disk = claims.get(&root).await?.uid().unwrap_or_default();
+    let pvcs = Api::<PersistentVolumeClaim>::namespaced(shared.client.clone(), &namespace);
+    let disk = pvcs.get(&root).await?.uid().unwrap_or_default();
     let version = version(shared, &namespace, &root).await?;
-    let boot = match &document {
-        Document::FirstBoot(boot) => Some((**boot).clone()),
-        Document::Restart => shared
+    let boot = match &user_data {
+        UserData::FirstBoot(boot) => Some((**boot).clone()),
+        UserData::Restart => shared
             .world()
             .disks
             .get(&disk)
             .and_then(|disk| disk.boot.clone()),
     };
-    if let Some(boot) = boot.filter(crate::document::FirstBoot::is_control_plane) {
-        let kubernetes = authority(&secrets, &names::secrets::ca(cluster)).await?;
-        let etcd = authority(&secrets, &names::secrets::etcd(cluster)).await?;
-        shared.serve(address, Serving::new((&kubernetes, &etcd), &boot)?);
+    if let Some(boot) = boot.filter(crate::user_data::FirstBoot::is_control_plane) {
+        let kubernetes = read_ca(&secrets, &names::secrets::ca(cluster)).await?;
+        let etcd = read_ca(&secrets, &names::secrets::etcd(cluster)).await?;
+        shared.serve(address, TlsConfigs::new((&kubernetes, &etcd), &boot)?);
     }
     shared.network.add(address).await?;
-    let on = PowerOn {
-        instance: instance.uid().unwrap_or_default(),
+    let machine = PowerOn {
+        vmi_uid: vmi.uid().unwrap_or_default(),
         address,
         disk,
         version,
-        document,
+        user_data,
     };
-    shared.world().power_on(&key(instance), on, Instant::now());
+    shared.world().power_on(&key(vmi), machine, Instant::now());
     Ok(())
 }
 
-async fn authority(secrets: &Api<Secret>, name: &str) -> anyhow::Result<CertificateAuthority> {
+async fn read_ca(secrets: &Api<Secret>, name: &str) -> anyhow::Result<CertificateAuthority> {
     let data = secrets.get(name).await?.data.unwrap_or_default();
     let text = |value: &[u8]| String::from_utf8_lossy(value).into_owned();
     let data: Vec<(String, String)> = data
@@ -183,7 +178,7 @@ async fn authority(secrets: &Api<Secret>, name: &str) -> anyhow::Result<Certific
     Ok(CertificateAuthority::from_secret(&data)?)
 }
 
-/// The version of the image that a disk was cloned from, if its tag tells.
+/// Returns the Kubernetes version from the tag of the disk's source image.
 async fn version(shared: &Shared, namespace: &str, disk: &str) -> anyhow::Result<Option<String>> {
     let resource = ApiResource::from_gvk_with_plural(
         &GroupVersionKind::gvk("cdi.kubevirt.io", "v1beta1", "DataVolume"),
@@ -206,7 +201,7 @@ async fn version(shared: &Shared, namespace: &str, disk: &str) -> anyhow::Result
         .filter(|tag| tag.starts_with('v')))
 }
 
-/// Follows the EndpointSlices of machines' Services.
+/// Watches the EndpointSlices of address Services.
 pub async fn slices(shared: Arc<Shared>) {
     let api = Api::<EndpointSlice>::all(shared.client.clone());
     let config = Config::default().labels(labels::MACHINE);
@@ -216,11 +211,17 @@ pub async fn slices(shared: Arc<Shared>) {
             Ok(Event::InitApply(slice) | Event::Apply(slice)) => {
                 let addresses = slice.endpoints.first().map(|endpoint| &endpoint.addresses);
                 let address = addresses.and_then(|all| all.first()?.parse().ok());
-                shared.world().lead(&key(&slice), address, Instant::now());
+                shared
+                    .world()
+                    .set_service_endpoint(&key(&slice), address, Instant::now());
             }
-            Ok(Event::Delete(slice)) => shared.world().lead(&key(&slice), None, Instant::now()),
+            Ok(Event::Delete(slice)) => {
+                shared
+                    .world()
+                    .set_service_endpoint(&key(&slice), None, Instant::now())
+            }
             Ok(Event::Init | Event::InitDone) => {}
-            Err(_) => tokio::time::sleep(PAUSE).await,
+            Err(_) => tokio::time::sleep(RETRY_DELAY).await,
         }
     }
 }

@@ -1,199 +1,197 @@
-//! All paper machines and the guests that they form. Nothing here talks to anybody: who runs is told
-//! from outside, and time is an argument.
+//! The simulation state of all fake machines and guests. It has no I/O or clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use crate::document::{Document, FirstBoot};
 use crate::gateway;
 use crate::guest::{Connected, Guest};
-use crate::pace::Pace;
 use crate::reply::Reply;
 use crate::request::Request;
+use crate::timing::Timing;
+use crate::user_data::{FirstBoot, UserData};
 
-/// Port of API servers.
-pub const API: u16 = 6443;
-/// Port of etcd's clients.
-pub const ETCD: u16 = 2379;
+/// The API server port.
+pub const API_PORT: u16 = 6443;
+/// The etcd client port.
+pub const ETCD_PORT: u16 = 2379;
 
-/// How long an API server tries when its etcd has no leader.
-const STALL: Duration = Duration::from_secs(7);
-/// How often a guest's controllers look at it.
-const SETTLE: Duration = Duration::from_millis(100);
-/// How long a machine lets one wait that it will never answer.
-const SILENCE: Duration = Duration::from_secs(3600);
+/// How long an API server waits when etcd has no leader.
+const NO_LEADER_TIMEOUT: Duration = Duration::from_secs(7);
+const CONTROLLER_INTERVAL: Duration = Duration::from_millis(100);
+/// How long requests to a partitioned machine hang.
+const PARTITION_DELAY: Duration = Duration::from_secs(3600);
 
 /// Namespace and name of a machine.
 pub type Key = (String, String);
 
-/// How far a first boot came; the disk remembers it.
+/// Bootstrap progress, persisted on the disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stage {
-    /// Nothing was begun.
+    /// Never booted.
     #[default]
     Fresh,
-    /// kubeadm was begun.
+    /// kubeadm has started.
     Started,
-    /// etcd knows the machine as a learner.
+    /// The machine is an etcd learner.
     Learner,
-    /// Its etcd votes and its API server answers; a worker's kubelet knows whom to ask.
+    /// The etcd member votes and the API server is up. For a worker, discovery is done.
     Voter,
-    /// Its Node exists.
+    /// The Node is registered.
     Node,
-    /// kubeadm came to its end.
+    /// kubeadm has finished.
     Done,
 }
 
-/// What a disk holds.
+/// The state of a root disk.
 #[derive(Clone, Debug, Default)]
 pub struct Disk {
-    /// How far its first boot came.
+    /// Bootstrap progress.
     pub stage: Stage,
-    /// The guest that it belongs to.
+    /// ID of the guest.
     pub guest: Option<u64>,
-    /// What kubeadm was told.
+    /// The kubeadm configuration.
     pub boot: Option<FirstBoot>,
-    /// Version of the programs on it.
+    /// Kubernetes version of the image.
     pub version: Option<String>,
 }
 
 /// A machine that is powered on.
 #[derive(Clone, Debug)]
-pub struct Run {
-    /// UID of the instance.
-    pub instance: String,
-    /// Its address.
+pub struct RunningMachine {
+    /// UID of the VMI.
+    pub vmi_uid: String,
+    /// Pod IP.
     pub address: Ipv4Addr,
-    /// Which disk it runs from.
+    /// UID of the root PVC.
     pub disk: String,
-    /// From when on its programs run.
-    pub up: Instant,
-    /// Since when its first boot is at its stage.
-    pub reached: Instant,
-    /// Its first boot goes on.
-    pub kubeadm: bool,
-    /// It hears and says nothing.
-    pub dark: bool,
-    /// What it has said.
+    /// When the machine's services start.
+    pub up_at: Instant,
+    /// When the current stage was reached.
+    pub stage_since: Instant,
+    /// Whether kubeadm is running.
+    pub kubeadm_running: bool,
+    /// Whether the machine is cut off from the network.
+    pub partitioned: bool,
+    /// Console output that is not flushed yet.
     pub console: Vec<String>,
 }
 
 /// A machine to be powered on.
 #[derive(Clone, Debug)]
 pub struct PowerOn {
-    /// UID of the instance.
-    pub instance: String,
-    /// Its address.
+    /// UID of the VMI.
+    pub vmi_uid: String,
+    /// Pod IP.
     pub address: Ipv4Addr,
-    /// Which disk it runs from.
+    /// UID of the root PVC.
     pub disk: String,
-    /// Version of the programs on its image, if that tells.
+    /// Kubernetes version of the image, if known.
     pub version: Option<String>,
-    /// The document that it boots with.
-    pub document: Document,
+    /// The user-data.
+    pub user_data: UserData,
 }
 
-/// Everything.
+/// The simulation state.
 #[derive(Debug)]
 pub struct World {
-    /// How long things take.
-    pub pace: Pace,
+    /// Simulated delays.
+    pub timing: Timing,
     now: Instant,
-    /// Guests by their clusters' IDs.
+    /// Guests by etcd cluster ID.
     pub guests: BTreeMap<u64, Guest>,
-    /// Disks by the UIDs of their claims.
+    /// Disks by PVC UID.
     pub disks: BTreeMap<String, Disk>,
-    /// Machines that run.
-    pub runs: BTreeMap<Key, Run>,
-    /// Where Services of machines lead, and since when.
+    /// Running machines.
+    pub running: BTreeMap<Key, RunningMachine>,
+    /// The endpoint of each address Service, and when it was set.
     pub services: BTreeMap<Key, (Ipv4Addr, Instant)>,
-    /// Machines that run, by the guest that they belong to.
+    /// Running machines by guest.
     machines: BTreeMap<u64, BTreeSet<Key>>,
-    /// What must never happen, and did.
+    /// Invariant violations.
     pub violations: Vec<String>,
-    /// Requests that no guest knows.
+    /// Unsupported requests.
     pub unknown: Vec<String>,
-    /// Why machines did not boot.
-    pub troubles: Vec<String>,
+    /// Boot failures.
+    pub boot_errors: Vec<String>,
 }
 
 impl World {
-    /// No machine yet.
-    pub fn new(pace: Pace, now: Instant) -> Self {
+    /// Creates an empty simulation.
+    pub fn new(timing: Timing, now: Instant) -> Self {
         Self {
-            pace,
+            timing,
             now,
             guests: BTreeMap::new(),
             disks: BTreeMap::new(),
-            runs: BTreeMap::new(),
+            running: BTreeMap::new(),
             services: BTreeMap::new(),
             machines: BTreeMap::new(),
             violations: Vec::new(),
             unknown: Vec::new(),
-            troubles: Vec::new(),
+            boot_errors: Vec::new(),
         }
     }
 
-    /// A machine is powered on; one that runs already goes on.
+    /// Powers a machine on, unless the same VMI is already running.
     pub fn power_on(&mut self, key: &Key, on: PowerOn, now: Instant) {
         self.now = now;
         if self
-            .runs
+            .running
             .get(key)
-            .is_some_and(|run| run.instance == on.instance)
+            .is_some_and(|run| run.vmi_uid == on.vmi_uid)
         {
             return;
         }
         let disk = self.disks.entry(on.disk.clone()).or_default();
-        let mut run = Run {
-            instance: on.instance,
+        let mut run = RunningMachine {
+            vmi_uid: on.vmi_uid,
             address: on.address,
             disk: on.disk,
-            up: now + self.pace.restart,
-            reached: now,
-            kubeadm: false,
-            dark: false,
+            up_at: now + self.timing.restart,
+            stage_since: now,
+            kubeadm_running: false,
+            partitioned: false,
             console: Vec::new(),
         };
         disk.version = disk.version.take().or(on.version);
-        match (disk.stage, on.document) {
-            (Stage::Fresh, Document::FirstBoot(boot)) => {
-                let verb = if matches!(boot.verb, crate::document::Verb::Init { .. }) {
+        match (disk.stage, on.user_data) {
+            (Stage::Fresh, UserData::FirstBoot(boot)) => {
+                let command = if matches!(boot.command, crate::user_data::Command::Init { .. }) {
                     "init"
                 } else {
                     "join"
                 };
-                run.say(&format!("kubeadm {verb} started"));
+                run.log(&format!("kubeadm {command} started"));
                 disk.boot = Some(*boot);
                 disk.stage = Stage::Started;
-                (run.kubeadm, run.up) = (true, now);
+                (run.kubeadm_running, run.up_at) = (true, now);
             }
-            (Stage::Fresh, Document::Restart) => {
-                run.say("bootstrap failed: this machine has joined before, but its disk is new");
+            (Stage::Fresh, UserData::Restart) => {
+                run.log("bootstrap failed: this machine has joined before, but its disk is new");
             }
-            (Stage::Done, _) => run.say("machine restarted"),
-            _ => run.say("bootstrap failed: the first boot was interrupted"),
+            (Stage::Done, _) => run.log("machine restarted"),
+            _ => run.log("bootstrap failed: the first boot was interrupted"),
         }
         let guest = disk.guest;
-        self.runs.insert(key.clone(), run);
+        self.running.insert(key.clone(), run);
         if let Some(id) = guest {
-            self.belong(key, id);
+            self.assign_to_guest(key, id);
         }
     }
 
-    /// A machine has no power any more.
+    /// Powers a machine off.
     pub fn power_off(&mut self, key: &Key) {
-        self.runs.remove(key);
+        self.running.remove(key);
         for machines in self.machines.values_mut() {
             machines.remove(key);
         }
     }
 
-    /// A machine belongs to a guest from now on, and its disk with it.
-    pub(crate) fn belong(&mut self, key: &Key, id: u64) {
+    /// Assigns a machine and its disk to a guest.
+    pub(crate) fn assign_to_guest(&mut self, key: &Key, id: u64) {
         let disk = self
-            .runs
+            .running
             .get(key)
             .and_then(|run| self.disks.get_mut(&run.disk));
         if let Some(disk) = disk {
@@ -202,101 +200,112 @@ impl World {
         }
     }
 
-    /// A machine's Service leads there, or nowhere.
-    pub fn lead(&mut self, key: &Key, address: Option<Ipv4Addr>, now: Instant) {
+    /// Sets or clears the endpoint of a machine's Service.
+    pub fn set_service_endpoint(&mut self, key: &Key, address: Option<Ipv4Addr>, now: Instant) {
         match address {
             None => drop(self.services.remove(key)),
             Some(address)
                 if self
                     .services
                     .get(key)
-                    .is_some_and(|(known, _)| *known == address) => {}
+                    .is_some_and(|(current, _)| *current == address) => {}
             Some(address) => drop(self.services.insert(key.clone(), (address, now))),
         }
     }
 
-    /// Cuts a machine off, or connects it again; `false` if it does not run.
-    pub fn set_dark(&mut self, key: &Key, dark: bool) -> bool {
-        let run = self.runs.get_mut(key);
-        run.map(|run| run.dark = dark).is_some()
+    /// Partitions or reconnects a machine. Returns `false` if it is not running.
+    pub fn set_partitioned(&mut self, key: &Key, partitioned: bool) -> bool {
+        let run = self.running.get_mut(key);
+        run.map(|run| run.partitioned = partitioned).is_some()
     }
 
-    /// Lets time pass.
+    /// Advances the simulation to `now`.
     pub fn step(&mut self, now: Instant) {
         self.now = now;
-        let keys: Vec<Key> = self.runs.keys().cloned().collect();
+        let keys: Vec<Key> = self.running.keys().cloned().collect();
         for key in &keys {
             self.boot(key, now);
         }
         let ids: Vec<u64> = self.guests.keys().copied().collect();
         for id in ids {
             let connected = self.connected(id);
-            let tempo = self.pace.etcd;
+            let timing = self.timing.etcd;
             if let Some(guest) = self.guests.get_mut(&id) {
-                guest.etcd.elect(&connected, (tempo, now));
+                guest.etcd.elect(&connected, (timing, now));
             }
-            self.settle(id, now);
+            self.run_controllers(id, now);
         }
     }
 
-    /// Where the machine with this address is asked on this port; `known` if who asks has a
-    /// certificate of the authority of that port.
-    pub fn answer(
+    /// Handles a request to a machine. `authenticated` means the client certificate is valid.
+    pub fn handle(
         &mut self,
         (address, port): (Ipv4Addr, u16),
-        (request, known): (&Request, bool),
+        (request, authenticated): (&Request, bool),
         now: Instant,
     ) -> Reply {
         self.now = now;
-        let found = self.runs.iter().find(|(_, run)| run.address == address);
+        let found = self.running.iter().find(|(_, run)| run.address == address);
         let Some((key, run)) = found.map(|(key, run)| (key.clone(), run.clone())) else {
             return Reply::Closed;
         };
-        if run.dark {
-            return Reply::Late(SILENCE, Box::new(Reply::Closed));
+        if run.partitioned {
+            return Reply::Delayed(PARTITION_DELAY, Box::new(Reply::Closed));
         }
         let disk = self.disks.get(&run.disk).cloned().unwrap_or_default();
-        let Some(id) = disk.guest.filter(|_| run.up <= now) else {
+        let Some(id) = disk.guest.filter(|_| run.up_at <= now) else {
             return Reply::Closed;
         };
         match port {
-            ETCD => self.ask_etcd((id, &key.1), request, now),
-            _ => self.ask_api((id, &key.1), (request, known)),
+            ETCD_PORT => self.handle_etcd((id, &key.1), request, now),
+            _ => self.handle_api((id, &key.1), (request, authenticated)),
         }
     }
 
-    fn ask_etcd(&mut self, (id, machine): (u64, &str), request: &Request, now: Instant) -> Reply {
+    fn handle_etcd(
+        &mut self,
+        (id, machine): (u64, &str),
+        request: &Request,
+        now: Instant,
+    ) -> Reply {
         let connected = self.connected(id);
-        let tempo = self.pace.etcd;
+        let timing = self.timing.etcd;
         let Some(guest) = self.guests.get_mut(&id) else {
             return Reply::Closed;
         };
-        let own = guest.etcd.of(machine).filter(|m| m.started.is_some());
-        // A member that was removed has ended, and one that never started is not there.
+        let own = guest
+            .etcd
+            .member_on(machine)
+            .filter(|m| m.started.is_some());
+        // Removed and unstarted members do not listen.
         let Some(own) = own.cloned() else {
             return Reply::Closed;
         };
-        let scene = crate::etcd::Scene {
-            power: &connected,
-            tempo,
+        let env = crate::etcd::Environment {
+            connectivity: &connected,
+            timing,
             now,
         };
-        let fresh = rand::random();
+        let new_id = rand::random();
         let asked = (&*request.path, &request.body);
-        let reply = gateway::answer(&mut guest.etcd, (&own, scene), asked, fresh);
+        let reply = gateway::handle(&mut guest.etcd, (&own, env), asked, new_id);
         if reply.status() == Some(404) && reply.body().is_none() {
             self.unknown.push(format!("etcd: {}", request.path));
         }
         reply
     }
 
-    fn ask_api(&mut self, (id, machine): (u64, &str), (request, known): (&Request, bool)) -> Reply {
+    fn handle_api(
+        &mut self,
+        (id, machine): (u64, &str),
+        (request, authenticated): (&Request, bool),
+    ) -> Reply {
         let serves = self.serves(id, machine);
         let Some(guest) = self.guests.get_mut(&id) else {
             return Reply::Closed;
         };
-        if guest.etcd.of(machine).is_none_or(|own| own.learner) {
-            // It waits for its etcd before it listens.
+        if guest.etcd.member_on(machine).is_none_or(|own| own.learner) {
+            // The API server listens only once its etcd member votes.
             return Reply::Closed;
         }
         match &*request.path {
@@ -304,16 +313,16 @@ impl World {
             "/readyz" | "/livez" | "/healthz" => {
                 Reply::Text(500, "[-]etcd failed: reason withheld\n".to_owned())
             }
-            path if !known => {
+            path if !authenticated => {
                 let message = format!("User \"system:anonymous\" cannot use path {path}");
-                Reply::refusal(403, "Forbidden", message)
+                Reply::error(403, "Forbidden", message)
             }
             _ if !serves => {
-                let reply = Reply::refusal(500, "", "etcdserver: request timed out");
-                Reply::Late(STALL, Box::new(reply))
+                let reply = Reply::error(500, "", "etcdserver: request timed out");
+                Reply::Delayed(NO_LEADER_TIMEOUT, Box::new(reply))
             }
             _ => {
-                let reply = guest.objects.answer(request);
+                let reply = guest.objects.handle(request);
                 if reply.status() == Some(405) {
                     self.unknown
                         .push(format!("{} {}", request.method, request.path));
@@ -323,62 +332,64 @@ impl World {
         }
     }
 
-    /// The machine's API server answers.
+    /// Returns whether the machine's API server is ready.
     pub fn serves(&self, id: u64, machine: &str) -> bool {
         let Some(guest) = self.guests.get(&id) else {
             return false;
         };
-        let votes = guest.etcd.of(machine).is_some_and(|own| !own.learner);
+        let votes = guest
+            .etcd
+            .member_on(machine)
+            .is_some_and(|own| !own.learner);
         votes && guest.etcd.leader.is_some() && self.connected(id).contains_key(machine)
     }
 
-    /// Some machine's API server answers.
-    pub fn answers(&self, id: u64) -> bool {
+    /// Returns whether any of the guest's API servers is ready.
+    pub fn is_available(&self, id: u64) -> bool {
         let connected = self.connected(id);
         connected.keys().any(|machine| self.serves(id, machine))
     }
 
-    /// Machines whose member of etcd runs and is reached by the others at its Service, with the
-    /// time since when.
+    /// Returns the running etcd members that peers can reach through their Service.
     pub(crate) fn connected(&self, id: u64) -> Connected {
         let guest = self.guests.get(&id);
         let sole = guest.and_then(|guest| guest.etcd.sole_voter());
         let connected = |key: &Key| {
-            let run = self.runs.get(key)?;
+            let run = self.running.get(key)?;
             let has_etcd = self.disks.get(&run.disk)?.stage >= Stage::Learner;
-            let on = has_etcd && !run.dark && run.up <= self.now;
-            let (address, led) = self.services.get(key).copied().unzip();
+            let on = has_etcd && !run.partitioned && run.up_at <= self.now;
+            let (address, routed_at) = self.services.get(key).copied().unzip();
             let reached = sole == Some(&*key.1) || address == Some(run.address);
-            let since = led.map_or(run.up, |led| led.max(run.up));
+            let since = routed_at.map_or(run.up_at, |routed_at| routed_at.max(run.up_at));
             (on && reached).then(|| (key.1.clone(), since))
         };
         let machines = self.machines.get(&id).into_iter().flatten();
         machines.filter_map(connected).collect()
     }
 
-    fn settle(&mut self, id: u64, now: Instant) {
-        let due = |guest: &Guest| now.duration_since(guest.settled) >= SETTLE;
-        if !self.guests.get(&id).is_some_and(due) || !self.answers(id) {
+    fn run_controllers(&mut self, id: u64, now: Instant) {
+        let due = |guest: &Guest| now.duration_since(guest.last_sync) >= CONTROLLER_INTERVAL;
+        if !self.guests.get(&id).is_some_and(due) || !self.is_available(id) {
             return;
         }
         let machines = self.machines.get(&id).into_iter().flatten();
-        let heard = machines.filter(|key| {
-            let run = self.runs.get(*key);
-            run.is_some_and(|run| !run.dark && run.up <= now)
+        let alive = machines.filter(|key| {
+            let run = self.running.get(*key);
+            run.is_some_and(|run| !run.partitioned && run.up_at <= now)
         });
-        let heard: Vec<String> = heard.map(|key| key.1.clone()).collect();
+        let alive: Vec<String> = alive.map(|key| key.1.clone()).collect();
         if let Some(guest) = self.guests.get_mut(&id) {
-            guest.settled = now;
+            guest.last_sync = now;
             guest
-                .heard
-                .extend(heard.into_iter().map(|name| (name, now)));
-            guest.settle(self.pace.grace);
+                .heartbeats
+                .extend(alive.into_iter().map(|name| (name, now)));
+            guest.run_controllers(self.timing.grace);
         }
     }
 }
 
-impl Run {
-    pub(crate) fn say(&mut self, words: &str) {
-        self.console.push(format!("guestcluster: {words}"));
+impl RunningMachine {
+    pub(crate) fn log(&mut self, message: &str) {
+        self.console.push(format!("guestcluster: {message}"));
     }
 }

@@ -1,18 +1,18 @@
-//! Real programs for tests of single crates: an API server with its etcd, and a scheduler.
+//! A real kube-apiserver, etcd and kube-scheduler for crate tests, like envtest.
 //!
-//! They are there where `GUESTCLUSTER_TOOLS` names a folder with them, as `cargo xtask test` does,
-//! and listen on the loopback address alone.
+//! The binaries come from the directory in `GUESTCLUSTER_TOOLS`, which `cargo xtask test` sets.
+//! They listen on loopback only.
 
 #![allow(
     clippy::unwrap_used,
     reason = "only tests use it, and a test fails by panicking"
 )]
 
-mod main_branch;
+mod capk_main;
 mod scheduler;
 mod server;
 
-pub use main_branch::on_main_branch;
+pub use capk_main::capk_main_crd;
 pub use server::{Server, tools};
 
 use std::path::Path;
@@ -20,7 +20,7 @@ use std::process::Stdio;
 
 use tokio::process::{Child, Command};
 
-/// Starts a program that ends with the value.
+/// Spawns a process that is killed on drop.
 fn spawn(mut command: Command, log: &Path) -> Child {
     let log = std::fs::File::create(log).unwrap();
     command

@@ -1,4 +1,4 @@
-//! A scheduler with the default filters.
+//! Starts kube-scheduler with the default plugins.
 
 use std::path::Path;
 
@@ -7,8 +7,8 @@ use tokio::process::{Child, Command};
 
 use crate::spawn;
 
-pub(crate) fn start(tools: &Path, folder: &Path, kubeconfig: &Path) -> Child {
-    let configuration = folder.join("kube-scheduler.json");
+pub(crate) fn start(tools: &Path, dir: &Path, kubeconfig: &Path) -> Child {
+    let configuration = dir.join("kube-scheduler.json");
     let options = json!({
         "apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration",
         "leaderElection": { "leaderElect": false },
@@ -16,10 +16,10 @@ pub(crate) fn start(tools: &Path, folder: &Path, kubeconfig: &Path) -> Child {
     });
     std::fs::write(&configuration, options.to_string()).unwrap();
     let mut command = Command::new(tools.join("kube-scheduler"));
-    // Nobody asks for its health, so it needs no port.
+    // No health endpoint is needed.
     command
         .args(["--bind-address", "127.0.0.1", "--secure-port", "0"])
         .arg("--config")
         .arg(configuration);
-    spawn(command, &folder.join("kube-scheduler.log"))
+    spawn(command, &dir.join("kube-scheduler.log"))
 }

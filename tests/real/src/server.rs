@@ -1,4 +1,4 @@
-//! An API server with its etcd, for as long as the value lives.
+//! A test API server with its own etcd.
 
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -11,104 +11,101 @@ use tokio::process::{Child, Command};
 
 use crate::{scheduler, spawn};
 
-/// How long the server may take to become ready; three seconds are usual.
-const READY: Duration = Duration::from_secs(300);
+/// Start-up usually takes three seconds.
+const READY_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Who may do anything.
-const ALL: &str = "all";
-/// Two people: one who may do anything, one who may do nothing.
+const ADMIN_TOKEN: &str = "all";
+/// An administrator, and a user without permissions.
 const TOKENS: &str = "all,admin,1,\"system:masters\"\nnone,nobody,2,\n";
 
-/// How many servers this process has started; each has a folder of its own.
+/// Gives each server in this process its own directory.
 static STARTED: AtomicU32 = AtomicU32::new(0);
 
-/// The directory of the binaries, for tests marked `#[ignore = "needs tools"]`.
+/// Returns the directory of the binaries, for tests marked `#[ignore = "needs tools"]`.
 ///
 /// # Panics
 /// If `GUESTCLUSTER_TOOLS` is not set.
 pub fn tools() -> PathBuf {
-    let folder = std::env::var_os("GUESTCLUSTER_TOOLS");
-    folder
-        .ok_or("GUESTCLUSTER_TOOLS is not set; run `cargo xtask test`")
+    let dir = std::env::var_os("GUESTCLUSTER_TOOLS");
+    dir.ok_or("GUESTCLUSTER_TOOLS is not set; run `cargo xtask test`")
         .unwrap()
         .into()
 }
 
-/// A running API server. Dropping it ends all its processes.
+/// A running API server, whose processes are killed on drop.
 ///
-/// No controller runs beside it: nobody makes service accounts, sets a Node's taints or takes them
-/// off.
+/// There is no controller manager, so ServiceAccounts and Node taints are not reconciled.
 pub struct Server {
     url: http::Uri,
     tools: PathBuf,
-    folder: PathBuf,
+    dir: PathBuf,
     processes: Vec<Child>,
 }
 
 impl Server {
-    /// Starts etcd and the API server, which keep their files below `scratch`, and waits until the
-    /// API is ready. A test's own scratch folder is `CARGO_TARGET_TMPDIR`.
+    /// Starts etcd and the API server under `scratch`, usually `CARGO_TARGET_TMPDIR`, and waits
+    /// until they are ready.
     ///
     /// # Panics
-    /// If they do not start; their logs are kept then.
+    /// If they fail to start. The logs are kept.
     pub async fn start(tools: &Path, scratch: &Path) -> Self {
         let number = STARTED.fetch_add(1, Ordering::Relaxed);
-        let folder = scratch.join(format!("real-api-{}-{number}", std::process::id()));
-        std::fs::create_dir_all(&folder).unwrap();
+        let dir = scratch.join(format!("real-api-{}-{number}", std::process::id()));
+        std::fs::create_dir_all(&dir).unwrap();
         let [client, peer, api] = free_ports();
-        let etcd = etcd(tools, &folder, client, peer);
-        let apiserver = apiserver(tools, &folder, client, api);
+        let etcd = etcd(tools, &dir, client, peer);
+        let apiserver = apiserver(tools, &dir, client, api);
         let url = format!("https://127.0.0.1:{api}").parse().unwrap();
         let server = Self {
             url,
             tools: tools.to_owned(),
-            folder,
+            dir,
             processes: vec![etcd, apiserver],
         };
         server.wait_until_ready().await;
         server
     }
 
-    /// Starts the scheduler, which decides about Pods from what is there when it starts.
+    /// Starts kube-scheduler, which sees all objects created so far.
     ///
     /// # Panics
-    /// If it does not start.
+    /// If it fails to start.
     pub fn run_scheduler(&mut self) {
-        let scheduler = scheduler::start(&self.tools, &self.folder, &self.kubeconfig());
+        let scheduler = scheduler::start(&self.tools, &self.dir, &self.kubeconfig());
         self.processes.push(scheduler);
     }
 
-    /// A kubeconfig with which a program may do anything.
+    /// Writes an admin kubeconfig and returns its path.
     ///
     /// # Panics
-    /// If it cannot be written.
+    /// If the file cannot be written.
     pub fn kubeconfig(&self) -> PathBuf {
-        let file = self.folder.join("kubeconfig.json");
-        let access = json!({
+        let file = self.dir.join("kubeconfig.json");
+        let config = json!({
             "apiVersion": "v1", "kind": "Config", "current-context": "c",
             "contexts": [{ "name": "c", "context": { "cluster": "c", "user": "u" } }],
             "clusters": [{ "name": "c", "cluster": {
                 "server": self.url.to_string(), "insecure-skip-tls-verify": true,
             }}],
-            "users": [{ "name": "u", "user": { "token": ALL } }],
+            "users": [{ "name": "u", "user": { "token": ADMIN_TOKEN } }],
         });
-        std::fs::write(&file, access.to_string()).unwrap();
+        std::fs::write(&file, config.to_string()).unwrap();
         file
     }
 
-    /// A client that may do anything.
+    /// Returns a cluster-admin client.
     pub fn admin(&self) -> Client {
-        self.client(ALL)
+        self.client(ADMIN_TOKEN)
     }
 
-    /// A client that may do nothing.
-    pub fn nobody(&self) -> Client {
+    /// Returns a client without permissions.
+    pub fn unprivileged(&self) -> Client {
         self.client("none")
     }
 
     fn client(&self, token: &str) -> Client {
         let mut config = Config::new(self.url.clone());
-        // The server makes its own certificate at each start.
+        // The server uses a self-signed certificate.
         config.accept_invalid_certs = true;
         config.auth_info.token = Some(token.to_owned().into());
         Client::try_from(config).unwrap()
@@ -122,30 +119,26 @@ impl Server {
                 tokio::time::sleep(Duration::from_millis(200)).await;
             }
         };
-        let ready = tokio::time::timeout(READY, poll).await;
-        assert!(
-            ready.is_ok(),
-            "not ready; logs in {}",
-            self.folder.display()
-        );
+        let ready = tokio::time::timeout(READY_TIMEOUT, poll).await;
+        assert!(ready.is_ok(), "not ready; logs in {}", self.dir.display());
     }
 }
 
 impl Drop for Server {
     fn drop(&mut self) {
         if !std::thread::panicking() {
-            // What is left behind lies in the build folder and is in nobody's way.
-            let _ = std::fs::remove_dir_all(&self.folder);
+            // Best effort: leftovers stay in the target directory.
+            let _ = std::fs::remove_dir_all(&self.dir);
         }
     }
 }
 
-fn etcd(tools: &Path, folder: &Path, client: u16, peer: u16) -> Child {
+fn etcd(tools: &Path, dir: &Path, client: u16, peer: u16) -> Child {
     let url = |port| format!("http://127.0.0.1:{port}");
     let mut command = Command::new(tools.join("etcd"));
     command
         .arg("--data-dir")
-        .arg(folder.join("etcd"))
+        .arg(dir.join("etcd"))
         .args([
             "--listen-client-urls",
             &url(client),
@@ -160,12 +153,12 @@ fn etcd(tools: &Path, folder: &Path, client: u16, peer: u16) -> Child {
         ])
         .args(["--initial-cluster", &format!("default={}", url(peer))])
         .args(["--log-level", "warn", "--unsafe-no-fsync"]);
-    spawn(command, &folder.join("etcd.log"))
+    spawn(command, &dir.join("etcd.log"))
 }
 
-fn apiserver(tools: &Path, folder: &Path, etcd: u16, port: u16) -> Child {
+fn apiserver(tools: &Path, dir: &Path, etcd: u16, port: u16) -> Child {
     let file = |name: &str, content: &str| {
-        let path = folder.join(name);
+        let path = dir.join(name);
         std::fs::write(&path, content).unwrap();
         path
     };
@@ -185,7 +178,7 @@ fn apiserver(tools: &Path, folder: &Path, etcd: u16, port: u16) -> Child {
             "--authorization-mode",
             "RBAC",
         ])
-        // A Node that no kubelet reports on would never get rid of its first taint.
+        // Nothing here would remove a new Node's not-ready taint.
         .args(["--disable-admission-plugins", "TaintNodesByCondition"])
         .args(["--etcd-servers", &format!("http://127.0.0.1:{etcd}")])
         .args(["--service-cluster-ip-range", "10.98.0.0/16"])
@@ -197,11 +190,11 @@ fn apiserver(tools: &Path, folder: &Path, etcd: u16, port: u16) -> Child {
         .arg("--token-auth-file")
         .arg(file("tokens.csv", TOKENS))
         .arg("--cert-dir")
-        .arg(folder.join("certs"));
-    spawn(command, &folder.join("kube-apiserver.log"))
+        .arg(dir.join("certs"));
+    spawn(command, &dir.join("kube-apiserver.log"))
 }
 
-/// Ports that were free a moment ago.
+/// Returns ports that were free a moment ago.
 fn free_ports() -> [u16; 3] {
     let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
     listeners.map(|listener| listener.local_addr().unwrap().port())

@@ -1,47 +1,47 @@
-//! What happens when hosts are few: room for the loss of one or of a zone, and machines that share one.
+//! N+1 capacity and co-location policies.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// What follows if the loss of a host would leave machines without a host.
+/// What to do if the N+1 check fails.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CapacityPolicy {
-    /// No machine is added that would make it so.
+    /// Add no machine that would fail the check.
     Enforce,
-    /// Machines are added all the same, and a condition tells.
+    /// Report it in a condition.
     #[default]
     Warn,
-    /// Nobody is told.
+    /// Neither enforce nor report it.
     Ignore,
 }
 
-/// Whose loss is to be survived.
+/// Failure domain of the N+1 check.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CapacityScope {
-    /// That of any one host.
+    /// Any one host.
     #[default]
     Host,
-    /// That of all hosts of any one zone as well.
+    /// Any one host, and any one zone.
     Zone,
 }
 
-/// What the operator may mend by itself.
+/// Automatic correction of placement problems.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Repair {
-    /// Control-plane machines that share a host: `Move`, one after another restarts on another host,
-    /// if one has room and etcd can spare the machine meanwhile; or `Report`, the condition
-    /// `PlacementHealthy` tells and nothing is done.
+    /// What to do if control-plane machines share a host. `Move`: restart them on other hosts one
+    /// at a time, if capacity and etcd quorum allow. `Report`: only set the `PlacementHealthy`
+    /// condition.
     #[serde(default)]
     pub co_location: CoLocation,
 }
 
-/// What becomes of control-plane machines that share a host.
+/// What to do if control-plane machines share a host.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CoLocation {
-    /// They are moved apart.
+    /// Move them to separate hosts.
     #[default]
     Move,
-    /// They are told of.
+    /// Report it in a condition.
     Report,
 }

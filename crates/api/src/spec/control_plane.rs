@@ -15,14 +15,14 @@ use super::{Endpoint, Machine, NodeConfig, Placement};
     .message("encryptionAtRest is immutable, because API servers without the key could not read Secrets during the rollout: create a new cluster"))]
 #[serde(rename_all = "camelCase")]
 pub struct ControlPlane {
-    /// Number of control-plane machines: 1, 3 or 5, each on a host of its own. Default: 3, or 1 with
+    /// Number of control-plane machines: 1, 3 or 5, each on a different host. Default: 3, or 1 with
     /// `profile: Lab`.
     #[serde(default = "three")]
     #[x_kube(validation = Rule::new("self in [1, 3, 5]")
-        .message("replicas must be 1, 3 or 5: etcd needs an odd number of members; write 3 to survive the loss of one host, 5 for two"))]
+        .message("replicas must be 1, 3 or 5: use 3 to survive one host failure, or 5 to survive two"))]
     pub replicas: i32,
 
-    /// Size and disks of each machine.
+    /// CPU, memory and disks of each machine.
     #[serde(default)]
     // kubeadm needs 1700Mi after the kernel's share. Sizes just under 2Gi, such as 2G, work.
     #[x_kube(validation = Rule::new("int(self.cpu) >= 2 && (!isQuantity(self.memory) || quantity(self.memory).compareTo(quantity('1750Mi')) >= 0)")
@@ -35,20 +35,20 @@ pub struct ControlPlane {
     #[serde(default, skip_serializing_if = "is_default")]
     pub node: NodeConfig,
 
-    /// Which hosts may carry them.
+    /// Hosts that the control-plane VMs may be scheduled on.
     #[serde(default)]
     pub placement: Placement,
 
-    /// How the guest's API is reached.
+    /// How the guest's API server is exposed.
     #[serde(default)]
     pub endpoint: Endpoint,
 
-    /// How long the certificates of a machine live, in hours or minutes such as `8760h` (kubeadm's
-    /// `certificateValidityPeriod`). A machine is replaced when a third of that is left.
+    /// Lifetime of a machine's certificates, in hours or minutes, such as `8760h` (kubeadm's
+    /// `certificateValidityPeriod`). The machine is replaced when a third of it remains.
     #[serde(default = "a_year")]
     #[schemars(length(max = 10))]
     #[x_kube(validation = Rule::new("self.matches('^[1-9][0-9]*[hm]$') && duration(self) >= duration('2m') && duration(self) <= duration('87600h')")
-        .message("certificateValidityPeriod must be hours or minutes up to ten years, written like 8760h"))]
+        .message("certificateValidityPeriod must be in hours or minutes, from 2m to 87600h, such as 8760h"))]
     pub certificate_validity_period: String,
 
     /// Audit logging to `/var/log/kubernetes/audit/audit.log` on each control-plane machine.
@@ -83,8 +83,8 @@ pub struct ControlPlane {
         .message("the operator sets etcd's addresses, name, data folder and how peers know each other so that members survive a restart: leave these arguments out"))]
     pub etcd: Component,
 
-    /// How long the drain of a machine may wait for Pods to go, in seconds; 0 waits as long as their
-    /// PodDisruptionBudgets ask.
+    /// Maximum time to wait for a guest Node to drain, in seconds. With 0, PodDisruptionBudgets can
+    /// block the drain indefinitely.
     #[serde(default)]
     #[schemars(range(min = 0, max = 86_400))]
     pub drain_timeout_seconds: i32,
@@ -119,7 +119,7 @@ pub struct Component {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 64))]
     #[x_kube(validation = Rule::new("!self.exists(k, k.startsWith('-'))")
-        .message("arguments are written without leading dashes: v, not --v"))]
+        .message("extraArgs keys must not have leading dashes: use v instead of --v"))]
     pub extra_args: BTreeMap<String, String>,
 }
 

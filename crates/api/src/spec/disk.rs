@@ -12,13 +12,13 @@ pub struct Disk {
     #[serde(default = "twenty_gibibytes")]
     #[schemars(length(max = 20))]
     #[x_kube(validation = Rule::new("isQuantity(self) && quantity(self).compareTo(quantity('1Gi')) >= 0")
-        .message("size must be a quantity of at least 1Gi, written like 20Gi"))]
+        .message("size must be a quantity of at least 1Gi, such as 20Gi"))]
     pub size: String,
-    /// StorageClass; default: the cluster's default class.
+    /// StorageClass of the PVC. Default: the infrastructure cluster's default class.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub storage_class_name: Option<String>,
-    /// Who may have the disk attached at the same time.
+    /// Access mode of the PVC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access_mode: Option<AccessMode>,
     /// Volume mode of the PVC.
@@ -26,7 +26,7 @@ pub struct Disk {
     pub volume_mode: Option<VolumeMode>,
 }
 
-/// Volume mode of the PVC. Default: what CDI's StorageProfile of the class says.
+/// Volume mode of the PVC. Default: from the class's CDI StorageProfile.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VolumeMode {
     /// An image file on a mounted volume.
@@ -46,20 +46,19 @@ pub struct DataDisk {
     pub disk: Disk,
 }
 
-/// Who may have the disk attached at the same time: one host, or several (`ReadWriteMany`), which the
-/// StorageClass must offer. Live migration needs `ReadWriteMany` on every disk of a machine, and
-/// `network.machine.binding: Masquerade`. Default: what CDI's StorageProfile of the class says, or
-/// `ReadWriteOnce` if the profile is empty.
+/// Access mode of the PVC, which the StorageClass must support. Live migration needs
+/// `ReadWriteMany` on every disk of a machine, and `network.machine.binding: Masquerade`. Default:
+/// from the class's CDI StorageProfile, or `ReadWriteOnce` if the profile is empty.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AccessMode {
     /// One host.
     ReadWriteOnce,
-    /// Several hosts, as a live migration needs for the moment at which the machine moves.
+    /// Several hosts, as live migration requires.
     ReadWriteMany,
 }
 
 impl AccessMode {
-    /// As claims are told.
+    /// Returns the value for a PVC's `accessModes`.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::ReadWriteOnce => "ReadWriteOnce",

@@ -9,7 +9,7 @@ use super::schema::{OBJECT_NAME, is_default};
 /// Source of the root disks: exactly one of `registry`, `http`, `pvc` and `dataSource`.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[x_kube(validation = Rule::new("[has(self.registry), has(self.pvc), has(self.http), has(self.dataSource)].filter(x, x).size() == 1")
-    .message("image needs exactly one source: write one of registry, http, pvc or dataSource"))]
+    .message("image needs exactly one source: set registry, http, pvc or dataSource"))]
 #[x_kube(validation = Rule::new("has(self.registry) || has(self.http) || !(has(self.pullSecret) || has(self.caConfigMap))")
     .message("pullSecret and caConfigMap apply only to a registry or http source: remove them"))]
 #[x_kube(validation = Rule::new("!has(self.pullMethod) || self.pullMethod == 'Pod' || (has(self.registry) && !has(self.caConfigMap) && !has(self.pullSecret))")
@@ -41,21 +41,21 @@ pub struct Image {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), pattern(OBJECT_NAME))]
     pub ca_config_map: Option<String>,
-    /// Who pulls from `registry`: CDI's importer (`Pod`, the default), or a host's container runtime
-    /// with its credentials, CAs and mirrors (`Node`). Changing it replaces no machine.
+    /// How to pull from `registry`. `Pod` (the default): with CDI's importer. `Node`: with a host's
+    /// container runtime and its credentials, CAs and mirrors. Changing it replaces no machine.
     #[serde(default, skip_serializing_if = "is_default")]
     pub pull_method: PullMethod,
 }
 
 impl Image {
-    /// The namespace that `pvc` or `dataSource` names, if any.
+    /// Returns the namespace of `pvc` or `dataSource`, if set.
     pub fn namespace(&self) -> Option<&str> {
-        let of_pvc = self.pvc.as_ref().and_then(|pvc| pvc.namespace.as_deref());
-        of_pvc.or_else(|| self.data_source.as_ref()?.namespace.as_deref())
+        let pvc_namespace = self.pvc.as_ref().and_then(|pvc| pvc.namespace.as_deref());
+        pvc_namespace.or_else(|| self.data_source.as_ref()?.namespace.as_deref())
     }
 }
 
-/// Who pulls an image from a registry.
+/// How an image is pulled from a registry.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum PullMethod {
     /// CDI's importer Pod.
@@ -71,8 +71,8 @@ pub struct ImageDataSource {
     /// Name of the DataSource.
     #[schemars(length(min = 1, max = 253), pattern(OBJECT_NAME))]
     pub name: String,
-    /// Default: the GuestCluster's namespace. It must have the label
-    /// `guestcluster.dev/shared-images=true`.
+    /// Namespace of the DataSource; it must have the label `guestcluster.dev/shared-images=true`.
+    /// Default: the GuestCluster's namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), pattern(OBJECT_NAME))]
     pub namespace: Option<String>,
@@ -85,7 +85,7 @@ pub struct ImagePvc {
     /// Name of the PVC.
     #[schemars(length(min = 1, max = 253))]
     pub name: String,
-    /// Default: the GuestCluster's namespace. Any other needs the label
+    /// Namespace of the PVC. Default: the GuestCluster's namespace. Any other needs the label
     /// `guestcluster.dev/shared-images=true`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), pattern(OBJECT_NAME))]
@@ -96,12 +96,12 @@ pub struct ImagePvc {
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct ImageHttp {
-    /// Where it is.
+    /// HTTP or HTTPS URL of the disk image.
     #[schemars(length(min = 1, max = 1000))]
     #[x_kube(validation = Rule::new("self.startsWith('https://') || self.startsWith('http://')")
         .message("image.http.url must start with https:// or http://"))]
     pub url: String,
-    /// Its digest, `sha256:<64 hexadecimal digits>`.
+    /// Checksum of the file, as `sha256:<64 hexadecimal digits>`.
     #[schemars(length(max = 71))]
     #[x_kube(validation = Rule::new("self.matches('^sha256:[0-9a-f]{64}$')")
         .message("image.http.checksum must be sha256:<64 hexadecimal digits>"))]

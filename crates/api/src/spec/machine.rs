@@ -1,4 +1,4 @@
-//! Machines: size, virtual hardware and the hosts that may carry them.
+//! Machine size, virtual hardware and placement.
 
 use std::collections::BTreeMap;
 
@@ -55,12 +55,12 @@ pub struct Machine {
     #[serde(default = "eight_gibibytes")]
     #[schemars(length(max = 20))]
     #[x_kube(validation = Rule::new("isQuantity(self) && quantity(self).compareTo(quantity('1Gi')) >= 0 && quantity(self).compareTo(quantity('4Ti')) <= 0")
-        .message("memory must be a quantity from 1Gi to 4Ti, written like 8Gi"))]
+        .message("memory must be a quantity from 1Gi to 4Ti, such as 8Gi"))]
     pub memory: String,
-    /// The disk that the image is cloned to.
+    /// Boot disk, cloned from `spec.image`.
     #[serde(default)]
     pub root_disk: Disk,
-    /// A disk of its own for etcd; default: on the root disk.
+    /// Separate disk for etcd; control plane only. By default etcd uses the root disk.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub etcd_disk: Option<Disk>,
     /// Extra blank disks, attached unformatted. They are deleted when their machine is replaced.
@@ -78,7 +78,7 @@ pub struct Machine {
     /// `Passthrough`: give the guest the host's NUMA topology; needs hugepages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub numa: Option<Numa>,
-    /// One more pinned CPU for the hypervisor's own thread.
+    /// Pin QEMU's emulator thread to an additional dedicated CPU.
     #[serde(default)]
     pub isolate_emulator_thread: bool,
     /// PriorityClass of the machine's launcher Pod.
@@ -96,7 +96,7 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// Every disk of the machine, the root disk first.
+    /// Returns all disks of the machine, root disk first.
     pub fn disks(&self) -> impl Iterator<Item = &Disk> {
         let data = self.data_disks.iter().map(|data| &data.disk);
         std::iter::once(&self.root_disk)
@@ -151,39 +151,39 @@ fn eight_gibibytes() -> String {
     "8Gi".to_owned()
 }
 
-/// How a machine sees its host's memory nodes.
+/// NUMA topology of the VM. `Passthrough` mirrors the host's and needs `hugepages`.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Numa {
-    /// As the host has them.
+    /// Mirror the host's topology.
     Passthrough,
 }
 
-/// Which hosts may carry a machine.
+/// Scheduling constraints of a VM.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Placement {
     /// Labels that a host must have.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub node_selector: BTreeMap<String, String>,
-    /// Taints of hosts that are tolerated.
+    /// Tolerations for host taints.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tolerations: Vec<Toleration>,
 }
 
-/// A tolerated taint, as in a Pod.
+/// A toleration, as in a Pod spec.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Toleration {
-    /// Key of the taint; empty with operator `Exists` tolerates all.
+    /// Taint key to match. Empty with operator `Exists` matches all taints.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
     /// `Exists` or `Equal` (default).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operator: Option<String>,
-    /// Value that must be equal.
+    /// Taint value to match with operator `Equal`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
-    /// Effect; empty means all effects.
+    /// Taint effect to match. Empty matches all effects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub effect: Option<String>,
 }
@@ -192,10 +192,10 @@ pub struct Toleration {
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Taint {
-    /// Key.
+    /// Taint key.
     #[schemars(length(min = 1, max = 316))]
     pub key: String,
-    /// Value.
+    /// Taint value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 63))]
     pub value: Option<String>,

@@ -1,4 +1,4 @@
-//! Ranges, the machines' network and the guest API's endpoint.
+//! CIDRs, VM network binding and the API endpoint.
 
 use std::collections::BTreeMap;
 
@@ -6,27 +6,30 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Ranges inside the guest and how its machines are wired.
+/// CIDRs, DNS domain and VM network binding.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[x_kube(validation = Rule::new("self == oldSelf")
-    .message("network cannot be changed: addresses are part of certificates and of every Node; create a new cluster"))]
+    .message("network is immutable, because certificates and Nodes depend on its addresses: create a new cluster"))]
 #[x_kube(validation = Rule::new("!isCIDR(self.podCIDR) || !isCIDR(self.serviceCIDR) || (!cidr(self.podCIDR).containsIP(cidr(self.serviceCIDR).ip()) && !cidr(self.serviceCIDR).containsIP(cidr(self.podCIDR).ip()))")
-    .message("podCIDR and serviceCIDR overlap: choose two ranges apart, such as 10.200.0.0/16 and 10.201.0.0/16"))]
+    .message("podCIDR and serviceCIDR overlap: use disjoint CIDRs, such as 10.200.0.0/16 and 10.201.0.0/16"))]
 #[x_kube(validation = Rule::new("self.machine.binding != 'Masquerade' || [self.podCIDR, self.serviceCIDR].all(r, !isCIDR(r) || !cidr(r).containsIP('10.0.2.2'))")
-    .message("with binding Masquerade every machine sees itself as 10.0.2.2: choose a podCIDR and a serviceCIDR without 10.0.2.0/24"))]
+    .message("binding Masquerade gives every VM the address 10.0.2.2: use a podCIDR and serviceCIDR \
+         outside 10.0.2.0/24"))]
 #[serde(rename_all = "camelCase")]
 pub struct GuestNetwork {
-    /// Range of the guest's pods.
+    /// IPv4 CIDR of the guest's Pods, from /8 to /20. It must not overlap the infrastructure
+    /// cluster's CIDRs.
     #[serde(rename = "podCIDR", default = "pod_cidr")]
     #[schemars(length(max = 18))]
     #[x_kube(validation = Rule::new("isCIDR(self) && cidr(self).ip().family() == 4 && cidr(self) == cidr(self).masked() && cidr(self).prefixLength() >= 8 && cidr(self).prefixLength() <= 20")
-        .message("podCIDR must be an IPv4 range of /8 to /20 that starts at its first address, such as 10.200.0.0/16"))]
+        .message("podCIDR must be an IPv4 CIDR from /8 to /20 with no host bits set, such as 10.200.0.0/16"))]
     pub pod_cidr: String,
-    /// Range of the guest's Services.
+    /// IPv4 CIDR of the guest's Services, from /12 to /24. It must not overlap the infrastructure
+    /// cluster's CIDRs.
     #[serde(rename = "serviceCIDR", default = "service_cidr")]
     #[schemars(length(max = 18))]
     #[x_kube(validation = Rule::new("isCIDR(self) && cidr(self).ip().family() == 4 && cidr(self) == cidr(self).masked() && cidr(self).prefixLength() >= 12 && cidr(self).prefixLength() <= 24")
-        .message("serviceCIDR must be an IPv4 range of /12 to /24 that starts at its first address, such as 10.201.0.0/16"))]
+        .message("serviceCIDR must be an IPv4 CIDR from /12 to /24 with no host bits set, such as 10.201.0.0/16"))]
     pub service_cidr: String,
     /// DNS domain of the guest's Services.
     #[serde(default = "dns_domain")]
@@ -34,7 +37,7 @@ pub struct GuestNetwork {
     #[x_kube(validation = Rule::new("self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')")
         .message("dnsDomain must be a DNS name such as cluster.local"))]
     pub dns_domain: String,
-    /// The machines' own network.
+    /// How VMs attach to the infrastructure cluster's pod network.
     #[serde(default)]
     pub machine: MachineNetwork,
 }
@@ -66,11 +69,10 @@ fn dns_domain() -> String {
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct MachineNetwork {
-    /// KubeVirt's binding: `Bridge`; or `Masquerade`, under which machines can live-migrate if each of
-    /// their disks has `accessMode: ReadWriteMany`. With `Masquerade` every machine, worker or not, has
-    /// a Service of its own, whose address is the Node's. Of the ports of a Node only those of that
-    /// Service are reached under it: the kubelet's, the pod network's, and on control-plane machines
-    /// the API server's and etcd's; NodePorts are not among them.
+    /// KubeVirt interface binding: `Bridge` or `Masquerade`. Live migration needs `Masquerade`, and
+    /// `accessMode: ReadWriteMany` on every disk. With `Masquerade`, each machine gets a Service
+    /// whose ClusterIP is its Node IP. That IP exposes only the kubelet, CNI, API server and etcd
+    /// ports, not NodePorts.
     #[serde(default)]
     pub binding: Binding,
 }
@@ -78,66 +80,68 @@ pub struct MachineNetwork {
 /// KubeVirt's interface bindings.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Binding {
-    /// The machine has its Pod's address.
+    /// The VM uses its launcher Pod's IP.
     #[default]
     Bridge,
-    /// Every machine sees itself as 10.0.2.2 behind its Pod's address, and goes by the address of its
-    /// own Service.
+    /// The VM is 10.0.2.2 behind NAT, and uses its Service's ClusterIP as Node IP.
     Masquerade,
 }
 
-/// How the guest's API is reached.
+/// How the guest's API server is exposed.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[x_kube(validation = Rule::new("!(self.type in ['External', 'NodePort']) || has(self.host)")
-    .message("endpoint of type External or NodePort needs host: the name or address under which clients reach it"))]
+    .message("endpoint types External and NodePort require host: set it to the DNS name or IP address \
+         that clients use"))]
 #[x_kube(validation = Rule::new("self.type != 'External' || self.port > 0")
-    .message("endpoint of type External needs the port on which clients reach it"))]
+    .message("endpoint type External requires port: set it to the port that clients use"))]
 #[x_kube(validation = Rule::new("self.type != 'NodePort' || self.port == 6443 || (self.port >= 30000 && self.port <= 32767)")
-    .message("endpoint of type NodePort: port must lie in 30000-32767, or be left out to have one allocated"))]
+    .message("endpoint type NodePort requires a port in 30000-32767: set one, or omit port to have one allocated"))]
 #[x_kube(validation = Rule::new("self.type == 'LoadBalancer' || (!has(self.loadBalancerClass) && !has(self.sourceRanges))")
-    .message("loadBalancerClass and sourceRanges belong to an endpoint of type LoadBalancer: remove them or change the type"))]
+    .message("loadBalancerClass and sourceRanges apply only to endpoint type LoadBalancer: remove them \
+         or change the type"))]
 #[x_kube(validation = Rule::new("self.type == oldSelf.type && self.port == oldSelf.port")
-    .message("type and port of the endpoint cannot be changed, since they are part of kubeconfigs of machines and people: change host, or create a new cluster"))]
+    .message("endpoint type and port are immutable, because existing kubeconfigs depend on them: \
+         change host, or create a new cluster"))]
 #[x_kube(validation = Rule::new("has(self.loadBalancerClass) ? (has(oldSelf.loadBalancerClass) && self.loadBalancerClass == oldSelf.loadBalancerClass) : !has(oldSelf.loadBalancerClass)")
-    .message("loadBalancerClass cannot be changed, since that of a Service cannot: create a new cluster"))]
+    .message("loadBalancerClass is immutable, as it is on a Service: create a new cluster"))]
 #[serde(rename_all = "camelCase")]
 pub struct Endpoint {
-    /// `LoadBalancer`, `NodePort`, `ClusterIP`, or `External` for a host and port of your own that
-    /// forward to the Service `<cluster>-api`.
+    /// `LoadBalancer`, `NodePort`, `ClusterIP`, or `External` if you forward `host` and `port` to
+    /// the Service `<cluster>-api` yourself. Immutable.
     #[serde(rename = "type", default)]
     pub type_: EndpointType,
-    /// Name or address under which clients reach it: needed for External and NodePort; for
-    /// LoadBalancer a DNS name of yours that points to it. It may change, if clients and machines reach
-    /// the guest's API under the new one as under the old one until every machine has been replaced.
+    /// DNS name or IP address that clients connect to. Required for `External` and `NodePort`; for
+    /// `LoadBalancer`, an optional DNS name that points to it. After a change, both the old and the
+    /// new host must work until every machine has been replaced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     #[x_kube(validation = Rule::new("isIP(self) || (self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$') && !self.matches('^[0-9.]*$'))")
         .message("endpoint.host must be an IP address or a DNS name, without scheme and port"))]
     pub host: Option<String>,
-    /// Port under which clients reach it.
+    /// Port that clients connect to. Immutable.
     #[serde(default = "api_port")]
     #[schemars(range(min = 1, max = 65535))]
     pub port: i32,
-    /// More names and addresses for the API server's certificate. A new one comes with new
-    /// control-plane machines, one after another; one that is removed goes when they are next replaced.
+    /// Extra SANs for the API server certificate. Adding one replaces the control-plane machines;
+    /// removing one takes effect at their next replacement.
     #[serde(rename = "certSANs", default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32), inner(length(min = 1, max = 253)))]
     #[x_kube(validation = Rule::new("self.all(n, isIP(n) || (n.matches('^([*][.])?[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$') && !n.matches('^[0-9.]*$')))")
-        .message("certSANs must be IP addresses or DNS names in small letters, such as api.example.com or *.example.com"))]
+        .message("certSANs must be IP addresses or lowercase DNS names, such as api.example.com or *.example.com"))]
     pub cert_sans: Vec<String>,
     /// Annotations of the Service, for the load balancer.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub annotations: BTreeMap<String, String>,
-    /// `loadBalancerClass` of the Service.
+    /// `loadBalancerClass` of the Service. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 316))]
     pub load_balancer_class: Option<String>,
-    /// `loadBalancerSourceRanges` of the Service: who may reach the API. The operator adds the
+    /// Client CIDRs that may reach the API (`loadBalancerSourceRanges`). The operator adds the
     /// infrastructure's pod CIDRs, because the guest's machines use the endpoint too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64), inner(length(max = 43)))]
     #[x_kube(validation = Rule::new("self.all(r, isCIDR(r))")
-        .message("sourceRanges must be ranges such as 203.0.113.0/24"))]
+        .message("sourceRanges must be CIDRs, such as 203.0.113.0/24"))]
     pub source_ranges: Option<Vec<String>>,
 }
 
@@ -159,7 +163,7 @@ const fn api_port() -> i32 {
     6443
 }
 
-/// Kinds of endpoint.
+/// Type of the API endpoint.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum EndpointType {
     /// A Service of type LoadBalancer.
@@ -167,19 +171,19 @@ pub enum EndpointType {
     LoadBalancer,
     /// A Service of type NodePort, reached through `host`.
     NodePort,
-    /// A Service address inside the infrastructure cluster.
+    /// A ClusterIP Service, reachable inside the infrastructure cluster.
     #[serde(rename = "ClusterIP")]
     ClusterIp,
-    /// A host and port of the user's own.
+    /// A host and port that the user manages.
     External,
 }
 
-/// The guest's pod network.
+/// CNI of the guest.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Cni {
     /// flannel over VXLAN, port 8572.
     #[default]
     Flannel,
-    /// The user brings one.
+    /// The user installs a CNI.
     None,
 }

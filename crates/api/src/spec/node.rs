@@ -60,7 +60,7 @@ pub struct NodeConfig {
 }
 
 impl NodeConfig {
-    /// These settings with a pool's on top. Lists are appended; for the same file path, registry or
+    /// Merges a pool's settings over these. Lists are appended; for the same file path, registry or
     /// map key, the pool's entry wins.
     #[must_use]
     pub fn merged(&self, pool: &Self) -> Self {
@@ -120,7 +120,7 @@ pub struct KeyRef {
     /// Name of the object. It must have the label `guestcluster.dev/node-files=true`.
     #[schemars(length(min = 1, max = 253), pattern(OBJECT_NAME))]
     pub name: String,
-    /// The key.
+    /// Key whose value becomes the file's content.
     #[schemars(length(min = 1, max = 253))]
     pub key: String,
 }

@@ -32,8 +32,8 @@ impl Default for Rollout {
 }
 
 impl Rollout {
-    /// `maxSurge` and `maxUnavailable` in machines, rounded as for a Deployment. `None` if both are
-    /// set to zero.
+    /// Returns `maxSurge` and `maxUnavailable` in machines, rounded as for a Deployment, or `None`
+    /// if both are set to zero.
     pub fn resolve(&self, replicas: u32) -> Option<(u32, u32)> {
         let limits = |replicas: u32| {
             let count = |number: i32| u32::try_from(number).unwrap_or_default();
@@ -56,7 +56,8 @@ impl Rollout {
 
 #[derive(KubeSchema, Serialize, Deserialize)]
 #[x_kube(validation = Rule::new("!((self.maxSurge == 0 || self.maxSurge == '0%') && (self.maxUnavailable == 0 || self.maxUnavailable == '0%'))")
-    .message("a rollout that may neither add a machine nor miss one replaces none: write maxSurge: 1, or maxUnavailable: 1 where no host has room for one more"))]
+    .message("maxSurge and maxUnavailable cannot both be 0: set maxSurge: 1, or maxUnavailable: 1 if \
+         the hosts have no spare capacity"))]
 #[serde(rename_all = "camelCase")]
 struct Serialized {
     /// Machines that may exist beyond `replicas`: a number, or a percentage such as `25%` (rounded up).

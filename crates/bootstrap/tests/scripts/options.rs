@@ -26,23 +26,27 @@ fn worker(edit: impl FnOnce(&mut Options)) -> UserData {
 fn bytes_arrive_unchanged() {
     let (machine, bytes) = (FakeMachine::new("bytes"), (0..=255).collect::<Vec<u8>>());
     let key = "ssh-ed25519 AAAA a\u{85}b\u{2028}c\u{7f}é🔑";
-    let document = worker(|options| {
+    let user_data = worker(|options| {
         options
             .files
             .push(NodeFile::new("/etc/blob", "0640", bytes.clone()));
         options.ssh_authorized_keys.push(key.to_owned());
     });
-    assert!(machine.boot(&document));
+    assert!(machine.boot(&user_data));
     assert_eq!(fs::read(machine.root.join("etc/blob")).unwrap(), bytes);
-    assert!(!document.expose().contains(['\u{85}', '\u{2028}', '\u{7f}']));
+    assert!(
+        !user_data
+            .expose()
+            .contains(['\u{85}', '\u{2028}', '\u{7f}'])
+    );
     assert_eq!(
-        guest::parse(document.expose())["users"][0]["ssh_authorized_keys"][0],
+        guest::parse(user_data.expose())["users"][0]["ssh_authorized_keys"][0],
         key
     );
 }
 
 #[test]
-fn whatever_passes_the_size_check_fits_into_a_secret() {
+fn size_limit_fits_secret() {
     let init = |bytes| {
         let options = Options {
             files: vec![NodeFile::new("/a", "0644", vec![0; bytes])],
@@ -56,16 +60,16 @@ fn whatever_passes_the_size_check_fits_into_a_secret() {
             &options,
         )
     };
-    let most = MAX_OPTIONS_BYTES / 4 * 3;
-    assert!(init(most - 1000).unwrap().expose().len() < 1 << 20);
-    assert!(matches!(init(most), Err(Error::TooLarge { size, limit }) if size > limit));
+    let max_bytes = MAX_OPTIONS_BYTES / 4 * 3;
+    assert!(init(max_bytes - 1000).unwrap().expose().len() < 1 << 20);
+    assert!(matches!(init(max_bytes), Err(Error::TooLarge { size, limit }) if size > limit));
 }
 
 #[test]
-fn commands_run_around_kubeadm_and_only_they_see_the_proxy() {
+fn commands_run_around_kubeadm_with_proxy() {
     let machine = FakeMachine::new("commands");
-    machine.program("note", "exit 0");
-    machine.program("kubeadm", "note \"kubeadm[$HTTPS_PROXY]\"");
+    machine.stub("note", "exit 0");
+    machine.stub("kubeadm", "note \"kubeadm[$HTTPS_PROXY]\"");
     assert!(machine.boot(&worker(|options| {
         options
             .proxy
@@ -96,7 +100,7 @@ fn commands_run_around_kubeadm_and_only_they_see_the_proxy() {
 }
 
 #[test]
-fn a_failed_command_stops_the_bootstrap_and_survives_later_console_output() {
+fn failed_command_stops_bootstrap_and_is_reported() {
     let machine = FakeMachine::new("failed-command");
     let commands = ["echo broken", "false", "echo unreachable"].map(str::to_owned);
     assert!(!machine.boot(&worker(
@@ -112,7 +116,7 @@ fn a_failed_command_stops_the_bootstrap_and_survives_later_console_output() {
 }
 
 #[test]
-fn only_an_image_that_cannot_work_fails() {
+fn rejects_only_incompatible_image_versions() {
     for (installed, fails) in [
         ("v1.37.0", true),
         ("v1.33.6", true),
@@ -121,7 +125,7 @@ fn only_an_image_that_cannot_work_fails() {
         ("", false),
     ] {
         let machine = FakeMachine::new("version");
-        machine.program("kubelet", &format!("echo Kubernetes {installed}"));
+        machine.stub("kubelet", &format!("echo Kubernetes {installed}"));
         assert_eq!(machine.boot(&worker(|_| {})), !fails);
         assert_eq!(
             console::read(&machine.console()).mismatched_version(),
@@ -134,7 +138,7 @@ fn only_an_image_that_cannot_work_fails() {
 fn an_unreachable_cluster_ip_names_the_cilium_setting() {
     for (exit, warns) in [("exit 124", true), ("exit 0", false)] {
         let machine = FakeMachine::new("cluster-ip");
-        machine.program("timeout", exit);
+        machine.stub("timeout", exit);
         assert!(machine.boot(&worker(
             |options| options.cluster_ip_probe = "127.0.0.1:1".parse().ok()
         )));

@@ -12,7 +12,7 @@ use guestcluster_bootstrap::UserData;
 
 use crate::guest;
 
-/// A machine whose root is a folder, and whose programs are a line of shell each.
+/// A machine with a directory as its root and shell stubs as its binaries.
 pub(crate) struct FakeMachine {
     pub(crate) root: PathBuf,
 }
@@ -23,19 +23,19 @@ impl FakeMachine {
             .join("scripts")
             .join(name);
         let _ = fs::remove_dir_all(&root);
-        for folder in ["bin", "dev", "run", "var/log", "etc"] {
-            fs::create_dir_all(root.join(folder)).unwrap();
+        for dir in ["bin", "dev", "run", "var/log", "etc"] {
+            fs::create_dir_all(root.join(dir)).unwrap();
         }
         let machine = Self { root };
-        for program in ["systemctl", "modprobe", "sysctl", "kubeadm"] {
-            machine.program(program, "exit 0");
+        for binary in ["systemctl", "modprobe", "sysctl", "kubeadm"] {
+            machine.stub(binary, "exit 0");
         }
-        machine.program("kubelet", "echo Kubernetes v1.36.3");
+        machine.stub("kubelet", "echo Kubernetes v1.36.3");
         machine
     }
 
-    /// Every call is written down before the line runs.
-    pub(crate) fn program(&self, name: &str, line: &str) {
+    /// Installs a binary that records each call and then runs `line`.
+    pub(crate) fn stub(&self, name: &str, line: &str) {
         let path = self.root.join("bin").join(name);
         let calls = self.root.join("calls");
         let text = format!(
@@ -46,10 +46,10 @@ impl FakeMachine {
         fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
     }
 
-    /// What cloud-init does: write the files, run the commands.
-    pub(crate) fn boot(&self, document: &UserData) -> bool {
-        let document = guest::parse(document.expose());
-        for file in document["write_files"].as_array().unwrap() {
+    /// Acts as cloud-init: writes the files and runs the command.
+    pub(crate) fn boot(&self, user_data: &UserData) -> bool {
+        let user_data = guest::parse(user_data.expose());
+        for file in user_data["write_files"].as_array().unwrap() {
             let path = self
                 .root
                 .join(file["path"].as_str().unwrap().trim_start_matches('/'));
@@ -61,7 +61,7 @@ impl FakeMachine {
                 fs::write(path, self.relocated(content)).unwrap();
             }
         }
-        let mut command = document["runcmd"][0].as_array().unwrap().iter();
+        let mut command = user_data["runcmd"][0].as_array().unwrap().iter();
         let command: Vec<String> = command
             .by_ref()
             .map(|part| self.relocated(part.as_str().unwrap()))
@@ -69,7 +69,7 @@ impl FakeMachine {
         self.run(&command[1..])
     }
 
-    /// What systemd does at a later boot: `/run` is empty, the unit runs.
+    /// Simulates a reboot: clears `/run` and runs the restart unit.
     pub(crate) fn restart(&self) -> bool {
         fs::remove_dir_all(self.root.join("run")).unwrap();
         let _ = fs::remove_file(self.root.join("dev/console"));
@@ -86,7 +86,7 @@ impl FakeMachine {
         output.status.success()
     }
 
-    /// Absolute paths of the machine moved below its root. Block devices are files here.
+    /// Rewrites absolute paths to point below the root. Files replace block devices.
     pub(crate) fn relocated(&self, text: &str) -> String {
         let root = self.root.display();
         [
@@ -99,7 +99,7 @@ impl FakeMachine {
         ]
         .iter()
         .fold(text.to_owned(), |text, path| {
-            // The root may hold one of these paths itself, so it is put in last.
+            // The root may itself contain one of these paths, so substitute it last.
             text.replace(path, &format!("\u{1}{path}"))
         })
         .replace('\u{1}', &root.to_string())

@@ -1,6 +1,6 @@
-//! A guest with fixed key material, machines of it, and readable views of documents.
+//! Fixtures with fixed key material, and helpers for inspecting user-data.
 
-#![allow(dead_code, reason = "each test program uses a part of it")]
+#![allow(dead_code, reason = "each test binary uses only some helpers")]
 
 use std::{collections::BTreeMap, fmt::Write, net::Ipv4Addr};
 
@@ -23,14 +23,14 @@ pub(crate) struct Guest {
 }
 
 impl Guest {
-    /// One authority stands for all three: which file gets which is seen by its path.
+    /// Uses one CA for all three purposes.
     pub(crate) fn fixed() -> Self {
-        let authority = CertificateAuthority::from_pem(CERTIFICATE, KEY).unwrap();
+        let ca = CertificateAuthority::from_pem(CERTIFICATE, KEY).unwrap();
         Self {
             pki: ClusterPki {
-                kubernetes: authority.clone(),
-                etcd: authority.clone(),
-                front_proxy: authority,
+                kubernetes: ca.clone(),
+                etcd: ca.clone(),
+                front_proxy: ca,
                 service_account: ServiceAccountKeys::from_pem(SA_PUBLIC, SA_PRIVATE).unwrap(),
             },
             token: TOKEN.parse().unwrap(),
@@ -53,7 +53,7 @@ impl Guest {
     }
 }
 
-/// Everything that must not be seen: the token's secret half and each line of each key.
+/// Returns the strings that must not leak: the token secret and each line of each key.
 pub(crate) fn secret_lines() -> Vec<String> {
     let keys = [KEY, SA_PRIVATE].into_iter().flat_map(str::lines);
     keys.filter(|line| !line.starts_with("-----") && line.len() > 20)
@@ -62,7 +62,7 @@ pub(crate) fn secret_lines() -> Vec<String> {
         .collect()
 }
 
-/// The text with key material replaced by its name, for snapshots.
+/// Replaces key material with placeholders for snapshots.
 pub(crate) fn without_secrets(text: &str) -> String {
     [
         (CERTIFICATE, "<certificate>\n"),
@@ -74,7 +74,7 @@ pub(crate) fn without_secrets(text: &str) -> String {
     .fold(text.to_owned(), |text, (pem, name)| text.replace(pem, name))
 }
 
-/// A machine with everything that its role and binding allow.
+/// Builds a machine with every field that its role and binding allow.
 pub(crate) fn machine(binding: Binding, role: Role) -> MachineConfig {
     let control_plane = role.is_control_plane();
     let addressed = control_plane || binding == Binding::Masquerade;
@@ -114,7 +114,7 @@ pub(crate) fn machine(binding: Binding, role: Role) -> MachineConfig {
     }
 }
 
-/// A control-plane machine of the default size that carries workloads.
+/// Builds a converged machine of the default size.
 pub(crate) fn converged(role: Role) -> MachineConfig {
     MachineConfig {
         taints: Vec::new(),
@@ -127,29 +127,29 @@ pub(crate) fn converged(role: Role) -> MachineConfig {
 }
 
 pub(crate) fn components() -> Components {
-    let one = |name: &str, value: &str| BTreeMap::from([(name.to_owned(), value.to_owned())]);
+    let arg = |name: &str, value: &str| BTreeMap::from([(name.to_owned(), value.to_owned())]);
     Components {
         certificate_validity_period: Some("720h".to_owned()),
         cert_sans: vec!["api.prod.example.com".to_owned(), "203.0.113.10".to_owned()],
-        api_server: one("audit-log-maxage", "7"),
-        controller_manager: one("terminated-pod-gc-threshold", "100"),
-        scheduler: one("v", "2"),
-        etcd: one("quota-backend-bytes", "4294967296"),
+        api_server: arg("audit-log-maxage", "7"),
+        controller_manager: arg("terminated-pod-gc-threshold", "100"),
+        scheduler: arg("v", "2"),
+        etcd: arg("quota-backend-bytes", "4294967296"),
     }
 }
 
-/// Reads a document as YAML, which is what cloud-init does.
-pub(crate) fn parse(document: &str) -> Value {
-    assert!(document.starts_with("#cloud-config\n"));
-    serde_saphyr::from_str(document).unwrap()
+/// Parses user-data as YAML, like cloud-init.
+pub(crate) fn parse(user_data: &str) -> Value {
+    assert!(user_data.starts_with("#cloud-config\n"));
+    serde_saphyr::from_str(user_data).unwrap()
 }
 
-/// A document as a person would write it down: settings first, then each file.
-pub(crate) fn unfold(document: &str) -> String {
-    let mut document = parse(document);
-    let files = document["write_files"].take();
-    document.as_object_mut().unwrap().remove("write_files");
-    let mut text = serde_json::to_string_pretty(&document).unwrap();
+/// Formats user-data for snapshots: settings first, then each file.
+pub(crate) fn pretty_print(user_data: &str) -> String {
+    let mut user_data = parse(user_data);
+    let files = user_data["write_files"].take();
+    user_data.as_object_mut().unwrap().remove("write_files");
+    let mut text = serde_json::to_string_pretty(&user_data).unwrap();
     for file in files.as_array().unwrap() {
         let part = |key: &str| file[key].as_str().unwrap();
         let (path, mode, owner) = (part("path"), part("permissions"), part("owner"));
@@ -158,10 +158,10 @@ pub(crate) fn unfold(document: &str) -> String {
     text
 }
 
-/// The content of one file.
-pub(crate) fn file(document: &str, path: &str) -> Option<String> {
-    let document = parse(document);
-    let files = document["write_files"].as_array().unwrap();
+/// Returns the content of a `write_files` entry.
+pub(crate) fn file(user_data: &str, path: &str) -> Option<String> {
+    let user_data = parse(user_data);
+    let files = user_data["write_files"].as_array().unwrap();
     let file = files.iter().find(|file| file["path"] == path)?;
     file["content"].as_str().map(str::to_owned)
 }

@@ -1,7 +1,7 @@
-//! One change of one object: how a person reads it, whether it is in effect, and what to write next.
+//! An idempotent change to one object.
 //!
-//! A change is carried out by reading its object and writing what [`Change::next`] says, until nothing is
-//! left to be written. So it can be broken off anywhere and begun again.
+//! To apply a change, read the object and send what [`Change::next`] returns until it is done. This
+//! can be interrupted and resumed at any point.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,125 +11,124 @@ use k8s_openapi::ByteString;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::seen::{Kind, Object, annotation, says};
+use super::observed::{Kind, Object, annotation, has_condition};
 use crate::capi;
 use crate::serve::user_data::scrubbed;
 
-/// Value of the annotation with which an adoption pauses objects: every other pause is somebody else's.
-pub const HELD: &str = "kubectl-guestcluster-adopt";
-/// Key of a machine's first-boot document in its Secret.
-const USER_DATA: &str = "userdata";
-/// Finalizers by which Kubernetes sees to what an object owns.
-const COLLECTORS: [&str; 2] = ["orphan", "foregroundDeletion"];
+/// Value of the pause annotation that distinguishes our pauses from others.
+pub const PAUSED_BY_ADOPTION: &str = "kubectl-guestcluster-adopt";
+const USER_DATA_KEY: &str = "userdata";
+/// Finalizers of the Kubernetes garbage collector.
+const GC_FINALIZERS: [&str; 2] = ["orphan", "foregroundDeletion"];
 
-/// One object that is written.
+/// A change to one object.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(tag = "does", rename_all = "camelCase")]
 pub enum Change {
-    /// Its controllers are told to leave it alone, and have heard it.
+    /// Pauses the object and waits for its controller to acknowledge.
     Pause {
         /// Kind and name.
         object: Object,
     },
-    /// Its controllers may act on it again.
+    /// Unpauses the object.
     Resume {
         /// Kind and name.
         object: Object,
     },
-    /// Fields are set.
+    /// Sets a field.
     Set {
         /// Kind and name.
         object: Object,
-        /// The field's path, with dots.
+        /// Dot-separated field path.
         field: String,
-        /// Its value. Of a map only these keys change, and null takes one away.
+        /// The value, with merge-patch semantics.
         value: Value,
     },
-    /// Labels are put on, or taken off where there is no value. Others stay.
+    /// Sets labels, or removes those without a value.
     Label {
         /// Kind and name.
         object: Object,
         /// Keys and values.
         labels: BTreeMap<String, Option<String>>,
     },
-    /// Its owners are taken off, so that it stays when they go.
+    /// Removes all owner references, so the object outlives its owners.
     Disown {
         /// Kind and name.
         object: Object,
         /// Kinds and names of the owners.
         owners: Vec<String>,
     },
-    /// It belongs to these owners, and to nobody else.
+    /// Replaces the owner references.
     Own {
         /// Kind and name.
         object: Object,
         /// Owner references.
         owners: Vec<Value>,
     },
-    /// It is made.
+    /// Creates the object.
     Create {
         /// Kind and name.
         object: Object,
-        /// All of it.
+        /// The full manifest.
         #[serde(skip)]
         body: Value,
     },
-    /// What its controller had found out is put back, if it says nothing yet.
+    /// Restores the status, unless the object already has conditions.
     Report {
         /// Kind and name.
         object: Object,
-        /// Its status.
+        /// The saved status.
         #[serde(skip)]
         status: Value,
     },
-    /// Keys and tokens are taken out of a first-boot document.
+    /// Removes keys and tokens from user-data.
     Scrub {
         /// Kind and name.
         object: Object,
     },
-    /// It is deleted, what it owns is not, and then its finalizers are taken off.
+    /// Deletes the object, orphaning its dependents, then removes its finalizers.
     Remove {
         /// Kind and name.
         object: Object,
-        /// The finalizers that it has.
+        /// The object's finalizers.
         finalizers: Vec<String>,
     },
 }
 
-/// What comes next.
+/// The next operation needed to apply a change.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Next {
     /// The change is in effect.
     Done,
-    /// Somebody else has to act first: who, and on what.
+    /// Wait for another controller; holds the reason.
     Wait(String),
-    /// This is to be written. Then read the object again.
+    /// Send this request, then read the object again.
     Write(Write),
 }
 
-/// One request.
+/// A write request.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Write {
-    /// Make this object.
+    /// Create this object.
     Create(Value),
     /// Merge this into the object (RFC 7396), or into its status.
     Patch {
-        /// What to merge.
+        /// The merge patch.
         body: Value,
-        /// It goes to the status subresource.
+        /// Whether the patch targets the status subresource.
         of_status: bool,
     },
-    /// Delete the object of this UID.
+    /// Delete the object with this UID.
     Delete {
         /// UID.
         uid: String,
-        /// What it owns stays.
+        /// Whether to orphan its dependents.
         orphans: bool,
     },
 }
 
 impl Change {
-    /// The object that it is about.
+    /// Returns the target object.
     pub const fn object(&self) -> &Object {
         match self {
             Self::Pause { object }
@@ -145,26 +144,26 @@ impl Change {
         }
     }
 
-    /// What to do next, by the object as it is now.
+    /// Returns the next operation, given the live object.
     ///
     /// # Errors
-    /// If it cannot be carried out, with what to do.
+    /// If the change cannot be applied.
     pub fn next(&self, live: Option<&Value>) -> Result<Next, String> {
         let Some(live) = live else {
             return match self {
                 Self::Create { body, .. } => Ok(Next::Write(Write::Create(body.clone()))),
                 Self::Set { object, .. } => Err(format!(
-                    "{object} is gone: go back with --undo, or make it again"
+                    "{object} no longer exists: recreate it, or run --undo"
                 )),
-                // What is gone needs no mark, has no owner and holds no key.
+                // The other changes do not apply to a deleted object.
                 _ => Ok(Next::Done),
             };
         };
-        let deletes = !live["metadata"]["deletionTimestamp"].is_null();
+        let is_deleting = !live["metadata"]["deletionTimestamp"].is_null();
         Ok(match self {
-            Self::Create { object, .. } if deletes => Next::Wait(format!(
-                "the {object} that was there is still being deleted"
-            )),
+            Self::Create { object, .. } if is_deleting => {
+                Next::Wait(format!("the previous {object} is still terminating"))
+            }
             Self::Create { .. } => Next::Done,
             Self::Remove { object, .. } => removal(object, live),
             Self::Report { .. } if !live["status"]["conditions"].is_null() => Next::Done,
@@ -172,15 +171,15 @@ impl Change {
             Self::Scrub { object } => patch(scrub(object, live)?),
             Self::Pause { object } => pause(object, live),
             _ => {
-                let body = self.merges(live);
-                let holds = holds(live, &body);
-                if holds { Next::Done } else { patch(body) }
+                let body = self.merge_patch(live);
+                let is_applied = is_applied(live, &body);
+                if is_applied { Next::Done } else { patch(body) }
             }
         })
     }
 
-    /// What must be there afterwards as it was before.
-    pub fn spares(&self) -> Option<Object> {
+    /// Returns the object that must survive this change untouched.
+    pub fn preserved_object(&self) -> Option<Object> {
         match self {
             Self::Remove { object, .. } if object.kind == Kind::KubevirtMachine => {
                 Some(Object::new(Kind::VirtualMachine, &object.name))
@@ -189,30 +188,29 @@ impl Change {
         }
     }
 
-    /// Whether nothing is left to do, as far as the object was read.
+    /// Returns whether the change is already applied.
     pub fn is_done(&self, live: Option<&Value>) -> bool {
         matches!(self.next(live), Ok(Next::Done))
     }
 
-    /// What a change that only merges something merges.
-    fn merges(&self, live: &Value) -> Value {
+    fn merge_patch(&self, live: &Value) -> Value {
         match self {
             Self::Set { field, value, .. } => field
                 .rsplit('.')
                 .fold(value.clone(), |inner, key| json!({ key: inner })),
             Self::Label { labels, .. } => json!({ "metadata": { "labels": labels } }),
-            // The list is replaced as a whole: nobody else's change of it may be lost.
-            Self::Disown { .. } => guarded(live, "ownerReferences", &Value::Null),
+            // The patch replaces the whole list, so guard against concurrent updates.
+            Self::Disown { .. } => guarded_patch(live, "ownerReferences", &Value::Null),
             Self::Own { owners, .. } => {
                 let none = owners.is_empty();
                 let owners = if none { Value::Null } else { json!(owners) };
-                guarded(live, "ownerReferences", &owners)
+                guarded_patch(live, "ownerReferences", &owners)
             }
             Self::Report { status, .. } => json!({ "status": status }),
             Self::Resume { object } if object.kind == Kind::Cluster => json!({
                 "metadata": { "annotations": { capi::PAUSED: null } }, "spec": { "paused": null },
             }),
-            Self::Resume { .. } if annotation(live, capi::PAUSED) == Some(HELD) => {
+            Self::Resume { .. } if annotation(live, capi::PAUSED) == Some(PAUSED_BY_ADOPTION) => {
                 json!({ "metadata": { "annotations": { capi::PAUSED: null } } })
             }
             _ => json!({}),
@@ -220,8 +218,8 @@ impl Change {
     }
 }
 
-/// A list in an object's metadata, as long as the object is as it was read.
-fn guarded(live: &Value, field: &str, value: &Value) -> Value {
+/// Builds a metadata patch with UID and resourceVersion preconditions.
+fn guarded_patch(live: &Value, field: &str, value: &Value) -> Value {
     let meta = &live["metadata"];
     json!({ "metadata": {
         "uid": meta["uid"], "resourceVersion": meta["resourceVersion"], field: value,
@@ -233,17 +231,19 @@ fn patch(body: Value) -> Next {
     Next::Write(Write::Patch { body, of_status })
 }
 
-/// Whether merging would change nothing.
-fn holds(live: &Value, merged: &Value) -> bool {
+/// Returns whether the merge patch would be a no-op.
+fn is_applied(live: &Value, merged: &Value) -> bool {
     match merged {
-        Value::Object(fields) => fields.iter().all(|(key, value)| holds(&live[key], value)),
+        Value::Object(fields) => fields
+            .iter()
+            .all(|(key, value)| is_applied(&live[key], value)),
         _ => live == merged,
     }
 }
 
-/// Cluster API's controllers and the operator say when they have heard of a pause; CAPK's say nothing.
+/// Cluster API and the operator acknowledge a pause with a condition; CAPK does not.
 fn pause(object: &Object, live: &Value) -> Next {
-    let annotated = json!({ "metadata": { "annotations": { capi::PAUSED: HELD } } });
+    let annotated = json!({ "metadata": { "annotations": { capi::PAUSED: PAUSED_BY_ADOPTION } } });
     let body = match object.kind {
         Kind::GuestCluster => json!({ "spec": { "paused": true } }),
         Kind::Cluster => {
@@ -253,101 +253,108 @@ fn pause(object: &Object, live: &Value) -> Next {
         }
         _ => annotated,
     };
-    if !holds(live, &body) {
+    if !is_applied(live, &body) {
         return patch(body);
     }
-    let is_heard = says(live, "Paused", "True")
+    let is_acknowledged = has_condition(live, "Paused", "True")
         && (object.kind != Kind::GuestCluster
             || live["status"]["observedGeneration"] == live["metadata"]["generation"]);
-    if is_heard || object.kind.is_of_capk() {
+    if is_acknowledged || object.kind.is_capk() {
         return Next::Done;
     }
-    let who = if object.kind == Kind::GuestCluster {
+    let controller = if object.kind == Kind::GuestCluster {
         "the operator"
     } else {
-        "Cluster API's controllers"
+        "Cluster API"
     };
-    Next::Wait(format!("{who} must say in {object} that it is paused"))
+    Next::Wait(format!(
+        "{controller} has not set the Paused condition on {object}"
+    ))
 }
 
-/// CAPK acts on a machine whose Machine changed, whatever pause the machine itself carries, and deletes the
-/// VM of one that is being deleted; but never of one without an owner. Cluster API's own controllers heed
-/// the pause, and put back a finalizer that is taken off before the deletion.
+/// CAPK reconciles even a paused KubevirtMachine when its Machine changes, and deletes the VM of a
+/// terminating one unless it has no owner. Cluster API honours the pause, but restores finalizers
+/// removed before the deletion.
 fn removal(object: &Object, live: &Value) -> Next {
     let meta = &live["metadata"];
     if meta["deletionTimestamp"].is_null() {
-        if object.kind.is_of_capk() && !meta["ownerReferences"].is_null() {
-            return patch(guarded(live, "ownerReferences", &Value::Null));
+        if object.kind.is_capk() && !meta["ownerReferences"].is_null() {
+            return patch(guarded_patch(live, "ownerReferences", &Value::Null));
         }
         return Next::Write(Write::Delete {
             uid: meta["uid"].as_str().unwrap_or_default().to_owned(),
-            orphans: object.kind.is_of_cluster_api(),
+            orphans: object.kind.is_cluster_api(),
         });
     }
     if object.kind == Kind::DataVolume {
-        // It is CDI that holds it, and lets go.
+        // CDI removes its own finalizers.
         return Next::Done;
     }
     let all = meta["finalizers"].as_array().into_iter().flatten();
-    let (kept, others): (Vec<_>, Vec<_>) =
-        all.partition(|one| COLLECTORS.iter().any(|collector| *one == collector));
+    let (kept, others): (Vec<_>, Vec<_>) = all.partition(|finalizer| {
+        GC_FINALIZERS
+            .iter()
+            .any(|collector| *finalizer == collector)
+    });
     if others.is_empty() {
-        return Next::Wait(format!("Kubernetes must let go of what {object} owns"));
+        return Next::Wait(format!(
+            "the garbage collector has not orphaned the dependents of {object}"
+        ));
     }
-    patch(guarded(live, "finalizers", &json!(kept)))
+    patch(guarded_patch(live, "finalizers", &json!(kept)))
 }
 
 fn scrub(object: &Object, live: &Value) -> Result<Value, String> {
-    let document: Option<ByteString> =
-        serde_json::from_value(live["data"][USER_DATA].clone()).unwrap_or_default();
-    let document = document
-        .ok_or_else(|| format!("{object} has nothing under {USER_DATA}: see who wrote it"))?;
-    let document = scrubbed(&document.0)
-        .map_err(|error| format!("keys cannot be taken out of {object}: {error}"))?;
+    let user_data: Option<ByteString> =
+        serde_json::from_value(live["data"][USER_DATA_KEY].clone()).unwrap_or_default();
+    let user_data = user_data
+        .ok_or_else(|| format!("{object} has no key {USER_DATA_KEY}: check what modified it"))?;
+    let user_data =
+        scrubbed(&user_data.0).map_err(|error| format!("cannot scrub {object}: {error}"))?;
     Ok(json!({
         "metadata": { "annotations": { labels::SCRUBBED: "true" } },
-        "data": { USER_DATA: ByteString(document) },
+        "data": { USER_DATA_KEY: ByteString(user_data) },
     }))
 }
 
-/// The alternate form leaves out the keys of labels, which are long and many.
+/// The alternate form omits the lengthy label keys.
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let object = self.object();
         match self {
             Self::Pause { .. } => write!(f, "{object}: pause"),
-            Self::Resume { .. } => write!(f, "{object}: un-pause"),
+            Self::Resume { .. } => write!(f, "{object}: unpause"),
             Self::Set { field, value, .. } => write!(f, "{object}: set {field} to {value}"),
             Self::Label { labels, .. } if f.alternate() => {
-                let is_on = labels.values().any(Option::is_some);
+                let adds = labels.values().any(Option::is_some);
                 write!(
                     f,
                     "{object}: {}",
-                    if is_on { "label" } else { "take labels off" }
+                    if adds { "label" } else { "remove labels" }
                 )
             }
-            Self::Label { labels, .. } => write!(f, "{object}: {}", told(labels)),
+            Self::Label { labels, .. } => write!(f, "{object}: {}", describe_labels(labels)),
             Self::Disown { owners, .. } => {
-                write!(f, "{object}: take off its owner {}", owners.join(", "))
+                write!(f, "{object}: remove owner {}", owners.join(", "))
             }
             Self::Own { owners, .. } => {
-                let owners = owners.iter().map(owner);
+                let owners = owners.iter().map(owner_name);
                 write!(
                     f,
-                    "{object}: its owner is {}",
+                    "{object}: set owner {}",
                     owners.collect::<Vec<_>>().join(", ")
                 )
             }
             Self::Create { .. } => write!(f, "{object}: create"),
-            Self::Report { .. } => write!(f, "{object}: put its status back"),
-            Self::Scrub { .. } => write!(f, "{object}: take out keys and tokens"),
+            Self::Report { .. } => write!(f, "{object}: restore status"),
+            Self::Scrub { .. } => write!(f, "{object}: remove keys and tokens"),
             Self::Remove { finalizers, .. } => {
                 write!(f, "{object}: delete")?;
-                if object.kind.is_of_cluster_api() {
-                    f.write_str(", and nothing that it owns")?;
+                if object.kind.is_cluster_api() {
+                    f.write_str(", orphaning dependents")?;
                 }
                 if !finalizers.is_empty() {
-                    write!(f, "; then take off {}", finalizers.join(", "))?;
+                    write!(f, "; then remove finalizers {}", finalizers.join(", "))?;
                 }
                 Ok(())
             }
@@ -355,26 +362,27 @@ impl fmt::Display for Change {
     }
 }
 
-/// An owner reference as people name the owner.
-pub(super) fn owner(reference: &Value) -> String {
+/// Formats an owner reference as `Kind name`.
+pub(super) fn owner_name(reference: &Value) -> String {
     let field = |name: &str| reference[name].as_str().unwrap_or_default();
     format!("{} {}", field("kind"), field("name"))
 }
 
-fn told(labels: &BTreeMap<String, Option<String>>) -> String {
-    let on = labels
+fn describe_labels(labels: &BTreeMap<String, Option<String>>) -> String {
+    let added = labels
         .iter()
         .filter_map(|(key, value)| Some(format!("{key}={}", value.as_ref()?)));
-    let off = labels.iter().filter(|(_, value)| value.is_none());
-    let (on, off) = (
-        on.collect::<Vec<_>>().join(", "),
-        off.map(|(key, _)| key.as_str())
+    let removed = labels.iter().filter(|(_, value)| value.is_none());
+    let (added, removed) = (
+        added.collect::<Vec<_>>().join(", "),
+        removed
+            .map(|(key, _)| key.as_str())
             .collect::<Vec<_>>()
             .join(", "),
     );
-    match (on.is_empty(), off.is_empty()) {
-        (_, true) => format!("label {on}"),
-        (true, _) => format!("take off labels {off}"),
-        _ => format!("label {on}, and take off {off}"),
+    match (added.is_empty(), removed.is_empty()) {
+        (_, true) => format!("label {added}"),
+        (true, _) => format!("remove labels {removed}"),
+        _ => format!("label {added} and remove {removed}"),
     }
 }

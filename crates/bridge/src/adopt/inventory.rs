@@ -1,17 +1,17 @@
-//! Which virtual machine is which Machine, Node and member of etcd.
+//! Maps each Machine to its VM, Node and etcd member.
 //!
-//! References are followed; that names are equal is a finding, never an assumption.
+//! Objects are matched by reference. Equal names are checked later, never assumed.
 
 use guestcluster_api::labels::Role;
 use guestcluster_planner::observed::Probe;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::seen::{Kind, Seen, label, name};
+use super::observed::{Kind, Observed, label, name};
 use crate::capi;
 use crate::import::value::text;
 
-/// One machine of the Cluster, from Machine to member of etcd.
+/// One machine of the Cluster and its related objects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Member {
@@ -19,68 +19,68 @@ pub struct Member {
     pub machine: String,
     /// `control-plane` or `worker`.
     pub role: &'static str,
-    /// Its KubeadmControlPlane or MachineDeployment; none if it stands alone.
+    /// Its KubeadmControlPlane or MachineDeployment; `None` for a standalone Machine.
     pub pool: Option<String>,
     /// Its KubevirtMachine.
     pub infrastructure: String,
-    /// Its KubeadmConfig, if kubeadm's provider boots it.
+    /// Its KubeadmConfig, if it uses the kubeadm bootstrap provider.
     pub bootstrap: Option<String>,
-    /// The Secret from which its VM boots, if there is to be one.
+    /// Its user-data Secret, once the Machine names bootstrap data.
     pub user_data: Option<String>,
-    /// Its VM, if it is there.
+    /// Its VM, if one exists.
     pub vm: Option<String>,
-    /// Phase of its instance, if there is one.
+    /// Phase of its VMI.
     pub instance: Option<String>,
-    /// UID of its instance: the same before and after, if it did not restart.
+    /// UID of its VMI, which changes on restart.
     pub instance_uid: Option<String>,
     /// Host that it runs on.
     pub host: Option<String>,
-    /// Its Node, as the Machine says.
+    /// The Node in the Machine's `nodeRef`.
     pub node: Option<String>,
-    /// Its member of etcd.
+    /// Its etcd member.
     pub etcd: Option<String>,
-    /// The guest answered: that it has no member means that it is none.
+    /// Whether the guest was reachable, so `etcd: None` means no member.
     pub etcd_known: bool,
 }
 
 impl Member {
-    /// Whether it is of the control plane.
+    /// Returns whether this is a control-plane machine.
     pub fn is_control_plane(&self) -> bool {
         self.role == Role::ControlPlane.as_str()
     }
 
-    /// The Secret that its bootstrap provider wrote, from which CAPK makes the one that it boots from.
+    /// Returns the bootstrap Secret from which CAPK derives the user-data.
     pub(super) fn bootstrap_secret(&self) -> Option<&str> {
         let name = self.user_data.as_deref()?;
         name.strip_suffix(capi::USER_DATA)
     }
 }
 
-/// All machines of the Cluster: the control plane's first, then by pool and name.
-pub fn inventory(seen: &Seen) -> Vec<Member> {
-    let mut members: Vec<_> = seen
+/// Lists the Cluster's machines: control plane first, then by pool and name.
+pub fn inventory(observed: &Observed) -> Vec<Member> {
+    let mut members: Vec<_> = observed
         .own(Kind::Machine)
-        .map(|one| member(seen, one))
+        .map(|machine| member(observed, machine))
         .collect();
-    members.sort_by_key(|one| {
+    members.sort_by_key(|member| {
         (
-            !one.is_control_plane(),
-            one.pool.clone(),
-            one.machine.clone(),
+            !member.is_control_plane(),
+            member.pool.clone(),
+            member.machine.clone(),
         )
     });
     members
 }
 
-fn member(seen: &Seen, machine: &Value) -> Member {
+fn member(observed: &Observed, machine: &Value) -> Member {
     let infrastructure = text(machine, "/spec/infrastructureRef/name").unwrap_or_default();
     let is_control_plane = label(machine, capi::CONTROL_PLANE_MACHINE).is_some();
-    let of_kubeadm = machine["spec"]["bootstrap"]["configRef"]["kind"] == "KubeadmConfig";
-    let vm = seen.named(Kind::VirtualMachine, &infrastructure);
-    let instance = seen.named(Kind::VirtualMachineInstance, &infrastructure);
-    let of_instance = |path: &str| instance.and_then(|one| text(one, path));
+    let uses_kubeadm = machine["spec"]["bootstrap"]["configRef"]["kind"] == "KubeadmConfig";
+    let vm = observed.named(Kind::VirtualMachine, &infrastructure);
+    let vmi = observed.named(Kind::VirtualMachineInstance, &infrastructure);
+    let vmi_field = |path: &str| vmi.and_then(|vmi| text(vmi, path));
     let node = text(machine, "/status/nodeRef/name");
-    let guest = seen.guest.known();
+    let guest = observed.guest.known();
     let etcd = guest.and_then(|guest| {
         let pod = guest
             .etcd
@@ -96,21 +96,20 @@ fn member(seen: &Seen, machine: &Value) -> Member {
             Role::Worker.as_str()
         },
         pool: pool(machine, is_control_plane),
-        bootstrap: text(machine, "/spec/bootstrap/configRef/name").filter(|_| of_kubeadm),
+        bootstrap: text(machine, "/spec/bootstrap/configRef/name").filter(|_| uses_kubeadm),
         user_data: text(machine, "/spec/bootstrap/dataSecretName")
             .map(|secret| capi::user_data_secret(&secret)),
         vm: vm.map(|vm| name(vm).to_owned()),
-        instance: of_instance("/status/phase"),
-        instance_uid: of_instance("/metadata/uid"),
-        host: of_instance("/status/nodeName"),
+        instance: vmi_field("/status/phase"),
+        instance_uid: vmi_field("/metadata/uid"),
+        host: vmi_field("/status/nodeName"),
         node,
         etcd,
-        etcd_known: matches!(seen.guest, Probe::Known(_)),
+        etcd_known: matches!(observed.guest, Probe::Known(_)),
         infrastructure,
     }
 }
 
-/// Who counts the Machine.
 fn pool(machine: &Value, is_control_plane: bool) -> Option<String> {
     if !is_control_plane {
         return label(machine, capi::DEPLOYMENT).map(str::to_owned);

@@ -1,80 +1,82 @@
-//! What an adoption does, step by step, as data that can be read and carried out.
+//! The steps of an adoption, as data that can be printed or applied.
 
-mod afterwards;
-mod back;
+mod follow_up;
 mod shadow;
 mod take_over;
+mod undo;
 
 use serde::Serialize;
 
-use guestcluster_planner::Wanted;
+use guestcluster_planner::Desired;
 
 use super::change::Change;
-use super::course::Goal;
 use super::inventory::Member;
-use super::seen::Seen;
+use super::observed::Observed;
+use super::progress::Goal;
 
-pub(super) use back::{back, go_on, is_held, is_paused_by_us, resume};
-pub(super) use shadow::{hold, keep, mark_machines, shadow, ssh_keys};
-pub(super) use take_over::{leaving, take_over};
+pub(super) use shadow::{
+    create_backup, label_machines, pause_cluster_api, shadow, ssh_keys_secret,
+};
+pub(super) use take_over::{deletion_order, take_over};
+pub(super) use undo::{abort_undo, has_adoption_pause, is_paused_by_us, restore_steps, resume};
 
-/// Steps, and what to know after them.
+/// The adoption steps and follow-up notes.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Plan {
-    /// In order; each begins only when the one before it is done and was looked at again.
+    /// In order. Each step starts after the previous one is observed as done.
     pub steps: Vec<Step>,
-    /// What holds from then on.
+    /// Notes on operating the guest after the takeover.
     pub afterwards: Vec<String>,
 }
 
 /// One step.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Step {
-    /// What is asked for when it is taken.
+    /// The goal that this step belongs to.
     pub goal: Goal,
-    /// What it does.
+    /// A one-line summary.
     pub title: String,
-    /// Why, and why here.
+    /// Why the step is needed at this point.
     pub why: String,
-    /// How it is undone; none: nobody can promise that it can be.
+    /// How the step is reverted; `None` if that cannot be guaranteed.
     pub undo: Option<String>,
-    /// What is written.
+    /// The changes to apply.
     pub changes: Vec<Change>,
 }
 
 impl Step {
-    /// Whether something of it is not in effect, as far as was read.
-    pub fn is_pending(&self, seen: &Seen) -> bool {
+    /// Returns whether any change is not yet applied.
+    pub fn is_pending(&self, observed: &Observed) -> bool {
         let mut changes = self.changes.iter();
-        changes.any(|one| !one.is_done(seen.document(one.object()).as_ref()))
+        changes.any(|change| !change.is_done(observed.document(change.object()).as_ref()))
     }
 }
 
-/// What steps are made from.
-pub(super) struct Facts<'a> {
-    /// How all was before the adoption.
-    pub(super) before: &'a Seen,
-    /// How it is.
-    pub(super) now: &'a Seen,
-    /// The machines that there were.
+/// The inputs from which steps are built.
+pub(super) struct Context<'a> {
+    /// State before the adoption.
+    pub(super) before: &'a Observed,
+    /// Current state.
+    pub(super) now: &'a Observed,
+    /// Machines before the adoption.
     pub(super) members: &'a [Member],
-    /// What the GuestCluster means.
-    pub(super) wanted: &'a Wanted,
+    /// The GuestCluster's parsed spec.
+    pub(super) desired: &'a Desired,
 }
 
-/// The whole plan for a Cluster that nothing stands against.
+/// Builds the full plan for a Cluster that passed preflight.
 ///
 /// # Errors
-/// If the copy of its objects is too large.
-pub(super) fn plan(facts: &Facts<'_>) -> Result<Plan, String> {
+/// If the backup is too large.
+pub(super) fn plan(context: &Context<'_>) -> Result<Plan, String> {
     let mut steps = vec![
-        hold(facts.before, facts.members),
-        keep(facts.before, facts.members)?,
+        pause_cluster_api(context.before, context.members),
+        create_backup(context.before, context.members)?,
     ];
-    steps.extend(shadow(facts));
-    steps.extend(take_over(facts));
+    steps.extend(shadow(context));
+    steps.extend(take_over(context));
     Ok(Plan {
         steps,
-        afterwards: afterwards::afterwards(facts.before),
+        afterwards: follow_up::notes(context.before),
     })
 }

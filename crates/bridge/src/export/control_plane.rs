@@ -1,7 +1,7 @@
-//! KubeadmControlPlane.
+//! Builds the KubeadmControlPlane.
 
-use guestcluster_planner::Wanted;
-use guestcluster_planner::wanted::Pool;
+use guestcluster_planner::Desired;
+use guestcluster_planner::desired::Pool;
 use serde_json::{Map, Value, json};
 
 use super::{ApiVersion, kubeadm, machine, metadata};
@@ -10,36 +10,45 @@ use crate::capi;
 /// Group and kind.
 pub(super) const KIND: (&str, &str) = (capi::CONTROL_PLANE, "KubeadmControlPlane");
 
-pub(super) fn name(wanted: &Wanted) -> String {
-    format!("{}-control-plane", wanted.identity.name)
+pub(super) fn name(desired: &Desired) -> String {
+    format!("{}-control-plane", desired.identity.name)
 }
 
-pub(super) fn kubeadm(wanted: &Wanted, pool: &Pool, template: &str, version: ApiVersion) -> Value {
+pub(super) fn kubeadm(
+    desired: &Desired,
+    pool: &Pool,
+    template: &str,
+    version: ApiVersion,
+) -> Value {
     let mut machines = Map::new();
     let reference = version.reference(machine::KIND, template);
     machines.insert("infrastructureRef".to_owned(), reference);
-    drain(pool, version, &mut machines);
+    set_drain_timeout(pool, version, &mut machines);
     let machines = match version {
         ApiVersion::V1Beta1 => Value::Object(machines),
         ApiVersion::V1Beta2 => json!({ "spec": machines }),
     };
     let mut object = json!({
-        "apiVersion": version.of(KIND.0),
+        "apiVersion": version.for_group(KIND.0),
         "kind": KIND.1,
-        "metadata": metadata(wanted, &name(wanted)),
+        "metadata": metadata(desired, &name(desired)),
         "spec": {
-            "version": wanted.version,
+            "version": desired.version,
             "replicas": pool.replicas,
             "machineTemplate": machines,
-            "kubeadmConfigSpec": kubeadm::control_plane(wanted, pool, version),
+            "kubeadmConfigSpec": kubeadm::control_plane(desired, pool, version),
         },
     });
-    version.set_rollout_after(&mut object["spec"], wanted.rollout_after);
+    version.set_rollout_after(&mut object["spec"], desired.rollout_after);
     object
 }
 
-/// How long a drain may take; without it, as long as budgets ask.
-pub(super) fn drain(pool: &Pool, version: ApiVersion, machine: &mut Map<String, Value>) {
+/// Without a timeout, a drain waits for PodDisruptionBudgets indefinitely.
+pub(super) fn set_drain_timeout(
+    pool: &Pool,
+    version: ApiVersion,
+    machine: &mut Map<String, Value>,
+) {
     let Some(timeout) = pool.drain_timeout else {
         return;
     };

@@ -1,11 +1,11 @@
-//! kubeadm's configuration, as Cluster API's bootstrap provider takes it.
+//! Builds KubeadmConfig specs.
 
 use std::collections::BTreeMap;
 
 use guestcluster_api::spec::Topology;
 use guestcluster_bootstrap::{ApiServerOptions, ENCRYPTION_ALGORITHM, PATCHES};
-use guestcluster_planner::Wanted;
-use guestcluster_planner::wanted::Pool;
+use guestcluster_planner::Desired;
+use guestcluster_planner::desired::Pool;
 use serde_json::{Map, Value, json};
 
 use super::ApiVersion;
@@ -13,29 +13,29 @@ use super::node::Node;
 
 /// `kubeadm init` waits for the API server under this timeout, which defaults to one minute.
 const API_CALL_SECONDS: u32 = 300;
-/// Longest life of certificates, in days, that Cluster API accepts.
-const MOST_DAYS: i64 = 1095;
-/// The disk of its own for etcd, by the serial that it is attached with.
+/// Cluster API's limit on certificate validity.
+const MAX_CERTIFICATE_DAYS: i64 = 1095;
+/// The dedicated etcd disk, identified by its serial.
 const ETCD_DEVICE: &str = "/dev/disk/by-id/virtio-etcd";
 const ETCD_LABEL: &str = "etcd_disk";
 const ETCD_MOUNT: &str = "/var/lib/etcddisk";
 
-pub(super) fn control_plane(wanted: &Wanted, pool: &Pool, version: ApiVersion) -> Value {
-    let node = Node::new(wanted, pool);
+pub(super) fn control_plane(desired: &Desired, pool: &Pool, version: ApiVersion) -> Value {
+    let node = Node::new(desired, pool);
     let mut spec = node.spec();
-    spec["clusterConfiguration"] = cluster(wanted, pool, &node.options.api_server, version);
-    let mut own = per_node(&node, version);
-    if wanted.topology == Topology::Converged {
+    spec["clusterConfiguration"] = cluster(desired, pool, &node.options.api_server, version);
+    let mut node_config = per_node(&node, version);
+    if desired.topology == Topology::Converged {
         // Without the field kubeadm adds its control-plane taint.
-        own["nodeRegistration"]["taints"] = json!([]);
+        node_config["nodeRegistration"]["taints"] = json!([]);
     }
-    if !own.is_null() {
-        spec["initConfiguration"] = own.clone();
-        spec["joinConfiguration"] = own;
+    if !node_config.is_null() {
+        spec["initConfiguration"] = node_config.clone();
+        spec["joinConfiguration"] = node_config;
     }
     if pool.machine.etcd_disk.is_some() {
-        // A file system that is there is never made anew. etcd wants an empty folder, which the
-        // root of a file system is not.
+        // Never reformat an existing filesystem. etcd needs an empty directory, so it uses a
+        // subdirectory of the mount.
         spec["diskSetup"] = json!({ "filesystems": [{
             "device": ETCD_DEVICE, "filesystem": "ext4", "label": ETCD_LABEL,
             "partition": "none", "overwrite": false,
@@ -46,12 +46,12 @@ pub(super) fn control_plane(wanted: &Wanted, pool: &Pool, version: ApiVersion) -
 }
 
 pub(super) fn worker(
-    wanted: &Wanted,
+    desired: &Desired,
     pool: &Pool,
     labels: &BTreeMap<String, String>,
     version: ApiVersion,
 ) -> Value {
-    let mut node = Node::new(wanted, pool);
+    let mut node = Node::new(desired, pool);
     if !labels.is_empty() {
         let labels: Vec<_> = labels
             .iter()
@@ -70,7 +70,7 @@ pub(super) fn worker(
     spec
 }
 
-/// What InitConfiguration and JoinConfiguration have in common; null if nothing is set.
+/// Builds the fields shared by InitConfiguration and JoinConfiguration; null if none is set.
 fn per_node(node: &Node, version: ApiVersion) -> Value {
     let mut configuration = Value::Null;
     let arguments = &node.options.kubelet.extra_args;
@@ -87,12 +87,12 @@ fn per_node(node: &Node, version: ApiVersion) -> Value {
 }
 
 fn cluster(
-    wanted: &Wanted,
+    desired: &Desired,
     pool: &Pool,
     features: &ApiServerOptions,
     version: ApiVersion,
 ) -> Value {
-    let control_plane = &wanted.control_plane;
+    let control_plane = &desired.control_plane;
     let arguments = |arguments: &BTreeMap<String, String>| {
         let mut section = Map::new();
         if !arguments.is_empty() {
@@ -114,8 +114,8 @@ fn cluster(
     }
     let mut etcd = arguments(&control_plane.etcd.extra_args);
     if pool.machine.etcd_disk.is_some() {
-        let folder = json!(format!("{ETCD_MOUNT}/etcd"));
-        etcd.insert("dataDir".to_owned(), folder);
+        let data_dir = json!(format!("{ETCD_MOUNT}/etcd"));
+        etcd.insert("dataDir".to_owned(), data_dir);
     }
     let mut local = Map::new();
     if !etcd.is_empty() {
@@ -136,11 +136,11 @@ fn cluster(
             document[key] = Value::Object(section);
         }
     }
-    if let Some(repository) = &wanted.image_repository {
+    if let Some(repository) = &desired.image_repository {
         document["imageRepository"] = json!(repository);
     }
-    let days = wanted.certificate_life.as_hours() / 24;
-    if (1..=MOST_DAYS).contains(&days) {
+    let days = desired.certificate_life.as_hours() / 24;
+    if (1..=MAX_CERTIFICATE_DAYS).contains(&days) {
         document["certificateValidityPeriodDays"] = json!(days);
     }
     document

@@ -1,8 +1,8 @@
-//! KubevirtMachineTemplate: the planner's machine in CAPK's terms.
+//! Builds a KubevirtMachineTemplate from the planner's VM.
 
 use guestcluster_api::labels::{self, Role};
-use guestcluster_planner::wanted::Pool;
-use guestcluster_planner::{Wanted, render};
+use guestcluster_planner::desired::Pool;
+use guestcluster_planner::{Desired, render};
 use serde_json::{Value, json};
 
 use super::{metadata, template_name};
@@ -11,12 +11,12 @@ use crate::capi;
 /// Group and kind.
 pub(super) const KIND: (&str, &str) = (capi::INFRASTRUCTURE, "KubevirtMachineTemplate");
 
-/// Any name of a machine: what is particular to one is taken out of the render.
-const MACHINE: &str = "machine";
-/// The volume that CAPK adds itself, under a name of its own.
-const CLOUD_INIT: &str = "cloud-init";
+/// Machine-specific fields are removed after rendering, so any name works.
+const PLACEHOLDER_NAME: &str = "machine";
+/// Dropped, because CAPK adds its own cloud-init volume.
+const CLOUD_INIT_VOLUME: &str = "cloud-init";
 
-pub(super) fn template(wanted: &Wanted, pool: &Pool, tenant: Option<&str>) -> Value {
+pub(super) fn template(desired: &Desired, pool: &Pool, tenant: Option<&str>) -> Value {
     let mut meta = json!({ "labels": pool.machine.labels });
     meta["labels"][labels::POOL] = json!(pool.name);
     if let Some(tenant) = tenant {
@@ -25,20 +25,20 @@ pub(super) fn template(wanted: &Wanted, pool: &Pool, tenant: Option<&str>) -> Va
     if !pool.machine.annotations.is_empty() {
         meta["annotations"] = json!(pool.machine.annotations);
     }
-    let vm = render::vm(wanted, pool, (MACHINE, None)).body;
+    let vm = render::virtual_machine(desired, pool, (PLACEHOLDER_NAME, None)).body;
     let spec = json!({ "template": { "spec": {
-        // CAPK's other check logs in as a user that it adds to each machine; the image need not run an
-        // SSH server, and a control plane's readiness probe says more.
+        // CAPK's `ssh` check needs an SSH server in the image, and the control plane's readiness
+        // probe is more informative.
         "virtualMachineBootstrapCheck": { "checkStrategy": "none" },
         "virtualMachineTemplate": {
             "metadata": meta,
             "spec": {
                 "runStrategy": vm["spec"]["runStrategy"],
-                "dataVolumeTemplates": disks(wanted, pool, &vm["spec"]["template"]["spec"]["volumes"]),
+                "dataVolumeTemplates": disks(desired, pool, &vm["spec"]["template"]["spec"]["volumes"]),
                 "template": {
-                    // A Pod has these labels alone, and by them a pool is spread over hosts and zones.
+                    // The Pod gets only these labels, and topology spread depends on them.
                     "metadata": meta,
-                    "spec": instance(wanted, pool, &vm["spec"]["template"]["spec"]),
+                    "spec": vmi_spec(desired, pool, &vm["spec"]["template"]["spec"]),
                 },
             },
         },
@@ -46,13 +46,13 @@ pub(super) fn template(wanted: &Wanted, pool: &Pool, tenant: Option<&str>) -> Va
     json!({
         "apiVersion": format!("{}/v1alpha1", KIND.0),
         "kind": KIND.1,
-        "metadata": metadata(wanted, &template_name(wanted, pool, &spec)),
+        "metadata": metadata(desired, &template_name(desired, pool, &spec)),
         "spec": spec,
     })
 }
 
-/// The instance as the planner renders it, without what belongs to one machine or to us.
-fn instance(wanted: &Wanted, pool: &Pool, rendered: &Value) -> Value {
+/// Strips machine-specific and operator-specific fields from a rendered VMI spec.
+fn vmi_spec(desired: &Desired, pool: &Pool, rendered: &Value) -> Value {
     let mut spec = rendered.clone();
     let firmware = spec["domain"]
         .as_object_mut()
@@ -62,15 +62,15 @@ fn instance(wanted: &Wanted, pool: &Pool, rendered: &Value) -> Value {
     }
     for list in ["/volumes", "/domain/devices/disks"] {
         if let Some(Value::Array(entries)) = spec.pointer_mut(list) {
-            entries.retain(|entry| entry["name"] != CLOUD_INIT);
+            entries.retain(|entry| entry["name"] != CLOUD_INIT_VOLUME);
         }
     }
     for volume in spec["volumes"].as_array_mut().into_iter().flatten() {
-        // CAPK puts the machine's name in front of it, here and in the template of the disk.
+        // CAPK prefixes the machine name, here and in dataVolumeTemplates.
         let name = volume["name"].clone();
         volume["dataVolume"] = json!({ "name": name });
     }
-    let selector = json!({ "matchLabels": selector(wanted, pool) });
+    let selector = json!({ "matchLabels": selector(desired, pool) });
     for term in spec["topologySpreadConstraints"]
         .as_array_mut()
         .into_iter()
@@ -86,10 +86,10 @@ fn instance(wanted: &Wanted, pool: &Pool, rendered: &Value) -> Value {
     spec
 }
 
-/// Labels by which a pool's Pods are told from all others: CAPK's own, and the pool.
-fn selector(wanted: &Wanted, pool: &Pool) -> Value {
+/// Returns the labels that select a pool's Pods.
+fn selector(desired: &Desired, pool: &Pool) -> Value {
     let mut selector = json!({
-        capi::CLUSTER_NAME: wanted.identity.name,
+        capi::CLUSTER_NAME: desired.identity.name,
         capi::ROLE: pool.role.as_str(),
     });
     if pool.role == Role::Worker {
@@ -98,17 +98,17 @@ fn selector(wanted: &Wanted, pool: &Pool) -> Value {
     selector
 }
 
-/// Disks come with the VM: CAPK knows no other way.
-fn disks(wanted: &Wanted, pool: &Pool, volumes: &Value) -> Vec<Value> {
+/// Builds dataVolumeTemplates, the only way CAPK creates disks.
+fn disks(desired: &Desired, pool: &Pool, volumes: &Value) -> Vec<Value> {
     let volumes = volumes.as_array().into_iter().flatten();
-    let disks = render::machine_disks(wanted, pool, MACHINE);
+    let disks = render::machine_disks(desired, pool, PLACEHOLDER_NAME);
     let templates = volumes.filter_map(|volume| {
         let disk = disks
             .iter()
             .find(|disk| volume["dataVolume"]["name"] == disk.name)?;
         let mut spec = disk.body["spec"].clone();
         if volume["name"] == "root" {
-            spec = image(wanted, pool);
+            spec = image(desired, pool);
             spec["storage"] = disk.body["spec"]["storage"].clone();
         }
         Some(json!({ "metadata": { "name": volume["name"] }, "spec": spec }))
@@ -117,8 +117,8 @@ fn disks(wanted: &Wanted, pool: &Pool, volumes: &Value) -> Vec<Value> {
 }
 
 /// A DataVolume spec that reads the image directly. CAPK v0.11 has no checksum field.
-fn image(wanted: &Wanted, pool: &Pool) -> Value {
-    let mut spec = render::golden_for(wanted, pool).body["spec"].take();
+fn image(desired: &Desired, pool: &Pool) -> Value {
+    let mut spec = render::golden_for(desired, pool).body["spec"].take();
     if let Some(Value::Object(http)) = spec.pointer_mut("/source/http") {
         http.remove("checksum");
     }

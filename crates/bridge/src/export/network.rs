@@ -1,50 +1,49 @@
-//! Cluster and KubevirtCluster: ranges and endpoint.
+//! Builds the Cluster and KubevirtCluster, which hold the CIDRs and the endpoint.
 
 use guestcluster_api::spec::EndpointType;
-use guestcluster_planner::Wanted;
+use guestcluster_planner::Desired;
 use serde_json::{Value, json};
 
 use super::{ApiVersion, control_plane, metadata};
 use crate::capi;
 
-/// Port of the Service that CAPK makes for the endpoint; it cannot be chosen.
+/// The fixed port of CAPK's endpoint Service.
 pub(super) const PORT: i32 = 6443;
 
-pub(super) fn cluster(wanted: &Wanted, version: ApiVersion) -> [Value; 2] {
-    let name = &wanted.identity.name;
+pub(super) fn cluster(desired: &Desired, version: ApiVersion) -> [Value; 2] {
+    let name = &desired.identity.name;
     let infrastructure = (capi::INFRASTRUCTURE, "KubevirtCluster");
-    let control_plane = control_plane::name(wanted);
+    let control_plane = control_plane::name(desired);
     let mut spec = json!({
         "clusterNetwork": {
-            "pods": { "cidrBlocks": [wanted.network.pod_cidr] },
-            "services": { "cidrBlocks": [wanted.network.service_cidr] },
-            "serviceDomain": wanted.network.dns_domain,
+            "pods": { "cidrBlocks": [desired.network.pod_cidr] },
+            "services": { "cidrBlocks": [desired.network.service_cidr] },
+            "serviceDomain": desired.network.dns_domain,
         },
         "infrastructureRef": version.reference(infrastructure, name),
         "controlPlaneRef": version.reference(control_plane::KIND, &control_plane),
     });
-    if wanted.paused {
+    if desired.paused {
         spec["paused"] = json!(true);
     }
     let cluster = json!({
-        "apiVersion": version.of(capi::CORE),
+        "apiVersion": version.for_group(capi::CORE),
         "kind": "Cluster",
-        "metadata": metadata(wanted, name),
+        "metadata": metadata(desired, name),
         "spec": spec,
     });
     let kubevirt = json!({
-        "apiVersion": version.of(capi::INFRASTRUCTURE),
+        "apiVersion": version.for_group(capi::INFRASTRUCTURE),
         "kind": "KubevirtCluster",
-        "metadata": metadata(wanted, name),
-        "spec": endpoint(wanted),
+        "metadata": metadata(desired, name),
+        "spec": endpoint(desired),
     });
     [cluster, kubevirt]
 }
 
-/// CAPK takes host and port together or neither. A port of type NodePort that is still to be allocated
-/// is not known here.
-fn endpoint(wanted: &Wanted) -> Value {
-    let endpoint = wanted.endpoint();
+/// CAPK needs both host and port, or neither. An unallocated nodePort is not known here.
+fn endpoint(desired: &Desired) -> Value {
+    let endpoint = desired.endpoint();
     let (type_, port) = match endpoint.type_ {
         EndpointType::LoadBalancer => ("LoadBalancer", Some(PORT)),
         EndpointType::ClusterIp => ("ClusterIP", Some(PORT)),

@@ -6,14 +6,14 @@ use guestcluster_api::spec::{KeyRef, Topology};
 use guestcluster_bootstrap::{
     NodeFile, Options, PATCHES, PROXY_ENV, PlainFile, SSH_USER, Size, converged_files, kernel_files,
 };
-use guestcluster_planner::wanted::Pool;
-use guestcluster_planner::{Wanted, render};
+use guestcluster_planner::desired::Pool;
+use guestcluster_planner::{Desired, render};
 use serde_json::{Value, json};
 
 use super::pool_name;
 use crate::file_content::{MAX_INLINE, encode};
-use crate::leaves::digest;
 use crate::serve::user_data::UNPIN_MAC;
+use crate::spec_diff::digest;
 
 /// Path prefix of the trusted CAs.
 pub(crate) const TRUSTED_CA: &str = "/etc/guestcluster/trusted-ca-";
@@ -67,10 +67,10 @@ pub(super) struct Node {
 }
 
 impl Node {
-    pub(super) fn new(wanted: &Wanted, pool: &Pool) -> Self {
+    pub(super) fn new(desired: &Desired, pool: &Pool) -> Self {
         let mut options =
-            render::bootstrap_options(wanted, pool, wanted.endpoint().host.as_deref());
-        let converged = (wanted.topology == Topology::Converged).then(|| pool.size());
+            render::bootstrap_options(desired, pool, desired.endpoint().host.as_deref());
+        let converged = (desired.topology == Topology::Converged).then(|| pool.size());
         options.kubelet.reserve_for = options.kubelet.reserve_for.or(converged);
         let mut node = Self {
             options,
@@ -78,7 +78,7 @@ impl Node {
             files: BTreeMap::new(),
         };
         let own_secret = |key: String| KeyRef {
-            name: format!("{}-files", pool_name(wanted, pool)),
+            name: format!("{}-files", pool_name(desired, pool)),
             key,
         };
         for file in node.inline_files(converged) {
@@ -86,9 +86,9 @@ impl Node {
                 node.add(&file, entry);
             } else {
                 let size = file.content.len();
-                let what =
+                let description =
                     format!("the file's {size} bytes (Cluster API's inline limit is {MAX_INLINE})");
-                node.refer(&file, &own_secret(digest(&json!(file.path))), &what);
+                node.add_from_secret(&file, &own_secret(digest(&json!(file.path))), &description);
             }
         }
         if let Some(path) = node
@@ -97,19 +97,20 @@ impl Node {
             .args()
             .get("encryption-provider-config")
         {
-            let what = "an EncryptionConfiguration (the key of encryptionAtRest is not exported)";
-            node.refer(
+            let description =
+                "an EncryptionConfiguration (the key of encryptionAtRest is not exported)";
+            node.add_from_secret(
                 &NodeFile::new(path, "0600", ""),
                 &own_secret("encryption".to_owned()),
-                what,
+                description,
             );
         }
         for file in &pool.node.files {
             let target = render::node_file(file, Vec::new());
             if let Some(source) = &file.secret_key_ref {
-                node.refer(&target, source, "a copy from the guest's Secret");
+                node.add_from_secret(&target, source, "a copy from the guest's Secret");
             } else if let Some(source) = &file.config_map_key_ref {
-                node.refer(
+                node.add_from_secret(
                     &target,
                     source,
                     "a copy from the ConfigMap (Cluster API reads only Secrets)",
@@ -204,12 +205,14 @@ impl Node {
     }
 
     /// Cluster API creates no machine until the Secret exists, so none boots without the file.
-    fn refer(&mut self, file: &NodeFile, secret: &KeyRef, what: &str) {
+    fn add_from_secret(&mut self, file: &NodeFile, secret: &KeyRef, description: &str) {
         self.add(file, json!({ "contentFrom": { "secret": secret } }));
         let KeyRef { name, key } = secret;
         self.secrets.insert(
             file.path.clone(),
-            format!("create Secret {name} next to the Cluster, with {what} under the key {key}"),
+            format!(
+                "create Secret {name} next to the Cluster, with {description} under the key {key}"
+            ),
         );
     }
 }

@@ -1,34 +1,34 @@
-//! What the manifests cannot say, with the reason and what to do instead.
+//! Lists the settings that an export cannot express, with reasons and workarounds.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use guestcluster_api::spec::{Binding, EndpointType, Profile, Topology};
-use guestcluster_planner::Wanted;
+use guestcluster_planner::Desired;
 
 use super::ApiVersion;
 use super::node::Node;
-use crate::leaves::{self, Kept, Path};
+use crate::spec_diff::{self, Path, SavedField};
 
-/// Something of a GuestCluster that Cluster API and CAPK have no place for.
+/// A GuestCluster setting without an equivalent in Cluster API or CAPK.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unmapped {
-    /// Where it stands, such as `spec.deletion.disks`.
+    /// The field, such as `spec.deletion.disks`.
     pub field: String,
     /// Why it is not exported.
     pub why: String,
-    /// What to do instead.
+    /// The workaround.
     pub instead: String,
-    /// What became of it.
-    pub fate: Fate,
+    /// How the export handles it.
+    pub fate: Handling,
 }
 
-/// What became of something that is not exported.
+/// How an export handles an unmapped setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
-    /// Kept only as annotation, for a later import; Cluster API does not act on it.
+pub enum Handling {
+    /// Kept in an annotation for a later import; Cluster API ignores it.
     Annotation,
-    /// Machines made from the manifests behave otherwise.
+    /// The exported cluster behaves differently.
     Otherwise,
 }
 
@@ -36,115 +36,118 @@ impl fmt::Display for Unmapped {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}; instead: {}", self.field, self.why, self.instead)?;
         match self.fate {
-            Fate::Annotation => {
-                f.write_str(" (kept only as annotation; Cluster API does not act on it)")
+            Handling::Annotation => {
+                f.write_str(" (kept only as an annotation, which Cluster API ignores)")
             }
-            Fate::Otherwise => Ok(()),
+            Handling::Otherwise => Ok(()),
         }
     }
 }
 
-/// The whole list. `mints_anew`: the guest has authorities, and they were not asked for.
+/// Lists all unmapped settings. `issues_new_cas` means the guest has CAs that are not exported.
 pub(super) fn list(
-    wanted: &Wanted,
-    kept: &BTreeMap<Path, Kept>,
+    desired: &Desired,
+    kept: &BTreeMap<Path, SavedField>,
     version: ApiVersion,
-    mints_anew: bool,
+    issues_new_cas: bool,
 ) -> Vec<Unmapped> {
     let mut list: Vec<_> = kept
         .iter()
-        .filter(|(path, _)| !leaves::is_translated(path))
-        .map(|(path, kept)| of_field(path, kept))
+        .filter(|(path, _)| !spec_diff::is_translated(path))
+        .map(|(path, kept)| unmapped_field(path, kept))
         .collect();
-    for pool in &wanted.pools {
-        for (path, instead) in Node::new(wanted, pool).secrets {
-            let why = "the content is not in the manifests, and machines wait for its Secret";
-            let note = note((&format!("file {path}"), why, &instead));
+    for pool in &desired.pools {
+        for (path, instead) in Node::new(desired, pool).secrets {
+            let reason = "the content is not in the manifests, and machines wait for its Secret";
+            let note = note((&format!("file {path}"), reason, &instead));
             if !list.contains(&note) {
                 list.push(note);
             }
         }
     }
-    let mut say = |applies: bool, remark: Remark| list.extend(applies.then(|| note(remark)));
-    for remark in ALWAYS {
-        say(true, *remark);
+    let mut add_if = |applies: bool, caveat: Caveat| list.extend(applies.then(|| note(caveat)));
+    for caveat in ALWAYS {
+        add_if(true, *caveat);
     }
-    say(mints_anew, NEW_AUTHORITIES);
-    let endpoint = wanted.endpoint();
-    let is_balanced = endpoint.type_ == EndpointType::LoadBalancer;
-    say(is_balanced && endpoint.host.is_none(), LOAD_BALANCER);
-    say(endpoint.host.is_some(), ADDRESS);
-    say(endpoint.type_ == EndpointType::External, EXTERNAL);
-    say(wanted.is_masqueraded(), MASQUERADE);
-    say(wanted.network.machine.binding == Binding::Bridge, BRIDGE);
-    let image = &wanted.image;
-    say(image.registry.is_some() || image.http.is_some(), IMAGE);
-    say(
+    add_if(issues_new_cas, NEW_CAS);
+    let endpoint = desired.endpoint();
+    let is_load_balancer = endpoint.type_ == EndpointType::LoadBalancer;
+    add_if(is_load_balancer && endpoint.host.is_none(), LOAD_BALANCER);
+    add_if(endpoint.host.is_some(), ADDRESS);
+    add_if(endpoint.type_ == EndpointType::External, EXTERNAL);
+    add_if(desired.is_masqueraded(), MASQUERADE);
+    add_if(desired.network.machine.binding == Binding::Bridge, BRIDGE);
+    let image = &desired.image;
+    add_if(image.registry.is_some() || image.http.is_some(), IMAGE);
+    add_if(
         image.pull_secret.is_some() || image.ca_config_map.is_some(),
         IMAGE_CREDENTIALS,
     );
-    say(
+    add_if(
         image
             .namespace()
-            .is_some_and(|other| other != wanted.identity.namespace),
+            .is_some_and(|other| other != desired.identity.namespace),
         SHARED_IMAGE,
     );
-    say(image.data_source.is_some(), DATA_SOURCE);
-    let mut disks = wanted.pools.iter().flat_map(|pool| pool.machine.disks());
-    say(disks.any(|disk| disk.access_mode.is_none()), ACCESS_MODE);
-    say(version == ApiVersion::V1Beta1, API_TIMEOUT);
-    say(wanted.topology == Topology::Converged, CONVERGED);
-    say(wanted.profile == Profile::Lab, LAB);
+    add_if(image.data_source.is_some(), DATA_SOURCE);
+    let mut disks = desired.pools.iter().flat_map(|pool| pool.machine.disks());
+    add_if(disks.any(|disk| disk.access_mode.is_none()), ACCESS_MODE);
+    add_if(version == ApiVersion::V1Beta1, API_TIMEOUT);
+    add_if(desired.topology == Topology::Converged, CONVERGED);
+    add_if(desired.profile == Profile::Lab, LAB);
     list
 }
 
-pub(super) fn note((field, why, instead): (&str, &str, &str)) -> Unmapped {
+pub(super) fn note((field, reason, instead): (&str, &str, &str)) -> Unmapped {
     Unmapped {
         field: field.to_owned(),
-        why: why.to_owned(),
+        why: reason.to_owned(),
         instead: instead.to_owned(),
-        fate: Fate::Otherwise,
+        fate: Handling::Otherwise,
     }
 }
 
-/// Field, reason, and what to do instead.
-type Remark = (&'static str, &'static str, &'static str);
+/// Field, reason and workaround.
+type Caveat = (&'static str, &'static str, &'static str);
 
-const ALWAYS: &[Remark] = &[
+const ALWAYS: &[Caveat] = &[
     (
         "the running guest",
-        "the manifests make new machines with an empty etcd; nothing of the machines that run is moved",
-        "restore a backup of what the guest holds into the new one, and delete the GuestCluster after that",
+        "the manifests create new machines with an empty etcd; no data is migrated",
+        "restore a backup of the guest into the new cluster, then delete the GuestCluster",
     ),
     (
         "metadata.namespace",
-        "a namespace labelled guestcluster.dev/guests admits machines of GuestClusters alone",
-        "export into another namespace, with claims and Secrets that the manifests name",
+        "a namespace labelled guestcluster.dev/guests only admits GuestCluster VMs",
+        "export to another namespace, and copy the PVCs and Secrets that the manifests reference",
     ),
     (
         "spec.controlPlane.machine.rootDisk",
-        "CAPK's disks are dataVolumeTemplates, which go with their VirtualMachine, etcd's data included",
-        "back etcd up, and let no one delete VirtualMachines by hand",
+        "CAPK uses dataVolumeTemplates, so deleting a VirtualMachine deletes its disks, including etcd data",
+        "back up etcd, and do not delete VirtualMachines manually",
     ),
     (
         "spec.controlPlane.placement",
-        "CAPK reports no failure domains, so that Cluster API spreads nothing over zones",
-        "rely on the template's topologySpreadConstraints, which prefer zones apart",
+        "CAPK reports no failure domains, so Cluster API does not spread machines over zones",
+        "rely on the template's topologySpreadConstraints, which prefer separate zones",
     ),
     (
         "bootstrap check",
-        "checkStrategy is none, since the image need not run an SSH server for CAPK to log in to",
-        "write checkStrategy: ssh in the KubevirtMachineTemplates if it does and CAPK's Pod reaches port 22 of machines",
+        "checkStrategy is none, because the image may not run an SSH server",
+        "set checkStrategy: ssh in the KubevirtMachineTemplates if it does and CAPK can reach \
+         port 22 on the machines",
     ),
     (
         "first boot",
-        "CAPK adds a user capk with its own SSH key and sudo rights to each machine, and appends its own cloud-init volume",
-        "nothing; it cannot be switched off",
+        "CAPK adds a capk user with its own SSH key and sudo access to each machine, and appends \
+         its own cloud-init volume",
+        "nothing; this cannot be disabled",
     ),
     (
         "spec.maintenance, spec.repair, spec.capacityPolicy",
-        "Cluster API knows neither room for the loss of a host nor moves apart, and CAPK drains two control-plane machines at once if two hosts are drained at once",
-        "drain one host of the infrastructure at a time",
+        "Cluster API has no N+1 analysis or co-location repair, and CAPK drains two control-plane \
+         machines at once if two hosts are drained at once",
+        "drain one host at a time",
     ),
     (
         "user-data",
@@ -158,95 +161,101 @@ const ALWAYS: &[Remark] = &[
     ),
 ];
 
-pub(super) const TOO_LARGE: Remark = (
+pub(super) const TOO_LARGE: Caveat = (
     "spec.node",
     "the settings are exported but too large for the annotation, so an import returns them per pool",
     "keep the GuestCluster's manifest",
 );
-const IMAGE_CREDENTIALS: Remark = (
+const IMAGE_CREDENTIALS: Caveat = (
     "spec.image",
     "pullSecret and caConfigMap are referenced, not exported",
     "copy them to the Cluster's namespace",
 );
-const SHARED_IMAGE: Remark = (
+const SHARED_IMAGE: Caveat = (
     "spec.image",
     "KubeVirt clones from another namespace as the VM's ServiceAccount",
     "allow the default ServiceAccount of the Cluster's namespace to create datavolumes/source in the image's namespace",
 );
-const DATA_SOURCE: Remark = (
+const DATA_SOURCE: Caveat = (
     "spec.image.dataSource",
     "each new machine clones whatever the DataSource points to at that time",
     "use image.pvc to pin the image",
 );
-const ACCESS_MODE: Remark = (
+const ACCESS_MODE: Caveat = (
     "accessMode",
     "disks without one get no PVC if CDI's StorageProfile is empty",
     "set accessMode on every disk, or fill in the StorageProfile",
 );
-const API_TIMEOUT: Remark = (
+const API_TIMEOUT: Caveat = (
     "kubeadm timeouts",
     "v1beta1 has no field for them, so kubeadm init waits only one minute for the API server",
     "export v1beta2 for slow hosts",
 );
-const NEW_AUTHORITIES: Remark = (
+const NEW_CAS: Caveat = (
     "authorities",
-    "KubeadmControlPlane mints new authorities: kubeconfigs, service-account tokens and certificates of the guest that runs are worth nothing to the new one",
-    "export with --with-pki, and keep the output as safe as the keys that are in it",
+    "KubeadmControlPlane generates new CAs, so the running guest's kubeconfigs, ServiceAccount \
+     tokens and certificates will not work in the new cluster",
+    "export with --with-pki, and protect the output because it contains private keys",
 );
-const LOAD_BALANCER: Remark = (
+const LOAD_BALANCER: Caveat = (
     "spec.controlPlane.endpoint.host",
-    "CAPK takes the address of a load balancer, never its host name",
-    "where load balancers have names alone, write endpoint.host, a name that leads to it on port 6443",
+    "CAPK uses a load balancer's IP, never its hostname",
+    "if your load balancers only have hostnames, set endpoint.host to a name that reaches it on port 6443",
 );
-const ADDRESS: Remark = (
+const ADDRESS: Caveat = (
     "spec.controlPlane.endpoint.host",
-    "the address leads to the guest that runs: machines of the new one would talk to the old one there, and join it if they have its authorities",
-    "while that guest runs, write another one into controlPlaneEndpoint of the KubevirtCluster, and into certSANs of the KubeadmControlPlane if they name the old one, before you apply the manifests",
+    "the address points to the running guest: new machines would contact it, and join it if they have its CAs",
+    "while that guest runs, change the address in the KubevirtCluster's controlPlaneEndpoint and \
+     the KubeadmControlPlane's certSANs before you apply the manifests",
 );
-const EXTERNAL: Remark = (
+const EXTERNAL: Caveat = (
     "spec.controlPlane.endpoint.type",
-    "CAPK's Service for the endpoint is <cluster>-lb on port 6443, and not <cluster>-api",
-    "let host and port forward to <cluster>-lb",
+    "CAPK's endpoint Service is <cluster>-lb on port 6443, not <cluster>-api",
+    "forward the host and port to <cluster>-lb",
 );
-/// What gives machines of CAPK the lasting addresses that ours have; a macro, since `concat!` takes no constant.
+/// The workaround for stable IPs under CAPK. A macro, because `concat!` only accepts literals.
 macro_rules! addresses_for_life {
     () => {
-        "attach machines to a secondary network on which DHCP gives an address for life and the default route, and name it first in networks and interfaces of the KubevirtMachineTemplates; keep the pod network as the second, which the endpoint's Service and the readiness probe need"
+        "attach machines to a secondary network whose DHCP provides a stable IP and the default \
+         route, and list it first in the networks and interfaces of the KubevirtMachineTemplates; \
+         keep the pod network second, for the endpoint Service and the readiness probe"
     };
 }
-const BRIDGE: Remark = (
+const BRIDGE: Caveat = (
     "spec.network.machine.binding",
-    "control-plane machines have no Service address of their own, nor etcd's peer-skip-client-san-verification: a machine that restarts comes back under another address, and its etcd member does not",
+    "control-plane machines get no address Service and no peer-skip-client-san-verification in \
+     etcd, so a restart changes a machine's IP and breaks its etcd member",
     addresses_for_life!(),
 );
-const MASQUERADE: Remark = (
+const MASQUERADE: Caveat = (
     "spec.network.machine.binding",
-    "every machine sees itself as 10.0.2.2, and the Service addresses that told our machines apart have no counterpart: etcd members, and the API server's way to kubelets, fail with more than one machine",
+    "every machine sees itself as 10.0.2.2 and CAPK has no address Services, so etcd peering and \
+     API server connections to kubelets fail with more than one machine",
     concat!("use binding Bridge, or ", addresses_for_life!()),
 );
-const IMAGE: Remark = (
+const IMAGE: Caveat = (
     "spec.image",
-    "each machine imports the image for itself, instead of a clone of one import",
-    "import it once into a claim and write image.pvc",
+    "each machine imports the image instead of cloning a single import",
+    "import it once into a PVC and set image.pvc",
 );
-const CONVERGED: Remark = (
+const CONVERGED: Caveat = (
     "spec.topology",
-    "kubeadm labels control-plane Nodes so that load balancers leave them out, and KubeadmControlPlane needs that step",
-    "take the label node.kubernetes.io/exclude-from-external-load-balancers off the Nodes",
+    "kubeadm excludes control-plane Nodes from load balancers in a phase that KubeadmControlPlane needs",
+    "remove the label node.kubernetes.io/exclude-from-external-load-balancers from the Nodes",
 );
-const LAB: Remark = (
+const LAB: Caveat = (
     "spec.profile",
     "KubeadmControlPlane never replaces its only machine",
-    "three replicas on hosts of their own where the guest must survive the loss of one",
+    "run three replicas on separate hosts if the guest must survive a host failure",
 );
 
-fn of_field(path: &str, kept: &Kept) -> Unmapped {
-    let (why, instead) = REASONS
+fn unmapped_field(path: &str, kept: &SavedField) -> Unmapped {
+    let (reason, instead) = REASONS
         .iter()
         .find(|(pattern, ..)| matches(pattern, path))
         .map_or(
             ("Cluster API has no field for it", "nothing"),
-            |(_, why, instead)| (why, instead),
+            |(_, reason, instead)| (reason, instead),
         );
     let value = if kept.is.is_null() {
         "not set".to_owned()
@@ -254,29 +263,29 @@ fn of_field(path: &str, kept: &Kept) -> Unmapped {
         kept.is.to_string()
     };
     Unmapped {
-        field: leaves::shown(path),
-        why: format!("{value} has no counterpart: {why}"),
+        field: spec_diff::display_path(path),
+        why: format!("{value} has no equivalent: {reason}"),
         instead: instead.to_owned(),
-        fate: Fate::Annotation,
+        fate: Handling::Annotation,
     }
 }
 
-/// `*` stands for one step, and a pattern for all that lies below it.
+/// Matches a path prefix. `*` matches one segment.
 fn matches(pattern: &str, path: &str) -> bool {
-    let mut steps = path.split('/');
-    pattern.split('/').all(|wanted| {
-        steps
+    let mut segments = path.split('/');
+    pattern.split('/').all(|expected| {
+        segments
             .next()
-            .is_some_and(|step| wanted == "*" || wanted == step)
+            .is_some_and(|segment| expected == "*" || expected == segment)
     })
 }
 
-/// By path, the first that matches.
-const REASONS: &[Remark] = &[
+/// Caveats by path pattern. The first match wins.
+const REASONS: &[Caveat] = &[
     (
         "/image/registry",
-        "a registry refuses tag and digest in one reference, so the digest alone is written",
-        "nothing; the digest says which image it is",
+        "a reference with both tag and digest is rejected, so only the digest is exported",
+        "nothing; the digest identifies the image",
     ),
     (
         "/image/*/namespace",
@@ -295,82 +304,87 @@ const REASONS: &[Remark] = &[
     ),
     (
         "/image/http/checksum",
-        "CAPK v0.11 knows no checksum of a file served over HTTP, and would prune it",
-        "use image.registry with a digest, or import it once into a claim and write image.pvc",
+        "CAPK v0.11 has no checksum field for HTTP sources and would prune it",
+        "use image.registry with a digest, or import the image once into a PVC and set image.pvc",
     ),
     (
         "/controlPlane/endpoint/type",
-        "CAPK takes its Service's own address or a host and port of yours; from a Service of type NodePort it takes an address that nobody reaches",
-        "make a Service of your own with that nodePort for port 6443, which selects cluster.x-k8s.io/role: control-plane and cluster.x-k8s.io/cluster-name",
+        "CAPK uses its Service's address or an explicit host and port; for a NodePort Service it \
+         picks an unreachable address",
+        "create your own Service with that nodePort for port 6443, selecting \
+         cluster.x-k8s.io/role: control-plane and cluster.x-k8s.io/cluster-name",
     ),
     (
         "/controlPlane/endpoint/port",
-        "CAPK's Service listens on port 6443 alone, and CAPK takes a host and port together or neither",
+        "CAPK's Service only listens on port 6443, and CAPK needs both host and port or neither",
         "use port 6443, or an endpoint of type External that forwards to <cluster>-lb",
     ),
     (
         "/controlPlane/endpoint/host",
-        "CAPK takes host and port together, and the port is not known yet",
-        "write controlPlaneEndpoint with both in the KubevirtCluster",
+        "CAPK needs both host and port, and the port is not known yet",
+        "set both in the KubevirtCluster's controlPlaneEndpoint",
     ),
     (
         "/controlPlane/endpoint",
-        "of a Service CAPK lets its type, labels and annotations be chosen, and no more",
-        "use annotations of your load balancer, or an endpoint of type External",
+        "CAPK only lets you set the Service's type, labels and annotations",
+        "use your load balancer's annotations, or an endpoint of type External",
     ),
     (
         "/controlPlane/certificateValidityPeriod",
-        "Cluster API counts whole days, from 1 to 1095",
-        "write whole days in hours, such as 8760h",
+        "Cluster API only accepts whole days, from 1 to 1095",
+        "use a multiple of 24h, such as 8760h",
     ),
     (
         "/workers/*/maxPerHost",
-        "the scheduler knows no such limit, and nobody else counts",
-        "a quota of the namespace, or hosts of the pool's own",
+        "neither the scheduler nor Cluster API has a per-host limit",
+        "use a ResourceQuota, or dedicated hosts for the pool",
     ),
     (
         "/workers/*/labels",
-        "a kubelet may not set it, and Cluster API passes labels on to Nodes only under node-role.kubernetes.io and node-restriction.kubernetes.io",
-        "label the Nodes once they are there, or use a key of your own",
+        "a kubelet may not set this label, and Cluster API only propagates labels under \
+         node-role.kubernetes.io and node-restriction.kubernetes.io",
+        "label the Nodes after they join, or use your own label prefix",
     ),
     (
         "/workers/*/devices",
-        "GPUs and other devices are two lists in a VirtualMachine, so their order among each other is lost",
-        "nothing; machines hold the same devices",
+        "a VirtualMachine lists GPUs and other devices separately, so their relative order is lost",
+        "nothing; machines get the same devices",
     ),
     (
         "/addons/cni",
-        "Cluster API installs no pod network",
-        "apply one into the guest once its API answers, such as flannel with the guest's podCIDR, or by a ClusterResourceSet",
+        "Cluster API installs no CNI",
+        "install one once the guest's API is up, such as flannel with the guest's podCIDR, or use \
+         a ClusterResourceSet",
     ),
     (
         "/deletion/protected",
-        "a Cluster can be deleted by whoever may",
-        "an admission policy of your own against the deletion of Clusters",
+        "Cluster API has no deletion protection",
+        "add an admission policy that denies deleting Clusters",
     ),
     (
         "/deletion/disks",
-        "CAPK's disks go with their VirtualMachine",
-        "take snapshots of the claims before you delete the Cluster",
+        "CAPK's disks are deleted with their VirtualMachine",
+        "snapshot the PVCs before you delete the Cluster",
     ),
     (
         "/capacityPolicy",
-        "Cluster API does not look ahead to the loss of a host",
-        "keep the room of one host free yourself",
+        "Cluster API has no N+1 analysis for hosts",
+        "keep one host's worth of capacity free",
     ),
     (
         "/capacityScope",
-        "Cluster API does not look ahead to the loss of a zone",
-        "keep the room of one zone free yourself",
+        "Cluster API has no N+1 analysis for zones",
+        "keep one zone's worth of capacity free",
     ),
     (
         "/repair",
-        "Cluster API does not know that machines share a host; the template's anti-affinity keeps them apart when they are scheduled",
-        "watch the hosts of control-plane machines yourself",
+        "Cluster API does not detect co-located machines; the template's anti-affinity only \
+         applies at scheduling time",
+        "monitor the placement of control-plane machines",
     ),
     (
         "/maintenance",
-        "CAPK makes no MigrationPolicy",
-        "a MigrationPolicy of your own, which selects the label cluster.x-k8s.io/cluster-name",
+        "CAPK creates no MigrationPolicy",
+        "create a MigrationPolicy that selects the label cluster.x-k8s.io/cluster-name",
     ),
 ];

@@ -30,7 +30,7 @@ fn audit(plane: &mut ControlPlane) -> Option<Audit> {
     flags.retain(|name, value| {
         implied
             .get(name)
-            .is_none_or(|own| own != value && !value.starts_with('/'))
+            .is_none_or(|default| default != value && !value.starts_with('/'))
     });
     Some(Audit { policy })
 }

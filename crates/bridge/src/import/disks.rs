@@ -6,7 +6,7 @@ use guestcluster_api::spec::{
 };
 use serde_json::Value;
 
-use super::machine::{VM, instance};
+use super::machine::{VM, vmi_spec};
 use super::value::{list, parsed, text};
 
 /// The CRD's limits on data disks.
@@ -21,22 +21,23 @@ pub(super) fn read(template: &Value, role: Role, machine: &mut Machine) -> Vec<V
         machine.root_disk = disk;
         read.push(root["name"].clone());
     }
-    let instance = instance(template);
-    for volume in list(instance, "/volumes").iter().filter(|one| *one != root) {
+    let vmi = vmi_spec(template);
+    for volume in list(vmi, "/volumes").iter().filter(|entry| *entry != root) {
         let spec = data_volume(template, volume);
         let Some(disk) = disk(spec).filter(|_| spec["source"]["blank"].is_object()) else {
             continue;
         };
-        let mut devices = list(instance, "/domain/devices/disks").iter();
+        let mut devices = list(vmi, "/domain/devices/disks").iter();
         let device = devices
-            .find(|one| one["name"] == volume["name"])
+            .find(|entry| entry["name"] == volume["name"])
             .unwrap_or(volume);
-        let own = volume["name"].as_str().unwrap_or_default();
+        let volume_name = volume["name"].as_str().unwrap_or_default();
         let name = device["serial"]
             .as_str()
             .filter(|serial| is_serial(serial))
-            .unwrap_or(own);
-        let is_etcd = name == "etcd" || own.contains("etcd") && !own.starts_with("data-");
+            .unwrap_or(volume_name);
+        let is_etcd =
+            name == "etcd" || volume_name.contains("etcd") && !volume_name.starts_with("data-");
         if is_etcd && role == Role::ControlPlane && machine.etcd_disk.is_none() {
             machine.etcd_disk = Some(disk);
         } else if name != "etcd" && is_serial(name) && machine.data_disks.len() < MAX_DATA_DISKS {
@@ -53,15 +54,15 @@ pub(super) fn read(template: &Value, role: Role, machine: &mut Machine) -> Vec<V
 }
 
 fn is_serial(name: &str) -> bool {
-    super::is_name(name, MAX_SERIAL)
+    super::is_valid_name(name, MAX_SERIAL)
 }
 
 /// The volume that the VM boots from.
 pub(super) fn root_volume(template: &Value) -> &Value {
-    let instance = instance(template);
-    let disks = list(instance, "/domain/devices/disks").iter();
+    let vmi = vmi_spec(template);
+    let disks = list(vmi, "/domain/devices/disks").iter();
     let first = disks.min_by_key(|disk| disk["bootOrder"].as_u64().unwrap_or(u64::MAX));
-    let mut volumes = list(instance, "/volumes").iter();
+    let mut volumes = list(vmi, "/volumes").iter();
     volumes
         .find(|volume| first.is_none_or(|disk| disk["name"] == volume["name"]))
         .unwrap_or(&Value::Null)
@@ -77,8 +78,8 @@ fn data_volume<'a>(template: &'a Value, volume: &Value) -> &'a Value {
         .pointer("/dataVolume/name")
         .or_else(|| volume.pointer("/persistentVolumeClaim/claimName"));
     let mut all = list(template, &format!("{VM}/spec/dataVolumeTemplates")).iter();
-    let found = all.find(|one| volume.is_null() || one.pointer("/metadata/name") == name);
-    found.map_or(&Value::Null, |one| &one["spec"])
+    let found = all.find(|entry| volume.is_null() || entry.pointer("/metadata/name") == name);
+    found.map_or(&Value::Null, |entry| &entry["spec"])
 }
 
 fn disk(spec: &Value) -> Option<Disk> {

@@ -1,4 +1,4 @@
-//! KubevirtMachineTemplate: size, disks, devices and hosts.
+//! Reads size, disks, devices and placement from a KubevirtMachineTemplate.
 
 use std::collections::BTreeMap;
 
@@ -20,27 +20,26 @@ const MAX_METADATA: usize = 32;
 
 pub(super) const VM: &str = "/spec/template/spec/virtualMachineTemplate";
 
-/// The specification of the instance.
-pub(super) fn instance(template: &Value) -> &Value {
+pub(super) fn vmi_spec(template: &Value) -> &Value {
     let path = format!("{VM}/spec/template/spec");
     template.pointer(&path).unwrap_or(&Value::Null)
 }
 
-/// The tenant that machines are labelled with.
+/// Reads the tenant label.
 pub(super) fn tenant(template: &Value) -> Option<String> {
     let labels = template.pointer(&format!("{VM}/metadata/labels"))?;
     labels[labels::TENANT].as_str().map(str::to_owned)
 }
 
-/// Size and disks.
+/// Reads size and disks.
 pub(super) fn machine(template: &Value, role: Role) -> Machine {
-    let own = Machine::default();
-    let instance = instance(template);
-    let cpu = |key: &str| number(instance, &format!("/domain/cpu/{key}")).unwrap_or(1);
-    let memory = text(instance, "/domain/memory/guest")
-        .or_else(|| text(instance, "/domain/resources/requests/memory"));
-    let passes = instance.pointer("/domain/cpu/numa/guestMappingPassthrough");
-    let domain = &instance["domain"];
+    let defaults = Machine::default();
+    let vmi = vmi_spec(template);
+    let cpu = |key: &str| number(vmi, &format!("/domain/cpu/{key}")).unwrap_or(1);
+    let memory = text(vmi, "/domain/memory/guest")
+        .or_else(|| text(vmi, "/domain/resources/requests/memory"));
+    let passthrough = vmi.pointer("/domain/cpu/numa/guestMappingPassthrough");
+    let domain = &vmi["domain"];
     let annotations = template.pointer(&format!("{VM}/metadata/annotations"));
     let is_guaranteed = annotations.is_some_and(|all| all[RESOURCE_POLICY] == GUARANTEED);
     let mut machine = Machine {
@@ -55,14 +54,14 @@ pub(super) fn machine(template: &Value, role: Role) -> Machine {
             Firmware::Bios
         },
         network_multiqueue: domain["devices"]["networkInterfaceMultiqueue"] == true,
-        memory: memory.unwrap_or(own.memory),
+        memory: memory.unwrap_or(defaults.memory),
         hugepages: text(domain, "/memory/hugepages/pageSize"),
-        numa: passes.map(|_| Numa::Passthrough),
+        numa: passthrough.map(|_| Numa::Passthrough),
         isolate_emulator_thread: domain["cpu"]["isolateEmulatorThread"] == true,
-        priority_class_name: text(instance, "/priorityClassName"),
+        priority_class_name: text(vmi, "/priorityClassName"),
         labels: metadata(template, "labels"),
         annotations: metadata(template, "annotations"),
-        ..own
+        ..defaults
     };
     if role == Role::Worker && !machine.dedicated_cpu {
         machine.cpu_overcommit = overcommit(machine.cpu, &domain["resources"]);
@@ -85,28 +84,26 @@ fn overcommit(vcpus: i32, resources: &Value) -> Option<f64> {
 
 /// The labels or annotations of VM and VMI, without reserved keys.
 fn metadata(template: &Value, field: &str) -> BTreeMap<String, String> {
-    let of = |object: &str| {
+    let read_from = |object: &str| {
         parsed::<BTreeMap<String, String>>(template, &format!("{VM}{object}/metadata/{field}"))
     };
-    let mut all = of("");
-    all.extend(of("/spec/template"));
+    let mut all = read_from("");
+    all.extend(read_from("/spec/template"));
     all.retain(|key, _| {
         is_valid(|plane| plane.machine.labels = [(key.clone(), String::new())].into())
     });
     all.into_iter().take(MAX_METADATA).collect()
 }
 
-/// Which hosts.
-pub(super) fn placement(instance: &Value) -> Placement {
+pub(super) fn placement(vmi: &Value) -> Placement {
     Placement {
-        node_selector: parsed(instance, "/nodeSelector"),
-        tolerations: parsed(instance, "/tolerations"),
+        node_selector: parsed(vmi, "/nodeSelector"),
+        tolerations: parsed(vmi, "/tolerations"),
     }
 }
 
-/// How machines are attached.
-pub(super) fn network(instance: &Value) -> MachineNetwork {
-    let interface = list(instance, "/domain/devices/interfaces").first();
+pub(super) fn network(vmi: &Value) -> MachineNetwork {
+    let interface = list(vmi, "/domain/devices/interfaces").first();
     let is_masqueraded = interface.is_some_and(|interface| interface.get("masquerade").is_some());
     MachineNetwork {
         binding: if is_masqueraded {
@@ -117,18 +114,18 @@ pub(super) fn network(instance: &Value) -> MachineNetwork {
     }
 }
 
-/// Devices of hosts, each name once.
-pub(super) fn devices(instance: &Value) -> Vec<Device> {
+/// Reads GPUs and host devices, counted by device name.
+pub(super) fn devices(vmi: &Value) -> Vec<Device> {
     let mut devices: Vec<Device> = Vec::new();
     for (path, kind) in [
         ("/domain/devices/gpus", DeviceKind::Gpu),
         ("/domain/devices/hostDevices", DeviceKind::HostDevice),
     ] {
-        for held in list(instance, path) {
-            let Some(name) = text(held, "/deviceName") else {
+        for entry in list(vmi, path) {
+            let Some(name) = text(entry, "/deviceName") else {
                 continue;
             };
-            let known = devices.iter_mut().find(|one| one.device_name == name);
+            let known = devices.iter_mut().find(|device| device.device_name == name);
             match known {
                 Some(device) => device.count += 1,
                 None => devices.push(Device {

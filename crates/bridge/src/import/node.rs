@@ -85,11 +85,11 @@ pub(super) fn files(config: &Value) -> Vec<NodeFile> {
 }
 
 fn file(entry: &Value) -> Option<NodeFile> {
-    let is_roots = matches!(entry["owner"].as_str(), None | Some("root" | "root:root"));
+    let is_root_owned = matches!(entry["owner"].as_str(), None | Some("root" | "root:root"));
     let is_template = entry["contentFormat"]
         .as_str()
         .is_some_and(|format| format != "Raw");
-    if !is_roots || is_template || entry["append"] == true {
+    if !is_root_owned || is_template || entry["append"] == true {
         return None;
     }
     let mut file = NodeFile {
@@ -169,8 +169,9 @@ fn kubelet(patch: &str, reserve_for: Option<Size>) -> Option<Kubelet> {
 }
 
 fn kubelet_args(config: &Value) -> BTreeMap<String, String> {
-    let of = |kind: &str| config[kind]["nodeRegistration"].get("kubeletExtraArgs");
-    let mut all = kubeadm::arguments(of("joinConfiguration").or_else(|| of("initConfiguration")));
+    let args_of = |kind: &str| config[kind]["nodeRegistration"].get("kubeletExtraArgs");
+    let mut all =
+        kubeadm::arguments(args_of("joinConfiguration").or_else(|| args_of("initConfiguration")));
     all.retain(|name, value| {
         !is_jinja(value)
             && is_valid(|plane| {

@@ -18,7 +18,7 @@ pub(super) fn normalize(object: &mut Value, role: Role) -> Vec<Note> {
     for template in [VM, "/spec/controlPlaneServiceTemplate"] {
         let path = format!("{template}/metadata/namespace");
         if text(object, &path)
-            .is_some_and(|one| one.is_empty() || object["metadata"]["namespace"] == one)
+            .is_some_and(|value| value.is_empty() || object["metadata"]["namespace"] == value)
         {
             remove(object, &path);
         }
@@ -62,8 +62,9 @@ fn machine_template(template: &mut Value, role: Role) -> Vec<Note> {
         if read.contains(&volume["name"]) {
             volume.take();
         } else if let Some(disk) = root.get("containerDisk").filter(|_| *volume == root) {
-            let why = format!("the containerDisk {disk} becomes a persistent clone of spec.image");
-            notes.push((format!("{vmi}/volumes"), why));
+            let reason =
+                format!("the containerDisk {disk} becomes a persistent clone of spec.image");
+            notes.push((format!("{vmi}/volumes"), reason));
             volume.take();
         }
     }
@@ -114,7 +115,8 @@ fn bootstrap(object: &mut Value, path: &str) -> Vec<Note> {
     }
     for kind in ["init", "join"] {
         let socket = format!("/{kind}Configuration/nodeRegistration/criSocket");
-        if text(config, &socket).is_some_and(|one| one.ends_with("/run/containerd/containerd.sock"))
+        if text(config, &socket)
+            .is_some_and(|value| value.ends_with("/run/containerd/containerd.sock"))
         {
             remove(config, &socket);
         }
@@ -122,11 +124,11 @@ fn bootstrap(object: &mut Value, path: &str) -> Vec<Note> {
     let admins = list_mut(config, "/users")
         .filter(|user| user["name"] != SSH_USER && !node::admin_keys(user).is_empty());
     let renamed = admins.map(|user| {
-        let why = format!(
+        let reason = format!(
             "only the SSH keys of user {} are read; they log in as {SSH_USER}",
             user.take()["name"]
         );
-        (format!("{path}/users"), why)
+        (format!("{path}/users"), reason)
     });
     renamed.collect()
 }

@@ -1,20 +1,18 @@
-//! Values in documents that other programs write.
+//! Accessors for untyped JSON, by JSON pointer.
 
 use guestcluster_capacity::Quantity;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-/// The text at a path.
 pub(crate) fn text(document: &Value, path: &str) -> Option<String> {
     document.pointer(path)?.as_str().map(str::to_owned)
 }
 
-/// The whole number at a path.
 pub(crate) fn number(document: &Value, path: &str) -> Option<i32> {
     document.pointer(path)?.as_i64()?.try_into().ok()
 }
 
-/// What stands at a path, or nothing if it is of another form.
+/// Deserializes the value at a path, or returns the default.
 pub(crate) fn parsed<T: DeserializeOwned + Default>(document: &Value, path: &str) -> T {
     let found = document.pointer(path).cloned();
     found
@@ -22,13 +20,12 @@ pub(crate) fn parsed<T: DeserializeOwned + Default>(document: &Value, path: &str
         .unwrap_or_default()
 }
 
-/// The entries of a list.
 pub(crate) fn list<'a>(document: &'a Value, path: &str) -> &'a [Value] {
     let found = document.pointer(path).and_then(Value::as_array);
     found.map(Vec::as_slice).unwrap_or_default()
 }
 
-/// Seconds, written as a number or as a duration such as `600s`.
+/// Parses seconds from a number or a duration such as `600s`.
 pub(super) fn seconds(value: Option<&Value>) -> i32 {
     let seconds = match value {
         Some(Value::String(text)) => text
@@ -48,7 +45,6 @@ pub(super) fn remove(document: &mut Value, path: &str) -> Value {
         .unwrap_or_default()
 }
 
-/// The entries of a list, to be edited.
 pub(super) fn list_mut<'a>(
     document: &'a mut Value,
     path: &str,

@@ -1,4 +1,4 @@
-//! MachineDeployments.
+//! Reads worker pools from MachineDeployments.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::value::{number, parsed, text};
 use super::{ImportError, Objects, kubeadm, machine, node};
 
-/// One pool for each MachineDeployment, in their order.
+/// Returns one pool per MachineDeployment, in input order.
 pub(super) fn pools(all: &Objects<'_>, cluster: &Value) -> Result<Vec<WorkerPool>, ImportError> {
     let deployments = all.of_kind("MachineDeployment");
     deployments
@@ -17,14 +17,14 @@ pub(super) fn pools(all: &Objects<'_>, cluster: &Value) -> Result<Vec<WorkerPool
         .collect()
 }
 
-/// The pool's name: that of the MachineDeployment, without the cluster's.
+/// Returns the MachineDeployment's name without the cluster prefix.
 pub(super) fn name(cluster: &Value, deployment: &Value) -> String {
     let full = text(deployment, "/metadata/name").unwrap_or_default();
     let cluster = text(cluster, "/metadata/name").unwrap_or_default();
-    let own = full
+    let short = full
         .strip_prefix(&cluster)
         .and_then(|rest| rest.strip_prefix('-'));
-    own.unwrap_or(&full).to_owned()
+    short.unwrap_or(&full).to_owned()
 }
 
 fn pool(all: &Objects<'_>, cluster: &Value, deployment: &Value) -> Result<WorkerPool, ImportError> {
@@ -38,27 +38,27 @@ fn pool(all: &Objects<'_>, cluster: &Value, deployment: &Value) -> Result<Worker
         "KubeadmConfigTemplate",
         &referred("/spec/bootstrap/configRef/name"),
     )?;
-    let instance = machine::instance(template);
+    let vmi = machine::vmi_spec(template);
     let hardware = machine::machine(template, Role::Worker);
     Ok(WorkerPool {
         name: name(cluster, deployment),
         replicas: number(deployment, "/spec/replicas").unwrap_or(1),
         node: node::read(&config["spec"]["template"]["spec"], Some(&hardware)),
         machine: hardware,
-        devices: machine::devices(instance),
+        devices: machine::devices(vmi),
         max_per_host: None,
         labels: node_labels(config, machine),
         taints: parsed(
             config,
             "/spec/template/spec/joinConfiguration/nodeRegistration/taints",
         ),
-        placement: machine::placement(instance),
+        placement: machine::placement(vmi),
         rollout: rollout(deployment),
-        drain_timeout_seconds: kubeadm::drain(machine),
+        drain_timeout_seconds: kubeadm::drain_timeout(machine),
     })
 }
 
-/// Labels that the kubelet sets, and those that Cluster API passes on.
+/// Collects labels set by the kubelet or propagated by Cluster API.
 fn node_labels(config: &Value, machine: &Value) -> BTreeMap<String, String> {
     let path = "/spec/template/spec/joinConfiguration/nodeRegistration/kubeletExtraArgs";
     let arguments = kubeadm::arguments(config.pointer(path));
@@ -68,8 +68,8 @@ fn node_labels(config: &Value, machine: &Value) -> BTreeMap<String, String> {
         .filter_map(|pair| pair.split_once('='))
         .map(|(key, value)| (key.to_owned(), value.to_owned()))
         .collect();
-    let passed: BTreeMap<String, String> = parsed(machine, "/metadata/labels");
-    labels.extend(passed);
+    let propagated: BTreeMap<String, String> = parsed(machine, "/metadata/labels");
+    labels.extend(propagated);
     labels.retain(|key, _| key != labels::POOL && !key.starts_with("cluster.x-k8s.io/"));
     labels
 }

@@ -1,4 +1,4 @@
-//! What a plan asks for.
+//! The provider's plan and its actions.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -12,9 +12,9 @@ use kube::{Resource, ResourceExt};
 use serde_json::Value;
 
 use super::extras::ExtraKind;
-use super::machine::REFUSED;
+use super::machine::RETRY_BACKOFF;
 
-/// One of the provider's two kinds that carry a finalizer.
+/// An object that carries the provider's finalizer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Owner {
     /// The KubevirtCluster.
@@ -23,21 +23,21 @@ pub enum Owner {
     Machine(String),
 }
 
-/// An object that a delete means.
+/// An object reference with write preconditions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
     /// Namespace.
     pub namespace: String,
     /// Name.
     pub name: String,
-    /// UID: another object of that name is left alone.
+    /// UID, so that a recreated object is left alone.
     pub uid: String,
-    /// Resource version: an object that has changed since is looked at again.
+    /// Resource version, so that a changed object is reconciled again.
     pub resource_version: String,
 }
 
 impl Target {
-    /// The object as it was seen.
+    /// Builds a target from an observed object.
     pub fn of<K: Resource>(object: &K) -> Self {
         Self {
             namespace: object.namespace().unwrap_or_default(),
@@ -51,61 +51,61 @@ impl Target {
 /// One write.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
-    /// Puts our finalizer on an object.
+    /// Adds our finalizer.
     AddFinalizer(Owner),
-    /// Takes it off, which lets the object go.
+    /// Removes our finalizer.
     RemoveFinalizer(Owner),
-    /// Writes into a KubevirtMachine which cluster it runs in, as its Cluster says.
+    /// Copies `infraClusterSecretRef` from the KubevirtCluster to a KubevirtMachine.
     SetInfraSecret {
         /// The machine.
         machine: String,
-        /// The Secret that leads there.
+        /// The infrastructure cluster's kubeconfig Secret.
         secret: SecretReference,
     },
-    /// States the endpoint's Service.
+    /// Applies the endpoint Service.
     ApplyService(Value),
-    /// Deletes it.
+    /// Deletes the endpoint Service.
     DeleteService(Target),
-    /// Deletes an object that was hung on the Cluster.
+    /// Deletes an extra resource of the Cluster.
     DeleteExtra {
         /// Its kind.
         kind: ExtraKind,
         /// The object.
         target: Target,
     },
-    /// Tells in the KubevirtCluster where the guest's API is.
+    /// Sets the KubevirtCluster's `controlPlaneEndpoint`.
     SetEndpoint(Endpoint),
-    /// Notes in the KubevirtCluster that its endpoint is an address that its Service has had.
+    /// Records on the KubevirtCluster that its endpoint is the Service's address.
     KeepAddress(String),
-    /// Notes in the KubevirtCluster by which port on hosts its endpoint is reached.
+    /// Records the endpoint's nodePort on the KubevirtCluster.
     KeepNodePort(i32),
-    /// Takes zones out of the KubevirtCluster's status that are in the shape of the other schema.
+    /// Clears `status.failureDomains` written in the other schema's format.
     ForgetZones,
-    /// Takes out of a KubevirtMachine's status that it is beyond help, whoever said so.
+    /// Clears a KubevirtMachine's failure fields, whichever manager set them.
     ForgetFailure {
         /// The machine.
         machine: String,
     },
-    /// Makes the Secret that a machine boots from out of its bootstrap Secret.
+    /// Creates the user-data Secret from the bootstrap Secret.
     WriteUserData {
         /// The machine.
         machine: String,
-        /// Namespace of the virtual machine.
+        /// Namespace of the VM.
         namespace: String,
         /// Name of the bootstrap Secret, in the namespace of the Cluster.
         bootstrap: String,
-        /// Name of the Secret, in the namespace of the Cluster, whose public key may log in.
+        /// Name of the Secret with the SSH public key, in the Cluster's namespace.
         ssh_keys: Option<String>,
     },
-    /// Takes keys and tokens out of it, and notes who joined with them, and where.
+    /// Removes keys and tokens from the user-data and records the join.
     ScrubUserData {
         /// The machine.
         machine: String,
         /// The Secret.
         secret: Target,
-        /// UID of the instance that has joined.
+        /// UID of the VMI that joined.
         joined: String,
-        /// Address by which its guest knows it, if a start would change that.
+        /// The address etcd knows the machine by, if a restart would change it.
         address: Option<IpAddr>,
     },
     /// Records a join on the KubevirtMachine, because its user-data Secret is shared.
@@ -124,45 +124,45 @@ pub enum Action {
         /// The Secret.
         secret: Target,
     },
-    /// Makes a virtual machine.
+    /// Creates a VM.
     CreateVm {
         /// The machine.
         machine: String,
         /// The object.
         body: Value,
     },
-    /// Deletes a virtual machine, with what hangs on it.
+    /// Deletes a VM and its dependents.
     DeleteVm(Target),
-    /// Deletes an instance, so that its machine starts anew, on another host.
+    /// Deletes a VMI, so that the VM restarts on another host.
     DeleteInstance(Target),
-    /// Tells in the KubevirtMachine which Node is its own.
+    /// Sets the KubevirtMachine's `providerID`.
     SetProviderId {
         /// The machine.
         machine: String,
-        /// The id.
+        /// The provider ID.
         id: String,
     },
-    /// Tells in the guest's Node which machine is its own.
+    /// Sets the guest Node's `providerID`.
     SetNodeProviderId {
         /// The Node.
         node: String,
         /// Its UID.
         uid: String,
-        /// The id.
+        /// The provider ID.
         id: String,
     },
-    /// Cordons a Node of the guest and notes since when, or undoes both.
+    /// Cordons a guest Node and records the time, or reverts both.
     SetDrain {
         /// The Node.
         node: String,
         /// Its UID.
         uid: String,
-        /// When the drain began; none ends it.
+        /// When the drain started; `None` uncordons.
         since: Option<Timestamp>,
     },
-    /// Asks for the eviction of Pods of the guest.
+    /// Evicts guest Pods.
     Evict {
-        /// The Node that they leave.
+        /// The Node being drained.
         node: String,
         /// The Pods.
         pods: Vec<GuestPod>,
@@ -170,7 +170,8 @@ pub enum Action {
 }
 
 impl Action {
-    /// The machine that it is for, or its Node, which is mostly called the same; none if it is for the Cluster.
+    /// Returns the affected machine or its Node, which usually share a name; `None` for
+    /// cluster-level actions.
     pub fn machine(&self) -> Option<&str> {
         match self {
             Self::AddFinalizer(Owner::Machine(name))
@@ -186,7 +187,7 @@ impl Action {
             Self::SetNodeProviderId { node, .. }
             | Self::SetDrain { node, .. }
             | Self::Evict { node, .. } => Some(node),
-            // It goes by the name of its machine.
+            // VMs and VMIs are named after their machine.
             Self::DeleteVm(target) | Self::DeleteInstance(target) => Some(&target.name),
             Self::AddFinalizer(Owner::Cluster)
             | Self::RemoveFinalizer(Owner::Cluster)
@@ -200,7 +201,7 @@ impl Action {
         }
     }
 
-    /// The kind of action, one word.
+    /// Returns the variant name.
     pub const fn kind(&self) -> &'static str {
         match self {
             Self::AddFinalizer(_) => "AddFinalizer",
@@ -229,33 +230,33 @@ impl Action {
     }
 }
 
-/// What to do and what to say.
+/// The actions and statuses of one reconcile.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Plan {
     /// Writes, in order.
     pub actions: Vec<Action>,
-    /// What to say of the cluster; none leaves its status alone.
+    /// The KubevirtCluster's new status; `None` leaves it unchanged.
     pub cluster: Option<KubevirtClusterStatus>,
-    /// What to say of machines, by name; one that is not named is left alone.
+    /// New KubevirtMachine statuses by name. Others are left unchanged.
     pub machines: BTreeMap<String, KubevirtMachineStatus>,
-    /// When to look again if nothing changes before.
+    /// The requeue time.
     pub look_again: Option<Timestamp>,
 }
 
 impl Plan {
-    /// When to look again if nothing changes before, given what was done the last time. What is done has
-    /// changed something, which is looked at at once; unless the same was done before.
-    pub fn next_look(&self, before: &[Action], now: Timestamp) -> Option<Timestamp> {
-        let done = match &*self.actions {
+    /// Returns the requeue time. New actions requeue immediately; repeating the previous actions
+    /// backs off.
+    pub fn next_requeue(&self, before: &[Action], now: Timestamp) -> Option<Timestamp> {
+        let after_actions = match &*self.actions {
             [] => None,
-            again if again == before => Some(now + REFUSED),
+            repeated if repeated == before => Some(now + RETRY_BACKOFF),
             _ => Some(now),
         };
-        done.into_iter().chain(self.look_again).min()
+        after_actions.into_iter().chain(self.look_again).min()
     }
 
-    /// Looks again at this time, or earlier if somebody else asks for that.
-    pub(super) fn look_again_at(&mut self, at: Timestamp) {
+    /// Requests a requeue. The earliest request wins.
+    pub(super) fn requeue_at(&mut self, at: Timestamp) {
         self.look_again = Some(self.look_again.map_or(at, |other| other.min(at)));
     }
 }

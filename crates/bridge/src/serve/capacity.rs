@@ -1,27 +1,26 @@
-//! What a machine offers its guest, read from the specification of a virtual machine.
+//! Derives a machine's capacity from its VM spec.
 
 use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-/// `cpu` and `memory` of a machine made from a VirtualMachineSpec; what cannot be told is left out,
-/// since an autoscaler would believe it.
+/// Returns `cpu` and `memory` for a VirtualMachineSpec. Unknown values are omitted, because an
+/// autoscaler would trust a guess.
 pub fn of_machine(spec: &Value) -> BTreeMap<String, String> {
     let domain = spec.pointer("/template/spec/domain");
     domain.map(of_domain).unwrap_or_default()
 }
 
-/// The same, of the domain alone. Processors are those of the topology where one is given, in which
-/// an absent factor counts as 1, then what is requested, then the limit; memory is that of the guest,
-/// then what is requested, then the limit.
+/// Returns `cpu` and `memory` for a domain. The CPU topology (missing factors count as 1) and guest
+/// memory take precedence over requests, and requests over limits.
 pub fn of_domain(domain: &Value) -> BTreeMap<String, String> {
-    let stated = |path: &str| domain.pointer(path).and_then(text);
-    let cpu = processors(&domain["cpu"])
-        .or_else(|| stated("/resources/requests/cpu"))
-        .or_else(|| stated("/resources/limits/cpu"));
-    let memory = stated("/memory/guest")
-        .or_else(|| stated("/resources/requests/memory"))
-        .or_else(|| stated("/resources/limits/memory"));
+    let field = |path: &str| domain.pointer(path).and_then(text);
+    let cpu = vcpus(&domain["cpu"])
+        .or_else(|| field("/resources/requests/cpu"))
+        .or_else(|| field("/resources/limits/cpu"));
+    let memory = field("/memory/guest")
+        .or_else(|| field("/resources/requests/memory"))
+        .or_else(|| field("/resources/limits/memory"));
     let all = [("cpu", cpu), ("memory", memory)];
     let known = all
         .into_iter()
@@ -29,7 +28,7 @@ pub fn of_domain(domain: &Value) -> BTreeMap<String, String> {
     known.collect()
 }
 
-fn processors(cpu: &Value) -> Option<String> {
+fn vcpus(cpu: &Value) -> Option<String> {
     let factors = ["cores", "sockets", "threads"].map(|key| cpu[key].as_u64().unwrap_or(0));
     let given = factors.iter().any(|factor| *factor > 0);
     let product = factors
@@ -55,8 +54,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_topology_counts_before_requests_and_an_absent_factor_is_one() {
-        let offered = |domain: Value| {
+    fn prefers_topology_over_requests() {
+        let capacity = |domain: Value| {
             let spec = json!({ "template": { "spec": { "domain": domain } } });
             let all = of_machine(&spec);
             (all.get("cpu").cloned(), all.get("memory").cloned())
@@ -64,18 +63,18 @@ mod tests {
         let text = |text: &str| Some(text.to_owned());
         let requests = json!({ "requests": { "cpu": "7", "memory": "8Gi" } });
         assert_eq!(
-            offered(json!({ "cpu": { "cores": 2, "sockets": 3 }, "resources": requests })),
+            capacity(json!({ "cpu": { "cores": 2, "sockets": 3 }, "resources": requests })),
             (text("6"), text("8Gi"))
         );
         let limits = json!({ "limits": { "cpu": 3, "memory": "1Gi" } });
         assert_eq!(
-            offered(json!({ "resources": limits })),
+            capacity(json!({ "resources": limits })),
             (text("3"), text("1Gi"))
         );
         assert_eq!(
-            offered(json!({ "memory": { "guest": "4Gi" }, "resources": requests })),
+            capacity(json!({ "memory": { "guest": "4Gi" }, "resources": requests })),
             (text("7"), text("4Gi"))
         );
-        assert_eq!(offered(json!({})), (None, None));
+        assert_eq!(capacity(json!({})), (None, None));
     }
 }

@@ -1,26 +1,26 @@
-//! Conditions in the shape that the schema asks for.
+//! Builds conditions for either CAPK schema.
 //!
-//! Release 0.11 has Cluster API's old conditions, with a severity and without a reason where all is
-//! well; the main branch has those of Kubernetes, which demand a reason always.
+//! CAPK v0.11 uses Cluster API's legacy conditions, which have a severity and no reason when true.
+//! Its main branch uses `metav1.Condition`, which always needs a reason.
 
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::seen::Dialect;
+use super::observed::Schema;
 
-/// The longest message that both schemas take, in characters.
-const LONGEST: usize = 10_240;
-/// Reason of a condition that holds, where the schema demands one.
-const HOLDS: &str = "AsExpected";
+/// The message limit that satisfies both schemas.
+const MAX_MESSAGE_CHARS: usize = 10_240;
+/// Reason for a true condition, where one is required.
+const DEFAULT_REASON: &str = "AsExpected";
 
-/// How bad it is that a condition does not hold; the main branch's schema has no word for it.
+/// Severity of a false condition. Only the legacy schema stores it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Severity {
-    /// It takes its time.
+    /// In progress.
     Info,
-    /// It may need a person.
+    /// May need manual intervention.
     Warning,
-    /// It needs a person.
+    /// Needs manual intervention.
     Error,
 }
 
@@ -34,31 +34,31 @@ impl Severity {
     }
 }
 
-/// What is to be said of one subject.
+/// The outcome reported by one condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verdict {
-    /// Why it does not hold; none if it does.
+    /// `None` if the condition is true.
     pub fault: Option<Fault>,
 }
 
-/// Why a condition does not hold.
+/// Details of a false condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
-    /// One word.
+    /// CamelCase reason.
     pub reason: String,
-    /// How bad it is.
+    /// Severity.
     pub severity: Severity,
-    /// A sentence for people.
+    /// Human-readable message.
     pub message: String,
 }
 
 impl Verdict {
-    /// It holds.
+    /// Returns a true outcome.
     pub const fn holds() -> Self {
         Self { fault: None }
     }
 
-    /// It does not.
+    /// Returns a false outcome.
     pub fn fails(reason: &str, severity: Severity, message: impl Into<String>) -> Self {
         Self {
             fault: Some(Fault {
@@ -70,10 +70,10 @@ impl Verdict {
     }
 }
 
-/// The conditions of one object.
+/// Builder for one object's conditions.
 #[derive(Debug)]
 pub struct Conditions<'a> {
-    dialect: Dialect,
+    dialect: Schema,
     before: &'a [Value],
     generation: Option<i64>,
     now: Timestamp,
@@ -81,9 +81,9 @@ pub struct Conditions<'a> {
 }
 
 impl<'a> Conditions<'a> {
-    /// No condition yet, of an object that has those `before`.
-    pub fn new(
-        dialect: Dialect,
+    /// Starts an empty list. `before` supplies the transition times.
+    pub fn from_previous(
+        dialect: Schema,
         (before, generation): (&'a [Value], Option<i64>),
         now: Timestamp,
     ) -> Self {
@@ -96,114 +96,114 @@ impl<'a> Conditions<'a> {
         }
     }
 
-    /// Says a condition.
-    pub fn say(&mut self, type_: &str, verdict: &Verdict) {
+    /// Sets a condition.
+    pub fn set(&mut self, type_: &str, verdict: &Verdict) {
         let status = if verdict.fault.is_none() {
             "True"
         } else {
             "False"
         };
-        self.state(type_, status, verdict.fault.as_ref());
+        self.push(type_, status, verdict.fault.as_ref());
     }
 
-    /// Says a condition that does not mean trouble either way, where the schema has room for it: old
-    /// conditions that are `False` count as trouble.
-    pub fn note(&mut self, type_: &str, (status, reason): (bool, &str), message: &str) {
-        if self.dialect == Dialect::V1Beta2 {
+    /// Sets a condition for which `False` is not a problem. Skipped in the legacy schema, where it
+    /// would count as one.
+    pub fn set_neutral(&mut self, type_: &str, (status, reason): (bool, &str), message: &str) {
+        if self.dialect == Schema::V1Beta2 {
             let status = if status { "True" } else { "False" };
             let fault = Fault {
                 reason: reason.to_owned(),
                 severity: Severity::Info,
                 message: message.to_owned(),
             };
-            self.state(type_, status, Some(&fault));
+            self.push(type_, status, Some(&fault));
         }
     }
 
-    /// Says `Ready`, which holds if all the others said so far do, and returns all of them.
+    /// Adds `Ready`, which mirrors the first false verdict, and returns all conditions.
     pub fn finish(mut self, verdicts: &[&Verdict]) -> Vec<Value> {
         let first = verdicts.iter().find(|verdict| verdict.fault.is_some());
         let summary = first.map_or(Verdict::holds(), |verdict| (*verdict).clone());
-        self.say("Ready", &summary);
+        self.set("Ready", &summary);
         self.all
     }
 
-    /// All conditions said so far, and those from before of which nothing was said.
-    fn beside_others(self) -> Vec<Value> {
+    fn merge_with_previous(self) -> Vec<Value> {
         let is_other = |old: &&Value| !self.all.iter().any(|new| new["type"] == old["type"]);
         let others = self.before.iter().filter(is_other).cloned();
         others.chain(self.all.iter().cloned()).collect()
     }
 
-    fn state(&mut self, type_: &str, status: &str, fault: Option<&Fault>) {
+    fn push(&mut self, type_: &str, status: &str, fault: Option<&Fault>) {
         let mut condition = json!({ "type": type_, "status": status });
         let message = fault.map_or("", |fault| &fault.message);
-        let message: String = message.chars().take(LONGEST).collect();
+        let message: String = message.chars().take(MAX_MESSAGE_CHARS).collect();
         match (self.dialect, fault) {
-            (Dialect::V1Beta1, Some(fault)) => {
+            (Schema::V1Beta1, Some(fault)) => {
                 condition["reason"] = json!(fault.reason);
                 condition["severity"] = json!(fault.severity.as_str());
-                // Here an empty one is refused, there it must be said.
+                // The legacy schema rejects an empty message; the new one requires the field.
                 if !message.is_empty() {
                     condition["message"] = json!(message);
                 }
             }
-            (Dialect::V1Beta1, None) => {}
-            (Dialect::V1Beta2, fault) => {
-                condition["reason"] = json!(fault.map_or(HOLDS, |fault| &fault.reason));
+            (Schema::V1Beta1, None) => {}
+            (Schema::V1Beta2, fault) => {
+                condition["reason"] = json!(fault.map_or(DEFAULT_REASON, |fault| &fault.reason));
                 condition["message"] = json!(message);
                 if let Some(generation) = self.generation {
                     condition["observedGeneration"] = json!(generation);
                 }
             }
         }
-        let since = self.since(type_, status);
+        let since = self.transition_time(type_, status);
         condition["lastTransitionTime"] = json!(since);
         self.all.push(condition);
     }
 
-    /// Since when the condition has this status.
-    fn since(&self, type_: &str, status: &str) -> String {
+    fn transition_time(&self, type_: &str, status: &str) -> String {
         let same = find(self.before, type_).filter(|old| old["status"] == status);
         let since = same.and_then(|old| old["lastTransitionTime"].as_str());
-        // Times of conditions have whole seconds.
+        // Condition timestamps have second precision.
         let now = Timestamp::from_second(self.now.as_second()).unwrap_or(self.now);
         since.map_or_else(|| now.to_string(), str::to_owned)
     }
 }
 
-/// What an object says in a pause, in the schema that has room for it.
+/// Returns the conditions of a paused object, in the v1beta2 format.
 pub(super) fn paused(before: (&[Value], Option<i64>), now: Timestamp) -> Vec<Value> {
-    let mut said = Conditions::new(Dialect::V1Beta2, before, now);
-    let message = "the Cluster or this object is paused: nothing is done";
-    said.note("Paused", (true, "Paused"), message);
-    said.beside_others()
+    let mut conditions = Conditions::from_previous(Schema::V1Beta2, before, now);
+    let message = "the Cluster or this object is paused";
+    conditions.set_neutral("Paused", (true, "Paused"), message);
+    conditions.merge_with_previous()
 }
 
-/// What an object says while the cluster in which its machines run is not known: a machine that was
-/// ready is not called unready, since nobody should replace it for that.
-pub(super) fn cut_off(
-    dialect: Dialect,
+/// Returns the conditions for an unreachable infrastructure cluster. `Ready` stays true, so that no
+/// machine is remediated for it.
+pub(super) fn infra_unreachable(
+    dialect: Schema,
     before: (&[Value], Option<i64>),
-    (why, now): (&str, Timestamp),
+    (message, now): (&str, Timestamp),
 ) -> Vec<Value> {
-    let mut said = Conditions::new(dialect, before, now);
-    let verdict = Verdict::fails("InfraClusterUnknown", Severity::Warning, why);
-    said.say("InfraClusterAvailable", &verdict);
+    let mut conditions = Conditions::from_previous(dialect, before, now);
+    let verdict = Verdict::fails("InfraClusterUnknown", Severity::Warning, message);
+    conditions.set("InfraClusterAvailable", &verdict);
     if !is_true(before.0, "Ready") {
-        said.say("Ready", &verdict);
+        conditions.set("Ready", &verdict);
     }
-    said.beside_others()
+    conditions.merge_with_previous()
 }
 
-/// The condition of a type.
+/// Finds a condition by type.
 pub fn find<'a>(conditions: &'a [Value], type_: &str) -> Option<&'a Value> {
-    conditions.iter().find(|one| one["type"] == type_)
+    conditions
+        .iter()
+        .find(|condition| condition["type"] == type_)
 }
 
-/// Whether a condition is known to hold.
+/// Returns whether a condition is `True`.
 pub fn is_true(conditions: &[Value], type_: &str) -> bool {
-    find(conditions, type_).is_some_and(|one| one["status"] == "True")
+    find(conditions, type_).is_some_and(|condition| condition["status"] == "True")
 }
 
 #[cfg(test)]
@@ -215,16 +215,16 @@ mod tests {
     }
 
     #[test]
-    fn each_schema_gets_the_shape_that_it_demands() {
+    fn formats_conditions_per_schema() {
         let bad = Verdict::fails("DVFailed", Severity::Error, "no disk");
-        let said = |dialect| {
-            let mut conditions = Conditions::new(dialect, (&[], Some(3)), at(0));
-            conditions.say("VMProvisioned", &bad);
-            conditions.say("BootstrapExecSucceeded", &Verdict::holds());
-            conditions.note("Paused", (false, "NotPaused"), "");
+        let build = |dialect| {
+            let mut conditions = Conditions::from_previous(dialect, (&[], Some(3)), at(0));
+            conditions.set("VMProvisioned", &bad);
+            conditions.set("BootstrapExecSucceeded", &Verdict::holds());
+            conditions.set_neutral("Paused", (false, "NotPaused"), "");
             conditions.finish(&[&bad])
         };
-        let (old, new) = (said(Dialect::V1Beta1), said(Dialect::V1Beta2));
+        let (old, new) = (build(Schema::V1Beta1), build(Schema::V1Beta2));
         assert_eq!(old.len(), 3, "{old:?}");
         assert_eq!(old[0]["severity"], "Error");
         assert!(old[1].get("reason").is_none());
@@ -236,21 +236,21 @@ mod tests {
         assert!(new[0].get("severity").is_none());
         assert_eq!(
             (&new[1]["reason"], &new[1]["message"]),
-            (&json!(HOLDS), &json!(""))
+            (&json!(DEFAULT_REASON), &json!(""))
         );
         assert_eq!(new[2]["reason"], "NotPaused");
     }
 
     #[test]
-    fn a_condition_keeps_its_time_until_its_status_changes() {
-        let mut first = Conditions::new(Dialect::V1Beta1, (&[], None), at(0));
-        first.say("VMProvisioned", &Verdict::fails("A", Severity::Info, "a"));
+    fn keeps_transition_time_until_status_changes() {
+        let mut first = Conditions::from_previous(Schema::V1Beta1, (&[], None), at(0));
+        first.set("VMProvisioned", &Verdict::fails("A", Severity::Info, "a"));
         let before = first.all.clone();
-        let mut again = Conditions::new(Dialect::V1Beta1, (&before, None), at(60));
-        again.say("VMProvisioned", &Verdict::fails("B", Severity::Info, "b"));
+        let mut again = Conditions::from_previous(Schema::V1Beta1, (&before, None), at(60));
+        again.set("VMProvisioned", &Verdict::fails("B", Severity::Info, "b"));
         assert_eq!(again.all[0]["lastTransitionTime"], "1970-01-01T00:00:00Z");
-        let mut changed = Conditions::new(Dialect::V1Beta1, (&before, None), at(60));
-        changed.say("VMProvisioned", &Verdict::holds());
+        let mut changed = Conditions::from_previous(Schema::V1Beta1, (&before, None), at(60));
+        changed.set("VMProvisioned", &Verdict::holds());
         assert_eq!(changed.all[0]["lastTransitionTime"], "1970-01-01T00:01:00Z");
     }
 }

@@ -1,18 +1,17 @@
-//! Machines whose disk is as new at each start.
+//! Detects ephemeral root disks.
 //!
-//! A container image as root disk is what CAPK's own templates have. What kubeadm wrote is gone with the
-//! instance, and the token that it joined with is spent: such a machine never becomes a Node again.
+//! CAPK's own templates use a containerDisk. A restart loses kubeadm's state and the join token has
+//! expired, so such a machine never rejoins.
 
 use serde_json::Value;
 
+use super::observed::Machine;
 use super::secret::recorded_join;
-use super::seen::Machine;
 
-/// Volumes that begin anew with each instance.
-const FORGETFUL: [&str; 2] = ["containerDisk", "ephemeral"];
+const EPHEMERAL_VOLUMES: [&str; 2] = ["containerDisk", "ephemeral"];
 
-/// Whether a machine boots from such a disk: the first in its boot order, else the first that it has.
-pub(super) fn is_new_at_each_start(machine: &Machine) -> bool {
+/// Returns whether the boot disk (lowest `bootOrder`, else the first) is ephemeral.
+pub(super) fn is_ephemeral(machine: &Machine) -> bool {
     let spec = &machine.object.spec.virtual_machine_template.spec;
     let list = |path: &str| spec.pointer(path).and_then(Value::as_array);
     let disks = list("/template/spec/domain/devices/disks");
@@ -21,16 +20,20 @@ pub(super) fn is_new_at_each_start(machine: &Machine) -> bool {
         return false;
     };
     let volumes = list("/template/spec/volumes").into_iter().flatten();
-    let mut of_root = volumes.filter(|volume| volume["name"] == root["name"]);
-    of_root.any(|volume| FORGETFUL.iter().any(|kind| volume.get(kind).is_some()))
+    let mut root_volumes = volumes.filter(|volume| volume["name"] == root["name"]);
+    root_volumes.any(|volume| {
+        EPHEMERAL_VOLUMES
+            .iter()
+            .any(|kind| volume.get(kind).is_some())
+    })
 }
 
-/// Whether a machine that has joined was started anew from such a disk.
+/// Returns whether a joined machine has restarted from an ephemeral disk.
 pub(super) fn is_lost(machine: &Machine) -> bool {
     let joined = recorded_join(machine).map(|join| join.vmi);
-    let runs = machine.instance.as_ref();
-    let runs = runs.and_then(|instance| instance.metadata.uid.as_deref());
-    // Of a machine that another provider made it is not known with which instance it joined.
-    matches!((joined, runs), (Some(joined), Some(runs)) if joined != runs)
-        && is_new_at_each_start(machine)
+    let current = machine.instance.as_ref();
+    let current = current.and_then(|vmi| vmi.metadata.uid.as_deref());
+    // Machines created by CAPK have no join record.
+    matches!((joined, current), (Some(joined), Some(current)) if joined != current)
+        && is_ephemeral(machine)
 }

@@ -1,4 +1,4 @@
-//! The Service before the API servers of a Cluster, and the address that it gives them.
+//! Reconciles the control-plane Service and the endpoint derived from it.
 
 use std::collections::BTreeMap;
 
@@ -10,161 +10,167 @@ use serde_json::{Value, json};
 
 use super::action::{Action, Plan};
 use super::condition::{Severity, Verdict};
-use super::seen::Seen;
+use super::observed::Observed;
 use super::virtual_machine::role_selector;
 use crate::capi;
 
-/// Port of a guest's API, at its endpoint and on its machines.
+/// The guest API port, on both the Service and the machines.
 pub(super) const API_PORT: i32 = 6443;
-/// The longest name of a Service.
-const SERVICE_NAME: usize = 63;
-/// Ports on hosts that Kubernetes gives away, unless an administrator chose others.
+const MAX_SERVICE_NAME: usize = 63;
+/// The default nodePort range.
 const NODE_PORTS: std::ops::RangeInclusive<i32> = 30000..=32767;
 
-/// Annotations by which MetalLB is told an address. It serves no Service that names one in its
-/// specification as well.
-const CHOSEN_ADDRESS: [&str; 2] = [
+/// MetalLB ignores a Service that sets both one of these and `loadBalancerIP`.
+const METALLB_IP_ANNOTATIONS: [&str; 2] = [
     "metallb.io/loadBalancerIPs",
     "metallb.universe.tf/loadBalancerIPs",
 ];
 
-/// Reason of an endpoint that is not there.
 const NOT_PROVISIONED: &str = "LoadBalancerProvisioningFailed";
 
-/// Namespace of the endpoint's Service: what its user wrote, or this one.
+/// Returns the Service's namespace: the template's, or else `namespace`.
 pub fn service_namespace<'a>(namespace: &'a str, infra: &'a KubevirtCluster) -> &'a str {
     let template = &infra.spec.control_plane_service_template.metadata;
     template.namespace.as_deref().unwrap_or(namespace)
 }
 
-/// Where the guest's API is to be found, or why nowhere.
-pub(super) fn plan(seen: &Seen, infra: &KubevirtCluster, plan: &mut Plan) -> Result<(), Verdict> {
-    refuse(seen, infra)?;
-    // Before the Service is stated: afterwards nothing tells that its port was not our choice.
-    if let Some(port) = proxied_port(seen, infra).filter(|port| kept_port(infra) != Some(*port)) {
+/// Reconciles the Service and endpoint. The error explains why the endpoint is unavailable.
+pub(super) fn plan(
+    observed: &Observed,
+    infra: &KubevirtCluster,
+    plan: &mut Plan,
+) -> Result<(), Verdict> {
+    validate(observed, infra)?;
+    // Record the port first: after the apply it would look like our own choice.
+    if let Some(port) =
+        proxied_port(observed, infra).filter(|port| recorded_port(infra) != Some(*port))
+    {
         plan.actions.push(Action::KeepNodePort(port));
     }
-    let desired = service(seen, infra);
-    let live = seen.service.as_ref();
-    if live.is_none_or(|live| !says(live, &desired)) {
-        let refused = seen.refused.as_ref();
+    let desired = service(observed, infra);
+    let live = observed.service.as_ref();
+    if live.is_none_or(|live| !is_up_to_date(live, &desired)) {
+        let refused = observed.refused.as_ref();
         if refused.is_none_or(|refused| refused.is_due) {
             plan.actions.push(Action::ApplyService(desired));
         }
         if let Some(refused) = refused {
-            let why = refused.why.clone();
-            return Err(Verdict::fails(NOT_PROVISIONED, Severity::Error, why));
+            let message = refused.why.clone();
+            return Err(Verdict::fails(NOT_PROVISIONED, Severity::Error, message));
         }
     }
-    let known = infra
+    let endpoint = infra
         .spec
         .control_plane_endpoint
         .as_ref()
-        .filter(|known| !known.host.is_empty());
+        .filter(|endpoint| !endpoint.host.is_empty());
     let Some(live) = live else {
-        let why = if own_address(infra).is_some() {
-            "the Service is lost and is made again at the same address"
+        let message = if recorded_address(infra).is_some() {
+            "recreating the deleted Service with the same address"
         } else {
-            "the Service is being made"
+            "creating the Service"
         };
-        return Err(Verdict::fails(NOT_PROVISIONED, Severity::Info, why));
+        return Err(Verdict::fails(NOT_PROVISIONED, Severity::Info, message));
     };
-    match (known, own_address(infra), found(live)) {
+    match (endpoint, recorded_address(infra), service_address(live)) {
         // A user-supplied host does not depend on the load balancer, so it is not in this arm.
         (None, _, None) | (_, Some(_), None) => {
-            let why = "the Service waits for the address of its load balancer";
-            return Err(Verdict::fails(NOT_PROVISIONED, Severity::Info, why));
+            let message = "waiting for the Service's load balancer address";
+            return Err(Verdict::fails(NOT_PROVISIONED, Severity::Info, message));
         }
-        (None, _, Some(found)) => return tell(infra, &found, plan),
-        (_, Some(own), Some(found)) if own != found && is_address(&found) => {
-            return Err(moved_to(own, &found));
+        (None, _, Some(found)) => return set_endpoint(infra, &found, plan),
+        (_, Some(expected), Some(found)) if expected != found && is_ip(&found) => {
+            return Err(address_changed(expected, &found));
         }
-        (Some(known), None, Some(found)) if known.host == found && is_address(&found) => {
+        (Some(endpoint), None, Some(found)) if endpoint.host == found && is_ip(&found) => {
             plan.actions.push(Action::KeepAddress(found));
         }
         _ => {}
     }
-    match known {
+    match endpoint {
         // Cluster API does not accept a host without a port.
-        Some(known) if known.port <= 0 => tell(infra, &known.host, plan),
+        Some(endpoint) if endpoint.port <= 0 => set_endpoint(infra, &endpoint.host, plan),
         _ => Ok(()),
     }
 }
 
-/// Cluster API takes the endpoint when it hears that all is ready: it must stand there by then.
-fn tell(infra: &KubevirtCluster, host: &str, plan: &mut Plan) -> Result<(), Verdict> {
+/// Cluster API copies the endpoint when it sees `ready`, so it must be set first.
+fn set_endpoint(infra: &KubevirtCluster, host: &str, plan: &mut Plan) -> Result<(), Verdict> {
     plan.actions.push(Action::SetEndpoint(Endpoint {
         host: host.to_owned(),
         port: port(infra.spec.control_plane_endpoint.as_ref()),
     }));
-    let why = "the endpoint is being told";
-    Err(Verdict::fails(NOT_PROVISIONED, Severity::Info, why))
+    let message = "setting spec.controlPlaneEndpoint";
+    Err(Verdict::fails(NOT_PROVISIONED, Severity::Info, message))
 }
 
-/// The port that a person wrote, who may have a proxy of their own at the Service's address.
-fn port(asked: Option<&Endpoint>) -> i32 {
-    let written = asked.map(|asked| asked.port).filter(|port| *port > 0);
+/// Keeps a user-supplied port, which may belong to a proxy at the Service's address.
+fn port(configured: Option<&Endpoint>) -> i32 {
+    let written = configured
+        .map(|configured| configured.port)
+        .filter(|port| *port > 0);
     written.unwrap_or(API_PORT)
 }
 
-/// The address of the endpoint, if the Service has had it. One that it never had is a person's, who leads
-/// it to the machines by ways that we do not see.
-fn own_address(infra: &KubevirtCluster) -> Option<&str> {
-    let known = infra.spec.control_plane_endpoint.as_ref()?;
-    let own = infra.annotations().get(capi::SERVICE_ADDRESS)?;
-    (*own == known.host).then_some(own)
+/// Returns the endpoint host if it came from the Service. Any other host is routed by the user.
+fn recorded_address(infra: &KubevirtCluster) -> Option<&str> {
+    let endpoint = infra.spec.control_plane_endpoint.as_ref()?;
+    let expected = infra.annotations().get(capi::SERVICE_ADDRESS)?;
+    (*expected == endpoint.host).then_some(expected)
 }
 
-/// The port on hosts that the Service is to have, if that matters to anybody.
-fn node_port(seen: &Seen, infra: &KubevirtCluster) -> Option<i32> {
-    let known = infra.spec.control_plane_endpoint.as_ref();
-    let told = known.map(|known| known.port);
-    proxied_port(seen, infra).or_else(|| told.filter(|port| NODE_PORTS.contains(port)))
+/// Returns the nodePort that the Service must have, if any.
+fn node_port(observed: &Observed, infra: &KubevirtCluster) -> Option<i32> {
+    let endpoint = infra.spec.control_plane_endpoint.as_ref();
+    let endpoint_port = endpoint.map(|endpoint| endpoint.port);
+    proxied_port(observed, infra).or_else(|| endpoint_port.filter(|port| NODE_PORTS.contains(port)))
 }
 
-/// The port on hosts to which somebody leads those who call the endpoint, which is elsewhere. With CAPK
-/// there is no other way to a Service of type NodePort from outside: it has its port given away, and takes
-/// any endpoint that a person wrote.
-fn proxied_port(seen: &Seen, infra: &KubevirtCluster) -> Option<i32> {
-    if let Some(kept) = kept_port(infra) {
-        return Some(kept);
+/// Returns the nodePort behind an external proxy. With CAPK a proxy is the only way to expose a
+/// NodePort Service: the port is auto-allocated and any endpoint is accepted.
+fn proxied_port(observed: &Observed, infra: &KubevirtCluster) -> Option<i32> {
+    if let Some(recorded) = recorded_port(infra) {
+        return Some(recorded);
     }
-    let known = infra.spec.control_plane_endpoint.as_ref()?;
-    let live = seen.service.as_ref().filter(|live| is_on_hosts(live))?;
+    let endpoint = infra.spec.control_plane_endpoint.as_ref()?;
+    let live = observed
+        .service
+        .as_ref()
+        .filter(|live| is_node_port(live))?;
     let mut ports = live.spec.ports.iter();
     let port = ports.find(|port| port.port == API_PORT)?.node_port?;
-    let is_own_address = live.spec.cluster_ip.as_deref() == Some(known.host.as_str());
-    // A guest that answers is reached as it is. One that never did may wait for the port of its endpoint.
-    let is_ours = live.labels().contains_key(labels::NAMESPACE) || !has_answered(seen);
-    let is_asked_for = is_ours && NODE_PORTS.contains(&known.port);
-    (port != known.port && !is_own_address && !is_asked_for).then_some(port)
+    let is_own_address = live.spec.cluster_ip.as_deref() == Some(endpoint.host.as_str());
+    // Keep the port of a working guest. An uninitialized one may be waiting for the endpoint's
+    // port.
+    let is_ours = live.labels().contains_key(labels::NAMESPACE) || !is_initialized(observed);
+    let is_requested = is_ours && NODE_PORTS.contains(&endpoint.port);
+    (port != endpoint.port && !is_own_address && !is_requested).then_some(port)
 }
 
-/// The same as it was noted.
-fn kept_port(infra: &KubevirtCluster) -> Option<i32> {
-    let noted = infra.annotations().get(capi::SERVICE_NODE_PORT)?;
-    noted.parse().ok()
+fn recorded_port(infra: &KubevirtCluster) -> Option<i32> {
+    let recorded = infra.annotations().get(capi::SERVICE_NODE_PORT)?;
+    recorded.parse().ok()
 }
 
-fn has_answered(seen: &Seen) -> bool {
-    let status = seen.cluster.as_ref().and_then(|c| c.status.as_ref());
+fn is_initialized(observed: &Observed) -> bool {
+    let status = observed.cluster.as_ref().and_then(|c| c.status.as_ref());
     status.is_some_and(|status| status.initialization.control_plane_initialized)
 }
 
-fn is_on_hosts(service: &SlimService) -> bool {
+fn is_node_port(service: &SlimService) -> bool {
     service.spec.type_.as_deref() == Some("NodePort")
 }
 
-fn moved_to(own: &str, at: &str) -> Verdict {
+fn address_changed(expected: &str, actual: &str) -> Verdict {
     let message = format!(
-        "the Service has the address {at}, but machines and certificates know {own}: give the Service \
-         that address back (spec.loadBalancerIP, or the annotation of your load balancer)"
+        "the Service has address {actual}, but machines and certificates use {expected}: restore \
+         it with spec.loadBalancerIP or your load balancer's annotation"
     );
     Verdict::fails(NOT_PROVISIONED, Severity::Error, message)
 }
 
-/// The address that a Service has, or the name of its load balancer.
-fn found(service: &SlimService) -> Option<String> {
+/// Returns the Service's IP or load balancer hostname.
+fn service_address(service: &SlimService) -> Option<String> {
     if service.spec.type_.as_deref() == Some("LoadBalancer") {
         let ingress = service.status.load_balancer.ingress.first()?;
         return ingress.ip.clone().or_else(|| ingress.hostname.clone());
@@ -175,65 +181,63 @@ fn found(service: &SlimService) -> Option<String> {
         .map(str::to_owned)
 }
 
-/// What can be told to be wrong before anything is made.
-fn refuse(seen: &Seen, infra: &KubevirtCluster) -> Result<(), Verdict> {
-    let wrong = |message: String| Err(Verdict::fails(NOT_PROVISIONED, Severity::Error, message));
-    let name = capi::endpoint_service(&seen.name);
-    if name.len() > SERVICE_NAME {
-        let most = SERVICE_NAME - capi::endpoint_service("").len();
-        return wrong(format!(
-            "the name {} is too long: its Service would be called {name}, and names of Services \
-             have at most {SERVICE_NAME} characters; choose one of at most {most}",
-            seen.name
+fn validate(observed: &Observed, infra: &KubevirtCluster) -> Result<(), Verdict> {
+    let invalid = |message: String| Err(Verdict::fails(NOT_PROVISIONED, Severity::Error, message));
+    let name = capi::endpoint_service(&observed.name);
+    if name.len() > MAX_SERVICE_NAME {
+        let max_len = MAX_SERVICE_NAME - capi::endpoint_service("").len();
+        return invalid(format!(
+            "Cluster name {} is too long: Service name {name} exceeds {MAX_SERVICE_NAME} \
+             characters; use a name of at most {max_len}",
+            observed.name
         ));
     }
-    let namesake = seen.namesake.as_ref();
-    if let Some(namesake) = namesake.filter(|other| !is_first(seen, other)) {
-        return wrong(format!(
-            "the Cluster {namesake} has the Service {name} in the same namespace: give this Cluster \
-             another name, or its machines another namespace"
+    let conflicting = observed.namesake.as_ref();
+    if let Some(conflicting) = conflicting.filter(|other| !wins_name_conflict(observed, other)) {
+        return invalid(format!(
+            "Cluster {conflicting} already uses Service {name} in the same namespace: use another \
+             Cluster name or VM namespace"
         ));
     }
     match type_of(infra) {
         "ClusterIP" | "LoadBalancer" => Ok(()),
-        "NodePort" if leads_to_hosts(seen, infra) => Ok(()),
-        "NodePort" => wrong(format!(
-            "a Service of type NodePort has no address of its own: write into \
-             spec.controlPlaneEndpoint a host that leads to the hosts, and a port from {} to {} that \
-             becomes the nodePort",
+        "NodePort" if routes_to_node_port(observed, infra) => Ok(()),
+        "NodePort" => invalid(format!(
+            "a NodePort Service has no external address: set spec.controlPlaneEndpoint to a host \
+             that routes to the infrastructure Nodes and a nodePort from {} to {}",
             NODE_PORTS.start(),
             NODE_PORTS.end()
         )),
-        other => wrong(format!(
-            "spec.controlPlaneServiceTemplate.spec.type {other} is not served: write ClusterIP, \
+        other => invalid(format!(
+            "spec.controlPlaneServiceTemplate.spec.type {other} is not supported: use ClusterIP, \
              NodePort or LoadBalancer"
         )),
     }
 }
 
-/// Whether an endpoint leads to a Service of type NodePort. One that is in use does, whatever it says: CAPK
-/// writes the address that the Service has inside the cluster, or a person has a proxy there.
-fn leads_to_hosts(seen: &Seen, infra: &KubevirtCluster) -> bool {
-    let known = infra.spec.control_plane_endpoint.as_ref();
-    let Some(known) = known.filter(|known| !known.host.is_empty()) else {
+/// Returns whether the endpoint can reach a NodePort Service. One already in use can: it is either
+/// the cluster IP that CAPK wrote or a user's proxy.
+fn routes_to_node_port(observed: &Observed, infra: &KubevirtCluster) -> bool {
+    let endpoint = infra.spec.control_plane_endpoint.as_ref();
+    let Some(endpoint) = endpoint.filter(|endpoint| !endpoint.host.is_empty()) else {
         return false;
     };
-    let is_in_use = match &seen.service {
+    let is_in_use = match &observed.service {
         Some(live) => {
-            is_on_hosts(live) || live.spec.cluster_ip.as_deref() == Some(known.host.as_str())
+            is_node_port(live) || live.spec.cluster_ip.as_deref() == Some(endpoint.host.as_str())
         }
-        // It is lost, and is made again.
+        // The Service was deleted and will be recreated.
         None => infra.status.as_ref().is_some_and(|status| status.ready),
     };
-    is_in_use || NODE_PORTS.contains(&known.port)
+    is_in_use || NODE_PORTS.contains(&endpoint.port)
 }
 
-/// Of two Clusters that want one Service it is for the one that it names, and before it is there for the
-/// first by name.
-fn is_first(seen: &Seen, other: &str) -> bool {
-    match &seen.service {
-        Some(service) => service.labels().get(labels::NAMESPACE) == Some(&seen.namespace),
-        None => *format!("{}/{}", seen.namespace, seen.name) < *other,
+/// An existing Service belongs to the Cluster in its labels. Otherwise the first Cluster by name
+/// wins.
+fn wins_name_conflict(observed: &Observed, other: &str) -> bool {
+    match &observed.service {
+        Some(service) => service.labels().get(labels::NAMESPACE) == Some(&observed.namespace),
+        None => *format!("{}/{}", observed.namespace, observed.name) < *other,
     }
 }
 
@@ -246,41 +250,41 @@ fn type_of(infra: &KubevirtCluster) -> &str {
         .unwrap_or("ClusterIP")
 }
 
-fn is_address(host: &str) -> bool {
+fn is_ip(host: &str) -> bool {
     host.parse::<std::net::IpAddr>().is_ok()
 }
 
-/// The Service as it is to be. One that is made anew asks for the address that its guest knows.
-fn service(seen: &Seen, infra: &KubevirtCluster) -> Value {
+/// Builds the desired Service. A recreated Service requests the address that the guest uses.
+fn service(observed: &Observed, infra: &KubevirtCluster) -> Value {
     let template = &infra.spec.control_plane_service_template.metadata;
     let mut all_labels = template.labels.clone().unwrap_or_default();
-    all_labels.insert(capi::CLUSTER_NAME.to_owned(), seen.name.clone());
-    all_labels.insert(labels::NAMESPACE.to_owned(), seen.namespace.clone());
+    all_labels.insert(capi::CLUSTER_NAME.to_owned(), observed.name.clone());
+    all_labels.insert(labels::NAMESPACE.to_owned(), observed.namespace.clone());
     let type_ = type_of(infra);
     let mut port = json!({ "port": API_PORT, "targetPort": API_PORT, "protocol": "TCP" });
-    if let Some(on_hosts) = node_port(seen, infra).filter(|_| type_ == "NodePort") {
-        port["nodePort"] = json!(on_hosts);
+    if let Some(number) = node_port(observed, infra).filter(|_| type_ == "NodePort") {
+        port["nodePort"] = json!(number);
     }
     let mut spec = json!({
         "type": type_,
-        "selector": role_selector(seen, Role::ControlPlane),
+        "selector": role_selector(observed, Role::ControlPlane),
         "ports": [port],
     });
     let annotations = template.annotations.as_ref().filter(|all| !all.is_empty());
     let is_chosen = annotations.is_some_and(|all| {
-        let mut choices = CHOSEN_ADDRESS.iter();
+        let mut choices = METALLB_IP_ANNOTATIONS.iter();
         choices.any(|choice| all.contains_key(*choice))
     });
-    match (type_, own_address(infra)) {
-        ("ClusterIP" | "NodePort", Some(address)) if seen.service.is_none() => {
+    match (type_, recorded_address(infra)) {
+        ("ClusterIP" | "NodePort", Some(address)) if observed.service.is_none() => {
             spec["clusterIP"] = json!(address);
         }
         ("LoadBalancer", Some(address)) if !is_chosen => spec["loadBalancerIP"] = json!(address),
         _ => {}
     }
     let mut metadata = json!({
-        "name": capi::endpoint_service(&seen.name),
-        "namespace": service_namespace(seen.place.namespace(&seen.namespace), infra),
+        "name": capi::endpoint_service(&observed.name),
+        "namespace": service_namespace(observed.place.namespace(&observed.namespace), infra),
         "labels": all_labels,
     });
     if let Some(annotations) = annotations {
@@ -289,8 +293,8 @@ fn service(seen: &Seen, infra: &KubevirtCluster) -> Value {
     json!({ "apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec })
 }
 
-/// Whether a live Service is as it is to be. What it has besides is somebody else's.
-fn says(live: &SlimService, desired: &Value) -> bool {
+/// Ignores fields added by others.
+fn is_up_to_date(live: &SlimService, desired: &Value) -> bool {
     let node_port = desired["spec"]["ports"][0]["nodePort"].as_i64();
     let mut ports = live.spec.ports.iter();
     covers(
@@ -303,13 +307,13 @@ fn says(live: &SlimService, desired: &Value) -> bool {
         && live.spec.type_.as_deref() == desired["spec"]["type"].as_str()
         && ports.any(|live| {
             live.port == API_PORT
-                && node_port.is_none_or(|wanted| live.node_port.map(i64::from) == Some(wanted))
+                && node_port.is_none_or(|expected| live.node_port.map(i64::from) == Some(expected))
         })
 }
 
-fn covers(live: Option<&BTreeMap<String, String>>, wanted: &Value) -> bool {
-    let mut wanted = wanted.as_object().into_iter().flatten();
-    wanted.all(|(key, value)| {
+fn covers(live: Option<&BTreeMap<String, String>>, desired: &Value) -> bool {
+    let mut desired = desired.as_object().into_iter().flatten();
+    desired.all(|(key, value)| {
         live.and_then(|live| live.get(key)).map(String::as_str) == value.as_str()
     })
 }

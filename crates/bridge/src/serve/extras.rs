@@ -1,17 +1,16 @@
-//! Objects that somebody hung on a Cluster by two labels, to go with it: those of KubeVirt's cloud provider
-//! for its guest, say.
+//! Deletes extra resources: objects labelled to be deleted with a Cluster, such as those of
+//! KubeVirt's cloud provider.
 
 use guestcluster_planner::observed::Probe;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::action::{Action, Plan, Target};
 use super::condition::{Severity, Verdict};
-use super::seen::Seen;
+use super::observed::Observed;
 
-/// How soon they are looked for again when that has failed.
-const LOOK: SignedDuration = SignedDuration::from_secs(5);
+const RETRY_INTERVAL: SignedDuration = SignedDuration::from_secs(5);
 
-/// A kind of which such objects may be.
+/// The kind of an extra resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExtraKind {
     /// ConfigMap.
@@ -27,7 +26,7 @@ pub enum ExtraKind {
 }
 
 impl ExtraKind {
-    /// All of them, in the order in which they go.
+    /// All kinds, in deletion order.
     pub const ALL: [Self; 5] = [
         Self::ConfigMap,
         Self::ServiceAccount,
@@ -37,10 +36,14 @@ impl ExtraKind {
     ];
 }
 
-/// Deletes them. Answers what is awaited, if anything: what could not be looked for may be there.
-pub(super) fn leave(seen: &Seen, now: Timestamp, plan: &mut Plan) -> Option<Verdict> {
-    let waits = |severity, message: String| Some(Verdict::fails("Deleting", severity, message));
-    match &seen.extras {
+/// Deletes the extra resources. Returns `None` only once they are known to be gone.
+pub(super) fn reconcile_delete(
+    observed: &Observed,
+    now: Timestamp,
+    plan: &mut Plan,
+) -> Option<Verdict> {
+    let deleting = |severity, message: String| Some(Verdict::fails("Deleting", severity, message));
+    match &observed.extras {
         Probe::Known(all) if all.is_empty() => None,
         Probe::Known(all) => {
             let delete = |(kind, target): &(ExtraKind, Target)| Action::DeleteExtra {
@@ -48,16 +51,16 @@ pub(super) fn leave(seen: &Seen, now: Timestamp, plan: &mut Plan) -> Option<Verd
                 target: target.clone(),
             };
             plan.actions.extend(all.iter().map(delete));
-            waits(Severity::Info, format!("{} extra resources go", all.len()))
+            deleting(
+                Severity::Info,
+                format!("deleting {} extra resources", all.len()),
+            )
         }
-        Probe::Unreachable(why) => {
-            plan.look_again_at(now + LOOK);
-            let message = format!("its extra resources cannot be looked for: {why}");
-            waits(Severity::Warning, message)
+        Probe::Unreachable(reason) => {
+            plan.requeue_at(now + RETRY_INTERVAL);
+            let message = format!("cannot list extra resources: {reason}");
+            deleting(Severity::Warning, message)
         }
-        Probe::NotAsked => waits(
-            Severity::Info,
-            "its extra resources are looked for".to_owned(),
-        ),
+        Probe::NotAsked => deleting(Severity::Info, "listing extra resources".to_owned()),
     }
 }

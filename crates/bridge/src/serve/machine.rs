@@ -1,4 +1,4 @@
-//! One machine of a Cluster, from its KubevirtMachine to a Node and back.
+//! Reconciles a KubevirtMachine.
 
 mod running;
 
@@ -8,90 +8,100 @@ use kube::ResourceExt;
 
 use super::action::{Action, Owner, Plan, Target};
 use super::condition::{Severity, Verdict};
-use super::readiness::is_on;
-use super::report::{Report, say};
+use super::observed::{Infra, Machine, Observed, Refusal, Schema, infra_secret};
+use super::readiness::is_started;
 use super::secret::{self, bootstrap};
-use super::seen::{Dialect, Infra, Machine, Refusal, Seen, infra_secret};
-use super::{condition, eviction, trouble, virtual_machine};
+use super::status::{Report, set_status};
+use super::{condition, diagnosis, eviction, virtual_machine};
 use crate::capi;
 
-/// The longest name of a machine: it is the value of labels.
-const NAME: usize = 63;
-/// How long an object that was refused is left alone before it is tried again.
-pub const REFUSED: SignedDuration = SignedDuration::from_secs(30);
+/// The name is used as a label value.
+const MAX_NAME: usize = 63;
+/// Delay before a rejected write is retried.
+pub const RETRY_BACKOFF: SignedDuration = SignedDuration::from_secs(30);
 
-/// Plans for one machine.
-pub(super) fn plan(seen: &Seen, machine: &Machine, now: Timestamp, plan: &mut Plan) {
-    let is_ours = machine
+/// Plans the actions and status of one machine.
+pub(super) fn plan(observed: &Observed, machine: &Machine, now: Timestamp, plan: &mut Plan) {
+    let has_finalizer = machine
         .object
         .finalizers()
         .iter()
         .any(|f| f == capi::MACHINE_FINALIZER);
-    if seen.is_paused() || machine.object.annotations().contains_key(capi::PAUSED) {
-        pause(seen, machine, now, plan);
+    if observed.is_paused() || machine.object.annotations().contains_key(capi::PAUSED) {
+        pause(observed, machine, now, plan);
         return;
     }
-    if let Infra::Unknown(why) = &machine.place {
-        if is_ours || !machine.is_deleting() {
-            cut_off(seen, (machine, why), now, plan);
+    if let Infra::Unknown(message) = &machine.place {
+        if has_finalizer || !machine.is_deleting() {
+            infra_unreachable(observed, (machine, message), now, plan);
         }
         return;
     }
     if machine.is_deleting() {
-        if is_ours && !super::is_moved(seen, &machine.object) {
-            let stays = leave(seen, machine, now, plan);
-            if let Some(verdict) = stays {
-                say(seen, machine, (&Report::off(verdict), now), plan);
+        if has_finalizer && !super::is_moved(observed, &machine.object) {
+            let pending = reconcile_delete(observed, machine, now, plan);
+            if let Some(verdict) = pending {
+                set_status(
+                    observed,
+                    machine,
+                    (&Report::not_running(verdict), now),
+                    plan,
+                );
             }
         }
         return;
     }
-    if machine.owner.is_none() || seen.infra.is_none() {
+    if machine.owner.is_none() || observed.infra.is_none() {
         return;
     }
-    if !is_ours {
-        begin(seen, machine, plan);
-    } else if let Some(secret) = late_directions(seen, machine) {
+    if !has_finalizer {
+        initialize(observed, machine, plan);
+    } else if let Some(secret) = inherit_infra_secret(observed, machine) {
         plan.actions.push(secret);
         return;
     }
-    let report = live(seen, machine, now, plan);
-    say(seen, machine, (&report, now), plan);
+    let report = reconcile_normal(observed, machine, now, plan);
+    set_status(observed, machine, (&report, now), plan);
 }
 
-/// The virtual machine goes, then its first-boot document, then our hold on the object. Until the
-/// instance is gone the guest's Node may still be alive, and Cluster API must not take it for dead.
-fn leave(seen: &Seen, machine: &Machine, now: Timestamp, plan: &mut Plan) -> Option<Verdict> {
-    let waits = |message: String| Some(Verdict::fails("Deleting", Severity::Info, message));
-    if let Some(vm) = machine.vm.as_ref().filter(|vm| is_of(machine, vm)) {
+/// Deletes the VM, then the user-data, then the finalizer. The Node may be alive until the VMI is
+/// gone, so Cluster API must wait for that.
+fn reconcile_delete(
+    observed: &Observed,
+    machine: &Machine,
+    now: Timestamp,
+    plan: &mut Plan,
+) -> Option<Verdict> {
+    let deleting = |message: String| Some(Verdict::fails("Deleting", Severity::Info, message));
+    if let Some(vm) = machine.vm.as_ref().filter(|vm| owns_vm(machine, vm)) {
         if vm.metadata.deletion_timestamp.is_some() {
-            return waits("the virtual machine shuts down".to_owned());
+            return deleting("the VM is shutting down".to_owned());
         }
         let refused = machine.refused.as_ref();
-        if !is_held_off(refused, now, plan) {
+        if !is_backing_off(refused, now, plan) {
             plan.actions.push(Action::DeleteVm(Target::of(vm)));
         }
         let Some(refused) = refused else {
-            return waits("the virtual machine shuts down".to_owned());
+            return deleting("the VM is shutting down".to_owned());
         };
-        let message = format!("the virtual machine cannot be deleted: {}", refused.why);
+        let message = format!("cannot delete the VM: {}", refused.why);
         return Some(Verdict::fails("Deleting", Severity::Error, message));
     }
     if machine.instance.is_some() && machine.vm.is_none() {
-        return waits("the instance of the virtual machine shuts down".to_owned());
+        return deleting("the VMI is shutting down".to_owned());
     }
-    plan.actions.extend(secret::delete(seen, machine));
+    plan.actions.extend(secret::delete(observed, machine));
     plan.actions.push(Action::RemoveFinalizer(Owner::Machine(
         machine.name().to_owned(),
     )));
     None
 }
 
-/// From now on the object is held, and says itself where its machine runs.
-fn begin(seen: &Seen, machine: &Machine, plan: &mut Plan) {
+/// Pins the machine's infrastructure cluster and adds the finalizer.
+fn initialize(observed: &Observed, machine: &Machine, plan: &mut Plan) {
     let name = machine.name().to_owned();
     let own = &machine.object.spec.infra_cluster_secret_ref;
-    let inherited = infra_secret(seen.infra.as_ref(), &machine.object);
+    let inherited = infra_secret(observed.infra.as_ref(), &machine.object);
     if let Some(secret) = inherited.filter(|_| own.is_none()) {
         plan.actions.push(Action::SetInfraSecret {
             machine: name.clone(),
@@ -102,15 +112,15 @@ fn begin(seen: &Seen, machine: &Machine, plan: &mut Plan) {
         .push(Action::AddFinalizer(Owner::Machine(name)));
 }
 
-/// CAPK holds an object before it writes down where its machine runs. One that the operator has taken over in
-/// between has no machine yet, and gets it where its Cluster says.
-fn late_directions(seen: &Seen, machine: &Machine) -> Option<Action> {
+/// CAPK adds its finalizer before it sets `infraClusterSecretRef`. A machine taken over in between
+/// has no VM yet and still inherits the reference.
+fn inherit_infra_secret(observed: &Observed, machine: &Machine) -> Option<Action> {
     let spec = &machine.object.spec;
-    let is_somewhere = machine.vm.is_some()
+    let is_placed = machine.vm.is_some()
         || machine.instance.is_some()
         || spec.provider_id.is_some()
         || spec.infra_cluster_secret_ref.is_some();
-    let infra = seen.infra.as_ref().filter(|_| !is_somewhere)?;
+    let infra = observed.infra.as_ref().filter(|_| !is_placed)?;
     let secret = infra.spec.infra_cluster_secret_ref.as_ref()?;
     Some(Action::SetInfraSecret {
         machine: machine.name().to_owned(),
@@ -118,17 +128,17 @@ fn late_directions(seen: &Seen, machine: &Machine) -> Option<Action> {
     })
 }
 
-/// Whether a write that was refused is to wait before it is tried again.
-pub(super) fn is_held_off(refused: Option<&Refusal>, now: Timestamp, plan: &mut Plan) -> bool {
+/// Schedules the retry of a rejected write, and returns whether it is too early.
+pub(super) fn is_backing_off(refused: Option<&Refusal>, now: Timestamp, plan: &mut Plan) -> bool {
     let Some(refused) = refused else {
         return false;
     };
-    plan.look_again_at(now + REFUSED);
+    plan.requeue_at(now + RETRY_BACKOFF);
     !refused.is_due
 }
 
-fn pause(seen: &Seen, machine: &Machine, now: Timestamp, plan: &mut Plan) {
-    if seen.dialect != Dialect::V1Beta2 {
+fn pause(observed: &Observed, machine: &Machine, now: Timestamp, plan: &mut Plan) {
+    if observed.dialect != Schema::V1Beta2 {
         return;
     }
     let mut status = machine.object.status.clone().unwrap_or_default();
@@ -137,138 +147,143 @@ fn pause(seen: &Seen, machine: &Machine, now: Timestamp, plan: &mut Plan) {
     plan.machines.insert(machine.name().to_owned(), status);
 }
 
-/// Nothing is done, and what was said stays true for all that is known.
-fn cut_off(seen: &Seen, (machine, why): (&Machine, &str), now: Timestamp, plan: &mut Plan) {
+/// Reports the outage and keeps the rest of the status.
+fn infra_unreachable(
+    observed: &Observed,
+    (machine, message): (&Machine, &str),
+    now: Timestamp,
+    plan: &mut Plan,
+) {
     let mut status = machine.object.status.clone().unwrap_or_default();
     let before = (&*status.conditions, machine.object.metadata.generation);
-    status.conditions = condition::cut_off(seen.dialect, before, (why, now));
+    status.conditions = condition::infra_unreachable(observed.dialect, before, (message, now));
     plan.machines.insert(machine.name().to_owned(), status);
 }
 
-/// A machine that is to be there.
-fn live(seen: &Seen, machine: &Machine, now: Timestamp, plan: &mut Plan) -> Report {
-    if let Err(verdict) = may_begin(seen, machine) {
-        return Report::off(verdict);
+fn reconcile_normal(
+    observed: &Observed,
+    machine: &Machine,
+    now: Timestamp,
+    plan: &mut Plan,
+) -> Report {
+    if let Err(verdict) = check_prerequisites(observed, machine) {
+        return Report::not_running(verdict);
     }
     let Some(vm) = &machine.vm else {
-        return create(seen, machine, now, plan);
+        return create(observed, machine, now, plan);
     };
-    if !is_of(machine, vm) {
+    if !owns_vm(machine, vm) {
         let message = format!(
-            "a virtual machine {} that is not this machine's is in namespace {}",
+            "VM {} already exists in namespace {} and belongs to another owner",
             machine.name(),
             machine.vm_namespace()
         );
-        return Report::off(Verdict::fails("VMCreateFailed", Severity::Error, message));
+        return Report::not_running(Verdict::fails("VMCreateFailed", Severity::Error, message));
     }
-    if let Some(failure) = trouble::terminal(machine, vm) {
+    if let Some(failure) = diagnosis::terminal_failure(machine, vm) {
         let verdict = Verdict::fails("VMNotReady", Severity::Error, failure.clone());
         return Report {
             failure: Some(failure),
-            ..Report::off(verdict)
+            ..Report::not_running(verdict)
         };
     }
-    let instance = machine.instance.as_ref().filter(|i| is_on(machine, i));
-    secret::scrub(seen, (machine, instance), now, plan);
-    secret::restore(seen, machine, now, plan);
-    if let Some(instance) = instance {
-        return running::plan(seen, (machine, instance), now, plan);
+    let vmi = machine.instance.as_ref().filter(|i| is_started(machine, i));
+    secret::scrub(observed, (machine, vmi), now, plan);
+    secret::restore(observed, machine, now, plan);
+    if let Some(vmi) = vmi {
+        return running::plan(observed, (machine, vmi), now, plan);
     }
-    if !trouble::pending_disks(machine).is_empty() {
-        plan.look_again_at(now + trouble::DISK_POLL);
+    if !diagnosis::pending_disks(machine).is_empty() {
+        plan.requeue_at(now + diagnosis::DISK_POLL);
     }
-    let off = Report::off(trouble::why_off(machine, vm));
-    // One that does not serve must leave its host like any other.
-    let stands = machine.instance.as_ref();
-    let Some(instance) = stands.filter(|_| eviction::must_leave(seen, machine)) else {
-        return off;
+    let stopped = Report::not_running(diagnosis::why_not_running(machine, vm));
+    // Unready machines are evicted too.
+    let existing = machine.instance.as_ref();
+    let Some(vmi) = existing.filter(|_| eviction::needs_eviction(observed, machine)) else {
+        return stopped;
     };
-    let node = seen.node(machine);
-    off.that_leaves(eviction::plan(seen, (machine, instance, node), now, plan))
+    let node = observed.node(machine);
+    stopped.with_eviction(eviction::plan(observed, (machine, vmi, node), now, plan))
 }
 
-/// Whether all is there that a machine needs before it is made.
-fn may_begin(seen: &Seen, machine: &Machine) -> Result<(), Verdict> {
+fn check_prerequisites(observed: &Observed, machine: &Machine) -> Result<(), Verdict> {
     let info = |reason: &str, message: &str| Err(Verdict::fails(reason, Severity::Info, message));
     let error = |message: String| Err(Verdict::fails("VMCreateFailed", Severity::Error, message));
     if machine.vm.is_some() {
         return Ok(());
     }
-    if machine.name().len() > NAME {
+    if machine.name().len() > MAX_NAME {
         return error(format!(
-            "the name {} has more than {NAME} characters, which a virtual machine's labels cannot \
-             hold: choose a shorter name for its MachineDeployment or control plane",
+            "machine name {} exceeds the {MAX_NAME}-character limit of label values: use a \
+             shorter MachineDeployment or control plane name",
             machine.name()
         ));
     }
-    let started = seen
+    let initialization = observed
         .cluster
         .as_ref()
         .and_then(|cluster| cluster.status.as_ref());
-    let started = started
+    let initialization = initialization
         .map(|status| status.initialization.clone())
         .unwrap_or_default();
-    if !started.infrastructure_provisioned {
+    if !initialization.infrastructure_provisioned {
         return info(
             "WaitingForClusterInfrastructure",
             "the Cluster has no endpoint yet",
         );
     }
     if bootstrap(machine).is_none() {
-        return if machine.is_control_plane() || started.control_plane_initialized {
-            info(
-                "WaitingForBootstrapData",
-                "the first-boot document is not there yet",
-            )
+        return if machine.is_control_plane() || initialization.control_plane_initialized {
+            info("WaitingForBootstrapData", "waiting for the bootstrap data")
         } else {
             info(
                 "WaitingForControlPlaneAvailable",
-                "the control plane does not answer yet",
+                "waiting for the control plane to be initialized",
             )
         };
     }
     Ok(())
 }
 
-/// A machine that was there once has lost its disks with its virtual machine, and its token is spent:
-/// another one of that name would never join.
-fn create(seen: &Seen, machine: &Machine, now: Timestamp, plan: &mut Plan) -> Report {
+/// Never recreates a deleted VM: its disks are gone and its token has expired, so it could not
+/// join.
+fn create(observed: &Observed, machine: &Machine, now: Timestamp, plan: &mut Plan) -> Report {
     if machine.object.spec.provider_id.is_some() {
-        let why = "its virtual machine was deleted, and its disks with it: delete the Machine, or let a \
-                   MachineHealthCheck do so";
-        let verdict = Verdict::fails("VMNotReady", Severity::Error, why);
+        let message = "the VM and its disks were deleted: delete the Machine, or let a MachineHealthCheck \
+             remediate it";
+        let verdict = Verdict::fails("VMNotReady", Severity::Error, message);
         return Report {
-            failure: Some(why.to_owned()),
-            ..Report::off(verdict)
+            failure: Some(message.to_owned()),
+            ..Report::not_running(verdict)
         };
     }
     if machine.instance.is_some() {
-        let why = "an instance of that name is still shutting down";
-        return Report::off(Verdict::fails("VMNotReady", Severity::Info, why));
+        let message = "a VMI with the same name is still shutting down";
+        return Report::not_running(Verdict::fails("VMNotReady", Severity::Info, message));
     }
     let Some(bootstrap) = bootstrap(machine) else {
-        return Report::off(Verdict::holds());
+        return Report::not_running(Verdict::holds());
     };
     let refused = machine.refused.as_ref();
-    let told = refused.map(|refused| {
-        let why = refused.why.clone();
-        Verdict::fails("VMCreateFailed", Severity::Error, why)
+    let verdict = refused.map(|refused| {
+        let message = refused.why.clone();
+        Verdict::fails("VMCreateFailed", Severity::Error, message)
     });
-    let is_made = "the virtual machine is being made";
-    let told = told.unwrap_or_else(|| Verdict::fails("VMNotReady", Severity::Info, is_made));
-    if is_held_off(refused, now, plan) {
-        return Report::off(told);
+    let creating = "creating the VM";
+    let verdict = verdict.unwrap_or_else(|| Verdict::fails("VMNotReady", Severity::Info, creating));
+    if is_backing_off(refused, now, plan) {
+        return Report::not_running(verdict);
     }
-    plan.actions.push(secret::write(seen, machine, bootstrap));
+    plan.actions
+        .push(secret::write(observed, machine, bootstrap));
     plan.actions.push(Action::CreateVm {
         machine: machine.name().to_owned(),
-        body: virtual_machine::render(seen, machine, &capi::user_data_secret(bootstrap)),
+        body: virtual_machine::render(observed, machine, &capi::user_data_secret(bootstrap)),
     });
-    Report::off(told)
+    Report::not_running(verdict)
 }
 
-/// Whether a virtual machine says that it belongs to this KubevirtMachine.
-fn is_of(machine: &Machine, vm: &VirtualMachine) -> bool {
+fn owns_vm(machine: &Machine, vm: &VirtualMachine) -> bool {
     let namespace = machine.object.metadata.namespace.as_deref();
     vm.labels().get(capi::MACHINE_NAME).map(String::as_str) == Some(machine.name())
         && vm.labels().get(capi::MACHINE_NAMESPACE).map(String::as_str) == namespace

@@ -1,102 +1,112 @@
-//! Whether the members of etcd that stay are a quorum.
+//! Infers etcd quorum from the guest's API server endpoints.
 //!
-//! With kubeadm each member has an API server beside it, and neither answers without the other. Each API
-//! server that answers keeps its address among those of the guest's Service `kubernetes`.
+//! With kubeadm each etcd member has a local API server that depends on it. Healthy API servers
+//! list their address in the guest's `kubernetes` Service.
 
 use std::collections::BTreeSet;
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
+use super::diagnosis;
 use super::eviction::has_failed;
-use super::seen::{Machine, Seen};
-use super::trouble;
+use super::observed::{Machine, Observed};
 
-/// How long an API server that has died is still named at most: its Lease ends 15 seconds after the last
-/// renewal (`DefaultEndpointReconcilerTTL` of kube-apiserver), the others look for that every 10 seconds
-/// (`DefaultEndpointReconcilerInterval`), and what the guest said may be a moment old.
-const NAMED: SignedDuration = SignedDuration::from_secs(30);
+/// How long a dead API server can stay listed: its lease lasts 15 seconds (kube-apiserver's
+/// `DefaultEndpointReconcilerTTL`), peers check every 10 (`DefaultEndpointReconcilerInterval`), and
+/// our probe may be slightly stale.
+const STALE_ENDPOINT_TTL: SignedDuration = SignedDuration::from_secs(30);
 
-/// Whether a quorum answers while this machine is away; if not, what is known.
+/// Checks that etcd keeps quorum without this machine.
 ///
-/// A single member takes its guest with it whatever is awaited, and a worker is none. Machines that are still
-/// to join count: while a control plane has two members, a third is on its way. Those that answer are counted
-/// one by one: an address may outlive its machine.
-pub(super) fn holds_without(seen: &Seen, machine: &Machine, now: Timestamp) -> Result<(), String> {
-    let others: Vec<_> = others(seen, machine).collect();
+/// Workers pass, as does a single member, for which waiting cannot help. Machines that have yet to
+/// join count towards the total. Healthy members are counted by machine, because an address can
+/// outlive its machine.
+pub(super) fn keeps_quorum_without(
+    observed: &Observed,
+    machine: &Machine,
+    now: Timestamp,
+) -> Result<(), String> {
+    let others: Vec<_> = others(observed, machine).collect();
     if !machine.is_control_plane() || others.is_empty() {
         return Ok(());
     }
-    let servers = servers(seen)?;
-    if let Some(young) = others.iter().find(|one| has_just_started(one, now)) {
-        return Err(format!("{} has just started", young.name()));
+    let servers = servers(observed)?;
+    if let Some(recent) = others.iter().find(|other| has_just_started(other, now)) {
+        return Err(format!("{} has just started", recent.name()));
     }
-    let answers = |one: &&Machine| !is_going(one) && is_named(one, servers);
+    let is_serving = |other: &&Machine| !is_being_removed(other) && has_address_in(other, servers);
     let count = others.len() + 1;
-    let left = others.into_iter().filter(answers).count();
-    if left > count / 2 {
+    let healthy = others.into_iter().filter(is_serving).count();
+    if healthy > count / 2 {
         return Ok(());
     }
     Err(format!(
-        "without it {left} of {count} members of etcd are known to serve, which is no quorum"
+        "etcd would lose quorum: only {healthy} of {count} members would be known to be healthy"
     ))
 }
 
-/// Whether no other member of etcd serves, so that a guest is off, or lost, with this machine; if that is not
-/// known, why.
-pub(super) fn is_only_member(seen: &Seen, machine: &Machine) -> Result<bool, String> {
-    let stays = |one: &&Machine| !is_going(one) && !trouble::is_terminal(one);
-    let others: Vec<_> = others(seen, machine).filter(stays).collect();
+/// Returns whether this is the only serving etcd member, or why that is unknown.
+pub(super) fn is_only_member(observed: &Observed, machine: &Machine) -> Result<bool, String> {
+    let is_member = |other: &&Machine| !is_being_removed(other) && !diagnosis::is_terminal(other);
+    let others: Vec<_> = others(observed, machine).filter(is_member).collect();
     if !machine.is_control_plane() || others.is_empty() {
         return Ok(machine.is_control_plane());
     }
-    match servers(seen) {
-        Ok(servers) => Ok(!others.into_iter().any(|one| is_named(one, servers))),
-        // It was given up beside others. Whoever replaces it counts for how long that has been said.
+    match servers(observed) {
+        Ok(servers) => Ok(!others
+            .into_iter()
+            .any(|other| has_address_in(other, servers))),
+        // It was reported as failed while it had peers. Keep that stable, because remediation times
+        // it.
         Err(_) if has_failed(machine) => Ok(false),
-        Err(why) => Err(why),
+        Err(reason) => Err(reason),
     }
 }
 
-/// Whether a machine's own API server is known to answer, at an address that the machine has.
-pub(super) fn answers(seen: &Seen, machine: &Machine, now: Timestamp) -> bool {
-    is_listed(seen, machine) && !has_just_started(machine, now)
+/// Returns whether the machine's API server is known to serve on a current address.
+pub(super) fn is_serving(observed: &Observed, machine: &Machine, now: Timestamp) -> bool {
+    is_listed(observed, machine) && !has_just_started(machine, now)
 }
 
 /// Whether the guest lists the machine among its API servers.
-pub(super) fn is_listed(seen: &Seen, machine: &Machine) -> bool {
-    servers(seen).is_ok_and(|servers| is_named(machine, servers))
+pub(super) fn is_listed(observed: &Observed, machine: &Machine) -> bool {
+    servers(observed).is_ok_and(|servers| has_address_in(machine, servers))
 }
 
-/// Addresses of the API servers that answer; if they are not known, why.
-fn servers(seen: &Seen) -> Result<&BTreeSet<String>, String> {
-    let why = "its guest does not tell which members of etcd serve";
-    let guest = seen.guest.known().ok_or(why)?;
+/// Returns the addresses of the healthy API servers.
+fn servers(observed: &Observed) -> Result<&BTreeSet<String>, String> {
+    let reason = "etcd health is unknown because the guest API is unreachable";
+    let guest = observed.guest.known().ok_or(reason)?;
     Ok(&guest.servers)
 }
 
-fn others<'a>(seen: &'a Seen, machine: &'a Machine) -> impl Iterator<Item = &'a Machine> {
-    let members = seen.machines.values().filter(|one| one.is_control_plane());
-    members.filter(move |one| one.name() != machine.name())
+fn others<'a>(observed: &'a Observed, machine: &'a Machine) -> impl Iterator<Item = &'a Machine> {
+    let members = observed
+        .machines
+        .values()
+        .filter(|other| other.is_control_plane());
+    members.filter(move |other| other.name() != machine.name())
 }
 
-/// KubeadmControlPlane takes a member out of etcd before the provider's object is deleted.
-fn is_going(machine: &Machine) -> bool {
+/// KubeadmControlPlane removes the etcd member before the KubevirtMachine is deleted.
+fn is_being_removed(machine: &Machine) -> bool {
     let owner = machine.owner.as_ref();
-    machine.is_deleting() || owner.is_some_and(|one| one.metadata.deletion_timestamp.is_some())
+    machine.is_deleting() || owner.is_some_and(|owner| owner.metadata.deletion_timestamp.is_some())
 }
 
 fn has_just_started(machine: &Machine, now: Timestamp) -> bool {
-    let instance = machine.instance.as_ref();
-    let begun = instance.and_then(|instance| instance.metadata.creation_timestamp.as_ref());
-    begun.is_some_and(|begun| now.duration_since(begun.0) < NAMED)
+    let vmi = machine.instance.as_ref();
+    let created = vmi.and_then(|vmi| vmi.metadata.creation_timestamp.as_ref());
+    created.is_some_and(|created| now.duration_since(created.0) < STALE_ENDPOINT_TTL)
 }
 
-fn is_named(machine: &Machine, servers: &BTreeSet<String>) -> bool {
+fn has_address_in(machine: &Machine, servers: &BTreeSet<String>) -> bool {
     let status = machine
         .instance
         .as_ref()
-        .and_then(|one| one.status.as_ref());
+        .and_then(|vmi| vmi.status.as_ref());
     let interfaces = status.into_iter().flat_map(|status| &status.interfaces);
-    let mut addresses = interfaces.flat_map(|one| one.ip_address.iter().chain(&one.ip_addresses));
+    let mut addresses =
+        interfaces.flat_map(|interface| interface.ip_address.iter().chain(&interface.ip_addresses));
     addresses.any(|address| servers.contains(address))
 }

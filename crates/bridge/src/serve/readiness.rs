@@ -2,25 +2,25 @@
 
 use guestcluster_foreign::kubevirt::{VirtualMachineInstance, VmCondition};
 
-use super::seen::Machine;
+use super::observed::Machine;
 use super::{address, virtual_machine};
 
-/// Whether the stored status says ready.
+/// Returns whether the stored status is ready.
 pub(super) fn was_ready(machine: &Machine) -> bool {
     let status = machine.object.status.as_ref();
     status.is_some_and(|status| status.ready)
 }
 
 /// Whether the VMI is far enough to bootstrap. A control plane passes its probe only afterwards.
-pub(super) fn is_on(machine: &Machine, vmi: &VirtualMachineInstance) -> bool {
+pub(super) fn is_started(machine: &Machine, vmi: &VirtualMachineInstance) -> bool {
     let phase = vmi
         .status
         .as_ref()
         .and_then(|status| status.phase.as_deref());
-    let boots = machine.is_control_plane() && phase == Some("Running");
+    let is_booting = machine.is_control_plane() && phase == Some("Running");
     // The guest agent may be the only source of the address, and can stop on a healthy machine.
     let has_address = was_ready(machine) || !address::all(vmi).is_empty();
-    has_address && (boots || is_ready(vmi))
+    has_address && (is_booting || is_ready(vmi))
 }
 
 /// The VMI's `Ready` condition.
@@ -39,5 +39,5 @@ pub(super) fn fails_only_our_probe(machine: &Machine, vmi: &VirtualMachineInstan
 
 fn condition<'a>(vmi: &'a VirtualMachineInstance, type_: &str) -> Option<&'a VmCondition> {
     let conditions = &vmi.status.as_ref()?.conditions;
-    conditions.iter().find(|one| one.type_ == type_)
+    conditions.iter().find(|condition| condition.type_ == type_)
 }

@@ -12,8 +12,8 @@ use kube::ResourceExt;
 use super::action::{Action, Plan, Target};
 use super::address;
 use super::condition::{Severity, Verdict};
-use super::machine::is_held_off;
-use super::seen::{Machine, Seen, UserData};
+use super::machine::is_backing_off;
+use super::observed::{Machine, Observed, UserData};
 use crate::capi;
 
 /// What was recorded when a machine joined.
@@ -57,8 +57,8 @@ pub(super) fn bootstrap(machine: &Machine) -> Option<&str> {
 }
 
 /// Copies the bootstrap Secret. An SSH user is added only if the KubevirtCluster names a key.
-pub(super) fn write(seen: &Seen, machine: &Machine, bootstrap: &str) -> Action {
-    let keys = seen
+pub(super) fn write(observed: &Observed, machine: &Machine, bootstrap: &str) -> Action {
+    let keys = observed
         .infra
         .as_ref()
         .and_then(|infra| infra.spec.ssh_keys.data_secret_name.clone());
@@ -73,7 +73,7 @@ pub(super) fn write(seen: &Seen, machine: &Machine, bootstrap: &str) -> Action {
 /// Records the join and scrubs the Secret once the Machine has a Node. A Secret that was scrubbed
 /// incorrectly is fixed even without a VMI, since it may be why the VM does not start.
 pub(super) fn scrub(
-    seen: &Seen,
+    observed: &Observed,
     (machine, vmi): (&Machine, Option<&VirtualMachineInstance>),
     now: Timestamp,
     plan: &mut Plan,
@@ -83,8 +83,8 @@ pub(super) fn scrub(
     let Some(vmi) = vmi.filter(|_| machine.node_ref().is_some()) else {
         return;
     };
-    let address = address::to_note(seen, machine, now);
-    let is_shared = is_shared(seen, machine);
+    let address = address::to_record(observed, machine, now);
+    let is_shared = is_shared(observed, machine);
     if join_on_machine(machine).map_or(is_shared, |old| old.address != address) {
         plan.actions.push(Action::RecordJoin {
             machine: machine.name().to_owned(),
@@ -106,24 +106,24 @@ pub(super) fn scrub(
 }
 
 /// Rewrites the Secret of an existing VM if it is missing, or shared and scrubbed.
-pub(super) fn restore(seen: &Seen, machine: &Machine, now: Timestamp, plan: &mut Plan) {
-    let Some(source) = bootstrap(machine).filter(|_| needs_restore(seen, machine)) else {
+pub(super) fn restore(observed: &Observed, machine: &Machine, now: Timestamp, plan: &mut Plan) {
+    let Some(source) = bootstrap(machine).filter(|_| needs_restore(observed, machine)) else {
         return;
     };
     let is_planned = plan.actions.iter().any(
         |action| matches!(action, Action::WriteUserData { bootstrap, .. } if bootstrap == source),
     );
-    if !is_planned && !is_held_off(machine.restore_refused.as_ref(), now, plan) {
-        plan.actions.push(write(seen, machine, source));
+    if !is_planned && !is_backing_off(machine.restore_refused.as_ref(), now, plan) {
+        plan.actions.push(write(observed, machine, source));
     }
 }
 
 /// Why the Secret could not be restored.
-pub(super) fn restore_failure(seen: &Seen, machine: &Machine) -> Option<Verdict> {
+pub(super) fn restore_failure(observed: &Observed, machine: &Machine) -> Option<Verdict> {
     let refused = machine
         .restore_refused
         .as_ref()
-        .filter(|_| needs_restore(seen, machine))?;
+        .filter(|_| needs_restore(observed, machine))?;
     let message = format!(
         "cannot restore the user-data Secret, which the VM needs to start: {}",
         refused.why
@@ -132,17 +132,17 @@ pub(super) fn restore_failure(seen: &Seen, machine: &Machine) -> Option<Verdict>
 }
 
 /// Deletes the Secret with its last user.
-pub(super) fn delete(seen: &Seen, machine: &Machine) -> Option<Action> {
+pub(super) fn delete(observed: &Observed, machine: &Machine) -> Option<Action> {
     let secret = machine.user_data.as_ref()?;
-    (!is_shared(seen, machine)).then(|| Action::DeleteUserData {
+    (!is_shared(observed, machine)).then(|| Action::DeleteUserData {
         machine: machine.name().to_owned(),
         secret: target(machine, secret),
     })
 }
 
-fn needs_restore(seen: &Seen, machine: &Machine) -> bool {
+fn needs_restore(observed: &Observed, machine: &Machine) -> bool {
     let secret = machine.user_data.as_ref();
-    secret.is_none_or(|secret| is_scrubbed(secret) && is_shared(seen, machine))
+    secret.is_none_or(|secret| is_scrubbed(secret) && is_shared(observed, machine))
 }
 
 /// CAPK restores the data but keeps our annotations, so the content must agree with them.
@@ -151,7 +151,7 @@ fn is_scrubbed(secret: &UserData) -> bool {
 }
 
 /// Whether another machine still needs the same Secret.
-fn is_shared(seen: &Seen, machine: &Machine) -> bool {
+fn is_shared(observed: &Observed, machine: &Machine) -> bool {
     fn source(machine: &Machine) -> Option<&str> {
         bootstrap(machine).or_else(|| {
             machine
@@ -164,7 +164,7 @@ fn is_shared(seen: &Seen, machine: &Machine) -> bool {
     let Some(own) = source(machine) else {
         return false;
     };
-    seen.machines.values().any(|other| {
+    observed.machines.values().any(|other| {
         source(other) == Some(own)
             && other.name() != machine.name()
             && other.vm_namespace() == machine.vm_namespace()

@@ -1,5 +1,5 @@
-//! The first-boot document of a machine: what a bootstrap provider wrote, with a user who may log in if
-//! that is asked for, and at last without all that is done once, which is where secrets are.
+//! Edits bootstrap user-data: adds an SSH user, unpins the MAC, and scrubs secrets after the first
+//! boot.
 
 use std::borrow::Cow;
 use std::io::Read as _;
@@ -8,12 +8,10 @@ use flate2::read::GzDecoder;
 use serde_json::{Value, json};
 use serde_saphyr::DuplicateKeyPolicy;
 
-/// How a packed document begins (RFC 1952, section 2.3.1).
-const GZIP: [u8; 2] = [0x1f, 0x8b];
-/// Bytes of a packed document that are too many. A Secret holds a million.
-const MOST: u64 = 16 << 20;
-/// The line by which a document says that cloud-init is to read it; it may follow one that makes it a
-/// template.
+/// RFC 1952, section 2.3.1.
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
+const MAX_DECOMPRESSED_BYTES: u64 = 16 << 20;
+/// The cloud-config header, which may follow a template header.
 const CLOUD_CONFIG: &str = "#cloud-config";
 /// The API server's limit on the data of a Secret.
 const MAX_SECRET_BYTES: usize = 1 << 20;
@@ -25,14 +23,12 @@ pub(crate) const UNPIN_MAC: &str = "grep -qs 'network configuration from fallbac
     /etc/netplan/50-cloud-init.yaml /etc/systemd/network/10-cloud-init-* \
     /etc/NetworkManager/system-connections/cloud-init-* /etc/sysconfig/network-scripts/ifcfg-* \
     2>/dev/null || true";
-/// Name of the user who may log in.
-const USER: &str = "capk";
-/// A document without content for whoever reads YAML or a script.
-const NOTHING: &str = "# keys and tokens were taken out after the first boot\n";
-/// What cloud-init heeds at each start: the sections of its modules of frequency `PER_ALWAYS`, which modules
-/// there are, and where it writes its log. Those of Chef and Zypper are left out, since they hold credentials and
-/// have nothing to do on a machine that has joined.
-const AT_EACH_START: [&str; 16] = [
+const SSH_USER: &str = "capk";
+/// A no-op both as YAML and as a script.
+const EMPTY_USER_DATA: &str = "# keys and tokens were taken out after the first boot\n";
+/// Keys that cloud-init reads on every boot: `PER_ALWAYS` modules, the module lists and log output.
+/// Chef and Zypper are omitted because they hold credentials and are not needed after the join.
+const PER_BOOT_KEYS: [&str; 16] = [
     "bootcmd",
     "cloud_config_modules",
     "cloud_final_modules",
@@ -51,14 +47,14 @@ const AT_EACH_START: [&str; 16] = [
     "updates",
 ];
 
-/// Why a document cannot be changed.
+/// A failure to edit user-data.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// It is no text.
-    #[error("the first-boot document is no UTF-8 text")]
+    /// The data is not UTF-8.
+    #[error("user-data is not UTF-8 text")]
     NoText,
-    /// It says that it is for cloud-init and is not.
-    #[error("the first-boot document begins with {CLOUD_CONFIG} and is no YAML mapping: {0}")]
+    /// The data has a cloud-config header but does not parse.
+    #[error("user-data starts with {CLOUD_CONFIG} but is not a YAML mapping: {0}")]
     NoCloudConfig(String),
 }
 
@@ -76,7 +72,7 @@ impl Content {
     pub fn of(document: &[u8]) -> Self {
         Self {
             is_cloud_config: text(document).is_ok_and(|text| is_cloud_config(&text)),
-            is_scrubbed: scrubbed(document).is_ok_and(|left| left == document),
+            is_scrubbed: scrubbed(document).is_ok_and(|remaining| remaining == document),
         }
     }
 }
@@ -115,69 +111,68 @@ pub fn with_unpinned_mac(document: &[u8]) -> Vec<u8> {
         if parse(&edited).is_ok_and(|read| read == config) {
             return Some(edited.into_bytes());
         }
-        change(document, |old| *old = config).ok()
+        edit_cloud_config(document, |old| *old = config).ok()
     };
-    // Packed user-data may only fit into its Secret while it is packed.
+    // Gzipped user-data may exceed the Secret limit once decompressed.
     let fits = |changed: &Vec<u8>| changed.len() <= MAX_SECRET_BYTES;
     changed().filter(fits).unwrap_or_else(|| document.to_vec())
 }
 
-/// The document with a user who may log in with this key, as `authorized_keys` has it. One that is not
-/// for cloud-init (Ignition, Talos) is left as it is.
+/// Adds an SSH user with this `authorized_keys` entry. Other formats (Ignition, Talos) are returned
+/// unchanged.
 ///
 /// # Errors
-/// If it claims to be for cloud-init and cannot be read.
+/// If the data is not text, or is invalid cloud-config.
 pub fn with_user(document: &[u8], key: &str) -> Result<Vec<u8>, Error> {
-    change(document, |config| {
+    edit_cloud_config(document, |config| {
         let user = json!({
-            "name": USER,
+            "name": SSH_USER,
             "gecos": "CAPK User",
             "sudo": "ALL=(ALL) NOPASSWD:ALL",
             "groups": "users, admin",
             "ssh_authorized_keys": [key.trim()],
         });
-        // An absent list means the image's own user, which a list of one would take away.
+        // Setting `users` would otherwise drop the image's default user.
         let mut users = match config.get("users") {
             Some(Value::Array(users)) => users.clone(),
             _ => vec![json!("default")],
         };
-        users.retain(|user| user.get("name") != Some(&json!(USER)));
+        users.retain(|user| user.get("name") != Some(&json!(SSH_USER)));
         users.push(user);
         config.insert("users".to_owned(), Value::Array(users));
     })
 }
 
-/// The document without what cloud-init does once for an instance, and has done: files, users, passwords and
-/// commands. Keys and tokens are among them, and which file or command holds one only its author knows. What it
-/// does at each start stays, whatever that holds.
+/// Removes all once-per-instance sections (files, users, passwords, commands), since any of them
+/// may hold secrets. Per-boot sections are kept as they are.
 ///
-/// A machine that starts again from its disk misses nothing: KubeVirt tells cloud-init an instance id that does
-/// not depend on the document, so that nothing is done a second time, with or without it.
+/// Restarts are unaffected: KubeVirt's instance ID does not depend on the user-data, so cloud-init
+/// never reruns those sections.
 ///
-/// Of a document that is not for cloud-init, or is no text, nothing stays but what its reader takes for an empty one: KubeVirt
-/// starts no machine whose document has no content.
+/// Other formats and binary data become a no-op document, because KubeVirt does not start a VM with
+/// empty user-data.
 ///
 /// # Errors
-/// If it claims to be for cloud-init and cannot be read.
+/// If the data is invalid cloud-config.
 pub fn scrubbed(document: &[u8]) -> Result<Vec<u8>, Error> {
     let text = text(document).unwrap_or_default();
     if !is_cloud_config(&text) {
-        let left = empty_ignition(&text).unwrap_or_else(|| NOTHING.to_owned());
-        return Ok(left.into_bytes());
+        let remaining = empty_ignition(&text).unwrap_or_else(|| EMPTY_USER_DATA.to_owned());
+        return Ok(remaining.into_bytes());
     }
-    change(document, |config| {
-        config.retain(|section, _| AT_EACH_START.contains(&section.as_str()));
+    edit_cloud_config(document, |config| {
+        config.retain(|section, _| PER_BOOT_KEYS.contains(&section.as_str()));
     })
 }
 
-/// The least that Ignition takes, in the version of the document, if that is for Ignition.
+/// Returns a minimal Ignition config of the same version, if the text is Ignition.
 fn empty_ignition(text: &str) -> Option<String> {
     let document: Value = serde_json::from_str(text).ok()?;
     let version = document.pointer("/ignition/version")?;
     Some(json!({ "ignition": { "version": version } }).to_string())
 }
 
-fn change(
+fn edit_cloud_config(
     document: &[u8],
     edit: impl FnOnce(&mut serde_json::Map<String, Value>),
 ) -> Result<Vec<u8>, Error> {
@@ -187,7 +182,7 @@ fn change(
     }
     let mut config = parse(&text)?;
     edit(&mut config);
-    // Comments are not kept, but for those at the head: they say how the rest is to be read.
+    // Keep only the leading comments, which declare the format.
     let head: Vec<&str> = text
         .lines()
         .take_while(|line| line.starts_with('#'))
@@ -202,21 +197,19 @@ fn parse(text: &str) -> Result<serde_json::Map<String, Value>, Error> {
     let options = serde_saphyr::options! { duplicate_keys: DuplicateKeyPolicy::LastWins };
     match serde_saphyr::from_str_with_options(text, options) {
         Ok(Value::Object(config)) => Ok(config),
-        Ok(_) => Err(Error::NoCloudConfig(
-            "it is another kind of value".to_owned(),
-        )),
+        Ok(_) => Err(Error::NoCloudConfig("found a list or scalar".to_owned())),
         Err(error) => Err(Error::NoCloudConfig(error.to_string())),
     }
 }
 
-/// A document as it is read, which cloud-init lets its author pack.
+/// Decodes user-data, which may be gzipped.
 fn text(document: &[u8]) -> Result<Cow<'_, str>, Error> {
-    if !document.starts_with(&GZIP) {
+    if !document.starts_with(&GZIP_MAGIC) {
         let text = std::str::from_utf8(document).map_err(|_| Error::NoText)?;
         return Ok(text.into());
     }
     let mut text = String::new();
-    let mut unpacked = GzDecoder::new(document).take(MOST);
+    let mut unpacked = GzDecoder::new(document).take(MAX_DECOMPRESSED_BYTES);
     match unpacked.read_to_string(&mut text) {
         Ok(_) if unpacked.limit() > 0 => Ok(text.into()),
         _ => Err(Error::NoText),
@@ -246,17 +239,17 @@ mod tests {
         serde_saphyr::from_str(std::str::from_utf8(document).unwrap()).unwrap()
     }
 
-    fn packed(text: &str) -> Vec<u8> {
-        let mut packed = Vec::new();
+    fn gzip(text: &str) -> Vec<u8> {
+        let mut gzip = Vec::new();
         let mut encoder = GzEncoder::new(text.as_bytes(), Compression::default());
-        encoder.read_to_end(&mut packed).unwrap();
-        packed
+        encoder.read_to_end(&mut gzip).unwrap();
+        gzip
     }
 
     #[test]
-    fn a_document_is_read_as_cloud_init_reads_it_packed_or_with_a_key_twice() {
+    fn accepts_gzip_and_duplicate_keys() {
         let document = format!("{DOCUMENT}timezone: UTC\ntimezone: CET\nfqdn: a\nfqdn: b\n");
-        for given in [document.clone().into_bytes(), packed(&document)] {
+        for given in [document.clone().into_bytes(), gzip(&document)] {
             assert_eq!(parsed(&scrubbed(&given).unwrap()), json!({ "fqdn": "b" }));
             let changed = with_user(&given, "ssh-ed25519 AAAA me").unwrap();
             assert_eq!(parsed(&changed)["users"].as_array().unwrap().len(), 2);
@@ -264,63 +257,66 @@ mod tests {
     }
 
     #[test]
-    fn of_what_is_no_text_nothing_stays() {
-        let bomb = packed(&"#cloud-config\n".repeat(2 << 20));
-        for document in [&[0xff, 0xfe][..], &GZIP, &bomb] {
-            assert_eq!(scrubbed(document).unwrap(), NOTHING.as_bytes());
+    fn scrubs_binary_data_entirely() {
+        let bomb = gzip(&"#cloud-config\n".repeat(2 << 20));
+        for document in [&[0xff, 0xfe][..], &GZIP_MAGIC, &bomb] {
+            assert_eq!(scrubbed(document).unwrap(), EMPTY_USER_DATA.as_bytes());
             assert_eq!(with_user(document, "me"), Err(Error::NoText));
         }
     }
 
     #[test]
-    fn what_cloud_init_does_once_goes_with_its_secrets_and_the_rest_stays() {
+    fn scrub_keeps_only_per_boot_keys() {
         let rest = "users: [{name: ops, passwd: secret}]\nchpasswd: {list: 'root:secret'}\n\
             password: secret\nbootcmd: [modprobe vhost]\nmanage_etc_hosts: true\n";
         let document = format!("{DOCUMENT}{rest}");
         let bare = scrubbed(document.as_bytes()).unwrap();
         let text = std::str::from_utf8(&bare).unwrap();
         assert!(text.starts_with("## template: jinja\n#cloud-config\n"));
-        let stays = json!({ "bootcmd": ["modprobe vhost"], "manage_etc_hosts": true });
-        assert_eq!(parsed(&bare), stays, "{text}");
-        assert_eq!(scrubbed(&bare).unwrap(), bare, "once is enough");
+        let expected = json!({ "bootcmd": ["modprobe vhost"], "manage_etc_hosts": true });
+        assert_eq!(parsed(&bare), expected, "{text}");
+        assert_eq!(scrubbed(&bare).unwrap(), bare, "scrubbing is idempotent");
     }
 
-    /// KubeVirt wants content, and cloud-init a mapping.
+    /// KubeVirt needs non-empty data, and cloud-init needs a mapping.
     #[test]
-    fn a_document_of_which_nothing_stays_is_still_one_for_cloud_init() {
+    fn fully_scrubbed_data_is_valid_cloud_config() {
         let bare = scrubbed(b"#cloud-config\nruncmd: [kubeadm join --token secret]\n").unwrap();
         assert_eq!(bare, b"#cloud-config\n{}\n");
     }
 
     #[test]
-    fn a_user_is_added_beside_those_that_there_are() {
+    fn keeps_existing_users() {
         let users = |document: &str| {
             let changed = with_user(document.as_bytes(), "ssh-ed25519 AAAA me\n").unwrap();
             parsed(&changed)["users"].clone()
         };
         let own = users(DOCUMENT);
         assert_eq!(own[0], "default");
-        assert_eq!(own[1]["name"], USER);
+        assert_eq!(own[1]["name"], SSH_USER);
         assert_eq!(
             own[1]["ssh_authorized_keys"],
             json!(["ssh-ed25519 AAAA me"])
         );
-        let beside = users("#cloud-config\nusers:\n- name: capk\n- name: ops\n");
+        let merged = users("#cloud-config\nusers:\n- name: capk\n- name: ops\n");
         assert_eq!(
-            (&beside[0]["name"], &beside[1]["name"]),
-            (&json!("ops"), &json!(USER))
+            (&merged[0]["name"], &merged[1]["name"]),
+            (&json!("ops"), &json!(SSH_USER))
         );
     }
 
     #[test]
-    fn what_is_not_for_cloud_init_is_not_touched_and_at_last_says_nothing() {
+    fn other_formats_are_unedited_until_scrubbed() {
         let ignition = br#"{"ignition":{"version":"3.4.0"},"storage":{"files":["secret"]}}"#;
         assert_eq!(with_user(ignition, "key").unwrap(), ignition);
         let nothing = br#"{"ignition":{"version":"3.4.0"}}"#;
         assert_eq!(scrubbed(ignition).unwrap(), nothing);
-        // Talos; and what an earlier release has left of it.
+        // Talos, and the empty data that an earlier release left.
         for document in ["version: v1alpha1\nmachine:\n  token: secret\n", ""] {
-            assert_eq!(scrubbed(document.as_bytes()).unwrap(), NOTHING.as_bytes());
+            assert_eq!(
+                scrubbed(document.as_bytes()).unwrap(),
+                EMPTY_USER_DATA.as_bytes()
+            );
         }
         assert_eq!(with_user(&[0xff], "key"), Err(Error::NoText));
         let broken = with_user(b"#cloud-config\n- a\n", "key").unwrap_err();

@@ -1,4 +1,4 @@
-//! The virtual machine of a KubevirtMachine: what its user wrote, with what every one has.
+//! Renders the VM of a KubevirtMachine from its template.
 
 use std::collections::BTreeMap;
 
@@ -7,45 +7,43 @@ use serde_json::{Map, Value, json};
 
 use super::condition::{Severity, Verdict};
 use super::endpoint::API_PORT;
-use super::home;
-use super::seen::{Machine, Seen};
+use super::observed::{Machine, Observed};
+use super::scheduling;
 use crate::capi;
 
-/// Name of the volume with the first-boot document. It comes last, so that disks keep their places.
+/// Appended last, so that other disks keep their order.
 const USER_DATA_VOLUME: &str = "cloudinitvolume";
-/// The ways in which KubeVirt hands a machine its first-boot document.
-const CLOUD_INIT: [&str; 2] = ["cloudInitNoCloud", "cloudInitConfigDrive"];
-/// Topology key of single hosts.
-const HOST: &str = "kubernetes.io/hostname";
+const CLOUD_INIT_SOURCES: [&str; 2] = ["cloudInitNoCloud", "cloudInitConfigDrive"];
+const HOSTNAME_KEY: &str = "kubernetes.io/hostname";
 
-/// Annotation in a machine's template: `Guaranteed` reserves all of its memory and whole processors.
+/// Annotation on the VM template: `Guaranteed` reserves all memory and dedicated CPUs.
 pub const RESOURCE_POLICY: &str = "guestcluster.dev/resource-policy";
 /// Value of [`RESOURCE_POLICY`].
 pub const GUARANTEED: &str = "Guaranteed";
-/// Annotation in a machine's template: `Preferred` lets control-plane machines share a host where
-/// there are too few.
+/// Annotation on the VM template: `Preferred` lets control-plane machines share a host if hosts are
+/// scarce.
 pub const ANTI_AFFINITY: &str = "guestcluster.dev/control-plane-anti-affinity";
 /// Value of [`ANTI_AFFINITY`].
 pub const PREFERRED: &str = "Preferred";
 
-/// Labels by which all machines of one role of a Cluster are found.
-pub fn role_selector(seen: &Seen, role: Role) -> BTreeMap<String, String> {
+/// Returns the labels that select a Cluster's machines of one role.
+pub fn role_selector(observed: &Observed, role: Role) -> BTreeMap<String, String> {
     [
         (capi::ROLE, role.as_str()),
-        (capi::CLUSTER_NAME, seen.name.as_str()),
-        (capi::MACHINE_NAMESPACE, seen.namespace.as_str()),
+        (capi::CLUSTER_NAME, observed.name.as_str()),
+        (capi::MACHINE_NAMESPACE, observed.namespace.as_str()),
     ]
     .map(|(key, value)| (key.to_owned(), value.to_owned()))
     .into()
 }
 
-/// The VirtualMachine to be made.
-pub fn render(seen: &Seen, machine: &Machine, user_data: &str) -> Value {
+/// Renders the VirtualMachine.
+pub fn render(observed: &Observed, machine: &Machine, user_data: &str) -> Value {
     let template = &machine.object.spec.virtual_machine_template;
     let meta = template.metadata.clone().unwrap_or_default();
-    let own = own_labels(seen, machine);
+    let managed = managed_labels(observed, machine);
     let mut labels = meta.labels.unwrap_or_default();
-    labels.extend(own.clone());
+    labels.extend(managed.clone());
     let annotations = meta.annotations.unwrap_or_default();
     let mut spec = template.spec.clone();
     name_disks(&mut spec, machine.name());
@@ -53,18 +51,18 @@ pub fn render(seen: &Seen, machine: &Machine, user_data: &str) -> Value {
     let inner_meta = object(inner.entry("metadata").or_insert(Value::Null));
     let inner_labels = object(inner_meta.entry("labels").or_insert(Value::Null));
     for (key, value) in &labels {
-        // What its user wrote of the instance itself stays.
-        if own.contains_key(key) || !inner_labels.contains_key(key) {
+        // The user's VMI labels take precedence over their VM labels.
+        if managed.contains_key(key) || !inner_labels.contains_key(key) {
             inner_labels.insert(key.clone(), json!(value));
         }
     }
     let body = inner.entry("spec").or_insert(Value::Null);
     attach_user_data(body, user_data);
     if machine.is_control_plane() {
-        keep_apart(body, seen, home::stands_apart(machine));
+        add_anti_affinity(body, observed, scheduling::requires_anti_affinity(machine));
     }
     if gets_our_probe(machine) {
-        body["readinessProbe"] = answers();
+        body["readinessProbe"] = api_server_probe();
     }
     if let Some(zone) = machine.failure_domain() {
         bind_to_zone(body, zone);
@@ -104,7 +102,7 @@ pub(super) fn ignored_policy(machine: &Machine) -> Option<Verdict> {
         .as_ref()?
         .get(RESOURCE_POLICY)?;
     let size = super::capacity::of_machine(&template.spec);
-    let why = if policy != GUARANTEED {
+    let reason = if policy != GUARANTEED {
         "the only supported value is Guaranteed"
     } else if size.contains_key("cpu") && size.contains_key("memory") {
         return None;
@@ -113,7 +111,7 @@ pub(super) fn ignored_policy(machine: &Machine) -> Option<Verdict> {
     } else {
         "set CPU and memory in the template's domain"
     };
-    let message = format!("{RESOURCE_POLICY}: {policy} is ignored: {why}");
+    let message = format!("{RESOURCE_POLICY}: {policy} is ignored: {reason}");
     Some(Verdict::fails("PolicyIgnored", Severity::Warning, message))
 }
 
@@ -122,15 +120,13 @@ pub(super) fn disk_name(machine: &str, template: &str) -> String {
     format!("{machine}-{template}")
 }
 
-/// Labels that every machine has.
-fn own_labels(seen: &Seen, machine: &Machine) -> BTreeMap<String, String> {
+fn managed_labels(observed: &Observed, machine: &Machine) -> BTreeMap<String, String> {
     let role = machine.role();
     let name = machine.name().to_owned();
-    let mut all = role_selector(seen, role);
-    // The tenant is who owns the namespace, and the role is told in our own words as well, so that rules
-    // for the machines of all guests find them.
+    let mut all = role_selector(observed, role);
+    // Add our tenant (the namespace) and role labels, so that policies for all guests match.
     all.extend([
-        (TENANT.to_owned(), seen.namespace.clone()),
+        (TENANT.to_owned(), observed.namespace.clone()),
         (labels::ROLE.to_owned(), role.as_str().to_owned()),
         ("kubevirt.io/vm".to_owned(), name.clone()),
         ("name".to_owned(), name.clone()),
@@ -139,7 +135,7 @@ fn own_labels(seen: &Seen, machine: &Machine) -> BTreeMap<String, String> {
     all
 }
 
-/// Disks are named after their machine, so that the machines of a pool do not share them.
+/// Prefixes disk names with the machine name, so that machines do not share disks.
 fn name_disks(spec: &mut Value, machine: &str) {
     let prefixed = |name: &str| disk_name(machine, name);
     let mut renamed = Vec::new();
@@ -169,20 +165,19 @@ fn volumes(spec: &mut Value) -> impl Iterator<Item = &mut Value> {
     volumes.and_then(Value::as_array_mut).into_iter().flatten()
 }
 
-/// KubeVirt reads one volume of this sort. Where the template has one, for its data source or its network
-/// data, the document joins it there.
+/// KubeVirt allows one cloud-init volume, so reuse the template's if it has one.
 fn attach_user_data(body: &mut Value, secret: &str) {
     let body = object(body);
     let reference = json!({ "name": secret });
     let volumes = list(body.entry("volumes").or_insert(Value::Null));
-    let own = volumes.iter_mut().find_map(|volume| {
-        let kind = CLOUD_INIT
+    let existing = volumes.iter_mut().find_map(|volume| {
+        let kind = CLOUD_INIT_SOURCES
             .into_iter()
             .find(|kind| volume.get(kind).is_some())?;
         object(&mut volume[kind]).insert("secretRef".to_owned(), reference.clone());
         Some(volume["name"].clone())
     });
-    let name = own.unwrap_or_else(|| {
+    let name = existing.unwrap_or_else(|| {
         volumes.push(json!({
             "name": USER_DATA_VOLUME,
             "cloudInitConfigDrive": { "secretRef": reference },
@@ -197,35 +192,31 @@ fn attach_user_data(body: &mut Value, secret: &str) {
     }
 }
 
-/// No two control-plane machines of a Cluster on one host, unless their user says that they may.
-fn keep_apart(body: &mut Value, seen: &Seen, is_required: bool) {
+fn add_anti_affinity(body: &mut Value, observed: &Observed, is_required: bool) {
     let term = json!({
-        "topologyKey": HOST,
-        "labelSelector": { "matchLabels": role_selector(seen, Role::ControlPlane) },
+        "topologyKey": HOSTNAME_KEY,
+        "labelSelector": { "matchLabels": role_selector(observed, Role::ControlPlane) },
     });
     let affinity = object(object(body).entry("affinity").or_insert(Value::Null));
-    let apart = object(affinity.entry("podAntiAffinity").or_insert(Value::Null));
+    let anti_affinity = object(affinity.entry("podAntiAffinity").or_insert(Value::Null));
     if is_required {
-        let terms = apart.entry("requiredDuringSchedulingIgnoredDuringExecution");
+        let terms = anti_affinity.entry("requiredDuringSchedulingIgnoredDuringExecution");
         list(terms.or_insert(Value::Null)).push(term);
     } else {
-        let terms = apart.entry("preferredDuringSchedulingIgnoredDuringExecution");
+        let terms = anti_affinity.entry("preferredDuringSchedulingIgnoredDuringExecution");
         list(terms.or_insert(Value::Null)).push(json!({ "weight": 100, "podAffinityTerm": term }));
     }
 }
 
-/// Whether KubeVirt can reach the machine's ports: it refuses a probe of them on any other network. A machine
-/// that names no network is on the Pod's.
+/// KubeVirt only allows TCP probes on the pod network, which is the default.
 fn has_pod_network(body: &Value) -> bool {
     let networks = body["networks"].as_array().filter(|all| !all.is_empty());
     networks.is_none_or(|all| all.iter().any(|network| network.get("pod").is_some()))
 }
 
-/// A machine is behind the endpoint once something listens at the port of its API: without a probe of
-/// its user's own it would be from the moment that it is switched on, and half of what a joining
-/// machine asks would be refused. Servers that ask everybody who they are answer no anonymous question,
-/// so none is asked.
-fn answers() -> Value {
+/// Keeps a machine out of the Service until its API server listens; otherwise half of a joining
+/// machine's requests would be refused. Uses TCP because anonymous auth may be disabled.
+fn api_server_probe() -> Value {
     json!({
         "tcpSocket": { "port": API_PORT },
         "periodSeconds": 2,
@@ -235,9 +226,9 @@ fn answers() -> Value {
     })
 }
 
-/// Terms of a node selector are alternatives: each of them gets the zone.
+/// Node selector terms are ORed, so each one needs the zone.
 fn bind_to_zone(body: &mut Value, zone: &str) {
-    let wanted = json!({ "key": ZONE, "operator": "In", "values": [zone] });
+    let requirement = json!({ "key": ZONE, "operator": "In", "values": [zone] });
     let affinity = object(object(body).entry("affinity").or_insert(Value::Null));
     let nodes = object(affinity.entry("nodeAffinity").or_insert(Value::Null));
     let required = nodes.entry("requiredDuringSchedulingIgnoredDuringExecution");
@@ -252,45 +243,45 @@ fn bind_to_zone(body: &mut Value, zone: &str) {
                 .entry("matchExpressions")
                 .or_insert(Value::Null),
         )
-        .push(wanted.clone());
+        .push(requirement.clone());
     }
 }
 
-/// Whole processors and all of the memory: KubeVirt would otherwise ask for a tenth of the former.
+/// Requests dedicated CPUs and all memory. By default KubeVirt requests a tenth of the CPUs.
 fn guarantee(body: &mut Value) {
     let capacity = super::capacity::of_domain(&body["domain"]);
     let (Some(cpu), Some(memory)) = (capacity.get("cpu"), capacity.get("memory")) else {
         return;
     };
-    let whole = json!({ "cpu": cpu, "memory": memory });
+    let size = json!({ "cpu": cpu, "memory": memory });
     let domain = object(&mut body["domain"]);
     object(domain.entry("cpu").or_insert(Value::Null))
         .insert("dedicatedCpuPlacement".to_owned(), json!(true));
     let resources = object(domain.entry("resources").or_insert(Value::Null));
     for side in ["requests", "limits"] {
         let amounts = object(resources.entry(side).or_insert(Value::Null));
-        amounts.extend(object(&mut whole.clone()).clone());
+        amounts.extend(object(&mut size.clone()).clone());
     }
 }
 
-/// A JSON object in this place, made if there is none.
+/// Returns the value as an object, replacing any other type.
 fn object(value: &mut Value) -> &mut Map<String, Value> {
     if !value.is_object() {
         *value = json!({});
     }
     match value {
         Value::Object(map) => map,
-        _ => unreachable!("it was made an object above"),
+        _ => unreachable!("set to an object above"),
     }
 }
 
-/// A JSON list in this place, made if there is none.
+/// Returns the value as an array, replacing any other type.
 fn list(value: &mut Value) -> &mut Vec<Value> {
     if !value.is_array() {
         *value = json!([]);
     }
     match value {
         Value::Array(list) => list,
-        _ => unreachable!("it was made a list above"),
+        _ => unreachable!("set to an array above"),
     }
 }

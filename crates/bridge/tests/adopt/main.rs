@@ -1,4 +1,4 @@
-//! What stands against an adoption, what is only to be known, and that a plan names all it would write.
+//! Adoption preflight and plan tests.
 
 #![allow(
     clippy::unwrap_used,
@@ -6,40 +6,40 @@
     reason = "a test fails by panicking"
 )]
 
-mod course;
-mod disturbances;
 mod edits;
+mod fixture;
+mod interference;
+mod lifecycle;
 mod server;
 mod settings;
-mod world;
 
 use std::collections::BTreeSet;
 
-use edits::{Edit, api_server_reads, edits, edits_with_others, warnings};
+use edits::{Edit, cascading_edits, edits, set_api_server_file, warnings};
+use fixture::{all, first, healthy_cluster};
 use guestcluster_bridge::adopt::{Adoption, Change, Finding, Guest, Kind, Reason, adopt};
 use serde_json::{Value, json};
-use world::{all, at_rest, first};
 
 fn edited(edit: Edit) -> Adoption {
-    let mut seen = at_rest();
-    edit(&mut seen);
-    adopt(&seen)
+    let mut observed = healthy_cluster();
+    edit(&mut observed);
+    adopt(&observed)
 }
 
 fn reasons(findings: &[Finding]) -> BTreeSet<Reason> {
-    findings.iter().map(|one| one.reason).collect()
+    findings.iter().map(|item| item.reason).collect()
 }
 
-fn shown(findings: &[Finding]) -> String {
+fn format_findings(findings: &[Finding]) -> String {
     let lines: Vec<_> = findings.iter().map(ToString::to_string).collect();
     lines.join("\n")
 }
 
 #[test]
-fn a_cluster_at_rest_can_be_adopted() {
-    let adoption = adopt(&at_rest());
-    let against = &adoption.verdict.reasons;
-    assert!(against.is_empty(), "{}", shown(against));
+fn accepts_healthy_cluster() {
+    let adoption = adopt(&healthy_cluster());
+    let errors = &adoption.verdict.reasons;
+    assert!(errors.is_empty(), "{}", format_findings(errors));
     assert_eq!(
         reasons(&adoption.verdict.warnings),
         [Reason::AddressOfPod].into()
@@ -47,117 +47,123 @@ fn a_cluster_at_rest_can_be_adopted() {
 }
 
 #[test]
-fn each_reason_stands_against_an_adoption_by_itself() {
-    for (number, (reason, edit)) in edits().into_iter().enumerate() {
+fn each_error_blocks_adoption() {
+    for (index, (reason, edit)) in edits().into_iter().enumerate() {
         let Adoption { verdict, plan, .. } = edited(edit);
-        let against = shown(&verdict.reasons);
+        let errors = format_findings(&verdict.reasons);
         assert_eq!(
             reasons(&verdict.reasons),
             [reason].into(),
-            "{number}: {against}"
+            "{index}: {errors}"
         );
-        assert!(plan.is_none() && !verdict.is_accepted(), "{number}");
+        assert!(plan.is_none() && !verdict.is_accepted(), "{index}");
     }
 }
 
 #[test]
-fn what_brings_other_things_about_is_told_too() {
-    for (number, (reason, edit)) in edits_with_others().into_iter().enumerate() {
+fn reports_cascading_errors() {
+    for (index, (reason, edit)) in cascading_edits().into_iter().enumerate() {
         let verdict = edited(edit).verdict;
         assert!(
             reasons(&verdict.reasons).contains(&reason),
-            "{number} {reason:?}: {}",
-            shown(&verdict.reasons)
+            "{index} {reason:?}: {}",
+            format_findings(&verdict.reasons)
         );
     }
 }
 
 #[test]
-fn what_is_only_to_be_known_stands_against_nothing() {
+fn warnings_do_not_block() {
     for (reason, edit) in warnings() {
         let verdict = edited(edit).verdict;
         assert!(
             verdict.is_accepted(),
             "{reason:?}: {}",
-            shown(&verdict.reasons)
+            format_findings(&verdict.reasons)
         );
         assert!(reasons(&verdict.warnings).contains(&reason), "{reason:?}");
     }
 }
 
 #[test]
-fn arguments_may_name_what_kubeadm_writes_itself() {
-    let mut seen = at_rest();
-    api_server_reads(&mut seen, "/etc/kubernetes/pki/ca.crt");
-    assert!(adopt(&seen).verdict.is_accepted());
+fn accepts_flags_naming_kubeadm_files() {
+    let mut observed = healthy_cluster();
+    set_api_server_file(&mut observed, "/etc/kubernetes/pki/ca.crt");
+    assert!(adopt(&observed).verdict.is_accepted());
 }
 
 #[test]
-fn others_in_the_namespace_are_named() {
-    let mut seen = at_rest();
-    all(&mut seen, Kind::Cluster).push(json!({ "metadata": { "name": "dev" } }));
+fn warns_about_shared_namespace() {
+    let mut observed = healthy_cluster();
+    all(&mut observed, Kind::Cluster).push(json!({ "metadata": { "name": "dev" } }));
     let guest = json!({ "guestcluster.dev/cluster": "test" });
-    all(&mut seen, Kind::VirtualMachine).extend([
+    all(&mut observed, Kind::VirtualMachine).extend([
         json!({ "metadata": { "name": "database" } }),
         json!({ "metadata": { "name": "test-cp-1", "labels": guest } }),
     ]);
-    let warnings = shown(&adopt(&seen).verdict.warnings);
-    let others = "it also holds Cluster dev, VirtualMachine database;";
+    let warnings = format_findings(&adopt(&observed).verdict.warnings);
+    let others = "also contains Cluster dev, VirtualMachine database;";
     assert!(warnings.contains(others), "{warnings}");
 }
 
-/// Two control-plane machines on one host; that there are two is another matter.
 #[test]
-fn control_plane_machines_on_one_host_are_told_of() {
-    let mut seen = at_rest();
-    let worker = &mut all(&mut seen, Kind::Machine)[1]["metadata"]["labels"];
+fn warns_about_colocated_control_plane() {
+    let mut observed = healthy_cluster();
+    let worker = &mut all(&mut observed, Kind::Machine)[1]["metadata"]["labels"];
     worker["cluster.x-k8s.io/control-plane"] = json!("");
-    all(&mut seen, Kind::VirtualMachineInstance)[1]["status"]["nodeName"] = json!("host-0");
-    assert!(reasons(&adopt(&seen).verdict.warnings).contains(&Reason::SharesHost));
+    all(&mut observed, Kind::VirtualMachineInstance)[1]["status"]["nodeName"] = json!("host-0");
+    assert!(reasons(&adopt(&observed).verdict.warnings).contains(&Reason::SharesHost));
 }
 
-/// Reasons count up, so that their numbers tell whether one was never tried.
+/// Discriminants are consecutive, so a gap is an untested reason.
 #[test]
-fn no_reason_is_untried() {
-    let tables = [edits(), edits_with_others(), warnings()];
-    let mut tried: BTreeSet<usize> = tables.iter().flatten().map(|one| one.0 as usize).collect();
-    // Each has a test of its own above.
-    tried.extend([Reason::AddressOfPod as usize, Reason::SharesHost as usize]);
+fn covers_every_reason() {
+    let tables = [edits(), cascading_edits(), warnings()];
+    let mut covered: BTreeSet<usize> = tables
+        .iter()
+        .flatten()
+        .map(|item| item.0 as usize)
+        .collect();
+    // Covered by separate tests above.
+    covered.extend([Reason::AddressOfPod as usize, Reason::SharesHost as usize]);
     let all: BTreeSet<usize> = (0..=Reason::ForeignEndpoint as usize).collect();
-    assert_eq!(tried, all);
+    assert_eq!(covered, all);
 }
 
 #[test]
-fn references_are_followed_where_names_differ() {
-    let members = adopt(&at_rest()).inventory;
+fn inventory_follows_references() {
+    let members = adopt(&healthy_cluster()).inventory;
     let found: Vec<_> = members
         .iter()
-        .map(|one| {
+        .map(|item| {
             let names =
-                [&one.vm, &one.node, &one.etcd].map(|name| name.clone().unwrap_or_default());
-            (one.machine.as_str(), names)
+                [&item.vm, &item.node, &item.etcd].map(|name| name.clone().unwrap_or_default());
+            (item.machine.as_str(), names)
         })
         .collect();
-    let own = |name: &str| name.to_owned();
+    let owned = |name: &str| name.to_owned();
     assert_eq!(
         found,
         [
             (
                 "prod-x1",
-                [own("prod-cp-abc"), own("prod-cp-abc"), own("prod-cp-abc")]
+                [
+                    owned("prod-cp-abc"),
+                    owned("prod-cp-abc"),
+                    owned("prod-cp-abc")
+                ]
             ),
             (
                 "prod-w-y1",
-                [own("prod-w-def"), own("prod-w-def"), String::new()]
+                [owned("prod-w-def"), owned("prod-w-def"), String::new()]
             ),
         ]
     );
 }
 
-/// Every object of Cluster API goes, each after what refers to it, and nothing that runs does.
 #[test]
-fn a_plan_names_every_object_and_lets_leaves_go_first() {
-    let plan = adopt(&at_rest()).plan.unwrap();
+fn plan_deletes_dependents_first() {
+    let plan = adopt(&healthy_cluster()).plan.unwrap();
     let changes: Vec<_> = plan.steps.iter().flat_map(|step| &step.changes).collect();
     let removed: Vec<_> = changes
         .iter()
@@ -196,36 +202,36 @@ fn a_plan_names_every_object_and_lets_leaves_go_first() {
         "prod-ssh-keys",
     ] {
         assert!(
-            text.contains(&format!("Secret {kept}: take off its owner")),
+            text.contains(&format!("Secret {kept}: remove owner")),
             "{kept}\n{text}"
         );
     }
-    for marked in [
+    for labelled in [
         "VirtualMachine prod-w-def",
         "Secret prod-x1-userdata",
         "Service prod-lb",
     ] {
         assert!(
-            text.contains(&format!("{marked}: label ")),
-            "{marked}\n{text}"
+            text.contains(&format!("{labelled}: label ")),
+            "{labelled}\n{text}"
         );
     }
 }
 
 #[test]
-fn all_can_be_undone_until_the_last_step_which_says_so() {
-    let plan = adopt(&at_rest()).plan.unwrap();
+fn only_last_step_is_irreversible() {
+    let plan = adopt(&healthy_cluster()).plan.unwrap();
     let (last, others) = plan.steps.split_last().unwrap();
     assert!(others.iter().all(|step| step.undo.is_some()));
     assert!(last.undo.is_none() && last.why.contains("this is the last step"));
 }
 
-/// Applied before its time it does no harm, and it is reached where the guest is reached now.
+/// The pause makes it safe to apply the GuestCluster early.
 #[test]
-fn the_guest_cluster_is_paused_and_keeps_endpoint_and_ranges() {
-    let mut seen = at_rest();
-    first(&mut seen, Kind::Cluster)["spec"]["clusterNetwork"] = Value::Null;
-    let adoption = adopt(&seen);
+fn guest_cluster_is_paused_and_keeps_endpoint_and_cidrs() {
+    let mut observed = healthy_cluster();
+    first(&mut observed, Kind::Cluster)["spec"]["clusterNetwork"] = Value::Null;
+    let adoption = adopt(&observed);
     let spec = adoption.guest_cluster.unwrap().spec;
     assert!(spec.paused);
     let endpoint = &spec.control_plane.endpoint;
@@ -236,18 +242,18 @@ fn the_guest_cluster_is_paused_and_keeps_endpoint_and_ranges() {
     assert_eq!(spec.network.pod_cidr, "10.243.0.0/16");
     assert_eq!(spec.network.service_cidr, "10.95.0.0/16");
     let unread = adoption.unread.iter();
-    let mut unread = unread.filter(|one| one.path.contains("controlPlaneEndpoint"));
+    let mut unread = unread.filter(|item| item.path.contains("controlPlaneEndpoint"));
     assert_eq!(unread.next(), None);
 }
 
 #[test]
-fn no_value_of_a_secret_is_kept() {
-    let seen = at_rest();
-    assert!(!format!("{seen:?}").contains("c2VjcmV0"));
+fn drops_secret_values() {
+    let observed = healthy_cluster();
+    assert!(!format!("{observed:?}").contains("c2VjcmV0"));
 }
 
 #[test]
-fn a_guest_is_read_from_what_kubeadm_left_in_it() {
+fn reads_guest_state() {
     let node = json!({
         "metadata": { "name": "a" },
         "spec": { "providerID": "kubevirt://a", "unschedulable": true },
@@ -277,10 +283,10 @@ fn a_guest_is_read_from_what_kubeadm_left_in_it() {
         )
     };
     let guest = read(&map).unwrap();
-    let of_node = &guest.nodes["a"];
-    assert!(of_node.ready && of_node.cordoned);
-    assert_eq!(of_node.provider_id.as_deref(), Some("kubevirt://a"));
-    assert_eq!(of_node.kubelet, "v1.36.3");
+    let guest_node = &guest.nodes["a"];
+    assert!(guest_node.ready && guest_node.cordoned);
+    assert_eq!(guest_node.provider_id.as_deref(), Some("kubevirt://a"));
+    assert_eq!(guest_node.kubelet, "v1.36.3");
     assert_eq!(guest.etcd[0].node, "a");
     assert_eq!(guest.etcd[0].member.as_deref(), Some("a"));
     assert!(guest.etcd[0].ready);

@@ -1,59 +1,59 @@
-//! An API server over written-down objects, with those who act behind it as far as an adoption meets them:
-//! Kubernetes' garbage collector, Cluster API's controllers, CAPK's, and the operator.
+//! A fake API server, with fakes of the garbage collector, Cluster API, CAPK and the operator.
 
-use guestcluster_bridge::adopt::{Copy, Goal, Kind, Next, Object, Secret, Seen, Step, Write, next};
+use guestcluster_bridge::adopt::{
+    Backup, Goal, Kind, Next, Object, Observed, Secret, Step, Write, next,
+};
 use guestcluster_planner::observed::Probe;
 use serde_json::{Value, json};
 
-/// What a machine boots from.
-const DOCUMENT: &str =
+const USER_DATA: &str =
     "#cloud-config\nwrite_files:\n- path: /etc/kubernetes/pki/ca.key\n  content: secret\n";
 const MACHINE: &str = "Machine";
 
-/// The infrastructure cluster, as one reads and writes it.
+/// The fake infrastructure cluster.
 #[derive(Clone)]
 pub struct Server {
-    pub seen: Seen,
-    made: u32,
+    pub observed: Observed,
+    created: u32,
     /// Requests that changed something.
     pub writes: usize,
 }
 
 impl Server {
-    pub fn new(seen: Seen) -> Self {
+    pub fn new(observed: Observed) -> Self {
         Self {
-            seen,
-            made: 0,
+            observed,
+            created: 0,
             writes: 0,
         }
     }
 
-    /// Takes steps as the command line does, and is broken off after so many writes. Says what was done.
-    pub fn pursue(&mut self, goal: Goal, writes: usize) -> Result<Vec<String>, String> {
+    /// Applies steps like the CLI, stopping after `writes` writes. Returns the completed steps.
+    pub fn run(&mut self, goal: Goal, writes: usize) -> Result<Vec<String>, String> {
         let end = self.writes + writes;
         let mut done = Vec::new();
-        while let Some(step) = next(&self.seen, goal)? {
-            if !self.take(&step, end)? {
+        while let Some(step) = next(&self.observed, goal)? {
+            if !self.apply_step(&step, end)? {
                 return Ok(done);
             }
             done.push(step.title);
-            assert!(done.len() < 40, "it never ends: {done:?}");
+            assert!(done.len() < 40, "does not converge: {done:?}");
         }
         Ok(done)
     }
 
-    fn take(&mut self, step: &Step, end: usize) -> Result<bool, String> {
+    fn apply_step(&mut self, step: &Step, end: usize) -> Result<bool, String> {
         for change in &step.changes {
             let object = change.object();
-            if change.is_done(self.seen.document(object).as_ref()) {
+            if change.is_done(self.observed.document(object).as_ref()) {
                 continue;
             }
-            for round in 0.. {
-                assert!(round < 9, "{change} is never done");
+            for attempt in 0.. {
+                assert!(attempt < 9, "{change} is never done");
                 let live = self.get(object);
                 let write = match change.next(live.as_ref())? {
                     Next::Done => break,
-                    Next::Wait(what) => return Err(what),
+                    Next::Wait(reason) => return Err(reason),
                     Next::Write(write) => write,
                 };
                 if self.writes == end {
@@ -61,16 +61,16 @@ impl Server {
                 }
                 self.write(object, write);
                 self.writes += 1;
-                self.others_act();
+                self.run_controllers();
             }
         }
         Ok(true)
     }
 
     fn get(&self, object: &Object) -> Option<Value> {
-        let mut live = self.seen.document(object)?;
+        let mut live = self.observed.document(object)?;
         if object.kind == Kind::Secret && object.name.ends_with("-userdata") {
-            live["data"]["userdata"] = json!(k8s_openapi::ByteString(DOCUMENT.into()));
+            live["data"]["userdata"] = json!(k8s_openapi::ByteString(USER_DATA.into()));
         }
         Some(live)
     }
@@ -78,22 +78,26 @@ impl Server {
     fn write(&mut self, object: &Object, write: Write) {
         match write {
             Write::Create(mut body) => {
-                self.made += 1;
-                body["metadata"]["uid"] = json!(format!("made-{}", self.made));
+                self.created += 1;
+                body["metadata"]["uid"] = json!(format!("made-{}", self.created));
                 body["metadata"]["generation"] = json!(1);
-                assert!(body["status"].is_null(), "{object} is made with a status");
+                assert!(
+                    body["status"].is_null(),
+                    "{object} was created with a status"
+                );
                 self.put(object, Some(body));
             }
             Write::Patch { body, .. } => {
-                let mut live = self.seen.document(object).unwrap();
+                let mut live = self.observed.document(object).unwrap();
                 let uid = &body["metadata"]["uid"];
                 assert!(uid.is_null() || *uid == live["metadata"]["uid"]);
                 json_patch::merge(&mut live, &body);
-                let is_over = !live["metadata"]["deletionTimestamp"].is_null() && is_free(&live);
-                self.put(object, (!is_over).then_some(live));
+                let is_gone =
+                    !live["metadata"]["deletionTimestamp"].is_null() && has_no_finalizers(&live);
+                self.put(object, (!is_gone).then_some(live));
             }
             Write::Delete { uid, orphans } => {
-                let mut live = self.seen.document(object).unwrap();
+                let mut live = self.observed.document(object).unwrap();
                 if object.kind != Kind::Secret {
                     assert_eq!(live["metadata"]["uid"], *uid);
                 }
@@ -101,8 +105,8 @@ impl Server {
                     self.orphan(&uid);
                 }
                 live["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
-                let is_over = is_free(&live);
-                self.put(object, (!is_over).then_some(live));
+                let is_gone = has_no_finalizers(&live);
+                self.put(object, (!is_gone).then_some(live));
             }
         }
     }
@@ -111,42 +115,42 @@ impl Server {
         if object.kind == Kind::Namespace {
             let labels = &body.unwrap()["metadata"]["labels"];
             let labels = serde_json::from_value(labels.clone()).unwrap();
-            self.seen.namespace_labels = Probe::Known(labels);
+            self.observed.namespace_labels = Probe::Known(labels);
             return;
         }
         if object.kind == Kind::Secret {
-            if *object == Copy::secret(&self.seen.name) {
+            if *object == Backup::secret(&self.observed.name) {
                 let packed = body.as_ref().map(|body| &body["data"]["copy.json.gz"]);
                 if let Some(packed) = packed.filter(|packed| packed.is_string()) {
                     let packed: k8s_openapi::ByteString =
                         serde_json::from_value(packed.clone()).unwrap();
-                    self.seen.copy = Probe::Known(Some(Copy::unpack(&packed.0).unwrap()));
+                    self.observed.copy = Probe::Known(Some(Backup::unpack(&packed.0).unwrap()));
                 } else if body.is_none() {
-                    self.seen.copy = Probe::Known(None);
+                    self.observed.copy = Probe::Known(None);
                 }
             }
-            let secrets = known(&mut self.seen.secrets);
-            secrets.retain(|one| one.metadata.name.as_ref() != Some(&object.name));
+            let secrets = known(&mut self.observed.secrets);
+            secrets.retain(|item| item.metadata.name.as_ref() != Some(&object.name));
             secrets.extend(body.map(|body| serde_json::from_value::<Secret>(body).unwrap()));
-            secrets.sort_by_key(|one| one.metadata.name.clone());
+            secrets.sort_by_key(|item| item.metadata.name.clone());
             return;
         }
-        let objects = known(self.seen.objects.get_mut(&object.kind).unwrap());
-        let place = objects
+        let objects = known(self.observed.objects.get_mut(&object.kind).unwrap());
+        let index = objects
             .iter()
-            .position(|one| one["metadata"]["name"] == *object.name);
-        match (place, body) {
-            (Some(place), Some(body)) => objects[place] = body,
-            (Some(place), None) => drop(objects.remove(place)),
+            .position(|item| item["metadata"]["name"] == *object.name);
+        match (index, body) {
+            (Some(index), Some(body)) => objects[index] = body,
+            (Some(index), None) => drop(objects.remove(index)),
             (None, Some(body)) => objects.push(body),
             (None, None) => {}
         }
     }
 
-    /// What an object owned stays, and belongs to it no more.
+    /// Removes the owner from all its dependents.
     fn orphan(&mut self, uid: &str) {
         for object in self.all() {
-            let mut live = self.seen.document(&object).unwrap();
+            let mut live = self.observed.document(&object).unwrap();
             if let Some(owners) = live["metadata"]["ownerReferences"].as_array_mut() {
                 owners.retain(|owner| owner["uid"] != *uid);
                 if owners.is_empty() {
@@ -161,31 +165,31 @@ impl Server {
     }
 
     fn all(&self) -> Vec<Object> {
-        let objects = self.seen.objects.iter().flat_map(|(kind, objects)| {
+        let objects = self.observed.objects.iter().flat_map(|(kind, objects)| {
             let objects = objects.known().unwrap().iter();
-            objects.map(|one| Object::new(*kind, one["metadata"]["name"].as_str().unwrap()))
+            objects.map(|item| Object::new(*kind, item["metadata"]["name"].as_str().unwrap()))
         });
-        let secrets = self.seen.secrets.known().unwrap().iter();
+        let secrets = self.observed.secrets.known().unwrap().iter();
         let secrets =
-            secrets.map(|one| Object::new(Kind::Secret, one.metadata.name.clone().unwrap()));
+            secrets.map(|item| Object::new(Kind::Secret, item.metadata.name.clone().unwrap()));
         objects.chain(secrets).collect()
     }
 
-    fn others_act(&mut self) {
-        self.garbage_is_collected();
-        self.cluster_api_hears_of_pauses();
-        self.capk_deletes();
-        self.the_operator_reports();
+    fn run_controllers(&mut self) {
+        self.assert_nothing_collected();
+        self.acknowledge_pauses();
+        self.assert_capk_deletes_no_vm();
+        self.run_operator();
     }
 
-    fn garbage_is_collected(&mut self) {
+    fn assert_nothing_collected(&mut self) {
         let uids: Vec<Value> = self
             .all()
             .iter()
-            .map(|one| self.seen.document(one).unwrap()["metadata"]["uid"].clone())
+            .map(|item| self.observed.document(item).unwrap()["metadata"]["uid"].clone())
             .collect();
         for object in self.all() {
-            let live = self.seen.document(&object).unwrap();
+            let live = self.observed.document(&object).unwrap();
             let Some(owners) = live["metadata"]["ownerReferences"].as_array() else {
                 continue;
             };
@@ -197,8 +201,8 @@ impl Server {
         }
     }
 
-    fn cluster_api_hears_of_pauses(&mut self) {
-        let cluster = self.seen.cluster();
+    fn acknowledge_pauses(&mut self) {
+        let cluster = self.observed.cluster();
         let is_paused = cluster.is_some_and(|cluster| cluster["spec"]["paused"] == true);
         for kind in [
             Kind::Cluster,
@@ -206,10 +210,10 @@ impl Server {
             Kind::MachineDeployment,
             Kind::Machine,
         ] {
-            for object in known(self.seen.objects.get_mut(&kind).unwrap()) {
+            for object in known(self.observed.objects.get_mut(&kind).unwrap()) {
                 let mut conditions = object["status"]["conditions"].as_array().cloned();
                 let conditions = conditions.get_or_insert_default();
-                conditions.retain(|one| one["type"] != "Paused");
+                conditions.retain(|item| item["type"] != "Paused");
                 if is_paused {
                     conditions.push(json!({ "type": "Paused", "status": "True" }));
                 }
@@ -224,19 +228,18 @@ impl Server {
         }
     }
 
-    /// Whenever a Machine changes or a minute has passed, whatever is annotated.
-    fn capk_deletes(&self) {
-        for machine in self.seen.all(Kind::KubevirtMachine) {
+    /// CAPK reconciles on every Machine change and every minute, even when paused.
+    fn assert_capk_deletes_no_vm(&self) {
+        for machine in self.observed.all(Kind::KubevirtMachine) {
             let meta = &machine["metadata"];
             let owners = meta["ownerReferences"].as_array();
-            let is_owned = owners.is_some_and(|all| all.iter().any(|one| one["kind"] == MACHINE));
+            let is_owned = owners.is_some_and(|all| all.iter().any(|item| item["kind"] == MACHINE));
             let deletes = !meta["deletionTimestamp"].is_null() && is_owned;
             assert!(!deletes, "CAPK deletes the VM {}", meta["name"]);
         }
     }
 
-    /// The image that new machines would be made from.
-    fn the_operator_imports(&mut self) {
+    fn import_image(&mut self) {
         let image = Object::new(Kind::DataVolume, "guest-image-1");
         let body = json!({
             "apiVersion": "cdi.kubevirt.io/v1beta1", "kind": "DataVolume",
@@ -247,28 +250,31 @@ impl Server {
         self.put(&image, Some(body));
     }
 
-    fn the_operator_reports(&mut self) {
-        let instances = self.seen.all(Kind::VirtualMachineInstance).iter();
-        let marked = instances
-            .filter(|one| one["metadata"]["labels"]["guestcluster.dev/machine"].is_string());
+    fn run_operator(&mut self) {
+        let vmis = self.observed.all(Kind::VirtualMachineInstance).iter();
+        let marked =
+            vmis.filter(|item| item["metadata"]["labels"]["guestcluster.dev/machine"].is_string());
         let machines: Vec<_> = marked
-            .map(|one| json!({ "name": one["metadata"]["name"], "phase": "Ready" }))
+            .map(|item| json!({ "name": item["metadata"]["name"], "phase": "Ready" }))
             .collect();
-        let ours = self.seen.all(Kind::GuestCluster).iter();
-        if ours.clone().any(|ours| ours["spec"]["paused"] != true) {
-            self.the_operator_imports();
+        let guest_cluster = self.observed.all(Kind::GuestCluster).iter();
+        if guest_cluster
+            .clone()
+            .any(|guest_cluster| guest_cluster["spec"]["paused"] != true)
+        {
+            self.import_image();
         }
-        for ours in known(self.seen.objects.get_mut(&Kind::GuestCluster).unwrap()) {
-            if ours["spec"]["paused"] != true {
-                ours["metadata"]["finalizers"] = json!(["guestcluster.dev/cleanup"]);
+        for guest_cluster in known(self.observed.objects.get_mut(&Kind::GuestCluster).unwrap()) {
+            if guest_cluster["spec"]["paused"] != true {
+                guest_cluster["metadata"]["finalizers"] = json!(["guestcluster.dev/cleanup"]);
             }
-            let paused = if ours["spec"]["paused"] == true {
+            let paused = if guest_cluster["spec"]["paused"] == true {
                 "True"
             } else {
                 "False"
             };
-            ours["status"] = json!({
-                "observedGeneration": ours["metadata"]["generation"],
+            guest_cluster["status"] = json!({
+                "observedGeneration": guest_cluster["metadata"]["generation"],
                 "workers": [{ "name": "w", "machines": machines }],
                 "conditions": [
                     { "type": "EtcdHealthy", "status": "True" }, { "type": "Paused", "status": paused },
@@ -281,11 +287,11 @@ impl Server {
 fn known<T>(probe: &mut Probe<T>) -> &mut T {
     match probe {
         Probe::Known(known) => known,
-        _ => panic!("it was not read"),
+        _ => panic!("probe has no value"),
     }
 }
 
-fn is_free(object: &Value) -> bool {
+fn has_no_finalizers(object: &Value) -> bool {
     let finalizers = object["metadata"]["finalizers"].as_array();
     finalizers.is_none_or(Vec::is_empty)
 }

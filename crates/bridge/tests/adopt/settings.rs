@@ -1,40 +1,40 @@
 //! Files, API server settings and shared images that new machines inherit.
 
 use guestcluster_api::labels::{NODE_FILES, SHARED_IMAGES};
-use guestcluster_bridge::adopt::{Kind, Reason, Seen, adopt};
+use guestcluster_bridge::adopt::{Kind, Observed, Reason, adopt};
 use guestcluster_bridge::capi::KEPT;
 use guestcluster_bridge::export::{Options, export};
 use guestcluster_planner::observed::Probe;
 use serde_json::{Value, json};
 
 use crate::edits::{version, vm};
-use crate::world::{at_rest, first};
-use crate::{reasons, shown};
+use crate::fixture::{first, healthy_cluster};
+use crate::{format_findings, reasons};
 
-fn accepted(seen: &Seen) -> Value {
-    let adoption = adopt(seen);
-    assert_eq!(shown(&adoption.verdict.reasons), "");
+fn accepted(observed: &Observed) -> Value {
+    let adoption = adopt(observed);
+    assert_eq!(format_findings(&adoption.verdict.reasons), "");
     json!(adoption.guest_cluster.unwrap().spec)
 }
 
-fn config(seen: &mut Seen) -> &mut Value {
-    &mut first(seen, Kind::KubeadmControlPlane)["spec"]["kubeadmConfigSpec"]
+fn config(observed: &mut Observed) -> &mut Value {
+    &mut first(observed, Kind::KubeadmControlPlane)["spec"]["kubeadmConfigSpec"]
 }
 
 #[test]
 fn v1_31_with_unpinned_cpus_is_adopted() {
-    let mut seen = at_rest();
-    version(&mut seen, "v1.31.5");
+    let mut observed = healthy_cluster();
+    version(&mut observed, "v1.31.5");
     assert_eq!(
-        accepted(&seen)["controlPlane"]["machine"]["dedicatedCPU"],
+        accepted(&observed)["controlPlane"]["machine"]["dedicatedCPU"],
         false
     );
 }
 
 #[test]
 fn an_inline_audit_policy_is_adopted() {
-    let mut seen = at_rest();
-    *config(&mut seen) = json!({
+    let mut observed = healthy_cluster();
+    *config(&mut observed) = json!({
         "files": [{ "path": "/etc/audit.yaml", "content": "kind: Policy\nrules:\n- level: Metadata" }],
         "clusterConfiguration": { "apiServer": { "extraArgs": [
             { "name": "audit-policy-file", "value": "/etc/audit.yaml" },
@@ -42,54 +42,54 @@ fn an_inline_audit_policy_is_adopted() {
         ]}},
     });
     assert_eq!(
-        accepted(&seen)["controlPlane"]["audit"]["policy"],
+        accepted(&observed)["controlPlane"]["audit"]["policy"],
         json!({ "rules": [{ "level": "Metadata" }] })
     );
-    assert!(format!("{:?}", adopt(&seen).unread).contains("/var/log/audit.log"));
+    assert!(format!("{:?}", adopt(&observed).unread).contains("/var/log/audit.log"));
 }
 
 #[test]
 fn a_data_source_needs_its_namespace_to_share_images() {
-    let mut seen = at_rest();
-    let disk = &mut vm(&mut seen)["dataVolumeTemplates"][0]["spec"];
+    let mut observed = healthy_cluster();
+    let disk = &mut vm(&mut observed)["dataVolumeTemplates"][0]["spec"];
     disk["source"] = Value::Null;
     disk["sourceRef"] = json!({ "kind": "DataSource", "namespace": "images", "name": "node" });
-    seen.image_namespace_labels = Probe::Unreachable("forbidden".to_owned());
+    observed.image_namespace_labels = Probe::Unreachable("forbidden".to_owned());
     assert_eq!(
-        reasons(&adopt(&seen).verdict.reasons),
+        reasons(&adopt(&observed).verdict.reasons),
         [Reason::ImageElsewhere].into()
     );
-    seen.image_namespace_labels =
+    observed.image_namespace_labels =
         Probe::Known([(SHARED_IMAGES.to_owned(), "true".to_owned())].into());
     assert_eq!(
-        accepted(&seen)["image"]["dataSource"]["namespace"],
+        accepted(&observed)["image"]["dataSource"]["namespace"],
         "images"
     );
 }
 
 #[test]
 fn an_exported_encrypted_guest_keeps_the_key_from_its_labelled_secret() {
-    let mut seen = at_rest();
-    let mut guest = adopt(&seen).guest_cluster.unwrap();
+    let mut observed = healthy_cluster();
+    let mut guest = adopt(&observed).guest_cluster.unwrap();
     guest.spec.control_plane.encryption_at_rest = true;
     let objects = export(&guest, &Options::default()).unwrap().objects;
     let kubeadm = objects
         .iter()
-        .find(|one| one["kind"] == "KubeadmControlPlane");
-    *config(&mut seen) = kubeadm.unwrap()["spec"]["kubeadmConfigSpec"].clone();
-    first(&mut seen, Kind::Cluster)["metadata"]["annotations"][KEPT] =
+        .find(|item| item["kind"] == "KubeadmControlPlane");
+    *config(&mut observed) = kubeadm.unwrap()["spec"]["kubeadmConfigSpec"].clone();
+    first(&mut observed, Kind::Cluster)["metadata"]["annotations"][KEPT] =
         objects[0]["metadata"]["annotations"][KEPT].clone();
     assert_eq!(
-        reasons(&adopt(&seen).verdict.reasons),
+        reasons(&adopt(&observed).verdict.reasons),
         [Reason::FileMissing].into()
     );
 
     let secret =
         json!({ "metadata": { "name": "prod-cp-files", "labels": { NODE_FILES: "true" } } });
-    let mut secrets = seen.secrets.known().unwrap().clone();
+    let mut secrets = observed.secrets.known().unwrap().clone();
     secrets.push(serde_json::from_value(secret).unwrap());
-    seen.secrets = Probe::Known(secrets);
-    let plane = &accepted(&seen)["controlPlane"];
+    observed.secrets = Probe::Known(secrets);
+    let plane = &accepted(&observed)["controlPlane"];
     assert_eq!(plane["encryptionAtRest"], Value::Null);
     assert_eq!(
         plane["node"]["files"][0]["path"],

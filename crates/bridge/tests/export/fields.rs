@@ -1,13 +1,13 @@
-//! Every field of a specification, and another value for each.
+//! An alternative value for every spec field.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use guestcluster_api::GuestClusterSpec;
 use serde_json::{Value, json};
 
-/// Another value for each field of the full specification, and for both images besides.
+/// Returns an alternative value for each field of the full spec.
 #[allow(clippy::too_many_lines, reason = "a table")]
-pub fn others() -> BTreeMap<&'static str, Value> {
+pub fn alternatives() -> BTreeMap<&'static str, Value> {
     let disk = |base: &'static [&'static str; 3]| {
         [
             (base[0], json!("31Gi")),
@@ -15,7 +15,7 @@ pub fn others() -> BTreeMap<&'static str, Value> {
             (base[2], json!("ReadWriteMany")),
         ]
     };
-    let mut others = BTreeMap::from([
+    let mut alternatives = BTreeMap::from([
         ("/tenant", json!("other")),
         ("/version", json!("v1.37.0")),
         ("/image/registry", json!("r.example/g/n:v2")),
@@ -124,13 +124,13 @@ pub fn others() -> BTreeMap<&'static str, Value> {
             "/workers/0/machine/rootDisk/accessMode",
         ],
     ] {
-        others.extend(disk(base));
+        alternatives.extend(disk(base));
     }
-    others
+    alternatives
 }
 
 /// The customized spec without a field, or with another text if the field is required.
-pub fn customized_otherwise(path: &str) -> Value {
+pub fn customized_without(path: &str) -> Value {
     let path = path
         .replace("0/secretKeyRef", "1/secretKeyRef")
         .replace("0/configMapKeyRef", "2/configMapKeyRef");
@@ -148,10 +148,10 @@ pub fn customized_otherwise(path: &str) -> Value {
     spec
 }
 
-/// Paths of all fields that the schema knows.
+/// Collects the paths of all fields in the schema.
 pub fn fields(schema: &Value, path: &str, found: &mut BTreeSet<String>) {
-    if let Some(fields_of) = schema["properties"].as_object() {
-        for (name, schema) in fields_of {
+    if let Some(properties) = schema["properties"].as_object() {
+        for (name, schema) in properties {
             fields(schema, &format!("{path}/{name}"), found);
         }
     } else if schema["items"]["properties"].is_object() && !path.ends_with("tolerations") {

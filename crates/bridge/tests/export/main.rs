@@ -1,4 +1,4 @@
-//! Export loses nothing in silence, and import gives it back.
+//! Export drops nothing silently, and import restores the spec.
 
 #![allow(
     clippy::unwrap_used,
@@ -13,10 +13,10 @@ mod support;
 
 use std::collections::BTreeSet;
 
-use fields::{fields, others};
+use fields::{alternatives, fields};
 use guestcluster_api::GuestCluster;
 use guestcluster_bridge::capi;
-use guestcluster_bridge::export::{ApiVersion, Export, ExportError, Fate, Options, export};
+use guestcluster_bridge::export::{ApiVersion, Export, ExportError, Handling, Options, export};
 use guestcluster_bridge::import::{ImportError, import};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
@@ -34,29 +34,28 @@ fn exported(cluster: &GuestCluster, api_version: ApiVersion) -> Export {
     let export = export(cluster, &options).unwrap_or_else(|error| panic!("{error}"));
     for object in &export.objects {
         // Server-side apply refuses a null where an object belongs.
-        assert!(!holds_null(object), "{object}");
+        assert!(!contains_null(object), "{object}");
     }
     export
 }
 
-fn holds_null(value: &Value) -> bool {
+fn contains_null(value: &Value) -> bool {
     match value {
         Value::Null => true,
-        Value::Array(all) => all.iter().any(holds_null),
-        Value::Object(fields) => fields.values().any(holds_null),
+        Value::Array(all) => all.iter().any(contains_null),
+        Value::Object(fields) => fields.values().any(contains_null),
         _ => false,
     }
 }
 
-/// What Cluster API acts on: the objects without our annotation.
-fn acted_on(export: &Export) -> Vec<Value> {
+fn without_annotation(export: &Export) -> Vec<Value> {
     let mut objects = export.objects.clone();
     objects[0]["metadata"]["annotations"] = Value::Null;
     objects
 }
 
 #[test]
-fn import_after_export_is_the_same_cluster_with_nothing_unread() {
+fn round_trips() {
     for (name, spec) in variants() {
         let cluster = cluster(&spec);
         for version in VERSIONS {
@@ -69,7 +68,7 @@ fn import_after_export_is_the_same_cluster_with_nothing_unread() {
 }
 
 /// Fields that exclude each other, which have a test of their own, and fields that the CRD forbids.
-const APART: [&str; 6] = [
+const SKIPPED: [&str; 6] = [
     "/image/pvc/",
     "/image/http/",
     "/image/dataSource/",
@@ -79,26 +78,26 @@ const APART: [&str; 6] = [
 ];
 
 #[test]
-fn each_field_of_a_cluster_is_exported_or_listed() {
+fn every_field_is_exported_or_listed() {
     let crd = json!(GuestCluster::crd());
     let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"];
     let mut known = BTreeSet::new();
     fields(schema, "", &mut known);
-    known.retain(|path| !APART.iter().any(|prefix| path.starts_with(prefix)));
-    let others = others();
+    known.retain(|path| !SKIPPED.iter().any(|prefix| path.starts_with(prefix)));
+    let others = alternatives();
     for path in known
         .iter()
         .filter(|path| !others.contains_key(path.as_str()))
     {
-        changes_what_is_said(
+        assert_export_differs(
             path,
             &support::customized(),
-            &fields::customized_otherwise(path),
+            &fields::customized_without(path),
         );
     }
     for (path, other) in &others {
         let mut changed = full();
-        // What belongs together changes together.
+        // Keep dependent fields valid.
         match *path {
             "/topology" => changed["workers"] = json!([]),
             "/profile" => changed["controlPlane"]["replicas"] = json!(1),
@@ -107,12 +106,12 @@ fn each_field_of_a_cluster_is_exported_or_listed() {
         let before = changed.clone();
         let place = changed.pointer_mut(path);
         *place.unwrap_or_else(|| panic!("{path} is not filled")) = other.clone();
-        changes_what_is_said(path, &before, &changed);
+        assert_export_differs(path, &before, &changed);
     }
 }
 
 #[test]
-fn each_source_of_an_image_is_exported_or_listed() {
+fn every_image_source_is_exported_or_listed() {
     let digest = |digits: &str| format!("sha256:{}", digits.repeat(32));
     for (path, before, after) in [
         (
@@ -151,49 +150,50 @@ fn each_source_of_an_image_is_exported_or_listed() {
             json!({ "http": { "url": "https://a", "checksum": digest("cd") } }),
         ),
     ] {
-        let (mut one, mut other) = (full(), full());
-        one["image"] = before;
+        let (mut first, mut other) = (full(), full());
+        first["image"] = before;
         other["image"] = after;
-        changes_what_is_said(path, &one, &other);
+        assert_export_differs(path, &first, &other);
     }
 }
 
-/// Either the objects that Cluster API acts on differ, or the list does.
-fn changes_what_is_said(path: &str, before: &Value, after: &Value) {
+/// Asserts that either the manifests or the unmapped list differ.
+fn assert_export_differs(path: &str, before: &Value, after: &Value) {
     for version in VERSIONS {
         let [before, after] = [before, after].map(|spec| exported(&cluster(spec), version));
         let list = |export: &Export| {
             let kept = export
                 .unmapped
                 .iter()
-                .filter(|one| one.fate == Fate::Annotation);
+                .filter(|item| item.fate == Handling::Annotation);
             kept.map(ToString::to_string).collect::<Vec<_>>()
         };
         assert!(
-            acted_on(&before) != acted_on(&after) || list(&before) != list(&after),
-            "{path} is lost in silence"
+            without_annotation(&before) != without_annotation(&after)
+                || list(&before) != list(&after),
+            "{path} is dropped silently"
         );
     }
 }
 
 #[test]
-fn each_thing_that_is_kept_says_why_and_what_to_do_instead() {
+fn unmapped_fields_have_reason_and_workaround() {
     for (name, spec) in variants() {
-        for one in exported(&cluster(&spec), ApiVersion::V1Beta2).unmapped {
+        for item in exported(&cluster(&spec), ApiVersion::V1Beta2).unmapped {
             assert!(
-                !one.why.contains("Cluster API has no field for it"),
-                "{name}: {one}"
+                !item.why.contains("Cluster API has no field for it"),
+                "{name}: {item}"
             );
             assert!(
-                !one.instead.is_empty() && one.field.len() > 4,
-                "{name}: {one}"
+                !item.instead.is_empty() && item.field.len() > 4,
+                "{name}: {item}"
             );
         }
     }
 }
 
 #[test]
-fn what_somebody_changed_since_the_export_holds() {
+fn import_keeps_edits_after_export() {
     let mut objects = exported(&cluster(&full()), ApiVersion::V1Beta2).objects;
     let kubeadm = objects
         .iter_mut()
@@ -205,7 +205,7 @@ fn what_somebody_changed_since_the_export_holds() {
 }
 
 #[test]
-fn a_template_of_other_content_has_another_name() {
+fn template_name_follows_content() {
     let template = |edit: &dyn Fn(&mut Value)| {
         let mut spec = full();
         edit(&mut spec);
@@ -228,7 +228,7 @@ fn a_template_of_other_content_has_another_name() {
 }
 
 #[test]
-fn an_endpoint_is_written_with_host_and_port_or_not_at_all() {
+fn endpoint_has_host_and_port_or_neither() {
     for (name, spec) in variants() {
         let objects = exported(&cluster(&spec), ApiVersion::V1Beta2).objects;
         let endpoint = &objects[1]["spec"]["controlPlaneEndpoint"];
@@ -242,33 +242,33 @@ fn an_endpoint_is_written_with_host_and_port_or_not_at_all() {
             "{name}"
         );
         let text = json!(objects).to_string();
-        for trap in [
+        for forbidden in [
             "cloudinitvolume",
             "cloudInitNoCloud",
             "failureDomain\"",
             "uuid",
         ] {
-            assert!(!text.contains(trap), "{name} has {trap}");
+            assert!(!text.contains(forbidden), "{name} has {forbidden}");
         }
     }
 }
 
-/// Applied beside it, the new guest would have its machines talk to the old one.
+/// The new cluster's machines would contact the old one.
 #[test]
-fn an_address_that_leads_to_the_guest_that_runs_is_told_of() {
+fn warns_about_running_guests_address() {
     for (name, spec) in variants() {
         let unmapped = exported(&cluster(&spec), ApiVersion::V1Beta2).unmapped;
         let mut notes = unmapped.iter().map(ToString::to_string);
-        let is_told = notes.any(|note| note.contains("leads to the guest that runs"));
+        let is_reported = notes.any(|note| note.contains("points to the running guest"));
         let host = &spec["controlPlane"]["endpoint"]["host"];
-        assert_eq!(is_told, host.is_string(), "{name}");
+        assert_eq!(is_reported, host.is_string(), "{name}");
     }
 }
 
-const fn asking_for(authorities: &[Secret]) -> Options<'_> {
+const fn with_cas(cas: &[Secret]) -> Options<'_> {
     Options {
         api_version: ApiVersion::V1Beta2,
-        authorities: Some(authorities),
+        authorities: Some(cas),
     }
 }
 
@@ -281,7 +281,7 @@ fn secret(name: &str) -> Secret {
 }
 
 #[test]
-fn authorities_are_exported_only_where_they_are_asked_for_and_then_all_of_them() {
+fn exports_all_cas_only_on_request() {
     let mut guest = cluster(&full());
     guest.status = Some(guestcluster_api::GuestClusterStatus::default());
     let without = exported(&guest, ApiVersion::V1Beta2);
@@ -290,11 +290,11 @@ fn authorities_are_exported_only_where_they_are_asked_for_and_then_all_of_them()
         without
             .unmapped
             .iter()
-            .any(|one| one.field == "authorities")
+            .any(|item| item.field == "authorities")
     );
     let names = ["prod-ca", "prod-etcd", "prod-proxy", "prod-sa"];
     let mut given: Vec<_> = names.map(secret).into();
-    let with = export(&guest, &asking_for(&given)).unwrap_or_else(|error| panic!("{error}"));
+    let with = export(&guest, &with_cas(&given)).unwrap_or_else(|error| panic!("{error}"));
     assert_eq!(with.secrets.len(), 4);
     for secret in &with.secrets {
         assert_eq!(secret.type_.as_deref(), Some(capi::SECRET_TYPE));
@@ -304,14 +304,14 @@ fn authorities_are_exported_only_where_they_are_asked_for_and_then_all_of_them()
         );
         assert!(secret.metadata.owner_references.is_none());
     }
-    assert!(with.unmapped.iter().all(|one| one.field != "authorities"));
+    assert!(with.unmapped.iter().all(|item| item.field != "authorities"));
     given.pop();
     let missing = ExportError::MissingAuthority("prod-sa".to_owned());
-    assert_eq!(export(&guest, &asking_for(&given)).err(), Some(missing));
+    assert_eq!(export(&guest, &with_cas(&given)).err(), Some(missing));
 }
 
 #[test]
-fn objects_of_other_makers_are_read_and_what_is_not_read_is_listed() {
+fn import_lists_unsupported_settings() {
     let mut objects = exported(&cluster(&full()), ApiVersion::V1Beta1).objects;
     objects[0]["metadata"]["annotations"] = Value::Null;
     for object in &mut objects {
@@ -328,16 +328,17 @@ fn objects_of_other_makers_are_read_and_what_is_not_read_is_listed() {
     assert_eq!(
         unread,
         [
-            "KubeadmControlPlane prod-control-plane /spec/kubeadmConfigSpec/bootCommands: what it says is not read",
-            "KubeadmControlPlane prod-control-plane /spec/kubeadmConfigSpec/ntp/enabled: true is not read",
-            "KubeadmControlPlane prod-control-plane /spec/kubeadmConfigSpec/users: ops is not read",
-            "ConfigMap extra : a GuestCluster has no counterpart of this object",
+            "KubeadmControlPlane prod-control-plane /spec/kubeadmConfigSpec/bootCommands: the \
+             value is not imported",
+            "KubeadmControlPlane prod-control-plane /spec/kubeadmConfigSpec/ntp/enabled: true is not imported",
+            "KubeadmControlPlane prod-control-plane /spec/kubeadmConfigSpec/users: ops is not imported",
+            "ConfigMap extra : a GuestCluster has no equivalent of this object",
         ]
     );
 }
 
 #[test]
-fn objects_that_are_missing_are_named() {
+fn import_names_missing_objects() {
     let mut objects = exported(&cluster(&full()), ApiVersion::V1Beta2).objects;
     objects.retain(|object| object["kind"] != "KubevirtCluster");
     let missing = ImportError::Missing {
@@ -349,9 +350,9 @@ fn objects_that_are_missing_are_named() {
 }
 
 #[test]
-fn a_single_machine_that_fails_is_replaced_too() {
+fn small_pools_allow_remediation() {
     let objects = exported(&cluster(&full()), ApiVersion::V1Beta1).objects;
-    let most = |name: &str| {
+    let max_unhealthy = |name: &str| {
         let mut checks = objects
             .iter()
             .filter(|object| object["kind"] == "MachineHealthCheck");
@@ -359,9 +360,9 @@ fn a_single_machine_that_fails_is_replaced_too() {
         check.unwrap()["spec"]["maxUnhealthy"].clone()
     };
     assert_eq!(
-        most("prod-batch"),
+        max_unhealthy("prod-batch"),
         json!(1),
-        "a share of few machines is none"
+        "a percentage would round down to zero"
     );
-    assert_eq!(most("prod-general"), json!("40%"));
+    assert_eq!(max_unhealthy("prod-general"), json!("40%"));
 }

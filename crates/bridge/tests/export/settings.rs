@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::support::{cluster, customized, full};
-use super::{acted_on, exported};
+use super::{exported, without_annotation};
 
 fn export(spec: &Value) -> Export {
     exported(&cluster(spec), ApiVersion::V1Beta2)
@@ -18,7 +18,7 @@ fn export(spec: &Value) -> Export {
 fn control_plane(export: &mut Export) -> &mut Value {
     let mut all = export.objects.iter_mut();
     &mut all
-        .find(|one| one["kind"] == "KubeadmControlPlane")
+        .find(|item| item["kind"] == "KubeadmControlPlane")
         .unwrap()["spec"]["kubeadmConfigSpec"]
 }
 
@@ -37,9 +37,9 @@ fn with_file(content: &str) -> Export {
     export(&spec)
 }
 
-/// What the objects say without our annotation.
+/// Imports the objects without our annotation.
 fn read_back(export: &Export) -> GuestClusterSpec {
-    import(&acted_on(export)).unwrap().cluster.spec
+    import(&without_annotation(export)).unwrap().cluster.spec
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Importing manifests that no export wrote.
+//! Imports hand-written manifests.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -23,12 +23,12 @@ fn imported(manifests: &Manifests) -> (Value, String) {
     let unread = import
         .unread
         .iter()
-        .filter(|one| !USUAL.iter().any(|usual| one.to_string().contains(usual)));
+        .filter(|item| !USUAL.iter().any(|usual| item.to_string().contains(usual)));
     let names: BTreeSet<_> = unread
-        .map(|one| {
-            one.path
+        .map(|item| {
+            item.path
                 .rsplit_once('/')
-                .map_or(&*one.object, |(_, last)| last)
+                .map_or(&*item.object, |(_, last)| last)
         })
         .collect();
     (json!(import.cluster.spec), Vec::from_iter(names).join(", "))

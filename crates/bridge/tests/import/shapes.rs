@@ -75,7 +75,7 @@ impl Manifests {
 
     /// Merges a patch into the spec of every object of a kind.
     pub fn patch(mut self, kind: &str, patch: &Value) -> Self {
-        for object in self.0.iter_mut().filter(|one| one["kind"] == kind) {
+        for object in self.0.iter_mut().filter(|item| item["kind"] == kind) {
             merge(&mut object["spec"], patch);
         }
         self

@@ -1,31 +1,31 @@
-//! A real API server with the definitions of Cluster API and of CAPK, in either of the latter's schemas.
+//! A real API server with the Cluster API and CAPK CRDs.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use guestcluster_bridge::serve::Dialect;
-use guestcluster_real::{Server, on_main_branch};
+use guestcluster_bridge::serve::Schema;
+use guestcluster_real::{Server, capk_main_crd};
 use kube::Client;
 use serde_json::{Value, json};
 
-const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+const CRDS_PATH: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 const APPLY: &str = "fieldManager=test&force=true&fieldValidation=Strict";
 
-/// The server, with what it is asked with.
+/// The server and its client.
 pub struct Api {
     client: Client,
-    definitions: PathBuf,
+    crd_dir: PathBuf,
     _server: Server,
 }
 
 impl Api {
-    /// Starts it with a namespace.
+    /// Starts the server and creates a namespace.
     pub async fn start(namespace: &str) -> Self {
         let tools = guestcluster_real::tools();
         let server = Server::start(&tools, Path::new(env!("CARGO_TARGET_TMPDIR"))).await;
         let api = Self {
             client: server.admin(),
-            definitions: tools.parent().unwrap().to_owned(),
+            crd_dir: tools.parent().unwrap().to_owned(),
             _server: server,
         };
         let body = json!({ "metadata": { "name": namespace } });
@@ -33,9 +33,9 @@ impl Api {
         api
     }
 
-    /// Installs the definitions in a folder, changed by `change`, and waits until they hold.
-    pub async fn define(&self, folder: &str, change: fn(Value) -> Value) {
-        let folder = self.definitions.join(folder);
+    /// Installs the CRDs in a directory after applying `change`.
+    pub async fn install_dir(&self, folder: &str, change: fn(Value) -> Value) {
+        let folder = self.crd_dir.join(folder);
         let files = std::fs::read_dir(&folder)
             .unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
         for file in files {
@@ -47,31 +47,28 @@ impl Api {
 
     /// Installs one CRD and waits until it is served.
     pub async fn install(&self, crd: &Value) {
-        let path = format!(
-            "{DEFINITIONS}/{}",
-            crd["metadata"]["name"].as_str().unwrap()
-        );
+        let path = format!("{CRDS_PATH}/{}", crd["metadata"]["name"].as_str().unwrap());
         self.send("APPLY", &format!("{path}?{APPLY}"), crd)
             .await
             .unwrap();
         self.wait_until_served(&path).await;
     }
 
-    /// Installs CAPK's in one of their schemas.
-    pub async fn speak(&self, dialect: Dialect) {
-        let change = match dialect {
-            Dialect::V1Beta1 => |definition| definition,
-            Dialect::V1Beta2 => on_main_branch,
+    /// Installs CAPK's CRDs in the given schema.
+    pub async fn install_capk(&self, schema: Schema) {
+        let change = match schema {
+            Schema::V1Beta1 => |crd| crd,
+            Schema::V1Beta2 => capk_main_crd,
         };
-        self.define("capk-crds", change).await;
-        // A schema holds a moment after it was written.
+        self.install_dir("capk-crds", change).await;
+        // Schema changes take effect with a short delay.
         tokio::time::sleep(Duration::from_secs(2)).await;
     }
 
     async fn wait_until_served(&self, path: &str) {
         for _ in 0..150 {
-            let definition = self.send("GET", path, &Value::Null).await.unwrap();
-            let conditions = definition["status"]["conditions"].as_array();
+            let crd = self.send("GET", path, &Value::Null).await.unwrap();
+            let conditions = crd["status"]["conditions"].as_array();
             let is_served = |condition: &Value| {
                 condition["type"] == "Established" && condition["status"] == "True"
             };
@@ -83,28 +80,28 @@ impl Api {
         panic!("{path} is not served");
     }
 
-    /// Creates an object without keeping it. A kind is served a moment after its definition says so.
-    pub async fn try_out(&self, object: &Value) -> Result<Value, kube::Error> {
+    /// Dry-runs a create. Retries because a kind is served shortly after its CRD is established.
+    pub async fn dry_run(&self, object: &Value) -> Result<Value, kube::Error> {
         let path = format!("{}?dryRun=All&fieldValidation=Strict", kind_path(object));
         for _ in 0..50 {
             match self.send("POST", &path, object).await {
                 Err(kube::Error::Api(status)) if status.is_not_found() => {
                     tokio::time::sleep(Duration::from_millis(200)).await;
                 }
-                answer => return answer,
+                result => return result,
             }
         }
         self.send("POST", &path, object).await
     }
 
-    /// Applies an object, or with `/status` behind its name its status.
+    /// Applies an object or its subresource.
     pub async fn apply(&self, object: &Value, subresource: &str) -> Result<Value, kube::Error> {
         let name = object["metadata"]["name"].as_str().unwrap();
         let path = format!("{}/{name}{subresource}?{APPLY}", kind_path(object));
         self.send("APPLY", &path, object).await
     }
 
-    /// Changes the status of an object without reading it first.
+    /// Merge-patches the status.
     pub async fn patch_status(&self, object: &Value, patch: &Value) -> Result<Value, kube::Error> {
         let name = object["metadata"]["name"].as_str().unwrap();
         let status = format!("{}/{name}/status", kind_path(object));

@@ -1,61 +1,64 @@
-//! What the provider says of its objects.
+//! Validates the provider's statuses against CAPK's CRDs.
 
-use guestcluster_bridge::serve::{Dialect, capacity, plan};
+use guestcluster_bridge::serve::{Schema, capacity, plan};
 use serde_json::{Value, json};
 
+use super::fixture::World;
 use super::server::Api;
-use super::world::World;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs tools"]
-async fn every_status_is_kept_as_it_was_said() {
+async fn statuses_round_trip() {
     let api = Api::start("ns").await;
-    let mut wrong = Vec::new();
-    for dialect in [Dialect::V1Beta1, Dialect::V1Beta2] {
-        api.speak(dialect).await;
-        if dialect == Dialect::V1Beta2 {
+    let mut failures = Vec::new();
+    for schema in [Schema::V1Beta1, Schema::V1Beta2] {
+        api.install_capk(schema).await;
+        if schema == Schema::V1Beta2 {
             forget_zones(&api).await;
         }
-        for (scene, world) in scenes(dialect) {
-            for object in said(&world) {
-                if let Err(why) = is_kept(&api, &object).await {
-                    wrong.push(format!("{dialect:?}, {scene}, {}: {why}", object["kind"]));
+        for (scenario, world) in scenarios(schema) {
+            for object in planned_objects(&world) {
+                if let Err(reason) = round_trip(&api, &object).await {
+                    failures.push(format!(
+                        "{schema:?}, {scenario}, {}: {reason}",
+                        object["kind"]
+                    ));
                 }
             }
         }
     }
-    let template = template(&World::settled(Dialect::V1Beta2, 0, 1));
-    wrong.extend(is_kept(&api, &template).await.err());
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    let template = template(&World::settled(Schema::V1Beta2, 0, 1));
+    failures.extend(round_trip(&api, &template).await.err());
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
-/// A template with what an autoscaler is to know of it, for which the main branch alone has a place.
+/// Builds a template with autoscaler capacity, which only the main branch's schema has.
 fn template(world: &World) -> Value {
-    let machine = &world.seen.machines["c-w-1"].object;
+    let machine = &world.observed.machines["c-w-1"].object;
     let offered = capacity::of_machine(&machine.spec.virtual_machine_template.spec);
-    assert!(!offered.is_empty(), "it says nothing");
+    assert!(!offered.is_empty(), "no capacity");
     let template = json!({
         "apiVersion": "infrastructure.cluster.x-k8s.io/v1alpha1", "kind": "KubevirtMachineTemplate",
         "metadata": { "name": "workers" }, "spec": { "template": { "spec": machine.spec } },
     });
-    with(&template, &json!({ "capacity": offered }))
+    with_status(&template, &json!({ "capacity": offered }))
 }
 
-/// What `ForgetZones` does, without which no status is taken after the definitions were exchanged.
+/// Mimics `ForgetZones`, without which status writes fail after the CRD change.
 async fn forget_zones(api: &Api) {
-    let settled = said(&World::settled(Dialect::V1Beta2, 1, 0));
+    let settled = planned_objects(&World::settled(Schema::V1Beta2, 1, 0));
     let infra = &settled[0];
-    let refused = is_kept(api, infra).await.unwrap_err();
+    let refused = round_trip(api, infra).await.unwrap_err();
     assert!(refused.contains("failureDomains"), "{refused}");
     let patch = json!({ "status": { "failureDomains": null } });
     api.patch_status(infra, &patch).await.unwrap();
 }
 
-/// Moments in the life of a Cluster in which different things are said.
-fn scenes(dialect: Dialect) -> Vec<(&'static str, World)> {
+/// Returns cluster states that produce different statuses.
+fn scenarios(schema: Schema) -> Vec<(&'static str, World)> {
     let settled = || {
-        let mut world = World::settled(dialect, 1, 1);
-        world.seen.zones = ["a", "b"].map(str::to_owned).into();
+        let mut world = World::settled(schema, 1, 1);
+        world.observed.zones = ["a", "b"].map(str::to_owned).into();
         world
     };
     let changed = |change: fn(&mut World)| {
@@ -63,36 +66,36 @@ fn scenes(dialect: Dialect) -> Vec<(&'static str, World)> {
         change(&mut world);
         world
     };
-    let mut young = World::new(dialect);
-    young.add_machine("c-cp-1", true);
+    let mut fresh = World::new(schema);
+    fresh.add_machine("c-cp-1", true);
     vec![
-        ("young", young),
+        ("new", fresh),
         ("settled", settled()),
         (
             "paused",
-            changed(|world| world.seen.cluster.as_mut().unwrap().spec.paused = true),
+            changed(|world| world.observed.cluster.as_mut().unwrap().spec.paused = true),
         ),
         (
-            "given up",
+            "failed",
             changed(|world| {
-                let why = (
+                let reason = (
                     "capk.cluster.x-k8s.io/vm-is-terminal".to_owned(),
                     "disk".to_owned(),
                 );
-                world.labels_of_vm("c-w-1").extend([why]);
+                world.vm_labels("c-w-1").extend([reason]);
             }),
         ),
-        ("evicted", changed(|world| world.must_leave("c-cp-1"))),
-        ("off", changed(|world| world.instance_is_gone("c-w-1"))),
+        ("evicted", changed(|world| world.evict("c-cp-1"))),
+        ("off", changed(|world| world.remove_vmi("c-w-1"))),
         (
             "lost",
             changed(|world| {
-                world.instance_is_gone("c-w-1");
-                world.vm_is_gone("c-w-1");
+                world.remove_vmi("c-w-1");
+                world.remove_vm("c-w-1");
             }),
         ),
         (
-            "going",
+            "deleting",
             changed(|world| {
                 world.delete("c-w-1");
                 world.delete_cluster();
@@ -101,28 +104,27 @@ fn scenes(dialect: Dialect) -> Vec<(&'static str, World)> {
     ]
 }
 
-/// The objects of a world with what is said of them in it.
-fn said(world: &World) -> Vec<Value> {
-    let said = plan(&world.seen, world.now);
+/// Returns the objects with their planned statuses.
+fn planned_objects(world: &World) -> Vec<Value> {
+    let planned = plan(&world.observed, world.now);
     let mut objects = Vec::new();
-    if let (Some(infra), Some(status)) = (&world.seen.infra, &said.cluster) {
-        objects.push(with(&json!(infra), &json!(status)));
+    if let (Some(infra), Some(status)) = (&world.observed.infra, &planned.cluster) {
+        objects.push(with_status(&json!(infra), &json!(status)));
     }
-    for (name, status) in &said.machines {
-        objects.push(with(
-            &json!(world.seen.machines[name].object),
+    for (name, status) in &planned.machines {
+        objects.push(with_status(
+            &json!(world.observed.machines[name].object),
             &json!(status),
         ));
     }
     assert!(
-        !objects.is_empty() || world.seen.is_paused(),
-        "nothing is said"
+        !objects.is_empty() || world.observed.is_paused(),
+        "no status planned"
     );
     objects
 }
 
-/// An object as its user would write it, with this status.
-fn with(object: &Value, status: &Value) -> Value {
+fn with_status(object: &Value, status: &Value) -> Value {
     json!({
         "apiVersion": object["apiVersion"], "kind": object["kind"],
         "metadata": { "name": object["metadata"]["name"], "namespace": "ns" },
@@ -130,20 +132,20 @@ fn with(object: &Value, status: &Value) -> Value {
     })
 }
 
-/// Whether the server takes a status and answers the same.
-async fn is_kept(api: &Api, object: &Value) -> Result<(), String> {
+/// Checks that the server stores the status unchanged.
+async fn round_trip(api: &Api, object: &Value) -> Result<(), String> {
     let refused = |error: kube::Error| error.to_string();
     let mut spec = object.clone();
     spec.as_object_mut().unwrap().remove("status");
     api.apply(&spec, "").await.map_err(refused)?;
     let mut status = object.clone();
     status.as_object_mut().unwrap().remove("spec");
-    let answer = api.apply(&status, "/status").await.map_err(refused)?;
-    if answer["status"] == object["status"] {
+    let stored = api.apply(&status, "/status").await.map_err(refused)?;
+    if stored["status"] == object["status"] {
         return Ok(());
     }
     Err(format!(
-        "{} was kept as {}",
-        object["status"], answer["status"]
+        "{} was stored as {}",
+        object["status"], stored["status"]
     ))
 }

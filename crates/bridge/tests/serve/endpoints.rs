@@ -1,9 +1,9 @@
-//! Where the guest's API is.
+//! The control-plane endpoint and its Service.
 
 use std::collections::BTreeMap;
 
 use guestcluster_bridge::capi;
-use guestcluster_bridge::serve::{Action, Dialect, plan};
+use guestcluster_bridge::serve::{Action, Schema, plan};
 use guestcluster_foreign::capk::{Endpoint, KubevirtCluster, KubevirtClusterSpec};
 use guestcluster_foreign::core::SlimServicePort;
 use serde_json::{Value, json};
@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 use super::kinds;
 use super::world::World;
 
-/// A Cluster whose endpoint its user wrote so.
+/// Builds a Cluster with a user-supplied endpoint.
 fn with_endpoint(host: &str, port: i32) -> World {
-    let mut world = World::new(Dialect::V1Beta1);
-    let infra = world.seen.infra.as_mut().unwrap();
+    let mut world = World::new(Schema::V1Beta1);
+    let infra = world.observed.infra.as_mut().unwrap();
     infra.spec.control_plane_endpoint = Some(Endpoint {
         host: host.to_owned(),
         port,
@@ -23,13 +23,13 @@ fn with_endpoint(host: &str, port: i32) -> World {
 }
 
 fn endpoint(world: &World) -> (String, i32) {
-    let infra = world.seen.infra.clone().unwrap();
+    let infra = world.observed.infra.clone().unwrap();
     let endpoint = infra.spec.control_plane_endpoint.unwrap();
     (endpoint.host, endpoint.port)
 }
 
 #[test]
-fn an_endpoint_that_a_person_wrote_stays() {
+fn keeps_user_endpoint() {
     let mut world = with_endpoint("api.example.org", 443);
     world.step();
     world.load_balancer("10.9.9.9");
@@ -39,7 +39,7 @@ fn an_endpoint_that_a_person_wrote_stays() {
 }
 
 #[test]
-fn a_port_alone_gets_the_host_of_the_service() {
+fn defaults_host_from_service() {
     let mut world = with_endpoint("", 16443);
     world.step();
     world.load_balancer("10.9.9.9");
@@ -48,17 +48,17 @@ fn a_port_alone_gets_the_host_of_the_service() {
 }
 
 #[test]
-fn the_name_of_a_load_balancer_is_an_endpoint() {
-    let mut world = World::new(Dialect::V1Beta1);
+fn accepts_load_balancer_hostname() {
+    let mut world = World::new(Schema::V1Beta1);
     world.step();
     let status = json!({ "loadBalancer": { "ingress": [{ "hostname": "lb.example.org" }] } });
-    world.seen.service.as_mut().unwrap().status = serde_json::from_value(status).unwrap();
+    world.observed.service.as_mut().unwrap().status = serde_json::from_value(status).unwrap();
     world.step();
     assert_eq!(endpoint(&world), ("lb.example.org".to_owned(), 6443));
 }
 
 #[test]
-fn an_address_that_a_person_wrote_is_not_asked_of_the_service() {
+fn does_not_request_user_supplied_ip() {
     for (type_, field) in [
         ("ClusterIP", "clusterIP"),
         ("LoadBalancer", "loadBalancerIP"),
@@ -75,21 +75,21 @@ fn an_address_that_a_person_wrote_is_not_asked_of_the_service() {
 }
 
 #[test]
-fn an_address_that_the_service_had_is_kept_whoever_told_it() {
-    let mut world = World::settled(Dialect::V1Beta1, 0, 0);
-    // As another provider leaves it.
-    world.seen.infra.as_mut().unwrap().metadata.annotations = None;
+fn records_existing_service_ip() {
+    let mut world = World::settled(Schema::V1Beta1, 0, 0);
+    // As left by CAPK.
+    world.observed.infra.as_mut().unwrap().metadata.annotations = None;
     assert_eq!(kinds(&world.step()), ["KeepAddress"]);
     assert_eq!(world.step(), []);
-    world.seen.service = None;
+    world.observed.service = None;
     world.step();
     assert_eq!(world.applied["spec"]["loadBalancerIP"], "10.9.9.9");
 }
 
 #[test]
-fn an_address_that_an_annotation_chooses_is_not_asked_for_twice() {
-    let mut world = World::settled(Dialect::V1Beta1, 0, 0);
-    let infra = world.seen.infra.as_mut().unwrap();
+fn metallb_annotation_suppresses_load_balancer_ip() {
+    let mut world = World::settled(Schema::V1Beta1, 0, 0);
+    let infra = world.observed.infra.as_mut().unwrap();
     let choice = (
         "metallb.io/loadBalancerIPs".to_owned(),
         "10.9.9.9".to_owned(),
@@ -101,7 +101,7 @@ fn an_address_that_an_annotation_chooses_is_not_asked_for_twice() {
 }
 
 #[test]
-fn what_the_definitions_let_a_user_leave_out_may_be_left_out() {
+fn parses_omitted_optional_fields() {
     let read = |spec: Value| {
         let object = json!({ "metadata": { "name": "c" }, "spec": spec });
         serde_json::from_value::<KubevirtCluster>(object)
@@ -118,29 +118,29 @@ fn what_the_definitions_let_a_user_leave_out_may_be_left_out() {
 }
 
 #[test]
-fn a_load_balancer_without_an_address_is_not_available() {
+fn waits_for_load_balancer() {
     let mut world = with_endpoint("", 6443);
     world.step();
     world.step();
     let message = world.cluster_message();
-    assert!(message.contains("waits for the address"), "{message}");
+    assert!(message.contains("load balancer address"), "{message}");
 }
 
 #[test]
-fn what_changes_nothing_is_not_done_again_at_once() {
-    let mut world = World::settled(Dialect::V1Beta1, 0, 0);
-    world.seen.service.as_mut().unwrap().metadata.labels = None;
-    let plan = plan(&world.seen, world.now);
+fn repeated_actions_back_off() {
+    let mut world = World::settled(Schema::V1Beta1, 0, 0);
+    world.observed.service.as_mut().unwrap().metadata.labels = None;
+    let plan = plan(&world.observed, world.now);
     assert_eq!(kinds(&plan.actions), ["ApplyService"]);
-    assert_eq!(plan.next_look(&[], world.now), Some(world.now));
-    let again = plan.next_look(&plan.actions, world.now).unwrap();
+    assert_eq!(plan.next_requeue(&[], world.now), Some(world.now));
+    let again = plan.next_requeue(&plan.actions, world.now).unwrap();
     assert!(again > world.now);
 }
 
 #[test]
-fn a_port_that_somebody_added_to_the_service_stays() {
-    let mut world = World::settled(Dialect::V1Beta1, 0, 0);
-    let ports = &mut world.seen.service.as_mut().unwrap().spec.ports;
+fn keeps_extra_service_ports() {
+    let mut world = World::settled(Schema::V1Beta1, 0, 0);
+    let ports = &mut world.observed.service.as_mut().unwrap().spec.ports;
     let port = SlimServicePort {
         port: 8132,
         node_port: None,
@@ -150,25 +150,25 @@ fn a_port_that_somebody_added_to_the_service_stays() {
 }
 
 #[test]
-fn a_service_that_was_changed_or_lost_is_made_as_it_was() {
-    let mut world = World::settled(Dialect::V1Beta1, 1, 0);
-    world.seen.service.as_mut().unwrap().spec.selector = Some(BTreeMap::new());
+fn restores_changed_or_deleted_service() {
+    let mut world = World::settled(Schema::V1Beta1, 1, 0);
+    world.observed.service.as_mut().unwrap().spec.selector = Some(BTreeMap::new());
     assert_eq!(kinds(&world.step()), ["ApplyService"]);
     assert_eq!(world.step(), []);
-    world.seen.service = None;
+    world.observed.service = None;
     let Some(Action::ApplyService(body)) = world.step().into_iter().next() else {
-        panic!("it is not made again");
+        panic!("the Service was not recreated");
     };
     assert_eq!(
         body["spec"]["loadBalancerIP"], "10.9.9.9",
-        "its guest knows that address"
+        "the guest uses this address"
     );
     assert_eq!(world.cluster_reason(), "LoadBalancerProvisioningFailed");
     world.load_balancer("10.9.9.10");
     assert_eq!(world.step(), []);
     let message = world.cluster_message();
     assert!(
-        message.contains("10.9.9.10") && message.contains("know 10.9.9.9"),
+        message.contains("10.9.9.10") && message.contains("use 10.9.9.9"),
         "{message}"
     );
     world.load_balancer("10.9.9.9");
@@ -177,37 +177,37 @@ fn a_service_that_was_changed_or_lost_is_made_as_it_was() {
 }
 
 #[test]
-fn what_cannot_work_is_refused_with_what_to_write_instead() {
-    let told = |change: fn(&mut World)| {
-        let mut world = World::new(Dialect::V1Beta1);
+fn rejects_invalid_service_settings() {
+    let reported = |change: fn(&mut World)| {
+        let mut world = World::new(Schema::V1Beta1);
         change(&mut world);
         let actions = world.step();
         assert!(!kinds(&actions).contains(&"ApplyService"), "{actions:?}");
         world.cluster_message()
     };
-    let long = told(|world| world.seen.name = "n".repeat(61));
+    let long = reported(|world| world.observed.name = "n".repeat(61));
     assert!(long.contains("at most 60"), "{long}");
-    let node_port = told(|world| world.service_type("NodePort"));
+    let node_port = reported(|world| world.service_type("NodePort"));
     assert!(
         node_port.contains("spec.controlPlaneEndpoint"),
         "{node_port}"
     );
-    let external = told(|world| world.service_type("ExternalName"));
+    let external = reported(|world| world.service_type("ExternalName"));
     assert!(external.contains("LoadBalancer"), "{external}");
-    let namesake = told(|world| world.seen.namesake = Some("another/c".to_owned()));
+    let namesake = reported(|world| world.observed.namesake = Some("another/c".to_owned()));
     assert!(namesake.contains("another/c"), "{namesake}");
 }
 
 #[test]
-fn a_node_port_is_the_port_of_the_endpoint() {
-    let mut world = World::new(Dialect::V1Beta1);
+fn uses_endpoint_port_as_node_port() {
+    let mut world = World::new(Schema::V1Beta1);
     world.service_type("NodePort");
     let endpoint = Endpoint {
         host: "hosts.example.org".to_owned(),
         port: 31443,
     };
     world
-        .seen
+        .observed
         .infra
         .as_mut()
         .unwrap()
@@ -219,12 +219,12 @@ fn a_node_port_is_the_port_of_the_endpoint() {
     assert_eq!(world.cluster_reason(), "");
 }
 
-/// A Cluster that works behind a Service of type NodePort, as CAPK leaves it.
+/// Builds a working Cluster with a NodePort Service, as CAPK leaves it.
 fn left_by_capk(host: &str, port: i32) -> World {
     let mut world = with_endpoint(host, port);
     world.service_type("NodePort");
-    world.infrastructure_is_provisioned();
-    let infra = world.seen.infra.as_mut().unwrap();
+    world.set_provisioned();
+    let infra = world.observed.infra.as_mut().unwrap();
     infra.status.get_or_insert_default().ready = true;
     let service = json!({
         "metadata": { "name": "c-lb", "namespace": "ns", "labels": { capi::CLUSTER_NAME: "c" } },
@@ -233,16 +233,16 @@ fn left_by_capk(host: &str, port: i32) -> World {
             "ports": [{ "port": 6443, "nodePort": 30100 }],
         },
     });
-    world.seen.service = serde_json::from_value(service).unwrap();
+    world.observed.service = serde_json::from_value(service).unwrap();
     world
 }
 
 #[test]
-fn an_endpoint_that_capk_wrote_before_a_node_port_stays_and_is_made_again() {
+fn keeps_capk_cluster_ip_endpoint() {
     let mut world = left_by_capk("10.96.0.9", 6443);
     for is_lost in [false, true] {
         if is_lost {
-            world.seen.service = None;
+            world.observed.service = None;
             world.step();
             assert_eq!(world.applied["spec"]["clusterIP"], "10.96.0.9");
         }
@@ -253,13 +253,13 @@ fn an_endpoint_that_capk_wrote_before_a_node_port_stays_and_is_made_again() {
 }
 
 #[test]
-fn a_port_on_hosts_to_which_somebody_leads_clients_stays_and_is_made_again() {
+fn keeps_proxied_node_port() {
     for port in [443, 6443, 31443] {
         let mut world = left_by_capk("api.example.org", port);
         while !world.step().is_empty() {}
         assert_eq!(world.cluster_reason(), "", "{}", world.cluster_message());
         assert_eq!(world.applied["spec"]["ports"][0]["nodePort"], 30100);
-        world.seen.service = None;
+        world.observed.service = None;
         world.step();
         assert_eq!(world.applied["spec"]["ports"][0]["nodePort"], 30100);
         assert_eq!(endpoint(&world), ("api.example.org".to_owned(), port));
@@ -267,16 +267,16 @@ fn a_port_on_hosts_to_which_somebody_leads_clients_stays_and_is_made_again() {
 }
 
 #[test]
-fn a_guest_that_never_answered_gets_the_port_of_its_endpoint() {
+fn uninitialized_guest_gets_endpoint_port() {
     let mut world = left_by_capk("hosts.example.org", 31443);
-    world.seen.cluster.as_mut().unwrap().status = None;
+    world.observed.cluster.as_mut().unwrap().status = None;
     while !world.step().is_empty() {}
     assert_eq!(world.applied["spec"]["ports"][0]["nodePort"], 31443);
 }
 
 #[test]
-fn a_service_keeps_its_type_where_the_endpoint_would_lead_nowhere_with_another() {
-    let mut world = World::settled(Dialect::V1Beta1, 1, 0);
+fn rejects_type_change_that_breaks_endpoint() {
+    let mut world = World::settled(Schema::V1Beta1, 1, 0);
     world.service_type("NodePort");
     assert_eq!(world.step(), []);
     let message = world.cluster_message();
@@ -289,5 +289,5 @@ fn a_user_supplied_endpoint_does_not_wait_for_the_load_balancer() {
     world.step();
     assert_ne!(world.cluster_reason(), "", "the Service comes first");
     assert_eq!(world.step(), []);
-    assert!(world.seen.infra.unwrap().status.unwrap().ready);
+    assert!(world.observed.infra.unwrap().status.unwrap().ready);
 }

@@ -1,12 +1,12 @@
-//! What else hangs on a Cluster.
+//! Deletion of extra resources.
 
-use guestcluster_bridge::serve::{Dialect, ExtraKind, Target, plan};
+use guestcluster_bridge::serve::{ExtraKind, Schema, Target, plan};
 use guestcluster_planner::observed::Probe;
 
 use super::kinds;
 use super::world::World;
 
-fn hung(kind: ExtraKind) -> (ExtraKind, Target) {
+fn extra(kind: ExtraKind) -> (ExtraKind, Target) {
     let target = Target {
         namespace: "ns".to_owned(),
         name: "cloud-controller".to_owned(),
@@ -16,30 +16,30 @@ fn hung(kind: ExtraKind) -> (ExtraKind, Target) {
     (kind, target)
 }
 
-/// A Cluster that is to go and has no machine.
-fn going() -> World {
-    let mut world = World::settled(Dialect::V1Beta1, 0, 0);
-    world.extras = ExtraKind::ALL.map(hung).into();
+/// Builds a terminating Cluster without machines.
+fn deleting_cluster() -> World {
+    let mut world = World::settled(Schema::V1Beta1, 0, 0);
+    world.extras = ExtraKind::ALL.map(extra).into();
     world.delete_cluster();
     world
 }
 
 #[test]
-fn what_hangs_on_a_cluster_goes_with_it() {
-    let mut world = going();
+fn deletes_extras_with_cluster() {
+    let mut world = deleting_cluster();
     assert_eq!(kinds(&world.step()), ["DeleteService"]);
     assert_eq!(kinds(&world.step()), ["DeleteExtra"; 5]);
     assert_eq!(kinds(&world.step()), ["RemoveFinalizer"]);
 }
 
 #[test]
-fn a_cluster_is_held_as_long_as_it_is_not_known_what_hangs_on_it() {
-    let mut world = going();
+fn keeps_finalizer_while_extras_are_unknown() {
+    let mut world = deleting_cluster();
     world.step();
-    world.seen.extras = Probe::Unreachable("forbidden".to_owned());
-    let plan = plan(&world.seen, world.now);
+    world.observed.extras = Probe::Unreachable("forbidden".to_owned());
+    let plan = plan(&world.observed, world.now);
     assert_eq!(plan.actions, []);
     assert!(plan.look_again.is_some());
-    let told = serde_json::to_string(&plan.cluster).unwrap();
-    assert!(told.contains("forbidden"), "{told}");
+    let reported = serde_json::to_string(&plan.cluster).unwrap();
+    assert!(reported.contains("forbidden"), "{reported}");
 }

@@ -1,7 +1,7 @@
-//! What users of CAPK have met, and do not meet here. `docs/capk-faults.md` tells which.
+//! Regression tests for known CAPK bugs.
 
 use guestcluster_bridge::capi;
-use guestcluster_bridge::serve::{Action, Dialect, Refusal};
+use guestcluster_bridge::serve::{Action, Refusal, Schema};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::json;
 
@@ -9,8 +9,8 @@ use super::kinds;
 use super::world::World;
 
 #[test]
-fn a_service_leads_to_the_control_plane_of_its_own_cluster() {
-    let mut world = World::new(Dialect::V1Beta1);
+fn service_selects_own_control_plane() {
+    let mut world = World::new(Schema::V1Beta1);
     world.step();
     let selector = json!({
         capi::ROLE: "control-plane", capi::CLUSTER_NAME: "c", capi::MACHINE_NAMESPACE: "ns",
@@ -20,87 +20,96 @@ fn a_service_leads_to_the_control_plane_of_its_own_cluster() {
 }
 
 #[test]
-fn what_the_api_server_says_against_the_service_is_told() {
-    let mut world = World::new(Dialect::V1Beta1);
+fn reports_rejected_service() {
+    let mut world = World::new(Schema::V1Beta1);
     let refused = |is_due| {
-        let why = "provided port is already allocated".to_owned();
-        Some(Refusal { why, is_due })
+        let message = "provided port is already allocated".to_owned();
+        Some(Refusal {
+            why: message,
+            is_due,
+        })
     };
-    world.seen.refused = refused(false);
+    world.observed.refused = refused(false);
     assert!(!kinds(&world.step()).contains(&"ApplyService"));
     assert_eq!(
         world.cluster_message(),
         "provided port is already allocated"
     );
-    world.seen.refused = refused(true);
-    assert_eq!(kinds(&world.step()), ["ApplyService"], "it is tried again");
+    world.observed.refused = refused(true);
+    assert_eq!(kinds(&world.step()), ["ApplyService"], "retried");
 }
 
 #[test]
-fn of_two_clusters_of_one_name_the_first_keeps_the_service() {
-    let mut world = World::new(Dialect::V1Beta1);
-    world.seen.namesake = Some("another/c".to_owned());
+fn first_cluster_wins_service_name() {
+    let mut world = World::new(Schema::V1Beta1);
+    world.observed.namesake = Some("another/c".to_owned());
     assert!(!kinds(&world.step()).contains(&"ApplyService"));
     assert!(world.cluster_message().contains("another/c"));
-    world.seen.namesake = None;
+    world.observed.namesake = None;
     assert_eq!(kinds(&world.step()), ["ApplyService"]);
     world.load_balancer("10.9.9.9");
-    world.seen.namesake = Some("another/c".to_owned());
-    // Its endpoint is told first.
+    world.observed.namesake = Some("another/c".to_owned());
+    // The first step sets the endpoint.
     world.step();
     world.step();
     assert_eq!(world.cluster_reason(), "", "it has the Service already");
 }
 
 #[test]
-fn a_service_is_deleted_once() {
-    let mut world = World::settled(Dialect::V1Beta1, 0, 0);
+fn deletes_service_once() {
+    let mut world = World::settled(Schema::V1Beta1, 0, 0);
     world.delete_cluster();
-    let service = world.seen.service.clone();
+    let service = world.observed.service.clone();
     assert_eq!(kinds(&world.step()), ["DeleteService"]);
-    let mut leaving = service.unwrap();
-    leaving.metadata.deletion_timestamp = Some(Time(world.now));
-    world.seen.service = Some(leaving);
-    assert_eq!(world.step(), [], "it is on its way");
+    let mut terminating = service.unwrap();
+    terminating.metadata.deletion_timestamp = Some(Time(world.now));
+    world.observed.service = Some(terminating);
+    assert_eq!(world.step(), [], "already terminating");
 }
 
 #[test]
-fn machines_of_a_cluster_that_another_takes_care_of_are_made_without_keys() {
-    let mut world = World::new(Dialect::V1Beta1);
-    let infra = world.seen.infra.as_mut().unwrap();
+fn externally_managed_cluster_needs_no_ssh_keys() {
+    let mut world = World::new(Schema::V1Beta1);
+    let infra = world.observed.infra.as_mut().unwrap();
     infra.metadata.annotations = Some([(capi::MANAGED_BY.to_owned(), "x".to_owned())].into());
-    world.infrastructure_is_provisioned();
+    world.set_provisioned();
     world.add_machine("c-w-1", false);
-    world.boot_document("c-w-1");
+    world.set_bootstrap_data("c-w-1");
     assert_eq!(
         kinds(&world.step()),
         ["AddFinalizer", "WriteUserData", "CreateVm"],
-        "no Service, and nobody waits for one"
+        "no Service is needed"
     );
 }
 
-/// A ClusterClass states the whole specification again and again: what a provider adds would come and go.
+/// A ClusterClass reapplies the whole spec, so fields added by a provider would flap.
 #[test]
-fn nothing_but_endpoint_and_id_is_written_into_specifications() {
-    let mut world = World::new(Dialect::V1Beta1);
-    let before = world.seen.infra.clone().unwrap().spec;
-    let settled = World::settled(Dialect::V1Beta1, 1, 1);
-    let mut after = settled.seen.infra.clone().unwrap().spec;
+fn writes_only_endpoint_and_provider_id_to_specs() {
+    let mut world = World::new(Schema::V1Beta1);
+    let before = world.observed.infra.clone().unwrap().spec;
+    let settled = World::settled(Schema::V1Beta1, 1, 1);
+    let mut after = settled.observed.infra.clone().unwrap().spec;
     assert!(after.control_plane_endpoint.take().is_some());
     assert_eq!(before, after);
     world.add_machine("c-w-1", false);
-    let before = world.seen.machines["c-w-1"].object.spec.clone();
-    let mut after = settled.seen.machines["c-w-1"].object.spec.clone();
+    let before = world.observed.machines["c-w-1"].object.spec.clone();
+    let mut after = settled.observed.machines["c-w-1"].object.spec.clone();
     assert!(after.provider_id.take().is_some());
     assert_eq!(before, after);
 }
 
 #[test]
-fn a_first_boot_document_joins_a_network_configuration() {
-    let mut world = World::settled(Dialect::V1Beta1, 1, 0);
+fn reuses_cloud_init_volume() {
+    let mut world = World::settled(Schema::V1Beta1, 1, 0);
     world.add_machine("c-w-1", false);
-    world.boot_document("c-w-1");
-    let template = &mut world.seen.machines.get_mut("c-w-1").unwrap().object.spec;
+    world.set_bootstrap_data("c-w-1");
+    let template = &mut world
+        .observed
+        .machines
+        .get_mut("c-w-1")
+        .unwrap()
+        .object
+        .spec;
     let body = &mut template.virtual_machine_template.spec["template"]["spec"];
     let network = json!({ "networkDataSecretRef": { "name": "lan" } });
     body["volumes"] = json!([{ "name": "seed", "cloudInitNoCloud": network }]);
@@ -118,13 +127,13 @@ fn a_first_boot_document_joins_a_network_configuration() {
 }
 
 #[test]
-fn a_document_from_which_no_machine_starts_again_is_mended_while_it_is_off() {
-    let mut world = World::settled(Dialect::V1Beta1, 1, 1);
-    let machine = world.seen.machines.get_mut("c-w-1").unwrap();
+fn fixes_user_data_of_stopped_vm() {
+    let mut world = World::settled(Schema::V1Beta1, 1, 1);
+    let machine = world.observed.machines.get_mut("c-w-1").unwrap();
     let secret = machine.user_data.as_mut().unwrap();
     secret.is_scrubbed = false;
     let joined = secret.joined.clone().unwrap();
-    world.instance_is_gone("c-w-1");
+    world.remove_vmi("c-w-1");
     let done = world.step();
     assert!(
         matches!(&done[..], [Action::ScrubUserData { joined: same, .. }] if *same == joined),
@@ -135,8 +144,14 @@ fn a_document_from_which_no_machine_starts_again_is_mended_while_it_is_off() {
 
 /// A world with a worker whose root disk is a container image, as in CAPK's own templates.
 fn with_container_disk() -> World {
-    let mut world = World::settled(Dialect::V1Beta1, 1, 2);
-    let template = &mut world.seen.machines.get_mut("c-w-1").unwrap().object.spec;
+    let mut world = World::settled(Schema::V1Beta1, 1, 2);
+    let template = &mut world
+        .observed
+        .machines
+        .get_mut("c-w-1")
+        .unwrap()
+        .object
+        .spec;
     let body = &mut template.virtual_machine_template.spec["template"]["spec"];
     body["volumes"] = json!([{ "name": "root", "containerDisk": { "image": "node" } }]);
     body["domain"]["devices"]["disks"] = json!([{ "name": "root", "disk": {} }]);
@@ -144,17 +159,17 @@ fn with_container_disk() -> World {
 }
 
 #[test]
-fn a_machine_that_began_anew_from_an_empty_disk_is_reported() {
+fn reports_restart_from_ephemeral_disk() {
     let mut world = with_container_disk();
     assert_eq!(world.step(), []);
     assert!(world.status("c-w-1").ready);
     for machine in ["c-w-1", "c-w-2"] {
-        let machine = world.seen.machines.get_mut(machine).unwrap();
+        let machine = world.observed.machines.get_mut(machine).unwrap();
         machine.instance.as_mut().unwrap().metadata.uid = Some("another".to_owned());
     }
     world.step();
-    let why = world.status("c-w-1").failure_message.unwrap();
-    assert!(why.contains("DataVolume"), "{why}");
+    let message = world.status("c-w-1").failure_message.unwrap();
+    assert!(message.contains("DataVolume"), "{message}");
     assert_eq!(
         world.status("c-w-2").failure_message,
         None,
@@ -163,56 +178,62 @@ fn a_machine_that_began_anew_from_an_empty_disk_is_reported() {
 }
 
 #[test]
-fn a_machine_that_would_begin_anew_elsewhere_is_replaced() {
+fn replaces_evicted_ephemeral_machine() {
     let mut world = with_container_disk();
-    world.must_leave("c-w-1");
+    world.evict("c-w-1");
     assert_eq!(world.step(), [], "it is not restarted");
-    let why = world.status("c-w-1").failure_message.unwrap();
-    assert!(why.contains("empty disk"), "{why}");
+    let message = world.status("c-w-1").failure_message.unwrap();
+    assert!(message.contains("empty disk"), "{message}");
 }
 
 #[test]
-fn a_machine_that_kubevirt_moves_by_itself_is_left_to_it() {
-    let mut world = World::settled(Dialect::V1Beta1, 1, 1);
-    let template = &mut world.seen.machines.get_mut("c-w-1").unwrap().object.spec;
+fn ignores_live_migrate_eviction() {
+    let mut world = World::settled(Schema::V1Beta1, 1, 1);
+    let template = &mut world
+        .observed
+        .machines
+        .get_mut("c-w-1")
+        .unwrap()
+        .object
+        .spec;
     let body = &mut template.virtual_machine_template.spec["template"]["spec"];
     body["evictionStrategy"] = json!("LiveMigrate");
-    world.must_leave("c-w-1");
+    world.evict("c-w-1");
     assert_eq!(world.step(), []);
     assert!(world.status("c-w-1").ready);
 }
 
 #[test]
-fn a_node_serves_again_when_its_eviction_is_called_off() {
-    let mut world = World::settled(Dialect::V1Beta1, 1, 1);
-    world.must_leave("c-w-1");
-    assert_eq!(world.step(), [], "that it leaves is told first");
+fn uncordons_after_cancelled_eviction() {
+    let mut world = World::settled(Schema::V1Beta1, 1, 1);
+    world.evict("c-w-1");
+    assert_eq!(world.step(), [], "the condition is set first");
     assert_eq!(kinds(&world.step()), ["SetDrain"]);
     assert!(world.node("c-w-1").unschedulable);
-    let machine = world.seen.machines.get_mut("c-w-1").unwrap();
+    let machine = world.observed.machines.get_mut("c-w-1").unwrap();
     let status = machine.instance.as_mut().unwrap().status.as_mut().unwrap();
     status.evacuation_node_name = None;
-    let called_off = world.step();
+    let cancelled = world.step();
     assert!(matches!(
-        &called_off[..],
+        &cancelled[..],
         [Action::SetDrain { since: None, .. }]
     ));
     assert!(!world.node("c-w-1").unschedulable);
 }
 
 #[test]
-fn a_virtual_machine_that_may_not_be_deleted_is_told_of_and_tried_again() {
-    let mut world = World::settled(Dialect::V1Beta1, 1, 1);
+fn reports_and_retries_rejected_vm_deletion() {
+    let mut world = World::settled(Schema::V1Beta1, 1, 1);
     world.delete("c-w-1");
-    let machine = world.seen.machines.get_mut("c-w-1").unwrap();
+    let machine = world.observed.machines.get_mut("c-w-1").unwrap();
     machine.refused = Some(Refusal {
         why: "deletion protection".to_owned(),
         is_due: false,
     });
     assert_eq!(world.step(), []);
-    let why = world.message("c-w-1", "VMProvisioned");
-    assert!(why.contains("deletion protection"), "{why}");
-    let machine = world.seen.machines.get_mut("c-w-1").unwrap();
+    let message = world.message("c-w-1", "VMProvisioned");
+    assert!(message.contains("deletion protection"), "{message}");
+    let machine = world.observed.machines.get_mut("c-w-1").unwrap();
     machine.refused.as_mut().unwrap().is_due = true;
     assert_eq!(kinds(&world.step()), ["DeleteVm"]);
 }

@@ -1,17 +1,17 @@
-//! What virtual machines look like.
+//! VM rendering.
 
 use guestcluster_bridge::capi;
-use guestcluster_bridge::serve::Dialect;
+use guestcluster_bridge::serve::Schema;
 use serde_json::{Value, json};
 
 use super::world::World;
 
 #[test]
-fn a_machine_obeys_its_zone_and_control_planes_keep_apart() {
-    let mut world = World::settled(Dialect::V1Beta1, 1, 0);
+fn adds_zone_and_anti_affinity() {
+    let mut world = World::settled(Schema::V1Beta1, 1, 0);
     world.add_machine("c-cp-2", true);
-    world.boot_document("c-cp-2");
-    let machine = world.seen.machines.get_mut("c-cp-2").unwrap();
+    world.set_bootstrap_data("c-cp-2");
+    let machine = world.observed.machines.get_mut("c-cp-2").unwrap();
     machine.owner.as_mut().unwrap().spec.failure_domain = Some("zone-b".to_owned());
     world.step();
     let spec = &world.vm("c-cp-2")["spec"]["template"]["spec"];
@@ -22,14 +22,14 @@ fn a_machine_obeys_its_zone_and_control_planes_keep_apart() {
         spec["affinity"]["nodeAffinity"][required]["nodeSelectorTerms"],
         json!([{ "matchExpressions": [zone] }])
     );
-    let apart = &spec["affinity"]["podAntiAffinity"][required];
-    assert_eq!(apart[0]["topologyKey"], "kubernetes.io/hostname");
+    let anti_affinity = &spec["affinity"]["podAntiAffinity"][required];
+    assert_eq!(anti_affinity[0]["topologyKey"], "kubernetes.io/hostname");
     assert_eq!(
-        apart[0]["labelSelector"]["matchLabels"][capi::ROLE],
+        anti_affinity[0]["labelSelector"]["matchLabels"][capi::ROLE],
         "control-plane"
     );
     world.add_machine("c-w-1", false);
-    world.boot_document("c-w-1");
+    world.set_bootstrap_data("c-w-1");
     world.step();
     assert!(
         world.vm("c-w-1")["spec"]["template"]["spec"]
@@ -39,22 +39,28 @@ fn a_machine_obeys_its_zone_and_control_planes_keep_apart() {
 }
 
 #[test]
-fn a_control_plane_is_behind_the_endpoint_once_its_api_listens() {
-    let mut world = World::settled(Dialect::V1Beta1, 1, 0);
+fn adds_api_server_probe() {
+    let mut world = World::settled(Schema::V1Beta1, 1, 0);
     world.add_machine("c-cp-2", true);
-    world.boot_document("c-cp-2");
+    world.set_bootstrap_data("c-cp-2");
     world.step();
     let probe = world.vm("c-cp-2")["spec"]["template"]["spec"]["readinessProbe"].clone();
     assert_eq!(probe["tcpSocket"]["port"], 6443);
 }
 
 #[test]
-fn a_port_is_probed_only_where_there_is_a_pod_network() {
+fn probes_only_on_pod_network() {
     let is_probed = |networks: Value| {
-        let mut world = World::settled(Dialect::V1Beta1, 1, 0);
+        let mut world = World::settled(Schema::V1Beta1, 1, 0);
         world.add_machine("c-cp-2", true);
-        world.boot_document("c-cp-2");
-        let template = &mut world.seen.machines.get_mut("c-cp-2").unwrap().object.spec;
+        world.set_bootstrap_data("c-cp-2");
+        let template = &mut world
+            .observed
+            .machines
+            .get_mut("c-cp-2")
+            .unwrap()
+            .object
+            .spec;
         template.virtual_machine_template.spec["template"]["spec"]["networks"] = networks;
         world.step();
         let spec = &world.vm("c-cp-2")["spec"]["template"]["spec"];
@@ -67,11 +73,11 @@ fn a_port_is_probed_only_where_there_is_a_pod_network() {
 }
 
 #[test]
-fn a_machine_keeps_all_that_its_user_wrote() {
-    let mut world = World::settled(Dialect::V1Beta1, 1, 0);
+fn preserves_template() {
+    let mut world = World::settled(Schema::V1Beta1, 1, 0);
     world.add_machine("c-w-1", false);
-    world.boot_document("c-w-1");
-    let machine = world.seen.machines.get_mut("c-w-1").unwrap();
+    world.set_bootstrap_data("c-w-1");
+    let machine = world.observed.machines.get_mut("c-w-1").unwrap();
     machine.object.spec.virtual_machine_template = serde_json::from_value(json!({
         "metadata": { "labels": { "team": "a" }, "annotations": { "note": "b" }, "namespace": "vms" },
         "spec": {
@@ -94,8 +100,8 @@ fn a_machine_keeps_all_that_its_user_wrote() {
     let vm = world.vm("c-w-1");
     assert_eq!(vm["metadata"]["namespace"], "vms");
     assert_eq!(vm["metadata"]["annotations"], json!({ "note": "b" }));
-    let of_instance = &vm["spec"]["template"]["metadata"]["labels"];
-    for (labels, team) in [(&vm["metadata"]["labels"], "a"), (of_instance, "b")] {
+    let vmi_labels = &vm["spec"]["template"]["metadata"]["labels"];
+    for (labels, team) in [(&vm["metadata"]["labels"], "a"), (vmi_labels, "b")] {
         assert_eq!(labels["team"], team);
         assert_eq!(labels[capi::ROLE], "worker");
         assert_eq!(labels[capi::CLUSTER_NAME], "c");
@@ -124,38 +130,44 @@ fn a_machine_keeps_all_that_its_user_wrote() {
     );
     assert!(
         vm["metadata"].get("ownerReferences").is_none(),
-        "nothing may collect it"
+        "the VM must not be garbage-collected"
     );
 }
 
 #[test]
-fn a_guaranteed_machine_gets_whole_processors_and_all_its_memory() {
-    let mut world = World::settled(Dialect::V1Beta1, 1, 0);
+fn guaranteed_policy_reserves_cpu_and_memory() {
+    let mut world = World::settled(Schema::V1Beta1, 1, 0);
     world.add_machine("c-w-1", false);
-    world.boot_document("c-w-1");
-    let template = &mut world.seen.machines.get_mut("c-w-1").unwrap().object.spec;
+    world.set_bootstrap_data("c-w-1");
+    let template = &mut world
+        .observed
+        .machines
+        .get_mut("c-w-1")
+        .unwrap()
+        .object
+        .spec;
     let policy = json!({ "annotations": { "guestcluster.dev/resource-policy": "Guaranteed" } });
     template.virtual_machine_template.metadata = serde_json::from_value(policy).unwrap();
     world.step();
     let domain = world.vm("c-w-1")["spec"]["template"]["spec"]["domain"].clone();
     assert_eq!(domain["cpu"]["dedicatedCpuPlacement"], true);
-    let whole = json!({ "cpu": "2", "memory": "4Gi" });
+    let size = json!({ "cpu": "2", "memory": "4Gi" });
     assert_eq!(
         domain["resources"],
-        json!({ "requests": whole, "limits": whole })
+        json!({ "requests": size, "limits": size })
     );
 }
 
-/// KubeVirt has no name for what a guest has made by itself, such as a bridge for its Pods.
+/// Interfaces created inside the guest, such as a CNI bridge, have no name.
 #[test]
-fn addresses_are_those_of_the_machines_own_interfaces() {
-    let mut world = World::settled(Dialect::V1Beta1, 1, 1);
+fn ignores_guest_created_interfaces() {
+    let mut world = World::settled(Schema::V1Beta1, 1, 1);
     let before = world.status("c-w-1").addresses;
-    let machine = world.seen.machines.get_mut("c-w-1").unwrap();
+    let machine = world.observed.machines.get_mut("c-w-1").unwrap();
     let status = machine.instance.as_mut().unwrap().status.as_mut().unwrap();
-    let mut of_guest = status.interfaces[0].clone();
-    (of_guest.name, of_guest.ip_address) = (None, Some("10.88.0.1".to_owned()));
-    status.interfaces.push(of_guest);
+    let mut cni_bridge = status.interfaces[0].clone();
+    (cni_bridge.name, cni_bridge.ip_address) = (None, Some("10.88.0.1".to_owned()));
+    status.interfaces.push(cni_bridge);
     world.step();
     assert_eq!(world.status("c-w-1").addresses, before);
 }

@@ -1,84 +1,90 @@
-//! Which Node of the guest is a machine's: mostly the one that is called like it.
+//! Matching machines to guest Nodes.
 
 use guestcluster_bridge::capi;
-use guestcluster_bridge::serve::{Action, Dialect};
+use guestcluster_bridge::serve::{Action, Schema};
 use guestcluster_planner::observed::{GuestNode, GuestPod};
 
-use super::evictions::starts_unchecked;
+use super::evictions::start_unchecked_worker;
 use super::kinds;
 use super::world::World;
 
-/// What `nodeRegistration.name` may say.
-const OTHER: &str = "w-1.example.org";
+/// A custom `nodeRegistration.name`.
+const CUSTOM_NAME: &str = "w-1.example.org";
 
 #[test]
-fn a_node_of_another_name_is_drained_before_its_machine_is_stopped() {
-    let mut world = World::settled(Dialect::V1Beta1, 1, 1);
+fn drains_node_with_custom_name() {
+    let mut world = World::settled(Schema::V1Beta1, 1, 1);
     let node = world.nodes().remove("c-w-1").unwrap();
-    world.nodes().insert(OTHER.to_owned(), node);
-    let owner = world.seen.machines.get_mut("c-w-1").unwrap().owner.as_mut();
+    world.nodes().insert(CUSTOM_NAME.to_owned(), node);
+    let owner = world
+        .observed
+        .machines
+        .get_mut("c-w-1")
+        .unwrap()
+        .owner
+        .as_mut();
     let found = owner.unwrap().status.as_mut().unwrap().node_ref.as_mut();
-    OTHER.clone_into(&mut found.unwrap().name);
-    world.must_leave("c-w-1");
+    CUSTOM_NAME.clone_into(&mut found.unwrap().name);
+    world.evict("c-w-1");
     world.step();
     assert_eq!(kinds(&world.step()), ["SetDrain"]);
-    assert!(world.node(OTHER).unschedulable);
+    assert!(world.node(CUSTOM_NAME).unschedulable);
     assert_eq!(world.step(), [], "its Pods are not known yet");
     let pod = GuestPod {
         due: true,
         ..GuestPod::default()
     };
-    world.pods(OTHER, vec![pod]);
+    world.pods(CUSTOM_NAME, vec![pod]);
     let evicts = world.step();
     assert!(
-        matches!(&evicts[..], [Action::Evict { node, .. }] if node == OTHER),
+        matches!(&evicts[..], [Action::Evict { node, .. }] if node == CUSTOM_NAME),
         "{evicts:?}"
     );
-    world.pods(OTHER, Vec::new());
+    world.pods(CUSTOM_NAME, Vec::new());
     assert_eq!(kinds(&world.step()), ["DeleteInstance"]);
-    world.runs("c-w-1", "host-9");
+    world.start("c-w-1", "host-9");
     world.step();
-    assert!(!world.node(OTHER).unschedulable, "it takes Pods again");
+    assert!(!world.node(CUSTOM_NAME).unschedulable, "uncordoned");
 }
 
 #[test]
-fn a_node_of_another_name_is_known_by_the_id_that_its_kubelet_gave_it() {
-    let mut world = World::settled(Dialect::V1Beta1, 1, 0);
+fn finds_node_by_provider_id() {
+    let mut world = World::settled(Schema::V1Beta1, 1, 0);
     world.add_machine("c-w-1", false);
-    world.boot_document("c-w-1");
+    world.set_bootstrap_data("c-w-1");
     world.step();
-    world.runs("c-w-1", "host-9");
-    assert_eq!(world.step(), [], "no Node is its own yet");
+    world.start("c-w-1", "host-9");
+    assert_eq!(world.step(), [], "no Node yet");
     let node = GuestNode {
         ready: true,
         provider_id: Some(capi::provider_id("c-w-1")),
         ..GuestNode::default()
     };
-    world.nodes().insert(OTHER.to_owned(), node);
+    world.nodes().insert(CUSTOM_NAME.to_owned(), node);
     assert_eq!(kinds(&world.step()), ["SetProviderId"]);
     world.step();
     assert!(world.status("c-w-1").ready);
 }
 
 #[test]
-fn a_machine_whose_node_was_deleted_has_nothing_to_drain() {
-    let mut world = World::settled(Dialect::V1Beta1, 1, 1);
-    world.has_started_now("c-w-1");
-    world.pass(3600);
+fn skips_drain_for_deleted_node() {
+    let mut world = World::settled(Schema::V1Beta1, 1, 1);
+    world.set_started_now("c-w-1");
+    world.advance(3600);
     world.nodes().remove("c-w-1");
-    world.must_leave("c-w-1");
+    world.evict("c-w-1");
     world.step();
     assert_eq!(kinds(&world.step()), ["DeleteInstance"]);
 }
 
-/// Without a bootstrap check nobody has asked for its Node, which may be there under any name, with Pods.
+/// Without a bootstrap check the Node may exist under any name, with Pods.
 #[test]
-fn a_machine_whose_node_nobody_has_ever_seen_is_not_taken_for_empty() {
-    let mut world = World::settled(Dialect::V1Beta1, 1, 0);
-    starts_unchecked(&mut world);
+fn unseen_node_blocks_eviction() {
+    let mut world = World::settled(Schema::V1Beta1, 1, 0);
+    start_unchecked_worker(&mut world);
     assert_eq!(kinds(&world.step()), ["SetProviderId"]);
-    world.must_leave("c-w-1");
-    world.pass(3600);
+    world.evict("c-w-1");
+    world.advance(3600);
     for _ in 0..3 {
         assert_eq!(world.step(), []);
     }

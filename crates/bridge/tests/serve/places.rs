@@ -1,7 +1,7 @@
-//! Machines that run in another cluster than Cluster API's objects.
+//! External infrastructure clusters.
 
 use guestcluster_bridge::capi;
-use guestcluster_bridge::serve::{Action, Dialect, Infra};
+use guestcluster_bridge::serve::{Action, Infra, Schema};
 use guestcluster_foreign::capk::SecretReference;
 
 use super::kinds;
@@ -16,25 +16,25 @@ fn secret() -> SecretReference {
     }
 }
 
-fn leads_elsewhere(world: &mut World) {
-    let infra = world.seen.infra.as_mut().unwrap();
+fn use_external_infra(world: &mut World) {
+    let infra = world.observed.infra.as_mut().unwrap();
     infra.spec.infra_cluster_secret_ref = Some(secret());
-    world.seen.place = Infra::Elsewhere("machines".to_owned());
+    world.observed.place = Infra::Elsewhere("machines".to_owned());
 }
 
 #[test]
-fn a_machine_is_made_where_its_cluster_says_and_remembers_it() {
-    let mut world = World::new(Dialect::V1Beta1);
-    leads_elsewhere(&mut world);
+fn machine_inherits_infra_secret() {
+    let mut world = World::new(Schema::V1Beta1);
+    use_external_infra(&mut world);
     world.step();
     assert_eq!(world.applied["metadata"]["namespace"], "machines");
     world.load_balancer("10.9.9.9");
     world.step();
     world.step();
-    world.infrastructure_is_provisioned();
+    world.set_provisioned();
     world.add_machine("c-w-1", false);
-    world.seen.machines.get_mut("c-w-1").unwrap().place = world.seen.place.clone();
-    world.boot_document("c-w-1");
+    world.observed.machines.get_mut("c-w-1").unwrap().place = world.observed.place.clone();
+    world.set_bootstrap_data("c-w-1");
     let done = world.step();
     assert_eq!(
         kinds(&done),
@@ -52,48 +52,49 @@ fn a_machine_is_made_where_its_cluster_says_and_remembers_it() {
 }
 
 #[test]
-fn a_cluster_that_does_not_answer_is_no_reason_to_make_delete_or_replace_anything() {
-    for dialect in [Dialect::V1Beta1, Dialect::V1Beta2] {
-        let mut world = World::settled(dialect, 1, 2);
-        let silence = Infra::Unknown("silence".to_owned());
-        world.seen.place = silence.clone();
-        for (name, machine) in &mut world.seen.machines {
-            machine.place = silence.clone();
-            // Nothing is seen of what is there.
+fn unreachable_infra_causes_no_actions() {
+    for schema in [Schema::V1Beta1, Schema::V1Beta2] {
+        let mut world = World::settled(schema, 1, 2);
+        let unreachable = Infra::Unknown("silence".to_owned());
+        world.observed.place = unreachable.clone();
+        for (name, machine) in &mut world.observed.machines {
+            machine.place = unreachable.clone();
+            // Nothing can be observed.
             machine.vm = None;
             machine.instance = None;
             assert!(machine.object.status.as_ref().unwrap().ready, "{name}");
         }
         world.delete("c-w-2");
-        assert_eq!(world.step(), [], "{dialect:?}");
+        assert_eq!(world.step(), [], "{schema:?}");
         let status = world.status("c-w-1");
-        let told = condition(Some(&status), "InfraClusterAvailable").unwrap();
-        assert_eq!(told["message"], "silence");
+        let reported = condition(Some(&status), "InfraClusterAvailable").unwrap();
+        assert_eq!(reported["message"], "silence");
         let ready = condition(Some(&status), "Ready").unwrap();
-        assert_eq!(ready["status"], "True", "nobody should replace it for that");
+        assert_eq!(ready["status"], "True", "must not trigger remediation");
         assert!(status.ready && status.failure_reason.is_none());
     }
 }
 
 #[test]
-fn a_machine_that_runs_here_stays_here_whatever_its_cluster_says_later() {
-    let mut world = World::settled(Dialect::V1Beta1, 1, 1);
-    leads_elsewhere(&mut world);
-    let machine = &world.seen.machines["c-w-1"].object;
-    let leads = guestcluster_bridge::serve::infra_secret(world.seen.infra.as_ref(), machine);
-    assert_eq!(leads, None);
+fn existing_machine_keeps_its_infra() {
+    let mut world = World::settled(Schema::V1Beta1, 1, 1);
+    use_external_infra(&mut world);
+    let machine = &world.observed.machines["c-w-1"].object;
+    let reference =
+        guestcluster_bridge::serve::infra_secret(world.observed.infra.as_ref(), machine);
+    assert_eq!(reference, None);
 }
 
-/// CAPK holds an object before it writes down where its machine runs.
+/// CAPK adds its finalizer before it sets `infraClusterSecretRef`.
 #[test]
-fn a_machine_that_another_provider_has_only_held_is_made_where_its_cluster_says() {
-    let mut world = World::settled(Dialect::V1Beta1, 1, 0);
-    leads_elsewhere(&mut world);
+fn half_initialized_capk_machine_inherits_infra_secret() {
+    let mut world = World::settled(Schema::V1Beta1, 1, 0);
+    use_external_infra(&mut world);
     world.add_machine("c-w-1", false);
-    world.boot_document("c-w-1");
-    let machine = world.seen.machines.get_mut("c-w-1").unwrap();
+    world.set_bootstrap_data("c-w-1");
+    let machine = world.observed.machines.get_mut("c-w-1").unwrap();
     machine.object.metadata.finalizers = Some(vec![capi::MACHINE_FINALIZER.to_owned()]);
     assert_eq!(kinds(&world.step()), ["SetInfraSecret"]);
-    let written = &world.seen.machines["c-w-1"].object.spec;
+    let written = &world.observed.machines["c-w-1"].object.spec;
     assert_eq!(written.infra_cluster_secret_ref, Some(secret()));
 }

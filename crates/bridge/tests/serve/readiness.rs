@@ -1,6 +1,6 @@
 //! When a KubevirtMachine is ready, and which addresses it reports.
 
-use guestcluster_bridge::serve::Dialect;
+use guestcluster_bridge::serve::Schema;
 use guestcluster_bridge::serve::user_data::Content;
 use serde_json::json;
 
@@ -12,12 +12,12 @@ const WORKER: &str = "c-w-1";
 
 /// A first control-plane VM that runs, with nothing listening on 6443 and no Node.
 fn booting() -> World {
-    let mut world = World::settled(Dialect::V1Beta1, 0, 0);
+    let mut world = World::settled(Schema::V1Beta1, 0, 0);
     world.add_machine(CP, true);
-    world.boot_document(CP);
+    world.set_bootstrap_data(CP);
     world.step();
-    world.runs(CP, "host-1");
-    world.is_not_ready(CP);
+    world.start(CP, "host-1");
+    world.fail_probe(CP);
     world
 }
 
@@ -52,14 +52,14 @@ fn the_bootstrap_check_applies_to_cloud_config_only() {
 
 #[test]
 fn an_api_server_on_another_port_is_ready_and_blocks_no_drain() {
-    let mut world = World::settled(Dialect::V1Beta1, 1, 1);
-    world.is_not_ready(CP);
+    let mut world = World::settled(Schema::V1Beta1, 1, 1);
+    world.fail_probe(CP);
     assert!(becomes_ready(&mut world));
-    world.must_leave(WORKER);
-    world.serves(CP, false);
+    world.evict(WORKER);
+    world.set_serving(CP, false);
     world.step();
     assert_eq!(world.reason(WORKER, "HostLeft"), "WaitingForOthers");
-    world.serves(CP, true);
+    world.set_serving(CP, true);
     assert_eq!(kinds(&world.step()), ["SetDrain"]);
 }
 
@@ -75,7 +75,7 @@ fn a_users_probe_a_lost_host_and_a_pause_make_a_machine_unready() {
     ];
     for cause in causes {
         let mut world = booting();
-        world.joins(CP);
+        world.join(CP);
         cause(&mut world);
         assert!(!becomes_ready(&mut world));
     }
@@ -89,7 +89,7 @@ fn a_ready_machine_stays_ready_while_the_guest_agent_reports_no_ip() {
         json!([{ "name": "default", "ipAddress": "fe80::1" }]),
     ] {
         for name in [CP, WORKER] {
-            let mut world = World::settled(Dialect::V1Beta1, 1, 1);
+            let mut world = World::settled(Schema::V1Beta1, 1, 1);
             let before = world.status(name);
             world.vmi_status(name).interfaces = read(interfaces.clone());
             assert_eq!(world.step(), []);
@@ -101,20 +101,20 @@ fn a_ready_machine_stays_ready_while_the_guest_agent_reports_no_ip() {
 #[test]
 fn a_new_machine_is_not_ready_with_a_link_local_address() {
     let mut world = booting();
-    world.runs(CP, "host-1");
-    world.joins(CP);
+    world.start(CP, "host-1");
+    world.join(CP);
     world.vmi_status(CP).interfaces[0].ip_address = Some("fe80::1".to_owned());
     assert!(!becomes_ready(&mut world));
 }
 
 #[test]
 fn both_address_families_are_reported() {
-    let mut world = World::settled(Dialect::V1Beta1, 1, 0);
+    let mut world = World::settled(Schema::V1Beta1, 1, 0);
     world.vmi_status(CP).interfaces[0].ip_addresses =
         read(json!(["10.0.0.1", "fd00::1", "fe80::1"]));
     world.step();
     let all = world.status(CP).addresses;
-    let internal = all.iter().filter(|one| one.type_ == "InternalIP");
-    let internal: Vec<_> = internal.map(|one| &one.address).collect();
+    let internal = all.iter().filter(|item| item.type_ == "InternalIP");
+    let internal: Vec<_> = internal.map(|item| &item.address).collect();
     assert_eq!(internal, ["10.0.0.1", "fd00::1"]);
 }

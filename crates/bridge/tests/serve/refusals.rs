@@ -1,58 +1,67 @@
-//! Machines that are to leave their hosts and whose instances may not be deleted.
+//! Evictions in which the VMI deletion is rejected.
 
-use guestcluster_bridge::serve::{self, Dialect, Refusal};
-use guestcluster_planner::maintenance::Word;
+use guestcluster_bridge::serve::{self, Refusal, Schema};
+use guestcluster_planner::maintenance::EvictionStatus;
 
 use super::kinds;
 use super::world::World;
 
-/// One in which both workers must leave, and the first is empty.
+/// Builds a cluster with two evicted workers, the first already drained.
 fn world() -> World {
-    let mut world = World::settled(Dialect::V1Beta1, 1, 2);
-    world.must_leave("c-w-1");
-    world.must_leave("c-w-2");
+    let mut world = World::settled(Schema::V1Beta1, 1, 2);
+    world.evict("c-w-1");
+    world.evict("c-w-2");
     world.step();
     assert_eq!(kinds(&world.step()), ["SetDrain"]);
     world.pods("c-w-1", Vec::new());
     world
 }
 
-fn is_refused(world: &mut World, name: &str, is_due: bool) {
-    let why = "protected".to_owned();
-    let machine = world.seen.machines.get_mut(name).unwrap();
-    machine.refused = Some(Refusal { why, is_due });
+fn reject_deletion(world: &mut World, name: &str, is_due: bool) {
+    let message = "protected".to_owned();
+    let machine = world.observed.machines.get_mut(name).unwrap();
+    machine.refused = Some(Refusal {
+        why: message,
+        is_due,
+    });
 }
 
 #[test]
-fn an_instance_that_may_not_be_deleted_is_told_of_and_tried_again() {
+fn reports_and_retries_rejected_deletion() {
     let mut world = world();
-    is_refused(&mut world, "c-w-1", false);
+    reject_deletion(&mut world, "c-w-1", false);
     assert_eq!(world.step(), []);
-    let told = serve::word(&world.status("c-w-1"));
+    let reported = serve::eviction_status(&world.status("c-w-1"));
     assert!(
-        matches!(&told, Word::Stays(why) if why.contains("protected")),
-        "{told:?}"
+        matches!(&reported, EvictionStatus::Stays(message) if message.contains("protected")),
+        "{reported:?}"
     );
-    is_refused(&mut world, "c-w-1", true);
+    reject_deletion(&mut world, "c-w-1", true);
     assert_eq!(kinds(&world.step()), ["DeleteInstance"]);
 }
 
 #[test]
-fn no_other_machine_is_emptied_while_a_shutdown_is_refused() {
+fn rejected_deletion_blocks_queue() {
     let mut world = world();
-    is_refused(&mut world, "c-w-1", false);
+    reject_deletion(&mut world, "c-w-1", false);
     for _ in 0..3 {
         assert_eq!(world.step(), []);
     }
-    let why = world.message("c-w-2", "HostLeft");
-    assert_eq!(why, "c-w-1 leaves its host first", "which tells the reason");
+    let message = world.message("c-w-2", "HostLeft");
+    assert_eq!(
+        message, "waiting for c-w-1 to be evicted first",
+        "names the blocked machine"
+    );
 }
 
 #[test]
-fn an_old_refusal_is_not_told_by_a_machine_that_waits_for_its_turn() {
+fn queued_machine_hides_old_rejection() {
     let mut world = world();
-    is_refused(&mut world, "c-w-2", true);
+    reject_deletion(&mut world, "c-w-2", true);
     world.step();
-    let told = serve::word(&world.status("c-w-2"));
-    assert!(matches!(told, Word::Queued(_)), "{told:?}");
+    let reported = serve::eviction_status(&world.status("c-w-2"));
+    assert!(
+        matches!(reported, EvictionStatus::Queued(_)),
+        "{reported:?}"
+    );
 }

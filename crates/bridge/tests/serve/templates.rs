@@ -1,8 +1,8 @@
 //! Templates that rely on defaults, instancetypes and CDI.
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
-use guestcluster_bridge::serve::{Dialect, plan, shares_cpus};
-use guestcluster_planner::foresight::Foresight;
+use guestcluster_bridge::serve::{Schema, plan, shares_cpus};
+use guestcluster_planner::n_plus_one::Feasibility;
 use serde_json::{Value, json};
 
 use super::kinds;
@@ -12,16 +12,16 @@ const WORKER: &str = "c-w-1";
 
 /// A worker with this KubevirtMachine spec, after its first reconcile.
 fn worker(spec: Value) -> World {
-    let mut world = World::settled(Dialect::V1Beta1, 1, 0);
+    let mut world = World::settled(Schema::V1Beta1, 1, 0);
     world.add_machine(WORKER, false);
-    world.boot_document(WORKER);
+    world.set_bootstrap_data(WORKER);
     world.machine(WORKER).object.spec = read(spec);
     world.step();
     world
 }
 
 fn with_default_strategy(strategy: &str) -> World {
-    let mut world = World::settled(Dialect::V1Beta1, 1, 1);
+    let mut world = World::settled(Schema::V1Beta1, 1, 1);
     world.template(WORKER)["evictionStrategy"] = Value::Null;
     let vmi = world.machine(WORKER).instance.as_mut().unwrap();
     vmi.spec = read(json!({ "evictionStrategy": strategy }));
@@ -31,7 +31,7 @@ fn with_default_strategy(strategy: &str) -> World {
 #[test]
 fn a_cluster_wide_external_strategy_drains_the_node() {
     let mut world = with_default_strategy("External");
-    world.must_leave(WORKER);
+    world.evict(WORKER);
     world.step();
     assert_eq!(kinds(&world.step()), ["SetDrain"]);
 }
@@ -40,8 +40,8 @@ fn a_cluster_wide_external_strategy_drains_the_node() {
 fn a_cluster_wide_live_migrate_strategy_prevents_a_restart() {
     let mut world = with_default_strategy("LiveMigrate");
     world.vmi_status(WORKER).conditions[1].status = "True".to_owned();
-    let drained = (CapacityPolicy::Ignore, Foresight::Fits);
-    world.seen.emptied = [(format!("host-of-{WORKER}"), drained)].into();
+    let drained = (CapacityPolicy::Ignore, Feasibility::Fits);
+    world.observed.emptied = [(format!("host-of-{WORKER}"), drained)].into();
     world.step();
     assert_eq!(world.step(), []);
     assert_eq!(world.reason(WORKER, "HostLeft"), "Staying");
@@ -55,8 +55,8 @@ fn an_empty_vm_namespace_is_unset() {
 
 #[test]
 fn an_empty_service_namespace_is_unset() {
-    let mut world = World::new(Dialect::V1Beta1);
-    world.seen.infra.as_mut().unwrap().spec =
+    let mut world = World::new(Schema::V1Beta1);
+    world.observed.infra.as_mut().unwrap().spec =
         read(json!({ "controlPlaneServiceTemplate": { "metadata": { "namespace": "" } } }));
     world.step();
     assert_eq!(world.applied["metadata"]["namespace"], "ns");
@@ -75,8 +75,8 @@ fn a_resource_policy_that_cannot_be_applied_is_reported() {
         "metadata": { "annotations": { "guestcluster.dev/resource-policy": "Guaranteed" } },
         "spec": { "instancetype": { "name": "u1.large" } },
     }}));
-    world.runs(WORKER, "host-2");
-    world.joins(WORKER);
+    world.start(WORKER, "host-2");
+    world.join(WORKER);
     while !world.step().is_empty() {}
     let message = world.message(WORKER, "ResourcePolicyApplied");
     assert!(message.contains("instancetype"), "{message}");
@@ -109,13 +109,13 @@ fn a_failing_import_is_reported_with_cdis_message() {
             message.ends_with("DataVolume c-w-1-root: the cause"),
             "{message}"
         );
-        assert!(plan(&world.seen, world.now).look_again.is_some());
+        assert!(plan(&world.observed, world.now).look_again.is_some());
     }
 }
 
 #[test]
 fn only_pinned_machines_need_a_host_with_the_cpu_manager() {
-    let mut world = World::settled(Dialect::V1Beta1, 1, 1);
+    let mut world = World::settled(Schema::V1Beta1, 1, 1);
     assert!(shares_cpus(world.machine(WORKER)));
     world.template(WORKER)["domain"]["cpu"]["dedicatedCpuPlacement"] = json!(true);
     assert!(!shares_cpus(world.machine(WORKER)));

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use guestcluster_bridge::serve::user_data::{Content, scrubbed, with_unpinned_mac};
-use guestcluster_bridge::serve::{Dialect, Refusal, UserData};
+use guestcluster_bridge::serve::{Refusal, Schema, UserData};
 use serde_json::{Value, json};
 
 use super::kinds;
@@ -15,7 +15,7 @@ const POOL: [&str; 2] = ["c-w-1", "c-w-2"];
 
 /// Two containerDisk workers with one `dataSecretName`, which joined one after the other.
 fn pool() -> World {
-    let mut world = World::settled(Dialect::V1Beta1, 1, 0);
+    let mut world = World::settled(Schema::V1Beta1, 1, 0);
     for name in POOL {
         world.add_machine(name, false);
         let template = world.template(name);
@@ -24,17 +24,17 @@ fn pool() -> World {
         let owner = world.machine(name).owner.as_mut().unwrap();
         owner.spec.bootstrap.data_secret_name = Some("pool".to_owned());
         world.step();
-        starts(&mut world, name, name);
-        world.joins(name);
-        world.is_known(name);
+        start_with_uid(&mut world, name, name);
+        world.join(name);
+        world.set_node_ref(name);
         world.step();
         world.step();
     }
     world
 }
 
-fn starts(world: &mut World, name: &str, uid: &str) {
-    world.runs(name, "host");
+fn start_with_uid(world: &mut World, name: &str, uid: &str) {
+    world.start(name, "host");
     world.machine(name).instance.as_mut().unwrap().metadata.uid = Some(uid.to_owned());
 }
 
@@ -42,10 +42,10 @@ fn secret<'a>(world: &'a mut World, name: &str) -> &'a mut UserData {
     world.machine(name).user_data.as_mut().unwrap()
 }
 
-fn shuts_down(world: &mut World, name: &str) {
+fn shut_down(world: &mut World, name: &str) {
     world.delete(name);
-    world.vm_is_gone(name);
-    world.instance_is_gone(name);
+    world.remove_vm(name);
+    world.remove_vmi(name);
 }
 
 #[test]
@@ -60,7 +60,7 @@ fn machines_that_share_a_secret_keep_their_own_join_records() {
     let failed = |world: &World| POOL.map(|name| world.status(name).failure_message.is_some());
     let mut world = pool();
     assert_eq!(failed(&world), [false, false]);
-    starts(&mut world, POOL[0], "restarted");
+    start_with_uid(&mut world, POOL[0], "restarted");
     world.step();
     assert_eq!(failed(&world), [true, false]);
 }
@@ -86,15 +86,15 @@ fn a_shared_secret_that_an_older_operator_scrubbed_is_restored() {
 #[test]
 fn a_shared_secret_is_deleted_with_its_last_user() {
     let mut world = pool();
-    shuts_down(&mut world, POOL[0]);
+    shut_down(&mut world, POOL[0]);
     assert!(!kinds(&world.step()).contains(&"DeleteUserData"));
-    world.forget_gone();
-    shuts_down(&mut world, POOL[1]);
+    world.collect_garbage();
+    shut_down(&mut world, POOL[1]);
     assert_eq!(kinds(&world.step()), ["DeleteUserData", "RemoveFinalizer"]);
 
     let mut world = pool();
     for name in POOL {
-        shuts_down(&mut world, name);
+        shut_down(&mut world, name);
     }
     assert!(
         kinds(&world.step()).contains(&"DeleteUserData"),
@@ -104,7 +104,7 @@ fn a_shared_secret_is_deleted_with_its_last_user() {
 
 #[test]
 fn a_missing_secret_is_recreated_and_scrubbed_again() {
-    let mut world = World::settled(Dialect::V1Beta1, 1, 0);
+    let mut world = World::settled(Schema::V1Beta1, 1, 0);
     world.machine("c-cp-1").user_data = None;
     assert_eq!(kinds(&world.step()), ["WriteUserData"]);
     assert_eq!(kinds(&world.step()), ["ScrubUserData"]);
@@ -113,7 +113,7 @@ fn a_missing_secret_is_recreated_and_scrubbed_again() {
 
 #[test]
 fn a_secret_that_cannot_be_recreated_is_reported_without_failing_the_machine() {
-    let mut world = World::settled(Dialect::V1Beta1, 1, 0);
+    let mut world = World::settled(Schema::V1Beta1, 1, 0);
     let machine = world.machine("c-cp-1");
     machine.user_data = None;
     machine.restore_refused = Some(Refusal {
@@ -132,7 +132,7 @@ fn a_secret_that_cannot_be_recreated_is_reported_without_failing_the_machine() {
 #[test]
 fn data_that_capk_restored_is_scrubbed_again() {
     let restored = b"#cloud-config\nwrite_files: [{path: /ca.key, content: secret}]\n";
-    let mut world = World::settled(Dialect::V1Beta1, 1, 0);
+    let mut world = World::settled(Schema::V1Beta1, 1, 0);
     secret(&mut world, "c-cp-1").content = Some(Content::of(restored));
     assert_eq!(kinds(&world.step()), ["ScrubUserData"]);
     let left = scrubbed(&with_unpinned_mac(restored)).unwrap();

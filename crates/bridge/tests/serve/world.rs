@@ -1,4 +1,4 @@
-//! A world in which each write takes effect at once, and everything else when the test says so.
+//! A fake cluster. Planned writes take effect immediately; tests drive everything else.
 
 #[path = "world/secrets.rs"]
 mod secrets;
@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use guestcluster_bridge::capi;
 use guestcluster_bridge::serve::{
-    Action, Dialect, ExtraKind, Guest, Machine, Owner, Refusal, Seen, Target, plan,
+    Action, ExtraKind, Guest, Machine, Observed, Owner, Refusal, Schema, Target, plan,
 };
 use guestcluster_foreign::capi as core;
 use guestcluster_foreign::capk::{KubevirtCluster, KubevirtMachine, KubevirtMachineStatus};
@@ -24,20 +24,20 @@ use serde_json::{Value, json};
 
 /// One Cluster `c` in namespace `ns`.
 pub struct World {
-    pub seen: Seen,
+    pub observed: Observed,
     pub now: Timestamp,
     /// The Service as last applied.
     pub applied: Value,
-    /// What the API server says against new virtual machines.
-    pub refuses: Option<String>,
-    /// What else hangs on the Cluster.
+    /// The error with which VM creation fails.
+    pub vm_rejection: Option<String>,
+    /// The Cluster's extra resources.
     pub extras: Vec<(ExtraKind, Target)>,
-    made: BTreeMap<String, Value>,
+    created: BTreeMap<String, Value>,
     guest: Guest,
 }
 
 impl World {
-    pub fn new(dialect: Dialect) -> Self {
+    pub fn new(schema: Schema) -> Self {
         let infra = json!({
             "apiVersion": "infrastructure.cluster.x-k8s.io/v1alpha1", "kind": "KubevirtCluster",
             "metadata": { "name": "c", "namespace": "ns", "uid": "infra" },
@@ -50,62 +50,62 @@ impl World {
             "status": {},
         });
         Self {
-            seen: Seen {
-                dialect,
-                contract: dialect,
+            observed: Observed {
+                dialect: schema,
+                contract: schema,
                 namespace: "ns".to_owned(),
                 name: "c".to_owned(),
                 cluster: Some(read(cluster)),
                 infra: Some(read(infra)),
-                ..Seen::default()
+                ..Observed::default()
             },
             now: Timestamp::from_second(1_800_000_000).unwrap(),
             applied: Value::Null,
-            refuses: None,
+            vm_rejection: None,
             extras: Vec::new(),
-            made: BTreeMap::new(),
+            created: BTreeMap::new(),
             guest: Guest::default(),
         }
     }
 
-    /// One in which nothing is left to do.
-    pub fn settled(dialect: Dialect, control_plane: usize, workers: usize) -> Self {
-        let mut world = Self::new(dialect);
+    /// Builds a fully reconciled cluster.
+    pub fn settled(schema: Schema, control_plane: usize, workers: usize) -> Self {
+        let mut world = Self::new(schema);
         world.step();
         world.load_balancer("10.9.9.9");
         world.step();
-        world.infrastructure_is_provisioned();
-        let masters = (1..=control_plane).map(|n| (format!("c-cp-{n}"), true));
+        world.set_provisioned();
+        let control_planes = (1..=control_plane).map(|n| (format!("c-cp-{n}"), true));
         let others = (1..=workers).map(|n| (format!("c-w-{n}"), false));
-        for (name, is_control_plane) in masters.chain(others).collect::<Vec<_>>() {
+        for (name, is_control_plane) in control_planes.chain(others).collect::<Vec<_>>() {
             world.add_machine(&name, is_control_plane);
-            world.boot_document(&name);
+            world.set_bootstrap_data(&name);
             world.step();
-            world.runs(&name, &format!("host-of-{name}"));
-            world.joins(&name);
+            world.start(&name, &format!("host-of-{name}"));
+            world.join(&name);
             world.step();
-            world.is_known(&name);
+            world.set_node_ref(&name);
             world.step();
         }
         while !world.step().is_empty() {}
         world
     }
 
-    /// Plans and lets everything planned take effect.
+    /// Plans and applies one reconcile.
     pub fn step(&mut self) -> Vec<Action> {
-        let asks = guestcluster_bridge::serve::asks_guest(&self.seen);
-        if !matches!(self.seen.guest, Probe::Unreachable(_)) {
-            let guest = asks.then(|| Probe::Known(self.guest.clone()));
-            self.seen.guest = guest.unwrap_or_default();
+        let needs_probe = guestcluster_bridge::serve::needs_guest_probe(&self.observed);
+        if !matches!(self.observed.guest, Probe::Unreachable(_)) {
+            let guest = needs_probe.then(|| Probe::Known(self.guest.clone()));
+            self.observed.guest = guest.unwrap_or_default();
         }
-        if guestcluster_bridge::serve::asks_extras(&self.seen) {
-            self.seen.extras = Probe::Known(self.extras.clone());
+        if guestcluster_bridge::serve::needs_extras(&self.observed) {
+            self.observed.extras = Probe::Known(self.extras.clone());
         }
-        let plan = plan(&self.seen, self.now);
+        let plan = plan(&self.observed, self.now);
         for action in &plan.actions {
-            self.takes_effect(action);
+            self.apply(action);
         }
-        if let (Some(infra), Some(status)) = (&mut self.seen.infra, plan.cluster) {
+        if let (Some(infra), Some(status)) = (&mut self.observed.infra, plan.cluster) {
             infra.status = Some(status);
         }
         for (name, status) in plan.machines {
@@ -115,39 +115,39 @@ impl World {
     }
 
     #[allow(clippy::too_many_lines, reason = "one arm for each action")]
-    fn takes_effect(&mut self, action: &Action) {
+    fn apply(&mut self, action: &Action) {
         match action {
             Action::AddFinalizer(owner) => self.finalizers(owner, Vec::push),
             Action::RemoveFinalizer(owner) => {
-                self.finalizers(owner, |all, one| all.retain(|other| *other != one));
+                self.finalizers(owner, |all, item| all.retain(|other| *other != item));
             }
             Action::SetInfraSecret { machine, secret } => {
                 self.machine(machine).object.spec.infra_cluster_secret_ref = Some(secret.clone());
             }
             Action::ApplyService(body) => {
                 self.applied = body.clone();
-                let before = self.seen.service.take();
+                let before = self.observed.service.take();
                 let mut service: SlimService = read(body.clone());
                 service.metadata.uid = Some("service".to_owned());
                 let address = service.spec.cluster_ip.take();
                 service.spec.cluster_ip = address.or_else(|| Some("10.96.0.9".to_owned()));
                 service.metadata.resource_version = Some("1".to_owned());
                 service.status = before.map(|before| before.status).unwrap_or_default();
-                self.seen.service = Some(service);
+                self.observed.service = Some(service);
             }
-            Action::DeleteService(_) => self.seen.service = None,
-            Action::DeleteExtra { target, .. } => self.extras.retain(|(_, one)| one != target),
+            Action::DeleteService(_) => self.observed.service = None,
+            Action::DeleteExtra { target, .. } => self.extras.retain(|(_, item)| item != target),
             Action::SetEndpoint(endpoint) => {
-                let infra = self.seen.infra.as_mut().unwrap();
+                let infra = self.observed.infra.as_mut().unwrap();
                 infra.spec.control_plane_endpoint = Some(endpoint.clone());
             }
             Action::KeepAddress(address) => {
-                let meta = &mut self.seen.infra.as_mut().unwrap().metadata;
+                let meta = &mut self.observed.infra.as_mut().unwrap().metadata;
                 let annotations = meta.annotations.get_or_insert_default();
                 annotations.insert(capi::SERVICE_ADDRESS.to_owned(), address.clone());
             }
             Action::KeepNodePort(port) => {
-                let meta = &mut self.seen.infra.as_mut().unwrap().metadata;
+                let meta = &mut self.observed.infra.as_mut().unwrap().metadata;
                 let annotations = meta.annotations.get_or_insert_default();
                 annotations.insert(capi::SERVICE_NODE_PORT.to_owned(), port.to_string());
             }
@@ -156,22 +156,22 @@ impl World {
                 (status.failure_reason, status.failure_message) = (None, None);
             }
             Action::ForgetZones => {
-                let infra = self.seen.infra.as_mut().unwrap();
+                let infra = self.observed.infra.as_mut().unwrap();
                 infra.status.as_mut().unwrap().failure_domains = None;
             }
             Action::WriteUserData { .. }
             | Action::ScrubUserData { .. }
             | Action::RecordJoin { .. }
-            | Action::DeleteUserData { .. } => secrets::apply(&mut self.seen, action),
+            | Action::DeleteUserData { .. } => secrets::apply(&mut self.observed, action),
             Action::CreateVm { machine, body } => self.create(machine, body),
             Action::DeleteVm(target) => {
                 let vm = self.machine(&target.name).vm.as_mut().unwrap();
                 vm.metadata.deletion_timestamp = Some(Time(Timestamp::UNIX_EPOCH));
             }
             Action::DeleteInstance(target) => {
-                let address = address(&self.seen.machines[&target.name]);
+                let address = address(&self.observed.machines[&target.name]);
                 self.guest.servers.remove(&address);
-                self.instance_is_gone(&target.name);
+                self.remove_vmi(&target.name);
             }
             Action::SetProviderId { machine, id } => {
                 self.machine(machine).object.spec.provider_id = Some(id.clone());
@@ -187,22 +187,25 @@ impl World {
     }
 
     fn create(&mut self, machine: &str, body: &Value) {
-        if self.refuses.is_some() {
-            let why = self.refuses.clone().unwrap();
-            self.machine(machine).refused = Some(Refusal { why, is_due: false });
+        if self.vm_rejection.is_some() {
+            let reason = self.vm_rejection.clone().unwrap();
+            self.machine(machine).refused = Some(Refusal {
+                why: reason,
+                is_due: false,
+            });
             return;
         }
         let mut vm: VirtualMachine = read(body.clone());
         vm.metadata.uid = Some(format!("vm-{machine}"));
         vm.metadata.resource_version = Some("1".to_owned());
         self.machine(machine).vm = Some(vm);
-        self.made.insert(machine.to_owned(), body.clone());
+        self.created.insert(machine.to_owned(), body.clone());
     }
 
     fn finalizers(&mut self, owner: &Owner, change: impl Fn(&mut Vec<String>, String)) {
         let (meta, finalizer) = match owner {
             Owner::Cluster => (
-                &mut self.seen.infra.as_mut().unwrap().metadata,
+                &mut self.observed.infra.as_mut().unwrap().metadata,
                 capi::CLUSTER_FINALIZER,
             ),
             Owner::Machine(name) => (
@@ -217,8 +220,8 @@ impl World {
     }
 
     pub fn vmi_status(&mut self, name: &str) -> &mut VirtualMachineInstanceStatus {
-        let instance = self.machine(name).instance.as_mut().unwrap();
-        instance.status.as_mut().unwrap()
+        let vmi = self.machine(name).instance.as_mut().unwrap();
+        vmi.status.as_mut().unwrap()
     }
 
     /// The VMI spec in a machine's template.
@@ -227,7 +230,7 @@ impl World {
     }
 
     pub fn machine(&mut self, name: &str) -> &mut Machine {
-        self.seen.machines.get_mut(name).unwrap()
+        self.observed.machines.get_mut(name).unwrap()
     }
 
     pub fn add_machine(&mut self, name: &str, is_control_plane: bool) {
@@ -259,36 +262,36 @@ impl World {
             owner: Some(read::<core::Machine>(owner)),
             ..Machine::default()
         };
-        self.seen.machines.insert(name.to_owned(), machine);
+        self.observed.machines.insert(name.to_owned(), machine);
     }
 
     pub fn service_type(&mut self, type_: &str) {
-        let infra: &mut KubevirtCluster = self.seen.infra.as_mut().unwrap();
+        let infra: &mut KubevirtCluster = self.observed.infra.as_mut().unwrap();
         infra.spec.control_plane_service_template.spec.type_ = Some(type_.to_owned());
     }
 
     pub fn load_balancer(&mut self, ip: &str) {
         let status = json!({ "loadBalancer": { "ingress": [{ "ip": ip }] } });
-        self.seen.service.as_mut().unwrap().status = read(status);
+        self.observed.service.as_mut().unwrap().status = read(status);
     }
 
-    pub fn infrastructure_is_provisioned(&mut self) {
-        let cluster = self.seen.cluster.as_mut().unwrap();
+    pub fn set_provisioned(&mut self) {
+        let cluster = self.observed.cluster.as_mut().unwrap();
         cluster.status.get_or_insert_default().initialization = core::ClusterInitialization {
             infrastructure_provisioned: true,
             control_plane_initialized: true,
         };
     }
 
-    pub fn boot_document(&mut self, name: &str) {
+    pub fn set_bootstrap_data(&mut self, name: &str) {
         let owner = self.machine(name).owner.as_mut().unwrap();
         owner.spec.bootstrap.data_secret_name = Some(format!("{name}-boot"));
     }
 
-    pub fn runs(&mut self, name: &str, host: &str) {
-        let address = self.seen.machines.keys().position(|one| one == name);
+    pub fn start(&mut self, name: &str, host: &str) {
+        let address = self.observed.machines.keys().position(|item| item == name);
         let address = format!("10.0.0.{}", address.unwrap() + 1);
-        let instance = json!({
+        let vmi = json!({
             "apiVersion": "kubevirt.io/v1", "kind": "VirtualMachineInstance",
             "metadata": { "name": name, "namespace": "ns", "uid": "i", "resourceVersion": "1" },
             "spec": {},
@@ -301,34 +304,34 @@ impl World {
                 ],
             },
         });
-        self.machine(name).instance = Some(read::<VirtualMachineInstance>(instance));
+        self.machine(name).instance = Some(read::<VirtualMachineInstance>(vmi));
     }
 
-    pub fn has_started_now(&mut self, name: &str) {
+    pub fn set_started_now(&mut self, name: &str) {
         let now = self.now;
-        let instance = self.machine(name).instance.as_mut().unwrap();
-        instance.metadata.creation_timestamp = Some(Time(now));
+        let vmi = self.machine(name).instance.as_mut().unwrap();
+        vmi.metadata.creation_timestamp = Some(Time(now));
     }
 
-    /// Whether the API server of a control-plane machine answers.
-    pub fn serves(&mut self, name: &str, answers: bool) {
+    /// Sets whether a control-plane machine's API server is healthy.
+    pub fn set_serving(&mut self, name: &str, is_serving: bool) {
         let index = name.rsplit('-').next().unwrap();
         let address = format!("10.0.0.{index}");
-        if answers {
+        if is_serving {
             self.guest.servers.insert(address);
         } else {
             self.guest.servers.remove(&address);
         }
     }
 
-    /// The readiness probe of the launcher Pod fails.
-    pub fn is_not_ready(&mut self, name: &str) {
+    /// Fails the launcher Pod's readiness probe.
+    pub fn fail_probe(&mut self, name: &str) {
         self.vmi_status(name).conditions[0] =
             read(json!({ "type": "Ready", "status": "False", "reason": "ContainersNotReady" }));
     }
 
-    pub fn joins(&mut self, name: &str) {
-        let machine = &self.seen.machines[name];
+    pub fn join(&mut self, name: &str) {
+        let machine = &self.observed.machines[name];
         if machine.is_control_plane() {
             self.guest.servers.insert(address(machine));
         }
@@ -340,8 +343,7 @@ impl World {
         self.guest.nodes.insert(name.to_owned(), node);
     }
 
-    /// What the kubelet says of itself.
-    pub fn kubelet_is_ready(&mut self, name: &str, is_ready: bool) {
+    pub fn set_node_ready(&mut self, name: &str, is_ready: bool) {
         self.guest.nodes.get_mut(name).unwrap().ready = is_ready;
     }
 
@@ -353,15 +355,14 @@ impl World {
         self.guest.nodes.get_mut(name).unwrap().drained_since = Some(since);
     }
 
-    /// Cluster API has found the Node.
-    pub fn is_known(&mut self, name: &str) {
+    pub fn set_node_ref(&mut self, name: &str) {
         let owner = self.machine(name).owner.as_mut().unwrap();
         owner.status.get_or_insert_default().node_ref = Some(core::NodeReference {
             name: name.to_owned(),
         });
     }
 
-    pub fn must_leave(&mut self, name: &str) {
+    pub fn evict(&mut self, name: &str) {
         let status = self.vmi_status(name);
         status.evacuation_node_name.clone_from(&status.node_name);
     }
@@ -370,7 +371,7 @@ impl World {
         self.guest.pods.insert(node.to_owned(), pods);
     }
 
-    pub fn pass(&mut self, seconds: i64) {
+    pub fn advance(&mut self, seconds: i64) {
         self.now += SignedDuration::from_secs(seconds);
     }
 
@@ -380,38 +381,36 @@ impl World {
     }
 
     pub fn delete_cluster(&mut self) {
-        let meta = &mut self.seen.infra.as_mut().unwrap().metadata;
+        let meta = &mut self.observed.infra.as_mut().unwrap().metadata;
         meta.deletion_timestamp = Some(Time(Timestamp::UNIX_EPOCH));
     }
 
-    pub fn vm_is_gone(&mut self, name: &str) {
+    pub fn remove_vm(&mut self, name: &str) {
         self.machine(name).vm = None;
     }
 
-    pub fn instance_is_gone(&mut self, name: &str) {
+    pub fn remove_vmi(&mut self, name: &str) {
         self.machine(name).instance = None;
     }
 
-    /// Objects that are to go and that nobody holds are gone.
-    pub fn forget_gone(&mut self) {
-        self.seen.machines.retain(|_, machine| {
+    /// Removes terminating machines without finalizers.
+    pub fn collect_garbage(&mut self) {
+        self.observed.machines.retain(|_, machine| {
             let meta = &machine.object.metadata;
-            let is_held = meta.finalizers.as_ref().is_some_and(|all| !all.is_empty());
-            meta.deletion_timestamp.is_none() || is_held
+            let has_finalizers = meta.finalizers.as_ref().is_some_and(|all| !all.is_empty());
+            meta.deletion_timestamp.is_none() || has_finalizers
         });
     }
 
-    /// Labels of the virtual machine that is there.
-    pub fn labels_of_vm(&mut self, name: &str) -> &mut BTreeMap<String, String> {
+    pub fn vm_labels(&mut self, name: &str) -> &mut BTreeMap<String, String> {
         let vm = self.machine(name).vm.as_mut().unwrap();
         vm.metadata.labels.get_or_insert_default()
     }
 
     pub fn vm(&self, name: &str) -> &Value {
-        &self.made[name]
+        &self.created[name]
     }
 
-    /// The guest's Nodes, to be changed at will.
     pub fn nodes(&mut self) -> &mut BTreeMap<String, GuestNode> {
         &mut self.guest.nodes
     }
@@ -421,7 +420,7 @@ impl World {
     }
 
     pub fn status(&self, name: &str) -> KubevirtMachineStatus {
-        self.seen.machines[name]
+        self.observed.machines[name]
             .object
             .status
             .clone()
@@ -429,38 +428,38 @@ impl World {
     }
 
     pub fn reason(&self, name: &str, type_: &str) -> String {
-        self.told(name, type_, "reason")
+        self.condition_field(name, type_, "reason")
     }
 
     pub fn message(&self, name: &str, type_: &str) -> String {
-        self.told(name, type_, "message")
+        self.condition_field(name, type_, "message")
     }
 
-    fn told(&self, name: &str, type_: &str, field: &str) -> String {
+    fn condition_field(&self, name: &str, type_: &str, field: &str) -> String {
         let found = condition(Some(&self.status(name)), type_).unwrap_or_default();
         found[field].as_str().unwrap_or_default().to_owned()
     }
 
     pub fn cluster_reason(&self) -> String {
-        self.of_cluster("reason")
+        self.endpoint_condition_field("reason")
     }
 
     pub fn cluster_message(&self) -> String {
-        self.of_cluster("message")
+        self.endpoint_condition_field("message")
     }
 
-    fn of_cluster(&self, field: &str) -> String {
-        let status = self.seen.infra.as_ref().unwrap().status.clone();
+    fn endpoint_condition_field(&self, field: &str) -> String {
+        let status = self.observed.infra.as_ref().unwrap().status.clone();
         let found = condition(status.as_ref(), "LoadBalancerAvailable").unwrap_or_default();
         found[field].as_str().unwrap_or_default().to_owned()
     }
 }
 
-/// A condition of a status.
+/// Finds a condition in a status.
 pub fn condition<S: Serialize>(status: Option<&S>, type_: &str) -> Option<Value> {
     let status = serde_json::to_value(status).unwrap();
     let all = status["conditions"].as_array()?;
-    all.iter().find(|one| one["type"] == type_).cloned()
+    all.iter().find(|item| item["type"] == type_).cloned()
 }
 
 fn address(machine: &Machine) -> String {

@@ -1,10 +1,10 @@
-//! Specifications that together fill every field.
+//! Specs that together cover every field.
 
 use guestcluster_api::{GuestCluster, GuestClusterSpec};
 use json_patch::merge;
 use serde_json::{Value, json};
 
-/// A cluster of that specification, in namespace `tenant-a`.
+/// Builds a cluster in namespace `tenant-a`.
 pub fn cluster(spec: &Value) -> GuestCluster {
     let spec: GuestClusterSpec = serde_json::from_value(spec.clone()).unwrap();
     let mut cluster = GuestCluster::new("prod", spec);
@@ -164,7 +164,7 @@ fn placement() -> Value {
     })
 }
 
-/// Edge by edge: each specification is `full` with these values at these paths; null removes.
+/// Returns edge cases: `full` with the given values at the given paths.
 #[allow(clippy::too_many_lines, reason = "a table")]
 pub fn variants() -> Vec<(&'static str, Value)> {
     let edits: &[(&str, &[(&str, Value)])] = &[
@@ -249,7 +249,7 @@ pub fn variants() -> Vec<(&'static str, Value)> {
             )],
         ),
         (
-            "node port to come",
+            "unallocated node port",
             &[(
                 "/controlPlane/endpoint",
                 json!({ "type": "NodePort", "host": "1.2.3.4" }),
@@ -326,11 +326,11 @@ pub fn variants() -> Vec<(&'static str, Value)> {
             (*name, spec)
         })
         .collect();
-    let least = json!({ "version": "v1.31.0", "image": { "registry": "r.example/g/n:v1" } });
-    let mut large = least.clone();
+    let minimal = json!({ "version": "v1.31.0", "image": { "registry": "r.example/g/n:v1" } });
+    let mut large = minimal.clone();
     large["node"] = json!({ "files": [{ "path": "/large", "content": "line\n".repeat(3000) }] });
     variants.extend([
-        ("least", least),
+        ("minimal", minimal),
         ("large file", large),
         ("customized", customized()),
     ]);

@@ -1,8 +1,8 @@
-//! Reads all that an adoption is decided from. Nothing is written, and a refusal is told.
+//! Reads the state that an adoption is planned from.
 
 use anyhow::{Context as _, anyhow};
 use guestcluster_bridge::adopt::{
-    COPY_KEY, Copy, Guest, Kind, Secret, Seen, shared_image_namespace,
+    Backup, COPY_KEY, Guest, Kind, Observed, Secret, shared_image_namespace,
 };
 use guestcluster_bridge::capi;
 use guestcluster_planner::observed::Probe;
@@ -13,93 +13,91 @@ use kube::api::{ApiResource, DynamicObject, GroupVersionKind};
 use kube::{Api, Client};
 use serde_json::{Value, json};
 
-use crate::connection::{impatient, is_forbidden, list};
+use crate::connection::{interactive_client, is_forbidden, list};
 
-/// kubeadm's namespace in a guest, and what it calls its configuration.
 const KUBE_SYSTEM: &str = "kube-system";
-const CONFIGURATION: &str = "kubeadm-config";
-/// What kubeadm labels the Pods of etcd with.
-const ETCD: &str = "component=etcd,tier=control-plane";
+const KUBEADM_CONFIG: &str = "kubeadm-config";
+const ETCD_SELECTOR: &str = "component=etcd,tier=control-plane";
 
-/// One reading. What the caller may not read is told in it.
-///
-/// # Errors
-/// If the infrastructure's API server does not answer.
-pub async fn seen(client: &Client, namespace: &str, name: &str) -> anyhow::Result<Seen> {
-    let mut seen = Seen {
+/// Takes a snapshot, recording forbidden reads as unknown. Fails on any other error from the
+/// infrastructure cluster.
+pub async fn observe(client: &Client, namespace: &str, name: &str) -> anyhow::Result<Observed> {
+    let mut observed = Observed {
         namespace: namespace.to_owned(),
         name: name.to_owned(),
-        ..Seen::default()
+        ..Observed::default()
     };
     for kind in Kind::ALL {
         let read = probe(objects(client, namespace, kind).await)
             .with_context(|| format!("cannot list {}s", kind.as_str()))?;
-        seen.objects.insert(kind, read);
+        observed.objects.insert(kind, read);
     }
-    seen.copy = copy(client, namespace, name).await?;
-    if seen.cluster().is_none() && matches!(seen.copy, Probe::Known(None)) {
-        return Ok(seen);
+    observed.copy = backup(client, namespace, name).await?;
+    if observed.cluster().is_none() && matches!(observed.copy, Probe::Known(None)) {
+        return Ok(observed);
     }
     let secrets = list(Api::<Secret>::namespaced(client.clone(), namespace), None).await;
-    seen.secrets = probe(secrets).context("cannot list Secrets")?;
+    observed.secrets = probe(secrets).context("cannot list Secrets")?;
     let namespaces = Api::<Namespace>::all(client.clone());
     let labels = async |name: &str| {
         let found = namespaces.get_metadata(name).await;
         let labels = found.map(|found| found.metadata.labels.unwrap_or_default());
         probe(labels).with_context(|| format!("cannot get namespace {name}"))
     };
-    seen.namespace_labels = labels(namespace).await?;
-    if let Some(shared) = shared_image_namespace(&seen) {
-        seen.image_namespace_labels = labels(&shared).await?;
+    observed.namespace_labels = labels(namespace).await?;
+    if let Some(shared) = shared_image_namespace(&observed) {
+        observed.image_namespace_labels = labels(&shared).await?;
     }
-    seen.guest = match guest(client, namespace, name).await {
+    observed.guest = match guest(client, namespace, name).await {
         Ok(guest) => Probe::Known(guest),
-        Err(why) => Probe::Unreachable(format!("{why:#}")),
+        Err(reason) => Probe::Unreachable(format!("{reason:#}")),
     };
-    Ok(seen)
+    Ok(observed)
 }
 
-/// Whether the API server serves the version of a kind that is read.
+/// Returns true if the API server serves the kind's group and version.
 pub async fn serves(client: &Client, kind: Kind) -> bool {
     let (group, version) = kind.group_version();
     let served = format!("{group}/{version}");
     client.list_api_group_resources(&served).await.is_ok()
 }
 
-/// A refusal is not known, and what the API server does not know is not there.
+/// Maps Forbidden to unknown and NotFound to empty.
 fn probe<T: Default>(read: Result<T, kube::Error>) -> anyhow::Result<Probe<T>> {
     match read {
         Ok(read) => Ok(Probe::Known(read)),
         Err(error) if is_absent(&error) => Ok(Probe::Known(T::default())),
-        Err(error) if is_forbidden(&error) => {
-            Ok(Probe::Unreachable("you may not read them".to_owned()))
-        }
+        Err(error) if is_forbidden(&error) => Ok(Probe::Unreachable("forbidden".to_owned())),
         Err(error) => Err(anyhow!(error)),
     }
 }
 
-/// What the API server calls a kind.
+/// Returns the API resource of a kind.
 pub fn resource(kind: Kind) -> ApiResource {
     let (group, version) = kind.group_version();
     ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind.as_str()))
 }
 
-/// The copy with which an adoption began.
-async fn copy(client: &Client, namespace: &str, name: &str) -> anyhow::Result<Probe<Option<Copy>>> {
-    let secret = Copy::secret(name);
+/// Reads the backup that `--undo` restores from.
+async fn backup(
+    client: &Client,
+    namespace: &str,
+    name: &str,
+) -> anyhow::Result<Probe<Option<Backup>>> {
+    let secret = Backup::secret(name);
     let secrets = Api::<v1::Secret>::namespaced(client.clone(), namespace);
     let found = match secrets.get_opt(&secret.name).await {
-        // Not known is not the same as not there: without the copy a way back would change nothing but pauses.
+        // Unknown is not absent: without a backup, `--undo` would only unpause.
         Err(error) if is_forbidden(&error) => {
-            return Ok(Probe::Unreachable("you may not read it".to_owned()));
+            return Ok(Probe::Unreachable("forbidden".to_owned()));
         }
         found => found.with_context(|| format!("cannot get {secret}"))?,
     };
     let packed = found.map(|found| found.data.unwrap_or_default().remove(COPY_KEY));
-    let copy = packed.map(|packed| Copy::unpack(&packed.unwrap_or_default().0));
-    let copy = copy.transpose();
-    Ok(Probe::Known(copy.map_err(|why| {
-        anyhow!("{secret} cannot be used: {why}")
+    let backup = packed.map(|packed| Backup::unpack(&packed.unwrap_or_default().0));
+    let backup = backup.transpose();
+    Ok(Probe::Known(backup.map_err(|reason| {
+        anyhow!("{secret} is invalid: {reason}")
     })?))
 }
 
@@ -108,7 +106,7 @@ async fn objects(client: &Client, namespace: &str, kind: Kind) -> Result<Vec<Val
     let api = Api::<DynamicObject>::namespaced_with(client.clone(), namespace, &resource);
     let found = list(api, None).await?;
     let documents = found.into_iter().map(|object| {
-        // What is in a list does not say what it is.
+        // List items may lack `apiVersion` and `kind`.
         let mut document = serde_json::to_value(object).map_err(kube::Error::SerdeError)?;
         document["apiVersion"] = json!(resource.api_version);
         document["kind"] = json!(resource.kind);
@@ -117,39 +115,39 @@ async fn objects(client: &Client, namespace: &str, kind: Kind) -> Result<Vec<Val
     documents.collect()
 }
 
-/// The guest, with the kubeconfig that its control plane publishes.
+/// Reads the guest using Cluster API's kubeconfig Secret.
 async fn guest(client: &Client, namespace: &str, name: &str) -> anyhow::Result<Guest> {
     let secret = capi::kubeconfig_secret(name);
     let secrets = Api::<v1::Secret>::namespaced(client.clone(), namespace);
     let found = secrets.get(&secret).await.map_err(|error| {
         if is_forbidden(&error) {
-            anyhow!("you may not get Secret {secret}")
+            anyhow!("reading Secret {secret} is forbidden")
         } else {
-            anyhow!("Secret {secret} cannot be read: {error}")
+            anyhow!("cannot read Secret {secret}: {error}")
         }
     })?;
     let value = found.data.unwrap_or_default().remove(capi::KUBECONFIG_KEY);
     let text = value.and_then(|value| String::from_utf8(value.0).ok());
     let text = text.with_context(|| {
         let key = capi::KUBECONFIG_KEY;
-        format!("Secret {secret} has no text under {key}")
+        format!("Secret {secret} has no kubeconfig under the key {key}")
     })?;
     let config = kubeconfig::config(&text).await;
-    let config = config.map_err(|why| anyhow!("Secret {secret} cannot be used: {why}"))?;
+    let config = config.map_err(|reason| anyhow!("Secret {secret} cannot be used: {reason}"))?;
     let host = config.cluster_url.host().unwrap_or_default();
     let port = config.cluster_url.port_u16().unwrap_or(443);
     let server = format!("{host}:{port}");
-    let unheard = format!("the guest does not answer at {server}");
-    let guest = impatient(config).with_context(|| unheard.clone())?;
+    let unreachable = format!("the guest API at {server} is unreachable");
+    let guest = interactive_client(config).with_context(|| unreachable.clone())?;
     let pods = Api::<Pod>::namespaced(guest.clone(), KUBE_SYSTEM);
-    let configurations = Api::<ConfigMap>::namespaced(guest.clone(), KUBE_SYSTEM);
+    let config_maps = Api::<ConfigMap>::namespaced(guest.clone(), KUBE_SYSTEM);
     let (nodes, pods, configuration) = tokio::try_join!(
         list(Api::<Node>::all(guest.clone()), None),
-        list(pods, Some(ETCD)),
-        configurations.get_opt(CONFIGURATION),
+        list(pods, Some(ETCD_SELECTOR)),
+        config_maps.get_opt(KUBEADM_CONFIG),
     )
-    .context(unheard)?;
-    Guest::read(server, &nodes, &pods, configuration.as_ref()).map_err(|why| anyhow!(why))
+    .context(unreachable)?;
+    Guest::read(server, &nodes, &pods, configuration.as_ref()).map_err(|reason| anyhow!(reason))
 }
 
 #[cfg(test)]
@@ -160,15 +158,15 @@ mod tests {
     use crate::connection::fake;
 
     #[tokio::test]
-    async fn a_copy_that_may_not_be_read_is_not_taken_for_none() {
-        let answered = async |status: StatusCode, reason| {
+    async fn forbidden_backup_is_unknown_not_absent() {
+        let read_with = async |status: StatusCode, reason| {
             let body = json!({ "message": "", "reason": reason, "code": status.as_u16() });
             let (client, _) = fake::client(move |_| (status, body.clone()));
-            copy(&client, "tenant-a", "prod").await.unwrap()
+            backup(&client, "tenant-a", "prod").await.unwrap()
         };
-        let refused = answered(StatusCode::FORBIDDEN, "Forbidden").await;
-        assert!(matches!(refused, Probe::Unreachable(_)));
-        let none = answered(StatusCode::NOT_FOUND, "NotFound").await;
+        let forbidden = read_with(StatusCode::FORBIDDEN, "Forbidden").await;
+        assert!(matches!(forbidden, Probe::Unreachable(_)));
+        let none = read_with(StatusCode::NOT_FOUND, "NotFound").await;
         assert!(matches!(none, Probe::Known(None)));
     }
 }

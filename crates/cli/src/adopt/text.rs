@@ -1,22 +1,24 @@
-//! An adoption as a person reads it: the machines, what stands against it, what to know, the steps.
+//! Text output of `adopt`: machines, blockers, warnings and steps.
 
 use std::fmt::{Display, Write as _};
 
 use guestcluster_api::labels;
-use guestcluster_bridge::adopt::{Adoption, Goal, Member, Reason, Seen, Standing, Step, standing};
+use guestcluster_bridge::adopt::{
+    Adoption, Goal, Member, Observed, Phase, Reason, Step, current_phase,
+};
 
-use crate::aligned::aligned;
+use crate::columns::align;
 
 type Column = (&'static str, fn(&Member) -> String);
 
 const COLUMNS: [Column; 8] = [
-    ("MACHINE", |one| one.machine.clone()),
-    ("ROLE", |one| one.role.to_owned()),
-    ("POOL", |one| or_none(one.pool.as_ref())),
-    ("VM", |one| or_none(one.vm.as_ref())),
-    ("VMI", |one| or_none(one.instance.as_ref())),
-    ("HOST", |one| or_none(one.host.as_ref())),
-    ("NODE", |one| or_none(one.node.as_ref())),
+    ("MACHINE", |member| member.machine.clone()),
+    ("ROLE", |member| member.role.to_owned()),
+    ("POOL", |member| or_none(member.pool.as_ref())),
+    ("VM", |member| or_none(member.vm.as_ref())),
+    ("VMI", |member| or_none(member.instance.as_ref())),
+    ("HOST", |member| or_none(member.host.as_ref())),
+    ("NODE", |member| or_none(member.node.as_ref())),
     ("ETCD", etcd),
 ];
 
@@ -24,160 +26,156 @@ fn or_none(text: Option<&String>) -> String {
     text.cloned().unwrap_or_else(|| "-".to_owned())
 }
 
-/// Workers have no member, whether the guest answered or not.
-fn etcd(one: &Member) -> String {
-    if one.is_control_plane() && !one.etcd_known {
+/// Workers have no etcd member, so only the control plane can be unknown.
+fn etcd(member: &Member) -> String {
+    if member.is_control_plane() && !member.etcd_known {
         return "?".to_owned();
     }
-    or_none(one.etcd.as_ref())
+    or_none(member.etcd.as_ref())
 }
 
-/// The whole text, as long as the Cluster is judged.
-pub fn text(seen: &Seen, adoption: &Adoption) -> String {
+/// Renders the dry-run report.
+pub fn report(observed: &Observed, adoption: &Adoption) -> String {
     let heading = COLUMNS.iter().map(|(name, _)| (*name).to_owned()).collect();
     let rows = adoption.inventory.iter();
-    let rows = rows.map(|one| COLUMNS.iter().map(|(_, cell)| cell(one)).collect());
+    let rows = rows.map(|member| COLUMNS.iter().map(|(_, cell)| cell(member)).collect());
     let lines: Vec<Vec<String>> = std::iter::once(heading).chain(rows).collect();
-    let mut text = aligned(&lines);
+    let mut text = align(&lines);
     let verdict = &adoption.verdict;
-    let (namespace, name) = (&seen.namespace, &seen.name);
-    let has_begun = standing(seen) != Standing::Untouched;
-    let sentence = match verdict.reasons.len() {
-        0 if has_begun => stands(seen),
+    let (namespace, name) = (&observed.namespace, &observed.name);
+    let has_begun = current_phase(observed) != Phase::Untouched;
+    let summary = match verdict.reasons.len() {
+        0 if has_begun => state(observed),
         0 => format!("Cluster {namespace}/{name} can be adopted."),
         count if has_begun => format!(
-            "{}\nAgainst going on ({count}). Cluster API is paused, so what it has to put right takes \
-             --undo first:",
-            stands(seen)
+            "{}\nBlockers ({count}). Cluster API is paused, so run --undo first if it must fix \
+             them:",
+            state(observed)
         ),
-        count => format!("Cluster {namespace}/{name} cannot be adopted. Against it ({count}):"),
+        count => format!("Cluster {namespace}/{name} cannot be adopted. Blockers ({count}):"),
     };
-    let _ = writeln!(text, "\n{sentence}");
-    points(&mut text, &verdict.reasons);
+    let _ = writeln!(text, "\n{summary}");
+    bullets(&mut text, &verdict.reasons);
     text.push_str(&warnings(adoption));
     if adoption.guest_cluster.is_some() {
-        let heading = "What the GuestCluster (--guest-cluster) cannot say, and what machines made \
-                       later are without:";
+        let heading = "Settings not converted to the GuestCluster, which new machines will lack:";
         section(&mut text, heading, &adoption.unread);
     }
     let plan = adoption.plan.as_ref();
-    if let Some(plan) = plan.filter(|_| standing(seen) == Standing::Untouched) {
+    if let Some(plan) = plan.filter(|_| current_phase(observed) == Phase::Untouched) {
         text.push_str("\nSteps:\n");
-        for (number, one) in (1..).zip(&plan.steps) {
-            step(&mut text, number, one);
+        for (number, planned) in (1..).zip(&plan.steps) {
+            step(&mut text, number, planned);
         }
-        section(&mut text, "From then on:", &plan.afterwards);
+        section(&mut text, "After the adoption:", &plan.afterwards);
     }
     text
 }
 
-/// What to know before it begins.
+/// Renders the warnings section.
 pub fn warnings(adoption: &Adoption) -> String {
     let mut text = String::new();
-    section(&mut text, "To know:", &adoption.verdict.warnings);
+    section(&mut text, "Warnings:", &adoption.verdict.warnings);
     text
 }
 
-/// Where an adoption stands that has begun, and how it goes on.
-pub fn stands(seen: &Seen) -> String {
-    let about = format!("Cluster {}/{}", seen.namespace, seen.name);
-    match standing(seen) {
-        Standing::Untouched => format!("{about} is not being adopted."),
-        Standing::Paused => format!(
-            "{about} is paused for its adoption, which was broken off: go on with --shadow, or back with \
+/// Describes the state of the adoption and the next step.
+pub fn state(observed: &Observed) -> String {
+    let cluster = format!("Cluster {}/{}", observed.namespace, observed.name);
+    match current_phase(observed) {
+        Phase::Untouched => format!("{cluster} is not being adopted."),
+        Phase::Paused => format!(
+            "{cluster} is paused by an interrupted adoption: resume with --shadow, or revert with \
              --undo."
         ),
-        Standing::Shadow => format!(
-            "{about} is in the shadow of GuestCluster {}: both wait. Go on with --take-over, or back with \
-             --undo.",
-            seen.name
+        Phase::Shadow => format!(
+            "{cluster} is shadowed by GuestCluster {}, and both are paused. Continue with \
+             --take-over, or revert with --undo.",
+            observed.name
         ),
-        Standing::Disturbed => {
-            format!(
-                "{about} was un-paused or deleted while it was being adopted: go back with --undo."
-            )
+        Phase::Disturbed => {
+            format!("{cluster} was unpaused or deleted during adoption: revert with --undo.")
         }
-        Standing::Replaced => {
-            format!("{about} is another than the one that was adopted: --undo says what to do.")
+        Phase::Replaced => {
+            format!("{cluster} was recreated after adoption: run --undo for instructions.")
         }
-        Standing::Leaving => format!(
-            "{about} is being taken over, which was broken off: go on with --take-over, or back with --undo."
+        Phase::Leaving => format!(
+            "The takeover of {cluster} was interrupted: resume with --take-over, or revert with --undo."
         ),
-        Standing::Over => format!(
-            "The operator takes care of what was {about}. As long as no machine was replaced or added, \
-             --undo leads back."
+        Phase::Over => format!(
+            "The operator now manages the former {cluster}. --undo works until a machine is \
+             replaced or added."
         ),
     }
 }
 
-/// What a command has come to.
-pub fn outcome(seen: &Seen, goal: Goal, has_acted: bool) -> String {
-    let (namespace, name) = (&seen.namespace, &seen.name);
+/// Describes the result of a finished command.
+pub fn outcome(observed: &Observed, goal: Goal, has_acted: bool) -> String {
+    let (namespace, name) = (&observed.namespace, &observed.name);
     match goal {
         Goal::Undo if has_acted => {
-            let mut text =
-                format!("Cluster {namespace}/{name} is Cluster API's again, which goes on.");
-            if seen.is_labelled(labels::GUESTS_NAMESPACE) {
+            let mut text = format!("Cluster {namespace}/{name} is managed by Cluster API again.");
+            if observed.is_labelled(labels::GUESTS_NAMESPACE) {
                 let _ = write!(
                     text,
-                    "\nBut it can make no new machines in namespace {namespace}, which stays one of guests as \
-                     long as a GuestCluster is in it. The last --undo takes the label {} off, if an adoption \
-                     has put it on; otherwise take it off yourself.",
+                    "\nCluster API cannot create machines in namespace {namespace} while it has \
+                     the label {}. If an adoption added the label, undoing the last GuestCluster \
+                     removes it; otherwise remove it yourself.",
                     labels::GUESTS_NAMESPACE
                 );
             }
             text
         }
-        Goal::Undo => stands(seen),
+        Goal::Undo => state(observed),
         Goal::Shadow => format!(
-            "{}\nSee what the operator sees: kubectl -n {namespace} get guestcluster {name} -o yaml",
-            stands(seen)
+            "{}\nInspect it with: kubectl -n {namespace} get guestcluster {name} -o yaml",
+            state(observed)
         ),
         Goal::TakeOver => format!(
-            "{}\nSee that all is well: kubectl -n {namespace} wait --for=condition=Ready --timeout=15m \
+            "{}\nVerify it with: kubectl -n {namespace} wait --for=condition=Ready --timeout=15m \
              guestcluster/{name}",
-            stands(seen)
+            state(observed)
         ),
     }
 }
 
-/// What to answer before the namespace is shut for others that are in it, if there are any.
-pub fn neighbours(adoption: &Adoption) -> Option<String> {
+/// Returns a prompt if reserving the namespace for guests affects others in it.
+pub fn shared_namespace_prompt(adoption: &Adoption) -> Option<String> {
     let mut warnings = adoption.verdict.warnings.iter();
     let shares = warnings.find(|warning| warning.reason == Reason::SharesNamespace)?;
     Some(format!(
-        "{}: {}. From now on until --undo these get no new or changed machine, not even in the place of one that \
-         fails.",
+        "{}: {}. Until --undo, their VMs cannot be created or changed, even to replace a failed \
+         one.",
         shares.object, shares.what
     ))
 }
 
-/// What to know before the last question.
-pub fn question(seen: &Seen) -> String {
+/// Returns the prompt for `--take-over`.
+pub fn takeover_prompt(observed: &Observed) -> String {
     format!(
-        "Cluster API's objects of Cluster {}/{} go now, and its machines stay as they are. --undo makes the \
-         objects again.\nNobody may apply them any more, so take their manifests out of Git first: a Cluster \
-         that comes back takes the guest's keys and endpoint.\nThe last step un-pauses the GuestCluster. From \
-         then on the operator may replace a machine at any time, and from the first one on there is no way back.",
-        seen.namespace, seen.name
+        "This deletes the Cluster API objects of Cluster {}/{} and keeps its VMs running. --undo \
+         recreates the objects.\nRemove their manifests from Git first: a reapplied Cluster would \
+         take over the guest's keys and endpoint.\nThe last step unpauses the GuestCluster. The \
+         operator may then replace a machine at any time, after which --undo no longer works.",
+        observed.namespace, observed.name
     )
 }
 
 fn step(text: &mut String, number: usize, step: &Step) {
-    let by = match step.goal {
+    let flag = match step.goal {
         Goal::Shadow => "--shadow",
         Goal::TakeOver => "--take-over",
         Goal::Undo => "--undo",
     };
-    let _ = writeln!(text, "{number}. ({by}) {}: {}.", step.title, step.why);
+    let _ = writeln!(text, "{number}. ({flag}) {}: {}.", step.title, step.why);
     for change in &step.changes {
         let _ = writeln!(text, "     {change}");
     }
     let _ = match &step.undo {
-        Some(undo) => writeln!(text, "   With --undo {undo}."),
+        Some(undo) => writeln!(text, "   Undo: {undo}."),
         None => writeln!(
             text,
-            "   With --undo there is a way back until a machine has been replaced or added."
+            "   Undo: possible until a machine is replaced or added."
         ),
     };
 }
@@ -185,12 +183,12 @@ fn step(text: &mut String, number: usize, step: &Step) {
 fn section(text: &mut String, heading: &str, list: &[impl Display]) {
     if !list.is_empty() {
         let _ = writeln!(text, "\n{heading}");
-        points(text, list);
+        bullets(text, list);
     }
 }
 
-fn points(text: &mut String, list: &[impl Display]) {
-    for one in list {
-        let _ = writeln!(text, "  - {one}");
+fn bullets(text: &mut String, list: &[impl Display]) {
+    for item in list {
+        let _ = writeln!(text, "  - {item}");
     }
 }

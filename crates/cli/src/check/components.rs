@@ -17,43 +17,43 @@ const MAX_KUBEVIRT: Minor = *TESTED_KUBEVIRT.end();
 
 pub fn kubernetes(cluster: &Snapshot) -> Read<Outcome> {
     let version = cluster.version.as_ref()?;
-    let wanted = format!("Kubernetes {} or later", show(MIN_KUBERNETES));
-    Ok(if minor(version, &wanted)? < MIN_KUBERNETES {
-        too_old(version, &wanted)
+    let required = format!("Kubernetes {} or later", show(MIN_KUBERNETES));
+    Ok(if minor(version, &required)? < MIN_KUBERNETES {
+        too_old(version, &required)
     } else {
         Outcome::pass(version)
     })
 }
 
 pub fn kubevirt(cluster: &Snapshot) -> Read<Outcome> {
-    let wanted = format!("KubeVirt {} to {}", show(MIN_KUBEVIRT), show(MAX_KUBEVIRT));
+    let required = format!("KubeVirt {} to {}", show(MIN_KUBEVIRT), show(MAX_KUBEVIRT));
     let kubevirt = cluster.kubevirts.as_ref()?.first();
-    let version = match deployed(kubevirt, "KubeVirt", "observedKubeVirtVersion", &wanted) {
+    let version = match deployed(kubevirt, "KubeVirt", "observedKubeVirtVersion", &required) {
         Ok(version) => version,
         Err(outcome) => return Ok(outcome),
     };
-    Ok(match minor(version, &wanted)? {
-        minor if minor < MIN_KUBEVIRT => too_old(version, &wanted),
+    Ok(match minor(version, &required)? {
+        minor if minor < MIN_KUBEVIRT => too_old(version, &required),
         minor if minor > MAX_KUBEVIRT => Outcome::warn(
             format!("{version} is untested; the operator still manages guests"),
-            format!("try a Lab guest first, or use {wanted}"),
+            format!("try a Lab guest first, or use {required}"),
         ),
         _ => Outcome::pass(version),
     })
 }
 
 pub fn cdi(cluster: &Snapshot) -> Read<Outcome> {
-    let wanted = "CDI v1.65 or later";
+    let required = "CDI v1.65 or later";
     let cdi = cluster.cdis.as_ref()?.first();
-    let version = match deployed(cdi, "CDI", "observedVersion", wanted) {
+    let version = match deployed(cdi, "CDI", "observedVersion", required) {
         Ok(version) => version,
         Err(outcome) => return Ok(outcome),
     };
-    minor(version, wanted)?;
+    minor(version, required)?;
     Ok(if cdi_ignores_checksums(version) {
         Outcome::warn(
             format!("{version} cannot verify the checksum of image.http"),
-            format!("upgrade to {wanted}, or use image.registry or image.pvc"),
+            format!("upgrade to {required}, or use image.registry or image.pvc"),
         )
     } else {
         Outcome::pass(version)
@@ -80,15 +80,15 @@ pub fn operator(cluster: &Snapshot) -> Read<Outcome> {
     })
 }
 
-/// The version that a KubeVirt or CDI object reports, or why the installation is unusable.
+/// Returns the version of a KubeVirt or CDI installation, or why it is unusable.
 fn deployed<'a>(
     object: Option<&'a DynamicObject>,
     kind: &str,
     version_field: &str,
-    wanted: &str,
+    required: &str,
 ) -> Result<&'a str, Outcome> {
     let Some(object) = object else {
-        let fix = format!("install {wanted}: its operator and a {kind} object");
+        let fix = format!("install {required}: its operator and a {kind} object");
         return Err(Outcome::fail("not installed", fix));
     };
     let status = &object.data["status"];
@@ -104,19 +104,19 @@ fn deployed<'a>(
     }
 }
 
-fn too_old(version: &str, wanted: &str) -> Outcome {
+fn too_old(version: &str, required: &str) -> Outcome {
     Outcome::fail(
         format!("{version} is too old"),
-        format!("upgrade to {wanted}"),
+        format!("upgrade to {required}"),
     )
 }
 
 /// Some distributions report a digest instead of a version.
-fn minor(version: &str, wanted: &str) -> Read<Minor> {
+fn minor(version: &str, required: &str) -> Read<Minor> {
     minor_release(version).ok_or_else(|| {
         Unknown::new(
             format!("cannot interpret version {version:?}"),
-            format!("make sure that it is based on {wanted}"),
+            format!("make sure that it is based on {required}"),
         )
     })
 }

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::aligned::aligned;
+use crate::columns::align;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -81,7 +81,7 @@ impl From<Unknown> for Outcome {
     }
 }
 
-/// A table with each fix below its finding.
+/// Renders a table with each fix below its finding.
 pub fn render(findings: &[Finding]) -> String {
     let mut lines = Vec::new();
     for Finding { check, outcome } in findings {
@@ -91,10 +91,10 @@ pub fn render(findings: &[Finding]) -> String {
             lines.push(vec![String::new(), String::new(), format!("fix: {fix}")]);
         }
     }
-    aligned(&lines)
+    align(&lines)
 }
 
-/// The first few names of `objects`, for a message.
+/// Joins the first few names of `objects` for a message.
 pub fn names<'a, K: kube::ResourceExt + 'a>(objects: impl IntoIterator<Item = &'a K>) -> String {
     const MAX_NAMES: usize = 5;
     let mut names = objects.into_iter().map(K::name_any);

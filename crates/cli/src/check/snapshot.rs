@@ -83,10 +83,10 @@ async fn namespaces(client: &Client, name: Option<&str>) -> Objects {
 }
 
 /// Only a 404 proves absence.
-fn classify<T>(resource: &str, answer: kube::Result<Vec<T>>) -> Read<Vec<T>> {
-    match answer {
+fn classify<T>(resource: &str, result: kube::Result<Vec<T>>) -> Read<Vec<T>> {
+    match result {
         Err(error) if is_absent(&error) => Ok(Vec::new()),
-        answer => answer.map_err(|error| unreadable(resource, &error)),
+        result => result.map_err(|error| unreadable(resource, &error)),
     }
 }
 
@@ -104,7 +104,7 @@ fn unreadable(resource: &str, error: &kube::Error) -> Unknown {
     }
 }
 
-/// The elements of a JSON array; none for any other value.
+/// Iterates over a JSON array. Any other value is empty.
 pub fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }

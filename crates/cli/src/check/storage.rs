@@ -93,7 +93,7 @@ fn select<'a>(classes: &'a [DynamicObject], requested: Option<&str>) -> Option<&
     })
 }
 
-/// The class's name and the first property set of its profile, which CDI uses by default.
+/// Returns the class name and the first property set of its profile, which is CDI's default.
 fn pvc_defaults<'a>(cluster: &'a Snapshot, requested: Option<&str>) -> Read<(String, &'a Value)> {
     let name = select(cluster.storage_classes.as_ref()?, requested)
         .ok_or_else(|| {

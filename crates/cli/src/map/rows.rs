@@ -1,14 +1,14 @@
-//! Machines as a person reads them: each beside its host, and what is odd about it.
+//! Builds the rows of `map`.
 
 use std::collections::BTreeMap;
 
 use guestcluster_api::labels::{self, Role};
 use guestcluster_foreign::core::HostNode;
-use guestcluster_planner::chain::{Link, State};
+use guestcluster_planner::inventory::{Link, State};
 use kube::ResourceExt;
 use serde::Serialize;
 
-use super::By;
+use super::SortBy;
 
 /// One machine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -21,18 +21,18 @@ pub struct Row {
     pub role: String,
     pub pool: String,
     pub vm: Option<String>,
-    /// Phase of its instance.
+    /// Phase of the VMI.
     pub instance: Option<String>,
     pub pod: Option<String>,
     pub host: Option<String>,
     pub zone: Option<String>,
-    /// Hosts could be read: that there is no zone means that the host is in none.
+    /// Whether Nodes were readable. If so, a missing `zone` means that the host has none.
     pub zone_known: bool,
     pub notes: Vec<String>,
 }
 
-/// A row for each link. `hosts` is `None` if they may not be read.
-pub fn rows(links: &[Link], hosts: Option<&[HostNode]>, by: By) -> Vec<Row> {
+/// Builds one row per machine. `hosts` is `None` if listing Nodes is forbidden.
+pub fn rows(links: &[Link], hosts: Option<&[HostNode]>, by: SortBy) -> Vec<Row> {
     let hosts: Option<BTreeMap<_, _>> =
         hosts.map(|hosts| hosts.iter().map(|host| (host.name_any(), host)).collect());
     let mut rows: Vec<Row> = links
@@ -40,7 +40,7 @@ pub fn rows(links: &[Link], hosts: Option<&[HostNode]>, by: By) -> Vec<Row> {
         .map(|link| row(link, notes(link, links, hosts.as_ref()), hosts.as_ref()))
         .collect();
     rows.sort_by_cached_key(|row| {
-        // Ordinals count up: the shorter of two names of a pool has the smaller one.
+        // Comparing length first sorts a pool's names by ordinal.
         let guest = [
             &row.tenant,
             &row.namespace,
@@ -50,7 +50,7 @@ pub fn rows(links: &[Link], hosts: Option<&[HostNode]>, by: By) -> Vec<Row> {
         ]
         .map(String::clone);
         let machine = (row.machine.len(), row.machine.clone());
-        let host = (by == By::Host).then(|| (row.host.is_none(), row.host.clone()));
+        let host = (by == SortBy::Host).then(|| (row.host.is_none(), row.host.clone()));
         (host, guest, machine)
     });
     rows
@@ -76,7 +76,7 @@ fn row(link: &Link, notes: Vec<String>, hosts: Option<&BTreeMap<String, &HostNod
     }
 }
 
-/// What is odd about a machine, then about its host.
+/// Lists anomalies of a machine and its host.
 fn notes(link: &Link, all: &[Link], hosts: Option<&BTreeMap<String, &HostNode>>) -> Vec<String> {
     let mut notes = Vec::new();
     match &link.state {
@@ -88,13 +88,13 @@ fn notes(link: &Link, all: &[Link], hosts: Option<&BTreeMap<String, &HostNode>>)
     if link.vm.is_none() {
         notes.push("its VM is gone".to_owned());
     }
-    let beside: Vec<&str> = all
+    let colocated: Vec<&str> = all
         .iter()
         .filter(|other| shares_host(link, other))
         .map(|other| other.machine.as_str())
         .collect();
-    if !beside.is_empty() {
-        notes.push(format!("shares its host with {}", beside.join(", ")));
+    if !colocated.is_empty() {
+        notes.push(format!("shares its host with {}", colocated.join(", ")));
     }
     if let (Some(host), Some(hosts)) = (&link.host, hosts) {
         notes.extend(host_notes(hosts.get(host).copied()).map(str::to_owned));
@@ -102,15 +102,15 @@ fn notes(link: &Link, all: &[Link], hosts: Option<&BTreeMap<String, &HostNode>>)
     notes
 }
 
-/// Both are of the control plane of one guest and on one host.
+/// Returns true for two control-plane machines of one guest on the same host.
 fn shares_host(link: &Link, other: &Link) -> bool {
-    let of_control_plane = |link: &Link| link.role == Role::ControlPlane.as_str();
+    let is_control_plane = |link: &Link| link.role == Role::ControlPlane.as_str();
     link.machine != other.machine
         && link.host.is_some()
         && link.host == other.host
         && (&link.namespace, &link.cluster) == (&other.namespace, &other.cluster)
-        && of_control_plane(link)
-        && of_control_plane(other)
+        && is_control_plane(link)
+        && is_control_plane(other)
 }
 
 fn host_notes(host: Option<&HostNode>) -> impl Iterator<Item = &'static str> {

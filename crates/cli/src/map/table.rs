@@ -1,41 +1,41 @@
-//! Rows as text: the same for the same rows.
+//! Renders the rows of `map` as a table.
 
-use super::By;
+use super::SortBy;
 use super::rows::Row;
-use crate::aligned::aligned;
+use crate::columns::align;
 
-/// Which columns there are, and in which order.
+/// Selects and orders the columns.
 #[derive(Clone, Copy)]
-pub struct Shape {
-    pub by: By,
-    /// Role, pool and VM too.
+pub struct Layout {
+    pub by: SortBy,
+    /// Also show role, pool and VM.
     pub wide: bool,
-    /// The rows are of several namespaces.
+    /// Show the namespace.
     pub namespaces: bool,
 }
 
 type Column = (&'static str, fn(&Row) -> String);
 
-fn columns(shape: Shape) -> Vec<Column> {
+fn columns(layout: Layout) -> Vec<Column> {
     let host: [Column; 2] = [("HOST", |row| or_none(row.host.as_ref())), ("ZONE", zone)];
     let mut columns: Vec<Column> = Vec::new();
-    if shape.by == By::Host {
+    if layout.by == SortBy::Host {
         columns.extend(host);
     }
     columns.push(("TENANT", |row| row.tenant.clone()));
-    if shape.namespaces {
+    if layout.namespaces {
         columns.push(("NAMESPACE", |row| row.namespace.clone()));
     }
     columns.push(("GUEST", |row| row.guest.clone()));
     columns.push(("MACHINE", |row| row.machine.clone()));
-    if shape.wide {
+    if layout.wide {
         columns.push(("ROLE", |row| row.role.clone()));
         columns.push(("POOL", |row| row.pool.clone()));
         columns.push(("VM", |row| or_none(row.vm.as_ref())));
     }
     columns.push(("VMI", |row| or_none(row.instance.as_ref())));
     columns.push(("POD", |row| or_none(row.pod.as_ref())));
-    if shape.by == By::Guest {
+    if layout.by == SortBy::Guest {
         columns.extend(host);
     }
     columns.push(("NOTES", |row| row.notes.join("; ")));
@@ -53,18 +53,18 @@ fn zone(row: &Row) -> String {
     or_none(row.zone.as_ref())
 }
 
-/// The rows under a heading; nothing if there are none.
-pub fn table(rows: &[Row], shape: Shape) -> String {
+/// Renders the table, or nothing if there are no rows.
+pub fn table(rows: &[Row], layout: Layout) -> String {
     if rows.is_empty() {
         return String::new();
     }
-    let columns = columns(shape);
+    let columns = columns(layout);
     let heading = columns.iter().map(|(name, _)| (*name).to_owned()).collect();
     let cells = rows
         .iter()
         .map(|row| columns.iter().map(|(_, cell)| cell(row)).collect());
     let lines: Vec<Vec<String>> = std::iter::once(heading).chain(cells).collect();
-    aligned(&lines)
+    align(&lines)
 }
 
 #[cfg(test)]

@@ -1,10 +1,10 @@
-//! Actions of a plan, carried out one by one.
+//! Executes the actions of a provider plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use guestcluster_bridge::capi as names;
-use guestcluster_bridge::serve::{Action, Owner, Plan, Seen};
+use guestcluster_bridge::serve::{Action, Observed, Owner, Plan};
 use guestcluster_foreign::capk::{KubevirtCluster, KubevirtMachine};
 use guestcluster_foreign::core::SlimService;
 use guestcluster_foreign::kubevirt::{VirtualMachine, VirtualMachineInstance};
@@ -16,43 +16,43 @@ use kube::ResourceExt;
 use kube::core::PartialObjectMeta;
 use serde_json::{Value, json};
 
-use super::memory::Memory;
-use super::observe::{place_of, place_of_service};
-use super::site::{Namespaced, Site};
-use super::{ACTION, Context};
+use super::infra_cluster::{InfraCluster, Namespaced};
+use super::observe::{machine_location, service_location};
+use super::state::ClusterState;
+use super::{Context, WRITE_TIMEOUT};
 use crate::error::Error;
-use crate::guest_api::{GuestApi, Way};
+use crate::guest_api::{Connection, GuestApi};
 
 impl Context {
-    /// Carries a plan out. What fails holds up its own machine and no other: it is answered at the end.
+    /// Executes a plan. A failure blocks only its own machine and is returned at the end.
     pub(super) async fn execute(
         &self,
         key: &NamespacedName,
-        (seen, plan): (&Seen, &Plan),
-        memory: &mut Memory,
+        (observed, plan): (&Observed, &Plan),
+        state: &mut ClusterState,
     ) -> Result<Vec<&'static str>, Error> {
         let (mut done, mut failed, mut failure) = (Vec::new(), BTreeSet::new(), None);
         for action in &plan.actions {
             if failed.contains(&action.machine()) {
                 continue;
             }
-            if !self.leader.allows(monotonic(), ACTION) {
+            if !self.leader.allows(monotonic(), WRITE_TIMEOUT) {
                 return Err(Error::NotLeading.after(done.len()));
             }
-            match Box::pin(self.carry_out(key, (seen, action), memory)).await {
+            match Box::pin(self.execute_action(key, (observed, action), state)).await {
                 Ok(()) => done.push(action.kind()),
                 Err(error) => {
                     // Upkeep of an existing VM's Secret must not block its eviction.
-                    let is_upkeep = is_secret_upkeep(seen, action);
+                    let is_upkeep = is_secret_upkeep(observed, action);
                     if !is_upkeep {
                         failed.insert(action.machine());
                     }
                     let refused = if is_upkeep {
-                        &mut memory.restore_refused
+                        &mut state.restore_refused
                     } else {
-                        &mut memory.refused
+                        &mut state.refused
                     };
-                    if !remember(action, &error, refused) {
+                    if !record_rejection(action, &error, refused) {
                         failure.get_or_insert(error);
                     }
                 }
@@ -65,65 +65,73 @@ impl Context {
     }
 
     #[allow(clippy::too_many_lines, reason = "one arm for each action")]
-    async fn carry_out(
+    async fn execute_action(
         &self,
         key: &NamespacedName,
-        (seen, action): (&Seen, &Action),
-        memory: &mut Memory,
+        (observed, action): (&Observed, &Action),
+        state: &mut ClusterState,
     ) -> Result<(), Error> {
         match action {
-            Action::AddFinalizer(owner) => self.finalizer(key, (seen, owner), true).await,
-            Action::RemoveFinalizer(owner) => self.finalizer(key, (seen, owner), false).await,
+            Action::AddFinalizer(owner) => {
+                self.set_owner_finalizer(key, (observed, owner), true).await
+            }
+            Action::RemoveFinalizer(owner) => {
+                self.set_owner_finalizer(key, (observed, owner), false)
+                    .await
+            }
             Action::SetInfraSecret { machine, secret } => {
-                let object = machine_of(seen, machine)?;
+                let object = machine_of(observed, machine)?;
                 let value = json!(secret);
-                self.set(key, object, ("infraClusterSecretRef", value))
+                self.set_spec_field(key, object, ("infraClusterSecretRef", value))
                     .await
             }
             Action::ApplyService(body) => {
-                let site = self.site_of(key, (seen, action))?;
+                let infra_cluster = self.infra_cluster_for(key, (observed, action))?;
                 let placed = (namespace_of(body), body);
-                site.apply::<SlimService, _>(key, placed).await?;
-                memory.refused.remove("");
+                infra_cluster.apply::<SlimService, _>(key, placed).await?;
+                state.refused.remove("");
                 Ok(())
             }
             Action::DeleteService(target) => {
-                let site = self.site_of(key, (seen, action))?;
-                site.delete::<SlimService>(key, target).await
+                let infra_cluster = self.infra_cluster_for(key, (observed, action))?;
+                infra_cluster.delete::<SlimService>(key, target).await
             }
             Action::DeleteExtra { kind, target } => self.delete_extra(key, (*kind, target)).await,
             Action::SetEndpoint(endpoint) => {
-                let infra = infra_of(key, seen)?;
+                let infra = infra_of(key, observed)?;
                 let value = json!({ "host": endpoint.host, "port": endpoint.port });
-                self.set(key, infra, ("controlPlaneEndpoint", value)).await
+                self.set_spec_field(key, infra, ("controlPlaneEndpoint", value))
+                    .await
             }
             Action::KeepAddress(address) => {
-                let infra = infra_of(key, seen)?;
+                let infra = infra_of(key, observed)?;
                 self.annotate(key, infra, (names::SERVICE_ADDRESS, address))
                     .await
             }
             Action::KeepNodePort(port) => {
-                let infra = infra_of(key, seen)?;
+                let infra = infra_of(key, observed)?;
                 self.annotate(key, infra, (names::SERVICE_NODE_PORT, &port.to_string()))
                     .await
             }
             Action::ForgetZones => {
-                let infra = infra_of(key, seen)?;
-                self.forget(key, infra, &["failureDomains"]).await
+                let infra = infra_of(key, observed)?;
+                self.clear_status_fields(key, infra, &["failureDomains"])
+                    .await
             }
             Action::ForgetFailure { machine } => {
-                let machine = machine_of(seen, machine)?;
+                let machine = machine_of(observed, machine)?;
                 let fields = ["failureReason", "failureMessage"];
-                self.forget(key, machine, &fields).await
+                self.clear_status_fields(key, machine, &fields).await
             }
             Action::SetProviderId { machine, id } => {
-                let object = machine_of(seen, machine)?;
-                self.set(key, object, ("providerID", json!(id))).await
+                let object = machine_of(observed, machine)?;
+                self.set_spec_field(key, object, ("providerID", json!(id)))
+                    .await
             }
             Action::WriteUserData { machine, .. } | Action::ScrubUserData { machine, .. } => {
-                let site = self.site_of(key, (seen, action))?;
-                self.write_user_data(key, (&site, action)).await?;
-                memory.restore_refused.remove(machine);
+                let infra_cluster = self.infra_cluster_for(key, (observed, action))?;
+                self.write_user_data(key, (&infra_cluster, action)).await?;
+                state.restore_refused.remove(machine);
                 Ok(())
             }
             Action::RecordJoin {
@@ -133,91 +141,101 @@ impl Context {
             } => {
                 let record = json!({ names::JOINED: joined, names::KNOWN_ADDRESS: address });
                 let patch = json!({ "metadata": { "annotations": record } });
-                self.merge(key, machine_of(seen, machine)?, (names::JOINED, patch))
+                self.merge_patch(key, machine_of(observed, machine)?, (names::JOINED, patch))
                     .await
             }
             Action::DeleteUserData { secret, .. } => {
-                let site = self.site_of(key, (seen, action))?;
-                site.delete::<PartialObjectMeta<Secret>>(key, secret).await
+                let infra_cluster = self.infra_cluster_for(key, (observed, action))?;
+                infra_cluster
+                    .delete::<PartialObjectMeta<Secret>>(key, secret)
+                    .await
             }
             Action::CreateVm { machine, body } => {
-                let site = self.site_of(key, (seen, action))?;
+                let infra_cluster = self.infra_cluster_for(key, (observed, action))?;
                 let placed = (namespace_of(body), body);
-                site.create::<VirtualMachine, _>(key, placed).await?;
-                memory.refused.remove(machine);
+                infra_cluster
+                    .create::<VirtualMachine, _>(key, placed)
+                    .await?;
+                state.refused.remove(machine);
                 Ok(())
             }
             Action::DeleteVm(target) => {
-                let site = self.site_of(key, (seen, action))?;
-                site.delete::<VirtualMachine>(key, target).await?;
-                memory.refused.remove(&target.name);
+                let infra_cluster = self.infra_cluster_for(key, (observed, action))?;
+                infra_cluster.delete::<VirtualMachine>(key, target).await?;
+                state.refused.remove(&target.name);
                 Ok(())
             }
             Action::DeleteInstance(target) => {
-                let site = self.site_of(key, (seen, action))?;
-                site.delete::<VirtualMachineInstance>(key, target).await?;
-                memory.refused.remove(&target.name);
+                let infra_cluster = self.infra_cluster_for(key, (observed, action))?;
+                infra_cluster
+                    .delete::<VirtualMachineInstance>(key, target)
+                    .await?;
+                state.refused.remove(&target.name);
                 Ok(())
             }
             Action::SetNodeProviderId { .. } | Action::SetDrain { .. } | Action::Evict { .. } => {
-                // What the guest says next is another answer.
-                memory.guest = None;
-                self.change_guest(key, action, memory).await
+                // These actions invalidate the cached probe.
+                state.guest = None;
+                self.execute_in_guest(key, action, state).await
             }
         }
     }
 
-    /// Where an action takes effect that is for a virtual machine or for the Service.
-    fn site_of(
+    /// Returns the cluster that holds the action's VM or Service.
+    fn infra_cluster_for(
         &self,
         key: &NamespacedName,
-        (seen, action): (&Seen, &Action),
-    ) -> Result<Arc<Site>, Error> {
-        let infra = seen.infra.as_ref();
-        let place = match action.machine() {
-            Some(name) => place_of(key, infra, machine_of(seen, name)?),
-            None => infra.and_then(|infra| place_of_service(key, infra)),
+        (observed, action): (&Observed, &Action),
+    ) -> Result<Arc<InfraCluster>, Error> {
+        let infra = observed.infra.as_ref();
+        let location = match action.machine() {
+            Some(name) => machine_location(key, infra, machine_of(observed, name)?),
+            None => infra.and_then(|infra| service_location(key, infra)),
         };
-        self.site(key, place.as_ref()).map_err(Error::Gone)
+        self.infra_cluster(key, location.as_ref())
+            .map_err(Error::Gone)
     }
 
-    async fn finalizer(
+    async fn set_owner_finalizer(
         &self,
         key: &NamespacedName,
-        (seen, owner): (&Seen, &Owner),
+        (observed, owner): (&Observed, &Owner),
         add: bool,
     ) -> Result<(), Error> {
         match owner {
             Owner::Cluster => {
-                let infra = infra_of(key, seen)?;
-                self.hold(key, infra, (names::CLUSTER_FINALIZER, add)).await
+                let infra = infra_of(key, observed)?;
+                self.set_finalizer(key, infra, (names::CLUSTER_FINALIZER, add))
+                    .await
             }
             Owner::Machine(name) => {
-                let machine = machine_of(seen, name)?;
-                self.hold(key, machine, (names::MACHINE_FINALIZER, add))
+                let machine = machine_of(observed, name)?;
+                self.set_finalizer(key, machine, (names::MACHINE_FINALIZER, add))
                     .await
             }
         }
     }
 
-    async fn hold<K: Namespaced>(
+    async fn set_finalizer<K: Namespaced>(
         &self,
         key: &NamespacedName,
         object: &K,
-        (finalizer, add): (&str, bool),
+        (set_owner_finalizer, add): (&str, bool),
     ) -> Result<(), Error> {
-        let api = self.here.api::<K>(&key.namespace);
+        let api = self.local.api::<K>(&key.namespace);
         let written = if add {
-            self.writer.add_finalizer(&api, object, finalizer).await?
+            self.writer
+                .add_finalizer(&api, object, set_owner_finalizer)
+                .await?
         } else {
             self.writer
-                .remove_finalizer(&api, object, finalizer)
+                .remove_finalizer(&api, object, set_owner_finalizer)
                 .await?
         };
         let Some(written) = written else {
             return Ok(());
         };
-        // Without finalizers the server has removed the object instead of changing it.
+        // Removing the last finalizer deletes the object.
         if !add && written.finalizers().is_empty() && written.meta().deletion_timestamp.is_some() {
             self.ledger.removed(key, &written, monotonic());
         } else {
@@ -226,11 +244,11 @@ impl Context {
         Ok(())
     }
 
-    async fn change_guest(
+    async fn execute_in_guest(
         &self,
         key: &NamespacedName,
         action: &Action,
-        memory: &mut Memory,
+        state: &mut ClusterState,
     ) -> Result<(), Error> {
         let name = names::kubeconfig_secret(&key.name);
         let secret = self
@@ -242,7 +260,7 @@ impl Context {
             .unwrap_or_default();
         let client = self.guests.client(key, (&name, &version)).await?;
         let guest = GuestApi {
-            way: Way::Client(client),
+            way: Connection::Client(client),
             calls: &self.guest_calls,
         };
         match action {
@@ -254,8 +272,10 @@ impl Context {
                 for pod in pods {
                     let refused = guest.evict(pod).await?;
                     match refused {
-                        Some(why) => memory.refusals.insert(pod.uid.clone(), (monotonic(), why)),
-                        None => memory.refusals.remove(&pod.uid),
+                        Some(reason) => state
+                            .refusals
+                            .insert(pod.uid.clone(), (monotonic(), reason)),
+                        None => state.refusals.remove(&pod.uid),
                     };
                 }
                 Ok(())
@@ -270,51 +290,56 @@ fn namespace_of(body: &Value) -> &str {
     namespace.unwrap_or_default()
 }
 
-fn infra_of<'a>(key: &NamespacedName, seen: &'a Seen) -> Result<&'a KubevirtCluster, Error> {
-    let infra = seen.infra.as_ref();
-    infra.ok_or_else(|| gone("KubevirtCluster", &key.name))
+fn infra_of<'a>(
+    key: &NamespacedName,
+    observed: &'a Observed,
+) -> Result<&'a KubevirtCluster, Error> {
+    let infra = observed.infra.as_ref();
+    infra.ok_or_else(|| not_found("KubevirtCluster", &key.name))
 }
 
-fn machine_of<'a>(seen: &'a Seen, name: &str) -> Result<&'a KubevirtMachine, Error> {
-    let machine = seen.machines.get(name).map(|machine| &machine.object);
-    machine.ok_or_else(|| gone("KubevirtMachine", name))
+fn machine_of<'a>(observed: &'a Observed, name: &str) -> Result<&'a KubevirtMachine, Error> {
+    let machine = observed.machines.get(name).map(|machine| &machine.object);
+    machine.ok_or_else(|| not_found("KubevirtMachine", name))
 }
 
-fn is_secret_upkeep(seen: &Seen, action: &Action) -> bool {
-    let machine = action.machine().and_then(|name| seen.machines.get(name));
+fn is_secret_upkeep(observed: &Observed, action: &Action) -> bool {
+    let machine = action
+        .machine()
+        .and_then(|name| observed.machines.get(name));
     matches!(
         action,
         Action::WriteUserData { .. } | Action::ScrubUserData { .. }
     ) && machine.is_some_and(|machine| machine.vm.is_some())
 }
 
-/// Keeps what is in the way of a virtual machine or the Service, which their status tells. Whether it was that.
-fn remember(
+/// Records an error that belongs in status. Returns `false` for any other error.
+fn record_rejection(
     action: &Action,
     error: &Error,
     refused: &mut BTreeMap<String, (Instant, String)>,
 ) -> bool {
-    let is_refusal = matches!(error.class(), Class::Rejected | Class::Denied);
-    let is_told = match action {
+    let is_rejection = matches!(error.class(), Class::Rejected | Class::Denied);
+    let is_reported = match action {
         Action::CreateVm { .. }
         | Action::DeleteVm(_)
         | Action::DeleteInstance(_)
-        | Action::ApplyService(_) => is_refusal,
-        // A Secret that is not there, or lacks its key, is for a person to make.
+        | Action::ApplyService(_) => is_rejection,
+        // A missing Secret or key needs manual intervention.
         Action::WriteUserData { .. } => {
-            is_refusal || matches!(error, Error::NoSecret(_) | Error::Gone(_))
+            is_rejection || matches!(error, Error::NoSecret(_) | Error::Gone(_))
         }
         _ => false,
     };
-    if is_told {
-        let whose = action.machine().unwrap_or_default().to_owned();
-        refused.insert(whose, (monotonic(), error.explain()));
+    if is_reported {
+        let machine = action.machine().unwrap_or_default().to_owned();
+        refused.insert(machine, (monotonic(), error.explain()));
     }
-    is_told
+    is_reported
 }
 
-fn gone(kind: &str, name: &str) -> Error {
-    Error::Gone(format!("{kind} {name} is gone"))
+fn not_found(kind: &str, name: &str) -> Error {
+    Error::Gone(format!("{kind} {name} no longer exists"))
 }
 
 #[cfg(test)]
@@ -322,17 +347,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_first_boot_document_that_cannot_be_written_is_told_of_its_machine() {
+    fn records_user_data_failure_for_machine() {
         let write = Action::WriteUserData {
             machine: "w".to_owned(),
             namespace: "ns".to_owned(),
             bootstrap: "w-boot".to_owned(),
             ssh_keys: Some("keys".to_owned()),
         };
-        let mut memory = Memory::default();
-        assert!(!remember(&write, &Error::NotLeading, &mut memory.refused));
+        let mut state = ClusterState::default();
+        assert!(!record_rejection(
+            &write,
+            &Error::NotLeading,
+            &mut state.refused
+        ));
         let missing = Error::NoSecret("keys".to_owned());
-        assert!(remember(&write, &missing, &mut memory.refused));
-        assert!(memory.refused["w"].1.contains("keys"));
+        assert!(record_rejection(&write, &missing, &mut state.refused));
+        assert!(state.refused["w"].1.contains("keys"));
     }
 }

@@ -1,19 +1,19 @@
-//! Reads what no watch provides: the kind of data in user-data Secrets, and pending DataVolumes.
+//! Reads unwatched data: the content type of user-data Secrets, and pending DataVolumes.
 
 use std::collections::BTreeMap;
 
 use futures::{StreamExt, stream};
 use guestcluster_bridge::serve::user_data::Content;
-use guestcluster_bridge::serve::{DISK_POLL, Machine, REFUSED, Seen, pending_disks};
+use guestcluster_bridge::serve::{DISK_POLL, Machine, Observed, RETRY_BACKOFF, pending_disks};
 use guestcluster_foreign::cdi::DataVolume;
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::{Instant, monotonic};
 use tracing::debug;
 
 use super::Context;
-use super::documents::USER_DATA;
-use super::observe::place_of;
-use super::site::Site;
+use super::infra_cluster::InfraCluster;
+use super::observe::machine_location;
+use super::user_data::USER_DATA_KEY;
 
 /// How many machines of a Cluster are looked up at once.
 const CONCURRENCY: usize = 16;
@@ -27,23 +27,25 @@ pub struct Lookups {
 }
 
 impl Context {
-    /// Completes the observed machines. What cannot be read stays unknown and is retried.
+    /// Completes the observed machines. Failed reads stay unknown and are retried.
     pub(super) async fn look_up(
         &self,
         key: &NamespacedName,
-        seen: &mut Seen,
+        observed: &mut Observed,
         cache: &mut BTreeMap<String, Lookups>,
     ) {
         let mut pending = Vec::new();
-        for (name, machine) in &mut seen.machines {
-            let place = place_of(key, seen.infra.as_ref(), &machine.object);
-            let Ok(site) = self.site(key, place.as_ref()) else {
+        for (name, machine) in &mut observed.machines {
+            let location = machine_location(key, observed.infra.as_ref(), &machine.object);
+            let Ok(infra_cluster) = self.infra_cluster(key, location.as_ref()) else {
                 continue;
             };
             let mut cached = cache.remove(name).unwrap_or_default();
             pending.push(async move {
-                self.look_up_content(key, &site, machine, &mut cached).await;
-                self.look_up_disks(&site, machine, &mut cached).await;
+                self.look_up_content(key, &infra_cluster, machine, &mut cached)
+                    .await;
+                self.look_up_disks(&infra_cluster, machine, &mut cached)
+                    .await;
                 (name.clone(), cached)
             });
         }
@@ -56,7 +58,7 @@ impl Context {
     async fn look_up_content(
         &self,
         key: &NamespacedName,
-        site: &Site,
+        infra_cluster: &InfraCluster,
         machine: &mut Machine,
         cached: &mut Lookups,
     ) {
@@ -68,21 +70,27 @@ impl Context {
             .content
             .take_if(|(version, _)| *version != secret.resource_version);
         if cached.content.is_none() {
-            match site.reader.read(&namespace, &secret.name).await {
+            match infra_cluster.reader.read(&namespace, &secret.name).await {
                 Ok(data) => {
-                    let content = Content::of(data.get(USER_DATA).unwrap_or_default());
+                    let content = Content::of(data.get(USER_DATA_KEY).unwrap_or_default());
                     cached.content = Some((secret.resource_version.clone(), content));
                 }
                 Err(error) => {
                     debug!(%error, secret = secret.name, "cannot read user-data");
-                    self.queue.add_after(key.clone(), REFUSED.unsigned_abs());
+                    self.queue
+                        .add_after(key.clone(), RETRY_BACKOFF.unsigned_abs());
                 }
             }
         }
         secret.content = cached.content.as_ref().map(|(_, content)| *content);
     }
 
-    async fn look_up_disks(&self, site: &Site, machine: &mut Machine, cached: &mut Lookups) {
+    async fn look_up_disks(
+        &self,
+        infra_cluster: &InfraCluster,
+        machine: &mut Machine,
+        cached: &mut Lookups,
+    ) {
         let names = pending_disks(machine);
         if names.is_empty() {
             cached.disks = None;
@@ -95,7 +103,7 @@ impl Context {
             machine.data_volumes.clone_from(disks);
             return;
         }
-        let api = site.api::<DataVolume>(machine.vm_namespace());
+        let api = infra_cluster.api::<DataVolume>(machine.vm_namespace());
         for name in names {
             match self.writer.read(&api, &name).await {
                 Ok(disk) => machine.data_volumes.extend(disk),

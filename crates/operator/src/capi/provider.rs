@@ -1,10 +1,10 @@
-//! The provider as a part of the process: its watches, its loops, and what is shown of its health.
+//! Starts the provider's watches, reconcile loops and health checks.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use guestcluster_api::HostMaintenance;
-use guestcluster_bridge::serve::Dialect;
+use guestcluster_bridge::serve::Schema;
 use guestcluster_foreign::core::HostNode;
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::apply::Writer;
@@ -16,58 +16,60 @@ use guestcluster_shell::store::Store;
 use kube::Client;
 use tracing::{info, warn};
 
-use super::bridged::{Bridged, Known};
+use super::machines::{Caches, CapiMachines};
 use super::stores::Watches;
 use super::templates::dialects;
-use super::{Context, Elsewhere, Guests, Memories, Queues, Rival, Site, Stores};
-use crate::forecast::Forecast;
+use super::{
+    CapkDetector, ClusterStates, Context, ExternalClusters, GuestClients, InfraCluster, Queues,
+    Stores,
+};
+use crate::forecast::Analyzer;
 use crate::leader::Leader;
-use crate::run::{DEBOUNCE, SILENCE};
+use crate::run::{DEBOUNCE, STALL_TIMEOUT};
 use crate::secrets::SecretReader;
-use crate::wiring::filled;
+use crate::wiring::wait_for_sync;
 
-/// How often it is asked whether the provider's kinds are there.
-const LOOK: Duration = Duration::from_secs(2);
-/// What the provider needs of the rest of the process.
-pub struct Parts {
-    /// The cluster in which everything is.
+const CRD_POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// The provider's dependencies.
+pub struct ProviderConfig {
+    /// Client for the management cluster.
     pub client: Client,
     /// Hosts.
     pub hosts: Store<HostNode>,
-    /// Which of them are to be emptied.
+    /// HostMaintenances.
     pub maintenances: Store<HostMaintenance>,
-    /// Where the machines are shown to the rest.
-    pub bridged: Bridged,
-    /// Whether machines would find another host.
-    pub forecast: Forecast,
+    /// Shares the provider's machines with the other controllers.
+    pub bridged: CapiMachines,
+    /// The N+1 analyzer.
+    pub forecast: Analyzer,
     /// Reads Secrets.
     pub secrets: SecretReader,
-    /// Writes objects, status, and in guests.
+    /// Writers for objects, status and guests, in that order.
     pub writers: [Writer; 3],
-    /// Whether this replica leads.
+    /// Leader election state.
     pub leader: Leader,
 }
 
-impl std::fmt::Debug for Parts {
+impl std::fmt::Debug for ProviderConfig {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Parts").finish_non_exhaustive()
+        f.debug_struct("ProviderConfig").finish_non_exhaustive()
     }
 }
 
-/// Why the provider does not work yet, for people. Clones share it.
+/// Shared with the readiness check.
 #[derive(Clone, Debug, Default)]
-struct Obstacle(Arc<Mutex<Option<String>>>);
+struct NotReadyReason(Arc<Mutex<Option<String>>>);
 
-impl Obstacle {
-    fn set(&self, why: Option<&str>) {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if known.as_deref() == why {
+impl NotReadyReason {
+    fn set(&self, reason: Option<&str>) {
+        let mut current = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if current.as_deref() == reason {
             return;
         }
-        if let Some(why) = why {
-            info!(why, "Cluster API is not served yet");
+        if let Some(reason) = reason {
+            info!(reason, "Cluster API provider is not ready");
         }
-        *known = why.map(str::to_owned);
+        *current = reason.map(str::to_owned);
     }
 
     fn get(&self) -> Option<String> {
@@ -78,96 +80,98 @@ impl Obstacle {
     }
 }
 
-/// Serves Cluster API until the end.
-pub async fn serve(parts: Parts, health: &Health, shutdown: &Shutdown) {
-    let (obstacle, rival) = (Obstacle::default(), Rival::default());
-    let (shown, other) = (obstacle.clone(), rival.clone());
+/// Runs the Cluster API provider until shutdown.
+pub async fn serve(config: ProviderConfig, health: &Health, shutdown: &Shutdown) {
+    let (not_ready, capk) = (NotReadyReason::default(), CapkDetector::default());
+    let (startup, detector) = (not_ready.clone(), capk.clone());
     health.check("capk-provider", move || {
-        shown.get().or_else(|| other.obstacle()).map_or(Ok(()), Err)
+        startup
+            .get()
+            .or_else(|| detector.blocker())
+            .map_or(Ok(()), Err)
     });
     let (dialect, contract) = tokio::select! {
-        found = wait_for_kinds(&parts, &obstacle) => found,
+        found = wait_for_crds(&config, &not_ready) => found,
         _ = shutdown.requested() => return,
     };
     info!(schema = ?dialect, ?contract, "serving Cluster API");
-    let watch = rival.clone().watch(parts.client.clone());
+    let watch = capk.clone().watch(config.client.clone());
     let queues = Queues::new(DEBOUNCE);
-    let [writer, status_writer, guest_calls] = parts.writers;
-    let mut watches = Watches::new(&parts.client, None, &queues);
-    let stores = Stores::put_up(&mut watches);
-    let here = Site::here(&parts.client, &stores, (&mut watches, &writer));
+    let [writer, status_writer, guest_calls] = config.writers;
+    let mut watches = Watches::new(&config.client, None, &queues);
+    let stores = Stores::new(&mut watches);
+    let local = InfraCluster::local(&config.client, &stores, (&mut watches, &writer));
     let context = Context {
         dialect,
         contract,
         queue: queues.clusters.clone(),
         ledger: stores.ledger(),
         stores,
-        here: Arc::new(here),
-        elsewhere: Elsewhere::new(parts.secrets.clone(), writer.clone(), queues.clone()),
-        hosts: parts.hosts,
-        maintenances: parts.maintenances,
-        forecast: parts.forecast,
-        memories: Memories::default(),
+        local: Arc::new(local),
+        external: ExternalClusters::new(config.secrets.clone(), writer.clone(), queues.clone()),
+        hosts: config.hosts,
+        maintenances: config.maintenances,
+        analyzer: config.forecast,
+        states: ClusterStates::default(),
         writer,
         status_writer,
         guest_calls,
-        guests: Guests::new(parts.secrets.clone()),
-        secrets: parts.secrets,
-        rival,
-        leader: parts.leader,
+        guests: GuestClients::new(config.secrets.clone()),
+        secrets: config.secrets,
+        capk,
+        leader: config.leader,
     };
     let feeds = futures::future::join_all(watches.feeds);
     let gates = watches.gates;
     let work = async {
-        obstacle.set(Some(
-            "the first lists of Cluster API's kinds are not complete",
-        ));
-        filled(&gates).await;
-        obstacle.set(None);
-        parts.bridged.are_known(Known {
+        not_ready.set(Some("waiting for Cluster API caches to sync"));
+        wait_for_sync(&gates).await;
+        not_ready.set(None);
+        config.bridged.set_synced(Caches {
             stores: context.stores.clone(),
-            here: Arc::clone(&context.here),
+            local: Arc::clone(&context.local),
             queue: queues.clusters.clone(),
-            rival: context.rival.clone(),
+            capk: context.capk.clone(),
         });
-        visit(&context, queues, health, shutdown).await;
+        run_controllers(&context, queues, health, shutdown).await;
     };
     tokio::select! {
-        // Of the three only the work ends, when it is told to.
+        // Only `work` completes, on shutdown.
         _ = feeds => {}
         () = watch => {}
         () = work => {}
     }
 }
 
-/// Waits until the API server knows the provider's kinds, and tells in which schema and for which contract.
-async fn wait_for_kinds(parts: &Parts, obstacle: &Obstacle) -> (Dialect, Dialect) {
+/// Waits for the CAPK CRDs and returns their schema and contract versions.
+async fn wait_for_crds(config: &ProviderConfig, not_ready: &NotReadyReason) -> (Schema, Schema) {
     loop {
-        let found = dialects(&parts.client).await;
+        let found = dialects(&config.client).await;
         if let Ok(found) = &found {
-            parts.bridged.is_there(found.is_ok());
+            config.bridged.set_expected(found.is_ok());
         }
         match found {
             Ok(Ok(found)) => return found,
-            Ok(Err(missing)) => obstacle.set(Some(missing)),
+            Ok(Err(missing)) => not_ready.set(Some(missing)),
             Err(error) => {
-                warn!(%error, "the provider's kinds are not known yet");
-                obstacle.set(Some("the API server does not tell which kinds there are"));
+                warn!(%error, "cannot read the Cluster API CRDs");
+                not_ready.set(Some("cannot read the Cluster API CRDs"));
             }
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(CRD_POLL_INTERVAL).await;
     }
 }
 
-async fn visit(context: &Context, queues: Queues, health: &Health, shutdown: &Shutdown) {
+async fn run_controllers(context: &Context, queues: Queues, health: &Health, shutdown: &Shutdown) {
     let jitter = || Jitter::from_seed(rand::random());
     let clusters = Loop::new(queues.clusters, Limits::default(), jitter())
-        .pulse(health.pulse("capk-provider", SILENCE));
+        .heartbeat(health.heartbeat("capk-provider", STALL_TIMEOUT));
     let templates = Loop::new(queues.templates, Limits::default(), jitter());
-    let visit = |key: NamespacedName| async move { context.reconcile(&key).await };
-    let measure = |key: NamespacedName| async move { context.measure(&key).await };
+    let reconcile_cluster = |key: NamespacedName| async move { context.reconcile(&key).await };
+    let reconcile_template =
+        |key: NamespacedName| async move { context.reconcile_template(&key).await };
     tokio::join!(
-        clusters.run(shutdown, visit),
-        templates.run(shutdown, measure)
+        clusters.run(shutdown, reconcile_cluster),
+        templates.run(shutdown, reconcile_template)
     );
 }

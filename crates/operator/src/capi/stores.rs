@@ -1,4 +1,4 @@
-//! What is watched for Clusters of Cluster API, and whom a change wakes.
+//! Watches and stores for Cluster API objects.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -12,7 +12,7 @@ use guestcluster_bridge::capi as names;
 use guestcluster_foreign::capi::{Cluster, Machine};
 use guestcluster_foreign::capk::{KubevirtCluster, KubevirtMachine, KubevirtMachineTemplate};
 use guestcluster_shell::NamespacedName;
-use guestcluster_shell::freshness::Ledger;
+use guestcluster_shell::expectations::Expectations;
 use guestcluster_shell::queue::Queue;
 use guestcluster_shell::store::{Store, Watch};
 use k8s_openapi::api::core::v1::Secret;
@@ -20,38 +20,28 @@ use kube::core::{NamespaceResourceScope, PartialObjectMeta};
 use kube::{Api, Client, Resource, ResourceExt};
 use serde::de::DeserializeOwned;
 
-use crate::stores::unread;
-use crate::wiring::Gate;
+use crate::stores::describe_unreadable;
+use crate::wiring::SyncGate;
 
-/// Objects of Cluster API and of its provider. They are indexed by the Cluster's name, and told apart by
-/// namespace.
+/// Cluster API and CAPK objects, indexed by Cluster name. Lookups also filter by namespace.
 #[derive(Clone, Debug)]
 pub struct Stores {
-    /// Clusters.
     pub clusters: Store<Cluster>,
-    /// Machines.
     pub machines: Store<Machine>,
-    /// Their infrastructure.
     pub infra_clusters: Store<KubevirtCluster>,
-    /// The infrastructure of their machines.
     pub infra_machines: Store<KubevirtMachine>,
-    /// What machines are made from.
     pub templates: Store<KubevirtMachineTemplate>,
-    /// Secrets, never with their content.
     pub secrets: Store<PartialObjectMeta<Secret>>,
 }
 
-/// What is to be visited.
+/// The provider's work queues.
 #[derive(Clone, Debug)]
 pub struct Queues {
-    /// Clusters.
     pub clusters: Queue<NamespacedName>,
-    /// Templates of machines.
     pub templates: Queue<NamespacedName>,
 }
 
 impl Queues {
-    /// Empty ones, in which a name waits for this long.
     pub fn new(debounce: Duration) -> Self {
         Self {
             clusters: Queue::new(debounce),
@@ -61,8 +51,7 @@ impl Queues {
 }
 
 impl Stores {
-    /// All watches of these kinds.
-    pub fn put_up(watches: &mut Watches) -> Self {
+    pub fn new(watches: &mut Watches) -> Self {
         Self {
             clusters: watches.add(Watch::new, |q, c: &Cluster| {
                 q.clusters.add(NamespacedName::of(c));
@@ -77,32 +66,32 @@ impl Stores {
         }
     }
 
-    /// An object of this Cluster that our types cannot read, with the reason. What is only half seen
-    /// would be taken for lost.
+    /// Describes the first object of a Cluster that failed to deserialize, and so would look
+    /// deleted.
     pub fn unreadable(&self, cluster: &NamespacedName) -> Option<String> {
         unreadable(&self.machines, cluster)
             .or_else(|| unreadable(&self.infra_clusters, cluster))
             .or_else(|| unreadable(&self.infra_machines, cluster))
     }
 
-    /// A ledger that waits for our own writes to show in these stores.
-    pub fn ledger(&self) -> Ledger {
-        Ledger::new()
+    /// Creates a ledger that tracks our writes until these stores reflect them.
+    pub fn ledger(&self) -> Expectations {
+        Expectations::new()
             .with(&self.infra_clusters)
             .with(&self.infra_machines)
     }
 }
 
-/// Watches as they are put up.
+/// Builds a set of watches.
 pub struct Watches {
     client: Client,
-    /// The only namespace that is watched; all if there is none.
+    /// `None` watches all namespaces.
     namespace: Option<String>,
     queues: Queues,
-    /// They must be driven.
+    /// Futures that the caller must poll.
     pub feeds: Vec<BoxFuture<'static, ()>>,
-    /// They must be full before anything is planned.
-    pub gates: Vec<Gate>,
+    /// Stores that must sync before reconciling.
+    pub gates: Vec<SyncGate>,
 }
 
 impl Debug for Watches {
@@ -114,7 +103,6 @@ impl Debug for Watches {
 }
 
 impl Watches {
-    /// None yet. They go through `client` and wake what is in `queues`.
     pub fn new(client: &Client, namespace: Option<&str>, queues: &Queues) -> Self {
         Self {
             client: client.clone(),
@@ -125,13 +113,13 @@ impl Watches {
         }
     }
 
-    /// A kind of which Clusters own objects.
-    pub fn owned<K>(&mut self, narrowed: fn(Watch<K>) -> Watch<K>) -> Store<K>
+    /// Watches a kind and enqueues the Cluster of each changed object.
+    pub fn owned<K>(&mut self, filter: fn(Watch<K>) -> Watch<K>) -> Store<K>
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
         K: Clone + Debug + DeserializeOwned + Send + Sync + 'static,
     {
-        let watch = move |api| narrowed(Watch::new(api)).indexed_by(names::CLUSTER_NAME);
+        let watch = move |api| filter(Watch::new(api)).indexed_by(names::CLUSTER_NAME);
         self.add(watch, |queues, object: &K| {
             if let Some(cluster) = cluster_of(object) {
                 queues.clusters.add(cluster);
@@ -139,8 +127,8 @@ impl Watches {
         })
     }
 
-    /// A store that nothing fills: of a kind that may not be seen.
-    pub fn unseen<K>(&self) -> Store<K>
+    /// Returns a store without a watch, for a kind that we may not list.
+    pub fn empty_store<K>(&self) -> Store<K>
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
         K: Clone + Debug + DeserializeOwned + Send + Sync + 'static,
@@ -148,19 +136,23 @@ impl Watches {
         Watch::new(self.api()).split().0
     }
 
-    fn add<K>(&mut self, watch: impl FnOnce(Api<K>) -> Watch<K>, wake: fn(&Queues, &K)) -> Store<K>
+    fn add<K>(
+        &mut self,
+        watch: impl FnOnce(Api<K>) -> Watch<K>,
+        enqueue: fn(&Queues, &K),
+    ) -> Store<K>
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
         K: Clone + Debug + DeserializeOwned + Send + Sync + 'static,
     {
         let (store, feed) = watch(self.api()).split();
-        self.gates.push(Gate {
+        self.gates.push(SyncGate {
             kind: K::kind(&()).into_owned(),
             store: Arc::new(store.clone()),
         });
         let queues = self.queues.clone();
         self.feeds
-            .push(feed.run(move |object: &K| wake(&queues, object)).boxed());
+            .push(feed.run(move |object: &K| enqueue(&queues, object)).boxed());
         store
     }
 
@@ -172,19 +164,19 @@ impl Watches {
     }
 }
 
-/// The Cluster of an object: labels say its name, and its namespace where that is not the object's.
+/// Returns an object's Cluster, from its labels or owner reference.
 pub fn cluster_of<K: Resource>(object: &K) -> Option<NamespacedName> {
     let all = object.labels();
-    let elsewhere = all
+    let labelled = all
         .get(names::MACHINE_NAMESPACE)
         .or_else(|| all.get(labels::NAMESPACE));
-    let namespace = elsewhere.or(object.meta().namespace.as_ref())?;
+    let namespace = labelled.or(object.meta().namespace.as_ref())?;
     let name = all.get(names::CLUSTER_NAME).map(String::as_str);
     let name = name.or_else(|| owner(object, "Cluster"))?;
     Some(NamespacedName::new(namespace, name))
 }
 
-/// Name of the owner of a kind of Cluster API's.
+/// Returns the name of the Cluster API owner of the given kind.
 pub fn owner<'a, K: Resource>(object: &'a K, kind: &str) -> Option<&'a str> {
     let mut owners = object.owner_references().iter();
     let group = format!("{}/", names::CORE);
@@ -192,18 +184,19 @@ pub fn owner<'a, K: Resource>(object: &'a K, kind: &str) -> Option<&'a str> {
     owner.map(|owner| owner.name.as_str())
 }
 
-/// An object of a Cluster that our type cannot read, with the reason. Others of its name have their own.
+/// Describes the first object of a Cluster that failed to deserialize.
 pub fn unreadable<K: Resource<DynamicType = ()>>(
     store: &Store<K>,
     cluster: &NamespacedName,
 ) -> Option<String> {
     let all = store.unreadable(&cluster.name);
     let mut all = all.iter();
-    let is_of = |object| cluster_of(object).as_ref() == Some(cluster);
-    all.find(|(object, _)| is_of(object)).map(unread)
+    let in_cluster = |object| cluster_of(object).as_ref() == Some(cluster);
+    all.find(|(object, _)| in_cluster(object))
+        .map(describe_unreadable)
 }
 
-/// Objects of a Cluster, by name.
+/// Returns a Cluster's objects by namespace and name.
 pub fn of_cluster<K: Resource>(
     store: &Store<K>,
     cluster: &NamespacedName,
@@ -228,13 +221,13 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_cannot_be_read_stops_its_own_cluster_and_none_of_the_same_name() {
-        let answer = json!({ "metadata": { "resourceVersion": "1" }, "items": [{
+    async fn unreadable_object_blocks_only_its_own_cluster() {
+        let response = json!({ "metadata": { "resourceVersion": "1" }, "items": [{
             "metadata": { "namespace": "a", "name": "c", "labels": { names::CLUSTER_NAME: "c" } },
             "spec": 7,
         }]});
         let server = tower::service_fn(move |_: Request<Body>| {
-            let body = Body::from(answer.to_string().into_bytes());
+            let body = Body::from(response.to_string().into_bytes());
             async { Ok::<_, Infallible>(Response::new(body)) }
         });
         let api = Api::<KubevirtCluster>::all(Client::new(server, "default"));
@@ -243,8 +236,8 @@ mod tests {
             () = feed.run(|_| ()) => {}
             _ = store.wait_until_ready() => {}
         }
-        let why = unreadable(&store, &NamespacedName::new("a", "c")).unwrap();
-        assert!(why.contains("KubevirtCluster a/c"), "{why}");
+        let reason = unreadable(&store, &NamespacedName::new("a", "c")).unwrap();
+        assert!(reason.contains("KubevirtCluster a/c"), "{reason}");
         assert_eq!(unreadable(&store, &NamespacedName::new("b", "c")), None);
     }
 }

@@ -1,7 +1,7 @@
-//! The schema of the provider's kinds, and what machines of a template offer.
+//! Detects the CAPK CRD schema and reports the capacity of KubevirtMachineTemplates.
 
 use guestcluster_bridge::capi as names;
-use guestcluster_bridge::serve::{Dialect, capacity};
+use guestcluster_bridge::serve::{Schema, capacity};
 use guestcluster_foreign::capk::{KubevirtMachineTemplate, KubevirtMachineTemplateStatus};
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::monotonic;
@@ -9,40 +9,37 @@ use guestcluster_shell::queue::Requeue;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::{Api, Client, ResourceExt};
 
-use super::{ACTION, Context, RIVAL};
+use super::{CAPK_RETRY, Context, WRITE_TIMEOUT};
 use crate::error::Error;
 
-/// The version of Cluster API's own kinds that the operator reads.
+/// The Cluster API version that the operator reads.
 const CORE_VERSION: &str = "v1beta2";
 
-/// The schema that the cluster has for KubevirtMachine, and the contract that its definition promises.
-type Dialects = (Dialect, Dialect);
+/// The schema and the declared contract of the KubevirtMachine CRD.
+type Dialects = (Schema, Schema);
 
-/// Both, or what is to be installed first.
-///
-/// # Errors
-/// If the API server does not tell.
+/// Reads the CRDs. The inner error names what must be installed first.
 pub(super) async fn dialects(
     client: &Client,
 ) -> Result<Result<Dialects, &'static str>, kube::Error> {
-    let definitions = Api::<CustomResourceDefinition>::all(client.clone());
+    let crds = Api::<CustomResourceDefinition>::all(client.clone());
     let machines = format!("kubevirtmachines.{}", names::INFRASTRUCTURE);
     let clusters = format!("clusters.{}", names::CORE);
-    let machines = definitions.get_opt(&machines).await?;
-    let clusters = definitions.get_opt(&clusters).await?;
-    Ok(judge(machines.as_ref(), clusters.as_ref()))
+    let machines = crds.get_opt(&machines).await?;
+    let clusters = crds.get_opt(&clusters).await?;
+    Ok(check_crds(machines.as_ref(), clusters.as_ref()))
 }
 
-/// Cluster API goes by the newest contract that a definition has a label for.
-fn contract(definition: &CustomResourceDefinition) -> Dialect {
-    if definition.labels().contains_key(names::NEW_CONTRACT) {
-        Dialect::V1Beta2
+/// Cluster API uses the newest contract label on a CRD.
+fn contract(crd: &CustomResourceDefinition) -> Schema {
+    if crd.labels().contains_key(names::NEW_CONTRACT) {
+        Schema::V1Beta2
     } else {
-        Dialect::V1Beta1
+        Schema::V1Beta1
     }
 }
 
-fn judge(
+fn check_crds(
     machines: Option<&CustomResourceDefinition>,
     clusters: Option<&CustomResourceDefinition>,
 ) -> Result<Dialects, &'static str> {
@@ -53,13 +50,13 @@ fn judge(
     }
     let machines = machines.map(|machines| (schema(machines), contract(machines)));
     machines.ok_or(
-        "the kinds of Cluster API Provider KubeVirt are not installed: apply its \
-         CustomResourceDefinitions, or switch --capk-provider off",
+        "the Cluster API Provider KubeVirt CustomResourceDefinitions are not installed: apply \
+         them, or remove --capk-provider",
     )
 }
 
-fn schema(definition: &CustomResourceDefinition) -> Dialect {
-    let versions = definition.spec.versions.iter();
+fn schema(crd: &CustomResourceDefinition) -> Schema {
+    let versions = crd.spec.versions.iter();
     let mut schemas = versions.filter_map(|version| {
         version
             .schema
@@ -77,36 +74,33 @@ fn schema(definition: &CustomResourceDefinition) -> Dialect {
             .is_some_and(|fields| fields.contains_key("initialization"))
     });
     if has_initialization {
-        Dialect::V1Beta2
+        Schema::V1Beta2
     } else {
-        Dialect::V1Beta1
+        Schema::V1Beta1
     }
 }
 
 impl Context {
-    /// Visits a template: an autoscaler that begins at no machine asks what one would offer.
-    ///
-    /// # Errors
-    /// If the write fails, or this replica does not lead for long enough.
-    pub(super) async fn measure(&self, key: &NamespacedName) -> Result<Requeue, Error> {
+    /// Writes `status.capacity`, which the autoscaler needs to scale from zero.
+    pub(super) async fn reconcile_template(&self, key: &NamespacedName) -> Result<Requeue, Error> {
         let Some(template) = self.stores.templates.get(key) else {
             return Ok(Requeue::Gone);
         };
-        // The other schema has no place for it.
-        if self.dialect == Dialect::V1Beta1 {
+        // The v1beta1 schema has no capacity field.
+        if self.dialect == Schema::V1Beta1 {
             return Ok(Requeue::OnChange);
         }
-        if self.rival.obstacle().is_some() {
-            return Ok(Requeue::After(RIVAL));
+        if self.capk.blocker().is_some() {
+            return Ok(Requeue::After(CAPK_RETRY));
         }
-        if !self.leader.allows(monotonic(), ACTION) {
+        if !self.leader.allows(monotonic(), WRITE_TIMEOUT) {
             return Err(Error::NotLeading);
         }
         let machine = &template.spec.template.spec.virtual_machine_template.spec;
         let status = KubevirtMachineTemplateStatus {
             capacity: capacity::of_machine(machine),
         };
-        let api = self.here.api::<KubevirtMachineTemplate>(&key.namespace);
+        let api = self.local.api::<KubevirtMachineTemplate>(&key.namespace);
         self.status_writer
             .apply_status(&api, &template, &status)
             .await?;
@@ -129,13 +123,14 @@ mod tests {
     use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
     use super::*;
-    use crate::capi::{Bridged, Parts, serve};
-    use crate::forecast::Forecast;
+    use crate::capi::{CapiMachines, ProviderConfig, serve};
+    use crate::forecast::Analyzer;
     use crate::leader::Leader;
     use crate::secrets::SecretReader;
 
-    /// What an API server with the main branch's definitions and one template answers. What is written is told.
-    async fn answer(request: Request<Body>, written: UnboundedSender<(String, Value)>) -> Value {
+    /// Fakes an API server with CAPK's main-branch CRDs and one template. Sends patches to
+    /// `written`.
+    async fn respond(request: Request<Body>, written: UnboundedSender<(String, Value)>) -> Value {
         let path = request.uri().path().to_owned();
         let kind = path.rsplit('/').next().unwrap_or_default();
         let domain = json!({ "cpu": { "cores": 2 }, "memory": { "guest": "4Gi" } });
@@ -161,25 +156,25 @@ mod tests {
         match kind {
             "kubevirtmachines.infrastructure.cluster.x-k8s.io" => {
                 let fields = json!({ "initialization": { "type": "object" } });
-                json!(definition(
+                json!(crd(
                     "v1alpha1",
                     &json!({ "type": "object", "properties": fields })
                 ))
             }
-            "clusters.cluster.x-k8s.io" => json!(definition("v1beta2", &json!({}))),
+            "clusters.cluster.x-k8s.io" => json!(crd("v1beta2", &json!({}))),
             "kubevirtmachinetemplates" => list(json!([template])),
             _ => list(json!([])),
         }
     }
 
-    fn parts(client: &Client) -> Parts {
+    fn config(client: &Client) -> ProviderConfig {
         let writer = Writer::new("test", Duration::from_secs(1));
-        Parts {
+        ProviderConfig {
             client: client.clone(),
             hosts: Watch::new(Api::all(client.clone())).split().0,
             maintenances: Watch::new(Api::all(client.clone())).split().0,
-            bridged: Bridged::new(true),
-            forecast: Forecast::default(),
+            bridged: CapiMachines::new(true),
+            forecast: Analyzer::default(),
             secrets: SecretReader::new(client.clone(), writer.clone()),
             writers: [writer.clone(), writer.clone(), writer],
             leader: Leader::Alone,
@@ -187,24 +182,24 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_template_is_told_what_its_machines_offer() {
-        let (written, mut told) = unbounded_channel();
+    async fn reports_template_capacity() {
+        let (written, mut patches) = unbounded_channel();
         let server = tower::service_fn(move |request: Request<Body>| {
-            let answer = answer(request, written.clone());
+            let response = respond(request, written.clone());
             async {
                 Ok::<_, Infallible>(Response::new(Body::from(
-                    answer.await.to_string().into_bytes(),
+                    response.await.to_string().into_bytes(),
                 )))
             }
         });
         let (_stop, shutdown) = shutdown::channel();
         let health = Health::new();
         let (path, body) = tokio::select! {
-            () = serve(parts(&Client::new(server, "default")), &health, &shutdown) => {
-                panic!("it has ended")
+            () = serve(config(&Client::new(server, "default")), &health, &shutdown) => {
+                panic!("the provider exited")
             }
-            () = tokio::time::sleep(Duration::from_secs(30)) => panic!("nothing is written"),
-            first = told.recv() => first.unwrap(),
+            () = tokio::time::sleep(Duration::from_secs(30)) => panic!("no status was written"),
+            first = patches.recv() => first.unwrap(),
         };
         assert!(
             path.ends_with("/ns/kubevirtmachinetemplates/workers/status"),
@@ -216,7 +211,7 @@ mod tests {
         );
     }
 
-    fn definition(version: &str, status: &serde_json::Value) -> CustomResourceDefinition {
+    fn crd(version: &str, status: &serde_json::Value) -> CustomResourceDefinition {
         let schema =
             json!({ "openAPIV3Schema": { "type": "object", "properties": { "status": status } } });
         serde_json::from_value(json!({
@@ -230,28 +225,28 @@ mod tests {
     }
 
     #[test]
-    fn what_must_be_installed_or_upgraded_first_is_told() {
+    fn reports_missing_or_outdated_crds() {
         let plain = json!({ "type": "object" });
-        let (old, new) = (definition("v1beta1", &plain), definition("v1beta2", &plain));
-        let machines = definition("v1alpha1", &plain);
-        let told = |clusters| judge(Some(&machines), clusters).unwrap_err();
-        assert!(told(None).contains("not installed"));
-        assert!(told(Some(&old)).contains("upgrade it"));
+        let (old, new) = (crd("v1beta1", &plain), crd("v1beta2", &plain));
+        let machines = crd("v1alpha1", &plain);
+        let error = |clusters| check_crds(Some(&machines), clusters).unwrap_err();
+        assert!(error(None).contains("not installed"));
+        assert!(error(Some(&old)).contains("upgrade it"));
         assert!(
-            judge(None, Some(&new))
+            check_crds(None, Some(&new))
                 .unwrap_err()
                 .contains("CustomResourceDefinitions")
         );
         assert_eq!(
-            judge(Some(&machines), Some(&new)),
-            Ok((Dialect::V1Beta1, Dialect::V1Beta1))
+            check_crds(Some(&machines), Some(&new)),
+            Ok((Schema::V1Beta1, Schema::V1Beta1))
         );
         let main =
             json!({ "type": "object", "properties": { "initialization": { "type": "object" } } });
-        let main = definition("v1alpha1", &main);
+        let main = crd("v1alpha1", &main);
         assert_eq!(
-            judge(Some(&main), Some(&new)),
-            Ok((Dialect::V1Beta2, Dialect::V1Beta1))
+            check_crds(Some(&main), Some(&new)),
+            Ok((Schema::V1Beta2, Schema::V1Beta1))
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Draining Nodes of a guest: cordon, Pods, evictions.
+//! Cordons, drains and deletes guest Nodes.
 
 use std::collections::BTreeMap;
 
@@ -15,50 +15,53 @@ use kube::{Api, Client, Resource, ResourceExt};
 use serde_json::{Value, json};
 
 use super::GuestApi;
-use super::nodes::Kept;
+use super::nodes::ListBudget;
 use super::slim::SlimNode;
 use crate::error::Error;
 use crate::pointer;
 
-/// Pods that end by themselves or never are left alone by a drain: they need no other Node.
-const UNFINISHED: &str = "status.phase!=Succeeded,status.phase!=Failed";
-/// Pods in one answer. Each may have 256 KiB of annotations, and the longest answer that is read has 4 MiB.
-const PAGE: u32 = 10;
-/// Annotation of the API server's copy of a static Pod, which the kubelet alone can end.
-const MIRROR: &str = "kubernetes.io/config.mirror";
-/// Pods that are younger than the drain by more than this tolerate a cordoned Node, and would be back after
-/// each eviction. The guest's clock may differ from ours.
-const LATECOMERS: SignedDuration = SignedDuration::from_secs(30);
+/// Terminated Pods need no eviction.
+const ACTIVE_PODS: &str = "status.phase!=Succeeded,status.phase!=Failed";
+/// A Pod may have 256 KiB of annotations, and responses are limited to 4 MiB.
+const PAGE_SIZE: u32 = 10;
+/// Marks the mirror of a static Pod, which only the kubelet can stop.
+const MIRROR_POD_ANNOTATION: &str = "kubernetes.io/config.mirror";
+/// Pods created after the drain began tolerate the cordon and would return after each eviction.
+/// This margin allows for the guest's clock.
+const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(30);
 
 impl GuestApi<'_> {
-    /// Pods that a drain must evict, of each Node that we drain.
-    pub(super) async fn drained_pods(
+    /// Lists the Pods to evict from each draining Node.
+    pub(super) async fn pods_to_evict(
         &self,
         client: &Client,
         nodes: &BTreeMap<String, GuestNode>,
     ) -> Result<BTreeMap<String, Vec<GuestPod>>, Error> {
         let api = &Api::<Pod>::all(client.clone());
-        let (mut found, mut kept) = (BTreeMap::new(), Kept::default());
+        let (mut found, mut budget) = (BTreeMap::new(), ListBudget::default());
         let drained = nodes
             .iter()
             .filter_map(|(name, n)| Some((name, n.drained_since?)));
         for (name, since) in drained {
-            let unfinished = format!("spec.nodeName={name},{UNFINISHED}");
-            let params = ListParams::default().fields(&unfinished).limit(PAGE);
-            let last = after(since, LATECOMERS);
-            let ask = |params| async move {
+            let selector = format!("spec.nodeName={name},{ACTIVE_PODS}");
+            let params = ListParams::default().fields(&selector).limit(PAGE_SIZE);
+            let cutoff = after(since, CLOCK_SKEW);
+            let fetch = |params| async move {
                 let page = api.list_metadata(&params).await?;
-                let evictable = page.items.iter().filter(|pod| is_evictable(pod, last));
+                let evictable = page.items.iter().filter(|pod| is_evictable(pod, cutoff));
                 Ok((evictable.map(guest_pod).collect(), page.metadata))
             };
-            let call = format!("list Pods of {name}");
-            let pods = self.calls.within(call, kept.pages(params, ask)).await;
+            let call = format!("list Pods on {name}");
+            let pods = self
+                .calls
+                .with_timeout(call, budget.list_all(params, fetch))
+                .await;
             found.insert(name.clone(), pods.map_err(Error::Guest)?);
         }
         Ok(found)
     }
 
-    /// Cordons a Node and notes since when, or undoes both.
+    /// Cordons a Node and records the drain's start time. `None` undoes both.
     pub async fn set_drain(
         &self,
         name: &str,
@@ -73,8 +76,7 @@ impl GuestApi<'_> {
         patched.map_err(Error::Guest).map(drop)
     }
 
-    /// Asks for the eviction of a Pod. `Some` tells why it is refused for now; one that is gone or
-    /// another by now counts as evicted.
+    /// Evicts a Pod, returning the reason if denied. A deleted or replaced Pod counts as evicted.
     pub async fn evict(&self, pod: &GuestPod) -> Result<Option<String>, Error> {
         let client = self.client().await?;
         let path = format!(
@@ -86,19 +88,19 @@ impl GuestApi<'_> {
             .body(eviction(pod).to_string().into_bytes())
             .map_err(|error| Error::Malformed(error.to_string()))?;
         let call = format!("evict Pod {}/{}", pod.namespace, pod.name);
-        let answer = client.request::<Value>(request);
-        match self.calls.within(call, answer).await {
+        let response = client.request::<Value>(request);
+        match self.calls.with_timeout(call, response).await {
             Ok(_) => Ok(None),
             Err(CallError::Kube {
                 source: kube::Error::Api(status),
                 ..
-            }) if is_refusal(status.code) => Ok(Some(refusal(&status))),
+            }) if is_denial(status.code) => Ok(Some(denial_message(&status))),
             Err(error) if error.is_not_found() || error.class() == Class::Conflict => Ok(None),
             Err(error) => Err(Error::Guest(error)),
         }
     }
 
-    /// Deletes the Node of a machine that is gone; the guest's own controllers clean up after it.
+    /// Deletes the Node of a removed machine. The guest's controllers clean up its Pods.
     pub async fn delete_node(&self, name: &str, uid: &str) -> Result<(), Error> {
         let api = Api::<Node>::all(self.client().await?);
         let params = DeleteParams::default().preconditions(Preconditions {
@@ -106,7 +108,11 @@ impl GuestApi<'_> {
             resource_version: None,
         });
         let call = format!("delete Node {name}");
-        match self.calls.within(call, api.delete(name, &params)).await {
+        match self
+            .calls
+            .with_timeout(call, api.delete(name, &params))
+            .await
+        {
             Ok(_) => Ok(()),
             Err(error) if error.is_not_found() => Ok(()),
             Err(error) => Err(Error::Guest(error)),
@@ -114,8 +120,8 @@ impl GuestApi<'_> {
     }
 }
 
-/// kube's own `evict` misspells `deleteOptions`, and servers overlook a precondition in it: a Pod of
-/// a StatefulSet that came back under its name would be evicted as well.
+/// kube's `evict` misspells `deleteOptions`, so the server ignores the UID precondition and could
+/// evict a recreated StatefulSet Pod.
 fn eviction(pod: &GuestPod) -> Value {
     json!({
         "apiVersion": "policy/v1",
@@ -125,14 +131,13 @@ fn eviction(pod: &GuestPod) -> Value {
     })
 }
 
-/// Whether a drain must evict a Pod; none that came after `last`.
-fn is_evictable(pod: &PartialObjectMeta<Pod>, last: Timestamp) -> bool {
+fn is_evictable(pod: &PartialObjectMeta<Pod>, cutoff: Timestamp) -> bool {
     let mut owners = pod.owner_references().iter();
     let of_daemon_set =
         owners.any(|owner| owner.controller == Some(true) && owner.kind == "DaemonSet");
     let created = pod.creation_timestamp();
-    let is_late = created.is_some_and(|created| created.0 > last);
-    !is_late && !of_daemon_set && !pod.annotations().contains_key(MIRROR)
+    let is_late = created.is_some_and(|created| created.0 > cutoff);
+    !is_late && !of_daemon_set && !pod.annotations().contains_key(MIRROR_POD_ANNOTATION)
 }
 
 fn guest_pod(pod: &PartialObjectMeta<Pod>) -> GuestPod {
@@ -146,44 +151,44 @@ fn guest_pod(pod: &PartialObjectMeta<Pod>) -> GuestPod {
     }
 }
 
-/// Whether an answer is about this Pod and not about the server. A Pod of two PodDisruptionBudgets is answered
-/// with 500, one that a webhook keeps with what the webhook likes.
-const fn is_refusal(code: u16) -> bool {
+/// Returns whether the code concerns the Pod rather than the server. A Pod with two
+/// PodDisruptionBudgets gets 500, and webhooks choose their own code.
+const fn is_denial(code: u16) -> bool {
     matches!(code, 400 | 403 | 422 | 429 | 500)
 }
 
-/// What holds a Pod: the cause, which names the PodDisruptionBudget, says more than the message.
-fn refusal(status: &kube::core::Status) -> String {
+/// Prefers the causes, which name the PodDisruptionBudget, over the message.
+fn denial_message(status: &kube::core::Status) -> String {
     let causes = status.details.iter().flat_map(|details| &details.causes);
-    let words: Vec<&str> = causes.map(|cause| cause.message.as_str()).collect();
-    if words.is_empty() {
+    let messages: Vec<&str> = causes.map(|cause| cause.message.as_str()).collect();
+    if messages.is_empty() {
         status.message.clone()
     } else {
-        words.join("; ")
+        messages.join("; ")
     }
 }
 
 fn drain_patch(node: &SlimNode, uid: &str, since: Option<Timestamp>) -> Value {
     let annotation = pointer::annotation(labels::NODE_DRAIN);
-    let mut steps = vec![json!({ "op": "test", "path": "/metadata/uid", "value": uid })];
+    let mut ops = vec![json!({ "op": "test", "path": "/metadata/uid", "value": uid })];
     let marked = node.annotations().contains_key(labels::NODE_DRAIN);
     if let Some(since) = since {
         if node.meta().annotations.is_none() {
-            steps.push(json!({ "op": "add", "path": "/metadata/annotations", "value": {} }));
+            ops.push(json!({ "op": "add", "path": "/metadata/annotations", "value": {} }));
         }
-        // A drain that goes on keeps its beginning.
+        // Keep the start time of an ongoing drain.
         if !marked {
             let value = since.to_string();
-            steps.push(json!({ "op": "add", "path": annotation, "value": value }));
+            ops.push(json!({ "op": "add", "path": annotation, "value": value }));
         }
-        steps.push(json!({ "op": "add", "path": "/spec/unschedulable", "value": true }));
+        ops.push(json!({ "op": "add", "path": "/spec/unschedulable", "value": true }));
     } else {
         if marked {
-            steps.push(json!({ "op": "remove", "path": annotation }));
+            ops.push(json!({ "op": "remove", "path": annotation }));
         }
-        steps.push(json!({ "op": "add", "path": "/spec/unschedulable", "value": false }));
+        ops.push(json!({ "op": "add", "path": "/spec/unschedulable", "value": false }));
     }
-    Value::Array(steps)
+    Value::Array(ops)
 }
 
 #[cfg(test)]
@@ -195,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn pods_that_belong_to_the_node_are_not_evicted() {
+    fn skips_daemon_set_and_mirror_pods() {
         let owned = |kind: &str| {
             let owner = json!({
                 "apiVersion": "apps/v1", "kind": kind, "name": "o", "uid": "u", "controller": true,
@@ -205,12 +210,12 @@ mod tests {
         let now = Timestamp::UNIX_EPOCH;
         assert!(is_evictable(&owned("ReplicaSet"), now));
         assert!(!is_evictable(&owned("DaemonSet"), now));
-        let mirror = json!({ "name": "p", "annotations": { MIRROR: "hash" } });
+        let mirror = json!({ "name": "p", "annotations": { MIRROR_POD_ANNOTATION: "hash" } });
         assert!(!is_evictable(&pod(&mirror), now));
     }
 
     #[test]
-    fn a_pod_that_comes_to_a_cordoned_node_does_not_hold_the_drain() {
+    fn skips_pods_created_after_cordon() {
         let tolerant = pod(&json!({ "name": "p", "creationTimestamp": "2026-12-01T00:01:00Z" }));
         let at = |time: &str| time.parse::<Timestamp>().unwrap();
         assert!(is_evictable(&tolerant, at("2026-12-01T00:01:00Z")));
@@ -218,14 +223,14 @@ mod tests {
     }
 
     #[test]
-    fn refusals_are_about_the_pod_and_failures_about_the_server() {
-        // Two budgets for one Pod; a webhook that says no; an API server that ends.
-        assert!(is_refusal(500) && is_refusal(403) && is_refusal(429));
-        assert!(!is_refusal(503) && !is_refusal(504) && !is_refusal(401));
+    fn distinguishes_denials_from_server_errors() {
+        // Two PDBs, a webhook denial, an exhausted PDB; then server errors.
+        assert!(is_denial(500) && is_denial(403) && is_denial(429));
+        assert!(!is_denial(503) && !is_denial(504) && !is_denial(401));
     }
 
     #[test]
-    fn an_eviction_means_the_pod_that_was_seen() {
+    fn eviction_has_uid_precondition() {
         let pod = GuestPod {
             namespace: "default".to_owned(),
             name: "web-0".to_owned(),
@@ -239,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_eviction_names_the_budget() {
+    fn denial_names_the_pdb() {
         let status: kube::core::Status = serde_json::from_value(json!({
             "status": "Failure", "code": 429, "reason": "TooManyRequests",
             "message": "Cannot evict pod as it would violate the pod's disruption budget.",
@@ -250,13 +255,13 @@ mod tests {
         }))
         .unwrap();
         assert_eq!(
-            refusal(&status),
+            denial_message(&status),
             "The disruption budget web needs 2 healthy pods and has 2 currently"
         );
     }
 
     #[test]
-    fn a_drain_is_noted_once_and_taken_back_whole() {
+    fn drain_patch_is_idempotent_and_reversible() {
         let node = |annotations: Value| -> SlimNode {
             let metadata = json!({ "name": "n", "uid": "u", "annotations": annotations });
             serde_json::from_value(json!({ "metadata": metadata })).unwrap()

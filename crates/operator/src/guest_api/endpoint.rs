@@ -1,4 +1,4 @@
-//! Where joins and kube-proxy of a guest look for its API.
+//! Updates the API endpoint that `kubeadm join` and kube-proxy use.
 
 use std::collections::BTreeSet;
 
@@ -14,54 +14,54 @@ use super::GuestApi;
 use crate::error::Error;
 use crate::pointer;
 
-/// A ConfigMap that holds a kubeconfig, and the key under which it does.
-struct Place {
+/// A ConfigMap key that holds a kubeconfig.
+struct KubeconfigRef {
     namespace: &'static str,
     name: &'static str,
     key: &'static str,
 }
 
-/// What every join reads before it trusts the guest (kubeadm's `bootstrap-token` phase).
-const CLUSTER_INFO: Place = Place {
+/// Read during join discovery. Written by kubeadm's `bootstrap-token` phase.
+const CLUSTER_INFO: KubeconfigRef = KubeconfigRef {
     namespace: "kube-public",
     name: "cluster-info",
     key: "kubeconfig",
 };
-const KUBE_PROXY: Place = Place {
+const KUBE_PROXY: KubeconfigRef = KubeconfigRef {
     namespace: "kube-system",
     name: "kube-proxy",
     key: "kubeconfig.conf",
 };
-/// Namespace and name of the EndpointSlice that the API servers keep themselves.
-const SERVERS: (&str, &str) = ("default", "kubernetes");
+/// The EndpointSlice that the API servers maintain.
+const API_SERVER_SLICE: (&str, &str) = ("default", "kubernetes");
 const SCHEME: &str = "https://";
 
 impl GuestApi<'_> {
-    /// `host:port` under which joins look for the guest's API; `None` if nothing tells them.
+    /// Returns the `host:port` in cluster-info, if any.
     pub(super) async fn server(&self, client: &Client) -> Result<Option<String>, Error> {
-        let map = self.read_place(client, &CLUSTER_INFO).await?;
+        let map = self.read_kubeconfig(client, &CLUSTER_INFO).await?;
         Ok(map.and_then(|(_, text)| server_of(&parse(&text).ok()?)))
     }
 
-    /// Addresses of the guest's API servers, each of which says itself that it answers.
+    /// Returns the addresses that ready API servers advertise.
     pub(super) async fn servers(&self, client: &Client) -> Result<BTreeSet<String>, Error> {
-        let (namespace, name) = SERVERS;
+        let (namespace, name) = API_SERVER_SLICE;
         let api = Api::<EndpointSlice>::namespaced(client.clone(), namespace);
         let found = self.calls.read(&api, name).await.map_err(Error::Guest)?;
         let endpoints = found.into_iter().flat_map(|slice| slice.endpoints);
-        Ok(endpoints.flat_map(|one| one.addresses).collect())
+        Ok(endpoints.flat_map(|endpoint| endpoint.addresses).collect())
     }
 
-    /// Has kube-proxy and joins look elsewhere. Joins come last: what they are told says that all is
-    /// done. A kube-proxy that somebody has removed or configured in another way is theirs.
+    /// Points kube-proxy and cluster-info at `server`. cluster-info is last because it marks
+    /// completion. A removed or custom kube-proxy is skipped.
     pub async fn move_endpoint(&self, server: &str) -> Result<(), Error> {
         let client = self.client().await?;
-        self.move_place(&client, &KUBE_PROXY, server).await?;
+        self.update_kubeconfig(&client, &KUBE_PROXY, server).await?;
         self.restart_proxy(&client, server).await?;
-        self.move_place(&client, &CLUSTER_INFO, server).await
+        self.update_kubeconfig(&client, &CLUSTER_INFO, server).await
     }
 
-    /// Its Pods read their configuration at their start alone.
+    /// kube-proxy reads its kubeconfig only at startup.
     async fn restart_proxy(&self, client: &Client, server: &str) -> Result<(), Error> {
         let api = Api::<DaemonSet>::namespaced(client.clone(), KUBE_PROXY.namespace);
         let found = self.calls.read(&api, KUBE_PROXY.name).await;
@@ -70,56 +70,61 @@ impl GuestApi<'_> {
         };
         let template = found.spec.and_then(|spec| spec.template.metadata);
         let annotations = template.and_then(|meta| meta.annotations);
-        let patch = note_patch(annotations.is_some(), server);
+        let patch = restart_patch(annotations.is_some(), server);
         let patched = self.calls.patch(&api, KUBE_PROXY.name, patch).await;
         patched.map_err(Error::Guest).map(drop)
     }
 
-    async fn read_place(
+    async fn read_kubeconfig(
         &self,
         client: &Client,
-        place: &Place,
+        source: &KubeconfigRef,
     ) -> Result<Option<(Api<ConfigMap>, String)>, Error> {
-        let api = Api::<ConfigMap>::namespaced(client.clone(), place.namespace);
-        let map = self.calls.read(&api, place.name).await;
+        let api = Api::<ConfigMap>::namespaced(client.clone(), source.namespace);
+        let map = self.calls.read(&api, source.name).await;
         let text = map.map_err(Error::Guest)?.and_then(|map| {
             let mut data = map.data?;
-            data.remove(place.key)
+            data.remove(source.key)
         });
         Ok(text.map(|text| (api, text)))
     }
 
-    async fn move_place(&self, client: &Client, place: &Place, server: &str) -> Result<(), Error> {
-        let Some((api, text)) = self.read_place(client, place).await? else {
+    async fn update_kubeconfig(
+        &self,
+        client: &Client,
+        source: &KubeconfigRef,
+        server: &str,
+    ) -> Result<(), Error> {
+        let Some((api, text)) = self.read_kubeconfig(client, source).await? else {
             return Ok(());
         };
-        let Some(moved) = moved(&text, server)? else {
+        let Some(updated) = with_server(&text, server)? else {
             return Ok(());
         };
-        let key = format!("/data/{}", place.key);
+        let key = format!("/data/{}", source.key);
         let patch = json!([
             { "op": "test", "path": key, "value": text },
-            { "op": "replace", "path": key, "value": moved },
+            { "op": "replace", "path": key, "value": updated },
         ]);
-        let patched = self.calls.patch(&api, place.name, patch).await;
+        let patched = self.calls.patch(&api, source.name, patch).await;
         patched.map_err(Error::Guest).map(drop)
     }
 }
 
-/// Notes the endpoint on the template of kube-proxy's Pods, so that they are made anew.
-fn note_patch(has_annotations: bool, server: &str) -> Value {
+/// Annotates the Pod template with the endpoint to trigger a rollout.
+fn restart_patch(has_annotations: bool, server: &str) -> Value {
     let path = "/spec/template/metadata/annotations";
     let entry = pointer::entry(path, labels::SERVER);
-    let note = json!({ "op": "add", "path": entry, "value": server });
+    let annotate = json!({ "op": "add", "path": entry, "value": server });
     if has_annotations {
-        return json!([note]);
+        return json!([annotate]);
     }
-    json!([{ "op": "add", "path": path, "value": {} }, note])
+    json!([{ "op": "add", "path": path, "value": {} }, annotate])
 }
 
 fn parse(text: &str) -> Result<Kubeconfig, Error> {
     Kubeconfig::from_yaml(text)
-        .map_err(|error| Error::Malformed(format!("a kubeconfig of the guest: {error}")))
+        .map_err(|error| Error::Malformed(format!("kubeconfig in the guest: {error}")))
 }
 
 fn server_of(config: &Kubeconfig) -> Option<String> {
@@ -128,8 +133,8 @@ fn server_of(config: &Kubeconfig) -> Option<String> {
     Some(server.to_owned())
 }
 
-/// The kubeconfig with another server; `None` if it has that one already. JSON is YAML as well.
-fn moved(text: &str, server: &str) -> Result<Option<String>, Error> {
+/// Returns the updated kubeconfig as JSON (valid YAML), or `None` if unchanged.
+fn with_server(text: &str, server: &str) -> Result<Option<String>, Error> {
     let mut config = parse(text)?;
     if server_of(&config).as_deref() == Some(server) {
         return Ok(None);
@@ -169,10 +174,10 @@ users:
 ";
 
     #[test]
-    fn a_kubeconfig_keeps_all_but_its_server() {
-        let moved = moved(PROXY, "api.example.com:6443").unwrap().unwrap();
+    fn changes_only_the_server() {
+        let updated = with_server(PROXY, "api.example.com:6443").unwrap().unwrap();
         let before: Value = serde_json::to_value(parse(PROXY).unwrap()).unwrap();
-        let mut after: Value = serde_json::from_str(&moved).unwrap();
+        let mut after: Value = serde_json::from_str(&updated).unwrap();
         let server = &mut after["clusters"][0]["cluster"]["server"];
         assert_eq!(*server, "https://api.example.com:6443");
         *server = json!("https://10.79.0.5:6443");
@@ -184,14 +189,19 @@ users:
     }
 
     #[test]
-    fn one_that_is_right_is_not_written() {
-        assert_eq!(moved(PROXY, "10.79.0.5:6443").unwrap(), None);
+    fn skips_up_to_date_kubeconfig() {
+        assert_eq!(with_server(PROXY, "10.79.0.5:6443").unwrap(), None);
     }
 
     #[test]
-    fn what_joins_are_told_has_no_user() {
+    fn handles_cluster_info_without_users() {
         let text = "apiVersion: v1\nclusters:\n- cluster:\n    certificate-authority-data: QQ==\n    server: https://a:1\n  name: \"\"\ncontexts: null\ncurrent-context: \"\"\nkind: Config\npreferences: {}\nusers: null\n";
         assert_eq!(server_of(&parse(text).unwrap()).as_deref(), Some("a:1"));
-        assert!(moved(text, "b:1").unwrap().unwrap().contains("https://b:1"));
+        assert!(
+            with_server(text, "b:1")
+                .unwrap()
+                .unwrap()
+                .contains("https://b:1")
+        );
     }
 }

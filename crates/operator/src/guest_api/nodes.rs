@@ -1,7 +1,6 @@
-//! The Nodes of a guest, and how its lists are read and how much is kept of them.
+//! Lists guest Nodes, with pagination and a size limit.
 //!
-//! Whoever administers a guest decides how much there is to list, and the memory is that of all guests: a
-//! list that is longer than any guest needs is an error.
+//! The limit keeps one guest from exhausting the operator's memory.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -14,31 +13,30 @@ use super::GuestApi;
 use super::slim::{SlimNode, guest_node};
 use crate::error::Error;
 
-/// Nodes in one answer. A Node is 10 to 20 KB long, mostly for the images that it has, so that the longest
-/// answer that is read holds twice as many.
-const PAGE: u32 = 100;
-/// What is kept of a list, in bytes: 5,000 Nodes, the most that Kubernetes carries, take half of it.
-const KEPT: usize = 16 << 20;
+/// A Node is 10 to 20 KB, mostly its image list, so a page uses half the response limit.
+const PAGE_SIZE: u32 = 100;
+/// Twice the size of 5,000 Nodes, the most that Kubernetes supports.
+const MAX_LIST_BYTES: usize = 16 << 20;
 
-/// Adds up what is kept of a list.
+/// Counts the bytes retained from list responses.
 #[derive(Default)]
-pub(super) struct Kept(usize);
+pub(super) struct ListBudget(usize);
 
-impl Kept {
-    /// A list page by page, as far as `ask` keeps it.
-    pub(super) async fn pages<T: Debug, F>(
+impl ListBudget {
+    /// Collects the items that `fetch` returns for each page.
+    pub(super) async fn list_all<T: Debug, F>(
         &mut self,
         mut params: ListParams,
-        ask: impl Fn(ListParams) -> F,
+        fetch: impl Fn(ListParams) -> F,
     ) -> kube::Result<Vec<T>>
     where
         F: Future<Output = kube::Result<(Vec<T>, ListMeta)>>,
     {
         let mut all = Vec::new();
         loop {
-            let (told, page) = ask(params.clone()).await?;
-            self.add(&told)?;
-            all.extend(told);
+            let (items, page) = fetch(params.clone()).await?;
+            self.add(&items)?;
+            all.extend(items);
             let next = page.continue_.filter(|next| !next.is_empty());
             let Some(next) = next else {
                 return Ok(all);
@@ -47,33 +45,36 @@ impl Kept {
         }
     }
 
-    fn add(&mut self, told: &impl Debug) -> kube::Result<()> {
-        // As text it is about as long as in memory.
-        self.0 += format!("{told:?}").len();
-        if self.0 <= KEPT {
+    fn add(&mut self, items: &impl Debug) -> kube::Result<()> {
+        // The debug text approximates the size in memory.
+        self.0 += format!("{items:?}").len();
+        if self.0 <= MAX_LIST_BYTES {
             return Ok(());
         }
-        let why = "the guest lists more than is kept of it";
-        Err(kube::Error::Service(why.into()))
+        let reason = "list exceeds the size limit";
+        Err(kube::Error::Service(reason.into()))
     }
 }
 
 impl GuestApi<'_> {
-    /// All Nodes by name. The time limit is one for all pages: there may be another one without end.
+    /// Lists Nodes by name. One timeout covers all pages, since a guest could paginate forever.
     pub(super) async fn nodes(
         &self,
         client: &Client,
     ) -> Result<BTreeMap<String, GuestNode>, Error> {
         let api = &Api::<SlimNode>::all(client.clone());
-        let ask = |params| async move {
+        let fetch = |params| async move {
             let page = api.list(&params).await?;
             let nodes = page.items.into_iter();
-            let told = nodes.map(|node| (node.name_any(), guest_node(node)));
-            Ok((told.collect(), page.metadata))
+            let items = nodes.map(|node| (node.name_any(), guest_node(node)));
+            Ok((items.collect(), page.metadata))
         };
-        let mut kept = Kept::default();
-        let nodes = Box::pin(kept.pages(ListParams::default().limit(PAGE), ask));
-        let nodes = self.calls.within("list Nodes".to_owned(), nodes).await;
+        let mut budget = ListBudget::default();
+        let nodes = Box::pin(budget.list_all(ListParams::default().limit(PAGE_SIZE), fetch));
+        let nodes = self
+            .calls
+            .with_timeout("list Nodes".to_owned(), nodes)
+            .await;
         Ok(nodes.map_err(Error::Guest)?.into_iter().collect())
     }
 }
@@ -90,12 +91,11 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::guest_api::Way;
+    use crate::guest_api::Connection;
 
-    /// A guest that answers each query so.
-    fn client(answer: impl Fn(&str) -> Value + Send + 'static) -> Client {
+    fn client(respond: impl Fn(&str) -> Value + Send + 'static) -> Client {
         let service = tower::service_fn(move |request: Request<Body>| {
-            let list = answer(request.uri().query().unwrap_or_default());
+            let list = respond(request.uri().query().unwrap_or_default());
             let body = Body::from(serde_json::to_vec(&list).unwrap());
             async move { Ok::<_, Infallible>(Response::new(body)) }
         });
@@ -103,7 +103,7 @@ mod tests {
     }
 
     fn guest<'a>(client: &Client, calls: &'a Writer) -> GuestApi<'a> {
-        let way = Way::Client(client.clone());
+        let way = Connection::Client(client.clone());
         GuestApi { way, calls }
     }
 
@@ -111,14 +111,13 @@ mod tests {
         Writer::new("test", Duration::from_secs(60))
     }
 
-    /// Names of its Nodes.
-    async fn names(answer: impl Fn(&str) -> Value + Send + 'static) -> Result<Vec<String>, Error> {
-        let client = client(answer);
+    async fn names(respond: impl Fn(&str) -> Value + Send + 'static) -> Result<Vec<String>, Error> {
+        let client = client(respond);
         let nodes = guest(&client, &calls()).nodes(&client).await?;
         Ok(nodes.into_keys().collect())
     }
 
-    /// A page with one Node, and what to ask for the next one by.
+    /// Builds a page with one Node and a continue token.
     fn page(name: &str, label: &str, next: &str) -> Value {
         json!({
             "kind": "NodeList", "apiVersion": "v1", "metadata": { "continue": next },
@@ -127,7 +126,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nodes_are_listed_page_by_page() {
+    async fn paginates_nodes() {
         let names = names(|query| {
             assert!(query.contains("limit=100"), "{query}");
             if query.contains("continue=more") {
@@ -140,9 +139,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn pods_of_a_drained_node_are_listed_page_by_page() {
+    async fn paginates_pods() {
         let client = client(|query| {
-            assert!(query.split('&').any(|one| one == "limit=10"), "{query}");
+            assert!(query.split('&').any(|param| param == "limit=10"), "{query}");
             let is_second = query.contains("continue=more");
             let (name, next) = if is_second { ("b", "") } else { ("a", "more") };
             json!({
@@ -157,16 +156,16 @@ mod tests {
         let nodes = [("n".to_owned(), node)].into();
         let calls = calls();
         let guest = guest(&client, &calls);
-        let pods = guest.drained_pods(&client, &nodes).await.unwrap();
+        let pods = guest.pods_to_evict(&client, &nodes).await.unwrap();
         let names: Vec<_> = pods["n"].iter().map(|pod| pod.name.as_str()).collect();
         assert_eq!(names, ["a", "b"]);
     }
 
     #[tokio::test]
-    async fn a_list_without_end_is_an_error() {
+    async fn rejects_endless_list() {
         let label = "x".repeat(1 << 20);
         let names = names(move |_| page("a", &label, "more"));
         let error = names.await.unwrap_err().to_string();
-        assert!(error.contains("more than is kept"), "{error}");
+        assert!(error.contains("exceeds the size limit"), "{error}");
     }
 }

@@ -1,4 +1,4 @@
-//! What is read of a guest's Nodes and bootstrap tokens, and what a Node is patched with.
+//! Partial types for guest Nodes and bootstrap tokens, and the Node label patch.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,13 +14,12 @@ use serde_json::{Value, json};
 
 use crate::pointer;
 
-/// Key of the taint that keeps ordinary Pods off the control plane.
 const CONTROL_PLANE_TAINT: &str = "node-role.kubernetes.io/control-plane";
 
-/// What the name of a bootstrap token's Secret begins with.
+/// Name prefix of bootstrap token Secrets.
 pub(super) const TOKEN_PREFIX: &str = "bootstrap-token-";
 
-/// A Node, as far as a plan asks.
+/// The Node fields that the planner needs.
 #[derive(Resource, Serialize, Deserialize, Clone, Debug, Default)]
 #[resource(inherit = Node)]
 pub(super) struct SlimNode {
@@ -72,7 +71,7 @@ struct SlimNodeInfo {
     kubelet_version: String,
 }
 
-/// A bootstrap token's Secret without its secret half, which is not even decoded.
+/// A bootstrap token Secret. `token-secret` is never decoded.
 #[derive(Resource, Serialize, Deserialize, Clone, Debug, Default)]
 #[resource(inherit = Secret)]
 pub(super) struct SlimToken {
@@ -89,15 +88,15 @@ struct SlimTokenData {
 
 pub(super) fn guest_node(node: SlimNode) -> GuestNode {
     let mut conditions = node.status.conditions.iter();
-    let heard = conditions.find(|condition| condition.type_ == "Ready");
-    let ready = heard.is_some_and(|condition| condition.status == "True");
+    let ready_condition = conditions.find(|condition| condition.type_ == "Ready");
+    let ready = ready_condition.is_some_and(|condition| condition.status == "True");
     let drain = node.annotations().get(labels::NODE_DRAIN);
     GuestNode {
         drained_since: drain.and_then(|time| time.parse().ok()),
         unschedulable: node.spec.unschedulable,
         provider_id: node.spec.provider_id,
         uid: node.metadata.uid.unwrap_or_default(),
-        trouble: heard.filter(|_| !ready).map(trouble),
+        trouble: ready_condition.filter(|_| !ready).map(not_ready_message),
         ready,
         kubelet_version: node.status.node_info.kubelet_version,
         labels: node.metadata.labels.unwrap_or_default(),
@@ -110,13 +109,17 @@ pub(super) fn guest_node(node: SlimNode) -> GuestNode {
     }
 }
 
-/// Some messages hold a time that changes with each heartbeat: status would be written as often. Of these the
-/// reason has to do.
-fn trouble(heard: &SlimCondition) -> String {
-    if heard.message.is_empty() || heard.message.contains(|c: char| c.is_ascii_digit()) {
-        heard.reason.clone()
+/// Falls back to the reason if the message may contain a time, which would cause a status write on
+/// every heartbeat.
+fn not_ready_message(ready_condition: &SlimCondition) -> String {
+    if ready_condition.message.is_empty()
+        || ready_condition
+            .message
+            .contains(|c: char| c.is_ascii_digit())
+    {
+        ready_condition.reason.clone()
     } else {
-        heard.message.clone()
+        ready_condition.message.clone()
     }
 }
 
@@ -143,25 +146,24 @@ pub(super) fn own_token(
     (ours || known.contains(&id)).then(|| (id.clone(), expires()))
 }
 
-/// A Node's taints are one list for all who write them, so the whole list is tested; its labels
-/// are a map, of which ours are set or taken off one by one.
+/// Builds a JSON patch for labels and the taint. Taints are a shared list, so all of it is tested.
 pub(super) fn node_patch(
     node: &SlimNode,
     labels: &BTreeMap<String, Option<String>>,
     taint: bool,
 ) -> Value {
-    let mut steps =
+    let mut ops =
         vec![json!({ "op": "test", "path": "/metadata/uid", "value": node.metadata.uid })];
     if node.metadata.labels.is_none() {
-        steps.push(json!({ "op": "add", "path": "/metadata/labels", "value": {} }));
+        ops.push(json!({ "op": "add", "path": "/metadata/labels", "value": {} }));
     }
     for (key, value) in labels {
         let path = pointer::label(key);
         match value {
-            Some(value) => steps.push(json!({ "op": "add", "path": path, "value": value })),
-            // To take off what is not there fails the whole patch.
+            Some(value) => ops.push(json!({ "op": "add", "path": path, "value": value })),
+            // Removing a missing key would fail the whole patch.
             None if node.labels().contains_key(key) => {
-                steps.push(json!({ "op": "remove", "path": path }));
+                ops.push(json!({ "op": "remove", "path": path }));
             }
             None => {}
         }
@@ -175,15 +177,15 @@ pub(super) fn node_patch(
     {
         let ours = json!({ "key": CONTROL_PLANE_TAINT, "effect": "NoSchedule" });
         if node.spec.taints.is_empty() {
-            steps.push(json!({ "op": "test", "path": "/spec/taints", "value": null }));
-            steps.push(json!({ "op": "add", "path": "/spec/taints", "value": [ours] }));
+            ops.push(json!({ "op": "test", "path": "/spec/taints", "value": null }));
+            ops.push(json!({ "op": "add", "path": "/spec/taints", "value": [ours] }));
         } else {
             let path = "/spec/taints";
-            steps.push(json!({ "op": "test", "path": path, "value": node.spec.taints }));
-            steps.push(json!({ "op": "add", "path": "/spec/taints/-", "value": ours }));
+            ops.push(json!({ "op": "test", "path": path, "value": node.spec.taints }));
+            ops.push(json!({ "op": "add", "path": "/spec/taints/-", "value": ours }));
         }
     }
-    Value::Array(steps)
+    Value::Array(ops)
 }
 
 #[cfg(test)]
@@ -195,8 +197,8 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_read_as_the_plan_wants_it() {
-        let seen = guest_node(node(json!({
+    fn converts_node() {
+        let observed = guest_node(node(json!({
             "metadata": {
                 "name": "a-cp-1", "uid": "u", "labels": { "l": "v" },
                 "annotations": { labels::NODE_DRAIN: "2026-12-01T00:00:00Z" },
@@ -211,7 +213,7 @@ mod tests {
             },
         })));
         assert_eq!(
-            seen,
+            observed,
             GuestNode {
                 uid: "u".to_owned(),
                 ready: true,
@@ -227,8 +229,8 @@ mod tests {
     }
 
     #[test]
-    fn what_changes_with_each_heartbeat_is_left_out_of_a_nodes_trouble() {
-        let of = |status: &str, message: &str| {
+    fn omits_volatile_not_ready_message() {
+        let message_for = |status: &str, message: &str| {
             let ready = json!({
                 "type": "Ready", "status": status, "reason": "KubeletNotReady", "message": message,
             });
@@ -236,14 +238,14 @@ mod tests {
             guest_node(serde_json::from_value(node).unwrap()).trouble
         };
         let plugin = "cni plugin not initialized";
-        assert_eq!(of("False", plugin).as_deref(), Some(plugin));
-        let silent = of("False", "PLEG is not healthy: last seen active 3m20s ago");
-        assert_eq!(silent.as_deref(), Some("KubeletNotReady"));
-        assert_eq!(of("True", "kubelet is posting ready status"), None);
+        assert_eq!(message_for("False", plugin).as_deref(), Some(plugin));
+        let unhealthy = message_for("False", "PLEG is not healthy: last seen active 3m20s ago");
+        assert_eq!(unhealthy.as_deref(), Some("KubeletNotReady"));
+        assert_eq!(message_for("True", "kubelet is posting ready status"), None);
     }
 
     #[test]
-    fn a_token_that_a_person_made_is_not_told_of() {
+    fn ignores_user_created_tokens() {
         let token = |name: &str, labels: Value| -> SlimToken {
             let data = json!({ "expiration": ByteString(b"2026-12-01T00:00:00Z".to_vec()) });
             serde_json::from_value(json!({
@@ -269,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn taints_of_others_stay_when_ours_is_added() {
+    fn keeps_existing_taints() {
         let node = node(json!({
             "metadata": { "name": "a-cp-1", "uid": "u", "labels": {} },
             "spec": { "taints": [{ "key": "node.kubernetes.io/not-ready", "effect": "NoSchedule" }] },
@@ -286,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn a_label_is_taken_off_where_it_is() {
+    fn removes_only_existing_labels() {
         let node = node(json!({
             "metadata": { "name": "a-cp-1", "uid": "u", "labels": { labels::NODE_ZONE: "a" } },
         }));

@@ -1,18 +1,18 @@
-//! Carrying a plan out: one action after another, each as one or few calls.
+//! Executes the actions of a plan in order.
 
-mod departure;
-mod first_boot;
+mod credentials;
+mod disruption;
 mod machine_config;
-mod mint;
 mod objects;
 #[cfg(test)]
 mod tests;
+mod user_data;
 
 use std::time::Duration;
 
 use guestcluster_api::{GuestCluster, labels, names};
 use guestcluster_pki::ServiceAccountKeys;
-use guestcluster_planner::action::{Action, Authority, Kind};
+use guestcluster_planner::action::{Action, CaKind, Kind};
 use guestcluster_planner::observed::GuestPod;
 use guestcluster_shell::clock::monotonic;
 use guestcluster_shell::error::{Class, Classify, Error as CallError};
@@ -20,122 +20,124 @@ use guestcluster_shell::metrics::ActionOutcome;
 use kube::{Api, ResourceExt};
 use tracing::warn;
 
-use super::observe::endpoint_door;
-use super::{Context, Round};
+use super::observe::api_client_key;
+use super::{Context, Reconcile};
 use crate::error::Error;
 use crate::guest_api::GuestApi;
-use crate::memory::Memory;
+use crate::memory::ClusterState;
 use machine_config::configuration;
 
-/// The longest that one action may take, its calls together. A leader that is alive has more time
-/// left than this at any moment.
-pub(super) const ACTION: Duration = Duration::from_secs(8);
+/// Timeout for all calls of one action. A healthy leader always has more time left on its Lease.
+pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// How long a visit waits for a service-account key. Other clusters may have work meanwhile.
-const KEY: Duration = Duration::from_millis(250);
+/// How long to wait for a service account key before yielding to other clusters.
+const KEY_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// How long to wait before retrying a golden image that the API server rejected.
 const IMAGE_RETRY: Duration = Duration::from_secs(15);
 
-/// What became of a plan.
-pub(super) struct Done<'a> {
-    /// The actions that took effect.
+/// The result of executing a plan.
+pub(super) struct Execution<'a> {
+    /// The actions that succeeded.
     pub(super) actions: Vec<&'a Action>,
-    /// An object could not be made because somebody else has its name.
-    pub(super) taken: bool,
-    /// A key is still being made for an action.
+    /// An object's name is in use by another owner.
+    pub(super) name_conflict: bool,
+    /// A service account key is still being generated.
     pub(super) waits_for_key: bool,
-    /// The last failure of the round.
+    /// The last error.
     pub(super) outcome: Result<(), Error>,
 }
 
-/// What became of one action.
 enum Step {
     Done,
     WaitsForKey,
 }
 
 impl Context {
-    /// Carries out a plan until something fails that the rest may build on.
-    pub(super) async fn execute<'a>(&self, round: &Round<'a>, memory: &mut Memory) -> Done<'a> {
-        let mut done = Done {
+    /// Executes a plan, stopping at the first failed prerequisite.
+    pub(super) async fn execute<'a>(
+        &self,
+        reconcile: &Reconcile<'a>,
+        state: &mut ClusterState,
+    ) -> Execution<'a> {
+        let mut execution = Execution {
             actions: Vec::new(),
-            taken: false,
+            name_conflict: false,
             waits_for_key: false,
             outcome: Ok(()),
         };
-        let images = || round.plan.actions.iter().filter_map(created_image);
-        memory
+        let images = || reconcile.plan.actions.iter().filter_map(created_image);
+        state
             .rejected_images
             .retain(|name, _| images().any(|image| image == name));
-        for action in &round.plan.actions {
+        for action in &reconcile.plan.actions {
             let image = created_image(action);
-            let rejected = image.and_then(|name| memory.rejected_images.get(name));
+            let rejected = image.and_then(|name| state.rejected_images.get(name));
             if rejected
                 .is_some_and(|(_, at)| monotonic().saturating_duration_since(*at) < IMAGE_RETRY)
             {
                 continue;
             }
-            let result = self.timed(round, action, memory).await;
+            let result = self.execute_with_timeout(reconcile, action, state).await;
             // Only new machines need the image, and the next plan reports why they wait.
             if let (Some(name), Err(error)) = (image, &result)
                 && matches!(error.class(), Class::Denied | Class::Rejected)
             {
-                memory
+                state
                     .rejected_images
                     .insert(name.clone(), (error.explain(), monotonic()));
                 continue;
             }
             match result {
-                Ok(Step::Done) => done.actions.push(action),
+                Ok(Step::Done) => execution.actions.push(action),
                 Ok(Step::WaitsForKey) => {
-                    done.waits_for_key = true;
+                    execution.waits_for_key = true;
                     break;
                 }
                 Err(Error::Infra(CallError::Taken { call, owner })) => {
-                    warn!(cluster = %round.subject.key, %call, %owner, "name taken");
+                    warn!(cluster = %reconcile.scope.key, %call, %owner, "name is already in use");
                     let time = monotonic();
-                    for name in names_of(action, &round.subject.wanted.identity.name) {
-                        memory.taken.insert(name, (owner.clone(), time));
+                    for name in conflict_names(action, &reconcile.scope.desired.identity.name) {
+                        state.taken.insert(name, (owner.clone(), time));
                     }
-                    done.taken = true;
+                    execution.name_conflict = true;
                     break;
                 }
                 Err(error) => {
-                    done.outcome = Err(error);
-                    if is_built_on(action) {
+                    execution.outcome = Err(error);
+                    if is_prerequisite(action) {
                         break;
                     }
                 }
             }
         }
-        done
+        execution
     }
 
-    async fn timed(
+    async fn execute_with_timeout(
         &self,
-        round: &Round<'_>,
+        reconcile: &Reconcile<'_>,
         action: &Action,
-        memory: &mut Memory,
+        state: &mut ClusterState,
     ) -> Result<Step, Error> {
         let key = if needs_key(action) {
-            match tokio::time::timeout(KEY, self.keys.take()).await {
+            match tokio::time::timeout(KEY_TIMEOUT, self.keys.take()).await {
                 Ok(key) => Some(key.ok_or(Error::NotLeading)?.map_err(Error::Minting)?),
                 Err(_elapsed) => return Ok(Step::WaitsForKey),
             }
         } else {
             None
         };
-        let begun = monotonic();
-        let result = if self.leader.allows(begun, ACTION) {
-            let act = Box::pin(self.carry_out(round, action, (key, memory)));
-            match tokio::time::timeout(ACTION, act).await {
+        let started = monotonic();
+        let result = if self.leader.allows(started, WRITE_TIMEOUT) {
+            let future = Box::pin(self.execute_action(reconcile, action, (key, state)));
+            match tokio::time::timeout(WRITE_TIMEOUT, future).await {
                 Ok(result) => result,
                 Err(_elapsed) => {
                     let call = format!("{} {}", action.kind(), action.subject());
                     Err(CallError::Timeout {
                         call,
-                        limit: ACTION,
+                        limit: WRITE_TIMEOUT,
                     }
                     .into())
                 }
@@ -148,55 +150,56 @@ impl Context {
             Err(Error::NotLeading) => ActionOutcome::NotLeading,
             Err(error) => ActionOutcome::Failed(error.class()),
         };
-        let took = monotonic().saturating_duration_since(begun);
-        self.metrics.acted(action.kind(), took, outcome);
+        let elapsed = monotonic().saturating_duration_since(started);
+        self.metrics.acted(action.kind(), elapsed, outcome);
         result.map(|()| Step::Done)
     }
 
-    async fn carry_out(
+    async fn execute_action(
         &self,
-        round: &Round<'_>,
+        reconcile: &Reconcile<'_>,
         action: &Action,
-        (key, memory): (Option<ServiceAccountKeys>, &mut Memory),
+        (key, state): (Option<ServiceAccountKeys>, &mut ClusterState),
     ) -> Result<(), Error> {
         match action {
-            Action::AddFinalizer => self.add_finalizer(round).await,
-            Action::RemoveFinalizer => self.remove_finalizer(round).await,
+            Action::AddFinalizer => self.add_finalizer(reconcile).await,
+            Action::RemoveFinalizer => self.remove_finalizer(reconcile).await,
             Action::RecordOrdinals(_) | Action::RecordDeparture { .. } => {
-                self.write_status(round.subject, round.status, memory).await
-            }
-            Action::SetServing { pod, out_since, .. } => {
-                self.set_serving(round, pod, *out_since).await
-            }
-            Action::RuleOutMigration { pod, .. } => self.rule_out_migration(round, pod).await,
-            Action::MoveLeader { from, to } => self.move_leader(round, from, *to).await,
-            Action::MintAuthority {
-                authority,
-                metadata,
-            } => {
-                self.mint_authority(round, (*authority, key), metadata)
+                self.write_status(reconcile.scope, reconcile.status, state)
                     .await
             }
+            Action::SetServing { pod, out_since, .. } => {
+                self.set_serving(reconcile, pod, *out_since).await
+            }
+            Action::RuleOutMigration { pod, .. } => self.rule_out_migration(reconcile, pod).await,
+            Action::MoveLeader { from, to } => self.move_leader(reconcile, from, *to).await,
+            Action::MintAuthority {
+                authority: ca,
+                metadata,
+            } => self.create_ca(reconcile, (*ca, key), metadata).await,
             Action::MintKubeconfig {
                 endpoint,
                 metadata,
-                former,
+                former: previous,
             } => {
-                self.mint_kubeconfig(round, (endpoint, former.as_ref()), metadata)
+                self.issue_kubeconfig(reconcile, (endpoint, previous.as_ref()), metadata)
                     .await
             }
-            Action::Create(object) => self.create(round, object).await,
-            Action::Apply(object) => self.apply(round, object).await,
-            Action::WriteUserData(recipe) => self.write_user_data(round, recipe).await,
+            Action::Create(object) => self.create(reconcile, object).await,
+            Action::Apply(object) => self.apply(reconcile, object).await,
+            Action::WriteUserData(request) => self.write_user_data(reconcile, request).await,
             Action::ScrubUserData {
                 machine,
                 role,
                 secret,
-            } => self.scrub_user_data(round, (machine, *role), secret).await,
-            Action::Delete { object, why: _ } => self.delete(round, object).await,
-            Action::RetainDisk { object, labels } => self.retain(round, object, labels).await,
+            } => {
+                self.scrub_user_data(reconcile, (machine, *role), secret)
+                    .await
+            }
+            Action::Delete { object, why: _ } => self.delete(reconcile, object).await,
+            Action::RetainDisk { object, labels } => self.retain(reconcile, object, labels).await,
             Action::RemoveEtcdMember { id, machine } => {
-                self.remove_etcd_member(round, *id, machine).await
+                self.remove_etcd_member(reconcile, *id, machine).await
             }
             Action::ExtendToken { .. }
             | Action::DeleteToken { .. }
@@ -207,25 +210,24 @@ impl Context {
             | Action::WriteConfiguration { .. }
             | Action::MoveEndpoint { .. }
             | Action::UpgradeAddons { .. }
-            | Action::ApplyCni { .. } => self.change_guest(round, action, memory).await,
+            | Action::ApplyCni { .. } => self.execute_in_guest(reconcile, action, state).await,
         }
     }
 
-    /// What is written into the guest itself.
-    async fn change_guest(
+    async fn execute_in_guest(
         &self,
-        round: &Round<'_>,
+        reconcile: &Reconcile<'_>,
         action: &Action,
-        memory: &mut Memory,
+        state: &mut ClusterState,
     ) -> Result<(), Error> {
-        // Whatever comes of it, what the guest said before is out of date.
-        self.memories.invalidate(round.subject.key);
-        let door = endpoint_door(round.subject, round.seen)
-            .ok_or_else(|| Error::Gone("the guest has no endpoint any more".to_owned()))?;
-        let guest = self.guest_api(&door);
+        // Even a failed write may have changed the guest.
+        self.memories.invalidate(reconcile.scope.key);
+        let target = api_client_key(reconcile.scope, reconcile.observed)
+            .ok_or_else(|| Error::Gone("the guest no longer has an endpoint".to_owned()))?;
+        let guest = self.guest_api(&target);
         match action {
             Action::ExtendToken { token } => {
-                let expires = round.now.as_second() + guestcluster_bootstrap::TOKEN_LIFETIME;
+                let expires = reconcile.now.as_second() + guestcluster_bootstrap::TOKEN_LIFETIME;
                 guest.extend_token(token, expires).await
             }
             Action::DeleteToken { token } => guest.delete_token(token).await,
@@ -240,14 +242,14 @@ impl Context {
                 endpoint,
                 names,
             } => {
-                let text = configuration(round.subject.wanted, endpoint, names)?;
+                let text = configuration(reconcile.scope.desired, endpoint, names)?;
                 guest.write_configuration(digest, &text).await
             }
             Action::MoveEndpoint { server } => guest.move_endpoint(server).await,
-            Action::UpgradeAddons { .. } => guest.sync_addons(round.subject.wanted).await,
+            Action::UpgradeAddons { .. } => guest.sync_addons(reconcile.scope.desired).await,
             Action::SetDrain { node, uid, since } => guest.set_drain(node, uid, *since).await,
             Action::DeleteNode { node, uid } => guest.delete_node(node, uid).await,
-            Action::Evict { pods, .. } => evict(&guest, pods, memory).await,
+            Action::Evict { pods, .. } => evict(&guest, pods, state).await,
             Action::AddFinalizer
             | Action::RemoveFinalizer
             | Action::RecordOrdinals(_)
@@ -264,44 +266,47 @@ impl Context {
             | Action::RuleOutMigration { .. }
             | Action::MoveLeader { .. }
             | Action::RemoveEtcdMember { .. } => Err(Error::Malformed(format!(
-                "{} is no change of a guest",
+                "{} is not a guest action",
                 action.kind()
             ))),
         }
     }
 
-    async fn add_finalizer(&self, round: &Round<'_>) -> Result<(), Error> {
-        let (api, cluster) = (self.clusters(round), round.subject.cluster);
+    async fn add_finalizer(&self, reconcile: &Reconcile<'_>) -> Result<(), Error> {
+        let (api, cluster) = (self.clusters(reconcile), reconcile.scope.cluster);
         if let Some(written) = self
             .writer
             .add_finalizer(&api, cluster, labels::FINALIZER)
             .await?
         {
-            self.ledger.wrote(round.subject.key, &written, monotonic());
+            self.ledger
+                .wrote(reconcile.scope.key, &written, monotonic());
         }
         Ok(())
     }
 
-    async fn remove_finalizer(&self, round: &Round<'_>) -> Result<(), Error> {
-        let (api, cluster) = (self.clusters(round), round.subject.cluster);
+    async fn remove_finalizer(&self, reconcile: &Reconcile<'_>) -> Result<(), Error> {
+        let (api, cluster) = (self.clusters(reconcile), reconcile.scope.cluster);
         let removed = self
             .writer
             .remove_finalizer(&api, cluster, labels::FINALIZER)
             .await?;
         match removed {
-            // The last finalizer: the server has removed the object instead of changing it.
+            // Removing the last finalizer deletes the object.
             Some(written) if written.finalizers().is_empty() => {
                 self.ledger
-                    .removed(round.subject.key, &written, monotonic());
+                    .removed(reconcile.scope.key, &written, monotonic());
             }
-            Some(written) => self.ledger.wrote(round.subject.key, &written, monotonic()),
+            Some(written) => self
+                .ledger
+                .wrote(reconcile.scope.key, &written, monotonic()),
             None => {}
         }
         Ok(())
     }
 
-    fn clusters(&self, round: &Round<'_>) -> Api<GuestCluster> {
-        Api::namespaced(self.client.clone(), &round.subject.key.namespace)
+    fn clusters(&self, reconcile: &Reconcile<'_>) -> Api<GuestCluster> {
+        Api::namespaced(self.client.clone(), &reconcile.scope.key.namespace)
     }
 }
 
@@ -313,20 +318,25 @@ fn created_image(action: &Action) -> Option<&String> {
     (object.body["metadata"]["labels"][labels::DISK] == labels::DISK_GOLDEN).then_some(&object.name)
 }
 
-/// Asks for evictions, and remembers what was refused.
-async fn evict(guest: &GuestApi<'_>, pods: &[GuestPod], memory: &mut Memory) -> Result<(), Error> {
+/// Evicts Pods and records denials.
+async fn evict(
+    guest: &GuestApi<'_>,
+    pods: &[GuestPod],
+    state: &mut ClusterState,
+) -> Result<(), Error> {
     for pod in pods {
-        let refused = guest.evict(pod).await?;
-        memory.refused(pod, refused, monotonic());
+        let denial = guest.evict(pod).await?;
+        state.record_eviction(pod, denial, monotonic());
     }
     Ok(())
 }
 
-/// Whether the rest of a plan may build on an action. Nothing builds on a Node's labels, on the end of its drain,
-/// or on its deletion, since its machine is gone by then. And a webhook of the guest may refuse all three until a
-/// machine runs that the rest is to make. The address of a new Service is read in the next plan, and one that
-/// comes back may be refused for the address that it had.
-fn is_built_on(action: &Action) -> bool {
+/// Returns whether later actions may depend on this action.
+///
+/// A guest webhook may deny labelling, uncordoning or deleting a Node until later actions create a
+/// machine. A new Service's IP is first used by the next plan, and a recreated Service may be
+/// denied its old IP.
+fn is_prerequisite(action: &Action) -> bool {
     match action {
         Action::LabelNode { .. }
         | Action::DeleteNode { .. }
@@ -336,27 +346,26 @@ fn is_built_on(action: &Action) -> bool {
     }
 }
 
-/// A service-account key takes long to make, so it is fetched before the action's time runs.
+/// Key generation is slow, so the key is fetched before the action's timeout starts.
 fn needs_key(action: &Action) -> bool {
     matches!(
         action,
         Action::MintAuthority {
-            authority: Authority::ServiceAccount,
+            authority: CaKind::ServiceAccount,
             ..
         }
     )
 }
 
-/// The names under which a plan finds out that somebody holds what an action needs: that of the
-/// object, and that of its machine.
-fn names_of(action: &Action, cluster: &str) -> Vec<String> {
+/// Returns the names under which the planner looks up a conflict: the object's and its machine's.
+fn conflict_names(action: &Action, cluster: &str) -> Vec<String> {
     match action {
-        Action::MintAuthority { authority, .. } => vec![authority.secret(cluster)],
+        Action::MintAuthority { authority: ca, .. } => vec![ca.secret(cluster)],
         Action::MintKubeconfig { .. } => vec![names::secrets::kubeconfig(cluster)],
-        Action::WriteUserData(recipe) => {
+        Action::WriteUserData(request) => {
             vec![
-                names::user_data_secret(&recipe.machine),
-                recipe.machine.clone(),
+                names::user_data_secret(&request.machine),
+                request.machine.clone(),
             ]
         }
         Action::Create(object) | Action::Apply(object) => {

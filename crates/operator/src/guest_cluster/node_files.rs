@@ -6,8 +6,8 @@ use std::time::Duration;
 use guestcluster_api::labels;
 use guestcluster_api::spec::{KeyRef, NodeFile};
 use guestcluster_bootstrap::Options;
-use guestcluster_planner::wanted::Pool;
-use guestcluster_planner::{Wanted, render};
+use guestcluster_planner::desired::Pool;
+use guestcluster_planner::{Desired, render};
 use guestcluster_shell::clock::monotonic;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::{Api, Resource, ResourceExt};
@@ -15,7 +15,7 @@ use tracing::debug;
 
 use super::Context;
 use crate::error::Error;
-use crate::memory::Memory;
+use crate::memory::ClusterState;
 
 /// The sources are not watched, so they are read again after this long.
 const RECHECK_AFTER: Duration = Duration::from_secs(10);
@@ -27,38 +27,40 @@ impl Context {
     /// Why user-data cannot be rendered, by pool. A pool keeps its last result if a read fails.
     pub(super) async fn check_user_data(
         &self,
-        wanted: &Wanted,
-        memory: &mut Memory,
+        desired: &Desired,
+        state: &mut ClusterState,
     ) -> BTreeMap<String, String> {
-        let (generation, now) = (wanted.identity.generation, monotonic());
-        let is_fresh = memory.user_data_checked.is_some_and(|(checked, at)| {
+        let (generation, now) = (desired.identity.generation, monotonic());
+        let is_fresh = state.user_data_checked.is_some_and(|(checked, at)| {
             checked == generation && now.saturating_duration_since(at) < RECHECK_AFTER
         });
         if !is_fresh {
-            memory.user_data_checked = Some((generation, now));
-            for pool in &wanted.pools {
-                match self.bootstrap_options(wanted, pool, None).await {
-                    Ok(Ok(_)) => drop(memory.user_data_errors.remove(&pool.name)),
-                    Ok(Err(why)) => drop(memory.user_data_errors.insert(pool.name.clone(), why)),
-                    Err(error) => debug!(%error, pool = pool.name, "node files not read"),
+            state.user_data_checked = Some((generation, now));
+            for pool in &desired.pools {
+                match self.bootstrap_options(desired, pool, None).await {
+                    Ok(Ok(_)) => drop(state.user_data_errors.remove(&pool.name)),
+                    Ok(Err(reason)) => {
+                        drop(state.user_data_errors.insert(pool.name.clone(), reason))
+                    }
+                    Err(error) => debug!(%error, pool = pool.name, "cannot read node files"),
                 }
             }
         }
-        memory.user_data_errors.clone()
+        state.user_data_errors.clone()
     }
 
     /// A pool's bootstrap options, with the content of all its files.
     pub(super) async fn bootstrap_options(
         &self,
-        wanted: &Wanted,
+        desired: &Desired,
         pool: &Pool,
         endpoint_host: Option<&str>,
     ) -> Result<Checked<Options>, Error> {
-        let mut options = render::bootstrap_options(wanted, pool, endpoint_host);
+        let mut options = render::bootstrap_options(desired, pool, endpoint_host);
         for file in pool.node.files.iter().filter(|file| file.content.is_none()) {
-            match self.read_file(&wanted.identity.namespace, file).await? {
+            match self.read_file(&desired.identity.namespace, file).await? {
                 Ok(content) => options.files.push(render::node_file(file, content)),
-                Err(why) => return Ok(Err(format!("file {}: {why}", file.path))),
+                Err(reason) => return Ok(Err(format!("file {}: {reason}", file.path))),
             }
         }
         Ok(options

@@ -1,7 +1,6 @@
-//! One snapshot of a guest cluster and what surrounds it: from the stores, and from what is asked
-//! of the guest.
+//! Builds a GuestCluster's observed state from the stores and guest probes.
 
-mod authorities;
+mod ca_secrets;
 mod certificates;
 mod consoles;
 mod convert;
@@ -14,10 +13,10 @@ use std::sync::Arc;
 use guestcluster_api::{GuestCluster, labels};
 use guestcluster_foreign::core::{ClaimRef, LauncherPod, SlimVolume};
 use guestcluster_foreign::kubevirt::VirtualMachineInstance;
-use guestcluster_planner::chain;
-use guestcluster_planner::observed::{Disk, Holding, Host, Meta, Observed, Usage, Volume};
-use guestcluster_planner::wanted::Settings;
-use guestcluster_planner::{Wanted, render};
+use guestcluster_planner::desired::Settings;
+use guestcluster_planner::inventory;
+use guestcluster_planner::observed::{Allocation, Disk, Host, Meta, Observed, Usage, Volume};
+use guestcluster_planner::{Desired, render};
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::monotonic;
 use kube::api::ObjectMeta;
@@ -25,54 +24,53 @@ use kube::core::PartialObjectMeta;
 use kube::{Resource, ResourceExt};
 
 use super::Context;
-use crate::memory::Memory;
+use crate::memory::ClusterState;
 use crate::stores::{Stores, cluster_of, of_cluster, policies_of};
 
-pub(super) use probes::{endpoint_door, member_doors};
+pub(super) use probes::{api_client_key, etcd_endpoints};
 
-/// What one reconcile looks at.
-pub(super) struct Subject<'a> {
+/// The cluster being reconciled.
+pub(super) struct Scope<'a> {
     pub(super) key: &'a NamespacedName,
     pub(super) cluster: &'a GuestCluster,
-    pub(super) wanted: &'a Wanted,
+    pub(super) desired: &'a Desired,
 }
 
 impl Context {
-    /// Looks at a cluster. Never fails: what cannot be asked is unknown, which is a value.
-    pub(super) async fn observe(&self, subject: &Subject<'_>, memory: &mut Memory) -> Observed {
-        let mut seen = from_stores(&self.stores, subject);
-        seen.infra = infra::infra(&self.stores, &self.settings, subject);
-        seen.fleet = self.forecast.view(subject.key);
-        seen.taken = memory.taken(monotonic());
-        let rejected = memory.rejected_images.iter();
-        seen.rejected_images = rejected
-            .map(|(name, (why, _))| (name.clone(), why.clone()))
+    /// Observes a cluster. Never fails: unreadable state is reported as unknown.
+    pub(super) async fn observe(&self, scope: &Scope<'_>, state: &mut ClusterState) -> Observed {
+        let mut observed = from_stores(&self.stores, scope);
+        observed.infra = infra::infra(&self.stores, &self.settings, scope);
+        observed.fleet = self.forecast.view(scope.key);
+        observed.taken = state.name_conflicts(monotonic());
+        let rejected = state.rejected_images.iter();
+        observed.rejected_images = rejected
+            .map(|(name, (reason, _))| (name.clone(), reason.clone()))
             .collect();
-        seen.user_data_errors = self.check_user_data(subject.wanted, memory).await;
-        seen.damaged_secrets = self.check_authorities(subject, &seen, memory).await;
-        Box::pin(self.probe(subject, &mut seen, memory)).await;
-        seen.consoles = self.read_consoles(subject, &seen, memory).await;
-        seen
+        observed.user_data_errors = self.check_user_data(scope.desired, state).await;
+        observed.damaged_secrets = self.validate_ca_secrets(scope, &observed, state).await;
+        Box::pin(self.probe(scope, &mut observed, state)).await;
+        observed.consoles = self.read_consoles(scope, &observed, state).await;
+        observed
     }
 }
 
-/// What the stores hold of a cluster.
-fn from_stores(stores: &Stores, subject: &Subject<'_>) -> Observed {
-    let (key, uid) = (subject.key, &*subject.wanted.identity.uid);
+fn from_stores(stores: &Stores, scope: &Scope<'_>) -> Observed {
+    let (key, uid) = (scope.key, &*scope.desired.identity.uid);
     let launchers = launchers(stores, key, uid);
-    let instance = |instance: &VirtualMachineInstance| {
-        let pods = launchers.get(&instance.name_any());
-        convert::instance(instance, pods.and_then(|pods| launcher_of(instance, pods)))
+    let vmi = |vmi: &VirtualMachineInstance| {
+        let pods = launchers.get(&vmi.name_any());
+        convert::instance(vmi, pods.and_then(|pods| launcher_of(vmi, pods)))
     };
     let mut disks = convert::by_name(&of_cluster(&stores.disks, key, uid), convert::disk);
-    for name in render::golden_names(subject.wanted) {
+    for name in render::golden_names(scope.desired) {
         let image = stores
             .disks
             .get(&NamespacedName::new(&key.namespace, &name));
         disks.extend(image.map(|image| (name, convert::disk(&image))));
     }
     let slices = of_cluster(&stores.slices, key, uid);
-    // Kubernetes makes slices of its own for the endpoint Service, and gives them its labels.
+    // Kubernetes creates the endpoint Service's slices and copies the Service's labels to them.
     let (own, endpoint): (Vec<_>, Vec<_>) = slices
         .into_iter()
         .partition(|slice| slice.labels().contains_key(labels::MACHINE));
@@ -88,7 +86,7 @@ fn from_stores(stores: &Stores, subject: &Subject<'_>) -> Observed {
         retained: retained(stores, key),
         volumes: volumes(stores, key, &disks),
         vms: convert::by_name(&of_cluster(&stores.vms, key, uid), convert::vm),
-        instances: convert::by_name(&of_cluster(&stores.instances, key, uid), instance),
+        instances: convert::by_name(&of_cluster(&stores.instances, key, uid), vmi),
         migrations: convert::by_name(
             &of_cluster(&stores.migrations, key, uid),
             convert::migration,
@@ -97,58 +95,56 @@ fn from_stores(stores: &Stores, subject: &Subject<'_>) -> Observed {
             let policies = policies_of(&stores.migration_policies, key, uid);
             convert::by_name(&policies, convert::migration_policy)
         }),
-        image_shared: subject.wanted.identity.deleting && image_shared(stores, subject),
+        image_shared: scope.desired.identity.deleting && image_shared(stores, scope),
         stale_images: stale_images(stores, &key.namespace),
         disks,
         ..Observed::default()
     }
 }
 
-/// Machines of former clusters of the name whose disks were kept.
+/// Returns the machines whose disks were retained from earlier clusters with this name.
 fn retained(stores: &Stores, key: &NamespacedName) -> BTreeSet<String> {
-    let former = |mut machines: BTreeSet<String>, claim: &Arc<PartialObjectMeta<_>>| {
-        let is_kept = claim.labels().contains_key(labels::RETAINED);
-        if is_kept && cluster_of(claim.as_ref()).as_ref() == Some(key) {
-            machines.extend(claim.labels().get(labels::MACHINE).cloned());
+    let collect = |mut machines: BTreeSet<String>, pvc: &Arc<PartialObjectMeta<_>>| {
+        let is_retained = pvc.labels().contains_key(labels::RETAINED);
+        if is_retained && cluster_of(pvc.as_ref()).as_ref() == Some(key) {
+            machines.extend(pvc.labels().get(labels::MACHINE).cloned());
         }
         machines
     };
-    stores.claims.fold(BTreeSet::new(), former)
+    stores.claims.fold(BTreeSet::new(), collect)
 }
 
-/// Volumes under disks of a cluster, by claim, which has the name of its disk. A volume names its claim,
-/// whereas the claim need not have our labels.
+/// Returns the cluster's PVs by PVC name. Matches on `claimRef`, as a PVC may lack our labels.
 fn volumes(
     stores: &Stores,
     key: &NamespacedName,
     disks: &BTreeMap<String, Disk>,
 ) -> Option<BTreeMap<String, Volume>> {
-    let under = |mut found: BTreeMap<String, Volume>, volume: &Arc<SlimVolume>| {
-        let claim = volume.spec.claim_ref.as_ref();
-        let ours = |claim: &&ClaimRef| {
-            *claim.namespace == *key.namespace && disks.contains_key(&claim.name)
-        };
-        if let Some(claim) = claim.filter(ours) {
-            let (name, reach) = (volume.name_any(), convert::reach(volume));
-            found.insert(claim.name.clone(), Volume { name, reach });
+    let collect = |mut found: BTreeMap<String, Volume>, volume: &Arc<SlimVolume>| {
+        let pvc = volume.spec.claim_ref.as_ref();
+        let ours =
+            |pvc: &&ClaimRef| *pvc.namespace == *key.namespace && disks.contains_key(&pvc.name);
+        if let Some(pvc) = pvc.filter(ours) {
+            let (name, reach) = (volume.name_any(), convert::node_affinity(volume));
+            found.insert(pvc.name.clone(), Volume { name, reach });
         }
         found
     };
     let is_listed = stores.volumes.is_ready();
-    is_listed.then(|| stores.volumes.fold(BTreeMap::new(), under))
+    is_listed.then(|| stores.volumes.fold(BTreeMap::new(), collect))
 }
 
 fn launcher_of<'a>(
-    instance: &VirtualMachineInstance,
+    vmi: &VirtualMachineInstance,
     pods: &'a [Arc<LauncherPod>],
 ) -> Option<&'a LauncherPod> {
-    let status = instance.status.as_ref();
+    let status = vmi.status.as_ref();
     let host = status.and_then(|status| status.node_name.as_deref());
     let pods: Vec<_> = pods.iter().map(AsRef::as_ref).collect();
-    chain::launcher(&pods, host)
+    inventory::launcher(&pods, host)
 }
 
-/// Launcher Pods by machine, in the order in which they were made.
+/// Returns launcher Pods by machine, oldest first.
 fn launchers(
     stores: &Stores,
     key: &NamespacedName,
@@ -165,50 +161,54 @@ fn launchers(
     by_machine
 }
 
-/// Whether another cluster of the namespace, which stays, uses the same golden image.
-fn image_shared(stores: &Stores, subject: &Subject<'_>) -> bool {
-    let golden = render::golden_names(subject.wanted);
+/// Returns whether another live cluster in the namespace uses the same golden image.
+fn image_shared(stores: &Stores, scope: &Scope<'_>) -> bool {
+    let golden = render::golden_names(scope.desired);
     stores.clusters.fold(false, |shared, other| {
         let meta = other.meta();
-        let neighbour = meta.namespace.as_deref() == Some(&*subject.key.namespace)
-            && meta.uid != subject.cluster.metadata.uid
+        let neighbour = meta.namespace.as_deref() == Some(&*scope.key.namespace)
+            && meta.uid != scope.cluster.metadata.uid
             && meta.deletion_timestamp.is_none();
         shared
             || neighbour
-                && Wanted::parse(other, &Settings::default())
+                && Desired::parse(other, &Settings::default())
                     .is_ok_and(|other| !render::golden_names(&other).is_disjoint(&golden))
     })
 }
 
-/// What Pods hold on each host. Costs as much as there are Pods, for each look at a cluster: a
-/// millisecond for 10,000 Pods on 200 hosts.
+/// Sums Pod requests by host. Runs on every reconcile: 1 ms for 10,000 Pods on 200 hosts.
 pub(crate) fn usage(stores: &Stores) -> Usage {
     stores.host_pods.fold(Usage::default(), |mut usage, pod| {
-        usage.hold(&pod.host, &pod.requests);
+        usage.allocate(&pod.host, &pod.requests);
         usage
     })
 }
 
-/// All hosts.
 pub(crate) fn hosts(stores: &Stores) -> Vec<Host> {
     let hosts = stores.hosts.all();
     hosts.iter().map(|host| convert::host(host)).collect()
 }
 
-/// What machines of a cluster hold on hosts.
-pub(crate) fn holdings(stores: &Stores, key: &NamespacedName, uid: &str) -> Vec<Holding> {
+/// Returns the host and requests of each of a cluster's machines.
+pub(crate) fn machine_requests(
+    stores: &Stores,
+    key: &NamespacedName,
+    uid: &str,
+) -> Vec<Allocation> {
     let pods = of_cluster(&stores.host_pods, key, uid);
     pods.iter()
-        .filter_map(|pod| convert::holding(pod))
+        .filter_map(|pod| convert::machine_request(pod))
         .collect()
 }
 
-/// Golden images of a namespace that no specification there names any more.
+/// Returns the namespace's golden images that no spec references.
 fn stale_images(stores: &Stores, namespace: &str) -> BTreeMap<String, Meta> {
-    let here = |meta: &ObjectMeta| meta.namespace.as_deref() == Some(namespace);
+    let in_namespace = |meta: &ObjectMeta| meta.namespace.as_deref() == Some(namespace);
     let images = stores.disks.fold(BTreeMap::new(), |mut images, disk| {
         let purpose = disk.labels().get(labels::DISK);
-        if here(disk.meta()) && purpose.is_some_and(|purpose| purpose == labels::DISK_GOLDEN) {
+        if in_namespace(disk.meta())
+            && purpose.is_some_and(|purpose| purpose == labels::DISK_GOLDEN)
+        {
             images.insert(disk.name_any(), convert::meta(disk.as_ref()));
         }
         images
@@ -217,11 +217,13 @@ fn stale_images(stores: &Stores, namespace: &str) -> BTreeMap<String, Meta> {
         return BTreeMap::new();
     }
     stores.clusters.fold(images, |mut stale, cluster| {
-        let wanted = Wanted::parse(cluster, &Settings::default());
-        match wanted.map(|wanted| render::golden_names(&wanted)) {
-            Ok(used) if here(cluster.meta()) => stale.retain(|name, _| !used.contains(name)),
-            // What cannot be read may name any of them.
-            Err(_) if here(cluster.meta()) => stale.clear(),
+        let desired = Desired::parse(cluster, &Settings::default());
+        match desired.map(|desired| render::golden_names(&desired)) {
+            Ok(used) if in_namespace(cluster.meta()) => {
+                stale.retain(|name, _| !used.contains(name))
+            }
+            // An invalid spec may reference any image.
+            Err(_) if in_namespace(cluster.meta()) => stale.clear(),
             _ => {}
         }
         stale
@@ -235,7 +237,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn while_an_instance_moves_its_launcher_is_the_one_that_it_runs_in() {
+    fn picks_active_launcher_during_migration() {
         let pod = |name: &str, host: &str| -> Arc<LauncherPod> {
             let pod = json!({ "metadata": { "name": name }, "spec": { "nodeName": host } });
             Arc::new(serde_json::from_value(pod).unwrap())
@@ -247,16 +249,16 @@ mod tests {
         ];
         let chosen = |host: Option<&str>| {
             let status = json!({ "nodeName": host });
-            let instance = json!({ "metadata": {}, "spec": {}, "status": status });
-            let instance = serde_json::from_value(instance).unwrap();
-            launcher_of(&instance, &pods).unwrap().name_any()
+            let vmi = json!({ "metadata": {}, "spec": {}, "status": status });
+            let vmi = serde_json::from_value(vmi).unwrap();
+            launcher_of(&vmi, &pods).unwrap().name_any()
         };
         assert_eq!(chosen(Some("host-1")), "again");
         assert_eq!(chosen(Some("host-2")), "target");
         assert_eq!(
             chosen(None),
             "target",
-            "a Pod that waits for a host says why"
+            "an unscheduled VMI uses the newest Pod"
         );
     }
 }

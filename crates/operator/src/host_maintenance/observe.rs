@@ -1,47 +1,50 @@
-//! One snapshot of a host and of what concerns it, from the stores.
+//! Builds a HostMaintenance's observed state from the stores.
 
 use std::collections::BTreeSet;
 
 use guestcluster_api::{HostMaintenance, labels};
 use guestcluster_foreign::core::LauncherPod;
-use guestcluster_planner::chain;
-use guestcluster_planner::foresight::Foresight;
-use guestcluster_planner::maintenance::{Node, Request, Seat, Seen, word};
+use guestcluster_planner::inventory;
+use guestcluster_planner::maintenance::{HostedMachine, Node, Observed, Request, eviction_status};
+use guestcluster_planner::n_plus_one::Feasibility;
 use guestcluster_shell::NamespacedName;
 use kube::ResourceExt;
 
 use super::cordoned_by;
-use crate::capi::{Body, Bridged};
+use crate::capi::{CapiMachines, MachineView};
 use crate::stores::{Stores, cluster_of};
 
-/// How KubeVirt calls the Pods that virtual machines run in.
-const LAUNCHER: &str = "virt-launcher-";
+const LAUNCHER_PREFIX: &str = "virt-launcher-";
 
-pub(super) fn seen(
-    (stores, bridged): (&Stores, &Bridged),
-    foresight: Foresight,
+pub(super) fn observe(
+    (stores, capi): (&Stores, &CapiMachines),
+    analysis: Feasibility,
     (object, request): (&HostMaintenance, &Request),
-) -> Seen {
+) -> Observed {
     let host = &*request.host;
     let node = stores.hosts.get(&NamespacedName::new("", host));
-    Seen {
+    Observed {
         node: node.map(|node| Node {
             uid: node.uid().unwrap_or_default(),
             unschedulable: node.spec.unschedulable,
             cordoned_by: cordoned_by(&node),
         }),
-        before: before(stores, object),
-        machines: seats((stores, bridged), object, host),
-        foreign: foreign((stores, bridged), host),
-        foresight,
+        before: older_maintenance(stores, object),
+        machines: host_machines((stores, capi), object, host),
+        foreign: count_unmanaged_vms((stores, capi), host),
+        foresight: analysis,
     }
 }
 
-/// The oldest other maintenance of the same host, if it is older than this one.
-fn before(stores: &Stores, object: &HostMaintenance) -> Option<String> {
-    let age = |one: &HostMaintenance| {
-        let made = one.metadata.creation_timestamp.as_ref().map(|time| time.0);
-        (made, one.name_any())
+/// Returns the oldest maintenance of the same host, if it is older than `object`.
+fn older_maintenance(stores: &Stores, object: &HostMaintenance) -> Option<String> {
+    let age = |maintenance: &HostMaintenance| {
+        let created = maintenance
+            .metadata
+            .creation_timestamp
+            .as_ref()
+            .map(|time| time.0);
+        (created, maintenance.name_any())
     };
     let own = age(object);
     let oldest = stores.maintenances.fold(None, |oldest, other| {
@@ -57,36 +60,36 @@ fn before(stores: &Stores, object: &HostMaintenance) -> Option<String> {
     oldest.map(|(_, name)| name)
 }
 
-/// Machines that have a launcher Pod on the host, and those that status remembers.
-fn seats(
-    (stores, bridged): (&Stores, &Bridged),
+/// Returns the machines with a launcher Pod on the host, plus those listed in status.
+fn host_machines(
+    (stores, capi): (&Stores, &CapiMachines),
     object: &HostMaintenance,
     host: &str,
-) -> Vec<Seat> {
-    let mut here = stores.launchers.fold(BTreeSet::new(), |mut here, pod| {
+) -> Vec<HostedMachine> {
+    let mut on_host = stores.launchers.fold(BTreeSet::new(), |mut on_host, pod| {
         if is_on(pod, host) {
-            here.extend(owner(pod));
+            on_host.extend(owner(pod));
         }
-        here
+        on_host
     });
-    here.extend(bridged.on(host).into_values());
-    let told = object.status.iter().flat_map(|status| &status.machines);
-    let told = told.map(|m| {
+    on_host.extend(capi.launchers_on(host).into_values());
+    let reported = object.status.iter().flat_map(|status| &status.machines);
+    let reported = reported.map(|m| {
         let guest = NamespacedName::new(&m.namespace, &m.guest);
         (guest, m.name.clone())
     });
-    let all: BTreeSet<_> = here.iter().cloned().chain(told).collect();
-    let seat = |(guest, name): (NamespacedName, String)| {
-        let launcher = here.contains(&(guest.clone(), name.clone()));
-        let found = bridged.body(&guest, &name);
-        let found = found.unwrap_or_else(|| body(stores, &guest, &name));
-        seat((&guest, name), found, launcher)
+    let all: BTreeSet<_> = on_host.iter().cloned().chain(reported).collect();
+    let convert = |(guest, name): (NamespacedName, String)| {
+        let launcher = on_host.contains(&(guest.clone(), name.clone()));
+        let found = capi.get(&guest, &name);
+        let found = found.unwrap_or_else(|| guest_cluster_machine(stores, &guest, &name));
+        host_machine((&guest, name), found, launcher)
     };
-    all.into_iter().map(seat).collect()
+    all.into_iter().map(convert).collect()
 }
 
 fn is_on(pod: &LauncherPod, host: &str) -> bool {
-    pod.spec.node_name.as_deref() == Some(host) && !chain::is_over(pod)
+    pod.spec.node_name.as_deref() == Some(host) && !inventory::is_terminated(pod)
 }
 
 /// Guest and name of a launcher Pod's machine.
@@ -95,50 +98,54 @@ fn owner(pod: &LauncherPod) -> Option<(NamespacedName, String)> {
     Some((cluster_of(pod)?, machine.clone()))
 }
 
-/// A machine of a GuestCluster.
-fn body(stores: &Stores, guest: &NamespacedName, name: &str) -> Body {
+fn guest_cluster_machine(stores: &Stores, guest: &NamespacedName, name: &str) -> MachineView {
     let key = NamespacedName::new(&guest.namespace, name);
     let vm = stores.vms.get(&key);
     let role = vm.as_ref().and_then(|vm| vm.labels().get(labels::ROLE));
     let cluster = stores.clusters.get(guest);
-    let told = cluster.as_ref().and_then(|cluster| cluster.status.as_ref());
-    Body {
+    let reported = cluster.as_ref().and_then(|cluster| cluster.status.as_ref());
+    MachineView {
         role: role.cloned().unwrap_or_default(),
-        word: told.map(|status| word(status, name)).unwrap_or_default(),
+        word: reported
+            .map(|status| eviction_status(status, name))
+            .unwrap_or_default(),
         instance: stores.instances.get(&key),
         vm,
     }
 }
 
-fn seat((guest, name): (&NamespacedName, String), body: Body, launcher: bool) -> Seat {
-    let instance = body.instance;
-    let status = instance.as_ref().and_then(|i| i.status.clone());
+fn host_machine(
+    (guest, name): (&NamespacedName, String),
+    view: MachineView,
+    launcher: bool,
+) -> HostedMachine {
+    let vmi = view.instance;
+    let status = vmi.as_ref().and_then(|i| i.status.clone());
     let status = status.unwrap_or_default();
-    let refused = status.conditions.iter();
-    let mut refused = refused.filter(|c| c.type_ == "PodScheduled" && c.status == "False");
-    Seat {
+    let unscheduled = status.conditions.iter();
+    let mut unscheduled = unscheduled.filter(|c| c.type_ == "PodScheduled" && c.status == "False");
+    HostedMachine {
         namespace: guest.namespace.to_string(),
         guest: guest.name.to_string(),
         name,
-        role: body.role,
+        role: view.role,
         launcher,
-        exists: body.vm.is_some(),
+        exists: view.vm.is_some(),
         running: status.phase.as_deref() == Some("Running"),
-        stopping: instance.is_some_and(|i| i.metadata.deletion_timestamp.is_some()),
-        unschedulable: refused.find_map(|c| c.message.clone()),
+        stopping: vmi.is_some_and(|i| i.metadata.deletion_timestamp.is_some()),
+        unschedulable: unscheduled.find_map(|c| c.message.clone()),
         host: status.node_name,
-        word: body.word,
+        word: view.word,
     }
 }
 
-/// Virtual machines on the host that belong to no guest cluster, by the name of their Pods: of Pods
-/// that are not ours nothing else is kept.
-fn foreign((stores, bridged): (&Stores, &Bridged), host: &str) -> usize {
-    let bridged = bridged.on(host);
+/// Counts the host's VMs that belong to no guest. Matches Pod names, as labels are not cached.
+fn count_unmanaged_vms((stores, capi): (&Stores, &CapiMachines), host: &str) -> usize {
+    let capi = capi.launchers_on(host);
     stores.host_pods.fold(0, |count, pod| {
         let is_ours = pod.labels().contains_key(labels::MACHINE)
-            || bridged.contains_key(&NamespacedName::of(pod.as_ref()));
-        let is_vm = pod.name_any().starts_with(LAUNCHER);
+            || capi.contains_key(&NamespacedName::of(pod.as_ref()));
+        let is_vm = pod.name_any().starts_with(LAUNCHER_PREFIX);
         count + usize::from(&*pod.host == host && is_vm && !is_ours)
     })
 }

@@ -1,4 +1,4 @@
-//! Which replica works.
+//! Leader election.
 
 use anyhow::Result;
 use guestcluster_shell::lease::{Candidate, Elector, NamedLease, Timing};
@@ -12,55 +12,54 @@ use super::NAME;
 use crate::args::Args;
 use crate::leader::Leader;
 
-/// The election, and how to leave it.
 pub(super) struct Election {
     pub leader: Leader,
-    leave: oneshot::Sender<()>,
+    resign: oneshot::Sender<()>,
     task: Option<tokio::task::JoinHandle<()>>,
 }
 
 impl Election {
-    /// Stands for election, unless this is to be the only replica.
-    pub fn begin(args: &Args, client: &Client, (identity, stop): (&str, &Stop)) -> Result<Self> {
-        let (leave, left) = oneshot::channel();
+    /// Joins the election, if it is enabled.
+    pub fn start(args: &Args, client: &Client, (identity, stop): (&str, &Stop)) -> Result<Self> {
+        let (resign, resigned) = oneshot::channel();
         if !args.leader_election {
             return Ok(Self {
                 leader: Leader::Alone,
-                leave,
+                resign,
                 task: None,
             });
         }
         let api = Api::<Lease>::namespaced(client.clone(), &args.lease_namespace);
-        let me = Candidate {
+        let candidate = Candidate {
             identity: identity.to_owned(),
             timing: Timing::default(),
         };
-        let (elector, leadership) = Elector::new(NamedLease::new(api, NAME), me)?;
+        let (elector, leadership) = Elector::new(NamedLease::new(api, NAME), candidate)?;
         let stop = stop.clone();
         let task = tokio::spawn(async move {
-            // A sender that is gone means the same as one that has sent.
-            let leave = async {
-                let _ = left.await;
+            // A dropped sender also means resign.
+            let resign = async {
+                let _ = resigned.await;
             };
-            if let Err(error) = elector.run(leave).await {
+            if let Err(error) = elector.run(resign).await {
                 error!(%error, "leadership lost");
                 stop.request(Cause::LeaseLost);
             }
         });
         Ok(Self {
             leader: Leader::Elected(leadership),
-            leave,
+            resign,
             task: Some(task),
         })
     }
 
-    /// Frees the lease, now that nothing is written any more.
-    pub async fn end(self) {
-        let _ = self.leave.send(());
+    /// Releases the Lease. Call this after the last write.
+    pub async fn release(self) {
+        let _ = self.resign.send(());
         if let Some(task) = self.task
             && let Err(error) = task.await
         {
-            error!(%error, "the election ended badly");
+            error!(%error, "leader election task failed");
         }
     }
 }

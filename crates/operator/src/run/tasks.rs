@@ -1,4 +1,4 @@
-//! What runs beside the visits.
+//! Background tasks.
 
 use anyhow::Context as _;
 use futures::FutureExt;
@@ -11,20 +11,19 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tracing::error;
 
-use super::Outside;
+use super::Diagnostics;
 use crate::args::Args;
 use crate::capi;
 use crate::guest_cluster::Context;
 use crate::keys::KeyPool;
 
-/// Parts that run beside the loop, and whose end is the end of all.
+/// A set of tasks. The operator shuts down when any of them ends.
 pub(super) struct Tasks {
     set: JoinSet<()>,
     stop: Stop,
 }
 
 impl Tasks {
-    /// None yet.
     pub fn new(stop: &Stop) -> Self {
         Self {
             set: JoinSet::new(),
@@ -32,19 +31,19 @@ impl Tasks {
         }
     }
 
-    /// Answers probes and listens to signals.
+    /// Serves health probes and metrics, and handles signals.
     pub async fn serve(
         &mut self,
         args: &Args,
-        outside: &Outside,
+        diagnostics: &Diagnostics,
         shutdown: &Shutdown,
     ) -> anyhow::Result<()> {
         let listener = TcpListener::bind(args.http_address)
             .await
             .with_context(|| format!("cannot listen on {}", args.http_address))?;
         let server = Server {
-            health: outside.health.clone(),
-            metrics: outside.metrics.clone(),
+            health: diagnostics.health.clone(),
+            metrics: diagnostics.metrics.clone(),
         };
         let until = shutdown.clone();
         self.spawn("probe server", async move {
@@ -55,44 +54,44 @@ impl Tasks {
         Ok(())
     }
 
-    /// Makes keys ahead of their need.
+    /// Starts the key pool.
     pub fn keys(&mut self) -> KeyPool {
         let (keys, fill) = KeyPool::new();
         self.spawn("keys", fill.map(Ok));
         keys
     }
 
-    /// Fills the stores.
+    /// Starts the watches.
     pub fn watch(&mut self, feeds: Vec<BoxFuture<'static, ()>>) {
         for feed in feeds {
             self.spawn("watch", feed.map(Ok));
         }
     }
 
-    /// Works out what the loss of hosts would mean.
-    pub fn forecast(
+    /// Starts the N+1 analysis.
+    pub fn analyze(
         &mut self,
         context: &Context,
-        (queue, bridged): (&Queue<NamespacedName>, &capi::Bridged),
+        (queue, capi_machines): (&Queue<NamespacedName>, &capi::CapiMachines),
     ) {
-        let machines = (context.stores.clone(), bridged.clone());
+        let machines = (context.stores.clone(), capi_machines.clone());
         let settings = context.settings.clone();
         let work = context
             .forecast
             .clone()
-            .run(machines, settings, queue.clone());
-        self.spawn("forecast", work.map(Ok));
+            .run_forever(machines, settings, queue.clone());
+        self.spawn("N+1 analysis", work.map(Ok));
     }
 
-    fn spawn<F>(&mut self, name: &'static str, part: F)
+    fn spawn<F>(&mut self, name: &'static str, task: F)
     where
         F: Future<Output = std::io::Result<()>> + Send + 'static,
     {
         let stop = self.stop.clone();
         self.set.spawn(async move {
-            match part.await {
+            match task.await {
                 Ok(()) => {}
-                Err(error) => error!(part = name, %error, "a part of the operator failed"),
+                Err(error) => error!(part = name, %error, "background task failed"),
             }
             stop.request(Cause::Failure);
         });

@@ -1,4 +1,4 @@
-//! Whom a change wakes.
+//! Maps watch events to reconcile requests.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -13,60 +13,60 @@ use guestcluster_shell::store::Store;
 use kube::{Resource, ResourceExt};
 
 use super::Queues;
-use crate::capi::Bridged;
-use crate::forecast::Forecast;
-use crate::memory::Memories;
+use crate::capi::CapiMachines;
+use crate::forecast::Analyzer;
+use crate::memory::ClusterStates;
 use crate::stores::cluster_of;
 
-/// Changes of what surrounds all clusters come in bursts.
-const GATHER: Duration = Duration::from_millis(500);
-/// Over how long clusters in which nothing is on its way are spread when all are woken.
-const SPREAD: Duration = Duration::from_secs(30);
+/// Infrastructure changes come in bursts.
+const DEBOUNCE: Duration = Duration::from_millis(500);
+/// When all clusters are enqueued, settled ones are spread over this period.
+const SETTLED_JITTER: Duration = Duration::from_secs(30);
 
-/// Wakes clusters and maintenances.
+/// Enqueues clusters and maintenances.
 #[derive(Clone, Debug)]
 pub(super) struct Triggers {
     pub(super) queues: Queues,
-    pub(super) memories: Memories,
-    pub(super) forecast: Forecast,
-    pub(super) bridged: Bridged,
+    pub(super) states: ClusterStates,
+    pub(super) analyzer: Analyzer,
+    pub(super) capi_machines: CapiMachines,
     pub(super) clusters: Store<GuestCluster>,
     pub(super) maintenances: Store<HostMaintenance>,
 }
 
 impl Triggers {
     pub(super) fn cluster(&self, cluster: &GuestCluster) {
-        self.forecast.stir();
+        self.analyzer.invalidate();
         self.all_maintenances();
         self.queues.clusters.add(NamespacedName::of(cluster));
     }
 
-    /// All maintenances of the host, of which there may be several, and the clusters that have machines
-    /// there or had some: for them the host is being emptied now, or is not any more.
+    /// Enqueues all maintenances, and the clusters that have or had machines on the host.
     pub(super) fn maintenance(&self, changed: &HostMaintenance) {
         self.queues.maintenances.add(NamespacedName::of(changed));
         self.all_maintenances();
-        self.bridged.wake(&changed.spec.node_name);
-        let concerned = |cluster: &GuestCluster| {
+        self.capi_machines
+            .enqueue_clusters_on(&changed.spec.node_name);
+        let is_affected = |cluster: &GuestCluster| {
             let meta = &cluster.metadata;
             let namespace = meta.namespace.as_deref().unwrap_or_default();
             let guest = (
                 meta.name.as_deref().unwrap_or_default(),
                 cluster.status.as_ref(),
             );
-            maintenance::concerns(changed, namespace, guest)
+            maintenance::affects_guest(changed, namespace, guest)
         };
-        for cluster in self.keys(concerned) {
-            self.memories.invalidate(&cluster);
+        for cluster in self.keys(is_affected) {
+            self.states.invalidate(&cluster);
             self.queues.clusters.add(cluster);
         }
     }
 
-    /// Maintenances are few: whatever happens to machines and hosts, they all look.
+    /// Maintenances are few, so any machine or host change enqueues them all.
     pub(super) fn all_maintenances(&self) {
-        self.maintenances.fold((), |(), one| {
-            let key = NamespacedName::of(one.as_ref());
-            self.queues.maintenances.add_after(key, GATHER);
+        self.maintenances.fold((), |(), maintenance| {
+            let key = NamespacedName::of(maintenance.as_ref());
+            self.queues.maintenances.add_after(key, DEBOUNCE);
         });
     }
 
@@ -75,60 +75,59 @@ impl Triggers {
         self.child(pod);
     }
 
-    /// The cluster of an object.
+    /// Enqueues the object's cluster.
     pub(super) fn child<K: Resource>(&self, object: &K) {
         if let Some(cluster) = cluster_of(object) {
             self.queues.clusters.add(cluster);
         }
     }
 
-    /// The cluster of a machine, whose guest may say something else now.
+    /// Enqueues the machine's cluster and invalidates its probes.
     pub(super) fn machine<K: Resource>(&self, object: &K) {
         self.all_maintenances();
         if let Some(cluster) = cluster_of(object) {
-            self.memories.invalidate(&cluster);
+            self.states.invalidate(&cluster);
             self.queues.clusters.add(cluster);
         }
     }
 
-    /// The cluster of a disk; or, if it is a golden image, those that may wait for it.
+    /// Enqueues the disk's cluster, or the whole namespace for a golden image.
     pub(super) fn disk(&self, disk: &DataVolume) {
         match cluster_of(disk) {
             Some(cluster) => self.queues.clusters.add(cluster),
-            None => self.of_namespace(disk.metadata.namespace.as_deref().unwrap_or_default()),
+            None => self.clusters_in(disk.metadata.namespace.as_deref().unwrap_or_default()),
         }
     }
 
     pub(super) fn namespace<K: Resource>(&self, namespace: &K) {
         let name = namespace.name_any();
-        self.of_namespace(&name);
+        self.clusters_in(&name);
         for cluster in self.keys(|cluster| cluster.spec.image.namespace() == Some(&name)) {
             self.queues.clusters.add(cluster);
         }
     }
 
-    /// All clusters: those that wait for something soon, the others one by one.
-    pub(super) fn everyone(&self) {
+    pub(super) fn all_clusters(&self) {
         for cluster in self.keys(|_| true) {
-            let wait = if self.memories.is_settled(&cluster) {
-                GATHER + SPREAD.mul_f64(fraction(&cluster))
+            let wait = if self.states.is_settled(&cluster) {
+                DEBOUNCE + SETTLED_JITTER.mul_f64(fraction(&cluster))
             } else {
-                GATHER
+                DEBOUNCE
             };
             self.queues.clusters.add_after(cluster, wait);
         }
     }
 
-    fn of_namespace(&self, namespace: &str) {
+    fn clusters_in(&self, namespace: &str) {
         for cluster in self.keys(|cluster| cluster.metadata.namespace.as_deref() == Some(namespace))
         {
             self.queues.clusters.add(cluster);
         }
     }
 
-    fn keys(&self, wanted: impl Fn(&GuestCluster) -> bool) -> Vec<NamespacedName> {
+    fn keys(&self, filter: impl Fn(&GuestCluster) -> bool) -> Vec<NamespacedName> {
         self.clusters.fold(Vec::new(), |mut keys, cluster| {
-            if wanted(cluster) {
+            if filter(cluster) {
                 keys.push(NamespacedName::of(cluster.as_ref()));
             }
             keys
@@ -136,7 +135,7 @@ impl Triggers {
     }
 }
 
-/// A fraction that differs from cluster to cluster and stays the same.
+/// Returns a stable per-cluster value in `[0, 1)`.
 fn fraction(cluster: &NamespacedName) -> f64 {
     let mut hasher = DefaultHasher::new();
     cluster.hash(&mut hasher);
@@ -144,11 +143,11 @@ fn fraction(cluster: &NamespacedName) -> f64 {
     f64::from(upper) / (f64::from(u32::MAX) + 1.0)
 }
 
-/// Tells updates of hosts that change something from those that do not.
+/// Filters out Node updates that change nothing relevant.
 #[derive(Debug, Default)]
-pub(super) struct Unchanged(BTreeMap<String, u64>);
+pub(super) struct HostChanges(BTreeMap<String, u64>);
 
-impl Unchanged {
+impl HostChanges {
     pub(super) fn has_changed(&mut self, host: &HostNode, is_gone: bool) -> bool {
         if is_gone {
             self.0.remove(&host.name_any());
@@ -163,7 +162,7 @@ fn digest(host: &HostNode) -> u64 {
     let mut hasher = DefaultHasher::new();
     host.labels().hash(&mut hasher);
     host.is_ready().hash(&mut hasher);
-    // JSON of a type of ours, whose maps are sorted, is the same for the same content.
+    // The maps are sorted, so the JSON is deterministic.
     serde_json::to_string(&(&host.spec, &host.status.allocatable))
         .unwrap_or_default()
         .hash(&mut hasher);
@@ -186,18 +185,12 @@ mod tests {
     }
 
     #[test]
-    fn a_kubelet_that_says_the_same_again_wakes_nobody() {
-        let mut unchanged = Unchanged::default();
-        assert!(unchanged.has_changed(&host("1", false), false), "it is new");
-        assert!(!unchanged.has_changed(&host("2", false), false));
-        assert!(
-            unchanged.has_changed(&host("3", true), false),
-            "it was cordoned"
-        );
-        assert!(unchanged.has_changed(&host("3", true), true), "it went");
-        assert!(
-            unchanged.has_changed(&host("4", true), false),
-            "it came back"
-        );
+    fn ignores_kubelet_heartbeats() {
+        let mut changes = HostChanges::default();
+        assert!(changes.has_changed(&host("1", false), false), "added");
+        assert!(!changes.has_changed(&host("2", false), false));
+        assert!(changes.has_changed(&host("3", true), false), "cordoned");
+        assert!(changes.has_changed(&host("3", true), true), "deleted");
+        assert!(changes.has_changed(&host("4", true), false), "added again");
     }
 }

@@ -1,166 +1,173 @@
-//! How many machines are left without a host whatever is done, found without trying.
+//! Lower bounds on the number of unplaced machines.
 
 use std::collections::BTreeMap;
 
 use guestcluster_capacity::Quantity;
 
+use super::index::{Block, FleetIndex, fits};
 use super::packing::Packing;
-use super::search::MOST;
-use super::world::{Block, World, fits};
+use super::search::MAX_MACHINES;
 
-/// What is counted together, found once for a question.
+/// Subproblems for the lower bound, computed once per query.
 ///
-/// Each bound forgets something, so that it can only be too low: copies of the smallest machine of
-/// a lot are counted instead of the lot, or one resource instead of all.
+/// Each bound is a relaxation, so it never overestimates: it shrinks all machines to the smallest
+/// one, or considers a single resource.
 #[derive(Debug)]
 pub(super) struct Bound<'q> {
-    world: &'q World<'q>,
+    index: &'q FleetIndex<'q>,
     blocks: &'q [Block],
-    lots: Vec<Lots>,
+    subproblems: Vec<Subproblem>,
 }
 
-/// Blocks that may go nowhere but to the hosts of one block.
+/// The blocks whose feasible hosts are a subset of those of block `base`.
 #[derive(Debug)]
-struct Lots {
-    /// The one block.
+struct Subproblem {
     base: usize,
     all: Vec<usize>,
-    /// Those whose machines are at least as large, in every resource.
+    /// Blocks that request at least as much of every resource.
     larger: Vec<usize>,
-    /// Those of the same group, of which a host takes one.
+    /// Those of `larger` in the same anti-affinity group.
     group: Vec<usize>,
 }
 
-impl Lots {
-    fn new(world: &World<'_>, blocks: &[Block], base: usize) -> Self {
-        let mut lots = Self {
+impl Subproblem {
+    fn new(index: &FleetIndex<'_>, blocks: &[Block], base: usize) -> Self {
+        let mut sub = Self {
             base,
             all: Vec::new(),
             larger: Vec::new(),
             group: Vec::new(),
         };
         let hosts = &blocks[base].hosts;
-        let own = &world.kinds[blocks[base].kind];
+        let own = &index.kinds[blocks[base].kind];
         for (at, block) in blocks.iter().enumerate() {
-            let kind = &world.kinds[block.kind];
-            // A set without members is within every set; counted with each, it would be added up
-            // several times.
-            let is_nowhere = block.hosts.is_empty() && at != base;
-            if is_nowhere || !block.hosts.is_within(hosts) {
+            let kind = &index.kinds[block.kind];
+            // The empty set is a subset of every set, and would be counted repeatedly.
+            let infeasible = block.hosts.is_empty() && at != base;
+            if infeasible || !block.hosts.is_subset(hosts) {
                 continue;
             }
-            lots.all.push(at);
+            sub.all.push(at);
             if fits(&own.requests, &kind.requests) {
-                lots.larger.push(at);
+                sub.larger.push(at);
                 if own.group.is_some() && own.group == kind.group {
-                    lots.group.push(at);
+                    sub.group.push(at);
                 }
             }
         }
-        lots
+        sub
     }
 }
 
-/// Sizes for which lots are made where machines are many.
-const WIDEST: usize = 64;
+/// Limits the subproblems when many machines are displaced.
+const MAX_SUBPROBLEMS: usize = 64;
 
-/// Looks at hosts; what a question may spend is counted in them.
-pub(super) type Looks = u64;
+/// Host checks, the unit of the search budget.
+pub(super) type Steps = u64;
 
 impl<'q> Bound<'q> {
-    /// Of many machines, lots are made for the widest block of each size alone: each lot may be as
-    /// long as there are blocks.
-    pub(super) fn new(world: &'q World<'q>, blocks: &'q [Block]) -> Self {
+    /// With many machines, uses only the block with the most hosts for each size, because every
+    /// subproblem can include all blocks.
+    pub(super) fn new(index: &'q FleetIndex<'q>, blocks: &'q [Block]) -> Self {
         let machines = blocks
             .iter()
             .map(|block| block.machines.len())
             .sum::<usize>();
         let mut bases = (0..blocks.len()).collect::<Vec<_>>();
-        if machines > MOST {
-            // By the number of hosts already, so the last of a size is the widest.
+        if machines > MAX_MACHINES {
+            // Blocks are sorted by host count, so the last of each size has the most.
             let sizes = bases
                 .iter()
-                .map(|at| (&world.kinds[blocks[*at].kind].requests, *at));
+                .map(|at| (&index.kinds[blocks[*at].kind].requests, *at));
             bases = sizes.collect::<BTreeMap<_, _>>().into_values().collect();
             bases.sort_unstable_by(|a, b| b.cmp(a));
-            bases.truncate(WIDEST);
+            bases.truncate(MAX_SUBPROBLEMS);
         }
-        let lots = bases.into_iter().map(|base| Lots::new(world, blocks, base));
+        let subproblems = bases
+            .into_iter()
+            .map(|base| Subproblem::new(index, blocks, base));
         Self {
-            world,
+            index,
             blocks,
-            lots: lots.collect(),
+            subproblems: subproblems.collect(),
         }
     }
 
-    /// At least so many of the machines that `left` counts by block find no host.
-    pub(super) fn forced(&self, packing: &Packing<'_>, left: &[usize], looks: &mut Looks) -> usize {
+    /// Returns a lower bound on unplaced machines. `left` counts the machines to place, per block.
+    pub(super) fn min_unplaced(
+        &self,
+        packing: &Packing<'_>,
+        left: &[usize],
+        steps: &mut Steps,
+    ) -> usize {
         let mut short = Vec::new();
-        for lots in &self.lots {
-            let shortage = self.short(lots, packing, left, looks);
-            let block = &self.blocks[lots.base];
+        for sub in &self.subproblems {
+            let shortage = self.shortage(sub, packing, left, steps);
+            let block = &self.blocks[sub.base];
             if shortage > 0 {
                 short.push((shortage, block));
             }
         }
-        // Lots whose hosts do not meet have no machine in common: their shortages add up.
+        // Subproblems with disjoint hosts share no machines, so their shortages add up.
         short.sort_by_key(|(shortage, _)| std::cmp::Reverse(*shortage));
         let Some(mut hosts) = short.first().map(|(_, block)| block.hosts.clone()) else {
             return 0;
         };
-        let mut forced = short[0].0;
+        let mut min_unplaced = short[0].0;
         for (shortage, block) in &short[1..] {
-            if !block.hosts.meets(&hosts) {
-                forced += shortage;
-                hosts.join(&block.hosts);
+            if !block.hosts.intersects(&hosts) {
+                min_unplaced += shortage;
+                hosts.union_with(&block.hosts);
             }
         }
-        forced
+        min_unplaced
     }
 
-    fn short(
+    fn shortage(
         &self,
-        lots: &Lots,
+        sub: &Subproblem,
         packing: &Packing<'_>,
         left: &[usize],
-        looks: &mut Looks,
+        steps: &mut Steps,
     ) -> usize {
-        let count = |lot: &[usize]| lot.iter().map(|at| left[*at]).sum::<usize>();
-        let (all, larger, group) = (count(&lots.all), count(&lots.larger), count(&lots.group));
+        let count = |blocks: &[usize]| blocks.iter().map(|at| left[*at]).sum::<usize>();
+        let (all, larger, group) = (count(&sub.all), count(&sub.larger), count(&sub.group));
         if all == 0 {
             return 0;
         }
-        let block = &self.blocks[lots.base];
+        let block = &self.blocks[sub.base];
         let kind = block.kind;
-        let requests = &self.world.kinds[kind].requests;
-        let mut wanted = self.sums(&lots.all, left);
-        let (mut copies, mut carriers) = (0_usize, 0);
+        let requests = &self.index.kinds[kind].requests;
+        let mut demand = self.sums(&sub.all, left);
+        let (mut copies, mut feasible) = (0_usize, 0);
         for host in block.hosts.iter() {
-            *looks += 1;
+            *steps += 1;
             let free = packing.free(host);
-            copies = copies.saturating_add(fit_times(requests, free).min(larger));
-            carriers += usize::from(packing.takes(kind, host));
-            for ((sum, _), free) in wanted.iter_mut().zip(free) {
+            copies = copies.saturating_add(max_copies(requests, free).min(larger));
+            feasible += usize::from(packing.accepts(kind, host));
+            for ((sum, _), free) in demand.iter_mut().zip(free) {
                 *sum -= (*free).max(Quantity::default());
             }
-            let enough = copies >= larger && carriers >= group;
-            if enough && wanted.iter().all(|(sum, _)| *sum <= Quantity::default()) {
+            let enough = copies >= larger && feasible >= group;
+            if enough && demand.iter().all(|(sum, _)| *sum <= Quantity::default()) {
                 return 0;
             }
         }
-        let missing = wanted.iter().map(|(sum, largest)| over(*sum, *largest));
+        let missing = demand
+            .iter()
+            .map(|(sum, largest)| min_to_drop(*sum, *largest));
         let missing = missing.max().unwrap_or_default();
         let short = larger.saturating_sub(copies);
-        short.max(group.saturating_sub(carriers)).max(missing)
+        short.max(group.saturating_sub(feasible)).max(missing)
     }
 
-    /// For each resource what machines of a lot request in sum, and the most that one does.
-    fn sums(&self, lot: &[usize], left: &[usize]) -> Vec<(Quantity, Quantity)> {
-        let kinds = self.world.kinds.first();
+    /// Returns the total and the largest request of these blocks, per resource.
+    fn sums(&self, blocks: &[usize], left: &[usize]) -> Vec<(Quantity, Quantity)> {
+        let kinds = self.index.kinds.first();
         let width = kinds.map_or(0, |kind| kind.requests.len());
         let mut sums = vec![<(Quantity, Quantity)>::default(); width];
-        for at in lot.iter().filter(|at| left[**at] > 0) {
-            let kind = &self.world.kinds[self.blocks[*at].kind];
+        for at in blocks.iter().filter(|at| left[**at] > 0) {
+            let kind = &self.index.kinds[self.blocks[*at].kind];
             for ((sum, largest), request) in sums.iter_mut().zip(&kind.requests) {
                 *sum += *request * left[*at] as u64;
                 *largest = (*largest).max(*request);
@@ -170,8 +177,8 @@ impl<'q> Bound<'q> {
     }
 }
 
-/// How many machines there must be without room so that an excess is gone.
-fn over(excess: Quantity, largest: Quantity) -> usize {
+/// Returns the minimum number of machines to drop to remove `excess`.
+fn min_to_drop(excess: Quantity, largest: Quantity) -> usize {
     let (excess, largest) = (excess.milli(), largest.milli());
     if excess <= 0 || largest <= 0 {
         return 0;
@@ -180,8 +187,8 @@ fn over(excess: Quantity, largest: Quantity) -> usize {
     usize::try_from(machines).unwrap_or(usize::MAX)
 }
 
-fn fit_times(requests: &[Quantity], free: &[Quantity]) -> usize {
-    // Comparing is much quicker than dividing, and most hosts have no room.
+fn max_copies(requests: &[Quantity], free: &[Quantity]) -> usize {
+    // Most hosts are full, and comparing is much faster than dividing.
     if !fits(requests, free) {
         return 0;
     }

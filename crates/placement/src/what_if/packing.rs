@@ -1,18 +1,17 @@
-//! Machines that move, and what that leaves of the hosts that take them.
+//! Tracks a partial placement, and implements first-fit and best-fit.
 
 use guestcluster_capacity::Quantity;
 
-use super::world::{Block, World, fits};
+use super::index::{Block, FleetIndex, fits};
 
-/// Hosts of the machines of all blocks, one after the other.
-pub(super) type Homes = Vec<Option<usize>>;
+/// The host of each displaced machine, in block order.
+pub(super) type Assignment = Vec<Option<usize>>;
 
-/// Who has moved where. Hosts that took nobody are not copied: most questions touch a few hosts of
-/// many.
+/// A partial placement. Host state is copied on first write, because most queries touch few hosts.
 #[derive(Debug)]
 pub(super) struct Packing<'w> {
-    world: &'w World<'w>,
-    /// One more than the load's index; zero for hosts that never took anybody.
+    index: &'w FleetIndex<'w>,
+    /// Per host, the index into `loads` plus one, or zero if it has none.
     slots: Vec<usize>,
     loads: Vec<Load>,
 }
@@ -20,15 +19,15 @@ pub(super) struct Packing<'w> {
 #[derive(Debug)]
 struct Load {
     free: Vec<Quantity>,
-    /// Kinds that moved here.
+    /// The kinds placed on this host.
     moved: Vec<usize>,
 }
 
 impl<'w> Packing<'w> {
-    pub(super) fn new(world: &'w World<'w>) -> Self {
+    pub(super) fn new(index: &'w FleetIndex<'w>) -> Self {
         Self {
-            world,
-            slots: vec![0; world.hosts.len()],
+            index,
+            slots: vec![0; index.hosts.len()],
             loads: Vec::new(),
         }
     }
@@ -37,42 +36,41 @@ impl<'w> Packing<'w> {
         self.loads.get(self.slots[host].checked_sub(1)?)
     }
 
-    /// Nobody has moved there.
     pub(super) fn is_untouched(&self, host: usize) -> bool {
         self.load(host).is_none_or(|load| load.moved.is_empty())
     }
 
     pub(super) fn free(&self, host: usize) -> &[Quantity] {
         let load = self.load(host);
-        load.map_or_else(|| self.world.free(host), |load| &load.free)
+        load.map_or_else(|| self.index.free(host), |load| &load.free)
     }
 
-    /// Whether a host of the kind's own set still takes one after those that moved there.
-    pub(super) fn takes(&self, kind: usize, host: usize) -> bool {
+    /// Whether an initially feasible host still accepts a machine of this kind.
+    pub(super) fn accepts(&self, kind: usize, host: usize) -> bool {
         let Some(load) = self.load(host) else {
             return true;
         };
-        let kind = &self.world.kinds[kind];
-        let moved = || load.moved.iter().map(|other| &self.world.kinds[*other]);
+        let kind = &self.index.kinds[kind];
+        let moved = || load.moved.iter().map(|other| &self.index.kinds[*other]);
         fits(&kind.requests, &load.free)
             && (kind.group.is_none() || moved().all(|other| other.group != kind.group))
             && kind.tenant.is_none_or(|(tenant, cap)| {
                 let new = moved().filter(|other| other.tenant == kind.tenant).count();
-                self.world.of_tenant(tenant, host) + new < cap
+                self.index.tenant_count(tenant, host) + new < cap
             })
     }
 
     pub(super) fn place(&mut self, kind: usize, host: usize) {
         if self.slots[host] == 0 {
             self.loads.push(Load {
-                free: self.world.free(host).to_vec(),
+                free: self.index.free(host).to_vec(),
                 moved: Vec::new(),
             });
             self.slots[host] = self.loads.len();
         }
         let load = &mut self.loads[self.slots[host] - 1];
         load.moved.push(kind);
-        for (free, request) in load.free.iter_mut().zip(&self.world.kinds[kind].requests) {
+        for (free, request) in load.free.iter_mut().zip(&self.index.kinds[kind].requests) {
             *free -= *request;
         }
     }
@@ -84,85 +82,88 @@ impl<'w> Packing<'w> {
         };
         let load = &mut self.loads[load];
         if let Some(kind) = load.moved.pop() {
-            for (free, request) in load.free.iter_mut().zip(&self.world.kinds[kind].requests) {
+            for (free, request) in load.free.iter_mut().zip(&self.index.kinds[kind].requests) {
                 *free += *request;
             }
         }
     }
 }
 
-/// Which host a machine gets of those that take it.
+/// How to choose among feasible hosts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Choice {
-    /// The first by name: no need to look at the others.
-    First,
-    /// The one that has least left then: larger machines find the others whole.
-    Tightest,
+pub(super) enum Heuristic {
+    /// The first by name, which avoids checking the rest.
+    FirstFit,
+    /// The one with the least free capacity, which keeps the others for larger machines.
+    BestFit,
 }
 
-/// A way to place machines, block by block without looking back. No machine is left without a host
-/// that still takes it.
-pub(super) fn greedy<'w>(world: &'w World<'w>, blocks: &[Block], choice: Choice) -> Homes {
-    let none = vec![None; blocks.iter().map(|block| block.machines.len()).sum()];
-    complete(world, blocks, none, choice)
-}
-
-/// The same, where some have a host already.
-pub(super) fn complete<'w>(
-    world: &'w World<'w>,
+/// Places machines block by block without backtracking. No unplaced machine fits afterwards.
+pub(super) fn greedy<'w>(
+    index: &'w FleetIndex<'w>,
     blocks: &[Block],
-    mut homes: Homes,
-    choice: Choice,
-) -> Homes {
-    let mut packing = Packing::new(world);
+    heuristic: Heuristic,
+) -> Assignment {
+    let none = vec![None; blocks.iter().map(|block| block.machines.len()).sum()];
+    complete(index, blocks, none, heuristic)
+}
+
+/// Like [`greedy`], but extends a partial assignment.
+pub(super) fn complete<'w>(
+    index: &'w FleetIndex<'w>,
+    blocks: &[Block],
+    mut assignment: Assignment,
+    heuristic: Heuristic,
+) -> Assignment {
+    let mut packing = Packing::new(index);
     let kinds = blocks
         .iter()
         .flat_map(|b| b.machines.iter().map(|_| b.kind));
-    for (kind, home) in kinds.zip(&homes) {
-        if let Some(host) = home {
+    for (kind, assigned) in kinds.zip(&assignment) {
+        if let Some(host) = assigned {
             packing.place(kind, *host);
         }
     }
-    let mut homes_left = homes.as_mut_slice();
+    let mut remaining = assignment.as_mut_slice();
     for block in blocks {
-        // A host that refuses one of a kind refuses all that follow, since hosts only fill.
+        // Hosts only fill up, so a host that rejects one machine rejects the rest of its block.
         let mut from = 0;
-        let (these, others) = homes_left.split_at_mut(block.machines.len());
-        homes_left = others;
-        for home in these {
-            if home.is_some() {
+        let (current, others) = remaining.split_at_mut(block.machines.len());
+        remaining = others;
+        for assigned in current {
+            if assigned.is_some() {
                 continue;
             }
-            let host = match choice {
-                Choice::First => first(&packing, block, from),
-                Choice::Tightest => tightest(&packing, block),
+            let host = match heuristic {
+                Heuristic::FirstFit => first_fit(&packing, block, from),
+                Heuristic::BestFit => best_fit(&packing, block),
             };
             let Some(host) = host else {
                 break;
             };
             packing.place(block.kind, host);
-            (*home, from) = (Some(host), host);
+            (*assigned, from) = (Some(host), host);
         }
     }
-    homes
+    assignment
 }
 
-fn first(packing: &Packing<'_>, block: &Block, mut from: usize) -> Option<usize> {
+fn first_fit(packing: &Packing<'_>, block: &Block, mut from: usize) -> Option<usize> {
     loop {
         let host = block.hosts.next(from)?;
-        if packing.takes(block.kind, host) {
+        if packing.accepts(block.kind, host) {
             return Some(host);
         }
         from = host + 1;
     }
 }
 
-/// Least left is least of the resource of which the machine takes the largest share.
-fn tightest(packing: &Packing<'_>, block: &Block) -> Option<usize> {
-    let scarce = packing.world.kinds[block.kind].scarce;
-    let taking = block
+/// Compares hosts by the machine's dominant resource.
+fn best_fit(packing: &Packing<'_>, block: &Block) -> Option<usize> {
+    let dominant = packing.index.kinds[block.kind].dominant;
+    let feasible = block
         .hosts
         .iter()
-        .filter(|host| packing.takes(block.kind, *host));
-    taking.min_by_key(|host| (packing.free(*host).get(scarce), *host))
+        .filter(|host| packing.accepts(block.kind, *host));
+    feasible.min_by_key(|host| (packing.free(*host).get(dominant), *host))
 }

@@ -1,147 +1,141 @@
-//! Every way to place machines, as far as the effort allows.
+//! Branch-and-bound search for a placement.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow::{self, Break, Continue};
 
-use super::bound::{Bound, Looks};
-use super::packing::{Homes, Packing};
-use super::world::{Block, World};
+use super::bound::{Bound, Steps};
+use super::index::{Block, FleetIndex};
+use super::packing::{Assignment, Packing};
 
-/// More machines than this are not searched: there is no hope, and the stack is finite.
-pub(super) const MOST: usize = 500;
+/// Larger problems would not finish within the budget, and could overflow the stack.
+pub(super) const MAX_MACHINES: usize = 500;
 
-/// What an answer has to be better than.
+/// The bounds that a solution must meet.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limit {
-    /// At most so many machines without a host.
+    /// Maximum number of unplaced machines.
     pub(super) count: usize,
-    /// Which are smaller than this in sum.
+    /// Exclusive maximum of their total size.
     pub(super) size: u128,
 }
 
-/// How a search ended.
 #[derive(Debug)]
-pub(super) enum Found {
-    /// A way within the limit.
-    Way(Homes),
-    /// There is none.
-    Nothing,
-    /// Not known.
-    GaveUp,
+pub(super) enum SearchResult {
+    Solved(Assignment),
+    Infeasible,
+    Aborted,
 }
 
 enum Stop {
     Found,
-    GaveUp,
+    Aborted,
 }
 
 #[derive(Debug)]
 struct Search<'q> {
-    world: &'q World<'q>,
+    index: &'q FleetIndex<'q>,
     blocks: &'q [Block],
     bound: &'q Bound<'q>,
     packing: Packing<'q>,
-    /// For each host the one before it that cannot be told apart from it.
+    /// For each host, the previous interchangeable host.
     twins: Vec<Option<usize>>,
-    homes: Homes,
-    /// Machines that have had no turn yet, by block.
+    assignment: Assignment,
+    /// Machines still to be assigned, per block.
     left: Vec<usize>,
     /// The size of the smallest machine from this block on.
     smallest: Vec<u128>,
     limit: Limit,
-    looks: Looks,
-    effort: Looks,
+    steps: Steps,
+    budget: Steps,
 }
 
-/// Looks for a way within `limit`, and takes what it spends from `effort`.
+/// Searches for a placement within `limit`, deducting its work from `budget`.
 ///
-/// Ways that differ only in which of several equal machines, or of several equal untouched hosts,
-/// is which, are tried once: equal machines take hosts in their order, the last of them go without,
-/// and of equal untouched hosts the first is taken.
+/// Symmetric placements are tried once: identical machines take hosts in ascending order with the
+/// unplaced ones last, and only the first of several identical untouched hosts is used.
 pub(super) fn search<'q>(
-    world: &'q World<'q>,
+    index: &'q FleetIndex<'q>,
     blocks: &'q [Block],
     bound: &'q Bound<'q>,
     limit: Limit,
-    effort: &mut Looks,
-) -> Found {
+    budget: &mut Steps,
+) -> SearchResult {
     let left = blocks.iter().map(|b| b.machines.len()).collect::<Vec<_>>();
     let machines = left.iter().sum();
-    if machines > MOST {
-        return Found::GaveUp;
+    if machines > MAX_MACHINES {
+        return SearchResult::Aborted;
     }
     let mut smallest = vec![u128::MAX];
     for block in blocks.iter().rev() {
         let last = smallest[smallest.len() - 1];
-        smallest.push(last.min(world.kinds[block.kind].size));
+        smallest.push(last.min(index.kinds[block.kind].size));
     }
     smallest.reverse();
     let mut search = Search {
-        world,
+        index,
         blocks,
         bound,
-        packing: Packing::new(world),
-        twins: twins(world, blocks),
-        homes: vec![None; machines],
+        packing: Packing::new(index),
+        twins: twins(index, blocks),
+        assignment: vec![None; machines],
         left,
         smallest,
         limit,
-        looks: 0,
-        effort: *effort,
+        steps: 0,
+        budget: *budget,
     };
-    let end = search.descend(At::default());
-    *effort = effort.saturating_sub(search.looks);
+    let end = search.descend(Cursor::default());
+    *budget = budget.saturating_sub(search.steps);
     match end {
-        Continue(()) => Found::Nothing,
-        Break(Stop::Found) => Found::Way(search.homes),
-        Break(Stop::GaveUp) => Found::GaveUp,
+        Continue(()) => SearchResult::Infeasible,
+        Break(Stop::Found) => SearchResult::Solved(search.assignment),
+        Break(Stop::Aborted) => SearchResult::Aborted,
     }
 }
 
-/// A point in the search.
+/// A node of the search tree.
 #[derive(Clone, Copy, Debug, Default)]
-struct At {
+struct Cursor {
     block: usize,
-    /// Machines that have had their turn.
+    /// Number of machines decided so far.
     machines: usize,
-    /// No host before this one: where the equal machine before went.
+    /// The first host to try: that of the previous identical machine.
     from: usize,
-    /// Machines without a host so far, and their size.
-    homeless: usize,
+    unplaced: usize,
     size: u128,
 }
 
 impl Search<'_> {
-    /// Tries all that can follow; leaves everything as it was unless it breaks off.
-    fn descend(&mut self, at: At) -> ControlFlow<Stop> {
+    /// Explores the subtree. Restores all state unless it returns `Break`.
+    fn descend(&mut self, at: Cursor) -> ControlFlow<Stop> {
         let Some(block) = self.blocks.get(at.block) else {
-            let better = at.homeless <= self.limit.count && at.size < self.limit.size;
+            let better = at.unplaced <= self.limit.count && at.size < self.limit.size;
             return if better {
                 Break(Stop::Found)
             } else {
                 Continue(())
             };
         };
-        if self.is_hopeless(at) {
+        if self.can_prune(at) {
             return Continue(());
         }
         let left = self.left[at.block];
         if left == 0 {
             let (block, from) = (at.block + 1, 0);
-            return self.descend(At { block, from, ..at });
+            return self.descend(Cursor { block, from, ..at });
         }
         self.left[at.block] -= 1;
         let mut from = at.from;
         while let Some(host) = block.hosts.next(from) {
             from = host + 1;
             self.spend(1)?;
-            if self.is_later_twin(host) || !self.packing.takes(block.kind, host) {
+            if self.is_later_twin(host) || !self.packing.accepts(block.kind, host) {
                 continue;
             }
             self.packing.place(block.kind, host);
-            self.homes[at.machines] = Some(host);
+            self.assignment[at.machines] = Some(host);
             let machines = at.machines + 1;
-            self.descend(At {
+            self.descend(Cursor {
                 machines,
                 from: host,
                 ..at
@@ -149,39 +143,39 @@ impl Search<'_> {
             self.packing.undo(host);
         }
         self.left[at.block] = 0;
-        self.homes[at.machines..][..left].fill(None);
-        let size = self.world.kinds[block.kind]
+        self.assignment[at.machines..][..left].fill(None);
+        let size = self.index.kinds[block.kind]
             .size
             .saturating_mul(left as u128);
-        self.descend(At {
+        self.descend(Cursor {
             block: at.block + 1,
             machines: at.machines + left,
             from: 0,
-            homeless: at.homeless + left,
+            unplaced: at.unplaced + left,
             size: at.size.saturating_add(size),
         })?;
         self.left[at.block] = left;
         Continue(())
     }
 
-    /// Whatever follows is not within the limit.
-    fn is_hopeless(&mut self, at: At) -> bool {
-        let beyond = |forced: usize| {
-            let least = self.smallest[at.block].saturating_mul(forced as u128);
-            at.homeless + forced > self.limit.count
+    /// Whether no placement in this subtree can meet the limit.
+    fn can_prune(&mut self, at: Cursor) -> bool {
+        let exceeds = |more: usize| {
+            let least = self.smallest[at.block].saturating_mul(more as u128);
+            at.unplaced + more > self.limit.count
                 || at.size.saturating_add(least) >= self.limit.size
         };
-        beyond(0)
-            || beyond(
+        exceeds(0)
+            || exceeds(
                 self.bound
-                    .forced(&self.packing, &self.left, &mut self.looks),
+                    .min_unplaced(&self.packing, &self.left, &mut self.steps),
             )
     }
 
-    fn spend(&mut self, looks: Looks) -> ControlFlow<Stop> {
-        self.looks += looks;
-        if self.looks > self.effort {
-            return Break(Stop::GaveUp);
+    fn spend(&mut self, steps: Steps) -> ControlFlow<Stop> {
+        self.steps += steps;
+        if self.steps > self.budget {
+            return Break(Stop::Aborted);
         }
         Continue(())
     }
@@ -192,20 +186,20 @@ impl Search<'_> {
     }
 }
 
-/// Hosts are alike if the same of these machines may go there, as much is free, and as many of each
-/// tenant with a cap are there.
-fn twins(world: &World<'_>, blocks: &[Block]) -> Vec<Option<usize>> {
+/// Hosts are interchangeable if they accept the same blocks and have equal free capacity and equal
+/// counts for each capped tenant.
+fn twins(index: &FleetIndex<'_>, blocks: &[Block]) -> Vec<Option<usize>> {
     let mut last = BTreeMap::new();
-    let hosts = 0..world.hosts.len();
+    let hosts = 0..index.hosts.len();
     hosts
         .map(|host| {
-            let allowed = blocks.iter().map(|block| block.hosts.has(host));
+            let allowed = blocks.iter().map(|block| block.hosts.contains(host));
             let tenants = blocks.iter().map(|block| {
-                let tenant = world.kinds[block.kind].tenant;
-                tenant.map(|(tenant, _)| world.of_tenant(tenant, host))
+                let tenant = index.kinds[block.kind].tenant;
+                tenant.map(|(tenant, _)| index.tenant_count(tenant, host))
             });
-            let alike = allowed.zip(tenants).collect::<Vec<_>>();
-            last.insert((alike, world.free(host)), host)
+            let signature = allowed.zip(tenants).collect::<Vec<_>>();
+            last.insert((signature, index.free(host)), host)
         })
         .collect()
 }

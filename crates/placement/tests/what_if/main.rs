@@ -1,132 +1,139 @@
-//! What if hosts died, against an oracle that tries every way to place the machines.
+//! Checks the host failure solver against a brute-force oracle.
 
 use guestcluster_placement::{Outcome, Refusal, Shortfall, WhatIf};
+use oracle::{Case, TestHost, ZONES, cases, number, sizes, with_solver};
 use proptest::prelude::*;
 use proptest::test_runner::{RngSeed, TestCaseResult};
-use world::{Metal, World, ZONES, number, sizes, with, worlds};
 
-mod world;
+mod oracle;
 
-/// The moves are allowed one after the other, and with the homeless they are all displaced.
-fn check_moves(world: &World, moves: &[(&str, &str)], homeless: &[&str]) -> TestCaseResult {
-    let mut there = Vec::new();
+/// Checks that each move is feasible, and that every displaced machine is moved or unplaced.
+fn check_moves(case: &Case, moves: &[(&str, &str)], unplaced: &[&str]) -> TestCaseResult {
+    let mut placed = Vec::new();
     for (machine, to) in moves {
         let (machine, to) = (number(machine), number(to));
-        prop_assert!(!world.dead[to]);
-        prop_assert_eq!(world.keeps_away(&world.guests[machine], to, &there), None);
-        there.push((machine, to));
+        prop_assert!(!case.failed[to]);
+        prop_assert_eq!(case.refusal(&case.vms[machine], to, &placed), None);
+        placed.push((machine, to));
     }
-    let all = moves.iter().map(|(machine, _)| machine).chain(homeless);
+    let all = moves.iter().map(|(machine, _)| machine).chain(unplaced);
     let mut all = all.map(|machine| number(machine)).collect::<Vec<_>>();
     all.sort_unstable();
-    prop_assert_eq!(all, world.displaced());
+    prop_assert_eq!(all, case.displaced());
     Ok(())
 }
 
-/// Each host that lives refuses, for a reason of the kind that holds.
-fn check_why(world: &World, what_if: &WhatIf<'_>, short: &Shortfall<'_>) -> TestCaseResult {
+/// Checks that every surviving host is rejected for the right reason.
+fn check_refusals(case: &Case, what_if: &WhatIf<'_>, short: &Shortfall<'_>) -> TestCaseResult {
     let moves = short
         .moves
         .iter()
         .map(|(machine, to)| (number(machine), number(to)));
     let moves = moves.collect::<Vec<_>>();
     for machine in &short.homeless {
-        let why = what_if.why(short, machine);
-        let hosts = why.iter().map(|(host, _)| number(host)).collect::<Vec<_>>();
-        let alive = (0..world.hosts.len()).filter(|at| !world.dead[*at]);
-        prop_assert_eq!(&hosts, &alive.collect::<Vec<_>>());
-        let guest = &world.guests[number(machine)];
-        for (host, refusal) in &why {
+        let refusals = what_if.explain(short, machine);
+        let hosts = refusals
+            .iter()
+            .map(|(host, _)| number(host))
+            .collect::<Vec<_>>();
+        let surviving = (0..case.hosts.len()).filter(|at| !case.failed[*at]);
+        prop_assert_eq!(&hosts, &surviving.collect::<Vec<_>>());
+        let vm = &case.vms[number(machine)];
+        for (host, refusal) in &refusals {
             let at = number(host);
-            prop_assert!(world.keeps_away(guest, at, &moves).is_some());
-            let before = world.keeps_away(guest, at, &[]);
+            prop_assert!(case.refusal(vm, at, &moves).is_some());
+            let before = case.refusal(vm, at, &[]);
             match (refusal, before) {
                 (Refusal::KeptFor(other), None) => {
                     prop_assert!(moves.contains(&(number(other), at)));
                 }
                 (Refusal::TooSmall { .. }, Some(Refusal::Full { .. })) => {}
-                (this, Some(that)) => {
+                (actual, Some(expected)) => {
                     let kind = std::mem::discriminant;
-                    prop_assert_eq!(kind(this), kind(&that));
+                    prop_assert_eq!(kind(actual), kind(&expected));
                 }
-                (this, None) => prop_assert!(false, "{host} {this}"),
+                (actual, None) => prop_assert!(false, "{host} {actual}"),
             }
         }
     }
     Ok(())
 }
 
-/// The cure cures, and less of anything does not.
-fn check_cure(world: &World, what_if: &WhatIf<'_>, short: &Shortfall<'_>) -> TestCaseResult {
-    let cure = what_if.cure(short);
-    let taken = cure.hosts.iter().flat_map(|host| &host.takes);
-    let over = taken.chain(&cure.capped).copied().collect::<Vec<_>>();
-    check_moves(world, &cure.moves, &over)?;
-    let mut cured = world.clone();
-    let first = world.hosts.len();
-    cured.dead.truncate(first);
-    for host in &cure.hosts {
+/// Checks that the recommendation is sufficient and minimal.
+fn check_recommendation(
+    case: &Case,
+    what_if: &WhatIf<'_>,
+    short: &Shortfall<'_>,
+) -> TestCaseResult {
+    let advice = what_if.recommend(short);
+    let taken = advice.hosts.iter().flat_map(|host| &host.takes);
+    let unplaced = taken.chain(&advice.capped).copied().collect::<Vec<_>>();
+    check_moves(case, &advice.moves, &unplaced)?;
+    let mut extended = case.clone();
+    let first = case.hosts.len();
+    extended.failed.truncate(first);
+    for host in &advice.hosts {
         let zone = host.labels.get("zone");
-        cured.hosts.push(Metal {
+        extended.hosts.push(TestHost {
             size: sizes(&host.free),
             others: [0; 3],
             zone: zone.and_then(|zone| ZONES.iter().position(|z| z == zone)),
             cordoned: false,
             tainted: false,
         });
-        cured.dead.push(false);
+        extended.failed.push(false);
     }
-    prop_assert_eq!(cured.oracle(), cure.capped.len(), "{}", &cure);
-    prop_assert!(cure.least);
-    for host in first..cured.hosts.len() {
+    prop_assert_eq!(extended.oracle(), advice.capped.len(), "{}", &advice);
+    prop_assert!(advice.least);
+    for host in first..extended.hosts.len() {
         for resource in 0..3 {
-            let mut less = cured.clone();
+            let mut less = extended.clone();
             if less.hosts[host].size[resource] > 0 {
                 less.hosts[host].size[resource] -= 1;
-                prop_assert!(less.oracle() > cure.capped.len(), "less than {}", &cure);
+                prop_assert!(less.oracle() > advice.capped.len(), "less than {}", &advice);
             }
         }
     }
     Ok(())
 }
 
-/// So many times the usual number of worlds, which is 256 unless PROPTEST_CASES says otherwise. What was
-/// found becomes a named test instead of a line in a file of seeds.
+/// Runs `times` × PROPTEST_CASES (default 256) cases. Seeds are not persisted: turn a failure into
+/// a named test.
 fn config(times: u32) -> ProptestConfig {
-    let usual = ProptestConfig::default();
-    // The same worlds for everybody; another PROPTEST_RNG_SEED, and more PROPTEST_CASES, ask others.
-    let rng_seed = match usual.rng_seed {
+    let defaults = ProptestConfig::default();
+    // Deterministic unless PROPTEST_RNG_SEED is set.
+    let rng_seed = match defaults.rng_seed {
         RngSeed::Random => RngSeed::Fixed(1),
         fixed @ RngSeed::Fixed(_) => fixed,
     };
     ProptestConfig {
-        cases: usual.cases * times,
+        cases: defaults.cases * times,
         rng_seed,
         failure_persistence: None,
-        ..usual
+        ..defaults
     }
 }
 
 proptest! {
-    // More than 5,000 worlds: few of them are tight.
+    // Few cases are tight, so run more than 5,000.
     #![proptest_config(config(20))]
 
     #[test]
-    fn the_answer_is_that_of_brute_force(world in worlds()) {
-        with(&world, false, |what_if, dead| {
-            let fewest = world.oracle();
+    fn matches_brute_force(case in cases()) {
+        with_solver(&case, false, |what_if, dead| {
+            let fewest = case.oracle();
             match what_if.without(dead).unwrap() {
                 Outcome::Fits { moves } => {
                     prop_assert_eq!(fewest, 0);
-                    check_moves(&world, &moves, &[])?;
+                    check_moves(&case, &moves, &[])?;
                 }
                 Outcome::Short(short) => {
                     prop_assert_eq!(fewest, short.homeless.len());
                     prop_assert_eq!(fewest, short.at_least);
-                    check_moves(&world, &short.moves, &short.homeless)?;
-                    check_why(&world, what_if, &short)?;
+                    check_moves(&case, &short.moves, &short.homeless)?;
+                    check_refusals(&case, what_if, &short)?;
                 }
-                Outcome::NotKnown(_) => prop_assert!(false, "gave up"),
+                Outcome::NotKnown(_) => prop_assert!(false, "search budget exhausted"),
             }
             Ok(())
         })?;
@@ -138,26 +145,26 @@ proptest! {
     #![proptest_config(config(2))]
 
     #[test]
-    fn a_cure_is_enough_and_no_more(world in worlds()) {
-        with(&world, false, |what_if, dead| {
+    fn recommendation_is_sufficient_and_minimal(case in cases()) {
+        with_solver(&case, false, |what_if, dead| {
             match what_if.without(dead).unwrap() {
-                Outcome::Short(short) => check_cure(&world, what_if, &short),
+                Outcome::Short(short) => check_recommendation(&case, what_if, &short),
                 Outcome::Fits { .. } | Outcome::NotKnown(_) => Ok(()),
             }
         })?;
     }
 
     #[test]
-    fn what_is_claimed_with_little_effort_is_true(world in worlds(), effort in 0..60_u64) {
-        with(&world, false, |what_if, dead| {
+    fn small_budget_is_sound(case in cases(), effort in 0..60_u64) {
+        with_solver(&case, false, |what_if, dead| {
             let exact = what_if.without(dead).unwrap();
-            let fewest = world.oracle();
-            let hasty = what_if.clone().with_effort(effort);
-            match hasty.without(dead).unwrap() {
+            let fewest = case.oracle();
+            let limited = what_if.clone().with_effort(effort);
+            match limited.without(dead).unwrap() {
                 Outcome::Fits { .. } => prop_assert_eq!(fewest, 0),
                 Outcome::Short(short) | Outcome::NotKnown(short) => {
                     prop_assert!(short.at_least <= fewest && fewest <= short.homeless.len());
-                    check_moves(&world, &short.moves, &short.homeless)?;
+                    check_moves(&case, &short.moves, &short.homeless)?;
                 }
             }
             prop_assert_eq!(matches!(exact, Outcome::Fits { .. }), fewest == 0);
@@ -166,39 +173,39 @@ proptest! {
     }
 
     #[test]
-    fn the_order_of_hosts_and_machines_does_not_matter(world in worlds()) {
-        let ask = |what_if: &WhatIf<'_>, dead: &[&str]| {
+    fn ignores_input_order(case in cases()) {
+        let query = |what_if: &WhatIf<'_>, dead: &[&str]| {
             let outcome = what_if.without(dead).unwrap();
-            let cure = match &outcome {
-                Outcome::Short(short) => what_if.cure(short).to_string(),
+            let advice = match &outcome {
+                Outcome::Short(short) => what_if.recommend(short).to_string(),
                 Outcome::Fits { .. } | Outcome::NotKnown(_) => String::new(),
             };
-            format!("{outcome:?} {cure}")
+            format!("{outcome:?} {advice}")
         };
-        prop_assert_eq!(with(&world, false, ask), with(&world, true, ask));
+        prop_assert_eq!(with_solver(&case, false, query), with_solver(&case, true, query));
     }
 }
 
 #[test]
-fn the_worlds_are_of_all_kinds() {
+fn generator_covers_all_outcomes() {
     use proptest::strategy::ValueTree;
     use proptest::test_runner::TestRunner;
 
     let mut runner = TestRunner::deterministic();
     let (mut fits, mut short, mut searched) = (0, 0, 0);
     for _ in 0..1000 {
-        let Ok(world) = worlds().new_tree(&mut runner).map(|tree| tree.current()) else {
+        let Ok(case) = cases().new_tree(&mut runner).map(|tree| tree.current()) else {
             continue;
         };
-        with(&world, false, |what_if, dead| {
+        with_solver(&case, false, |what_if, dead| {
             let exact = what_if.without(dead).unwrap();
             match &exact {
                 Outcome::Fits { moves } => fits += usize::from(moves.len() > 1),
                 Outcome::Short(_) => short += 1,
                 Outcome::NotKnown(_) => {}
             }
-            let hasty = what_if.clone().with_effort(0).without(dead).unwrap();
-            searched += usize::from(hasty != exact);
+            let limited = what_if.clone().with_effort(0).without(dead).unwrap();
+            searched += usize::from(limited != exact);
         });
     }
     println!("fits {fits}, short {short}, by search alone {searched}");

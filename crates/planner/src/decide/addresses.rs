@@ -1,81 +1,77 @@
-//! Each machine's own Service: it leads to its instance's present address, and comes back where a person
-//! deleted it.
+//! Keeps each machine's address Service pointed at its VMI, and recreates it if deleted.
 //!
-//! The machine's certificates, its static Pods and its peers know it by the address of its Service: behind
-//! another one it would not answer any more. Its member of etcd tells which address that was.
+//! Certificates, static Pods and etcd peers all refer to the Service's ClusterIP, so it must never
+//! change. It can be recovered from the etcd member's peer URL.
 
 use guestcluster_api::Reason;
 use guestcluster_api::labels::Role;
 
-use super::foundation::is_taken;
-use super::{Context, Draft, Flow, depart};
+use super::prerequisites::check_name_conflict;
+use super::{Context, Flow, PlanBuilder, disruption};
 use crate::action::Action;
 use crate::machines::{MachineView, Phase};
 use crate::render;
 
-/// Writes the EndpointSlice of every machine with a Service of its own whose instance has another
-/// address than the slice says: after a restart, or at the hand-over of a live migration. A machine that
-/// is off leads nowhere, so that callers are refused at once instead of waiting for a peer that is gone.
-pub(super) fn step(context: &Context<'_>, draft: &mut Draft) -> Flow {
-    let served = |m: &&MachineView<'_>| {
-        let is_swept = m.is_leaving() && m.vm.is_none() && m.instance.is_none();
+/// Updates EndpointSlices after a restart or live migration. A stopped machine gets an empty slice,
+/// so that connections fail fast instead of timing out.
+pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    let needs_slice = |m: &&MachineView<'_>| {
+        let is_removed = m.is_leaving() && m.vm.is_none() && m.instance.is_none();
         let has_service = m.service.is_some_and(|service| !service.meta.deleting);
-        has_service && !is_swept
+        has_service && !is_removed
     };
-    for machine in context.machines.values().filter(served) {
-        let wants = address(machine);
-        let has = context.seen.slices.get(&machine.name);
-        let same = match (has, wants) {
+    for machine in context.machines.values().filter(needs_slice) {
+        let target = address(machine);
+        let current = context.observed.slices.get(&machine.name);
+        let is_current = match (current, target) {
             (None, None) => true,
             (None, Some(_)) => false,
-            (Some(slice), wants) => slice.addresses.iter().map(String::as_str).eq(wants),
+            (Some(slice), target) => slice.addresses.iter().map(String::as_str).eq(target),
         };
-        if let (false, Some(pool)) = (same, context.wanted.pool(&machine.pool)) {
-            let slice = render::address_slice(context.wanted, pool, &machine.name, wants);
-            draft.act(Action::Apply(slice));
+        if let (false, Some(pool)) = (is_current, context.desired.pool(&machine.pool)) {
+            let slice = render::address_slice(context.desired, pool, &machine.name, target);
+            plan.push(Action::Apply(slice));
         }
     }
-    restore(context, draft);
+    restore_services(context, plan);
     Flow::Next
 }
 
 fn address<'a>(machine: &MachineView<'a>) -> Option<&'a str> {
-    let instance = machine
-        .instance
-        .filter(|instance| instance.phase == "Running")?;
-    instance.address.as_deref()
+    let vmi = machine.instance.filter(|vmi| vmi.phase == "Running")?;
+    vmi.address.as_deref()
 }
 
-/// Makes anew the Services that are gone. Where another one has taken the address, the server refuses ours.
-fn restore(context: &Context<'_>, draft: &mut Draft) {
-    for machine in context.machines.values().filter(|m| is_gone(m)) {
+/// Recreates deleted Services. The API server rejects this if the ClusterIP has been reassigned.
+fn restore_services(context: &Context<'_>, plan: &mut PlanBuilder) {
+    for machine in context.machines.values().filter(|m| is_service_missing(m)) {
         let name = &machine.name;
-        let is_left_alone = machine.is_unmanaged()
+        let skip = machine.is_unmanaged()
             || machine.phase() == Phase::Leaving
-            || depart::replaces(context, machine);
-        if is_left_alone || is_taken(context, draft, name) {
+            || disruption::will_replace(context, machine);
+        if skip || check_name_conflict(context, plan, name) {
             continue;
         }
         if let (Some(address), Some(pool)) =
-            (machine.peer_address(), context.wanted.pool(&machine.pool))
+            (machine.peer_address(), context.desired.pool(&machine.pool))
         {
-            let service = render::former_address_service(context.wanted, pool, name, address);
-            draft.act(Action::Create(service));
+            let service = render::former_address_service(context.desired, pool, name, address);
+            plan.push(Action::Create(service));
         } else {
-            draft.hold_for_person(
+            plan.block_on_user(
                 Reason::Degraded,
                 format!(
-                    "Service {name} is gone, and etcd does not tell which address it had: restore it \
-                     with its clusterIP"
+                    "Service {name} was deleted and its IP cannot be recovered from etcd: \
+                     recreate it with its previous clusterIP"
                 ),
             );
         }
     }
 }
 
-/// The Service of a machine that has joined is gone, and the machine is not: it has its disk.
-pub(super) fn is_gone(machine: &MachineView<'_>) -> bool {
+/// Returns whether a joined machine has lost its Service but still has its disk.
+pub(super) fn is_service_missing(machine: &MachineView<'_>) -> bool {
     let has_disk = machine.root_disk.is_some_and(|disk| !disk.meta.deleting);
-    let is_ours = machine.role == Role::ControlPlane && !machine.adopted;
-    is_ours && machine.service.is_none() && machine.joined_before() && has_disk
+    let is_native = machine.role == Role::ControlPlane && !machine.adopted;
+    is_native && machine.service.is_none() && machine.joined_before() && has_disk
 }

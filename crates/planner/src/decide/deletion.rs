@@ -1,167 +1,169 @@
-//! Deletion of a guest cluster: everything that was made goes, in an order that holds whatever
-//! happens in between, and an unreachable guest cannot block it.
+//! Deletes a guest cluster's objects. Safe to interrupt, and works with an unreachable guest.
 
 use guestcluster_api::Reason;
 use guestcluster_api::spec::DiskPolicy;
 
-use super::replace::delete;
-use super::{Context, Draft, Flow, addresses, storage};
-use crate::action::{Action, Kind, Victim};
-use crate::observed::{Disk, Instance, Meta, Observed};
+use super::cleanup::delete;
+use super::{Context, Flow, PlanBuilder, addresses, storage};
+use crate::action::{Action, Kind, VersionedRef};
+use crate::desired::Desired;
+use crate::observed::{Disk, Meta, Observed, Vmi};
 use crate::render;
-use crate::wanted::Wanted;
 
-pub(super) fn step(context: &Context<'_>, draft: &mut Draft) -> Flow {
-    if !context.wanted.identity.deleting {
+pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    if !context.desired.identity.deleting {
         return Flow::Next;
     }
-    if !context.wanted.identity.finalizer {
+    if !context.desired.identity.finalizer {
         return Flow::Stop;
     }
-    if context.wanted.protected {
-        draft.hold_for_person(
+    if context.desired.protected {
+        plan.block_on_user(
             Reason::Protected,
-            "deletion waits: spec.deletion.protected is true; set it to false to go on",
+            "Deletion is blocked by spec.deletion.protected: set it to false to proceed",
         );
-        // The guest serves on, and its members must find each other after a restart.
-        addresses::step(context, draft);
+        // The guest keeps running, so restarted etcd members must stay reachable.
+        addresses::step(context, plan);
         return Flow::Stop;
     }
-    remove(context, draft);
+    remove(context, plan);
     Flow::Stop
 }
 
-/// Machines first; what they use goes once they are gone, so that a shutdown is a clean one.
-fn remove(context: &Context<'_>, draft: &mut Draft) {
-    let seen = context.seen;
-    let why = format!(
+/// Deletes VMs before the objects they use, so that they shut down cleanly.
+fn remove(context: &Context<'_>, plan: &mut PlanBuilder) {
+    let observed = context.observed;
+    let reason = format!(
         "GuestCluster {} is being deleted",
-        context.wanted.identity.name
+        context.desired.identity.name
     );
-    for (name, vm) in &seen.vms {
-        delete(draft, (Kind::VirtualMachine, name, &vm.meta), &why);
+    for (name, vm) in &observed.vms {
+        delete(plan, (Kind::VirtualMachine, name, &vm.meta), &reason);
     }
-    // An instance goes with its VM; one whose VM went without it (`--cascade=orphan`) would stay for ever.
-    let is_left = |(name, _): &(&String, &Instance)| !seen.vms.contains_key(*name);
-    for (name, instance) in seen.instances.iter().filter(is_left) {
-        delete(draft, (Kind::Instance, name, &instance.meta), &why);
+    // VMIs are garbage-collected with their VM, except after `--cascade=orphan`.
+    let is_orphaned = |(name, _): &(&String, &Vmi)| !observed.vms.contains_key(*name);
+    for (name, vmi) in observed.instances.iter().filter(is_orphaned) {
+        delete(plan, (Kind::Instance, name, &vmi.meta), &reason);
     }
-    if !seen.vms.is_empty() || !seen.instances.is_empty() {
-        draft.look_again(context.in_seconds(10), "machines are stopping");
+    if !observed.vms.is_empty() || !observed.instances.is_empty() {
+        plan.requeue_at(context.in_seconds(10), "VM shutdown");
         return;
     }
-    let left = remove_disks(context, draft, &why)
-        + each(
-            draft,
+    let remaining = remove_disks(context, plan, &reason)
+        + delete_all(
+            plan,
             Kind::EndpointSlice,
-            seen.slices.iter().map(|(n, s)| (n, &s.meta)),
-            &why,
+            observed.slices.iter().map(|(n, s)| (n, &s.meta)),
+            &reason,
         )
-        + each(
-            draft,
+        + delete_all(
+            plan,
             Kind::Service,
-            seen.services.iter().map(|(n, s)| (n, &s.meta)),
-            &why,
+            observed.services.iter().map(|(n, s)| (n, &s.meta)),
+            &reason,
         )
-        + each(
-            draft,
+        + delete_all(
+            plan,
             Kind::Secret,
-            seen.secrets.iter().map(|(n, s)| (n, &s.meta)),
-            &why,
+            observed.secrets.iter().map(|(n, s)| (n, &s.meta)),
+            &reason,
         )
-        + each(
-            draft,
+        + delete_all(
+            plan,
             Kind::MigrationPolicy,
-            seen.migration_policies
+            observed
+                .migration_policies
                 .iter()
                 .flatten()
                 .map(|(n, p)| (n, &p.meta)),
-            &why,
+            &reason,
         );
-    if left == 0 {
-        draft.act(Action::RemoveFinalizer);
+    if remaining == 0 {
+        plan.push(Action::RemoveFinalizer);
     } else {
-        draft.look_again(context.in_seconds(10), "objects are going");
+        plan.requeue_at(context.in_seconds(10), "object deletion");
     }
 }
 
-fn each<'a>(
-    draft: &mut Draft,
+fn delete_all<'a>(
+    plan: &mut PlanBuilder,
     kind: Kind,
     objects: impl Iterator<Item = (&'a String, &'a Meta)>,
-    why: &str,
+    reason: &str,
 ) -> usize {
     objects
-        .map(|(name, meta)| delete(draft, (kind, name, meta), why))
+        .map(|(name, meta)| delete(plan, (kind, name, meta), reason))
         .count()
 }
 
-/// Deletes or keeps the disks; says how many still stand in the way.
-fn remove_disks(context: &Context<'_>, draft: &mut Draft, why: &str) -> usize {
-    let (wanted, seen) = (context.wanted, context.seen);
-    let golden = render::golden_names(wanted);
-    storage::delete_stale_images(context, draft);
-    let keeps = wanted.disks == DiskPolicy::Retain;
-    let mut left = 0;
-    for (name, disk) in &seen.disks {
-        if !is_ours(wanted, seen, name) {
+/// Deletes or retains the disks. Returns how many still block the deletion.
+fn remove_disks(context: &Context<'_>, plan: &mut PlanBuilder, reason: &str) -> usize {
+    let (desired, observed) = (context.desired, context.observed);
+    let golden = render::golden_names(desired);
+    storage::delete_stale_images(context, plan);
+    let retains = desired.disks == DiskPolicy::Retain;
+    let mut remaining = 0;
+    for (name, disk) in &observed.disks {
+        if !is_owned(desired, observed, name) {
             continue;
         }
-        left += 1;
-        if keeps && !golden.contains(name) {
-            retain(context, draft, (name, disk));
+        remaining += 1;
+        if retains && !golden.contains(name) {
+            retain(context, plan, (name, disk));
         } else {
-            delete(draft, (Kind::DataVolume, name, &disk.meta), why);
+            delete(plan, (Kind::DataVolume, name, &disk.meta), reason);
         }
     }
-    if !keeps {
-        left += seen.claims.len();
+    if !retains {
+        remaining += observed.claims.len();
     }
-    left
+    remaining
 }
 
-/// The operator's view holds only what this cluster owns: a disk that was let go is not in it.
-fn retain(context: &Context<'_>, draft: &mut Draft, (name, disk): (&String, &Disk)) {
-    let object = Victim {
+/// A retained disk no longer appears in `Observed`, so it stops blocking the deletion.
+fn retain(context: &Context<'_>, plan: &mut PlanBuilder, (name, disk): (&String, &Disk)) {
+    let object = VersionedRef {
         kind: Kind::DataVolume,
         name: name.clone(),
         uid: disk.meta.uid.clone(),
         resource_version: disk.meta.resource_version.clone(),
     };
-    let labels = render::retained_labels(context.wanted, disk.meta.machine.as_deref());
-    draft.act(Action::RetainDisk { object, labels });
+    let labels = render::retained_labels(context.desired, disk.meta.machine.as_deref());
+    plan.push(Action::RetainDisk { object, labels });
 }
 
-/// Names of everything that stands in the way of a deletion, for the condition.
-pub(crate) fn remaining(wanted: &Wanted, seen: &Observed) -> Vec<String> {
-    let vms = seen.vms.keys().map(|name| format!("VirtualMachine {name}"));
-    let instances = seen
+/// Lists the objects that a deletion is waiting for.
+pub(crate) fn remaining_objects(desired: &Desired, observed: &Observed) -> Vec<String> {
+    let vms = observed
+        .vms
+        .keys()
+        .map(|name| format!("VirtualMachine {name}"));
+    let vmis = observed
         .instances
         .keys()
-        .filter(|name| !seen.vms.contains_key(*name))
+        .filter(|name| !observed.vms.contains_key(*name))
         .map(|name| format!("VirtualMachineInstance {name}"));
-    let disks = seen
+    let disks = observed
         .disks
         .keys()
-        .filter(|name| is_ours(wanted, seen, name))
+        .filter(|name| is_owned(desired, observed, name))
         .map(|name| format!("DataVolume {name}"));
-    let claims = seen
+    let pvcs = observed
         .claims
         .keys()
-        .filter(|name| !seen.disks.contains_key(*name))
+        .filter(|name| !observed.disks.contains_key(*name))
         .map(|name| format!("PersistentVolumeClaim {name}"));
-    let policies = seen.migration_policies.iter().flatten();
+    let policies = observed.migration_policies.iter().flatten();
     let policies = policies.map(|(name, _)| format!("MigrationPolicy {name}"));
-    vms.chain(instances)
+    vms.chain(vmis)
         .chain(disks)
-        .chain(claims)
+        .chain(pvcs)
         .chain(policies)
         .collect()
 }
 
-/// Whether a disk goes with the cluster. An image that another cluster's machines are cloned from
-/// stays, and a user's own claim is never ours.
-fn is_ours(wanted: &Wanted, seen: &Observed, disk: &str) -> bool {
-    let is_image = render::golden_names(wanted).contains(disk);
-    !is_image || (!seen.image_shared && render::local_pvc(wanted).is_none())
+/// Returns whether a disk is deleted with the cluster. Shared golden images and user PVCs are not.
+fn is_owned(desired: &Desired, observed: &Observed, disk: &str) -> bool {
+    let is_image = render::golden_names(desired).contains(disk);
+    !is_image || (!observed.image_shared && render::local_pvc(desired).is_none())
 }

@@ -5,24 +5,24 @@ use std::collections::BTreeSet;
 use guestcluster_api::Reason;
 use serde_json::json;
 
-use super::acceptance::cdi_ignores_checksums;
-use super::replace::delete;
-use super::{Context, Draft, Flow};
-use crate::action::{Action, Hold, Kind, Object};
+use super::cleanup::delete;
+use super::preflight::cdi_ignores_checksums;
+use super::{Context, Flow, PlanBuilder};
+use crate::action::{Action, Blocker, Kind, Object};
+use crate::desired::Pool;
 use crate::machines::{MachineView, Phase};
 use crate::observed::Disk;
 use crate::render;
-use crate::wanted::Pool;
 
 /// Imports the missing golden images and deletes the unused ones.
-pub(super) fn images(context: &Context<'_>, draft: &mut Draft) -> Flow {
-    let (wanted, seen) = (context.wanted, context.seen);
-    if render::local_pvc(wanted).is_none() && unverifying_cdi(context).is_none() {
+pub(super) fn images(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    let (desired, observed) = (context.desired, context.observed);
+    if render::local_pvc(desired).is_none() && unverifying_cdi(context).is_none() {
         let mut created = BTreeSet::new();
-        for pool in &wanted.pools {
+        for pool in &desired.pools {
             let name = clone_source(context, pool);
-            if !seen.disks.contains_key(&name) && created.insert(name) {
-                create(context, draft, render::golden_for(wanted, pool));
+            if !observed.disks.contains_key(&name) && created.insert(name) {
+                create(context, plan, render::golden_for(desired, pool));
             }
         }
     }
@@ -31,47 +31,53 @@ pub(super) fn images(context: &Context<'_>, draft: &mut Draft) -> Flow {
     let is_pending = |disk: &Disk| {
         !disk.is_populated() && (disk.meta.machine.is_some() || context.initialised())
     };
-    if !seen.disks.values().any(is_pending) {
-        delete_stale_images(context, draft);
+    if !observed.disks.values().any(is_pending) {
+        delete_stale_images(context, plan);
     }
     Flow::Next
 }
 
-pub(super) fn delete_stale_images(context: &Context<'_>, draft: &mut Draft) {
-    for (name, meta) in &context.seen.stale_images {
-        let why = "no cluster of the namespace uses this image any more";
-        delete(draft, (Kind::DataVolume, name, meta), why);
+pub(super) fn delete_stale_images(context: &Context<'_>, plan: &mut PlanBuilder) {
+    for (name, meta) in &context.observed.stale_images {
+        let reason = "no cluster in the namespace uses this image";
+        delete(plan, (Kind::DataVolume, name, meta), reason);
     }
 }
 
-/// The PVC to clone for a pool. A running guest falls back on the common golden image, which is all
-/// that the first release imported: the source may no longer be there for another import.
+/// Returns the PVC to clone for a pool. A running guest falls back on the common golden image that
+/// the first release imported, because the source may no longer exist.
 fn clone_source(context: &Context<'_>, pool: &Pool) -> String {
-    let is_populated = |name: &String| context.seen.disks.get(name).is_some_and(Disk::is_populated);
-    let own = render::golden_name_for(context.wanted, pool);
+    let is_populated = |name: &String| {
+        context
+            .observed
+            .disks
+            .get(name)
+            .is_some_and(Disk::is_populated)
+    };
+    let own = render::golden_name_for(context.desired, pool);
     if is_populated(&own) || !context.initialised() {
         return own;
     }
-    Some(render::golden_name(context.wanted))
+    Some(render::golden_name(context.desired))
         .filter(is_populated)
         .unwrap_or(own)
 }
 
-/// The CDI release, if it would import `image.http` without verifying it.
+/// Returns the CDI release if it would import `image.http` without verifying it.
 fn unverifying_cdi<'a>(context: &Context<'a>) -> Option<&'a str> {
-    let release = context.seen.infra.cdi.as_deref();
-    release.filter(|release| context.wanted.image.http.is_some() && cdi_ignores_checksums(release))
+    let release = context.observed.infra.cdi.as_deref();
+    release.filter(|release| context.desired.image.http.is_some() && cdi_ignores_checksums(release))
 }
 
-/// Why the pool's root disks cannot be cloned yet.
-pub(super) fn image_blocker(context: &Context<'_>, pool: &Pool) -> Option<Hold> {
+/// Returns why the pool's root disks cannot be cloned yet.
+pub(super) fn image_blocker(context: &Context<'_>, pool: &Pool) -> Option<Blocker> {
     let name = clone_source(context, pool);
-    let image = context.seen.disks.get(&name);
-    if render::local_pvc(context.wanted).is_some() || image.is_some_and(Disk::is_populated) {
+    let image = context.observed.disks.get(&name);
+    if render::local_pvc(context.desired).is_some() || image.is_some_and(Disk::is_populated) {
         return None;
     }
     if let (None, Some(release)) = (image, unverifying_cdi(context)) {
-        return Some(Hold {
+        return Some(Blocker {
             reason: Reason::CdiUnsupported,
             message: format!(
                 "CDI {release} cannot verify spec.image.http.checksum: upgrade CDI to v1.65 or later, \
@@ -80,12 +86,12 @@ pub(super) fn image_blocker(context: &Context<'_>, pool: &Pool) -> Option<Hold> 
             needs_person: true,
         });
     }
-    let rejection = context.seen.rejected_images.get(&name);
+    let rejection = context.observed.rejected_images.get(&name);
     let message = match image.map_or(rejection, |image| image.message.as_ref()) {
         Some(cause) => format!("DataVolume {name} is not imported: {cause}"),
         None => format!("DataVolume {name} is not imported yet"),
     };
-    Some(Hold {
+    Some(Blocker {
         reason: Reason::ImagePending,
         message,
         needs_person: false,
@@ -93,21 +99,26 @@ pub(super) fn image_blocker(context: &Context<'_>, pool: &Pool) -> Option<Hold> 
 }
 
 /// Creates the disks that a machine lacks.
-pub(super) fn create_disks(context: &Context<'_>, draft: &mut Draft, pool: &Pool, machine: &str) {
-    for mut disk in render::machine_disks(context.wanted, pool, machine) {
-        if context.seen.disks.contains_key(&disk.name) {
+pub(super) fn create_disks(
+    context: &Context<'_>,
+    plan: &mut PlanBuilder,
+    pool: &Pool,
+    machine: &str,
+) {
+    for mut disk in render::machine_disks(context.desired, pool, machine) {
+        if context.observed.disks.contains_key(&disk.name) {
             continue;
         }
         if let Some(source) = disk.body.pointer_mut("/spec/source/pvc/name") {
             *source = json!(clone_source(context, pool));
         }
-        create(context, draft, disk);
+        create(context, plan, disk);
     }
 }
 
 /// CDI creates no PVC unless the DataVolume or the StorageProfile gives an access mode.
-fn create(context: &Context<'_>, draft: &mut Draft, mut disk: Object) {
-    let infra = &context.seen.infra;
+fn create(context: &Context<'_>, plan: &mut PlanBuilder, mut disk: Object) {
+    let infra = &context.observed.infra;
     let storage = &disk.body["spec"]["storage"];
     let class = storage["storageClassName"]
         .as_str()
@@ -120,14 +131,14 @@ fn create(context: &Context<'_>, draft: &mut Draft, mut disk: Object) {
     if has_no_default && storage["accessModes"].is_null() {
         disk.body["spec"]["storage"]["accessModes"] = json!(["ReadWriteOnce"]);
     }
-    draft.act(Action::Create(disk));
+    plan.push(Action::Create(disk));
 }
 
 /// Deletes the disks of a machine that has not booted yet, if they were created for an earlier spec.
 /// Returns whether there are any.
 pub(super) fn delete_outdated_disks(
     context: &Context<'_>,
-    draft: &mut Draft,
+    plan: &mut PlanBuilder,
     pool: &Pool,
     machine: &MachineView<'_>,
 ) -> bool {
@@ -138,7 +149,7 @@ pub(super) fn delete_outdated_disks(
     if machine.user_data.is_some() || machine.joined_before() || !is_recorded {
         return false;
     }
-    let current = render::template_hash(context.wanted, pool);
+    let current = render::template_hash(context.desired, pool);
     let mut found = false;
     for (name, disk) in &machine.disks {
         if disk
@@ -146,11 +157,7 @@ pub(super) fn delete_outdated_disks(
             .as_ref()
             .is_some_and(|hash| *hash != current)
         {
-            delete(
-                draft,
-                (Kind::DataVolume, name, &disk.meta),
-                "it was created for an earlier spec",
-            );
+            delete(plan, (Kind::DataVolume, name, &disk.meta), "spec changed");
             found = true;
         }
     }

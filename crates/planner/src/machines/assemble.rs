@@ -1,4 +1,4 @@
-//! Views of machines, from the objects that carry their names.
+//! Builds machine views from the observed objects.
 
 use std::collections::BTreeMap;
 
@@ -10,84 +10,91 @@ use guestcluster_placement::Rollout;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::{MachineView, is_member_of, recorded};
+use crate::desired::Desired;
 use crate::observed::{Disk, Meta, Observed, Secret, Vm};
-use crate::wanted::Wanted;
-use crate::{home, render};
+use crate::{render, scheduling};
 
-/// An outdated VM that is silent for this long probably cannot boot its image.
+/// An outdated VM without console output for this long probably cannot boot its image.
 const SILENT_BOOT_TIMEOUT: SignedDuration = SignedDuration::from_mins(5);
 const UNSCHEDULABLE_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
 
-/// All machines of the cluster, by name. An object tells its machine by label, never by name.
+/// Returns the cluster's machines by name. Objects are matched to machines by label.
 pub fn machines<'a>(
-    wanted: &Wanted,
-    seen: &'a Observed,
+    desired: &Desired,
+    observed: &'a Observed,
     previous: &'a GuestClusterStatus,
     now: Timestamp,
 ) -> BTreeMap<String, MachineView<'a>> {
-    let metas = seen
+    let metas = observed
         .vms
         .values()
         .map(|vm| &vm.meta)
-        .chain(seen.services.values().map(|service| &service.meta))
-        .chain(seen.secrets.values().map(|secret| &secret.meta))
-        .chain(seen.disks.values().map(|disk| &disk.meta));
-    let facts = Facts {
-        wanted,
-        seen,
+        .chain(observed.services.values().map(|service| &service.meta))
+        .chain(observed.secrets.values().map(|secret| &secret.meta))
+        .chain(observed.disks.values().map(|disk| &disk.meta));
+    let assembler = Assembler {
+        desired,
+        observed,
         previous,
         now,
-        begun: has_begun(seen, previous),
+        initialised: is_initialised(observed, previous),
     };
     let mut found: BTreeMap<String, MachineView<'a>> = BTreeMap::new();
     for meta in metas {
         if let Some(name) = meta.machine.as_ref().filter(|n| !found.contains_key(*n)) {
-            found.extend(facts.view(name, meta).map(|view| (name.clone(), view)));
+            found.extend(assembler.view(name, meta).map(|view| (name.clone(), view)));
         }
     }
     found
 }
 
-/// A guest exists that must not be initialised again: status says so, or a control-plane machine
-/// was seen to have joined, here or before it was adopted.
-fn has_begun(seen: &Observed, previous: &GuestClusterStatus) -> bool {
-    let leads = |meta: &Meta| meta.pool.as_deref() == Some(names::CONTROL_PLANE_POOL);
-    let joined = |secret: &Secret| secret.scrubbed && leads(&secret.meta);
-    let adopted = |vm: &Vm| vm.meta.adopted && leads(&vm.meta);
-    previous.initialised || seen.secrets.values().any(joined) || seen.vms.values().any(adopted)
+/// Returns whether status, or a joined or adopted control-plane machine, shows that the guest is
+/// initialised.
+fn is_initialised(observed: &Observed, previous: &GuestClusterStatus) -> bool {
+    let is_control_plane = |meta: &Meta| meta.pool.as_deref() == Some(names::CONTROL_PLANE_POOL);
+    let joined = |secret: &Secret| secret.scrubbed && is_control_plane(&secret.meta);
+    let adopted = |vm: &Vm| vm.meta.adopted && is_control_plane(&vm.meta);
+    previous.initialised
+        || observed.secrets.values().any(joined)
+        || observed.vms.values().any(adopted)
 }
 
 fn has_run(machine: &MachineView<'_>) -> bool {
     machine.host().is_some() || machine.previous.is_some_and(|p| p.boot_instance.is_some())
 }
 
-/// What a view is put together from.
-struct Facts<'w, 'a> {
-    wanted: &'w Wanted,
-    seen: &'a Observed,
+struct Assembler<'w, 'a> {
+    desired: &'w Desired,
+    observed: &'a Observed,
     previous: &'a GuestClusterStatus,
     now: Timestamp,
-    begun: bool,
+    initialised: bool,
 }
 
-impl<'a> Facts<'_, 'a> {
+impl<'a> Assembler<'_, 'a> {
     fn view(&self, name: &str, meta: &Meta) -> Option<MachineView<'a>> {
-        let seen = self.seen;
+        let observed = self.observed;
         let pool = meta.pool.as_ref()?;
         let control_plane = pool == names::CONTROL_PLANE_POOL;
-        let service = seen.services.get(name);
-        // A guest whose init was not finished is none: nothing could join it, and its first machine
-        // must be given up if that boot is cut short.
-        let exists = self.begun || !seen.init_unfinished;
-        let guest = seen.guest.known().filter(|_| exists);
-        let etcd = seen.etcd.known().filter(|_| exists);
-        let instance = seen.instances.get(name);
-        let placed = instance.and_then(|instance| instance.placed);
-        let host = instance.and_then(|instance| instance.host.as_ref());
-        let is_alive = |host: &String| seen.infra.hosts.iter().any(|h| h.name == *host && h.ready);
-        let is_housed = host.is_some_and(is_alive);
-        let ordinal = names::ordinal(&self.wanted.identity.name, pool, name);
-        // What has neither a name of ours nor was adopted is none of ours, whatever labels it has.
+        let service = observed.services.get(name);
+        // Ignore a guest whose `kubeadm init` is unfinished. Nothing can join it, and its first
+        // machine must be replaced if init is interrupted.
+        let exists = self.initialised || !observed.init_unfinished;
+        let guest = observed.guest.known().filter(|_| exists);
+        let etcd = observed.etcd.known().filter(|_| exists);
+        let vmi = observed.instances.get(name);
+        let placed = vmi.and_then(|vmi| vmi.placed);
+        let host = vmi.and_then(|vmi| vmi.host.as_ref());
+        let is_ready = |host: &String| {
+            observed
+                .infra
+                .hosts
+                .iter()
+                .any(|h| h.name == *host && h.ready)
+        };
+        let has_live_host = host.is_some_and(is_ready);
+        let ordinal = names::ordinal(&self.desired.identity.name, pool, name);
+        // Labels are not enough: the name must match too, unless the machine was adopted.
         if ordinal.is_none() && !meta.adopted {
             return None;
         }
@@ -103,36 +110,36 @@ impl<'a> Facts<'_, 'a> {
             adopted: meta.adopted,
             user_data: self.user_data(name, meta),
             service,
-            root_disk: seen.disks.get(&names::root_disk(name)),
+            root_disk: observed.disks.get(&names::root_disk(name)),
             disks: self.disks(name),
-            vm: seen.vms.get(name),
-            instance,
+            vm: observed.vms.get(name),
+            instance: vmi,
             node: guest.and_then(|guest| guest.nodes.get(name)),
             member: etcd
                 .and_then(|etcd| etcd.members.iter().find(|m| is_member_of(m, name, service))),
             previous: recorded(self.previous).find(|machine| machine.name == name),
-            console: seen.consoles.get(name).map_or(&[], Vec::as_slice),
-            asked: !self.begun || (guest.is_some() && (etcd.is_some() || !control_plane)),
+            console: observed.consoles.get(name).map_or(&[], Vec::as_slice),
+            asked: !self.initialised || (guest.is_some() && (etcd.is_some() || !control_plane)),
             boot_age: placed.map_or(SignedDuration::ZERO, |placed| {
                 self.now.duration_since(placed)
             }),
-            host_is_dead: host.is_some() && !is_housed,
-            waits_for_host: instance.is_some() && !is_housed && !self.has_home(name, pool),
-            is_cut_off: !control_plane && seen.is_endpoint_dark(),
+            host_is_dead: host.is_some() && !has_live_host,
+            waits_for_host: vmi.is_some() && !has_live_host && !self.replacement_fits(name, pool),
+            is_cut_off: !control_plane && observed.is_endpoint_down(),
             never_started: false,
         };
         view.never_started =
-            (!self.begun && self.is_outdated_and_stuck(&view)) || self.is_stranded(&view);
+            (!self.initialised && self.is_outdated_and_stuck(&view)) || self.is_stranded(&view);
         Some(view)
     }
 
-    /// Its volumes were bound to a host that then filled up, and another host has room.
+    /// Returns whether the machine's volumes pin it to a full host while another host has capacity.
     fn is_stranded(&self, machine: &MachineView<'_>) -> bool {
         let pending = machine.instance.filter(|vmi| vmi.unschedulable.is_some());
         let since = pending.and_then(|vmi| vmi.meta.created);
         let is_pinned = |(name, disk): &(&str, &Disk)| {
             let volume = self
-                .seen
+                .observed
                 .volumes
                 .as_ref()
                 .and_then(|volumes| volumes.get(*name));
@@ -146,19 +153,19 @@ impl<'a> Facts<'_, 'a> {
 
     /// No rollout replaces such a machine before the guest is initialised.
     fn is_outdated_and_stuck(&self, machine: &MachineView<'_>) -> bool {
-        let (Some(vm), Some(pool)) = (machine.vm, self.wanted.pool(&machine.pool)) else {
+        let (Some(vm), Some(pool)) = (machine.vm, self.desired.pool(&machine.pool)) else {
             return false;
         };
         let is_silent =
             machine.boot_age > SILENT_BOOT_TIMEOUT && machine.boot() == Boot::Silent && !vm.ready;
-        let is_outdated = |hash: &String| *hash != render::template_hash(self.wanted, pool);
+        let is_outdated = |hash: &String| *hash != render::template_hash(self.desired, pool);
         (!has_run(machine) || is_silent) && vm.template_hash.as_ref().is_some_and(is_outdated)
     }
 
     fn disks(&self, machine: &str) -> Vec<(&'a str, &'a Disk)> {
         let prefix = format!("{machine}-");
         let named = self
-            .seen
+            .observed
             .disks
             .range(prefix.clone()..)
             .take_while(|(name, _)| name.starts_with(&prefix));
@@ -166,9 +173,9 @@ impl<'a> Facts<'_, 'a> {
         own.map(|(name, disk)| (name.as_str(), disk)).collect()
     }
 
-    /// A machine's first-boot Secret. That of an adopted machine has the name that Cluster API gave it.
+    /// Returns the user-data Secret. Adopted machines keep the name that Cluster API gave it.
     fn user_data(&self, name: &str, meta: &Meta) -> Option<&'a Secret> {
-        let secrets = &self.seen.secrets;
+        let secrets = &self.observed.secrets;
         if !meta.adopted {
             return secrets.get(&names::user_data_secret(name));
         }
@@ -176,21 +183,30 @@ impl<'a> Facts<'_, 'a> {
         all.find(|secret| secret.meta.adopted && secret.meta.machine.as_deref() == Some(name))
     }
 
-    /// Whether some host takes a machine of the pool in the place of this one, or none is missed: in a
-    /// rollout with surge the successor may be there already.
-    fn has_home(&self, name: &str, pool: &str) -> bool {
-        let Some(wanted) = self.wanted.pool(pool) else {
+    /// Returns whether a replacement fits on some host, or already exists because of surge.
+    fn replacement_fits(&self, name: &str, pool: &str) -> bool {
+        let Some(desired) = self.desired.pool(pool) else {
             return true;
         };
         let of_pool = |meta: &&Meta| meta.pool.as_deref() == Some(pool) && !meta.deleting;
-        let metas = self.seen.vms.values().map(|vm| &vm.meta).filter(of_pool);
+        let metas = self
+            .observed
+            .vms
+            .values()
+            .map(|vm| &vm.meta)
+            .filter(of_pool);
         let machines: Vec<&str> = metas.filter_map(|meta| meta.machine.as_deref()).collect();
         let others = machines.iter().filter(|other| **other != name).count();
-        if u32::try_from(others).is_ok_and(|others| others >= wanted.replicas) {
+        if u32::try_from(others).is_ok_and(|others| others >= desired.replicas) {
             return true;
         }
-        let hosts = &self.seen.infra.hosts;
-        let room = home::room(self.wanted, self.seen, (wanted, &machines), (hosts, name));
-        !matches!(room, Rollout::Neither { .. })
+        let hosts = &self.observed.infra.hosts;
+        let fit = scheduling::fit(
+            self.desired,
+            self.observed,
+            (desired, &machines),
+            (hosts, name),
+        );
+        !matches!(fit, Rollout::Neither { .. })
     }
 }

@@ -1,15 +1,15 @@
-//! How far each machine is on its way off the host.
+//! Tracks the eviction progress of each machine on the host.
 
 use guestcluster_api::host_maintenance::{MaintenanceMachine, MaintenanceState};
 use guestcluster_api::{ConditionType, GuestClusterStatus, Reason};
 
-use crate::decide::WAITS;
-use crate::departure::Departure;
+use crate::decide::WAIT_SEPARATOR;
+use crate::disruption::DisruptionReason;
 
 /// A machine that is on the host, or was.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[allow(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
-pub struct Seat {
+#[allow(clippy::struct_excessive_bools, reason = "independent flags")]
+pub struct HostedMachine {
     /// Namespace of its guest.
     pub namespace: String,
     /// Name of its GuestCluster.
@@ -18,113 +18,120 @@ pub struct Seat {
     pub name: String,
     /// `control-plane` or `worker`.
     pub role: String,
-    /// A launcher Pod of it that is not over is on the host.
+    /// It has an active launcher Pod on the host.
     pub launcher: bool,
     /// Its VM exists.
     pub exists: bool,
-    /// The host of its instance.
+    /// Host of its VMI.
     pub host: Option<String>,
-    /// Its instance runs.
+    /// Its VMI is running.
     pub running: bool,
-    /// Its instance is being stopped.
+    /// Its VMI is terminating.
     pub stopping: bool,
     /// Why the scheduler finds no host for it.
     pub unschedulable: Option<String>,
-    /// What its guest says of it.
-    pub word: Word,
+    /// Eviction progress according to its guest's status.
+    pub word: EvictionStatus,
 }
 
-/// What a guest's status says of a machine that is to leave.
+/// Progress of a machine's eviction.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Word {
-    /// Nothing: its turn has not come.
+pub enum EvictionStatus {
+    /// Not started.
     #[default]
     Nothing,
-    /// Its turn has not come, and this is awaited.
+    /// Not started, for the given reason.
     Queued(String),
-    /// It leaves.
+    /// In progress.
     Leaves,
-    /// It leaves, and waits for this.
+    /// In progress, and waiting as described.
     Waits(String),
-    /// It stays, until somebody does something about this.
+    /// Blocked until the given problem is fixed.
     Stays(String),
 }
 
-/// What a guest's status says of one of its machines.
-pub fn word(status: &GuestClusterStatus, machine: &str) -> Word {
+/// Reads a machine's eviction progress from its guest's conditions.
+pub fn eviction_status(status: &GuestClusterStatus, machine: &str) -> EvictionStatus {
     let condition = |type_: ConditionType| {
         let mut all = status.conditions.iter();
         all.find(|condition| condition.type_ == type_.as_str())
     };
-    let is = |type_: ConditionType, reason: Reason| {
+    let with_reason = |type_: ConditionType, reason: Reason| {
         condition(type_).filter(|c| c.status == "True" && c.reason == reason.as_str())
     };
-    let about = |message: &str| message.starts_with(&format!("{machine} "));
-    if is(ConditionType::Paused, Reason::PausedByUser).is_some() {
-        return Word::Stays("its GuestCluster is paused: set spec.paused to false".to_owned());
+    let is_about = |message: &str| message.starts_with(&format!("{machine} "));
+    if with_reason(ConditionType::Paused, Reason::PausedByUser).is_some() {
+        return EvictionStatus::Stays(
+            "its GuestCluster is paused: set spec.paused to false".to_owned(),
+        );
     }
-    let trouble = is(ConditionType::Remediating, Reason::QuorumLost)
+    let blocker = with_reason(ConditionType::Remediating, Reason::QuorumLost)
         .or_else(|| {
-            is(ConditionType::Remediating, Reason::HandedOver).filter(|c| about(&c.message))
+            with_reason(ConditionType::Remediating, Reason::HandedOver)
+                .filter(|c| is_about(&c.message))
         })
         .or_else(|| {
-            is(ConditionType::Reconciling, Reason::NoOtherHost).filter(|c| about(&c.message))
+            with_reason(ConditionType::Reconciling, Reason::NoOtherHost)
+                .filter(|c| is_about(&c.message))
         });
-    if let Some(trouble) = trouble {
-        return Word::Stays(trouble.message.clone());
+    if let Some(blocker) = blocker {
+        return EvictionStatus::Stays(blocker.message.clone());
     }
-    let leaves = is(ConditionType::Reconciling, Departure::Evicted.reason())
-        .or_else(|| is(ConditionType::Reconciling, Reason::EvictionStuck));
-    match leaves.filter(|c| about(&c.message)) {
-        None => Word::Nothing,
-        Some(condition) => match condition.message.split_once(WAITS) {
-            Some((_, what)) => Word::Waits(what.to_owned()),
-            None => Word::Leaves,
+    let evicting = with_reason(
+        ConditionType::Reconciling,
+        DisruptionReason::Evicted.reason(),
+    )
+    .or_else(|| with_reason(ConditionType::Reconciling, Reason::EvictionStuck));
+    match evicting.filter(|c| is_about(&c.message)) {
+        None => EvictionStatus::Nothing,
+        Some(condition) => match condition.message.split_once(WAIT_SEPARATOR) {
+            Some((_, detail)) => EvictionStatus::Waits(detail.to_owned()),
+            None => EvictionStatus::Leaves,
         },
     }
 }
 
-/// The state of each machine, by namespace and name.
-pub(super) fn states(seats: &[Seat], host: &str) -> Vec<MaintenanceMachine> {
-    let mut machines: Vec<_> = seats.iter().map(|seat| machine(seat, host)).collect();
+/// Returns the state of each machine, sorted by namespace and name.
+pub(super) fn states(all: &[HostedMachine], host: &str) -> Vec<MaintenanceMachine> {
+    let mut machines: Vec<_> = all.iter().map(|hosted| machine(hosted, host)).collect();
     machines.sort_by(|a, b| (&a.namespace, &a.name).cmp(&(&b.namespace, &b.name)));
     machines
 }
 
-fn machine(seat: &Seat, host: &str) -> MaintenanceMachine {
-    let (state, message) = state(seat, host);
-    let elsewhere = seat.host.clone().filter(|there| there != host);
+fn machine(hosted: &HostedMachine, host: &str) -> MaintenanceMachine {
+    let (state, message) = state(hosted, host);
+    let elsewhere = hosted.host.clone().filter(|current| current != host);
     MaintenanceMachine {
-        namespace: seat.namespace.clone(),
-        guest: seat.guest.clone(),
-        name: seat.name.clone(),
-        role: seat.role.clone(),
+        namespace: hosted.namespace.clone(),
+        guest: hosted.guest.clone(),
+        name: hosted.name.clone(),
+        role: hosted.role.clone(),
         state,
         to: elsewhere.filter(|_| state == MaintenanceState::Moved),
         message,
     }
 }
 
-fn state(seat: &Seat, host: &str) -> (MaintenanceState, Option<String>) {
-    if seat.launcher && (seat.stopping || seat.host.as_deref() != Some(host)) {
-        let message = format!("its launcher Pod on {host} is not gone yet");
+fn state(hosted: &HostedMachine, host: &str) -> (MaintenanceState, Option<String>) {
+    if hosted.launcher && (hosted.stopping || hosted.host.as_deref() != Some(host)) {
+        let message = format!("waiting for its launcher Pod on {host} to terminate");
         return (MaintenanceState::Leaving, Some(message));
     }
-    if seat.launcher {
-        return match &seat.word {
-            Word::Nothing => (MaintenanceState::Waiting, None),
-            Word::Queued(what) => (MaintenanceState::Waiting, Some(what.clone())),
-            Word::Leaves => (MaintenanceState::Leaving, None),
-            Word::Waits(what) => (MaintenanceState::Leaving, Some(what.clone())),
-            Word::Stays(why) => (MaintenanceState::Stuck, Some(why.clone())),
+    if hosted.launcher {
+        return match &hosted.word {
+            EvictionStatus::Nothing => (MaintenanceState::Waiting, None),
+            EvictionStatus::Queued(detail) => (MaintenanceState::Waiting, Some(detail.clone())),
+            EvictionStatus::Leaves => (MaintenanceState::Leaving, None),
+            EvictionStatus::Waits(detail) => (MaintenanceState::Leaving, Some(detail.clone())),
+            EvictionStatus::Stays(reason) => (MaintenanceState::Stuck, Some(reason.clone())),
         };
     }
-    if !seat.exists {
+    if !hosted.exists {
         return (MaintenanceState::Gone, None);
     }
-    match (&seat.host, &seat.unschedulable) {
-        (Some(there), _) if there != host && seat.running => (MaintenanceState::Moved, None),
-        (None, Some(why)) => (MaintenanceState::NoHost, Some(why.clone())),
+    match (&hosted.host, &hosted.unschedulable) {
+        (Some(current), _) if current != host && hosted.running => (MaintenanceState::Moved, None),
+        (None, Some(reason)) => (MaintenanceState::NoHost, Some(reason.clone())),
         _ => (MaintenanceState::Starting, None),
     }
 }

@@ -1,4 +1,4 @@
-//! What a maintenance says.
+//! Computes the status of a HostMaintenance.
 
 use guestcluster_api::host_maintenance::{
     HostMaintenanceStatus, MaintenanceCondition, MaintenanceMachine, MaintenancePhase,
@@ -7,107 +7,110 @@ use guestcluster_api::host_maintenance::{
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::Timestamp;
 
-use super::{Request, Seen, Stage};
-use crate::foresight::Foresight;
-use crate::report::dated;
+use super::{Observed, Request, Stage};
+use crate::n_plus_one::Feasibility;
+use crate::report::new_condition;
 
-/// How many machines a message names.
-const NAMED: usize = 5;
+const MAX_LISTED_MACHINES: usize = 5;
 
-/// What a status is computed from.
+/// Inputs of the status.
 pub(super) struct Facts<'a> {
     pub(super) request: &'a Request,
-    pub(super) seen: &'a Seen,
+    pub(super) observed: &'a Observed,
     pub(super) stage: &'a Stage,
     pub(super) machines: &'a [MaintenanceMachine],
     pub(super) now: Timestamp,
 }
 
-/// What the conditions say together.
-struct Verdict {
+/// The overall state, from which all conditions are derived.
+struct Summary {
     phase: MaintenancePhase,
     reason: Reason,
     message: String,
-    /// Nothing will change without a person.
+    /// Whether manual intervention is needed.
     stalled: bool,
 }
 
 pub(super) fn status(facts: &Facts<'_>, previous: &HostMaintenanceStatus) -> HostMaintenanceStatus {
-    let verdict = verdict(facts);
+    let summary = summarize(facts);
     let moved = count(facts, |state| {
         matches!(state, MaintenanceState::Moved | MaintenanceState::Gone)
     });
     HostMaintenanceStatus {
         observed_generation: Some(facts.request.generation),
-        phase: Some(verdict.phase),
-        conditions: conditions(facts, &verdict, &previous.conditions),
+        phase: Some(summary.phase),
+        conditions: conditions(facts, &summary, &previous.conditions),
         summary: (!facts.machines.is_empty())
             .then(|| format!("{moved}/{} moved", facts.machines.len())),
         machines: facts.machines.to_vec(),
-        foreign: i32::try_from(facts.seen.foreign).unwrap_or(i32::MAX),
+        foreign: i32::try_from(facts.observed.foreign).unwrap_or(i32::MAX),
     }
 }
 
-/// What machines without another host lack, in one sentence.
-pub(super) fn shortage(foresight: &Foresight) -> Option<String> {
-    let Foresight::Short {
-        homeless,
-        why,
-        cure,
-    } = foresight
+/// Describes the machines that fit on no other host.
+pub(super) fn shortage(feasibility: &Feasibility) -> Option<String> {
+    let Feasibility::Short {
+        homeless: unplaced,
+        why: reason,
+        cure: remedy,
+    } = feasibility
     else {
         return None;
     };
-    let cure = cure.as_ref().map(|cure| format!("; {cure}"));
+    let remedy = remedy
+        .as_ref()
+        .map(|remedy| format!(". To fix this, you need {remedy}"));
     Some(format!(
-        "{} would find no other host: {why}{}",
-        homeless.join(", "),
-        cure.unwrap_or_default()
+        "no other host fits {} ({reason}){}",
+        unplaced.join(", "),
+        remedy.unwrap_or_default()
     ))
 }
 
-fn verdict(facts: &Facts<'_>) -> Verdict {
+fn summarize(facts: &Facts<'_>) -> Summary {
     let host = &facts.request.host;
     let (phase, reason, message, stalled) = match facts.stage {
-        Stage::NoHost => (
+        Stage::HostNotFound => (
             MaintenancePhase::Blocked,
             Reason::HostNotFound,
-            format!("there is no Node {host}: delete this object, or add the host"),
+            format!("Node {host} does not exist: delete this HostMaintenance, or add the host"),
             true,
         ),
         Stage::Taken(other) => (
             MaintenancePhase::Pending,
             Reason::HostTaken,
-            format!("HostMaintenance {other} has {host}: this one begins when that one is deleted"),
+            format!(
+                "Waiting for HostMaintenance {other}, which also targets {host}, to be deleted"
+            ),
             false,
         ),
         Stage::Paused => (
             MaintenancePhase::Paused,
             Reason::PausedByUser,
-            format!("spec.paused is true: nothing further leaves {host}"),
+            format!("Drain of {host} is paused: set spec.paused to false to resume"),
             false,
         ),
-        Stage::Short(why) => (
+        Stage::InsufficientCapacity(detail) => (
             MaintenancePhase::Blocked,
             Reason::CapacityShort,
             format!(
-                "{host} is not emptied: {why}; or write capacityPolicy: Warn or Ignore, with which \
-                 machines may be off until a host takes them"
+                "Cannot drain {host}: {detail}. To drain anyway and accept downtime, set \
+                 capacityPolicy: Warn or Ignore"
             ),
             true,
         ),
-        Stage::Unknown => (
+        Stage::CapacityUnknown => (
             MaintenancePhase::Pending,
             Reason::CapacityUnknown,
             format!(
-                "it is not known yet whether the machines of {host} would all find another host; \
-                 write capacityPolicy: Ignore to empty it without an answer"
+                "Waiting for N+1 analysis to confirm that the machines on {host} fit elsewhere. \
+                 To skip the check, set capacityPolicy: Ignore"
             ),
             false,
         ),
-        Stage::Emptying(warning) => return emptying(facts, warning.as_deref()),
+        Stage::Draining(warning) => return draining(facts, warning.as_deref()),
     };
-    Verdict {
+    Summary {
         phase,
         reason,
         message,
@@ -115,32 +118,31 @@ fn verdict(facts: &Facts<'_>) -> Verdict {
     }
 }
 
-/// A host that is being emptied, or is empty.
-fn emptying(facts: &Facts<'_>, warning: Option<&str>) -> Verdict {
+fn draining(facts: &Facts<'_>, warning: Option<&str>) -> Summary {
     let host = &facts.request.host;
-    let left = count(facts, MaintenanceState::is_on_host);
+    let remaining = count(facts, MaintenanceState::is_on_host);
     let starting = count(facts, |state| state == MaintenanceState::Starting);
-    let stuck = named(facts, MaintenanceState::Stuck);
+    let stuck = list_machines(facts, MaintenanceState::Stuck);
     let stuck_count = count(facts, |state| state == MaintenanceState::Stuck);
-    let homeless = named(facts, MaintenanceState::NoHost);
-    if left + starting == 0 {
-        return emptied(facts, &homeless);
+    let unplaced = list_machines(facts, MaintenanceState::NoHost);
+    if remaining + starting == 0 {
+        return drained(facts, &unplaced);
     }
-    let stalled = left > 0 && stuck_count == left && starting == 0;
-    let mut message = match left {
-        0 => format!("{host} is empty; {starting} machines are starting elsewhere"),
-        1 => format!("1 machine of guests is on {host}"),
-        _ => format!("{left} machines of guests are on {host}"),
+    let stalled = remaining > 0 && stuck_count == remaining && starting == 0;
+    let mut message = match remaining {
+        0 => format!("{host} is drained; machines still starting elsewhere: {starting}"),
+        1 => format!("Draining {host}: 1 machine remaining"),
+        _ => format!("Draining {host}: {remaining} machines remaining"),
     };
-    for (what, list) in [("no host takes", &homeless), ("stay", &stuck)] {
+    for (label, list) in [("unschedulable", &unplaced), ("stuck", &stuck)] {
         if !list.is_empty() {
-            message = format!("{message}; {what}: {list}");
+            message = format!("{message}; {label}: {list}");
         }
     }
     if let Some(warning) = warning {
         message = format!("{message}; {warning}");
     }
-    Verdict {
+    Summary {
         phase: MaintenancePhase::Draining,
         reason: if stalled {
             Reason::MachinesStuck
@@ -152,25 +154,23 @@ fn emptying(facts: &Facts<'_>, warning: Option<&str>) -> Verdict {
     }
 }
 
-fn emptied(facts: &Facts<'_>, homeless: &str) -> Verdict {
+fn drained(facts: &Facts<'_>, unplaced: &str) -> Summary {
     let host = &facts.request.host;
-    let foreign = match facts.seen.foreign {
+    let foreign = match facts.observed.foreign {
         0 => String::new(),
-        1 => "; 1 virtual machine there belongs to no guest cluster and was not touched".to_owned(),
-        count => format!(
-            "; {count} virtual machines there belong to no guest cluster and were not touched"
-        ),
+        1 => "; 1 VM that belongs to no guest cluster was left running".to_owned(),
+        count => format!("; {count} VMs that belong to no guest cluster were left running"),
     };
-    let (reason, message) = if homeless.is_empty() {
-        let message = format!("{host} carries no guest's machine{foreign}");
+    let (reason, message) = if unplaced.is_empty() {
+        let message = format!("No guest machines remain on {host}{foreign}");
         (Reason::Emptied, message)
     } else {
         let message = format!(
-            "{host} carries no guest's machine{foreign}; off until a host takes them: {homeless}"
+            "No guest machines remain on {host}{foreign}; down until a host has capacity: {unplaced}"
         );
         (Reason::EmptiedWithoutHome, message)
     };
-    Verdict {
+    Summary {
         phase: MaintenancePhase::Done,
         reason,
         message,
@@ -178,52 +178,52 @@ fn emptied(facts: &Facts<'_>, homeless: &str) -> Verdict {
     }
 }
 
-fn count(facts: &Facts<'_>, is: impl Fn(MaintenanceState) -> bool) -> usize {
-    facts.machines.iter().filter(|m| is(m.state)).count()
+fn count(facts: &Facts<'_>, matches: impl Fn(MaintenanceState) -> bool) -> usize {
+    facts.machines.iter().filter(|m| matches(m.state)).count()
 }
 
-/// The first machines in a state, each with what is said of it.
-fn named(facts: &Facts<'_>, state: MaintenanceState) -> String {
+/// Lists the first few machines in a state, with their messages.
+fn list_machines(facts: &Facts<'_>, state: MaintenanceState) -> String {
     let all = facts.machines.iter().filter(|m| m.state == state);
-    let each = all.take(NAMED).map(|m| {
-        let why = m.message.as_deref().map(|why| format!(" ({why})"));
-        format!("{}/{}{}", m.namespace, m.name, why.unwrap_or_default())
+    let each = all.take(MAX_LISTED_MACHINES).map(|m| {
+        let reason = m.message.as_deref().map(|reason| format!(" ({reason})"));
+        format!("{}/{}{}", m.namespace, m.name, reason.unwrap_or_default())
     });
     each.collect::<Vec<_>>().join(", ")
 }
 
-fn conditions(facts: &Facts<'_>, verdict: &Verdict, previous: &[Condition]) -> Vec<Condition> {
-    let is_done = verdict.phase == MaintenancePhase::Done;
-    let waits = verdict.phase == MaintenancePhase::Paused || verdict.stalled || is_done;
+fn conditions(facts: &Facts<'_>, summary: &Summary, previous: &[Condition]) -> Vec<Condition> {
+    let is_done = summary.phase == MaintenancePhase::Done;
+    let is_idle = summary.phase == MaintenancePhase::Paused || summary.stalled || is_done;
     let passed = facts
         .request
         .deadline
         .filter(|end| *end <= facts.now && !is_done);
-    let settled = || "nothing is left to do".to_owned();
-    let told = || (verdict.reason, verdict.message.clone());
+    let settled = || "Drain is complete".to_owned();
+    let current = || (summary.reason, summary.message.clone());
     let each = |type_| match type_ {
-        MaintenanceCondition::Ready => (is_done, told()),
+        MaintenanceCondition::Ready => (is_done, current()),
         MaintenanceCondition::Reconciling if is_done => (false, (Reason::Settled, settled())),
-        MaintenanceCondition::Reconciling => (!waits, told()),
-        MaintenanceCondition::Stalled if verdict.stalled => (true, told()),
+        MaintenanceCondition::Reconciling => (!is_idle, current()),
+        MaintenanceCondition::Stalled if summary.stalled => (true, current()),
         MaintenanceCondition::Stalled => {
-            let message = "nothing waits for a person".to_owned();
+            let message = "No manual intervention needed".to_owned();
             (false, (Reason::Settled, message))
         }
         MaintenanceCondition::Overdue => {
-            let late = passed.map(|end| format!("the host should have been empty at {end}"));
-            let in_time = || (Reason::InTime, "no deadline has passed".to_owned());
+            let late = passed.map(|end| format!("The drain missed its deadline of {end}"));
+            let in_time = || (Reason::InTime, "No deadline has passed".to_owned());
             let is_late = late.is_some();
-            let told = late.map_or_else(in_time, |late| (Reason::DeadlinePassed, late));
-            (is_late, told)
+            let current = late.map_or_else(in_time, |late| (Reason::DeadlinePassed, late));
+            (is_late, current)
         }
     };
     let built = MaintenanceCondition::ALL.into_iter().map(|type_| {
-        let (truth, (reason, message)) = each(type_);
-        let status = if truth { "True" } else { "False" };
-        let told = (status, reason.as_str(), message);
+        let (is_true, (reason, message)) = each(type_);
+        let status = if is_true { "True" } else { "False" };
+        let current = (status, reason.as_str(), message);
         let since = (facts.request.generation, previous, facts.now);
-        dated(type_.as_str(), told, since)
+        new_condition(type_.as_str(), current, since)
     });
     built.collect()
 }

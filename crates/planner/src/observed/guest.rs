@@ -1,29 +1,29 @@
-//! What the guest and its etcd say of themselves.
+//! State read from the guest's API and etcd.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::jiff::Timestamp;
 
-/// The guest as its API shows it.
+/// State read from the guest API.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Guest {
     /// Nodes by name.
     pub nodes: BTreeMap<String, GuestNode>,
     /// Ids of bootstrap tokens, with their expiry.
     pub tokens: BTreeMap<String, Option<Timestamp>>,
-    /// Digest of the pod network's manifest as applied.
+    /// Digest of the applied CNI manifests.
     pub cni: Option<String>,
-    /// Digest of kubeadm's configuration as we wrote it; none as long as it is that of init.
+    /// Digest of kubeadm-config. `None` until the operator first updates it.
     pub configuration: Option<String>,
-    /// `host:port` under which joins and kube-proxy look for the guest's API.
+    /// API endpoint that joins and kube-proxy use, as `host:port`.
     pub server: Option<String>,
-    /// Version that the add-ons were last brought to.
+    /// Revision of the last add-on upgrade.
     pub addons: Option<String>,
-    /// Pods that a drain must evict, by Node; only of Nodes that we cordoned.
+    /// Pods to evict, for each Node that the operator cordoned.
     pub pods: BTreeMap<String, Vec<GuestPod>>,
 }
 
-/// A Pod of the guest that stands in the way of a drain.
+/// A guest Pod that a drain must evict.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GuestPod {
     /// Namespace.
@@ -32,23 +32,23 @@ pub struct GuestPod {
     pub name: String,
     /// UID.
     pub uid: String,
-    /// It is going already.
+    /// The Pod is terminating.
     pub deleting: bool,
     /// Why its last eviction was refused.
     pub refused: Option<String>,
-    /// Its eviction was not asked for within the last seconds.
+    /// No eviction was attempted in the last few seconds.
     pub due: bool,
 }
 
 impl GuestPod {
-    /// What holds the first of these Pods that may not be evicted.
-    pub fn held_up(pods: &[Self]) -> Option<String> {
-        let held = |pod: &Self| {
-            let why = pod.refused.as_ref()?;
-            Some(format!("{}/{}: {why}", pod.namespace, pod.name))
+    /// Describes the first few refused evictions.
+    pub fn eviction_errors(pods: &[Self]) -> Option<String> {
+        let describe = |pod: &Self| {
+            let reason = pod.refused.as_ref()?;
+            Some(format!("{}/{}: {reason}", pod.namespace, pod.name))
         };
-        let held: Vec<String> = pods.iter().filter_map(held).take(3).collect();
-        (!held.is_empty()).then(|| held.join("; "))
+        let errors: Vec<String> = pods.iter().filter_map(describe).take(3).collect();
+        (!errors.is_empty()).then(|| errors.join("; "))
     }
 }
 
@@ -57,9 +57,9 @@ impl GuestPod {
 pub struct GuestNode {
     /// UID.
     pub uid: String,
-    /// The kubelet says that it is ready.
+    /// The Node is Ready.
     pub ready: bool,
-    /// What keeps it from being ready, in the kubelet's words.
+    /// The kubelet's message while the Node is not ready.
     pub trouble: Option<String>,
     /// The kubelet's version, such as `v1.36.3`.
     pub kubelet_version: String,
@@ -67,11 +67,11 @@ pub struct GuestNode {
     pub labels: BTreeMap<String, String>,
     /// Keys of its taints.
     pub taints: BTreeSet<String>,
-    /// No new Pods are placed on it.
+    /// The Node is cordoned.
     pub unschedulable: bool,
-    /// When we began to drain it.
+    /// When the operator started draining it.
     pub drained_since: Option<Timestamp>,
-    /// `spec.providerID`, by which Cluster API and cloud providers know its machine.
+    /// `spec.providerID`.
     pub provider_id: Option<String>,
 }
 
@@ -95,6 +95,6 @@ pub struct EtcdMember {
     pub peer_urls: Vec<String>,
     /// Not a voter yet.
     pub learner: bool,
-    /// It answered when asked itself.
+    /// The member responded to a direct probe.
     pub healthy: bool,
 }

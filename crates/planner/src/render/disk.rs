@@ -1,5 +1,5 @@
-//! Disks: DataVolumes of our own, never `dataVolumeTemplates`. Deleting a VM would delete the disks
-//! of its templates, and with them the only copy of an etcd member.
+//! Renders disks as standalone DataVolumes. With `dataVolumeTemplates`, deleting a VM would also
+//! delete its etcd data.
 
 use std::collections::BTreeMap;
 
@@ -10,16 +10,16 @@ use serde_json::{Value, json};
 
 use super::{cluster_labels, golden_name_for, machine_labels, template_hash};
 use crate::action::{Kind, Object};
-use crate::wanted::{Pool, Wanted};
+use crate::desired::{Desired, Pool};
 
-/// Every disk of a machine, the root disk first.
-pub fn machine_disks(wanted: &Wanted, pool: &Pool, machine: &str) -> Vec<Object> {
-    let mut disks = vec![root_disk(wanted, pool, machine)];
-    disks.extend(etcd_disk(wanted, pool, machine));
+/// Renders all disks of a machine, root disk first.
+pub fn machine_disks(desired: &Desired, pool: &Pool, machine: &str) -> Vec<Object> {
+    let mut disks = vec![root_disk(desired, pool, machine)];
+    disks.extend(etcd_disk(desired, pool, machine));
     disks.extend(pool.machine.data_disks.iter().map(|data| {
         let names = (machine, names::data_disk(machine, &data.name));
         machine_disk(
-            wanted,
+            desired,
             pool,
             names,
             ("data", json!({ "blank": {} }), &data.disk),
@@ -28,27 +28,27 @@ pub fn machine_disks(wanted: &Wanted, pool: &Pool, machine: &str) -> Vec<Object>
     disks
 }
 
-/// The root disk of a machine: a clone of the golden image.
-pub fn root_disk(wanted: &Wanted, pool: &Pool, machine: &str) -> Object {
+/// Renders the root disk, a clone of the golden image.
+pub fn root_disk(desired: &Desired, pool: &Pool, machine: &str) -> Object {
     let source = json!({ "pvc": {
-        "namespace": wanted.identity.namespace,
-        "name": golden_name_for(wanted, pool),
+        "namespace": desired.identity.namespace,
+        "name": golden_name_for(desired, pool),
     }});
     let names = (machine, names::root_disk(machine));
     machine_disk(
-        wanted,
+        desired,
         pool,
         names,
         ("root", source, &pool.machine.root_disk),
     )
 }
 
-/// The separate etcd disk of a machine, if the pool has one: blank.
-pub fn etcd_disk(wanted: &Wanted, pool: &Pool, machine: &str) -> Option<Object> {
+/// Renders the blank etcd disk, if the pool has one.
+pub fn etcd_disk(desired: &Desired, pool: &Pool, machine: &str) -> Option<Object> {
     let disk = pool.machine.etcd_disk.as_ref()?;
     let names = (machine, names::etcd_disk(machine));
     Some(machine_disk(
-        wanted,
+        desired,
         pool,
         names,
         ("etcd", json!({ "blank": {} }), disk),
@@ -56,20 +56,20 @@ pub fn etcd_disk(wanted: &Wanted, pool: &Pool, machine: &str) -> Option<Object> 
 }
 
 fn machine_disk(
-    wanted: &Wanted,
+    desired: &Desired,
     pool: &Pool,
     (machine, name): (&str, String),
     (purpose, source, disk): (&str, Value, &Disk),
 ) -> Object {
-    let mut labels = machine_labels(wanted, pool, machine);
+    let mut labels = machine_labels(desired, pool, machine);
     labels.insert(labels::DISK.to_owned(), purpose.to_owned());
-    let hash = template_hash(wanted, pool);
+    let hash = template_hash(desired, pool);
     labels.insert(labels::TEMPLATE_HASH.to_owned(), hash);
-    // Without an owner: whoever deletes a GuestCluster in the foreground has the garbage collector delete all
-    // that it owns at once, and with it disks that are to be kept.
+    // No owner reference: foreground deletion of the GuestCluster would garbage-collect disks that
+    // should be retained.
     let metadata = json!({
         "name": name,
-        "namespace": wanted.identity.namespace,
+        "namespace": desired.identity.namespace,
         "labels": labels,
     });
     let body = data_volume(metadata, json!({ "source": source }), disk);
@@ -83,7 +83,7 @@ fn machine_disk(
 /// Binding is left to the StorageClass, so that host-local volumes follow their VM.
 pub(super) fn data_volume(mut metadata: Value, mut spec: Value, disk: &Disk) -> Value {
     metadata["annotations"] = json!({
-        // CDI releases that collect finished DataVolumes would take the claim's owner away.
+        // Some CDI releases garbage-collect completed DataVolumes, which would orphan the PVC.
         "cdi.kubevirt.io/storage.deleteAfterCompletion": "false",
     });
     let mut storage = json!({ "resources": { "requests": { "storage": disk.size } } });
@@ -105,9 +105,9 @@ pub(super) fn data_volume(mut metadata: Value, mut spec: Value, disk: &Disk) -> 
     })
 }
 
-/// Labels that a retained claim carries: what it was, and whose.
-pub fn retained_labels(wanted: &Wanted, machine: Option<&str>) -> BTreeMap<String, String> {
-    let mut labels = cluster_labels(wanted);
+/// Returns the labels that identify a retained PVC.
+pub fn retained_labels(desired: &Desired, machine: Option<&str>) -> BTreeMap<String, String> {
+    let mut labels = cluster_labels(desired);
     labels.insert(labels::RETAINED.to_owned(), "true".to_owned());
     labels.extend(machine.map(|name| (labels::MACHINE.to_owned(), name.to_owned())));
     labels

@@ -3,22 +3,20 @@
 use serde_json::{Value, json};
 
 use super::{RENDER, digest};
-use crate::wanted::Wanted;
+use crate::desired::Desired;
 
-/// UDP port of the guest's VXLAN: not 8472, which the infrastructure cluster's own flannel or
-/// Cilium may use on the same wire.
+/// Not the default 8472, which flannel or Cilium in the infrastructure cluster may use.
 pub(super) const VXLAN_PORT: u16 = 8572;
 const IMAGE: &str = "ghcr.io/flannel-io/flannel:v0.27.4";
 const NAMESPACE: &str = "kube-flannel";
 const NAME: &str = "kube-flannel";
 
-/// Writes the CNI configuration from what flanneld leased for this Node. The node image brings the
-/// standard `bridge`, `host-local` and `portmap` plugins, so that no plugin of flannel's own needs
-/// to be installed. The file appears whole, and only once flanneld has its lease. flannel's image has
-/// busybox's shell with its applets.
+/// Busybox script that atomically writes the CNI configuration once flanneld has a lease. It uses
+/// the node image's `bridge`, `host-local` and `portmap` plugins, so flannel's own plugin is not
+/// needed.
 ///
-/// The shell is the first process of its container, to which a signal without a handler does
-/// nothing: unanswered, it would hold a machine's shutdown until systemd's patience ends.
+/// The shell runs as PID 1 and must trap signals, or shutdown would wait for systemd's timeout. The
+/// text is part of [`cni_digest`]: any edit restarts flannel in every guest.
 const WRITE_CNI_CONFIG: &str = r#"set -u
 trap 'exit 0' TERM INT
 last=
@@ -49,19 +47,19 @@ done
 /// `host` and port of the guest's API.
 type Endpoint<'a> = (&'a str, u16);
 
-/// Digest that the applied DaemonSet carries when the pod network is as wanted.
-pub fn cni_digest(wanted: &Wanted, endpoint: Endpoint<'_>) -> String {
-    digest(&json!(objects(wanted, endpoint, "")).to_string(), 16)
+/// Returns the digest that an up-to-date DaemonSet is annotated with.
+pub fn cni_digest(desired: &Desired, endpoint: Endpoint<'_>) -> String {
+    digest(&json!(objects(desired, endpoint, "")).to_string(), 16)
 }
 
-/// The objects of the pod network, in order.
-pub fn flannel(wanted: &Wanted, endpoint: Endpoint<'_>) -> Vec<Value> {
-    objects(wanted, endpoint, &cni_digest(wanted, endpoint))
+/// Renders the flannel manifests in apply order.
+pub fn flannel(desired: &Desired, endpoint: Endpoint<'_>) -> Vec<Value> {
+    objects(desired, endpoint, &cni_digest(desired, endpoint))
 }
 
-fn objects(wanted: &Wanted, endpoint: Endpoint<'_>, digest: &str) -> Vec<Value> {
+fn objects(desired: &Desired, endpoint: Endpoint<'_>, digest: &str) -> Vec<Value> {
     let network = json!({
-        "Network": wanted.network.pod_cidr,
+        "Network": desired.network.pod_cidr,
         "EnableIPv4": true,
         "Backend": { "Type": "vxlan", "Port": VXLAN_PORT },
     });
@@ -101,11 +99,11 @@ fn objects(wanted: &Wanted, endpoint: Endpoint<'_>, digest: &str) -> Vec<Value> 
             "metadata": in_namespace,
             "data": { "net-conf.json": network.to_string() },
         }),
-        daemon_set(wanted, endpoint, digest),
+        daemon_set(desired, endpoint, digest),
     ]
 }
 
-fn daemon_set(wanted: &Wanted, endpoint: Endpoint<'_>, digest: &str) -> Value {
+fn daemon_set(desired: &Desired, endpoint: Endpoint<'_>, digest: &str) -> Value {
     let selector = json!({ "app": "flannel" });
     json!({
         "apiVersion": "apps/v1",
@@ -125,7 +123,7 @@ fn daemon_set(wanted: &Wanted, endpoint: Endpoint<'_>, digest: &str) -> Value {
                     "serviceAccountName": NAME,
                     "terminationGracePeriodSeconds": 2,
                     "tolerations": [{ "operator": "Exists" }],
-                    "containers": [flanneld(wanted, endpoint), cni_config(wanted)],
+                    "containers": [flanneld(desired, endpoint), cni_config(desired)],
                     "volumes": [
                         host_path("run", "/run/flannel"),
                         host_path("cni", "/etc/cni/net.d"),
@@ -141,13 +139,11 @@ fn host_path(name: &str, path: &str) -> Value {
     json!({ "name": name, "hostPath": { "path": path, "type": "DirectoryOrCreate" } })
 }
 
-/// It asks the API at the guest's endpoint, as the kubelet does: the Service `kubernetes` leads
-/// nowhere before kube-proxy runs on the Node, and each failed start would be answered with a longer
-/// wait.
+/// flanneld uses the guest's endpoint, because the `kubernetes` Service does not work until
+/// kube-proxy runs and failed starts would back off.
 ///
-/// Behind masquerade its own interface has the address that all machines have: others find it under its
-/// Node's, which is that of its Service.
-fn flanneld(wanted: &Wanted, (host, port): Endpoint<'_>) -> Value {
+/// With masquerade, all machines have the same interface IP, so flanneld advertises the Node IP.
+fn flanneld(desired: &Desired, (host, port): Endpoint<'_>) -> Value {
     let value = |name: &str, value: &str| json!({ "name": name, "value": value });
     let field = |name: &str, path: &str| json!({ "name": name, "valueFrom": { "fieldRef": { "fieldPath": path } } });
     let mut env = vec![
@@ -156,12 +152,12 @@ fn flanneld(wanted: &Wanted, (host, port): Endpoint<'_>) -> Value {
         field("POD_NAME", "metadata.name"),
         field("POD_NAMESPACE", "metadata.namespace"),
     ];
-    if wanted.is_masqueraded() {
+    if desired.is_masqueraded() {
         env.push(field("FLANNELD_PUBLIC_IP", "status.hostIP"));
     }
     json!({
         "name": "flanneld",
-        "image": image(wanted),
+        "image": image(desired),
         "imagePullPolicy": "IfNotPresent",
         "command": ["/opt/bin/flanneld"],
         "args": ["--ip-masq", "--kube-subnet-mgr"],
@@ -175,14 +171,14 @@ fn flanneld(wanted: &Wanted, (host, port): Endpoint<'_>) -> Value {
     })
 }
 
-fn image(wanted: &Wanted) -> &str {
-    wanted.flannel_image.as_deref().unwrap_or(IMAGE)
+fn image(desired: &Desired) -> &str {
+    desired.flannel_image.as_deref().unwrap_or(IMAGE)
 }
 
-fn cni_config(wanted: &Wanted) -> Value {
+fn cni_config(desired: &Desired) -> Value {
     json!({
         "name": "cni-config",
-        "image": image(wanted),
+        "image": image(desired),
         "imagePullPolicy": "IfNotPresent",
         "command": ["/bin/sh", "-c", WRITE_CNI_CONFIG],
         "resources": { "requests": { "cpu": "5m", "memory": "8Mi" } },

@@ -5,27 +5,26 @@ use guestcluster_api::spec::{Image, NodeConfig, Profile, PullMethod, Topology};
 use serde_json::{Value, json};
 
 use super::digest;
-use crate::wanted::{Pool, Wanted};
+use crate::desired::{Desired, Pool};
 
-/// Digest of all that makes a machine of this pool what it is. It is taken over the specification,
-/// never over the rendered object, so that another release of the operator with other defaults
-/// finds no machine outdated.
-pub fn template_hash(wanted: &Wanted, pool: &Pool) -> String {
+/// Returns the hash of a pool's machine template. It covers the spec rather than the rendered
+/// objects, so that an operator upgrade with new defaults triggers no rollout.
+pub fn template_hash(desired: &Desired, pool: &Pool) -> String {
     // How the image is fetched makes no difference to a machine.
     let image = Image {
         pull_secret: None,
         ca_config_map: None,
         pull_method: PullMethod::default(),
-        ..wanted.image.clone()
+        ..desired.image.clone()
     };
     let mut template = json!({
-        "version": wanted.version,
+        "version": desired.version,
         "image": image,
         "machine": pool.machine,
         "placement": pool.placement,
-        "network": wanted.network.machine,
+        "network": desired.network.machine,
     });
-    // What a pool has none of is not written: machines older than this field keep their hash.
+    // Unset fields are omitted, so that existing machines keep their hash.
     if pool.has_devices() {
         template["devices"] = json!(pool.devices);
     }
@@ -33,34 +32,38 @@ pub fn template_hash(wanted: &Wanted, pool: &Pool) -> String {
         template["node"] = json!(pool.node);
     }
     if pool.role == Role::ControlPlane {
-        let control_plane = &wanted.control_plane;
+        let control_plane = &desired.control_plane;
         template["components"] = json!([
             control_plane.api_server,
             control_plane.controller_manager,
             control_plane.scheduler,
             control_plane.etcd,
         ]);
-        add_control_plane_options(wanted, &mut template);
-        // What is as it always was is not written: machines older than these fields keep their hash.
-        if wanted.topology != Topology::default() {
-            template["topology"] = json!(wanted.topology);
+        add_control_plane_options(desired, &mut template);
+        // Defaults are omitted for the same reason.
+        if desired.topology != Topology::default() {
+            template["topology"] = json!(desired.topology);
         }
-        if wanted.profile != Profile::default() {
-            template["profile"] = json!(wanted.profile);
+        if desired.profile != Profile::default() {
+            template["profile"] = json!(desired.profile);
         }
     }
     digest(&template.to_string(), 16)
 }
 
-/// Digest of kubeadm's configuration in the guest, taken over what it is rendered from.
-pub fn configuration_digest(wanted: &Wanted, endpoint: &(String, u16), names: &[String]) -> String {
-    let control_plane = &wanted.control_plane;
+/// Returns the digest of the inputs of kubeadm-config.
+pub fn configuration_digest(
+    desired: &Desired,
+    endpoint: &(String, u16),
+    names: &[String],
+) -> String {
+    let control_plane = &desired.control_plane;
     let mut configuration = json!({
-        "version": wanted.version,
+        "version": desired.version,
         "endpoint": endpoint,
         "certSANs": names,
         "certificateValidityPeriod": control_plane.certificate_validity_period,
-        "network": wanted.network,
+        "network": desired.network,
         "components": [
             control_plane.api_server,
             control_plane.controller_manager,
@@ -68,15 +71,15 @@ pub fn configuration_digest(wanted: &Wanted, endpoint: &(String, u16), names: &[
             control_plane.etcd,
         ],
     });
-    add_control_plane_options(wanted, &mut configuration);
+    add_control_plane_options(desired, &mut configuration);
     digest(&configuration.to_string(), 16)
 }
 
 /// Unset fields are omitted, so that stored hashes stay valid.
-fn add_control_plane_options(wanted: &Wanted, hashed: &mut Value) {
-    let control_plane = &wanted.control_plane;
+fn add_control_plane_options(desired: &Desired, hashed: &mut Value) {
+    let control_plane = &desired.control_plane;
     for (key, value) in [
-        ("imageRepository", json!(wanted.image_repository)),
+        ("imageRepository", json!(desired.image_repository)),
         ("audit", json!(control_plane.audit)),
         ("oidc", json!(control_plane.oidc)),
         (

@@ -13,57 +13,57 @@ use serde_json::{Value, json};
 use super::digest;
 use super::disk::data_volume;
 use crate::action::{Kind, Object};
-use crate::wanted::{Pool, Wanted};
+use crate::desired::{Desired, Pool};
 
-/// The user's PVC in the guest's own namespace. It is cloned directly, without a golden image.
-pub(crate) fn local_pvc(wanted: &Wanted) -> Option<&str> {
-    let pvc = wanted.image.pvc.as_ref()?;
+/// Returns the source PVC if it is in the guest's namespace. It is cloned without a golden image.
+pub(crate) fn local_pvc(desired: &Desired) -> Option<&str> {
+    let pvc = desired.image.pvc.as_ref()?;
     let is_local = pvc
         .namespace
         .as_ref()
-        .is_none_or(|namespace| *namespace == wanted.identity.namespace);
+        .is_none_or(|namespace| *namespace == desired.identity.namespace);
     is_local.then_some(&*pvc.name)
 }
 
-/// Name of the PVC that a pool's root disks are cloned from.
-pub fn golden_name_for(wanted: &Wanted, pool: &Pool) -> String {
-    name(wanted, disk_for(wanted, pool))
+/// Returns the name of the PVC that a pool's root disks are cloned from.
+pub fn golden_name_for(desired: &Desired, pool: &Pool) -> String {
+    name(desired, disk_for(desired, pool))
 }
 
-/// A pool's golden image. The namespace's guests share it, so it has no owner.
-pub fn golden_for(wanted: &Wanted, pool: &Pool) -> Object {
-    render(wanted, disk_for(wanted, pool))
+/// Renders a pool's golden image. The namespace's guests share it, so it has no owner.
+pub fn golden_for(desired: &Desired, pool: &Pool) -> Object {
+    render(desired, disk_for(desired, pool))
 }
 
-/// Name of [`golden`].
-pub fn golden_name(wanted: &Wanted) -> String {
-    name(wanted, &common_disk(wanted))
+/// Returns the name of [`golden`].
+pub fn golden_name(desired: &Desired) -> String {
+    name(desired, &common_disk(desired))
 }
 
-/// One golden image for all pools, as the first release imported it.
-pub fn golden(wanted: &Wanted) -> Object {
-    render(wanted, &common_disk(wanted))
+/// Renders the single golden image that the first release imported for all pools.
+pub fn golden(desired: &Desired) -> Object {
+    render(desired, &common_disk(desired))
 }
 
-/// Names of all PVCs that the guest may clone from.
-pub fn golden_names(wanted: &Wanted) -> BTreeSet<String> {
-    let of_pools = wanted
+/// Returns the names of all PVCs that the guest may clone from.
+pub fn golden_names(desired: &Desired) -> BTreeSet<String> {
+    let of_pools = desired
         .pools
         .iter()
-        .map(|pool| golden_name_for(wanted, pool));
-    of_pools.chain([golden_name(wanted)]).collect()
+        .map(|pool| golden_name_for(desired, pool));
+    of_pools.chain([golden_name(desired)]).collect()
 }
 
-fn common_disk(wanted: &Wanted) -> Disk {
+fn common_disk(desired: &Desired) -> Disk {
     Disk {
         access_mode: None,
-        ..smallest_root(wanted, |_| true).clone()
+        ..smallest_root(desired, |_| true).clone()
     }
 }
 
-fn disk_for<'a>(wanted: &'a Wanted, pool: &Pool) -> &'a Disk {
+fn disk_for<'a>(desired: &'a Desired, pool: &Pool) -> &'a Disk {
     let own = &pool.machine.root_disk;
-    smallest_root(wanted, |disk| {
+    smallest_root(desired, |disk| {
         disk.storage_class_name == own.storage_class_name
             && disk.access_mode == own.access_mode
             && disk.volume_mode == own.volume_mode
@@ -71,20 +71,20 @@ fn disk_for<'a>(wanted: &'a Wanted, pool: &Pool) -> &'a Disk {
 }
 
 /// A clone may be larger than its source, never smaller.
-fn smallest_root(wanted: &Wanted, filter: impl Fn(&&Disk) -> bool) -> &Disk {
-    let roots = wanted.pools.iter().map(|pool| &pool.machine.root_disk);
+fn smallest_root(desired: &Desired, filter: impl Fn(&&Disk) -> bool) -> &Disk {
+    let roots = desired.pools.iter().map(|pool| &pool.machine.root_disk);
     let smallest = roots
         .filter(filter)
         .min_by_key(|disk| disk.size.parse::<Quantity>().unwrap_or_default());
-    smallest.unwrap_or(&wanted.control_plane.machine.root_disk)
+    smallest.unwrap_or(&desired.control_plane.machine.root_disk)
 }
 
-fn name(wanted: &Wanted, disk: &Disk) -> String {
-    if let Some(pvc) = local_pvc(wanted) {
+fn name(desired: &Desired, disk: &Disk) -> String {
+    if let Some(pvc) = local_pvc(desired) {
         return pvc.to_owned();
     }
     let mut spec = vec![
-        source(wanted).1,
+        source(desired).1,
         json!(disk.size),
         json!(disk.storage_class_name),
     ];
@@ -93,15 +93,15 @@ fn name(wanted: &Wanted, disk: &Disk) -> String {
     names::golden_image(&digest(&Value::Array(spec).to_string(), 64))
 }
 
-fn render(wanted: &Wanted, disk: &Disk) -> Object {
-    let (name, (field, source)) = (name(wanted, disk), source(wanted));
+fn render(desired: &Desired, disk: &Disk) -> Object {
+    let (name, (field, source)) = (name(desired, disk), source(desired));
     let labels = json!({
         labels::MANAGED_BY: labels::OPERATOR,
         labels::DISK: labels::DISK_GOLDEN,
         labels::IMAGE: digest(&source.to_string(), 32),
     });
     let metadata =
-        json!({ "name": name, "namespace": wanted.identity.namespace, "labels": labels });
+        json!({ "name": name, "namespace": desired.identity.namespace, "labels": labels });
     let mut body = data_volume(metadata, json!({ field: source }), disk);
     // No VM ever consumes this PVC.
     body["metadata"]["annotations"]["cdi.kubevirt.io/storage.bind.immediate.requested"] =
@@ -113,10 +113,10 @@ fn render(wanted: &Wanted, disk: &Disk) -> Object {
     }
 }
 
-/// The field of the DataVolume's spec that names the source, and its value.
-fn source(wanted: &Wanted) -> (&'static str, Value) {
-    let image = &wanted.image;
-    let namespace = image.namespace().unwrap_or(&wanted.identity.namespace);
+/// Returns the name and value of the DataVolume's source field.
+fn source(desired: &Desired) -> (&'static str, Value) {
+    let image = &desired.image;
+    let namespace = image.namespace().unwrap_or(&desired.identity.namespace);
     if let Some(source) = &image.data_source {
         return (
             "sourceRef",
@@ -153,7 +153,7 @@ fn source(wanted: &Wanted) -> (&'static str, Value) {
     ("source", json!({ kind: source }))
 }
 
-/// A digest says all: registries refuse a reference with both tag and digest.
+/// Drops the tag if there is a digest, because a reference with both is rejected.
 fn without_tag(reference: &str) -> String {
     let Some((name, digest)) = reference.split_once('@') else {
         return reference.to_owned();
@@ -167,7 +167,7 @@ mod tests {
     use super::without_tag;
 
     #[test]
-    fn a_reference_keeps_its_digest_or_else_its_tag() {
+    fn digest_takes_precedence_over_tag() {
         assert_eq!(
             without_tag("r:5000/a/n:v1@sha256:ab"),
             "r:5000/a/n@sha256:ab"

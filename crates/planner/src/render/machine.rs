@@ -1,4 +1,4 @@
-//! The VirtualMachine of a machine.
+//! Renders a machine's VirtualMachine.
 
 use guestcluster_api::labels::{self, Role};
 use guestcluster_api::names;
@@ -8,43 +8,45 @@ use serde_json::{Map, Value, json};
 
 use super::{digest, machine_labels, metadata, role_selector, template_hash};
 use crate::action::{Kind, Object};
-use crate::wanted::{Pool, Wanted};
+use crate::desired::{Desired, Pool};
 
-/// Seconds that a machine has to shut down before its plug is pulled: a guest's Pods with the
-/// default grace of 30 s end well within it.
+/// Leaves ample time for guest Pods with the default grace period of 30 s.
 const TERMINATION_GRACE_SECONDS: u32 = 120;
 
-/// A machine's firmware UUID, which the guest shows as its system UUID and cloud-init takes for the
-/// instance: a function of the cluster's UID and the machine's name, so that a machine keeps it
-/// whatever else happens and no two machines share one.
-pub fn firmware_uuid(wanted: &Wanted, machine: &str) -> String {
-    let hash = digest(&format!("{}/{machine}", wanted.identity.uid), 32);
-    // Version 8 (RFC 9562): a value made by rules of our own.
+/// Returns a stable, unique firmware UUID, derived from the cluster UID and machine name. The guest
+/// reports it as its system UUID, and cloud-init uses it as the instance ID.
+pub fn firmware_uuid(desired: &Desired, machine: &str) -> String {
+    let hash = digest(&format!("{}/{machine}", desired.identity.uid), 32);
+    // UUID version 8 (RFC 9562) is for custom schemes.
     let parts = [&hash[..8], &hash[8..12], &format!("8{}", &hash[13..16])];
     format!("{}-a{}-{}", parts.join("-"), &hash[17..20], &hash[20..])
 }
 
-/// The VirtualMachine of a machine: written once, when the machine is made. Where a person deleted it
-/// and it comes back on its disk, the disk tells which template the machine was made from.
-pub fn vm(wanted: &Wanted, pool: &Pool, (machine, made_from): (&str, Option<&str>)) -> Object {
+/// Renders a machine's VirtualMachine, which is never updated. A VM that is recreated on its old
+/// disk keeps that disk's template hash, `existing_hash`.
+pub fn virtual_machine(
+    desired: &Desired,
+    pool: &Pool,
+    (machine, existing_hash): (&str, Option<&str>),
+) -> Object {
     let mut labels = pool.machine.labels.clone();
-    labels.extend(machine_labels(wanted, pool, machine));
+    labels.extend(machine_labels(desired, pool, machine));
     if !pool.machine.dedicated_cpu {
         labels.insert(labels::CPU.to_owned(), labels::CPU_SHARED.to_owned());
     }
-    if wanted.is_masqueraded() {
+    if desired.is_masqueraded() {
         labels.insert(
             labels::STABLE_ADDRESS.to_owned(),
             labels::STABLE_ADDRESS_SERVICE.to_owned(),
         );
     }
-    if pool.role == Role::ControlPlane && wanted.profile == Profile::Lab {
-        // Admission asks a control plane for a host of its own, unless it says that it needs none.
+    if pool.role == Role::ControlPlane && desired.profile == Profile::Lab {
+        // Exempts the VM from the admission rule that requires control-plane anti-affinity.
         labels.insert(labels::PROFILE.to_owned(), labels::PROFILE_LAB.to_owned());
     }
-    let mut own_labels = labels.clone();
-    let hash = made_from.map_or_else(|| template_hash(wanted, pool), str::to_owned);
-    own_labels.insert(labels::TEMPLATE_HASH.to_owned(), hash);
+    let mut vm_labels = labels.clone();
+    let hash = existing_hash.map_or_else(|| template_hash(desired, pool), str::to_owned);
+    vm_labels.insert(labels::TEMPLATE_HASH.to_owned(), hash);
     let mut template_labels = labels;
     if pool.role == Role::ControlPlane {
         template_labels.insert(
@@ -55,16 +57,17 @@ pub fn vm(wanted: &Wanted, pool: &Pool, (machine, made_from): (&str, Option<&str
     let mut body = json!({
         "apiVersion": Kind::VirtualMachine.api_version(),
         "kind": Kind::VirtualMachine.name(),
-        "metadata": metadata(wanted, machine, &own_labels),
+        "metadata": metadata(desired, machine, &vm_labels),
         "spec": {
             "runStrategy": "Always",
             "template": {
                 "metadata": {
                     "labels": template_labels,
-                    // KubeVirt would add it; a map that we own in part loses what we do not state.
+                    // KubeVirt would add this. Setting it here keeps it from being dropped from the
+                    // map.
                     "annotations": { "kubevirt.io/pci-topology-version": "v3" },
                 },
-                "spec": template_spec(wanted, pool, machine),
+                "spec": template_spec(desired, pool, machine),
             },
         },
     });
@@ -79,7 +82,7 @@ pub fn vm(wanted: &Wanted, pool: &Pool, (machine, made_from): (&str, Option<&str
     }
 }
 
-fn template_spec(wanted: &Wanted, pool: &Pool, machine: &str) -> Value {
+fn template_spec(desired: &Desired, pool: &Pool, machine: &str) -> Value {
     let mut spec = Map::new();
     let mut set = |key: &str, value: Value| spec.insert(key.to_owned(), value);
     set("evictionStrategy", json!("External"));
@@ -87,8 +90,8 @@ fn template_spec(wanted: &Wanted, pool: &Pool, machine: &str) -> Value {
         "terminationGracePeriodSeconds",
         json!(TERMINATION_GRACE_SECONDS),
     );
-    set("topologySpreadConstraints", spread(wanted, pool));
-    set("domain", domain(wanted, pool, machine));
+    set("topologySpreadConstraints", topology_spread(desired, pool));
+    set("domain", domain(desired, pool, machine));
     set("networks", json!([{ "name": "default", "pod": {} }]));
     set("volumes", volumes(&pool.machine, machine));
     if !pool.placement.node_selector.is_empty() {
@@ -101,33 +104,33 @@ fn template_spec(wanted: &Wanted, pool: &Pool, machine: &str) -> Value {
         set("priorityClassName", json!(class));
     }
     if pool.role == Role::ControlPlane {
-        if wanted.profile == Profile::Production {
-            set("affinity", anti_affinity(wanted));
+        if desired.profile == Profile::Production {
+            set("affinity", anti_affinity(desired));
         }
-        set("readinessProbe", readiness());
+        set("readinessProbe", readiness_probe());
     }
     Value::Object(spec)
 }
 
 /// Excludes CDI's importer Pods, which inherit the labels of their disk and must run on its host.
-fn launcher_selector(wanted: &Wanted, role: Role) -> Value {
-    let mut selector = role_selector(wanted, role);
+fn launcher_selector(desired: &Desired, role: Role) -> Value {
+    let mut selector = role_selector(desired, role);
     selector[labels::KUBEVIRT_APP] = json!(labels::KUBEVIRT_LAUNCHER);
     selector
 }
 
-/// No two control-plane machines of a cluster on one host: required, not wished for.
-fn anti_affinity(wanted: &Wanted) -> Value {
+/// Requires a separate host for each control-plane machine.
+fn anti_affinity(desired: &Desired) -> Value {
     json!({ "podAntiAffinity": { "requiredDuringSchedulingIgnoredDuringExecution": [{
         "topologyKey": "kubernetes.io/hostname",
-        "labelSelector": { "matchLabels": launcher_selector(wanted, Role::ControlPlane) },
+        "labelSelector": { "matchLabels": launcher_selector(desired, Role::ControlPlane) },
     }]}})
 }
 
-/// Zones are spread over where hosts have them, and workers over hosts; a preference, so that the
-/// loss of a zone does not hinder recovery.
-fn spread(wanted: &Wanted, pool: &Pool) -> Value {
-    let mut selector = launcher_selector(wanted, pool.role);
+/// Spreads machines over zones, and workers also over hosts. The constraints are soft, so that a
+/// zone failure does not block recovery.
+fn topology_spread(desired: &Desired, pool: &Pool) -> Value {
+    let mut selector = launcher_selector(desired, pool.role);
     let constraint = |key: &str, selector: &Value| {
         json!({
             "maxSkew": 1,
@@ -146,9 +149,9 @@ fn spread(wanted: &Wanted, pool: &Pool) -> Value {
     ])
 }
 
-/// Ready means that the machine's own API server says so. The period is short because a Service
-/// sends an equal share of new connections to every endpoint until a dead one is taken out.
-fn readiness() -> Value {
+/// Probes the machine's API server. The period is short because the Service keeps sending
+/// connections to a dead backend until the probe fails.
+fn readiness_probe() -> Value {
     json!({
         "httpGet": { "path": "/readyz", "port": 6443, "scheme": "HTTPS" },
         "periodSeconds": 2,
@@ -158,7 +161,7 @@ fn readiness() -> Value {
     })
 }
 
-fn domain(wanted: &Wanted, pool: &Pool, name: &str) -> Value {
+fn domain(desired: &Desired, pool: &Pool, name: &str) -> Value {
     let machine = &pool.machine;
     let mut cpu = json!({
         "sockets": 1,
@@ -181,9 +184,8 @@ fn domain(wanted: &Wanted, pool: &Pool, name: &str) -> Value {
     if let Some(size) = &machine.hugepages {
         memory["hugepages"] = json!({ "pageSize": size });
     }
-    // Requests are stated beside the guest's memory: KubeVirt's memoryOvercommit setting would
-    // otherwise ask for less, and a pinned machine's limit would lie below its own size. The CPU
-    // limit is stated because KubeVirt v1.8 looks there alone when it chooses how to migrate.
+    // Explicit requests keep KubeVirt's memoryOvercommit from putting a pinned VM's limit below its
+    // size. KubeVirt v1.8 looks only at the CPU limit when it chooses how to migrate.
     let size = json!({ "cpu": machine.cpu.to_string(), "memory": machine.memory });
     let resources = match pool.overcommitted_cpu() {
         None => json!({ "requests": size, "limits": size }),
@@ -193,7 +195,7 @@ fn domain(wanted: &Wanted, pool: &Pool, name: &str) -> Value {
             "limits": { "cpu": size["cpu"] },
         }),
     };
-    let uuid = firmware_uuid(wanted, name);
+    let uuid = firmware_uuid(desired, name);
     let mut firmware = json!({ "uuid": uuid, "serial": uuid });
     if machine.firmware == Firmware::Efi {
         firmware["bootloader"] = json!({ "efi": { "secureBoot": false } });
@@ -203,41 +205,41 @@ fn domain(wanted: &Wanted, pool: &Pool, name: &str) -> Value {
         "memory": memory,
         "resources": resources,
         "firmware": firmware,
-        "devices": devices(wanted, pool),
+        "devices": devices(desired, pool),
     })
 }
 
-fn devices(wanted: &Wanted, pool: &Pool) -> Value {
+fn devices(desired: &Desired, pool: &Pool) -> Value {
     let mut devices = json!({
         "autoattachGraphicsDevice": false,
         // Bootstrap failures are read from this log, which a cluster-wide setting may turn off.
         "logSerialConsole": true,
         "rng": {},
         "disks": disks(&pool.machine),
-        "interfaces": [interface(wanted)],
+        "interfaces": [interface(desired)],
     });
     if pool.machine.network_multiqueue {
         devices["networkInterfaceMultiqueue"] = json!(true);
     }
-    let (gpus, others) = (
-        held(pool, DeviceKind::Gpu),
-        held(pool, DeviceKind::HostDevice),
+    let (gpus, host_devices) = (
+        passthrough_devices(pool, DeviceKind::Gpu),
+        passthrough_devices(pool, DeviceKind::HostDevice),
     );
     if !gpus.is_empty() {
         devices["gpus"] = Value::Array(gpus);
     }
-    if !others.is_empty() {
-        devices["hostDevices"] = Value::Array(others);
+    if !host_devices.is_empty() {
+        devices["hostDevices"] = Value::Array(host_devices);
     }
     devices
 }
 
-/// Devices of one kind, each under a name of its own. KubeVirt gives a vGPU a display unless it is
-/// told not to, and such a machine does not start without a graphics device.
-fn held(pool: &Pool, kind: DeviceKind) -> Vec<Value> {
+/// Renders the devices of one kind. KubeVirt enables a vGPU's display by default, which would keep
+/// a VM without a graphics device from starting.
+fn passthrough_devices(pool: &Pool, kind: DeviceKind) -> Vec<Value> {
     let of_kind = pool.devices.iter().filter(|device| device.kind == kind);
-    let single = of_kind.flat_map(|device| (0..device.count).map(|_| &device.device_name));
-    let rendered = single.zip(1..).map(|(device, number)| match kind {
+    let units = of_kind.flat_map(|device| (0..device.count).map(|_| &device.device_name));
+    let rendered = units.zip(1..).map(|(device, number)| match kind {
         DeviceKind::Gpu => json!({
             "name": format!("gpu-{number}"),
             "deviceName": device,
@@ -250,9 +252,9 @@ fn held(pool: &Pool, kind: DeviceKind) -> Vec<Value> {
     rendered.collect()
 }
 
-/// Behind masquerade no port is listed: all of them lead to the machine.
-fn interface(wanted: &Wanted) -> Value {
-    let binding = if wanted.is_masqueraded() {
+/// With masquerade, listing no ports forwards all of them.
+fn interface(desired: &Desired) -> Value {
+    let binding = if desired.is_masqueraded() {
         "masquerade"
     } else {
         "bridge"

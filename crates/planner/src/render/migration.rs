@@ -1,4 +1,4 @@
-//! The move of a machine to another host while it runs, and its limits.
+//! Renders live migrations and the MigrationPolicy.
 
 use guestcluster_api::spec::AccessMode;
 use guestcluster_api::{labels, names};
@@ -8,35 +8,32 @@ use serde_json::{Value, json};
 
 use super::{RENDER, cluster_labels, digest, machine_labels, metadata};
 use crate::action::{Kind, Object};
-use crate::wanted::{Pool, Wanted};
+use crate::desired::{Desired, Pool};
 
-/// The label that Kubernetes gives each namespace with its name.
 const NAMESPACE_NAME: &str = "kubernetes.io/metadata.name";
 
-/// Whether machines of a pool are made so that KubeVirt can migrate them. Of those that run, KubeVirt
-/// is the judge.
-pub fn can_migrate(wanted: &Wanted, pool: &Pool) -> bool {
+/// Returns whether the pool's spec allows live migration. KubeVirt decides for each running VMI.
+pub fn can_migrate(desired: &Desired, pool: &Pool) -> bool {
     let mut disks = pool.machine.disks();
-    wanted.is_masqueraded()
+    desired.is_masqueraded()
         && !pool.has_devices()
         && disks.all(|disk| disk.access_mode == Some(AccessMode::ReadWriteMany))
 }
 
-/// Name of the migration of a machine out of the launcher Pod with this UID. A Pod has one: what was
-/// tried is not tried again, whoever remembers it.
-pub fn migration_name(machine: &str, pod: &str) -> String {
-    format!("{machine}-{}", digest(pod, 8))
+/// Returns the migration name for a launcher Pod. It is deterministic, so each Pod gets one attempt
+/// even across operator restarts.
+pub fn migration_name(machine: &str, pod_uid: &str) -> String {
+    format!("{machine}-{}", digest(pod_uid, 8))
 }
 
-/// A VirtualMachineInstanceMigration. Where to is left to the scheduler, which knows the machine's
-/// rules from its template.
-pub fn migration(wanted: &Wanted, pool: &Pool, (machine, pod): (&str, &str)) -> Object {
-    let name = migration_name(machine, pod);
-    let labels = machine_labels(wanted, pool, machine);
+/// Renders a VirtualMachineInstanceMigration. The scheduler picks the target host.
+pub fn vmi_migration(desired: &Desired, pool: &Pool, (machine, pod_uid): (&str, &str)) -> Object {
+    let name = migration_name(machine, pod_uid);
+    let labels = machine_labels(desired, pool, machine);
     let body = json!({
         "apiVersion": Kind::Migration.api_version(),
         "kind": Kind::Migration.name(),
-        "metadata": metadata(wanted, &name, &labels),
+        "metadata": metadata(desired, &name, &labels),
         "spec": { "vmiName": machine },
     });
     Object {
@@ -46,20 +43,20 @@ pub fn migration(wanted: &Wanted, pool: &Pool, (machine, pod): (&str, &str)) -> 
     }
 }
 
-/// Whether the memory of a machine passes within this time at the pace that the specification allows.
-pub fn passes_within(wanted: &Wanted, pool: &Pool, time: SignedDuration) -> bool {
-    let bandwidth = wanted.migration_bandwidth.as_ref();
+/// Returns whether a machine's memory can be copied within `timeout` at the configured bandwidth.
+pub fn migrates_within(desired: &Desired, pool: &Pool, timeout: SignedDuration) -> bool {
+    let bandwidth = desired.migration_bandwidth.as_ref();
     let bandwidth: Option<Quantity> = bandwidth.and_then(|text| text.parse().ok());
-    let seconds = u64::try_from(time.as_secs()).unwrap_or_default();
-    // The schema has refused what is no quantity; KubeVirt would refuse it as well.
+    let seconds = u64::try_from(timeout.as_secs()).unwrap_or_default();
+    // The CRD schema rejects invalid quantities.
     bandwidth.is_none_or(|bandwidth| pool.memory() <= bandwidth * seconds)
 }
 
-/// The MigrationPolicy of a cluster. An owner in a namespace cannot own it: labels say whose it is.
-pub fn migration_policy(wanted: &Wanted) -> Object {
-    let identity = &wanted.identity;
+/// Renders the MigrationPolicy. It is cluster-scoped, so labels replace the owner reference.
+pub fn migration_policy(desired: &Desired) -> Object {
+    let identity = &desired.identity;
     let name = names::migration_policy(&identity.namespace, &identity.name);
-    let mut labels = cluster_labels(wanted);
+    let mut labels = cluster_labels(desired);
     labels.insert(labels::NAMESPACE.to_owned(), identity.namespace.clone());
     let body = json!({
         "apiVersion": Kind::MigrationPolicy.api_version(),
@@ -67,9 +64,9 @@ pub fn migration_policy(wanted: &Wanted) -> Object {
         "metadata": {
             "name": name,
             "labels": labels,
-            "annotations": { RENDER: migration_policy_digest(wanted) },
+            "annotations": { RENDER: migration_policy_digest(desired) },
         },
-        "spec": policy_spec(wanted),
+        "spec": policy_spec(desired),
     });
     Object {
         kind: Kind::MigrationPolicy,
@@ -78,20 +75,17 @@ pub fn migration_policy(wanted: &Wanted) -> Object {
     }
 }
 
-/// Digest that the MigrationPolicy carries when it is as wanted.
-pub fn migration_policy_digest(wanted: &Wanted) -> String {
-    digest(&policy_spec(wanted).to_string(), 16)
+/// Returns the digest that an up-to-date MigrationPolicy is annotated with.
+pub fn migration_policy_digest(desired: &Desired) -> String {
+    digest(&policy_spec(desired).to_string(), 16)
 }
 
-/// - Post-copy would leave half of a machine's memory on either host, and a broken connection between
-///   them would kill it: an etcd member is not bet on that.
-/// - Auto-converge slows a machine down until its memory fits through: a member or kubelet at a few
-///   per cent of its CPUs misses its heartbeats, and nobody is told. One that does not converge is
-///   given up in time and shut down in order.
-/// - The time for each GiB is left to KubeVirt: machines of a cluster differ in memory, and the
-///   planner's limit holds for them all.
-fn policy_spec(wanted: &Wanted) -> Value {
-    let identity = &wanted.identity;
+/// - Post-copy is off because a network failure during it would kill the VM.
+/// - Auto-converge is off because throttled etcd members and kubelets miss heartbeats. A migration
+///   that does not converge times out, and the machine restarts cleanly.
+/// - The per-GiB timeout is left to KubeVirt. The planner's own timeout covers all machine sizes.
+fn policy_spec(desired: &Desired) -> Value {
+    let identity = &desired.identity;
     let mut spec = json!({
         "selectors": {
             "namespaceSelector": { NAMESPACE_NAME: identity.namespace },
@@ -103,7 +97,7 @@ fn policy_spec(wanted: &Wanted) -> Value {
         "allowPostCopy": false,
         "allowAutoConverge": false,
     });
-    if let Some(bandwidth) = &wanted.migration_bandwidth {
+    if let Some(bandwidth) = &desired.migration_bandwidth {
         spec["bandwidthPerMigration"] = json!(bandwidth);
     }
     spec

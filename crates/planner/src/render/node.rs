@@ -6,17 +6,17 @@ use guestcluster_api::labels::Role;
 use guestcluster_api::spec::{self, ControlPlane, Oidc, Proxy};
 use guestcluster_bootstrap::{ApiServerOptions, KubeletOptions, NodeFile, Options};
 
-use crate::wanted::{Pool, Wanted};
+use crate::desired::{Desired, Pool};
 
-/// The options that follow from the spec alone. The caller adds what must be read from the cluster:
-/// files from Secrets and ConfigMaps, and the encryption key.
-pub fn bootstrap_options(wanted: &Wanted, pool: &Pool, endpoint_host: Option<&str>) -> Options {
+/// Returns the options that follow from the spec. The caller adds files from Secrets and
+/// ConfigMaps, and the encryption key.
+pub fn bootstrap_options(desired: &Desired, pool: &Pool, endpoint_host: Option<&str>) -> Options {
     let node = pool.node.clone();
     let inline = |file: &spec::NodeFile| Some(node_file(file, file.content.clone()?.into_bytes()));
     let mirrors = node.registry_mirrors.into_iter();
     let proxy = node
         .proxy
-        .map(|proxy| proxy_variables(wanted, proxy, endpoint_host));
+        .map(|proxy| proxy_variables(desired, proxy, endpoint_host));
     Options {
         ssh_authorized_keys: node.ssh_authorized_keys,
         files: node.files.iter().filter_map(inline).collect(),
@@ -28,7 +28,7 @@ pub fn bootstrap_options(wanted: &Wanted, pool: &Pool, endpoint_host: Option<&st
         trusted_cas: node.trusted_cas,
         proxy: proxy.unwrap_or_default(),
         ntp_servers: node.ntp_servers,
-        image_repository: wanted.image_repository.clone(),
+        image_repository: desired.image_repository.clone(),
         kubelet: KubeletOptions {
             reserve_for: (pool.role == Role::Worker).then(|| pool.size()),
             max_pods: node.kubelet.max_pods,
@@ -38,14 +38,14 @@ pub fn bootstrap_options(wanted: &Wanted, pool: &Pool, endpoint_host: Option<&st
             extra_args: node.kubelet.extra_args,
         },
         api_server: match pool.role {
-            Role::ControlPlane => api_server(&wanted.control_plane),
+            Role::ControlPlane => api_server(&desired.control_plane),
             Role::Worker => ApiServerOptions::default(),
         },
         cluster_ip_probe: None,
     }
 }
 
-/// A file of the spec with its content.
+/// Combines a file from the spec with its content.
 pub fn node_file(file: &spec::NodeFile, content: Vec<u8>) -> NodeFile {
     let default = if file.secret_key_ref.is_some() {
         "0600"
@@ -60,11 +60,11 @@ pub fn node_file(file: &spec::NodeFile, content: Vec<u8>) -> NodeFile {
 }
 
 fn proxy_variables(
-    wanted: &Wanted,
+    desired: &Desired,
     proxy: Proxy,
     endpoint_host: Option<&str>,
 ) -> BTreeMap<String, String> {
-    let network = &wanted.network;
+    let network = &desired.network;
     let domain = format!(".{}", network.dns_domain);
     let mut direct = vec![
         "localhost",

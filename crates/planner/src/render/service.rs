@@ -1,4 +1,4 @@
-//! Services: the endpoint of the guest's API, and the stable addresses of machines.
+//! Renders the endpoint Service and the machines' address Services.
 
 use guestcluster_api::labels::{self, Role};
 use guestcluster_api::names;
@@ -8,21 +8,21 @@ use serde_json::{Value, json};
 use super::flannel::VXLAN_PORT;
 use super::{RENDER, cluster_labels, digest, machine_labels, metadata, role_selector};
 use crate::action::{Kind, Object};
-use crate::wanted::{Pool, Wanted};
+use crate::desired::{Desired, Pool};
 
 const API_PORT: u16 = 6443;
 const ETCD_CLIENT_PORT: u16 = 2379;
 const ETCD_PEER_PORT: u16 = 2380;
 const KUBELET_PORT: u16 = 10250;
 
-/// The endpoint Service. It selects launcher Pods by label and by their readiness, so that it works
-/// while the operator is down.
-pub fn endpoint_service(wanted: &Wanted) -> Object {
-    let name = names::endpoint_service(&wanted.identity.name);
-    let spec = endpoint_spec(wanted);
-    let mut metadata = metadata(wanted, &name, &cluster_labels(wanted));
-    let mut annotations = json!(wanted.endpoint().annotations);
-    annotations[RENDER] = json!(digest(&render_of(wanted, &spec), 16));
+/// Renders the endpoint Service. It selects ready launcher Pods, so it works while the operator is
+/// down.
+pub fn endpoint_service(desired: &Desired) -> Object {
+    let name = names::endpoint_service(&desired.identity.name);
+    let spec = endpoint_spec(desired);
+    let mut metadata = metadata(desired, &name, &cluster_labels(desired));
+    let mut annotations = json!(desired.endpoint().annotations);
+    annotations[RENDER] = json!(digest(&digest_input(desired, &spec), 16));
     metadata["annotations"] = annotations;
     let body = json!({
         "apiVersion": Kind::Service.api_version(),
@@ -37,25 +37,25 @@ pub fn endpoint_service(wanted: &Wanted) -> Object {
     }
 }
 
-/// The same Service with the address that it had inside the infrastructure cluster.
-pub fn former_endpoint_service(wanted: &Wanted, address: &str) -> Object {
-    let mut service = endpoint_service(wanted);
+/// Renders the endpoint Service with its previous ClusterIP.
+pub fn former_endpoint_service(desired: &Desired, address: &str) -> Object {
+    let mut service = endpoint_service(desired);
     service.body["spec"]["clusterIP"] = json!(address);
     service
 }
 
-/// Digest that the endpoint Service carries when it is as wanted.
-pub fn endpoint_digest(wanted: &Wanted) -> String {
-    digest(&render_of(wanted, &endpoint_spec(wanted)), 16)
+/// Returns the digest that an up-to-date endpoint Service is annotated with.
+pub fn endpoint_digest(desired: &Desired) -> String {
+    digest(&digest_input(desired, &endpoint_spec(desired)), 16)
 }
 
-fn render_of(wanted: &Wanted, spec: &Value) -> String {
-    json!([spec, wanted.endpoint().annotations]).to_string()
+fn digest_input(desired: &Desired, spec: &Value) -> String {
+    json!([spec, desired.endpoint().annotations]).to_string()
 }
 
-fn endpoint_spec(wanted: &Wanted) -> Value {
-    let endpoint = wanted.endpoint();
-    let mut selector = role_selector(wanted, Role::ControlPlane);
+fn endpoint_spec(desired: &Desired) -> Value {
+    let endpoint = desired.endpoint();
+    let mut selector = role_selector(desired, Role::ControlPlane);
     selector[labels::ENDPOINT] = json!(labels::ENDPOINT_SERVING);
     let mut port = json!({
         "name": "https",
@@ -68,7 +68,7 @@ fn endpoint_spec(wanted: &Wanted) -> Value {
         EndpointType::NodePort => "NodePort",
         EndpointType::ClusterIp | EndpointType::External => "ClusterIP",
     };
-    // Node ports lie in their own range; any other number is the Service's port alone.
+    // A port in the NodePort range also pins the node port.
     if endpoint.type_ == EndpointType::NodePort && endpoint.port >= 30_000 {
         port["nodePort"] = json!(endpoint.port);
     }
@@ -82,9 +82,9 @@ fn endpoint_spec(wanted: &Wanted) -> Value {
     spec
 }
 
-/// Everything that is dialled under the machine's address. Behind masquerade that is the Node's, and
-/// the Service must list what others want of the Node: a kubelet, and the pod network's tunnel.
-fn address_ports(wanted: &Wanted, pool: &Pool) -> Value {
+/// With masquerade, the Service IP is also the Node IP, so it must expose the kubelet and VXLAN
+/// too.
+fn address_ports(desired: &Desired, pool: &Pool) -> Value {
     let port = |name: &str, port: u16, protocol: &str| json!({ "name": name, "port": port, "protocol": protocol });
     let mut ports = Vec::new();
     if pool.role == Role::ControlPlane {
@@ -94,7 +94,7 @@ fn address_ports(wanted: &Wanted, pool: &Pool) -> Value {
             port("etcd-peer", ETCD_PEER_PORT, "TCP"),
         ]);
     }
-    if wanted.is_masqueraded() {
+    if desired.is_masqueraded() {
         ports.extend([
             port("kubelet", KUBELET_PORT, "TCP"),
             port("vxlan", VXLAN_PORT, "UDP"),
@@ -103,17 +103,16 @@ fn address_ports(wanted: &Wanted, pool: &Pool) -> Value {
     Value::Array(ports)
 }
 
-/// The Service whose address a machine keeps for life: kubeadm writes it into static Pods, certificates
-/// and the etcd member, while the Pod's own address changes at every restart. Behind masquerade it is
-/// the address of the Node, too.
-/// It has no selector: its EndpointSlice is written from the instance's address, because during a
-/// live migration two Pods carry the machine's labels.
-pub fn address_service(wanted: &Wanted, pool: &Pool, machine: &str) -> Object {
+/// Renders the Service that gives a machine a stable IP. kubeadm writes that IP into static Pods,
+/// certificates and etcd, whereas the Pod IP changes on every restart.
+///
+/// The Service has no selector, because two Pods have the machine's labels during a live migration.
+pub fn address_service(desired: &Desired, pool: &Pool, machine: &str) -> Object {
     let body = json!({
         "apiVersion": Kind::Service.api_version(),
         "kind": Kind::Service.name(),
-        "metadata": metadata(wanted, machine, &machine_labels(wanted, pool, machine)),
-        "spec": { "type": "ClusterIP", "ports": address_ports(wanted, pool) },
+        "metadata": metadata(desired, machine, &machine_labels(desired, pool, machine)),
+        "spec": { "type": "ClusterIP", "ports": address_ports(desired, pool) },
     });
     Object {
         kind: Kind::Service,
@@ -122,21 +121,27 @@ pub fn address_service(wanted: &Wanted, pool: &Pool, machine: &str) -> Object {
     }
 }
 
-/// The same Service with the address that it had: the machine has joined under that one.
+/// Renders the address Service with the ClusterIP that the machine joined with.
 pub fn former_address_service(
-    wanted: &Wanted,
+    desired: &Desired,
     pool: &Pool,
     machine: &str,
     address: &str,
 ) -> Object {
-    let mut service = address_service(wanted, pool, machine);
+    let mut service = address_service(desired, pool, machine);
     service.body["spec"]["clusterIP"] = json!(address);
     service
 }
 
-/// Where a machine's Service leads now; `None`: nowhere, and callers are refused at once.
-pub fn address_slice(wanted: &Wanted, pool: &Pool, machine: &str, address: Option<&str>) -> Object {
-    let mut labels = machine_labels(wanted, pool, machine);
+/// Renders the address Service's EndpointSlice. Without `address` it is empty, so connections fail
+/// fast.
+pub fn address_slice(
+    desired: &Desired,
+    pool: &Pool,
+    machine: &str,
+    address: Option<&str>,
+) -> Object {
+    let mut labels = machine_labels(desired, pool, machine);
     labels.insert("kubernetes.io/service-name".to_owned(), machine.to_owned());
     labels.insert(
         "endpointslice.kubernetes.io/managed-by".to_owned(),
@@ -149,10 +154,10 @@ pub fn address_slice(wanted: &Wanted, pool: &Pool, machine: &str, address: Optio
     let body = json!({
         "apiVersion": Kind::EndpointSlice.api_version(),
         "kind": Kind::EndpointSlice.name(),
-        "metadata": metadata(wanted, machine, &labels),
+        "metadata": metadata(desired, machine, &labels),
         "addressType": "IPv4",
         "endpoints": endpoints,
-        "ports": address_ports(wanted, pool),
+        "ports": address_ports(desired, pool),
     });
     Object {
         kind: Kind::EndpointSlice,

@@ -1,10 +1,10 @@
-//! Conditions: one function per type, all of them from the first visit on.
+//! Computes the conditions. Every type is set from the first reconcile on.
 
 mod capacity;
 mod devices;
-mod foundation;
 mod guest;
-mod life;
+mod infrastructure;
+mod lifecycle;
 mod storage;
 
 use std::collections::BTreeMap;
@@ -14,14 +14,14 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 
 use crate::action::Plan;
+use crate::desired::Desired;
 use crate::machines::MachineView;
 use crate::observed::Observed;
-use crate::wanted::Wanted;
 
-/// What conditions are computed from.
+/// Inputs of the conditions.
 pub(super) struct Facts<'a> {
-    pub(super) wanted: &'a Wanted,
-    pub(super) seen: &'a Observed,
+    pub(super) desired: &'a Desired,
+    pub(super) observed: &'a Observed,
     pub(super) plan: &'a Plan,
     pub(super) machines: &'a BTreeMap<String, MachineView<'a>>,
     pub(super) status: &'a GuestClusterStatus,
@@ -31,13 +31,13 @@ pub(super) use capacity::status as capacity;
 pub(super) use storage::sharing as disks_sharing_storage;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Truth {
+enum Status {
     True,
     False,
     Unknown,
 }
 
-impl Truth {
+impl Status {
     const fn as_str(self) -> &'static str {
         match self {
             Self::True => "True",
@@ -47,22 +47,22 @@ impl Truth {
     }
 }
 
-type Verdict = (Truth, Reason, String);
+type Verdict = (Status, Reason, String);
 
-/// Longest message; a condition's schema allows 32,768 bytes, a terminal far less.
-const MESSAGE_LIMIT: usize = 2000;
+/// The schema allows 32,768 bytes, but that is unreadable in a terminal.
+const MAX_MESSAGE_BYTES: usize = 2000;
 
 pub(super) fn conditions(
     facts: &Facts<'_>,
     previous: &[Condition],
     now: Timestamp,
 ) -> Vec<Condition> {
-    let generation = facts.wanted.identity.generation;
+    let generation = facts.desired.identity.generation;
     let mut verdicts: BTreeMap<ConditionType, Verdict> = ConditionType::ALL
         .into_iter()
         .filter_map(|type_| {
-            let verdict = remembered(type_, facts, part(type_, facts)?, previous);
-            Some((type_, steady(type_, verdict, previous)))
+            let verdict = keep_during_startup(type_, facts, evaluate(type_, facts)?, previous);
+            Some((type_, keep_outage_message(type_, verdict, previous)))
         })
         .collect();
     let ready = ready(facts, &verdicts);
@@ -78,27 +78,27 @@ pub(super) fn conditions(
     built.collect()
 }
 
-/// All conditions of a cluster whose specification cannot be read.
+/// Returns the conditions of a cluster with an invalid spec.
 pub(super) fn invalid(
-    complaint: &str,
+    error: &str,
     generation: i64,
     previous: &[Condition],
     now: Timestamp,
 ) -> Vec<Condition> {
     let verdict = |type_: ConditionType| match type_ {
         ConditionType::Ready | ConditionType::Accepted => {
-            (Truth::False, Reason::InvalidSpec, complaint.to_owned())
+            (Status::False, Reason::InvalidSpec, error.to_owned())
         }
-        ConditionType::Stalled => (Truth::True, Reason::InvalidSpec, complaint.to_owned()),
+        ConditionType::Stalled => (Status::True, Reason::InvalidSpec, error.to_owned()),
         ConditionType::Reconciling => (
-            Truth::False,
+            Status::False,
             Reason::InvalidSpec,
-            "waiting for another specification".to_owned(),
+            "Waiting for the spec to be corrected".to_owned(),
         ),
         _ => (
-            Truth::Unknown,
+            Status::Unknown,
             Reason::Pending,
-            "the specification cannot be read".to_owned(),
+            "The spec is invalid: see the Accepted condition".to_owned(),
         ),
     };
     ConditionType::ALL
@@ -107,73 +107,79 @@ pub(super) fn invalid(
         .collect()
 }
 
-/// What exactly went wrong with a silent guest differs from attempt to attempt: the first word of an
-/// outage stands, or status would be written for as long as it lasts.
-fn steady(type_: ConditionType, verdict: Verdict, previous: &[Condition]) -> Verdict {
-    let (truth, reason, message) = verdict;
-    let is_silence = matches!(
+/// Keeps the first message of an outage. Probe errors vary, and each change would be a status
+/// write.
+fn keep_outage_message(type_: ConditionType, verdict: Verdict, previous: &[Condition]) -> Verdict {
+    let (status, reason, message) = verdict;
+    let is_outage = matches!(
         reason,
         Reason::GuestUnreachable | Reason::EndpointUnreachable
     );
     let before = previous.iter().find(|c| {
-        let same = c.status == truth.as_str() && c.reason == reason.as_str();
-        c.type_ == type_.as_str() && same && is_silence
+        let same = c.status == status.as_str() && c.reason == reason.as_str();
+        c.type_ == type_.as_str() && same && is_outage
     });
-    (truth, reason, before.map_or(message, |c| c.message.clone()))
+    (
+        status,
+        reason,
+        before.map_or(message, |c| c.message.clone()),
+    )
 }
 
-/// An operator that has just begun knows nothing of the fleet and of volumes for a moment. What was said
-/// before stands until then, or each restart would write two statuses of each guest.
-fn remembered(
+/// Keeps the previous condition until the N+1 analysis and volumes are available. Otherwise each
+/// operator restart would write every status twice.
+fn keep_during_startup(
     type_: ConditionType,
     facts: &Facts<'_>,
     verdict: Verdict,
     previous: &[Condition],
 ) -> Verdict {
     let mut before = previous.iter().filter(|c| c.type_ == type_.as_str());
-    let stands = |before: &Verdict| match type_ {
+    let still_applies = |before: &Verdict| match type_ {
         ConditionType::CapacityAvailable => {
             let unknown = verdict.1 == Reason::CapacityUnknown;
-            facts.seen.fleet.is_none() && unknown && before.1 != Reason::CapacityIgnored
+            facts.observed.fleet.is_none() && unknown && before.1 != Reason::CapacityIgnored
         }
         ConditionType::PlacementHealthy => {
-            let sound = verdict.0 == Truth::True;
-            facts.seen.fleet.is_none() && sound && before.1 == Reason::TenantCapExceeded
+            let is_healthy = verdict.0 == Status::True;
+            facts.observed.fleet.is_none() && is_healthy && before.1 == Reason::TenantCapExceeded
         }
-        ConditionType::StorageSpread => facts.seen.volumes.is_none(),
+        ConditionType::StorageSpread => facts.observed.volumes.is_none(),
         _ => false,
     };
-    before.find_map(read).filter(stands).unwrap_or(verdict)
+    before
+        .find_map(parse)
+        .filter(still_applies)
+        .unwrap_or(verdict)
 }
 
-/// A condition as it was written.
-fn read(condition: &Condition) -> Option<Verdict> {
-    let truths = [Truth::True, Truth::False, Truth::Unknown];
-    let truth = truths
+fn parse(condition: &Condition) -> Option<Verdict> {
+    let statuses = [Status::True, Status::False, Status::Unknown];
+    let status = statuses
         .into_iter()
-        .find(|truth| truth.as_str() == condition.status)?;
+        .find(|status| status.as_str() == condition.status)?;
     let mut reasons = Reason::ALL.iter();
     let reason = reasons.find(|reason| reason.as_str() == condition.reason)?;
-    Some((truth, *reason, condition.message.clone()))
+    Some((status, *reason, condition.message.clone()))
 }
 
 fn condition(
     type_: ConditionType,
-    (truth, reason, message): Verdict,
+    (status, reason, message): Verdict,
     since: (i64, &[Condition], Timestamp),
 ) -> Condition {
-    let told = (truth.as_str(), reason.as_str(), message);
-    dated(type_.as_str(), told, since)
+    let told = (status.as_str(), reason.as_str(), message);
+    new_condition(type_.as_str(), told, since)
 }
 
-/// A condition with this status, reason and message, which dates from when its status was first so.
-pub(crate) fn dated(
+/// Builds a condition, keeping its transition time if its status is unchanged.
+pub(crate) fn new_condition(
     type_: &str,
     (status, reason, mut message): (&str, &str, String),
     (generation, previous, now): (i64, &[Condition], Timestamp),
 ) -> Condition {
-    if message.len() > MESSAGE_LIMIT {
-        let end = (0..=MESSAGE_LIMIT)
+    if message.len() > MAX_MESSAGE_BYTES {
+        let end = (0..=MAX_MESSAGE_BYTES)
             .rev()
             .find(|at| message.is_char_boundary(*at));
         message.truncate(end.unwrap_or_default());
@@ -192,87 +198,89 @@ pub(crate) fn dated(
     }
 }
 
-/// Conditions that look at one subject; the sums of others come afterwards.
-fn part(type_: ConditionType, facts: &Facts<'_>) -> Option<Verdict> {
+/// Evaluates one condition. Returns `None` for those that summarise others.
+fn evaluate(type_: ConditionType, facts: &Facts<'_>) -> Option<Verdict> {
     match type_ {
         ConditionType::Ready | ConditionType::Reconciling | ConditionType::Stalled => None,
-        ConditionType::Accepted => Some(foundation::accepted(facts)),
+        ConditionType::Accepted => Some(infrastructure::accepted(facts)),
         ConditionType::CapacityAvailable => Some(capacity::available(facts)),
-        ConditionType::PlacementHealthy => Some(foundation::placement(facts)),
-        ConditionType::LiveMigratable => {
-            Some(devices::cost(facts, foundation::live_migratable(facts)))
-        }
+        ConditionType::PlacementHealthy => Some(infrastructure::placement(facts)),
+        ConditionType::LiveMigratable => Some(devices::with_device_pools(
+            facts,
+            infrastructure::live_migratable(facts),
+        )),
         ConditionType::StorageSpread => Some(storage::spread(facts)),
-        ConditionType::CertificatesReady => Some(foundation::certificates(facts)),
-        ConditionType::EndpointReady => Some(foundation::endpoint_ready(facts)),
+        ConditionType::CertificatesReady => Some(infrastructure::certificates(facts)),
+        ConditionType::EndpointReady => Some(infrastructure::endpoint_ready(facts)),
         ConditionType::ControlPlaneAvailable => Some(guest::control_plane(facts)),
         ConditionType::EtcdHealthy => Some(guest::etcd(facts)),
         ConditionType::WorkersAvailable => Some(guest::workers(facts)),
-        ConditionType::UpToDate => Some(life::up_to_date(facts)),
-        ConditionType::Remediating => Some(life::remediating(facts)),
+        ConditionType::UpToDate => Some(lifecycle::up_to_date(facts)),
+        ConditionType::Remediating => Some(lifecycle::remediating(facts)),
         ConditionType::Paused => Some(paused(facts)),
         ConditionType::Deleting => Some(deleting(facts)),
     }
 }
 
 fn yes(reason: Reason, message: impl Into<String>) -> Verdict {
-    (Truth::True, reason, message.into())
+    (Status::True, reason, message.into())
 }
 
 fn no(reason: Reason, message: impl Into<String>) -> Verdict {
-    (Truth::False, reason, message.into())
+    (Status::False, reason, message.into())
 }
 
-/// Holds that keep new machines from being created, the lasting ones first.
+/// Returns what blocks machine creation, permanent causes first.
 fn creation_blocker(facts: &Facts<'_>) -> Option<Verdict> {
-    let lasting = [
+    let permanent = [
         Reason::ImageVersionMismatch,
         Reason::UserDataInvalid,
         Reason::CdiUnsupported,
     ];
-    held(facts, &lasting).or_else(|| held(facts, &[Reason::ImagePending]))
+    blocked_by(facts, &permanent).or_else(|| blocked_by(facts, &[Reason::ImagePending]))
 }
 
-/// The message of the first hold with one of these reasons.
-fn held(facts: &Facts<'_>, reasons: &[Reason]) -> Option<Verdict> {
-    let hold = facts
+/// Returns a false condition for the first blocker with one of these reasons.
+fn blocked_by(facts: &Facts<'_>, reasons: &[Reason]) -> Option<Verdict> {
+    let blocker = facts
         .plan
         .holds
         .iter()
-        .find(|hold| reasons.contains(&hold.reason))?;
-    Some(no(hold.reason, hold.message.clone()))
+        .find(|blocker| reasons.contains(&blocker.reason))?;
+    Some(no(blocker.reason, blocker.message.clone()))
 }
 
 fn paused(facts: &Facts<'_>) -> Verdict {
-    if facts.wanted.paused {
+    if facts.desired.paused {
         return yes(
             Reason::PausedByUser,
-            "spec.paused is true: nothing is written",
+            "Reconciliation is paused: set spec.paused to false to resume",
         );
     }
-    no(
-        Reason::NotPaused,
-        "the operator keeps the cluster as specified",
-    )
+    no(Reason::NotPaused, "Reconciliation is active")
 }
 
 fn deleting(facts: &Facts<'_>) -> Verdict {
-    if !facts.wanted.identity.deleting {
-        return no(Reason::NotDeleting, "the cluster is not being deleted");
+    if !facts.desired.identity.deleting {
+        return no(Reason::NotDeleting, "The cluster is not being deleted");
     }
-    if let Some(verdict) = held(facts, &[Reason::Protected, Reason::PausedByUser]) {
+    if let Some(verdict) = blocked_by(facts, &[Reason::Protected, Reason::PausedByUser]) {
         return verdict;
     }
-    let left = crate::decide::remaining(facts.wanted, facts.seen);
-    let message = match left.as_slice() {
-        [] => "the last objects are going".to_owned(),
-        left => format!("{} objects are left: {}", left.len(), left.join(", ")),
+    let remaining = crate::decide::remaining_objects(facts.desired, facts.observed);
+    let message = match remaining.as_slice() {
+        [] => "Deleting the remaining objects".to_owned(),
+        remaining => format!(
+            "Waiting for objects to be deleted ({} left): {}",
+            remaining.len(),
+            remaining.join(", ")
+        ),
     };
     yes(Reason::DeletingObjects, message)
 }
 
-/// The parts that make a cluster ready, in the order in which their trouble is reported.
-const NEEDED: [ConditionType; 7] = [
+/// The conditions that Ready depends on, in reporting order.
+const READY_REQUIRES: [ConditionType; 7] = [
     ConditionType::Accepted,
     // The kubeconfig waits for the endpoint, not the other way round.
     ConditionType::EndpointReady,
@@ -284,75 +292,76 @@ const NEEDED: [ConditionType; 7] = [
 ];
 
 fn ready(facts: &Facts<'_>, parts: &BTreeMap<ConditionType, Verdict>) -> Verdict {
-    if facts.wanted.identity.deleting {
-        return held(facts, &[Reason::Protected])
-            .unwrap_or_else(|| no(Reason::DeletingObjects, "the cluster is being deleted"));
+    if facts.desired.identity.deleting {
+        return blocked_by(facts, &[Reason::Protected])
+            .unwrap_or_else(|| no(Reason::DeletingObjects, "The cluster is being deleted"));
     }
-    // What is wrong comes before what is not known: the one is usually the cause of the other.
-    let is_dark = facts.seen.is_endpoint_dark();
-    let counts = |(_, reason, _): &&Verdict| is_dark || *reason != Reason::EndpointUnreachable;
+    // Report False before Unknown, as it is usually the cause.
+    let is_endpoint_down = facts.observed.is_endpoint_down();
+    let counts =
+        |(_, reason, _): &&Verdict| is_endpoint_down || *reason != Reason::EndpointUnreachable;
     let parts = || {
-        NEEDED
+        READY_REQUIRES
             .into_iter()
             .filter_map(|type_| parts.get(&type_).filter(counts))
     };
-    let less = [Reason::Degraded, Reason::BootstrapFailed];
-    let wrong = parts().find(|part| part.0 == Truth::False || less.contains(&part.1));
-    let trouble = wrong.or_else(|| parts().find(|part| part.0 == Truth::Unknown));
-    if let Some((_, reason, message)) = trouble {
+    let degraded = [Reason::Degraded, Reason::BootstrapFailed];
+    let failing = parts().find(|part| part.0 == Status::False || degraded.contains(&part.1));
+    let problem = failing.or_else(|| parts().find(|part| part.0 == Status::Unknown));
+    if let Some((_, reason, message)) = problem {
         return no(*reason, message.clone());
     }
-    // What a person must see to is not as specified, though the guest serves.
-    let open = |hold: &&crate::action::Hold| {
-        let pause = hold.reason == Reason::PausedByUser;
-        hold.reason == Reason::BootstrapFailed || (hold.needs_person && !pause)
+    // A guest that needs manual intervention is not Ready, even if it is serving.
+    let is_unresolved = |blocker: &&crate::action::Blocker| {
+        let pause = blocker.reason == Reason::PausedByUser;
+        blocker.reason == Reason::BootstrapFailed || (blocker.needs_person && !pause)
     };
-    if let Some(hold) = facts.plan.holds.iter().find(open) {
-        return no(hold.reason, hold.message.clone());
+    if let Some(blocker) = facts.plan.holds.iter().find(is_unresolved) {
+        return no(blocker.reason, blocker.message.clone());
     }
-    let machines = facts.wanted.control_plane_size() + facts.wanted.worker_count();
+    let machines = facts.desired.control_plane_size() + facts.desired.worker_count();
     let message = match machines {
-        1 => "the only machine is ready".to_owned(),
-        _ => format!("all {machines} machines are ready"),
+        1 => "The only machine is ready".to_owned(),
+        _ => format!("All {machines} machines are ready"),
     };
     yes(Reason::Available, message)
 }
 
 fn stalled(facts: &Facts<'_>, ready: &Verdict) -> Verdict {
-    let hold = facts.plan.holds.iter().find(|hold| hold.needs_person);
-    match hold {
-        // A pause is somebody's wish, not trouble.
-        Some(hold) if hold.reason != Reason::PausedByUser && ready.0 != Truth::True => {
-            yes(hold.reason, hold.message.clone())
+    let blocker = facts.plan.holds.iter().find(|blocker| blocker.needs_person);
+    match blocker {
+        // A pause is intentional.
+        Some(blocker) if blocker.reason != Reason::PausedByUser && ready.0 != Status::True => {
+            yes(blocker.reason, blocker.message.clone())
         }
-        _ => no(Reason::Settled, "nothing waits for a person"),
+        _ => no(Reason::Settled, "No manual intervention needed"),
     }
 }
 
 fn reconciling(facts: &Facts<'_>, ready: &Verdict, stalled: &Verdict) -> Verdict {
-    if facts.wanted.paused {
+    if facts.desired.paused {
+        return no(Reason::PausedByUser, "Reconciliation is paused");
+    }
+    if stalled.0 == Status::True {
         return no(
-            Reason::PausedByUser,
-            "nothing is done while writes are paused",
+            stalled.1,
+            "Manual intervention needed: see the Stalled condition",
         );
     }
-    if stalled.0 == Truth::True {
-        return no(stalled.1, "waiting for a person");
-    }
-    if let Some(change) = life::change(facts) {
+    if let Some(change) = lifecycle::change_in_progress(facts) {
         return change;
     }
-    if ready.0 == Truth::True {
+    if ready.0 == Status::True {
         let mut machines = facts.machines.values();
         return match machines.find(|machine| machine.is_leaving()) {
-            Some(gone) => {
-                let message = format!("what is left of {} is taken away", gone.name);
+            Some(machine) => {
+                let message = format!("Deleting the remaining objects of {}", machine.name);
                 yes(Reason::Provisioning, message)
             }
-            None => no(Reason::Settled, "nothing is left to do"),
+            None => no(Reason::Settled, "The cluster matches its spec"),
         };
     }
-    let reason = if facts.wanted.identity.deleting {
+    let reason = if facts.desired.identity.deleting {
         Reason::DeletingObjects
     } else {
         Reason::Provisioning

@@ -1,4 +1,4 @@
-//! Machines that leave their hosts while they run.
+//! Live migration during host maintenance.
 
 use std::collections::BTreeSet;
 
@@ -6,12 +6,12 @@ use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_planner::Plan;
 use guestcluster_planner::action::{Action, Kind};
 use guestcluster_planner::observed::Progress;
-use guestcluster_testkit::{Fault, Mishap, Step, World, cluster};
+use guestcluster_testkit::{Fault, ReconcileFault, Step, World, cluster};
 
-const ROUNDS: u32 = 1500;
+const MAX_TICKS: u32 = 1500;
 const MACHINE: &str = "prod-cp-1";
 
-fn calm(control_plane: i32, workers: i32) -> World {
+fn settled(control_plane: i32, workers: i32) -> World {
     let cluster = cluster("prod").control_plane(control_plane);
     let cluster = cluster.workers("general", workers).migratable();
     let mut world = World::new(5, cluster.build());
@@ -20,37 +20,37 @@ fn calm(control_plane: i32, workers: i32) -> World {
 }
 
 fn settle(world: &mut World) {
-    assert!(world.run_until_calm(ROUNDS), "{}", world.log());
-    assert!(world.broken().is_empty(), "{:#?}", world.broken());
+    assert!(world.run_until_settled(MAX_TICKS), "{}", world.log());
+    assert!(world.violations().is_empty(), "{:#?}", world.violations());
 }
 
 fn host_of(world: &World, machine: &str) -> Option<String> {
     world.observe().instances.get(machine)?.host.clone()
 }
 
-fn instance_of(world: &World, machine: &str) -> String {
-    let seen = world.observe();
-    seen.instances[machine].meta.uid.clone()
+fn vmi_uid(world: &World, machine: &str) -> String {
+    let observed = world.observe();
+    observed.instances[machine].meta.uid.clone()
 }
 
-fn moves(world: &World) -> bool {
-    let seen = world.observe();
-    let mut migrations = seen.migrations.values();
+fn is_migrating(world: &World) -> bool {
+    let observed = world.observe();
+    let mut migrations = observed.migrations.values();
     migrations.any(|migration| migration.progress == Progress::Moves)
 }
 
-/// Empties the host of [`MACHINE`] until `done`; says what was done meanwhile.
-fn empty(world: &mut World, done: impl Fn(&World) -> bool) -> Vec<Action> {
+/// Drains the host of [`MACHINE`] until `done`, and returns the actions taken.
+fn drain(world: &mut World, done: impl Fn(&World) -> bool) -> Vec<Action> {
     let host = host_of(world, MACHINE).unwrap_or_default();
-    world.empty_host(&host, CapacityPolicy::Enforce);
-    go_on(world, done)
+    world.start_maintenance(&host, CapacityPolicy::Enforce);
+    run(world, done)
 }
 
-fn go_on(world: &mut World, done: impl Fn(&World) -> bool) -> Vec<Action> {
+fn run(world: &mut World, done: impl Fn(&World) -> bool) -> Vec<Action> {
     let (mut actions, mut is_done) = (Vec::new(), false);
-    for _ in 0..ROUNDS {
-        world.pass(1);
-        let Plan { actions: now, .. } = world.reconcile(Mishap::None);
+    for _ in 0..MAX_TICKS {
+        world.advance(1);
+        let Plan { actions: now, .. } = world.reconcile(ReconcileFault::None);
         actions.extend(now);
         is_done = done(world);
         if is_done {
@@ -58,7 +58,7 @@ fn go_on(world: &mut World, done: impl Fn(&World) -> bool) -> Vec<Action> {
         }
     }
     assert!(is_done, "{}", world.log());
-    assert!(world.broken().is_empty(), "{:#?}", world.broken());
+    assert!(world.violations().is_empty(), "{:#?}", world.violations());
     actions
 }
 
@@ -67,18 +67,18 @@ fn is_stop(action: &Action) -> bool {
 }
 
 #[test]
-fn a_machine_that_can_moves_while_it_runs_out_of_service_and_undrained() {
+fn live_migrates_without_draining_node() {
     for seed in 0..20 {
         let cluster = cluster("prod").control_plane(3).workers("general", 0);
         let mut world = World::new(seed, cluster.migratable().build());
         settle(&mut world);
-        let (host, instance) = (host_of(&world, MACHINE), instance_of(&world, MACHINE));
-        let actions = empty(&mut world, |world| host_of(world, MACHINE) != host);
+        let (host, vmi) = (host_of(&world, MACHINE), vmi_uid(&world, MACHINE));
+        let actions = drain(&mut world, |world| host_of(world, MACHINE) != host);
         let failed = |m: &guestcluster_planner::observed::Migration| m.progress == Progress::Failed;
         if world.observe().migrations.values().any(failed) {
             continue;
         }
-        assert_eq!(instance_of(&world, MACHINE), instance, "{}", world.log());
+        assert_eq!(vmi_uid(&world, MACHINE), vmi, "{}", world.log());
         let drains = |action: &Action| matches!(action, Action::SetDrain { .. });
         assert!(!actions.iter().any(drains), "{actions:#?}");
         settle(&mut world);
@@ -90,142 +90,145 @@ fn a_machine_that_can_moves_while_it_runs_out_of_service_and_undrained() {
 }
 
 #[test]
-fn a_machine_whose_migration_fails_is_shut_down_instead() {
-    let mut world = calm(3, 1);
+fn failed_migration_falls_back_to_restart() {
+    let mut world = settled(3, 1);
     world.set(Fault::MigrationsFail, true);
     let host = host_of(&world, MACHINE);
-    let actions = empty(&mut world, |world| {
-        let there = host_of(world, MACHINE);
-        there.is_some() && there != host
+    let actions = drain(&mut world, |world| {
+        let current = host_of(world, MACHINE);
+        current.is_some() && current != host
     });
     assert!(actions.iter().any(is_stop), "{}", world.log());
     settle(&mut world);
 }
 
 #[test]
-fn a_migration_that_does_not_end_is_called_off_and_the_machine_shut_down() {
-    let mut world = calm(3, 1);
+fn stuck_migration_falls_back_to_restart() {
+    let mut world = settled(3, 1);
     world.set(Fault::MigrationsHang, true);
-    let instance = instance_of(&world, MACHINE);
-    empty(&mut world, moves);
+    let vmi = vmi_uid(&world, MACHINE);
+    drain(&mut world, is_migrating);
     for _ in 0..9 {
-        world.pass(60);
-        world.reconcile(Mishap::None);
-        assert!(moves(&world), "{}", world.log());
+        world.advance(60);
+        world.reconcile(ReconcileFault::None);
+        assert!(is_migrating(&world), "{}", world.log());
     }
-    world.pass(120);
-    let actions = go_on(&mut world, |world| !moves(world));
+    world.advance(120);
+    let actions = run(&mut world, |world| !is_migrating(world));
     let ruled_out = |action: &Action| matches!(action, Action::RuleOutMigration { .. });
     assert!(actions.iter().any(ruled_out), "{actions:#?}");
-    go_on(&mut world, |world| {
-        let seen = world.observe();
-        let now = seen.instances.get(MACHINE);
-        now.is_some_and(|now| now.meta.uid != instance && now.host.is_some())
+    run(&mut world, |world| {
+        let observed = world.observe();
+        let now = observed.instances.get(MACHINE);
+        now.is_some_and(|now| now.meta.uid != vmi && now.host.is_some())
     });
     settle(&mut world);
 }
 
 #[test]
-fn a_maintenance_that_is_called_off_ends_the_migration_and_brings_the_machine_back_into_service() {
-    let mut world = calm(3, 0);
+fn cancelled_maintenance_aborts_migration() {
+    let mut world = settled(3, 0);
     world.set(Fault::MigrationsHang, true);
-    let (host, instance) = (
-        host_of(&world, MACHINE).unwrap(),
-        instance_of(&world, MACHINE),
-    );
-    empty(&mut world, moves);
+    let (host, vmi) = (host_of(&world, MACHINE).unwrap(), vmi_uid(&world, MACHINE));
+    drain(&mut world, is_migrating);
     world.end_maintenance(&host);
-    go_on(&mut world, |world| !moves(world));
+    run(&mut world, |world| !is_migrating(world));
     settle(&mut world);
-    assert_eq!(instance_of(&world, MACHINE), instance);
+    assert_eq!(vmi_uid(&world, MACHINE), vmi);
     assert_eq!(host_of(&world, MACHINE), Some(host));
 }
 
-/// 8Gi at 4Mi a second are more than half an hour.
+/// Copying 8Gi at 4Mi/s takes more than half an hour.
 #[test]
-fn a_machine_whose_memory_does_not_pass_in_time_is_shut_down_at_once_and_that_is_told() {
-    let mut world = calm(3, 1);
+fn low_bandwidth_skips_migration_and_is_reported() {
+    let mut world = settled(3, 1);
     world.edit(|cluster| {
         let migration = &mut cluster.spec.maintenance.migration;
         migration.bandwidth_per_migration = Some("4Mi".to_owned());
     });
     settle(&mut world);
     let conditions = world.status().conditions.into_iter();
-    let mut told = conditions.filter(|c| c.type_ == "LiveMigratable");
-    let told = told.next().unwrap();
-    assert_eq!((&*told.status, &*told.reason), ("False", "NotMigratable"));
-    assert!(
-        told.message.contains("bandwidthPerMigration"),
-        "{}",
-        told.message
+    let mut condition = conditions.filter(|c| c.type_ == "LiveMigratable");
+    let condition = condition.next().unwrap();
+    assert_eq!(
+        (&*condition.status, &*condition.reason),
+        ("False", "NotMigratable")
     );
-    let instance = instance_of(&world, MACHINE);
-    let actions = empty(&mut world, |world| {
-        let seen = world.observe();
-        let now = seen.instances.get(MACHINE);
-        now.is_some_and(|now| now.meta.uid != instance)
+    assert!(
+        condition.message.contains("bandwidthPerMigration"),
+        "{}",
+        condition.message
+    );
+    let vmi = vmi_uid(&world, MACHINE);
+    let actions = drain(&mut world, |world| {
+        let observed = world.observe();
+        let now = observed.instances.get(MACHINE);
+        now.is_some_and(|now| now.meta.uid != vmi)
     });
     assert!(actions.iter().any(is_stop), "{}", world.log());
     assert!(world.observe().migrations.is_empty());
 }
 
 #[test]
-fn a_machine_without_another_host_is_not_migrated() {
-    let mut world = calm(3, 0);
-    let seen = world.observe();
+fn skips_migration_without_target_host() {
+    let mut world = settled(3, 0);
+    let observed = world.observe();
     let is_free = |host: &&guestcluster_planner::observed::Host| {
-        let mut all = seen.instances.values();
-        all.all(|instance| instance.host.as_ref() != Some(&host.name))
+        let mut all = observed.instances.values();
+        all.all(|vmi| vmi.host.as_ref() != Some(&host.name))
     };
-    let free = seen.infra.hosts.iter().position(|host| is_free(&host));
+    let free = observed.infra.hosts.iter().position(|host| is_free(&host));
     world.step(Step::KillHost(free.unwrap()));
     let host = host_of(&world, MACHINE).unwrap();
-    world.empty_host(&host, CapacityPolicy::Warn);
-    let actions = go_on(&mut world, |world| host_of(world, MACHINE).is_none());
+    world.start_maintenance(&host, CapacityPolicy::Warn);
+    let actions = run(&mut world, |world| host_of(world, MACHINE).is_none());
     assert!(actions.iter().any(is_stop), "{}", world.log());
     assert!(world.observe().migrations.is_empty());
 }
 
-/// As another controller's, or a person's.
+/// Another controller or a user started the migration.
 #[test]
-fn a_move_that_somebody_else_began_is_waited_for() {
-    let world = calm(3, 0);
-    let mut seen = world.observe();
-    let own = host_of(&world, MACHINE).unwrap();
-    seen.infra.emptied = [(own.clone(), CapacityPolicy::Enforce)].into();
-    let hosts = seen.infra.hosts.iter().map(|host| host.name.clone());
-    let mut hosts = hosts.filter(|host| *host != own);
-    let held = seen.infra.holdings.iter();
-    let held = held.filter(|held| held.machine == MACHINE).cloned();
-    for mut held in held.collect::<Vec<_>>() {
-        held.host = hosts.next_back().unwrap();
-        seen.infra.holdings.push(held);
+fn waits_for_external_migration() {
+    let world = settled(3, 0);
+    let mut observed = world.observe();
+    let source = host_of(&world, MACHINE).unwrap();
+    observed.infra.emptied = [(source.clone(), CapacityPolicy::Enforce)].into();
+    let hosts = observed.infra.hosts.iter().map(|host| host.name.clone());
+    let mut hosts = hosts.filter(|host| *host != source);
+    let allocation = observed.infra.holdings.iter();
+    let allocation = allocation
+        .filter(|allocation| allocation.machine == MACHINE)
+        .cloned();
+    for mut allocation in allocation.collect::<Vec<_>>() {
+        allocation.host = hosts.next_back().unwrap();
+        observed.infra.holdings.push(allocation);
     }
-    let (plan, _) = world.consider_seeing(&seen);
+    let (plan, _) = world.dry_run_with(&observed);
     assert!(plan.actions.is_empty(), "{:#?}", plan.actions);
-    let waits =
-        |hold: &guestcluster_planner::action::Hold| hold.message.contains("somebody else moves it");
+    let waits = |blocker: &guestcluster_planner::action::Blocker| {
+        blocker.message.contains("somebody else moves it")
+    };
     assert!(plan.holds.iter().any(waits), "{:#?}", plan.holds);
 }
 
 #[test]
-fn a_migration_that_ends_on_the_host_of_another_member_is_followed_by_a_move_apart() {
-    let mut world = calm(3, 0);
-    let emptied = host_of(&world, MACHINE);
-    empty(&mut world, |world| host_of(world, MACHINE) != emptied);
+fn fixes_colocation_after_migration() {
+    let mut world = settled(3, 0);
+    let drained = host_of(&world, MACHINE);
+    drain(&mut world, |world| host_of(world, MACHINE) != drained);
     let wrong = host_of(&world, "prod-cp-2").unwrap();
     world.bind(MACHINE, &wrong);
     let are_apart = |world: &World| {
-        let seen = world.observe();
-        let hosts: BTreeSet<_> = seen
+        let observed = world.observe();
+        let hosts: BTreeSet<_> = observed
             .instances
             .values()
             .filter_map(|i| i.host.clone())
             .collect();
-        hosts.len() == 3 && !hosts.iter().any(|host| Some(host) == emptied.as_ref())
+        hosts.len() == 3 && !hosts.iter().any(|host| Some(host) == drained.as_ref())
     };
     assert!(!are_apart(&world));
-    go_on(&mut world, are_apart);
+    run(&mut world, are_apart);
     settle(&mut world);
     assert!(are_apart(&world), "{}", world.log());
 }

@@ -1,21 +1,21 @@
-//! A cluster goes.
+//! Cluster deletion.
 
-use super::{assert_picture, calm, prod, until_planned};
+use super::{assert_picture, prod, settled, until_planned};
 use guestcluster_planner::Action;
-use guestcluster_testkit::{Mishap, Step, World};
+use guestcluster_testkit::{ReconcileFault, Step, World};
 
 fn deleted(mut world: World) -> World {
-    world.step(Step::CutGuest);
+    world.step(Step::DisconnectGuest);
     world.delete_cluster();
     world
 }
 
 #[test]
-fn machines_go_first() {
-    let mut world = deleted(calm(prod().build()));
+fn deletes_machines_first() {
+    let mut world = deleted(settled(prod().build()));
     assert_picture!("deleting", world);
-    world.reconcile(Mishap::None);
-    world.pass(1);
+    world.reconcile(ReconcileFault::None);
+    world.advance(1);
     assert_picture!("deleting_and_waiting", world);
     until_planned(
         &mut world,
@@ -29,16 +29,16 @@ fn machines_go_first() {
 }
 
 #[test]
-fn a_protected_cluster_stays() {
+fn keeps_protected_cluster() {
     assert_picture!(
         "deleting_protected",
-        deleted(calm(prod().protected().build()))
+        deleted(settled(prod().protected().build()))
     );
 }
 
 #[test]
-fn disks_are_retained() {
-    let mut world = deleted(calm(prod().retaining_disks().build()));
+fn retains_disks() {
+    let mut world = deleted(settled(prod().retaining_disks().build()));
     until_planned(&mut world, |action| {
         matches!(action, Action::RetainDisk { .. })
     });
@@ -46,8 +46,8 @@ fn disks_are_retained() {
 }
 
 #[test]
-fn a_shared_image_stays() {
-    let mut world = calm(prod().build());
+fn keeps_shared_image() {
+    let mut world = settled(prod().build());
     world.share_image(true);
     let mut world = deleted(world);
     until_planned(&mut world, |action| {

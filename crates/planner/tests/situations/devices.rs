@@ -1,4 +1,4 @@
-//! Machines that hold devices of their hosts.
+//! Machines with GPUs or other host devices.
 
 use guestcluster_api::Reason;
 use guestcluster_api::host_maintenance::CapacityPolicy;
@@ -7,14 +7,14 @@ use guestcluster_planner::action::Kind;
 use guestcluster_planner::observed::Quantity;
 use guestcluster_planner::{Action, Plan};
 use guestcluster_testkit::build::ClusterBuilder;
-use guestcluster_testkit::{Mishap, World, cluster};
+use guestcluster_testkit::{ReconcileFault, World, cluster};
 
-use super::{ROUNDS, assert_picture, world};
+use super::{MAX_TICKS, assert_picture, world};
 
 const GPU: &str = "nvidia.com/GA102GL_A10";
 const MACHINE: &str = "prod-gpu-1";
 
-/// Machines that can all migrate, but for one that holds a GPU.
+/// Returns a migratable cluster with one GPU worker.
 fn prod() -> ClusterBuilder {
     let cluster = cluster("prod").control_plane(3).workers("gpu", 1);
     cluster.migratable().with(|spec| {
@@ -26,10 +26,10 @@ fn prod() -> ClusterBuilder {
     })
 }
 
-/// A world whose first hosts offer so many GPUs.
+/// Gives the first hosts these numbers of GPUs.
 fn with_gpus(gpus: &[u64]) -> World {
     let mut world = world(prod().build());
-    world.foresee(true);
+    world.set_n_plus_one(true);
     for (host, number) in world.infra_mut().hosts.iter_mut().zip(gpus) {
         host.allocatable
             .insert(GPU.into(), Quantity::units(*number));
@@ -37,9 +37,9 @@ fn with_gpus(gpus: &[u64]) -> World {
     world
 }
 
-fn calm(gpus: &[u64]) -> World {
+fn settled(gpus: &[u64]) -> World {
     let mut world = with_gpus(gpus);
-    assert!(world.run_until_calm(ROUNDS), "{}", world.log());
+    assert!(world.run_until_settled(MAX_TICKS), "{}", world.log());
     world
 }
 
@@ -47,7 +47,7 @@ fn host_of(world: &World) -> Option<String> {
     world.observe().instances.get(MACHINE)?.host.clone()
 }
 
-/// Status, reason and message.
+/// Returns a condition's status, reason and message.
 fn condition(world: &World, type_: &str) -> (String, String, String) {
     let mut all = world.status().conditions.into_iter();
     let found = all.find(|condition| condition.type_ == type_);
@@ -60,8 +60,8 @@ fn migrates(action: &Action) -> bool {
 }
 
 #[test]
-fn a_condition_says_what_devices_cost() {
-    let (status, reason, message) = condition(&calm(&[1, 1]), "LiveMigratable");
+fn reports_device_pool_as_not_migratable() {
+    let (status, reason, message) = condition(&settled(&[1, 1]), "LiveMigratable");
     assert_eq!((&*status, &*reason), ("False", "NotMigratable"));
     assert_eq!(
         message,
@@ -72,12 +72,12 @@ fn a_condition_says_what_devices_cost() {
 }
 
 #[test]
-fn a_machine_with_devices_is_shut_down_and_starts_where_such_a_device_is_free() {
-    let mut world = calm(&[1, 1]);
-    let own = host_of(&world).unwrap_or_default();
-    world.empty_host(&own, CapacityPolicy::Enforce);
-    let is_moved = |world: &World| host_of(world).is_some_and(|host| host != own);
-    let ended = world.run_until(ROUNDS, |world, plan: &Plan| {
+fn restarts_on_host_with_free_device() {
+    let mut world = settled(&[1, 1]);
+    let source = host_of(&world).unwrap_or_default();
+    world.start_maintenance(&source, CapacityPolicy::Enforce);
+    let is_moved = |world: &World| host_of(world).is_some_and(|host| host != source);
+    let ended = world.run_until(MAX_TICKS, |world, plan: &Plan| {
         plan.actions.iter().any(migrates) || is_moved(world)
     });
     assert!(ended && is_moved(&world), "{}", world.log());
@@ -86,20 +86,20 @@ fn a_machine_with_devices_is_shut_down_and_starts_where_such_a_device_is_free() 
             .map(String::from)
             .contains(&host_of(&world).unwrap_or_default())
     );
-    assert!(world.run_until_calm(ROUNDS), "{}", world.log());
+    assert!(world.run_until_settled(MAX_TICKS), "{}", world.log());
 }
 
-/// Whatever a later KubeVirt says of it.
+/// A future KubeVirt release may report such a VMI as migratable.
 #[test]
-fn a_machine_with_devices_is_not_migrated_even_if_it_is_said_to_be_migratable() {
-    let mut world = calm(&[1, 1]);
-    let own = host_of(&world).unwrap_or_default();
-    world.empty_host(&own, CapacityPolicy::Enforce);
-    let mut seen = world.observe();
-    for instance in seen.instances.values_mut() {
-        instance.migratable = guestcluster_planner::observed::Migratable::Yes;
+fn never_migrates_machine_with_devices() {
+    let mut world = settled(&[1, 1]);
+    let source = host_of(&world).unwrap_or_default();
+    world.start_maintenance(&source, CapacityPolicy::Enforce);
+    let mut observed = world.observe();
+    for vmi in observed.instances.values_mut() {
+        vmi.migratable = guestcluster_planner::observed::Migratable::Yes;
     }
-    let (plan, _) = world.consider_seeing(&seen);
+    let (plan, _) = world.dry_run_with(&observed);
     assert!(!plan.actions.iter().any(migrates), "{:#?}", plan.actions);
     let drains =
         |action: &Action| matches!(action, Action::SetDrain { node, .. } if node == MACHINE);
@@ -107,45 +107,44 @@ fn a_machine_with_devices_is_not_migrated_even_if_it_is_said_to_be_migratable() 
 }
 
 #[test]
-fn a_machine_stays_where_no_other_host_has_its_device_free() {
-    let mut world = calm(&[1]);
-    let own = host_of(&world).unwrap_or_default();
-    world.empty_host(&own, CapacityPolicy::Enforce);
+fn eviction_waits_for_free_device() {
+    let mut world = settled(&[1]);
+    let source = host_of(&world).unwrap_or_default();
+    world.start_maintenance(&source, CapacityPolicy::Enforce);
     world.run_until(50, |_, _| false);
-    assert_eq!(host_of(&world), Some(own));
-    let (plan, _) = world.consider();
-    let stays = |hold: &guestcluster_planner::action::Hold| {
-        let named = hold
+    assert_eq!(host_of(&world), Some(source));
+    let (plan, _) = world.dry_run();
+    let is_blocked = |blocker: &guestcluster_planner::action::Blocker| {
+        let named = blocker
             .message
-            .contains(&format!("has 0 {GPU} in all, the machine needs 1"));
-        hold.reason == Reason::NoOtherHost && hold.message.starts_with(MACHINE) && named
+            .contains(&format!("has 0 {GPU} allocatable, the machine needs 1"));
+        blocker.reason == Reason::NoOtherHost && blocker.message.starts_with(MACHINE) && named
     };
-    assert!(plan.holds.iter().any(stays), "{:#?}", plan.holds);
+    assert!(plan.holds.iter().any(is_blocked), "{:#?}", plan.holds);
 }
 
 #[test]
-fn the_loss_of_the_only_host_with_a_device_is_foreseen() {
-    let (status, reason, message) = condition(&calm(&[1]), "CapacityAvailable");
+fn n_plus_one_accounts_for_devices() {
+    let (status, reason, message) = condition(&settled(&[1]), "CapacityAvailable");
     assert_eq!((&*status, &*reason), ("False", "HostLossNotSurvived"));
     assert!(
         message.contains(&format!("tenant-a/{MACHINE} would find no host")),
         "{message}"
     );
     assert!(message.contains(&format!("1 {GPU}")), "{message}");
-    let (status, ..) = condition(&calm(&[1, 1]), "CapacityAvailable");
+    let (status, ..) = condition(&settled(&[1, 1]), "CapacityAvailable");
     assert_eq!(status, "True");
 }
 
 #[test]
-fn a_device_that_no_host_offers_is_named() {
+fn reports_unavailable_device() {
     let mut world = with_gpus(&[]);
-    world.run_until(ROUNDS, |world, _| {
-        let instance = &world.observe().instances;
-        instance
-            .get(MACHINE)
-            .is_some_and(|one| one.unschedulable.is_some())
+    world.run_until(MAX_TICKS, |world, _| {
+        let vmi = &world.observe().instances;
+        vmi.get(MACHINE)
+            .is_some_and(|vmi| vmi.unschedulable.is_some())
     });
-    world.reconcile(Mishap::None);
+    world.reconcile(ReconcileFault::None);
     let (status, reason, message) = condition(&world, "PlacementHealthy");
     assert_eq!((&*status, &*reason), ("False", "Unschedulable"));
     assert!(
@@ -155,15 +154,15 @@ fn a_device_that_no_host_offers_is_named() {
 }
 
 #[test]
-fn a_pool_whose_devices_are_all_held_rolls_delete_first() {
-    let mut world = calm(&[1]);
+fn rolls_delete_first_without_spare_device() {
+    let mut world = settled(&[1]);
     world.edit(|cluster| {
         let pool = &mut cluster.spec.workers[0];
         pool.machine.cpu = 5;
         pool.rollout.max_unavailable = 1;
     });
-    world.reconcile(Mishap::None);
+    world.reconcile(ReconcileFault::None);
     assert_picture!("devices_roll_delete_first", world);
-    assert!(world.run_until_calm(ROUNDS), "{}", world.log());
+    assert!(world.run_until_settled(MAX_TICKS), "{}", world.log());
     assert_eq!(condition(&world, "UpToDate").0, "True");
 }

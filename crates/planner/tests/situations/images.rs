@@ -1,11 +1,11 @@
 //! Golden images: StorageProfiles, CDI releases and shared sources.
 
+use guestcluster_planner::desired::{Desired, Settings};
 use guestcluster_planner::render;
-use guestcluster_planner::wanted::{Settings, Wanted};
 use serde_json::json;
 
 use super::spec::{assert_has, condition, guest, objects, run};
-use super::{calm, until, world};
+use super::{settled, until, world};
 
 #[test]
 fn read_write_once_is_the_fallback_where_the_profile_has_no_access_mode() {
@@ -76,21 +76,21 @@ fn a_source_that_may_reach_other_namespaces_needs_the_label() {
 #[test]
 fn a_guest_of_the_first_release_keeps_its_golden_image() {
     let name = |patch| {
-        let wanted = Wanted::parse(&guest(patch), &Settings::default()).unwrap();
-        render::golden_name_for(&wanted, &wanted.pools[0])
+        let desired = Desired::parse(&guest(patch), &Settings::default()).unwrap();
+        render::golden_name_for(&desired, &desired.pools[0])
     };
     let (plain, shared) = (
         json!({}),
         json!({ "controlPlane": { "machine": { "rootDisk": { "accessMode": "ReadWriteMany" } } } }),
     );
-    let mut world = calm(guest(&shared));
+    let mut world = settled(guest(&shared));
     world.edit(|guest| guest.spec.control_plane.replicas = 3);
-    world.reconcile(guestcluster_testkit::Mishap::None);
-    let mut seen = world.observe();
-    let image = seen.disks.remove(&name(&shared)).unwrap();
-    seen.disks.insert(name(&plain), image);
+    world.reconcile(guestcluster_testkit::ReconcileFault::None);
+    let mut observed = world.observe();
+    let image = observed.disks.remove(&name(&shared)).unwrap();
+    observed.disks.insert(name(&plain), image);
     let disks =
-        objects(world.consider_seeing(&seen).0).filter(|object| object["kind"] == "DataVolume");
+        objects(world.dry_run_with(&observed).0).filter(|object| object["kind"] == "DataVolume");
     let sources: Vec<_> = disks
         .map(|disk| disk["spec"]["source"]["pvc"]["name"].clone())
         .collect();

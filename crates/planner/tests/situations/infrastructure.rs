@@ -1,13 +1,13 @@
 //! Behaviour of real storage, networks and KubeVirt releases that the operator must allow for.
 
 use guestcluster_planner::Action;
-use guestcluster_planner::observed::{Instance, Probe, Reach, Volume};
+use guestcluster_planner::observed::{Probe, Vmi, Volume, VolumeAffinity};
 use guestcluster_testkit::{Fault, World};
 use k8s_openapi::jiff::SignedDuration;
 use serde_json::{Value, json};
 
 use super::spec::{assert_has, condition, guest, merge, objects, run};
-use super::{ROUNDS, calm, prod, until, world};
+use super::{MAX_TICKS, prod, settled, until, world};
 
 fn machine(machine: &Value) -> World {
     world(guest(&json!({ "controlPlane": { "machine": machine } })))
@@ -78,7 +78,7 @@ fn each_storage_class_has_its_own_golden_image() {
     }
     world.delete_cluster();
     until(&mut world, |world| world.cluster().is_none());
-    assert_eq!(world.left(), [""; 0]);
+    assert_eq!(world.object_names(), [""; 0]);
 }
 
 #[test]
@@ -101,13 +101,13 @@ fn no_machine_is_created_before_the_import_succeeds() {
     assert_has(&condition(&world.status(), "Ready"), "manifest unknown");
     correct_the_image(&mut world);
     world.set(Fault::ImageBroken, false);
-    assert!(world.run_until_calm(ROUNDS), "{}", world.log());
+    assert!(world.run_until_settled(MAX_TICKS), "{}", world.log());
     assert_eq!(world.running(), ["prod-cp-1"]);
 }
 
 #[test]
 fn a_rollout_reports_the_import_that_it_waits_for() {
-    let mut world = calm(prod().build());
+    let mut world = settled(prod().build());
     world.set(Fault::ImageBroken, true);
     correct_the_image(&mut world);
     assert_eq!(run(&mut world, "VirtualMachine").len(), 0);
@@ -127,7 +127,7 @@ fn an_outdated_first_machine_that_never_started_is_replaced() {
         ["prod-cp-2"]
     );
     world.set(Fault::ClonesHang, false);
-    assert!(world.run_until_calm(ROUNDS), "{}", world.log());
+    assert!(world.run_until_settled(MAX_TICKS), "{}", world.log());
 }
 
 #[test]
@@ -135,10 +135,10 @@ fn an_error_of_the_etcd_disk_is_reported() {
     let mut world = machine(&json!({ "etcdDisk": {} }));
     world.set(Fault::ClonesHang, true);
     run(&mut world, "DataVolume");
-    let mut seen = world.observe();
-    seen.disks.get_mut("prod-cp-1-etcd").unwrap().message = Some("exceeded quota".to_owned());
+    let mut observed = world.observe();
+    observed.disks.get_mut("prod-cp-1-etcd").unwrap().message = Some("exceeded quota".to_owned());
     assert_has(
-        &condition(&world.consider_seeing(&seen).1, "Ready"),
+        &condition(&world.dry_run_with(&observed).1, "Ready"),
         "prod-cp-1-etcd: exceeded quota",
     );
 }
@@ -146,13 +146,13 @@ fn an_error_of_the_etcd_disk_is_reported() {
 #[test]
 fn source_ranges_admit_the_guests_own_machines() {
     let endpoint = json!({ "sourceRanges": ["203.0.113.0/24"] });
-    let world = calm(guest(&json!({ "controlPlane": { "endpoint": endpoint } })));
-    let mut seen = world.observe();
-    seen.infra.pod_ranges = ["10.77.0.0/24", "10.77.1.0/24"]
+    let world = settled(guest(&json!({ "controlPlane": { "endpoint": endpoint } })));
+    let mut observed = world.observe();
+    observed.infra.pod_ranges = ["10.77.0.0/24", "10.77.1.0/24"]
         .map(|cidr| cidr.parse().unwrap())
         .into();
-    seen.instances.get_mut("prod-cp-1").unwrap().address = Some("192.0.2.7".to_owned());
-    let service = objects(world.consider_seeing(&seen).0)
+    observed.instances.get_mut("prod-cp-1").unwrap().address = Some("192.0.2.7".to_owned());
+    let service = objects(world.dry_run_with(&observed).0)
         .find(|object| object["kind"] == "Service")
         .unwrap();
     assert_eq!(
@@ -178,12 +178,12 @@ fn a_newer_kubevirt_is_only_a_warning() {
 fn a_newer_image_stalls_the_guest_until_the_spec_changes() {
     let mut world = world(guest(&json!({ "version": "v1.34.1" })));
     until(&mut world, |world| !world.running().is_empty());
-    let mut seen = world.observe();
+    let mut observed = world.observe();
     let line = "guestcluster: bootstrap failed: the image contains Kubernetes v1.36.3";
     // The last reconcile is that of a restarted operator, which has not read the console yet.
     for console in [vec![line.to_owned()], vec![line.to_owned()], Vec::new()] {
-        seen.consoles.insert("prod-cp-1".to_owned(), console);
-        let (plan, status) = world.consider_seeing(&seen);
+        observed.consoles.insert("prod-cp-1".to_owned(), console);
+        let (plan, status) = world.dry_run_with(&observed);
         assert!(!plan.actions.iter().any(Action::disruptive));
         assert_has(
             &condition(&status, "Ready"),
@@ -195,7 +195,7 @@ fn a_newer_image_stalls_the_guest_until_the_spec_changes() {
     world.edit(|guest| guest.spec.version = "v1.36.3".to_owned());
     assert!(
         world
-            .consider_seeing(&seen)
+            .dry_run_with(&observed)
             .0
             .actions
             .iter()
@@ -205,9 +205,9 @@ fn a_newer_image_stalls_the_guest_until_the_spec_changes() {
 
 #[test]
 fn an_older_image_is_a_warning() {
-    let world = calm(prod().build());
-    let mut seen = world.observe();
-    if let Probe::Known(guest) = &mut seen.guest {
+    let world = settled(prod().build());
+    let mut observed = world.observe();
+    if let Probe::Known(guest) = &mut observed.guest {
         guest
             .nodes
             .get_mut("prod-general-1")
@@ -215,7 +215,7 @@ fn an_older_image_is_a_warning() {
             .kubelet_version = "v1.35.0".to_owned();
     }
     assert_has(
-        &condition(&world.consider_seeing(&seen).1, "Accepted"),
+        &condition(&world.dry_run_with(&observed).1, "Accepted"),
         "True ImageVersionMismatch",
     );
 }
@@ -227,23 +227,23 @@ fn a_long_console_does_not_push_the_error_out_of_the_condition() {
     let mut console = vec!["guestcluster: warning: no ClusterIP".to_owned()];
     console.extend(vec![format!("guestcluster: | {}", "x".repeat(400)); 20]);
     console.push("guestcluster: bootstrap failed: kubeadm init".to_owned());
-    let mut seen = world.observe();
-    seen.consoles.insert("prod-cp-1".to_owned(), console);
-    let ready = condition(&world.consider_seeing(&seen).1, "Ready");
+    let mut observed = world.observe();
+    observed.consoles.insert("prod-cp-1".to_owned(), console);
+    let ready = condition(&world.dry_run_with(&observed).1, "Ready");
     assert_has(&ready, "no ClusterIP");
     assert_has(&ready, "failed: kubeadm init");
 }
 
 #[test]
 fn flannels_image_is_changed_in_place() {
-    let mut world = calm(prod().build());
+    let mut world = settled(prod().build());
     world.edit(|guest| {
         merge(
             guest,
             &json!({ "addons": { "flannelImage": "example.com/flannel:1" } }),
         );
     });
-    let [Action::ApplyCni { objects, .. }] = &world.consider().0.actions[..] else {
+    let [Action::ApplyCni { objects, .. }] = &world.dry_run().0.actions[..] else {
         panic!("expected ApplyCni alone")
     };
     assert_eq!(
@@ -256,23 +256,23 @@ fn flannels_image_is_changed_in_place() {
 }
 
 #[test]
-fn a_new_machine_pinned_to_a_full_host_is_given_up() {
+fn new_machine_pinned_to_full_host_fails() {
     let mut world = machine(&json!({}));
     until(&mut world, |world| !world.observe().vms.is_empty());
     for (minutes, reach, phase) in [
-        (11, Some(Reach::default()), "Failed"),
-        (9, Some(Reach::default()), "Creating"),
+        (11, Some(VolumeAffinity::default()), "Failed"),
+        (9, Some(VolumeAffinity::default()), "Creating"),
         (11, None, "Creating"),
     ] {
-        let mut seen = world.observe();
-        let mut vmi = Instance {
+        let mut observed = world.observe();
+        let mut vmi = Vmi {
             unschedulable: Some("volume node affinity conflict".to_owned()),
-            ..Instance::default()
+            ..Vmi::default()
         };
         vmi.meta.created = Some(world.now() - SignedDuration::from_mins(minutes));
-        seen.instances.insert("prod-cp-1".to_owned(), vmi);
-        seen.disks.get_mut("prod-cp-1-root").unwrap().phase = Some("Succeeded".to_owned());
-        seen.volumes = Some(
+        observed.instances.insert("prod-cp-1".to_owned(), vmi);
+        observed.disks.get_mut("prod-cp-1-root").unwrap().phase = Some("Succeeded".to_owned());
+        observed.volumes = Some(
             [(
                 "prod-cp-1-root".to_owned(),
                 Volume {
@@ -283,7 +283,7 @@ fn a_new_machine_pinned_to_a_full_host_is_given_up() {
             .into(),
         );
         assert_eq!(
-            world.consider_seeing(&seen).1.control_plane.machines[0].phase,
+            world.dry_run_with(&observed).1.control_plane.machines[0].phase,
             phase
         );
     }
@@ -291,7 +291,7 @@ fn a_new_machine_pinned_to_a_full_host_is_given_up() {
 
 #[test]
 fn workers_that_never_started_do_not_block_a_rollout_without_surge() {
-    let mut world = calm(guest(&json!({})));
+    let mut world = settled(guest(&json!({})));
     world.set(Fault::ClonesHang, true);
     for cpu in [4, 2] {
         let rollout = json!({ "maxSurge": 0, "maxUnavailable": 1 });
@@ -304,14 +304,14 @@ fn workers_that_never_started_do_not_block_a_rollout_without_surge() {
 
 #[test]
 fn addons_follow_a_control_plane_whose_kubelet_is_an_older_patch() {
-    let world = calm(prod().build());
-    let mut seen = world.observe();
-    if let Probe::Known(guest) = &mut seen.guest {
+    let world = settled(prod().build());
+    let mut observed = world.observe();
+    if let Probe::Known(guest) = &mut observed.guest {
         guest.addons = None;
         guest.nodes.get_mut("prod-cp-1").unwrap().kubelet_version = "v1.36.0".to_owned();
     }
     assert!(matches!(
-        world.consider_seeing(&seen).0.actions[..],
+        world.dry_run_with(&observed).0.actions[..],
         [Action::UpgradeAddons { .. }]
     ));
 }

@@ -1,37 +1,38 @@
-//! What cannot be carried out here is said, and nothing is begun.
+//! Failed preflight checks are reported and block provisioning.
 
 use super::{assert_picture, prod, until_planned, world};
 use guestcluster_planner::Action;
-use guestcluster_testkit::{Mishap, World};
+use guestcluster_testkit::{ReconcileFault, World};
 
-/// A cluster with its finalizer, in an infrastructure cluster that was changed.
-fn on(change: impl FnOnce(&mut World)) -> World {
+/// Returns a cluster with its finalizer, after applying `change` to the infrastructure.
+fn with_infra(change: impl FnOnce(&mut World)) -> World {
     let mut world = world(prod().with_finalizer().build());
     change(&mut world);
     world
 }
 
 #[test]
-fn the_namespace_is_not_given_to_guests() {
-    let world = on(|world| world.infra_mut().namespace_for_guests = false);
+fn rejects_unlabelled_namespace() {
+    let world = with_infra(|world| world.infra_mut().namespace_for_guests = false);
     assert_picture!("namespace_without_label", world);
 }
 
 #[test]
-fn a_range_of_the_guest_is_in_use_below() {
-    let world =
-        on(|world| world.infra_mut().pod_ranges = "10.200.0.0/14".parse().into_iter().collect());
+fn rejects_overlapping_cidrs() {
+    let world = with_infra(|world| {
+        world.infra_mut().pod_ranges = "10.200.0.0/14".parse().into_iter().collect()
+    });
     assert_picture!("ranges_overlap", world);
 }
 
 #[test]
-fn ranges_below_are_not_known() {
-    let world = on(|world| world.infra_mut().pod_ranges.clear());
+fn reports_unknown_infra_cidrs() {
+    let world = with_infra(|world| world.infra_mut().pod_ranges.clear());
     assert_picture!("ranges_unknown", world);
 }
 
 #[test]
-fn a_storage_class_is_missing() {
+fn reports_missing_storage_class() {
     let mut world = world(
         prod()
             .with_finalizer()
@@ -47,40 +48,40 @@ fn a_storage_class_is_missing() {
 }
 
 #[test]
-fn kubevirt_is_missing_or_of_another_release() {
-    let world = on(|world| world.infra_mut().kubevirt = None);
+fn rejects_missing_or_old_kubevirt() {
+    let world = with_infra(|world| world.infra_mut().kubevirt = None);
     assert_picture!("kubevirt_missing", world);
-    let world = on(|world| world.infra_mut().kubevirt = Some("v1.6.2".to_owned()));
+    let world = with_infra(|world| world.infra_mut().kubevirt = Some("v1.6.2".to_owned()));
     assert_picture!("kubevirt_too_old", world);
 }
 
 #[test]
-fn an_authority_is_damaged() {
-    let mut world = super::calm(prod().build());
+fn reports_damaged_ca() {
+    let mut world = super::settled(prod().build());
     world.damage("prod-etcd", "the key does not belong to the certificate");
     assert_picture!("authority_damaged", world);
 }
 
 #[test]
-fn an_authority_is_gone_while_machines_depend_on_it() {
-    let mut world = super::calm(prod().build());
+fn does_not_regenerate_ca_in_use() {
+    let mut world = super::settled(prod().build());
     world.delete_secret("prod-ca");
     assert_picture!("authority_gone", world);
 }
 
 #[test]
-fn a_name_is_taken() {
+fn reports_name_conflict() {
     let mut world = world(prod().build());
     until_planned(&mut world, |action| {
         matches!(action, Action::WriteUserData(_))
     });
     world.take_name("prod-general-1", "VirtualMachine prod-general-1 of nobody");
-    world.reconcile(Mishap::None);
+    world.reconcile(ReconcileFault::None);
     assert_picture!("name_taken", world);
 }
 
 #[test]
-fn five_control_planes_on_four_hosts() {
+fn reports_too_few_hosts() {
     let mut world = world(prod().control_plane(5).build());
     until_planned(&mut world, |action| {
         matches!(action, Action::RecordOrdinals(_))
@@ -89,8 +90,8 @@ fn five_control_planes_on_four_hosts() {
 }
 
 #[test]
-fn a_host_is_too_small() {
-    let mut world = on(|world| {
+fn reports_cordoned_host() {
+    let mut world = with_infra(|world| {
         let hosts = &mut world.infra_mut().hosts;
         hosts.truncate(3);
         hosts[1].unschedulable = true;

@@ -2,18 +2,18 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use guestcluster_planner::wanted::{Settings, Wanted};
+use guestcluster_planner::desired::{Desired, Settings};
 use guestcluster_planner::{Action, render};
-use guestcluster_testkit::Mishap;
+use guestcluster_testkit::ReconcileFault;
 use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;
 use serde_json::{Value, json};
 
 use super::spec::{assert_has, condition, guest, merge, run};
-use super::{ROUNDS, calm, prod, until, world};
+use super::{MAX_TICKS, prod, settled, until, world};
 
-fn wanted(patch: &Value) -> Wanted {
-    Wanted::parse(&guest(patch), &Settings::default()).unwrap()
+fn desired(patch: &Value) -> Desired {
+    Desired::parse(&guest(patch), &Settings::default()).unwrap()
 }
 
 fn pool(key: &str, value: &Value) -> Value {
@@ -32,15 +32,16 @@ fn pool(key: &str, value: &Value) -> Value {
 #[case(json!({ "controlPlane": { "oidc": { "issuerURL": "https://a", "clientID": "b" } } }), [true, false])]
 fn a_setting_rolls_the_pools_that_it_changes(#[case] patch: Value, #[case] rolls: [bool; 2]) {
     let mut spec = pool("machine", &json!({}));
-    let before = wanted(&spec);
+    let before = desired(&spec);
     json_patch::merge(&mut spec, &patch);
-    let after = wanted(&spec);
-    let hash = |wanted: &Wanted, index: usize| render::template_hash(wanted, &wanted.pools[index]);
+    let after = desired(&spec);
+    let hash =
+        |desired: &Desired, index: usize| render::template_hash(desired, &desired.pools[index]);
     assert_eq!(
         [0, 1].map(|index| hash(&before, index) != hash(&after, index)),
         rolls
     );
-    let kubeadm = |wanted| render::configuration_digest(wanted, &(String::new(), 1), &[]);
+    let kubeadm = |desired| render::configuration_digest(desired, &(String::new(), 1), &[]);
     assert_eq!(kubeadm(&before) != kubeadm(&after), rolls == [true, false]);
 }
 
@@ -50,15 +51,16 @@ fn a_setting_rolls_the_pools_that_it_changes(#[case] patch: Value, #[case] rolls
 #[case(json!({ "maxSurge": "100%", "maxUnavailable": 0 }), (10, 0))]
 fn percentages_round_as_in_a_deployment(#[case] rollout: Value, #[case] limits: (u32, u32)) {
     let patch = pool("rollout", &rollout);
-    let pool = &wanted(&patch).pools[1];
+    let pool = &desired(&patch).pools[1];
     assert_eq!((pool.max_surge, pool.max_unavailable), limits);
     assert_eq!(json!(guest(&patch).spec.workers[0].rollout), rollout);
 }
 
 #[test]
 fn replicas_default_by_profile() {
-    let size =
-        |profile| wanted(&json!({ "profile": profile, "controlPlane": null })).control_plane_size();
+    let size = |profile| {
+        desired(&json!({ "profile": profile, "controlPlane": null })).control_plane_size()
+    };
     assert_eq!([size("Lab"), size("Production")], [1, 3]);
 }
 
@@ -78,7 +80,7 @@ fn replicas_default_by_profile() {
     "conflicts with spec.controlPlane.encryptionAtRest"
 )]
 fn an_invalid_setting_is_named(#[case] patch: Value, #[case] message: &str) {
-    let errors = Wanted::parse(&guest(&patch), &Settings::default()).unwrap_err();
+    let errors = Desired::parse(&guest(&patch), &Settings::default()).unwrap_err();
     assert_has(&errors.to_string(), message);
 }
 
@@ -87,8 +89,8 @@ fn a_pools_node_settings_are_merged_over_the_clusters() {
     let node = |text: &str| json!({ "files": [{ "path": "/a", "content": text }], "preKubeadmCommands": [text] });
     let mut patch = pool("node", &node("pool"));
     patch["node"] = node("all");
-    let wanted = wanted(&patch);
-    let options = render::bootstrap_options(&wanted, &wanted.pools[1], None);
+    let desired = desired(&patch);
+    let options = render::bootstrap_options(&desired, &desired.pools[1], None);
     assert_eq!(options.pre_kubeadm_commands, ["all", "pool"]);
     let contents: Vec<_> = options
         .files
@@ -104,16 +106,16 @@ fn a_pools_node_settings_are_merged_over_the_clusters() {
 
 #[test]
 fn an_overcommitted_worker_requests_its_share() {
-    let wanted = wanted(&pool(
+    let desired = desired(&pool(
         "machine",
         &json!({ "cpu": 6, "dedicatedCPU": false, "cpuOvercommit": 1.5 }),
     ));
-    let vm = render::vm(&wanted, &wanted.pools[1], ("prod-a-1", None)).body;
+    let vm = render::virtual_machine(&desired, &desired.pools[1], ("prod-a-1", None)).body;
     assert_eq!(
         vm["spec"]["template"]["spec"]["domain"]["resources"],
         json!({ "requests": { "cpu": "4000m", "memory": "8Gi" }, "limits": { "cpu": "6" } })
     );
-    assert_eq!(wanted.pools[1].requests().of("cpu").milli(), 4005);
+    assert_eq!(desired.pools[1].requests().of("cpu").milli(), 4005);
 }
 
 #[test]
@@ -139,9 +141,9 @@ fn shared_cpus_need_no_cpu_manager() {
 #[test]
 fn a_recreated_vm_keeps_its_data_disk() {
     let disks = |disks| json!({ "controlPlane": { "machine": { "dataDisks": disks } } });
-    let mut world = calm(guest(&disks(json!([{ "name": "logs" }]))));
+    let mut world = settled(guest(&disks(json!([{ "name": "logs" }]))));
     world.delete_vm("prod-cp-1");
-    world.pass(30);
+    world.advance(30);
     world.edit(|guest| merge(guest, &disks(json!([]))));
     let vms = run(&mut world, "VirtualMachine");
     let vm = vms
@@ -153,27 +155,27 @@ fn a_recreated_vm_keeps_its_data_disk() {
 
 #[test]
 fn rollout_after_replaces_each_machine_once_when_the_time_has_come() {
-    let mut world = calm(prod().build());
+    let mut world = settled(prod().build());
     let after = world.now() + SignedDuration::from_mins(6);
     world.edit(|guest| merge(guest, &json!({ "rolloutAfter": after.to_string() })));
     assert_eq!(run(&mut world, "VirtualMachine").len(), 0);
     until(&mut world, |world| !world.is_up_to_date());
-    assert!(world.run_until_calm(ROUNDS), "{}", world.log());
+    assert!(world.run_until_settled(MAX_TICKS), "{}", world.log());
     assert_eq!(
         world.running(),
         ["prod-cp-4", "prod-cp-5", "prod-cp-6", "prod-general-2"]
     );
-    assert_eq!(world.broken(), [""; 0]);
+    assert_eq!(world.violations(), [""; 0]);
 }
 
 #[test]
 fn a_lost_encryption_key_is_never_regenerated() {
-    let mut world = calm(guest(
+    let mut world = settled(guest(
         &json!({ "controlPlane": { "encryptionAtRest": true } }),
     ));
     world.delete_secret("prod-encryption");
-    world.pass(5);
-    let (plan, status) = world.consider();
+    world.advance(5);
+    let (plan, status) = world.dry_run();
     assert_eq!(plan.actions, []);
     assert_has(
         &condition(&status, "CertificatesReady"),
@@ -183,7 +185,7 @@ fn a_lost_encryption_key_is_never_regenerated() {
 
 #[test]
 fn a_missing_file_holds_up_only_its_pool() {
-    let mut world = calm(prod().workers("other", 0).build());
+    let mut world = settled(prod().workers("other", 0).build());
     world.edit(|guest| {
         guest
             .spec
@@ -191,11 +193,12 @@ fn a_missing_file_holds_up_only_its_pool() {
             .iter_mut()
             .for_each(|pool| pool.replicas += 1);
     });
-    world.reconcile(Mishap::None);
-    let mut seen = world.observe();
-    seen.user_data_errors
+    world.reconcile(ReconcileFault::None);
+    let mut observed = world.observe();
+    observed
+        .user_data_errors
         .insert("general".to_owned(), "Secret a has no key b".to_owned());
-    let (plan, status) = world.consider_seeing(&seen);
+    let (plan, status) = world.dry_run_with(&observed);
     let subjects: Vec<_> = plan.actions.iter().map(Action::subject).collect();
     assert!(
         !subjects.is_empty() && subjects.iter().all(|subject| subject.contains("other")),

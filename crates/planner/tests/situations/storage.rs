@@ -1,16 +1,16 @@
-//! Where etcd's disks lie.
+//! Spread of etcd disks over storage hosts and zones.
 
 use guestcluster_api::labels;
 use guestcluster_api::spec::Disk;
 use guestcluster_testkit::Fault;
 use guestcluster_testkit::build::guest_infra;
 
-use super::{Mishap, ROUNDS, World, assert_picture, calm, prod, world};
+use super::{MAX_TICKS, ReconcileFault, World, assert_picture, prod, settled, world};
 
 const HOSTNAME: &str = "kubernetes.io/hostname";
 
-/// A guest that has settled, on hosts with a label of their name, in three zones.
-fn settled() -> World {
+/// Returns a settled guest on six hosts with hostname labels, in three zones.
+fn zoned() -> World {
     let mut world = world(prod().build());
     world.infra_mut().hosts = guest_infra(6).hosts;
     for (number, host) in world.infra_mut().hosts.iter_mut().enumerate() {
@@ -18,23 +18,23 @@ fn settled() -> World {
         host.labels.insert(labels::ZONE.to_owned(), zone);
         host.labels.insert(HOSTNAME.to_owned(), host.name.clone());
     }
-    assert!(world.run_until_calm(ROUNDS), "{}", world.log());
+    assert!(world.run_until_settled(MAX_TICKS), "{}", world.log());
     world
 }
 
-/// The volumes of the control plane's root disks can be reached from hosts with these values alone.
-fn lay(world: &mut World, label: &str, values: [&str; 3]) {
+/// Pins each control-plane root volume to the hosts with the given label value.
+fn pin_roots(world: &mut World, label: &str, values: [&str; 3]) {
     for (number, value) in values.iter().enumerate() {
-        let claim = format!("prod-cp-{}-root", number + 1);
-        world.lay(&claim, label, &[value]);
+        let pvc = format!("prod-cp-{}-root", number + 1);
+        world.pin_volume(&pvc, label, &[value]);
     }
     world.run_until(5, |_, _| false);
 }
 
-/// Status and reason of `StorageSpread`, and how many disks are lost together.
-type Told = (Option<(String, String)>, Option<i32>);
+/// Status and reason of `StorageSpread`, and the number of disks that share storage.
+type Report = (Option<(String, String)>, Option<i32>);
 
-fn told(world: &World) -> Told {
+fn reported(world: &World) -> Report {
     let status = world.status();
     let mut all = status.conditions.into_iter();
     let condition = all.find(|c| c.type_ == "StorageSpread");
@@ -42,64 +42,70 @@ fn told(world: &World) -> Told {
     (condition.map(|c| (c.status, c.reason)), sharing)
 }
 
-fn verdict(status: &str, reason: &str, sharing: Option<i32>) -> Told {
+fn verdict(status: &str, reason: &str, sharing: Option<i32>) -> Report {
     (Some((status.to_owned(), reason.to_owned())), sharing)
 }
 
 #[test]
-fn etcd_disks_on_one_storage_host_are_told_of_and_left_there() {
-    let mut world = settled();
-    lay(&mut world, HOSTNAME, ["host-1", "host-2", "host-1"]);
+fn reports_shared_storage_host_without_acting() {
+    let mut world = zoned();
+    pin_roots(&mut world, HOSTNAME, ["host-1", "host-2", "host-1"]);
     assert_picture!("storage_host_shared", world);
-    assert_eq!(told(&world), verdict("False", "StorageHostShared", Some(2)));
-    assert!(world.is_ready(), "the guest serves");
+    assert_eq!(
+        reported(&world),
+        verdict("False", "StorageHostShared", Some(2))
+    );
+    assert!(world.is_ready(), "the guest must stay ready");
     assert!(world.is_idle(), "nothing is moved");
 }
 
 #[test]
-fn a_zone_with_the_quorum_of_etcds_disks_is_told_of() {
-    let mut world = settled();
-    lay(&mut world, labels::ZONE, ["zone-0", "zone-0", "zone-2"]);
+fn reports_quorum_in_one_zone() {
+    let mut world = zoned();
+    pin_roots(&mut world, labels::ZONE, ["zone-0", "zone-0", "zone-2"]);
     assert_picture!("storage_zone_shared", world);
-    assert_eq!(told(&world), verdict("False", "StorageZoneShared", Some(2)));
+    assert_eq!(
+        reported(&world),
+        verdict("False", "StorageZoneShared", Some(2))
+    );
 }
 
 #[test]
-fn etcd_disks_apart_are_told_to_be() {
-    let mut world = settled();
-    lay(&mut world, HOSTNAME, ["host-1", "host-2", "host-3"]);
-    assert_eq!(told(&world), verdict("True", "DisksSpread", Some(0)));
+fn reports_spread_disks() {
+    let mut world = zoned();
+    pin_roots(&mut world, HOSTNAME, ["host-1", "host-2", "host-3"]);
+    assert_eq!(reported(&world), verdict("True", "DisksSpread", Some(0)));
 }
 
-/// Where the control plane may run in one zone alone, its disks are not to be spread over others.
+/// Disks cannot be spread if the control plane is restricted to one zone.
 #[test]
-fn zones_that_the_control_plane_may_not_use_do_not_count() {
-    let mut world = settled();
-    lay(&mut world, labels::ZONE, ["zone-0", "zone-0", "zone-0"]);
+fn ignores_ineligible_zones() {
+    let mut world = zoned();
+    pin_roots(&mut world, labels::ZONE, ["zone-0", "zone-0", "zone-0"]);
     for host in &mut world.infra_mut().hosts {
         if host.labels[labels::ZONE] != "zone-0" {
             host.labels.remove("kubevirt.io/schedulable");
         }
     }
-    world.reconcile(Mishap::None);
-    assert_eq!(told(&world), verdict("True", "DisksSpread", Some(0)));
+    world.reconcile(ReconcileFault::None);
+    assert_eq!(reported(&world), verdict("True", "DisksSpread", Some(0)));
 }
 
 #[test]
-fn volumes_that_do_not_tell_where_they_lie_are_neither_healthy_nor_unhealthy() {
-    let mut world = settled();
-    assert_eq!(told(&world), verdict("Unknown", "StorageUnknown", None));
+fn volumes_without_affinity_are_unknown() {
+    let mut world = zoned();
+    assert_eq!(reported(&world), verdict("Unknown", "StorageUnknown", None));
     assert!(world.is_ready());
-    world.lay("prod-cp-1-root", HOSTNAME, &["host-1"]);
-    world.lay("prod-cp-2-root", HOSTNAME, &["host-2"]);
+    world.pin_volume("prod-cp-1-root", HOSTNAME, &["host-1"]);
+    world.pin_volume("prod-cp-2-root", HOSTNAME, &["host-2"]);
     world.run_until(5, |_, _| false);
-    assert_eq!(told(&world), verdict("Unknown", "StorageUnknown", None));
+    assert_eq!(reported(&world), verdict("Unknown", "StorageUnknown", None));
 }
 
 #[test]
-fn what_was_said_of_disks_stands_while_volumes_are_not_listed() {
-    let mut world = settled();
-    lay(&mut world, HOSTNAME, ["host-1", "host-2", "host-1"]);
+fn keeps_status_while_pvs_are_unavailable() {
+    let mut world = zoned();
+    pin_roots(&mut world, HOSTNAME, ["host-1", "host-2", "host-1"]);
     let before = world.status();
     world.set(Fault::VolumesHidden, true);
     world.run_until(20, |_, _| false);
@@ -107,22 +113,25 @@ fn what_was_said_of_disks_stands_while_volumes_are_not_listed() {
 }
 
 #[test]
-fn the_disk_that_counts_is_the_one_that_holds_etcd() {
+fn prefers_etcd_disk_over_root_disk() {
     let build = prod().with(|spec| {
         spec.control_plane.machine.etcd_disk = Some(Disk::default());
     });
-    let mut world = calm(build.build());
+    let mut world = settled(build.build());
     for host in &mut world.infra_mut().hosts {
         let name = host.name.clone();
         host.labels.insert(HOSTNAME.to_owned(), name);
     }
-    lay(&mut world, HOSTNAME, ["host-1", "host-1", "host-1"]);
+    pin_roots(&mut world, HOSTNAME, ["host-1", "host-1", "host-1"]);
     let unknown = verdict("Unknown", "StorageUnknown", None);
-    assert_eq!(told(&world), unknown, "root disks hold no etcd");
+    assert_eq!(reported(&world), unknown, "root disks hold no etcd");
     for (number, host) in ["host-2", "host-2", "host-3"].iter().enumerate() {
-        let claim = format!("prod-cp-{}-etcd", number + 1);
-        world.lay(&claim, HOSTNAME, &[host]);
+        let pvc = format!("prod-cp-{}-etcd", number + 1);
+        world.pin_volume(&pvc, HOSTNAME, &[host]);
     }
     world.run_until(5, |_, _| false);
-    assert_eq!(told(&world), verdict("False", "StorageHostShared", Some(2)));
+    assert_eq!(
+        reported(&world),
+        verdict("False", "StorageHostShared", Some(2))
+    );
 }

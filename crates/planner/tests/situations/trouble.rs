@@ -1,19 +1,18 @@
-//! Machines that fail, stop or move, and a guest that is silent.
+//! Machines that fail, stop or move, and unreachable guests.
 
-use super::{assert_picture, calm, prod, until, until_planned, world};
+use super::{assert_picture, prod, settled, until, until_planned, world};
 use guestcluster_api::spec::{Disk, EndpointType};
 use guestcluster_planner::Action;
 use guestcluster_planner::action::{Kind, Object};
 use guestcluster_planner::observed::{Observed, Probe};
-use guestcluster_testkit::{Fault, Mishap, Step, World, cluster};
+use guestcluster_testkit::{Fault, ReconcileFault, Step, World, cluster};
 
-/// A control-plane machine loses its power in the middle of its join: before its etcd member votes,
-/// or after.
-fn cut_short(voter: bool) -> World {
+/// Power-cycles a joining control-plane machine, before or after its promotion to voter.
+fn interrupted_join(voter: bool) -> World {
     let mut world = world(prod().build());
     let reached = |world: &World| {
         if voter {
-            world.votes("prod-cp-2") && !world.has_node("prod-cp-2")
+            world.is_voter("prod-cp-2") && !world.has_node("prod-cp-2")
         } else {
             world.learner() == Some("prod-cp-2")
         }
@@ -24,8 +23,8 @@ fn cut_short(voter: bool) -> World {
 }
 
 #[test]
-fn a_join_dies_as_a_learner() {
-    let mut world = cut_short(false);
+fn cleans_up_failed_learner() {
+    let mut world = interrupted_join(false);
     until_planned(&mut world, |action| {
         matches!(action, Action::RemoveEtcdMember { .. })
     });
@@ -39,17 +38,17 @@ fn a_join_dies_as_a_learner() {
 }
 
 #[test]
-fn a_join_dies_as_a_voter_and_comes_back_by_itself() {
-    let mut world = cut_short(true);
+fn failed_voter_recovers() {
+    let mut world = interrupted_join(true);
     let failed = |world: &World| {
-        let (plan, _) = world.consider();
+        let (plan, _) = world.dry_run();
         plan.holds
             .iter()
-            .any(|hold| hold.message.contains("votes in etcd"))
+            .any(|blocker| blocker.message.contains("votes in etcd"))
     };
     until(&mut world, failed);
     assert_picture!("join_failed_as_voter", world);
-    assert!(world.run_until_calm(super::ROUNDS), "{}", world.log());
+    assert!(world.run_until_settled(super::MAX_TICKS), "{}", world.log());
     assert_eq!(
         world.running(),
         ["prod-cp-1", "prod-cp-2", "prod-cp-3", "prod-general-1"]
@@ -57,7 +56,7 @@ fn a_join_dies_as_a_voter_and_comes_back_by_itself() {
 }
 
 #[test]
-fn the_init_is_cut_short() {
+fn retries_interrupted_init() {
     let mut world = world(prod().build());
     until(&mut world, |world| world.has_node("prod-cp-1"));
     world.power_cycle("prod-cp-1");
@@ -70,22 +69,22 @@ fn the_init_is_cut_short() {
 }
 
 #[test]
-fn a_machine_comes_back_with_another_address() {
-    let mut world = calm(prod().build());
+fn updates_slice_after_restart() {
+    let mut world = settled(prod().build());
     world.power_cycle("prod-cp-2");
     until_planned(&mut world, |action| matches!(action, Action::Apply(_)));
     assert_picture!("machine_is_off", world);
-    world.reconcile(Mishap::None);
+    world.reconcile(ReconcileFault::None);
     until_planned(&mut world, |action| matches!(action, Action::Apply(_)));
     assert_picture!("machine_has_another_address", world);
 }
 
 #[test]
-fn an_address_follows_a_machine_that_moves_while_it_runs() {
-    let mut world = calm(prod().migratable().build());
+fn updates_slice_after_live_migration() {
+    let mut world = settled(prod().migratable().build());
     for machine in ["prod-cp-2", "prod-general-1"] {
         world.migrate(machine);
-        let (plan, _) = world.consider();
+        let (plan, _) = world.dry_run();
         let slices = plan.actions.iter().filter_map(|action| match action {
             Action::Apply(slice) => Some(slice),
             _ => None,
@@ -97,146 +96,149 @@ fn an_address_follows_a_machine_that_moves_while_it_runs() {
         assert!(!plan.actions.iter().any(Action::disruptive));
         let endpoints = slice.body["endpoints"].as_array().unwrap();
         let address = world.observe().instances[machine].address.clone();
-        assert_eq!(endpoints.len(), 1, "the target alone");
+        assert_eq!(endpoints.len(), 1, "expected only the target Pod");
         assert_eq!(endpoints[0]["addresses"][0].as_str(), address.as_deref());
-        world.reconcile(Mishap::None);
-        assert!(world.run_until_calm(super::ROUNDS), "{}", world.log());
+        world.reconcile(ReconcileFault::None);
+        assert!(world.run_until_settled(super::MAX_TICKS), "{}", world.log());
     }
 }
 
 #[test]
-fn all_control_planes_are_off() {
-    let mut world = calm(prod().build());
+fn reports_control_plane_down() {
+    let mut world = settled(prod().build());
     for machine in ["prod-cp-1", "prod-cp-2", "prod-cp-3"] {
         world.power_cycle(machine);
     }
-    world.reconcile(Mishap::None);
+    world.reconcile(ReconcileFault::None);
     assert_picture!("all_control_planes_off", world);
 }
 
 #[test]
-fn the_guest_is_silent() {
-    let mut world = calm(prod().build());
-    world.step(Step::CutGuest);
+fn reports_unreachable_guest() {
+    let mut world = settled(prod().build());
+    world.step(Step::DisconnectGuest);
     assert_picture!("guest_unreachable", world);
 }
 
 #[test]
-fn a_host_dies() {
-    let mut world = calm(prod().build());
+fn reports_host_failure() {
+    let mut world = settled(prod().build());
     world.step(Step::KillHost(0));
-    world.pass(5);
-    world.reconcile(Mishap::None);
+    world.advance(5);
+    world.reconcile(ReconcileFault::None);
     assert_picture!("host_down", world);
 }
 
 #[test]
-fn a_person_stops_a_machine() {
-    let mut world = calm(prod().build());
+fn reports_stopped_machine() {
+    let mut world = settled(prod().build());
     world.set_strategy("prod-cp-3", "Halted");
-    world.pass(10);
-    world.reconcile(Mishap::None);
+    world.advance(10);
+    world.reconcile(ReconcileFault::None);
     assert_picture!("stopped_by_user", world);
 }
 
 #[test]
-fn a_person_deletes_a_vm() {
-    let mut world = calm(prod().build());
+fn handles_deleted_vm() {
+    let mut world = settled(prod().build());
     world.delete_vm("prod-cp-3");
     until_planned(&mut world, |action| matches!(action, Action::Create(_)));
     assert_picture!("vm_deleted_by_user", world);
 }
 
 #[test]
-fn a_disk_is_gone_and_the_machine_does_not_come_back_on_an_empty_one() {
-    let mut world = calm(prod().build());
+fn does_not_recreate_lost_disk() {
+    let mut world = settled(prod().build());
     world.destroy_disk("prod-cp-3");
     world.delete_vm("prod-cp-3");
-    world.pass(20);
-    world.reconcile(Mishap::None);
+    world.advance(20);
+    world.reconcile(ReconcileFault::None);
     assert_picture!("disk_lost", world);
 }
 
-/// The object of this kind that a plan makes.
-fn made(actions: &[Action], kind: Kind) -> Option<&Object> {
+/// Returns the first object of this kind that the actions create.
+fn created(actions: &[Action], kind: Kind) -> Option<&Object> {
     actions.iter().find_map(|action| match action {
         Action::Create(object) if object.kind == kind => Some(object),
         _ => None,
     })
 }
 
-/// The machine's certificates and its peers know it by that address.
+/// The machine's certificates and etcd peers depend on that address.
 #[test]
-fn a_service_that_a_person_deletes_comes_back_with_its_address_or_not_at_all() {
-    let mut world = calm(prod().protected().build());
-    let mut seen = world.observe();
-    let former = seen.services.remove("prod-cp-2").unwrap();
-    let (plan, _) = world.consider_seeing(&seen);
-    let service = made(&plan.actions, Kind::Service).unwrap();
+fn recreates_address_service_only_with_same_ip() {
+    let mut world = settled(prod().protected().build());
+    let mut observed = world.observe();
+    let previous = observed.services.remove("prod-cp-2").unwrap();
+    let (plan, _) = world.dry_run_with(&observed);
+    let service = created(&plan.actions, Kind::Service).unwrap();
     assert_eq!(service.name, "prod-cp-2");
     let address = service.body["spec"]["clusterIP"].as_str();
-    assert_eq!(address, former.cluster_ip.as_deref());
+    assert_eq!(address, previous.cluster_ip.as_deref());
     world.delete_cluster();
-    let (plan, _) = world.consider_seeing(&seen);
-    assert!(made(&plan.actions, Kind::Service).is_some(), "it serves on");
-    seen.etcd = Probe::Unreachable("no answer".to_owned());
-    let (plan, _) = world.consider_seeing(&seen);
-    assert_eq!(made(&plan.actions, Kind::Service), None);
-    let mut told = plan.holds.iter().map(|hold| &hold.message);
-    assert!(told.any(|message| message.starts_with("Service prod-cp-2 is gone")));
+    let (plan, _) = world.dry_run_with(&observed);
+    assert!(
+        created(&plan.actions, Kind::Service).is_some(),
+        "a protected guest keeps serving"
+    );
+    observed.etcd = Probe::Unreachable("no answer".to_owned());
+    let (plan, _) = world.dry_run_with(&observed);
+    assert_eq!(created(&plan.actions, Kind::Service), None);
+    let mut messages = plan.holds.iter().map(|blocker| &blocker.message);
+    assert!(messages.any(|message| message.starts_with("Service prod-cp-2 is gone")));
 }
 
-/// Certificates, kubelets and whoever has the kubeconfig know the guest by that address.
+/// Certificates, kubelets and kubeconfigs depend on that address.
 #[test]
-fn an_endpoint_inside_the_infrastructure_comes_back_with_its_address() {
-    let world = calm(prod().endpoint(EndpointType::ClusterIp).build());
-    let mut seen = world.observe();
-    let former = seen.services.remove("prod-api").unwrap();
-    let (plan, _) = world.consider_seeing(&seen);
-    let service = made(&plan.actions, Kind::Service).unwrap();
+fn recreates_cluster_ip_endpoint_with_same_ip() {
+    let world = settled(prod().endpoint(EndpointType::ClusterIp).build());
+    let mut observed = world.observe();
+    let previous = observed.services.remove("prod-api").unwrap();
+    let (plan, _) = world.dry_run_with(&observed);
+    let service = created(&plan.actions, Kind::Service).unwrap();
     assert_eq!(service.name, "prod-api");
     let address = service.body["spec"]["clusterIP"].as_str();
-    assert_eq!(address, former.cluster_ip.as_deref());
+    assert_eq!(address, previous.cluster_ip.as_deref());
 }
 
-/// After a loss of quorum they come back one by one, and the last would be taken for one that has failed.
+/// After quorum loss, machines recover one by one, and the last would otherwise be remediated.
 #[test]
-fn no_machine_is_to_blame_for_what_it_does_while_the_guest_is_silent() {
-    let world = calm(prod().build());
-    let mut seen = world.observe();
-    seen.vms.values_mut().for_each(|vm| vm.ready = false);
-    let blamed = |seen: &Observed| {
-        let (_, status) = world.consider_seeing(seen);
+fn unreachable_guest_starts_no_unhealthy_timer() {
+    let world = settled(prod().build());
+    let mut observed = world.observe();
+    observed.vms.values_mut().for_each(|vm| vm.ready = false);
+    let unhealthy = |observed: &Observed| {
+        let (_, status) = world.dry_run_with(observed);
         let machines = status.control_plane.machines.iter();
         machines.filter(|m| m.unhealthy_since.is_some()).count()
     };
-    assert_eq!(blamed(&seen), 3);
-    seen.guest = Probe::Unreachable("no answer".to_owned());
-    seen.etcd = Probe::Unreachable("no answer".to_owned());
-    assert_eq!(blamed(&seen), 0);
+    assert_eq!(unhealthy(&observed), 3);
+    observed.guest = Probe::Unreachable("no answer".to_owned());
+    observed.etcd = Probe::Unreachable("no answer".to_owned());
+    assert_eq!(unhealthy(&observed), 0);
 }
 
-/// Its peers would look for it where it was.
+/// Otherwise its etcd peers would keep dialling the old Pod IP.
 #[test]
-fn a_machine_that_restarts_is_found_whatever_is_wrong_with_the_specification() {
-    let mut world = calm(prod().build());
+fn updates_slice_despite_invalid_spec() {
+    let mut world = settled(prod().build());
     world.edit(|cluster| {
         let labels = &mut cluster.spec.workers[0].labels;
         labels.insert("no label".to_owned(), String::new());
     });
-    let mut seen = world.observe();
-    let instance = seen.instances.get_mut("prod-cp-2").unwrap();
-    instance.address = Some("10.0.9.9".to_owned());
-    let (plan, _) = world.consider_seeing(&seen);
+    let mut observed = world.observe();
+    let vmi = observed.instances.get_mut("prod-cp-2").unwrap();
+    vmi.address = Some("10.0.9.9".to_owned());
+    let (plan, _) = world.dry_run_with(&observed);
     let [Action::Apply(slice)] = &plan.actions[..] else {
         panic!("{:?}", plan.actions);
     };
     assert_eq!(slice.body["endpoints"][0]["addresses"][0], "10.0.9.9");
 }
 
-/// Its kubelet waits for that disk.
+/// The machine's kubelet waits for that disk.
 #[test]
-fn a_machine_comes_back_with_its_disk_for_etcd_whatever_is_asked_for_by_now() {
+fn recreated_vm_keeps_etcd_disk() {
     let apart = cluster("prod").with(|spec| {
         let machine = &mut spec.control_plane.machine;
         machine.etcd_disk = Some(Disk {
@@ -245,20 +247,20 @@ fn a_machine_comes_back_with_its_disk_for_etcd_whatever_is_asked_for_by_now() {
             ..Disk::default()
         });
     });
-    let mut world = calm(apart.build());
+    let mut world = settled(apart.build());
     world.edit(|cluster| cluster.spec.control_plane.machine.etcd_disk = None);
-    let mut seen = world.observe();
-    seen.vms.clear();
-    seen.instances.clear();
-    let (plan, _) = world.consider_seeing(&seen);
-    let vm = made(&plan.actions, Kind::VirtualMachine).unwrap();
+    let mut observed = world.observe();
+    observed.vms.clear();
+    observed.instances.clear();
+    let (plan, _) = world.dry_run_with(&observed);
+    let vm = created(&plan.actions, Kind::VirtualMachine).unwrap();
     let volumes = vm.body["spec"]["template"]["spec"]["volumes"].to_string();
     assert!(volumes.contains("prod-cp-1-etcd"), "{volumes}");
 }
 
 #[test]
-fn a_join_takes_long_and_its_token_is_kept_alive() {
-    let mut world = calm(prod().build());
+fn extends_token_during_slow_join() {
+    let mut world = settled(prod().build());
     world.set(Fault::ClonesHang, true);
     world.edit(|cluster| cluster.spec.workers[0].replicas = 2);
     until_planned(&mut world, |action| {
@@ -268,10 +270,10 @@ fn a_join_takes_long_and_its_token_is_kept_alive() {
 }
 
 #[test]
-fn nodes_under_pressure_are_named() {
-    let world = calm(prod().build());
-    let mut seen = world.observe();
-    if let Probe::Known(guest) = &mut seen.guest {
+fn reports_node_pressure() {
+    let world = settled(prod().build());
+    let mut observed = world.observe();
+    if let Probe::Known(guest) = &mut observed.guest {
         for (machine, pressure) in [("prod-cp-2", "memory"), ("prod-general-1", "disk")] {
             let taint = format!("node.kubernetes.io/{pressure}-pressure");
             guest
@@ -282,7 +284,7 @@ fn nodes_under_pressure_are_named() {
                 .insert(taint);
         }
     }
-    let (_, status) = world.consider_seeing(&seen);
+    let (_, status) = world.dry_run_with(&observed);
     let message = |condition: &str| {
         let mut all = status.conditions.iter();
         all.find(|c| c.type_ == condition)

@@ -1,12 +1,12 @@
-//! What the operator would do and say, as plain YAML for people.
+//! Renders a plan and status as readable text for snapshots.
 
 use guestcluster_planner::machines::recorded;
-use guestcluster_planner::{Hold, Plan, Requeue};
+use guestcluster_planner::{Blocker, Plan, Requeue};
 use guestcluster_testkit::World;
 
-/// The plan and the status that a visit would make now.
+/// Renders the plan and status that a reconcile would produce now.
 pub fn picture(world: &World) -> String {
-    let (plan, status) = world.consider();
+    let (plan, status) = world.dry_run();
     let actions = plan.actions.iter();
     let actions = actions.map(|action| format!("{}: {}", action.kind(), action.subject()));
     let machines = recorded(&status).map(|machine| {
@@ -23,29 +23,29 @@ pub fn picture(world: &World) -> String {
         conditions.map(|c| format!("{}: {} {}: {}", c.type_, c.status, c.reason, c.message));
     [
         list("actions", actions),
-        list("holds", plan.holds.iter().map(hold)),
-        format!("look again: {}", look_again(world, &plan)),
+        list("holds", plan.holds.iter().map(blocker)),
+        format!("look again: {}", requeue(world, &plan)),
         list("machines", machines),
         list("conditions", conditions),
     ]
     .join("\n")
 }
 
-fn hold(hold: &Hold) -> String {
-    let person = if hold.needs_person {
+fn blocker(blocker: &Blocker) -> String {
+    let manual = if blocker.needs_person {
         " (needs a person)"
     } else {
         ""
     };
-    format!("{}{person}: {}", hold.reason.as_str(), hold.message)
+    format!("{}{manual}: {}", blocker.reason.as_str(), blocker.message)
 }
 
-fn look_again(world: &World, plan: &Plan) -> String {
+fn requeue(world: &World, plan: &Plan) -> String {
     match &plan.requeue {
         Requeue::OnChange => "when something changes".to_owned(),
-        Requeue::At(at, who) => {
+        Requeue::At(at, cause) => {
             let wait = at.duration_since(world.now()).as_secs_f64();
-            format!("in {wait} s ({who})")
+            format!("in {wait} s ({cause})")
         }
     }
 }

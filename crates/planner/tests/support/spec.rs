@@ -4,7 +4,7 @@
 
 use guestcluster_api::{GuestCluster, GuestClusterStatus};
 use guestcluster_planner::{Action, Plan};
-use guestcluster_testkit::{Mishap, World, cluster};
+use guestcluster_testkit::{ReconcileFault, World, cluster};
 use serde_json::{Value, json};
 
 /// A guest with one control-plane machine, after a merge patch of its spec.
@@ -37,9 +37,10 @@ pub fn objects(plan: Plan) -> impl Iterator<Item = Value> {
 pub fn run(world: &mut World, kind: &str) -> Vec<Value> {
     let mut written = Vec::new();
     for _ in 0..150 {
-        written
-            .extend(objects(world.reconcile(Mishap::None)).filter(|object| object["kind"] == kind));
-        world.pass(1);
+        written.extend(
+            objects(world.reconcile(ReconcileFault::None)).filter(|object| object["kind"] == kind),
+        );
+        world.advance(1);
     }
     written
 }

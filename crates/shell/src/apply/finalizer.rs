@@ -1,4 +1,4 @@
-//! Adding and removing one finalizer by a JSON patch that first tests what was observed.
+//! Adds and removes finalizers with conditional JSON patches.
 
 use std::fmt::Debug;
 
@@ -9,44 +9,43 @@ use serde_json::{Value, json};
 use super::{Result, Writer};
 
 impl Writer {
-    /// Adds a finalizer to the object as observed. Does nothing, and answers `None`, if it is
-    /// there already.
+    /// Adds a finalizer. Returns `None` if it is already present.
     ///
     /// # Errors
-    /// [`Error::Changed`](crate::error::Error::Changed) if the object is another one by now or its finalizers have changed.
+    /// [`Error::Changed`](crate::error::Error::Changed) if the UID or the finalizers have changed.
     pub async fn add_finalizer<K>(
         &self,
         api: &Api<K>,
-        seen: &K,
+        observed: &K,
         finalizer: &str,
     ) -> Result<Option<K>>
     where
         K: Resource<DynamicType = ()> + Clone + DeserializeOwned + Debug,
     {
-        match addition(seen.uid().as_deref(), seen.finalizers(), finalizer) {
-            Some(steps) => self.patch(api, &seen.name_any(), steps).await.map(Some),
+        match add_patch(observed.uid().as_deref(), observed.finalizers(), finalizer) {
+            Some(ops) => self.patch(api, &observed.name_any(), ops).await.map(Some),
             None => Ok(None),
         }
     }
 
-    /// Removes a finalizer from the object as observed, which may end it. Does nothing, and
-    /// answers `None`, if the finalizer is not there or the object is gone.
+    /// Removes a finalizer. Returns `None` if the finalizer or the object is already gone.
     ///
     /// # Errors
-    /// [`Error::Changed`](crate::error::Error::Changed) if the object is another one by now or its finalizers have changed.
+    /// [`Error::Changed`](crate::error::Error::Changed) if the UID or the finalizers have changed.
     pub async fn remove_finalizer<K>(
         &self,
         api: &Api<K>,
-        seen: &K,
+        observed: &K,
         finalizer: &str,
     ) -> Result<Option<K>>
     where
         K: Resource<DynamicType = ()> + Clone + DeserializeOwned + Debug,
     {
-        let Some(steps) = removal(seen.uid().as_deref(), seen.finalizers(), finalizer) else {
+        let Some(ops) = remove_patch(observed.uid().as_deref(), observed.finalizers(), finalizer)
+        else {
             return Ok(None);
         };
-        match self.patch(api, &seen.name_any(), steps).await {
+        match self.patch(api, &observed.name_any(), ops).await {
             Ok(object) => Ok(Some(object)),
             Err(error) if error.is_not_found() => Ok(None),
             Err(error) => Err(error),
@@ -54,28 +53,26 @@ impl Writer {
     }
 }
 
-/// The patch that appends `finalizer`, or `None` if nothing is to be done.
-fn addition(uid: Option<&str>, seen: &[String], finalizer: &str) -> Option<Value> {
-    if seen.iter().any(|present| present == finalizer) {
+fn add_patch(uid: Option<&str>, observed: &[String], finalizer: &str) -> Option<Value> {
+    if observed.iter().any(|present| present == finalizer) {
         return None;
     }
-    let mut steps = vec![test_uid(uid)];
-    if seen.is_empty() {
+    let mut ops = vec![test_uid(uid)];
+    if observed.is_empty() {
         // An absent list tests equal to null.
-        steps.push(json!({"op": "test", "path": "/metadata/finalizers", "value": null}));
-        steps.push(json!({"op": "add", "path": "/metadata/finalizers", "value": [finalizer]}));
+        ops.push(json!({"op": "test", "path": "/metadata/finalizers", "value": null}));
+        ops.push(json!({"op": "add", "path": "/metadata/finalizers", "value": [finalizer]}));
     } else {
         // The server does not deduplicate finalizers, so the whole list is tested.
-        steps.push(json!({"op": "test", "path": "/metadata/finalizers", "value": seen}));
-        steps.push(json!({"op": "add", "path": "/metadata/finalizers/-", "value": finalizer}));
+        ops.push(json!({"op": "test", "path": "/metadata/finalizers", "value": observed}));
+        ops.push(json!({"op": "add", "path": "/metadata/finalizers/-", "value": finalizer}));
     }
-    Some(Value::Array(steps))
+    Some(Value::Array(ops))
 }
 
-/// The patch that removes `finalizer`, or `None` if nothing is to be done.
-fn removal(uid: Option<&str>, seen: &[String], finalizer: &str) -> Option<Value> {
-    let index = seen.iter().position(|present| present == finalizer)?;
-    // Removal is by index: the test keeps us from removing what someone else put there.
+fn remove_patch(uid: Option<&str>, observed: &[String], finalizer: &str) -> Option<Value> {
+    let index = observed.iter().position(|present| present == finalizer)?;
+    // Removal is by index, so test that the entry is still ours.
     let path = format!("/metadata/finalizers/{index}");
     Some(json!([
         test_uid(uid),
@@ -97,14 +94,14 @@ mod tests {
     }
 
     #[test]
-    fn a_finalizer_that_is_there_is_not_added_again() {
-        assert_eq!(addition(Some("u"), &list(&["a/b", "c/d"]), "c/d"), None);
+    fn add_is_idempotent() {
+        assert_eq!(add_patch(Some("u"), &list(&["a/b", "c/d"]), "c/d"), None);
     }
 
     #[test]
-    fn the_first_finalizer_makes_the_list() {
+    fn first_finalizer_creates_list() {
         assert_eq!(
-            addition(Some("u"), &[], "a/b"),
+            add_patch(Some("u"), &[], "a/b"),
             Some(json!([
                 {"op": "test", "path": "/metadata/uid", "value": "u"},
                 {"op": "test", "path": "/metadata/finalizers", "value": null},
@@ -114,15 +111,15 @@ mod tests {
     }
 
     #[test]
-    fn removal_tests_the_place_that_it_removes() {
+    fn remove_tests_index() {
         assert_eq!(
-            removal(Some("u"), &list(&["x/y", "a/b"]), "a/b"),
+            remove_patch(Some("u"), &list(&["x/y", "a/b"]), "a/b"),
             Some(json!([
                 {"op": "test", "path": "/metadata/uid", "value": "u"},
                 {"op": "test", "path": "/metadata/finalizers/1", "value": "a/b"},
                 {"op": "remove", "path": "/metadata/finalizers/1"},
             ]))
         );
-        assert_eq!(removal(Some("u"), &list(&["x/y"]), "a/b"), None);
+        assert_eq!(remove_patch(Some("u"), &list(&["x/y"]), "a/b"), None);
     }
 }

@@ -1,4 +1,4 @@
-//! Status by server-side apply, written only when it says something new.
+//! Applies a status only if it has changed.
 
 use std::fmt::Debug;
 
@@ -9,45 +9,42 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
-use super::{Result, Writer, call};
+use super::{Result, Writer, describe_call};
 use crate::error::Error;
 
-/// The times in a status that alone are no reason to write it.
-pub const TIMES: &[&str] = &[
+/// Timestamp fields that are ignored when comparing statuses.
+pub const TIMESTAMP_FIELDS: &[&str] = &[
     "lastTransitionTime",
     "lastProbeTime",
     "lastHeartbeatTime",
     "lastUpdateTime",
 ];
 
-/// What became of a status.
+/// The result of a status apply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StatusWrite<K> {
-    /// It said what the object's status says already; nothing was sent.
+    /// The status was already up to date, so no request was sent.
     Unchanged,
-    /// It was written; this is the object as the server answered it.
+    /// The updated object.
     Written(Box<K>),
 }
 
 impl Writer {
-    /// Applies `status` to the object as observed, unless the status it has equals it but for
-    /// [`TIMES`].
+    /// Applies `status` unless it differs from the observed one only in [`TIMESTAMP_FIELDS`].
     ///
-    /// # Assumes
-    /// We are the only writer of this status: a field that another manager holds in it would make
-    /// it differ for ever.
+    /// We must be the only writer of the status. Another manager's fields would always differ.
     pub async fn apply_status<K>(
         &self,
         api: &Api<K>,
-        seen: &K,
+        observed: &K,
         status: &K::Status,
     ) -> Result<StatusWrite<K>>
     where
         K: Resource<DynamicType = ()> + HasStatus + Clone + DeserializeOwned + Debug,
         K::Status: Serialize,
     {
-        let name = seen.name_any();
-        let call = call::<K>("apply the status of", &name);
+        let name = observed.name_any();
+        let call = describe_call::<K>("apply the status of", &name);
         let value = |status: &K::Status| {
             serde_json::to_value(status).map_err(|error| Error::Malformed {
                 call: call.clone(),
@@ -55,48 +52,42 @@ impl Writer {
             })
         };
         let after = value(status)?;
-        if let Some(before) = seen.status()
-            && equal_ignoring(&value(before)?, &after, TIMES)
+        if let Some(before) = observed.status()
+            && equal_ignoring(&value(before)?, &after, TIMESTAMP_FIELDS)
         {
             return Ok(StatusWrite::Unchanged);
         }
         let body = json!({
             "apiVersion": K::api_version(&()),
             "kind": K::kind(&()),
-            "metadata": {"name": name, "namespace": seen.namespace()},
+            "metadata": {"name": name, "namespace": observed.namespace()},
             "status": after,
         });
         let patch = Patch::Apply(&body);
         let written = self
-            .within(call, api.patch_status(&name, &self.apply_params(), &patch))
+            .with_timeout(call, api.patch_status(&name, &self.apply_params(), &patch))
             .await?;
         Ok(StatusWrite::Written(Box::new(written)))
     }
 }
 
-/// Whether two JSON values say the same when the members named in `ignored` are left out, at any
-/// depth. A member that is `null` equals one that is absent, as for the API server.
-pub fn equal_ignoring(one: &Value, other: &Value, ignored: &[&str]) -> bool {
-    match (one, other) {
-        (Value::Object(one), Value::Object(other)) => {
-            covers(one, other, ignored) && covers(other, one, ignored)
+/// Compares JSON values, skipping the `ignored` keys at any depth. Null equals absent, as in the
+/// API server.
+pub fn equal_ignoring(a: &Value, b: &Value, ignored: &[&str]) -> bool {
+    match (a, b) {
+        (Value::Object(a), Value::Object(b)) => covers(a, b, ignored) && covers(b, a, ignored),
+        (Value::Array(a), Value::Array(b)) => {
+            a.len() == b.len() && a.iter().zip(b).all(|(a, b)| equal_ignoring(a, b, ignored))
         }
-        (Value::Array(one), Value::Array(other)) => {
-            one.len() == other.len()
-                && one
-                    .iter()
-                    .zip(other)
-                    .all(|(one, other)| equal_ignoring(one, other, ignored))
-        }
-        _ => one == other,
+        _ => a == b,
     }
 }
 
-/// Whether each member of `one` that counts has its equal in `other`.
-fn covers(one: &Map<String, Value>, other: &Map<String, Value>, ignored: &[&str]) -> bool {
-    one.iter()
+/// Returns true if every key of `a` that is not ignored has an equal value in `b`.
+fn covers(a: &Map<String, Value>, b: &Map<String, Value>, ignored: &[&str]) -> bool {
+    a.iter()
         .filter(|(key, _)| !ignored.contains(&key.as_str()))
-        .all(|(key, value)| equal_ignoring(value, other.get(key).unwrap_or(&Value::Null), ignored))
+        .all(|(key, value)| equal_ignoring(value, b.get(key).unwrap_or(&Value::Null), ignored))
 }
 
 #[cfg(test)]
@@ -122,11 +113,11 @@ mod tests {
     #[case::null_and_absent(json!({"a": null}), json!({}), true)]
     #[case::another_order(json!([1, 2]), json!([2, 1]), false)]
     #[case::a_longer_list(json!([1]), json!([1, 2]), false)]
-    fn a_status_is_new_only_when_it_says_something_new(
+    fn comparison_ignores_timestamps(
         #[case] before: Value,
         #[case] after: Value,
         #[case] equal: bool,
     ) {
-        assert_eq!(equal_ignoring(&before, &after, TIMES), equal);
+        assert_eq!(equal_ignoring(&before, &after, TIMESTAMP_FIELDS), equal);
     }
 }

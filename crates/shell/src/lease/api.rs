@@ -1,4 +1,4 @@
-//! The three requests that an election makes.
+//! The API calls of leader election.
 
 use std::future::Future;
 
@@ -6,18 +6,17 @@ use k8s_openapi::api::coordination::v1::Lease;
 use kube::Api;
 use kube::api::PostParams;
 
-/// One lease on some API server.
+/// Access to one Lease.
 pub trait LeaseApi: Send + Sync {
-    /// Reads it; `None` if there is none.
+    /// Reads the Lease, if it exists.
     fn get(&self) -> impl Future<Output = kube::Result<Option<Lease>>> + Send;
-    /// Makes it; fails if there is one.
+    /// Creates the Lease. Fails if it exists.
     fn create(&self, lease: &Lease) -> impl Future<Output = kube::Result<Lease>> + Send;
-    /// Replaces exactly the version that `lease` carries; fails with a conflict if there is a
-    /// newer one.
+    /// Updates the Lease. Fails with a conflict if its resource version is stale.
     fn replace(&self, lease: &Lease) -> impl Future<Output = kube::Result<Lease>> + Send;
 }
 
-/// A lease in Kubernetes.
+/// A Lease on a real API server.
 #[derive(Clone, Debug)]
 pub struct NamedLease {
     api: Api<Lease>,
@@ -25,7 +24,7 @@ pub struct NamedLease {
 }
 
 impl NamedLease {
-    /// The lease of that name in the namespace of `api`.
+    /// Refers to the Lease `name` in the namespace of `api`.
     pub fn new(api: Api<Lease>, name: &str) -> Self {
         Self {
             api,
@@ -46,8 +45,7 @@ impl LeaseApi for NamedLease {
     }
 
     async fn replace(&self, lease: &Lease) -> kube::Result<Lease> {
-        // The API server takes a PUT without a version as unconditional; ours always has one, as
-        // it was read before.
+        // `lease` was read earlier, so it has the resource version that makes this PUT conditional.
         self.api
             .replace(&self.name, &PostParams::default(), lease)
             .await

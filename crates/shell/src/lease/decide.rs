@@ -1,4 +1,4 @@
-//! What a candidate does next about the lease, as a plain function.
+//! The pure decision logic of leader election.
 
 use std::time::Duration;
 
@@ -11,17 +11,17 @@ use crate::clock::Instant;
 
 /// The lease as we last read or wrote it.
 #[derive(Clone, Debug)]
-pub struct Seen {
-    /// The object; `None` if there is none.
+pub struct ObservedLease {
+    /// The Lease, if it exists.
     pub lease: Option<Lease>,
-    /// When we first saw this version of it. Its holder's time runs from here: the holder wrote it
-    /// before we saw it, so by our clock it cannot be valid for longer than we wait.
+    /// When we first observed this version. The holder wrote it earlier, so it is safe to count the
+    /// expiry from here.
     pub since: Instant,
 }
 
-impl Seen {
-    /// Takes in what the server answered at `now`. A version that is seen again keeps its time;
-    /// so does a lease that stays ours, since its time is that of our own last successful write.
+impl ObservedLease {
+    /// Records a read at `now`. Keeps `since` if the version is unchanged, or if we still hold the
+    /// Lease, because only our own successful writes extend it.
     #[must_use]
     pub fn update(self, lease: Option<Lease>, now: Instant, me: &Candidate) -> Self {
         let arrived = Self { lease, since: now };
@@ -36,7 +36,7 @@ impl Seen {
         }
     }
 
-    /// Whether `me` is the holder.
+    /// Returns true if `me` is the holder.
     pub fn is_held_by(&self, me: &Candidate) -> bool {
         self.holder() == Some(&me.identity)
     }
@@ -45,7 +45,7 @@ impl Seen {
         self.lease.as_ref()?.metadata.resource_version.as_deref()
     }
 
-    /// Who holds the lease. An empty name is a lease that was released.
+    /// Returns the holder. A released Lease has none.
     pub fn holder(&self) -> Option<&str> {
         let spec = self.lease.as_ref()?.spec.as_ref()?;
         spec.holder_identity
@@ -53,7 +53,7 @@ impl Seen {
             .filter(|holder| !holder.is_empty())
     }
 
-    /// How long the holder asked to be waited for. Without a word of its own, as long as we would.
+    /// Returns the Lease's duration, falling back to ours.
     fn duration(&self, me: &Candidate) -> Duration {
         let seconds = self
             .lease
@@ -64,77 +64,78 @@ impl Seen {
     }
 }
 
-/// What a candidate does about the lease.
+/// A candidate's next action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Move {
-    /// There is no lease: make it, held by us.
+pub enum LeaseAction {
+    /// Create the missing Lease as its holder.
     Create,
-    /// Nobody holds it, or its holder has been silent for as long as it asked for: make it ours.
+    /// Acquire a released or expired Lease.
     Take,
-    /// It is ours: say that we are still there.
+    /// Renew our Lease.
     Renew,
-    /// Look again at this time.
+    /// Wait until this time.
     Wait(Instant),
-    /// It is ours and we leave: free it, so that the next one need not wait.
+    /// Release our Lease on shutdown.
     Release,
 }
 
-/// What `me` does next about the lease as seen.
-///
-/// ```text
-/// no lease ──────────────────────────▶ Create
-/// held by nobody ────────────────────▶ Take
-/// held by another, not yet expired ──▶ Wait, else Take
-/// held by me, lately renewed ────────▶ Wait, else Renew
-/// held by me, and I leave ───────────▶ Release
-/// held otherwise, and I leave ───────▶ Wait
-/// ```
-pub fn next(now: Instant, seen: &Seen, me: &Candidate, leaving: bool) -> Move {
-    let look_again = now + me.timing.retry;
-    match seen.holder() {
-        Some(_) if seen.is_held_by(me) => {
-            let due = seen.since + me.timing.retry;
-            if leaving {
-                Move::Release
+/// Decides the next action of `me`.
+pub fn next(
+    now: Instant,
+    observed: &ObservedLease,
+    me: &Candidate,
+    shutting_down: bool,
+) -> LeaseAction {
+    let next_poll = now + me.timing.retry;
+    match observed.holder() {
+        Some(_) if observed.is_held_by(me) => {
+            let due = observed.since + me.timing.retry;
+            if shutting_down {
+                LeaseAction::Release
             } else if now >= due {
-                Move::Renew
+                LeaseAction::Renew
             } else {
-                Move::Wait(due)
+                LeaseAction::Wait(due)
             }
         }
-        _ if leaving => Move::Wait(look_again),
+        _ if shutting_down => LeaseAction::Wait(next_poll),
         Some(_) => {
-            let expires = seen.since + seen.duration(me);
-            // Looking seldom would miss the renewals that reset the time.
+            let expires = observed.since + observed.duration(me);
+            // Keep polling, to notice renewals.
             if now >= expires {
-                Move::Take
+                LeaseAction::Take
             } else {
-                Move::Wait(expires.min(look_again))
+                LeaseAction::Wait(expires.min(next_poll))
             }
         }
-        None if seen.lease.is_none() => Move::Create,
-        None => Move::Take,
+        None if observed.lease.is_none() => LeaseAction::Create,
+        None => LeaseAction::Take,
     }
 }
 
-/// The lease as it is after a move of ours. Everything that is not the election's stays as it was.
-pub(super) fn written(seen: &Seen, me: &Candidate, step: Move, wall: Timestamp) -> Lease {
-    let mut lease = seen.lease.clone().unwrap_or_default();
+/// Returns the Lease to write for an action, preserving unrelated fields.
+pub(super) fn updated_lease(
+    observed: &ObservedLease,
+    me: &Candidate,
+    step: LeaseAction,
+    wall: Timestamp,
+) -> Lease {
+    let mut lease = observed.lease.clone().unwrap_or_default();
     let before = lease.spec.take().unwrap_or_default();
     lease.spec = Some(match step {
-        Move::Release => LeaseSpec {
+        LeaseAction::Release => LeaseSpec {
             holder_identity: Some(String::new()),
             lease_duration_seconds: Some(1),
             renew_time: Some(MicroTime(wall)),
             ..before
         },
-        Move::Create | Move::Take => LeaseSpec {
+        LeaseAction::Create | LeaseAction::Take => LeaseSpec {
             holder_identity: Some(me.identity.clone()),
             lease_duration_seconds: Some(whole_seconds(me.timing.duration)),
             acquire_time: Some(MicroTime(wall)),
             renew_time: Some(MicroTime(wall)),
             lease_transitions: Some(match step {
-                Move::Create => 0,
+                LeaseAction::Create => 0,
                 _ => before
                     .lease_transitions
                     .unwrap_or_default()
@@ -142,7 +143,7 @@ pub(super) fn written(seen: &Seen, me: &Candidate, step: Move, wall: Timestamp) 
             }),
             ..before
         },
-        Move::Renew | Move::Wait(_) => LeaseSpec {
+        LeaseAction::Renew | LeaseAction::Wait(_) => LeaseSpec {
             lease_duration_seconds: Some(whole_seconds(me.timing.duration)),
             renew_time: Some(MicroTime(wall)),
             ..before
@@ -151,7 +152,7 @@ pub(super) fn written(seen: &Seen, me: &Candidate, step: Move, wall: Timestamp) 
     lease
 }
 
-/// Rounded up: others must not wait for less than we count on.
+/// Rounds up, so that standbys never wait less than we assume.
 fn whole_seconds(duration: Duration) -> i32 {
     let up = u64::from(duration.subsec_nanos() > 0);
     i32::try_from(duration.as_secs().saturating_add(up)).unwrap_or(i32::MAX)
@@ -196,8 +197,8 @@ mod tests {
         Release,
     }
 
-    /// The lease is seen at second 0; we decide at second `at`. Others ask for 15 s; we look again
-    /// each 4 s.
+    /// The Lease is observed at second 0 and lasts 15 s. We decide at second `at` and poll every 4
+    /// s.
     #[rstest]
     #[case::there_is_none(None, 0, false, Expected::Create)]
     #[case::it_was_released(Some(""), 0, false, Expected::Take)]
@@ -210,33 +211,38 @@ mod tests {
     #[case::mine_and_i_leave(Some("me"), 1, true, Expected::Release)]
     #[case::another_holds_it_and_i_leave(Some("other"), 60, true, Expected::WaitUntilSecond(64))]
     #[case::there_is_none_and_i_leave(None, 0, true, Expected::WaitUntilSecond(4))]
-    fn the_next_move_follows_from_holder_and_time(
+    fn action_depends_on_holder_and_time(
         #[case] holder: Option<&str>,
         #[case] at: u64,
-        #[case] leaving: bool,
+        #[case] shutting_down: bool,
         #[case] expected: Expected,
     ) {
         let start = monotonic();
-        let seen = Seen {
+        let observed = ObservedLease {
             lease: holder.map(|holder| lease(holder, 15, "1")),
             since: start,
         };
-        let step = next(start + Duration::from_secs(at), &seen, &me(), leaving);
+        let step = next(
+            start + Duration::from_secs(at),
+            &observed,
+            &me(),
+            shutting_down,
+        );
         let step = match step {
-            Move::Create => Expected::Create,
-            Move::Take => Expected::Take,
-            Move::Renew => Expected::Renew,
-            Move::Wait(until) => Expected::WaitUntilSecond((until - start).as_secs()),
-            Move::Release => Expected::Release,
+            LeaseAction::Create => Expected::Create,
+            LeaseAction::Take => Expected::Take,
+            LeaseAction::Renew => Expected::Renew,
+            LeaseAction::Wait(until) => Expected::WaitUntilSecond((until - start).as_secs()),
+            LeaseAction::Release => Expected::Release,
         };
         assert_eq!(step, expected);
     }
 
     #[test]
-    fn a_version_seen_again_keeps_its_time_and_a_new_one_starts_anew() {
+    fn only_new_version_resets_timer() {
         let start = monotonic();
         let later = start + Duration::from_secs(9);
-        let first = Seen {
+        let first = ObservedLease {
             lease: Some(lease("other", 15, "1")),
             since: start,
         };
@@ -248,10 +254,10 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_that_stays_mine_keeps_the_time_of_my_own_write() {
+    fn own_lease_keeps_last_write_time() {
         let start = monotonic();
         let later = start + Duration::from_secs(9);
-        let mine = Seen {
+        let mine = ObservedLease {
             lease: Some(lease("me", 30, "1")),
             since: start,
         };
@@ -269,14 +275,14 @@ mod tests {
     }
 
     #[test]
-    fn taking_counts_a_transition_and_leaves_the_rest_of_the_object() {
+    fn takeover_counts_transition_and_keeps_metadata() {
         let mut held = lease("other", 15, "7");
         held.metadata.labels = Some([("a".to_owned(), "b".to_owned())].into());
-        let seen = Seen {
+        let observed = ObservedLease {
             lease: Some(held),
             since: monotonic(),
         };
-        let taken = written(&seen, &me(), Move::Take, Timestamp::UNIX_EPOCH);
+        let taken = updated_lease(&observed, &me(), LeaseAction::Take, Timestamp::UNIX_EPOCH);
         let spec = taken.spec.unwrap();
         assert_eq!(spec.holder_identity.as_deref(), Some("me"));
         assert_eq!(
@@ -288,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn the_duration_that_others_read_is_never_shorter_than_ours() {
+    fn duration_rounds_up() {
         assert_eq!(whole_seconds(Duration::from_millis(14_001)), 15);
         assert_eq!(whole_seconds(Duration::from_secs(15)), 15);
     }

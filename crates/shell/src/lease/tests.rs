@@ -1,4 +1,4 @@
-//! Candidates against each other over one lease in memory, in paused time.
+//! Competing candidates on an in-memory Lease, with paused time.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -10,18 +10,18 @@ use tokio::task::JoinHandle;
 
 use super::*;
 
-/// What becomes of one request.
+/// What the network does to a request.
 #[derive(Clone, Copy, Debug)]
-enum Fate {
-    /// It takes effect after the first delay and is answered after the second.
+enum Delivery {
+    /// Request and response delays, in milliseconds.
     Answered(u64, u64),
-    /// It never arrives.
+    /// The request is dropped.
     Lost,
-    /// It takes effect after the delay; its answer never arrives.
+    /// The request arrives after the delay, and the response is dropped.
     Unanswered(u64),
 }
 
-/// One lease as an API server keeps it.
+/// A fake API server with one Lease.
 #[derive(Debug, Default)]
 struct Server {
     lease: Option<Lease>,
@@ -57,47 +57,47 @@ fn failure(reason: &str, code: u16) -> kube::Error {
     kube::Error::Api(Status::failure("", reason).with_code(code).boxed())
 }
 
-/// One candidate's way to the server: each request takes the next fate of the script.
+/// A client whose requests follow a script of deliveries.
 #[derive(Clone, Debug)]
-struct Wire {
+struct FakeClient {
     server: Arc<Mutex<Server>>,
-    fates: Arc<Mutex<Vec<Fate>>>,
+    deliveries: Arc<Mutex<Vec<Delivery>>>,
 }
 
-impl Wire {
-    fn new(server: &Arc<Mutex<Server>>, fates: Vec<Fate>) -> Self {
+impl FakeClient {
+    fn new(server: &Arc<Mutex<Server>>, deliveries: Vec<Delivery>) -> Self {
         Self {
             server: Arc::clone(server),
-            fates: Arc::new(Mutex::new(fates)),
+            deliveries: Arc::new(Mutex::new(deliveries)),
         }
     }
 
-    /// A request goes on when its sender has given up: it runs in a task of its own.
+    /// Spawns the request, so that it takes effect even if the caller times out.
     async fn request<T: Send + 'static>(
         &self,
-        act: impl FnOnce(&mut Server) -> kube::Result<T> + Send + 'static,
+        handle: impl FnOnce(&mut Server) -> kube::Result<T> + Send + 'static,
     ) -> kube::Result<T> {
-        let fate = self
-            .fates
+        let delivery = self
+            .deliveries
             .lock()
             .unwrap()
             .pop()
-            .unwrap_or(Fate::Answered(10, 10));
+            .unwrap_or(Delivery::Answered(10, 10));
         let server = Arc::clone(&self.server);
         let effect = |delay: u64| -> JoinHandle<kube::Result<T>> {
             tokio::spawn(async move {
                 tokio::time::sleep(Duration::from_millis(delay)).await;
-                act(&mut server.lock().unwrap())
+                handle(&mut server.lock().unwrap())
             })
         };
-        match fate {
-            Fate::Answered(before, after) => {
-                let answer = effect(before).await.unwrap();
+        match delivery {
+            Delivery::Answered(before, after) => {
+                let response = effect(before).await.unwrap();
                 tokio::time::sleep(Duration::from_millis(after)).await;
-                answer
+                response
             }
-            Fate::Lost => std::future::pending().await,
-            Fate::Unanswered(before) => {
+            Delivery::Lost => std::future::pending().await,
+            Delivery::Unanswered(before) => {
                 drop(effect(before));
                 std::future::pending().await
             }
@@ -105,7 +105,7 @@ impl Wire {
     }
 }
 
-impl LeaseApi for Wire {
+impl LeaseApi for FakeClient {
     async fn get(&self) -> kube::Result<Option<Lease>> {
         self.request(|server| Ok(server.lease.clone())).await
     }
@@ -128,15 +128,15 @@ type Running = (
 
 fn candidate(
     identity: &str,
-    wire: Wire,
-    leave: impl Future<Output = ()> + Send + 'static,
+    client: FakeClient,
+    shutdown: impl Future<Output = ()> + Send + 'static,
 ) -> Running {
     let me = Candidate {
         identity: identity.to_owned(),
         timing: Timing::default(),
     };
-    let (elector, leadership) = Elector::new(wire, me).unwrap();
-    (leadership, tokio::spawn(elector.run(leave)))
+    let (elector, leadership) = Elector::new(client, me).unwrap();
+    (leadership, tokio::spawn(elector.run(shutdown)))
 }
 
 fn forever() -> std::future::Pending<()> {
@@ -152,9 +152,9 @@ fn leads(leadership: &watch::Receiver<Leadership>) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_first_candidate_leads_and_always_has_ten_seconds_left() {
+async fn leader_always_has_ten_seconds_left() {
     let server = Arc::default();
-    let (leadership, _task) = candidate("a", Wire::new(&server, Vec::new()), forever());
+    let (leadership, _task) = candidate("a", FakeClient::new(&server, Vec::new()), forever());
     assert!(until_leading(&leadership).await);
     for _ in 0..600 {
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -167,11 +167,11 @@ async fn the_first_candidate_leads_and_always_has_ten_seconds_left() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_standby_takes_over_at_once_when_the_leader_leaves() {
+async fn standby_takes_over_after_release() {
     let server = Arc::default();
-    let (a, task) = candidate("a", Wire::new(&server, Vec::new()), seconds(60));
+    let (a, task) = candidate("a", FakeClient::new(&server, Vec::new()), seconds(60));
     assert!(until_leading(&a).await);
-    let (b, _task) = candidate("b", Wire::new(&server, Vec::new()), forever());
+    let (b, _task) = candidate("b", FakeClient::new(&server, Vec::new()), forever());
     seconds(30).await;
     assert_eq!(
         *b.borrow(),
@@ -197,11 +197,11 @@ async fn a_standby_takes_over_at_once_when_the_leader_leaves() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_standby_waits_for_the_whole_duration_when_the_leader_dies() {
+async fn standby_waits_for_expiry_after_crash() {
     let server = Arc::default();
-    let (a, task) = candidate("a", Wire::new(&server, Vec::new()), forever());
+    let (a, task) = candidate("a", FakeClient::new(&server, Vec::new()), forever());
     assert!(until_leading(&a).await);
-    let (b, _task) = candidate("b", Wire::new(&server, Vec::new()), forever());
+    let (b, _task) = candidate("b", FakeClient::new(&server, Vec::new()), forever());
     seconds(10).await;
     task.abort();
     let died = monotonic();
@@ -215,29 +215,29 @@ async fn a_standby_waits_for_the_whole_duration_when_the_leader_dies() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_cannot_renew_ends_within_its_deadline() {
+async fn leader_exits_at_deadline_without_renewal() {
     let server = Arc::default();
-    // Popped from the end: one look and one creation work, then nothing arrives.
-    let mut fates = vec![Fate::Lost; 50];
-    fates.extend([Fate::Answered(0, 0); 2]);
-    let (leadership, task) = candidate("a", Wire::new(&server, fates), forever());
+    // Popped from the end: a read and a create succeed, then every request is lost.
+    let mut deliveries = vec![Delivery::Lost; 50];
+    deliveries.extend([Delivery::Answered(0, 0); 2]);
+    let (leadership, task) = candidate("a", FakeClient::new(&server, deliveries), forever());
     assert!(until_leading(&leadership).await);
-    let began = monotonic();
+    let start = monotonic();
     assert!(matches!(task.await.unwrap(), Err(LeaseError::Expired(_))));
-    assert_eq!(monotonic() - began, Timing::default().deadline);
+    assert_eq!(monotonic() - start, Timing::default().deadline);
     assert_eq!(*leadership.borrow(), Leadership::Over);
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_answer_that_comes_late_does_not_lengthen_a_leaders_time() {
+async fn slow_response_does_not_extend_leadership() {
     let server = Arc::default();
-    // Popped from the end: a look, a creation, and a renewal whose answer takes 4.9 s.
-    let fates = vec![
-        Fate::Answered(0, 4_900),
-        Fate::Answered(0, 0),
-        Fate::Answered(0, 0),
+    // Popped from the end: a read, a create, and a renewal whose response takes 4.9 s.
+    let deliveries = vec![
+        Delivery::Answered(0, 4_900),
+        Delivery::Answered(0, 0),
+        Delivery::Answered(0, 0),
     ];
-    let (leadership, _task) = candidate("a", Wire::new(&server, fates), forever());
+    let (leadership, _task) = candidate("a", FakeClient::new(&server, deliveries), forever());
     assert!(until_leading(&leadership).await);
     let mut leadership = leadership;
     leadership.mark_unchanged();
@@ -247,9 +247,9 @@ async fn an_answer_that_comes_late_does_not_lengthen_a_leaders_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_finds_another_holder_ends() {
+async fn leader_exits_if_lease_is_taken() {
     let server: Arc<Mutex<Server>> = Arc::default();
-    let (leadership, task) = candidate("a", Wire::new(&server, Vec::new()), forever());
+    let (leadership, task) = candidate("a", FakeClient::new(&server, Vec::new()), forever());
     assert!(until_leading(&leadership).await);
     {
         let mut server = server.lock().unwrap();
@@ -262,9 +262,9 @@ async fn a_leader_that_finds_another_holder_ends() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_edit_by_others_that_leaves_the_holder_does_not_end_a_leader() {
+async fn leader_tolerates_unrelated_edits() {
     let server: Arc<Mutex<Server>> = Arc::default();
-    let (leadership, _task) = candidate("a", Wire::new(&server, Vec::new()), forever());
+    let (leadership, _task) = candidate("a", FakeClient::new(&server, Vec::new()), forever());
     assert!(until_leading(&leadership).await);
     for _ in 0..10 {
         seconds(3).await;
@@ -276,7 +276,7 @@ async fn an_edit_by_others_that_leaves_the_holder_does_not_end_a_leader() {
 }
 
 #[test]
-fn times_that_contradict_each_other_are_refused() {
+fn rejects_inconsistent_timing() {
     let timing = Timing {
         deadline: Duration::from_secs(30),
         ..Timing::default()
@@ -285,44 +285,48 @@ fn times_that_contradict_each_other_are_refused() {
         identity: "a".to_owned(),
         timing,
     };
-    let wire = Wire::new(&Arc::default(), Vec::new());
-    assert!(matches!(Elector::new(wire, me), Err(LeaseError::Timing(_))));
+    let client = FakeClient::new(&Arc::default(), Vec::new());
+    assert!(matches!(
+        Elector::new(client, me),
+        Err(LeaseError::Timing(_))
+    ));
 }
 
-fn fate() -> impl Strategy<Value = Fate> {
+fn delivery() -> impl Strategy<Value = Delivery> {
     prop_oneof![
-        6 => (0..100_u64, 0..100_u64).prop_map(|(before, after)| Fate::Answered(before, after)),
-        3 => (0..1_000_u64, 0..3_900_u64).prop_map(|(before, after)| Fate::Answered(before, after)),
-        3 => Just(Fate::Lost),
-        2 => (0..20_000_u64).prop_map(Fate::Unanswered),
+        6 => (0..100_u64, 0..100_u64).prop_map(|(before, after)| Delivery::Answered(before, after)),
+        3 => (0..1_000_u64, 0..3_900_u64).prop_map(|(before, after)| Delivery::Answered(before, after)),
+        3 => Just(Delivery::Lost),
+        2 => (0..20_000_u64).prop_map(Delivery::Unanswered),
     ]
 }
 
-/// A candidate that comes, has bad luck with its requests, and leaves or dies.
+/// One candidate's lifetime and network faults.
 #[derive(Clone, Debug)]
-struct Life {
-    comes: u64,
-    stays: u64,
-    dies: bool,
-    fates: Vec<Fate>,
+struct Scenario {
+    starts_after: u64,
+    runs_for: u64,
+    crashes: bool,
+    deliveries: Vec<Delivery>,
 }
 
-fn life() -> impl Strategy<Value = Life> {
-    // Luck comes in runs, as outages do.
-    let fates = prop::collection::vec((fate(), 1..12_usize), 0..10);
-    (0..120_u64, 1..300_u64, any::<bool>(), fates).prop_map(|(comes, stays, dies, runs)| {
-        let run = |(fate, times)| std::iter::repeat_n(fate, times);
-        Life {
-            comes,
-            stays,
-            dies,
-            fates: runs.into_iter().flat_map(run).collect(),
-        }
-    })
+fn scenario() -> impl Strategy<Value = Scenario> {
+    // Faults come in runs, like real outages.
+    let deliveries = prop::collection::vec((delivery(), 1..12_usize), 0..10);
+    (0..120_u64, 1..300_u64, any::<bool>(), deliveries).prop_map(
+        |(starts_after, runs_for, crashes, runs)| {
+            let run = |(delivery, times)| std::iter::repeat_n(delivery, times);
+            Scenario {
+                starts_after,
+                runs_for,
+                crashes,
+                deliveries: runs.into_iter().flat_map(run).collect(),
+            }
+        },
+    )
 }
 
-/// So tight that a leader which counts from a moment too late, or others who count from one too
-/// early, are found out.
+/// Has almost no margin, so that a timer started at the wrong moment fails the test.
 const TIGHT: Timing = Timing {
     duration: Duration::from_secs(10),
     deadline: Duration::from_millis(9_900),
@@ -330,37 +334,32 @@ const TIGHT: Timing = Timing {
     request: Duration::from_secs(4),
 };
 
-/// Runs some lives; answers the most leaders that there were at any moment.
-async fn most_leaders(lives: Vec<Life>) -> usize {
+/// Returns the maximum number of simultaneous leaders.
+async fn max_leaders(scenarios: Vec<Scenario>) -> usize {
     let server = Arc::default();
-    let mut standing = Vec::new();
-    for (number, life) in lives.into_iter().enumerate() {
+    let mut states = Vec::new();
+    for (number, scenario) in scenarios.into_iter().enumerate() {
         let me = Candidate {
             identity: number.to_string(),
             timing: TIGHT,
         };
-        let wire = Wire::new(&server, life.fates);
-        let (elector, leadership) = Elector::new(wire, me).unwrap();
-        standing.push(leadership);
+        let client = FakeClient::new(&server, scenario.deliveries);
+        let (elector, leadership) = Elector::new(client, me).unwrap();
+        states.push(leadership);
         tokio::spawn(async move {
-            seconds(life.comes).await;
-            if life.dies {
-                // The process is gone, and so is what it thought of itself.
-                let (leave, run) = (seconds(life.stays), elector.run(forever()));
-                tokio::select! { () = leave => {}, _ = run => {} }
+            seconds(scenario.starts_after).await;
+            if scenario.crashes {
+                // A crash does not release the Lease.
+                let (shutdown, run) = (seconds(scenario.runs_for), elector.run(forever()));
+                tokio::select! { () = shutdown => {}, _ = run => {} }
             } else {
-                let _ = elector.run(seconds(life.stays)).await;
+                let _ = elector.run(seconds(scenario.runs_for)).await;
             }
         });
     }
     let mut most = 0;
     for _ in 0..4_000 {
-        most = most.max(
-            standing
-                .iter()
-                .filter(|leadership| leads(leadership))
-                .count(),
-        );
+        most = most.max(states.iter().filter(|leadership| leads(leadership)).count());
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     most
@@ -369,12 +368,12 @@ async fn most_leaders(lives: Vec<Life>) -> usize {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
     #[test]
-    fn there_are_never_two_leaders(lives in prop::collection::vec(life(), 2..5)) {
+    fn there_are_never_two_leaders(scenarios in prop::collection::vec(scenario(), 2..5)) {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_time()
             .start_paused(true)
             .build()
             .unwrap();
-        prop_assert!(runtime.block_on(most_leaders(lives)) <= 1);
+        prop_assert!(runtime.block_on(max_leaders(scenarios)) <= 1);
     }
 }

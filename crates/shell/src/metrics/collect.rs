@@ -1,4 +1,4 @@
-//! Gauges that are read when somebody scrapes.
+//! Gauges computed at scrape time.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,14 +10,14 @@ use prometheus_client::metrics::gauge::ConstGauge;
 
 type Labels = Vec<(&'static str, String)>;
 
-/// The gauges of one name.
+/// A gauge family.
 #[derive(Debug)]
 struct Gauges {
     help: &'static str,
     values: Vec<(Labels, f64)>,
 }
 
-/// Takes in the gauges of one scrape.
+/// Collects the gauges of one scrape.
 #[derive(Debug)]
 pub struct Sink<'a> {
     prefix: &'a str,
@@ -25,10 +25,10 @@ pub struct Sink<'a> {
 }
 
 impl Sink<'_> {
-    /// Says the value of one gauge. Names get the prefix; the help of a name's first gauge counts.
+    /// Records a gauge under the prefix. The first `help` for a name is used.
     ///
-    /// Label values may be names of objects here, since what is gone is not said any more. How
-    /// many there are is for the caller to bound.
+    /// Labels may be object names, because series disappear with their objects. The caller must
+    /// bound the cardinality.
     pub fn gauge(
         &mut self,
         name: &'static str,
@@ -59,7 +59,7 @@ impl Sink<'_> {
     }
 }
 
-/// Asks the caller at each scrape.
+/// A collector that runs a callback on each scrape.
 pub(super) struct Hook {
     prefix: &'static str,
     read: Box<dyn Fn(&mut Sink<'_>) + Send + Sync>,

@@ -1,4 +1,4 @@
-//! The process about itself, under the names that all Prometheus clients use.
+//! Standard Prometheus process metrics.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 
 use crate::clock::now;
 
-/// Resident memory and time of start.
+/// Collects resident memory and start time.
 #[derive(Debug)]
 pub(super) struct Process {
     started: Timestamp,
@@ -31,15 +31,15 @@ impl Collector for Process {
         let started = self.started.as_duration().as_secs_f64();
         gauge(
             "process_start_time_seconds",
-            "When the process started",
+            "Start time of the process in Unix seconds",
             started,
         )?;
-        // Where there is no /proc there is no such gauge.
+        // The gauge is omitted without /proc.
         let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
         match resident_bytes(&status) {
             Some(bytes) => gauge(
                 "process_resident_memory_bytes",
-                "Memory in use of the process",
+                "Resident memory in bytes",
                 bytes,
             ),
             None => Ok(()),
@@ -47,8 +47,7 @@ impl Collector for Process {
     }
 }
 
-/// The resident memory in a `/proc/<pid>/status`. (`statm` counts pages, whose size only a system
-/// call tells.)
+/// Parses `/proc/<pid>/status`. Using `statm` would need a system call for the page size.
 fn resident_bytes(status: &str) -> Option<f64> {
     let line = status
         .lines()

@@ -1,4 +1,4 @@
-//! The loop that takes names from a queue and reconciles them.
+//! The reconcile loop.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -10,23 +10,23 @@ use futures::stream::FuturesUnordered;
 use tracing::{Instrument, debug, error_span, warn};
 
 use super::{Limits, Queue, Requeue};
-use crate::backoff::{Backoff, Jitter, spread};
+use crate::backoff::{Backoff, Jitter, jittered};
 use crate::clock::{Instant, monotonic};
 use crate::error::{Class, Classify};
-use crate::health::Pulse;
+use crate::health::Heartbeat;
 use crate::metrics::ReconcileMetrics;
 use crate::shutdown::Shutdown;
 
-/// The longest that an idle loop sleeps, so that its pulse shows it alive.
-const TURN: Duration = Duration::from_secs(1);
+/// An idle loop wakes this often to stay live.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Takes names from a [`Queue`] and reconciles them.
+/// Takes keys from a [`Queue`] and reconciles them.
 #[derive(Debug)]
 pub struct Loop<Id> {
     queue: Queue<Id>,
     limits: Limits,
     jitter: Jitter,
-    pulse: Option<Pulse>,
+    heartbeat: Option<Heartbeat>,
     metrics: Option<ReconcileMetrics>,
 }
 
@@ -51,21 +51,21 @@ impl<Id> Loop<Id>
 where
     Id: Ord + Clone + Display,
 {
-    /// A loop over a queue. `jitter` spreads retries and resyncs.
+    /// Creates a loop. `jitter` spreads retries and resyncs.
     pub fn new(queue: Queue<Id>, limits: Limits, jitter: Jitter) -> Self {
         Self {
             queue,
             limits,
             jitter,
-            pulse: None,
+            heartbeat: None,
             metrics: None,
         }
     }
 
-    /// Beats this pulse each time the loop turns, which is at least once per second.
+    /// Sets a heartbeat, which the loop beats at least once per second.
     #[must_use]
-    pub fn pulse(mut self, pulse: Pulse) -> Self {
-        self.pulse = Some(pulse);
+    pub fn heartbeat(mut self, heartbeat: Heartbeat) -> Self {
+        self.heartbeat = Some(heartbeat);
         self
     }
 
@@ -76,10 +76,7 @@ where
         self
     }
 
-    /// Reconciles until shutdown is requested and what runs then has finished or its time is
-    /// over. Answers the names whose reconcile was cut off.
-    ///
-    /// `reconcile` is given the name alone, never why it was added.
+    /// Runs until shutdown, then drains. Returns the keys whose reconcile was cancelled.
     pub async fn run<F, Fut, E>(self, shutdown: &Shutdown, reconcile: F) -> Vec<Id>
     where
         F: Fn(Id) -> Fut,
@@ -92,26 +89,26 @@ where
         let requested = shutdown.requested();
         let mut requested = std::pin::pin!(requested);
         loop {
-            if let Some(pulse) = &self.pulse {
-                pulse.beat();
+            if let Some(heartbeat) = &self.heartbeat {
+                heartbeat.beat();
             }
             while running.len() < self.limits.concurrency.get() {
                 let Some(id) = self.queue.schedule().take(monotonic()) else {
                     break;
                 };
                 started.insert(id.clone(), monotonic());
-                running.push(self.bounded(id.clone(), reconcile(id)));
+                running.push(self.with_timeout(id.clone(), reconcile(id)));
             }
-            let has_room = running.len() < self.limits.concurrency.get();
+            let has_slot = running.len() < self.limits.concurrency.get();
             tokio::select! {
                 biased;
                 _ = &mut requested => break,
                 Some((id, outcome)) = running.next() => {
                     self.observe(started.remove(&id), outcome.failure());
-                    self.settle(&mut backoff, &id, &outcome);
+                    self.reschedule(&mut backoff, &id, &outcome);
                 }
                 () = self.queue.shared.changed.notified() => {}
-                () = self.next_turn(has_room) => {}
+                () = self.sleep_until_due(has_slot) => {}
             }
         }
         let finish = async {
@@ -119,13 +116,13 @@ where
                 self.observe(started.remove(&id), outcome.failure());
             }
         };
-        // What is cut off is in the answer, so the elapsed time is no error of its own.
+        // The return value reports what timed out.
         let _ = tokio::time::timeout(self.limits.drain, finish).await;
         started.into_keys().collect()
     }
 
-    /// One reconcile under its limit, in a span that names the object.
-    async fn bounded<Fut, E>(&self, id: Id, reconcile: Fut) -> (Id, Outcome<E>)
+    /// Runs one reconcile with its timeout and tracing span.
+    async fn with_timeout<Fut, E>(&self, id: Id, reconcile: Fut) -> (Id, Outcome<E>)
     where
         Fut: Future<Output = Result<Requeue, E>>,
     {
@@ -139,19 +136,19 @@ where
         (id, outcome)
     }
 
-    /// Decides when the object is visited next. This is where errors are reported, once.
-    fn settle<E: Classify>(&self, backoff: &mut Backoff<Id>, id: &Id, outcome: &Outcome<E>) {
+    /// Schedules the next reconcile. This is the only place that logs reconcile errors.
+    fn reschedule<E: Classify>(&self, backoff: &mut Backoff<Id>, id: &Id, outcome: &Outcome<E>) {
         let wait = match outcome {
             Outcome::Done(requeue) => {
                 backoff.succeeded(id);
-                self.capped(*requeue)
+                self.requeue_delay(*requeue)
             }
             Outcome::Failed(error) => {
                 let class = error.class();
                 let wait = backoff.failed(id, class, error.made_progress());
                 let failures = backoff.failures(id);
                 if class == Class::Conflict && failures == 1 {
-                    debug!(object = %id, class = class.as_str(), %error, "reconcile again");
+                    debug!(object = %id, class = class.as_str(), %error, "conflict, retrying");
                 } else {
                     warn!(object = %id, class = class.as_str(), failures, retry = ?wait, %error,
                         "reconcile failed");
@@ -162,7 +159,7 @@ where
                 let wait = backoff.failed(id, Class::Transient, false);
                 let failures = backoff.failures(id);
                 warn!(object = %id, class = Class::Transient.as_str(), failures, retry = ?wait,
-                    limit = ?self.limits.reconcile, "reconcile took too long");
+                    limit = ?self.limits.reconcile, "reconcile timed out");
                 Some(wait)
             }
         };
@@ -171,8 +168,8 @@ where
             .done(id, wait.map(|wait| monotonic() + wait));
     }
 
-    fn capped(&self, requeue: Requeue) -> Option<Duration> {
-        let resync = spread(self.limits.resync, self.jitter.next());
+    fn requeue_delay(&self, requeue: Requeue) -> Option<Duration> {
+        let resync = jittered(self.limits.resync, self.jitter.next());
         match requeue {
             Requeue::OnChange => Some(resync),
             Requeue::After(wait) => Some(wait.min(resync)),
@@ -186,15 +183,15 @@ where
         }
     }
 
-    /// Sleeps until a name is due, if there is room for one, and no longer than a turn.
-    async fn next_turn(&self, has_room: bool) {
-        let turn = monotonic() + TURN;
-        let due = if has_room {
+    /// Sleeps until the next heartbeat, or until a key is due if a slot is free.
+    async fn sleep_until_due(&self, has_slot: bool) {
+        let wake_at = monotonic() + HEARTBEAT_INTERVAL;
+        let due = if has_slot {
             self.queue.schedule().next_due()
         } else {
             None
         };
-        tokio::time::sleep_until(due.map_or(turn, |due| due.min(turn))).await;
+        tokio::time::sleep_until(due.map_or(wake_at, |due| due.min(wake_at))).await;
     }
 }
 

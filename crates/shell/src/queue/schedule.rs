@@ -1,15 +1,15 @@
-//! The order of the queue, as a plain value.
+//! The work queue's data structure, without locks or timers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::clock::Instant;
 
-/// Names with the time at which they are due, and the names that are being reconciled.
+/// Queued keys by due time, and running keys.
 #[derive(Debug)]
 pub(super) struct Schedule<Id> {
     due: BTreeMap<Id, Instant>,
     order: BTreeSet<(Instant, Id)>,
-    /// What runs, and when it is to run again if it was added meanwhile.
+    /// Running keys, with their next due time if they were added again.
     running: BTreeMap<Id, Option<Instant>>,
 }
 
@@ -24,7 +24,7 @@ impl<Id> Default for Schedule<Id> {
 }
 
 impl<Id: Ord + Clone> Schedule<Id> {
-    /// Makes a name due at a time, unless it is due before.
+    /// Schedules a key, unless it is already due sooner.
     pub(super) fn add(&mut self, id: Id, at: Instant) {
         if let Some(again) = self.running.get_mut(&id) {
             *again = Some(again.map_or(at, |before| before.min(at)));
@@ -41,7 +41,7 @@ impl<Id: Ord + Clone> Schedule<Id> {
         self.order.insert((at, id));
     }
 
-    /// Takes the name that has been due for longest. It runs until [`done`](Self::done).
+    /// Takes the most overdue key and marks it running until [`done`](Self::done).
     pub(super) fn take(&mut self, now: Instant) -> Option<Id> {
         if self.next_due()? > now {
             return None;
@@ -52,7 +52,7 @@ impl<Id: Ord + Clone> Schedule<Id> {
         Some(id)
     }
 
-    /// A name runs no more. It is due again at `next`, or before if it was added meanwhile.
+    /// Finishes a key. It is due again at `next`, or sooner if it was added while running.
     pub(super) fn done(&mut self, id: &Id, next: Option<Instant>) {
         let again = self.running.remove(id).flatten();
         let at = match (again, next) {
@@ -64,7 +64,6 @@ impl<Id: Ord + Clone> Schedule<Id> {
         }
     }
 
-    /// When the next name is due.
     pub(super) fn next_due(&self) -> Option<Instant> {
         self.order.first().map(|(at, _)| *at)
     }
@@ -88,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn the_earliest_of_several_times_counts_and_the_name_comes_once() {
+    fn deduplicates_to_earliest_time() {
         let start = monotonic();
         let mut schedule = Schedule::default();
         for seconds in [5, 2, 9] {
@@ -101,13 +100,13 @@ mod tests {
     }
 
     #[test]
-    fn what_was_added_during_a_reconcile_runs_again_afterwards() {
+    fn requeues_key_added_while_running() {
         let start = monotonic();
         let mut schedule = Schedule::default();
         schedule.add("a", start);
         assert_eq!(schedule.take(start), Some("a"));
         schedule.add("a", after(start, 1));
-        assert_eq!(schedule.take(after(start, 1)), None, "it runs already");
+        assert_eq!(schedule.take(after(start, 1)), None, "already running");
         schedule.done(&"a", Some(after(start, 600)));
         assert_eq!(schedule.take(after(start, 1)), Some("a"));
     }
@@ -131,21 +130,21 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_name_runs_twice_at_a_time_and_none_that_was_added_is_lost(
+        fn keys_never_overlap_or_get_lost(
             steps in prop::collection::vec(step(), 0..200),
         ) {
             let mut now = monotonic();
             let mut schedule = Schedule::default();
-            let (mut running, mut wanted) = (BTreeSet::new(), BTreeSet::new());
+            let (mut running, mut queued) = (BTreeSet::new(), BTreeSet::new());
             for step in steps {
                 match step {
                     Step::Add(id, wait) => {
                         schedule.add(id, after(now, wait));
-                        wanted.insert(id);
+                        queued.insert(id);
                     }
                     Step::Take => if let Some(id) = schedule.take(now) {
                         prop_assert!(running.insert(id), "{id} runs twice");
-                        wanted.remove(&id);
+                        queued.remove(&id);
                     },
                     Step::Done(id) => if running.remove(&id) { schedule.done(&id, None); },
                     Step::Wait(seconds) => now = after(now, seconds),
@@ -156,7 +155,7 @@ mod tests {
             }
             let left: BTreeSet<_> =
                 std::iter::from_fn(|| schedule.take(after(now, 1000))).collect();
-            prop_assert_eq!(left, wanted);
+            prop_assert_eq!(left, queued);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The maps of a store: objects by name, and names by the value of one label.
+//! A store's data: objects by name, and a label index.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -8,33 +8,31 @@ use kube::Resource;
 use kube::api::{ObjectMeta, PartialObjectMeta, PartialObjectMetaExt};
 
 use super::NamespacedName;
-use super::guarded::{Bad, Guarded, Unreadable};
-use crate::freshness::Version;
+use super::guarded::{Guarded, InvalidObject, Unreadable};
+use crate::expectations::Version;
 
-/// An object as the watch brought it.
 pub(super) enum Entry<K> {
     Readable(Arc<K>),
-    Unreadable(Bad),
+    Unreadable(InvalidObject),
 }
 
 impl<K> Clone for Entry<K> {
     fn clone(&self) -> Self {
         match self {
             Self::Readable(object) => Self::Readable(Arc::clone(object)),
-            Self::Unreadable(bad) => Self::Unreadable(bad.clone()),
+            Self::Unreadable(invalid) => Self::Unreadable(invalid.clone()),
         }
     }
 }
 
-/// What the store holds.
 pub(super) struct Contents<K> {
     entries: BTreeMap<NamespacedName, Entry<K>>,
     index_label: Option<&'static str>,
     index: BTreeMap<String, BTreeSet<NamespacedName>>,
     unreadable: usize,
-    /// The newest version that the stream has brought for any object of the kind.
+    /// The newest resource version observed.
     newest: Option<Version>,
-    /// The names of a list in progress.
+    /// Names seen so far in the current relist.
     listed: Option<BTreeSet<NamespacedName>>,
 }
 
@@ -78,9 +76,10 @@ impl<K> Contents<K> {
 
     pub(super) fn unreadable(&self, value: &str) -> Vec<(PartialObjectMeta<K>, Unreadable)> {
         let unreadable = |name: &NamespacedName| match self.entries.get(name)? {
-            Entry::Unreadable(Bad { meta, why }) => {
-                Some(((**meta).clone().into_response_partial(), why.clone()))
-            }
+            Entry::Unreadable(InvalidObject {
+                meta,
+                error: reason,
+            }) => Some(((**meta).clone().into_response_partial(), reason.clone())),
             Entry::Readable(_) => None,
         };
         self.names(value).filter_map(unreadable).collect()
@@ -94,8 +93,7 @@ impl<K> Contents<K> {
         self.entries.len() - self.unreadable
     }
 
-    /// The newest version that the watch has brought. Unknown while a list comes in, since its
-    /// objects are in no order of time: a newer one may arrive before an older one.
+    /// Returns `None` during a relist, whose objects are not ordered by resource version.
     pub(super) fn newest(&self) -> Option<&Version> {
         self.newest.as_ref().filter(|_| self.listed.is_none())
     }
@@ -106,23 +104,23 @@ impl<K> Contents<K> {
 }
 
 impl<K: Resource> Contents<K> {
-    /// A new list begins. What is there stays visible until the list is complete.
+    /// Starts a relist. Existing objects stay visible until it ends.
     pub(super) fn begin_list(&mut self) {
         self.listed = Some(BTreeSet::new());
     }
 
-    /// Takes in an object and answers it as kept, and what was there before under its name.
+    /// Inserts an object and returns the new and the previous entry.
     pub(super) fn apply(&mut self, arrived: Guarded<K>) -> (Entry<K>, Option<Entry<K>>) {
         let name = NamespacedName::of(&arrived);
         let label = self.label(arrived.meta());
-        self.note_version(&arrived);
+        self.record_version(&arrived);
         if let Some(listed) = &mut self.listed {
             listed.insert(name.clone());
         }
         let before = self.take(&name);
         let entry = match arrived.0 {
             Ok(object) => Entry::Readable(Arc::new(object)),
-            Err(bad) => Entry::Unreadable(bad),
+            Err(invalid) => Entry::Unreadable(invalid),
         };
         if let Some(value) = label {
             self.index.entry(value).or_default().insert(name.clone());
@@ -132,13 +130,12 @@ impl<K: Resource> Contents<K> {
         (entry, before)
     }
 
-    /// Takes out an object that the server says is gone.
     pub(super) fn remove(&mut self, gone: &Guarded<K>) -> Option<Entry<K>> {
-        self.note_version(gone);
+        self.record_version(gone);
         self.take(&NamespacedName::of(gone))
     }
 
-    /// The list is complete: what it did not name went while nobody watched.
+    /// Ends a relist, removing and returning the objects that it did not include.
     pub(super) fn end_list(&mut self) -> Vec<Entry<K>> {
         let listed = self.listed.take().unwrap_or_default();
         let gone: Vec<_> = self
@@ -154,9 +151,9 @@ impl<K: Resource> Contents<K> {
         let entry = self.entries.remove(name)?;
         let label = match &entry {
             Entry::Readable(object) => self.label(object.meta()),
-            Entry::Unreadable(bad) => {
+            Entry::Unreadable(invalid) => {
                 self.unreadable -= 1;
-                self.label(&bad.meta)
+                self.label(&invalid.meta)
             }
         };
         if let Some(value) = label
@@ -174,11 +171,11 @@ impl<K: Resource> Contents<K> {
         meta.labels.as_ref()?.get(self.index_label?).cloned()
     }
 
-    fn note_version(&mut self, object: &Guarded<K>) {
+    fn record_version(&mut self, object: &Guarded<K>) {
         let Some(version) = object.meta().resource_version.as_deref().map(Version::new) else {
             return;
         };
-        // What cannot be compared counts as newer: the stream goes forward.
+        // A version that cannot be compared counts as newer, because watches only move forward.
         if self
             .newest
             .as_ref()

@@ -1,4 +1,4 @@
-//! From a watch to its store and its listener.
+//! Runs a watch, updates its store and notifies the listener.
 
 use std::fmt::Debug;
 use std::sync::{Arc, RwLock};
@@ -15,11 +15,10 @@ use super::contents::{Contents, Entry};
 use super::guarded::Guarded;
 use super::{NamespacedName, Store, slim_meta};
 
-/// Objects per page of a list: enough to keep lists quick, few enough that a page of the largest
-/// objects stays small in memory.
-const PAGE: u32 = 100;
+/// Balances list speed against peak memory.
+const PAGE_SIZE: u32 = 100;
 
-/// What is to be watched, and how it is kept.
+/// Builder for a watch and its store.
 #[derive(Debug)]
 pub struct Watch<K> {
     api: Api<K>,
@@ -32,9 +31,9 @@ impl<K> Watch<K>
 where
     K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
 {
-    /// All objects that `api` covers.
+    /// Watches all objects in the scope of `api`.
     pub fn new(api: Api<K>) -> Self {
-        let config = watcher::Config::default().page_size(PAGE);
+        let config = watcher::Config::default().page_size(PAGE_SIZE);
         Self {
             api,
             config,
@@ -43,14 +42,14 @@ where
         }
     }
 
-    /// Only objects that this label selector matches.
+    /// Sets the label selector.
     #[must_use]
     pub fn labels(mut self, selector: &str) -> Self {
         self.config = self.config.labels(selector);
         self
     }
 
-    /// Only objects that this field selector matches.
+    /// Sets the field selector.
     #[must_use]
     pub fn fields(mut self, selector: &str) -> Self {
         self.config = self.config.fields(selector);
@@ -64,16 +63,14 @@ where
         self
     }
 
-    /// Takes from each object what nobody reads before it is kept, besides what
-    /// [`slim_meta`] takes from all.
+    /// Sets a function that strips unused fields before caching, in addition to [`slim_meta`].
     #[must_use]
     pub fn slim(mut self, slim: fn(&mut K)) -> Self {
         self.slim = slim;
         self
     }
 
-    /// Receives the first list as a stream instead of pages, if `on`: less memory on both sides,
-    /// for API servers with the WatchList feature.
+    /// Streams the initial list, which saves memory on both sides. Needs the WatchList feature.
     #[must_use]
     pub fn streaming_lists(mut self, on: bool) -> Self {
         if on {
@@ -82,61 +79,60 @@ where
         self
     }
 
-    /// The store, empty for now, and the feed that fills it.
+    /// Returns the empty store and the feed that fills it.
     pub fn split(self) -> (Store<K>, Feed<K>) {
-        let (store, intake) = Intake::new(self.index_label, self.slim);
+        let (store, writer) = StoreWriter::new(self.index_label, self.slim);
         (
             store,
             Feed {
                 api: self.api,
                 config: self.config,
-                intake,
+                writer,
             },
         )
     }
 }
 
-/// Fills a [`Store`] for as long as it is driven.
+/// Keeps a [`Store`] up to date while it runs.
 #[derive(Debug)]
 pub struct Feed<K> {
     api: Api<K>,
     config: watcher::Config,
-    intake: Intake<K>,
+    writer: StoreWriter<K>,
 }
 
 impl<K> Feed<K>
 where
     K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
 {
-    /// Watches for ever, waiting longer and longer between failed attempts, and tells
-    /// `on_change` of each object that came, changed or went. Where the index label of an object
-    /// has changed, the object as it was is told of too, so that both sides hear of it.
+    /// Watches forever with backoff, calling `on_change` for every add, update and delete. If the
+    /// index label changes, it is also called with the old object, so that both owners are
+    /// notified.
     ///
-    /// Objects that cannot be read are not told of; they are logged and found in the store.
+    /// Objects that fail to deserialize are logged and stored, but not passed to `on_change`.
     pub async fn run(self, mut on_change: impl FnMut(&K) + Send) {
         let events = watcher(guarded(self.api), self.config).default_backoff();
         let mut events = std::pin::pin!(events);
         while let Some(event) = events.next().await {
             match event {
-                Ok(event) => self.intake.take(event, &mut on_change),
-                // Denied or refused for good is what an operator of this program must see; the
-                // rest is the ordinary end of a connection.
+                Ok(event) => self.writer.handle(event, &mut on_change),
+                // Usually a dropped connection, but administrators must see RBAC errors.
                 Err(error) => warn!(kind = %K::kind(&()), %error, "watch interrupted"),
             }
         }
     }
 }
 
-/// Where events become contents.
+/// Applies watch events to a store.
 #[derive(Debug)]
-pub(crate) struct Intake<K> {
+pub(crate) struct StoreWriter<K> {
     store: Store<K>,
     is_ready: watch::Sender<bool>,
     index_label: Option<&'static str>,
     slim: fn(&mut K),
 }
 
-impl<K: Resource<DynamicType = ()>> Intake<K> {
+impl<K: Resource<DynamicType = ()>> StoreWriter<K> {
     pub(crate) fn new(index_label: Option<&'static str>, slim: fn(&mut K)) -> (Store<K>, Self) {
         let (is_ready, ready) = watch::channel(false);
         let contents = Arc::new(RwLock::new(Contents::new(index_label)));
@@ -152,23 +148,23 @@ impl<K: Resource<DynamicType = ()>> Intake<K> {
         )
     }
 
-    /// Changes the store, then tells the listener.
-    fn take(&self, event: Event<Guarded<K>>, on_change: &mut impl FnMut(&K)) {
+    /// Updates the store, then notifies the listener.
+    fn handle(&self, event: Event<Guarded<K>>, on_change: &mut impl FnMut(&K)) {
         match event {
             Event::Init => self.store.write().begin_list(),
             Event::InitApply(object) | Event::Apply(object) => self.apply(object, on_change),
             Event::Delete(object) => {
                 let before = self.store.write().remove(&object);
                 match object.0 {
-                    // The last state, which the server sends along, rather than the one we had.
+                    // Prefer the server's final state to the cached one.
                     Ok(object) => on_change(&object),
-                    Err(_) => tell(before.as_ref(), on_change),
+                    Err(_) => notify(before.as_ref(), on_change),
                 }
             }
             Event::InitDone => {
                 let gone = self.store.write().end_list();
                 for entry in &gone {
-                    tell(Some(entry), on_change);
+                    notify(Some(entry), on_change);
                 }
                 self.is_ready.send_replace(true);
             }
@@ -182,18 +178,18 @@ impl<K: Resource<DynamicType = ()>> Intake<K> {
         }
         let name = NamespacedName::of(&object);
         let (after, before) = self.store.write().apply(object);
-        if let Entry::Unreadable(bad) = &after {
-            warn!(kind = %K::kind(&()), object = %name, why = %bad.why, "object cannot be read");
+        if let Entry::Unreadable(invalid) = &after {
+            warn!(kind = %K::kind(&()), object = %name, why = %invalid.error, "failed to deserialize object");
         }
-        if self.has_moved(before.as_ref(), &after) {
-            tell(before.as_ref(), on_change);
+        if self.index_changed(before.as_ref(), &after) {
+            notify(before.as_ref(), on_change);
         }
-        tell(Some(&after), on_change);
+        notify(Some(&after), on_change);
     }
 
-    /// Whether an object went from one value of the index label to another, or became
-    /// unreadable: then only its former state can tell whom else the change concerns.
-    fn has_moved(&self, before: Option<&Entry<K>>, after: &Entry<K>) -> bool {
+    /// Returns true if the index label changed or the object became unreadable. Only the old state
+    /// then identifies the previous owner.
+    fn index_changed(&self, before: Option<&Entry<K>>, after: &Entry<K>) -> bool {
         let Some(label) = self.index_label else {
             return false;
         };
@@ -207,13 +203,13 @@ impl<K: Resource<DynamicType = ()>> Intake<K> {
     }
 }
 
-fn tell<K>(entry: Option<&Entry<K>>, on_change: &mut impl FnMut(&K)) {
+fn notify<K>(entry: Option<&Entry<K>>, on_change: &mut impl FnMut(&K)) {
     if let Some(Entry::Readable(object)) = entry {
         on_change(object);
     }
 }
 
-/// The same objects through the wrapper that tolerates those which cannot be read.
+/// Wraps the `Api` to tolerate objects that fail to deserialize.
 fn guarded<K: Resource<DynamicType = ()>>(api: Api<K>) -> Api<Guarded<K>> {
     match api.namespace().map(str::to_owned) {
         Some(namespace) => Api::namespaced_with(api.into_client(), &namespace, &()),

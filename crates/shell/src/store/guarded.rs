@@ -1,7 +1,7 @@
-//! An object that may not fit our type, so that one such object does not stop a whole watch.
+//! Keeps one object that fails to deserialize from stopping a watch.
 //!
-//! kube has a wrapper of this kind, `DeserializeGuard`; under it a metadata-only kind is asked for
-//! in full, which would bring the content of every Secret.
+//! Unlike kube's `DeserializeGuard`, this preserves metadata-only requests, so Secret data is not
+//! fetched.
 
 use std::borrow::Cow;
 
@@ -12,38 +12,38 @@ use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
-/// Why an object cannot be read.
+/// A deserialization error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Unreadable(String);
 
 /// An object of which only the metadata could be read.
 #[derive(Clone, Debug)]
-pub(super) struct Bad {
+pub(super) struct InvalidObject {
     pub(super) meta: Box<ObjectMeta>,
-    pub(super) why: Unreadable,
+    pub(super) error: Unreadable,
 }
 
-/// An object, or why it is none.
+/// An object, or its metadata and deserialization error.
 #[derive(Clone, Debug)]
-pub(super) struct Guarded<K>(pub(super) Result<K, Bad>);
+pub(super) struct Guarded<K>(pub(super) Result<K, InvalidObject>);
 
 impl<'de, K: DeserializeOwned> Deserialize<'de> for Guarded<K> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let mut object = Value::deserialize(deserializer)?;
-        // About half of the metadata; taken here so that it is not even decoded.
+        // Skip decoding `managedFields`, which is about half of the metadata.
         if let Some(meta) = object.get_mut("metadata").and_then(Value::as_object_mut) {
             meta.remove("managedFields");
         }
         let read = match K::deserialize(&object) {
             Ok(object) => Ok(object),
             Err(error) => {
-                // Without readable metadata there is no object to speak of.
+                // Without metadata the object cannot be identified.
                 let meta = object.get("metadata").unwrap_or(&Value::Null);
                 let meta = Box::new(ObjectMeta::deserialize(meta).map_err(D::Error::custom)?);
-                Err(Bad {
+                Err(InvalidObject {
                     meta,
-                    why: Unreadable(error.to_string()),
+                    error: Unreadable(error.to_string()),
                 })
             }
         };
@@ -77,13 +77,15 @@ impl<K: Resource> Resource for Guarded<K> {
     }
 
     fn meta(&self) -> &ObjectMeta {
-        self.0.as_ref().map_or_else(|bad| &*bad.meta, K::meta)
+        self.0
+            .as_ref()
+            .map_or_else(|invalid| &*invalid.meta, K::meta)
     }
 
     fn meta_mut(&mut self) -> &mut ObjectMeta {
         match &mut self.0 {
             Ok(object) => object.meta_mut(),
-            Err(bad) => &mut bad.meta,
+            Err(invalid) => &mut invalid.meta,
         }
     }
 }
@@ -98,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_object_that_does_not_fit_keeps_its_name_and_says_why() {
+    fn invalid_object_keeps_metadata_and_error() {
         let pod: Guarded<Pod> = serde_json::from_value(json!({
             "metadata": {"namespace": "n", "name": "p", "labels": {"l": "v"}},
             "spec": {"containers": 3},
@@ -108,11 +110,14 @@ mod tests {
             (pod.name_any(), pod.labels()["l"].as_str()),
             ("p".to_owned(), "v")
         );
-        assert!(pod.0.is_err_and(|bad| bad.why.to_string().contains('3')));
+        assert!(
+            pod.0
+                .is_err_and(|invalid| invalid.error.to_string().contains('3'))
+        );
     }
 
     #[test]
-    fn a_metadata_only_kind_stays_metadata_only() {
+    fn preserves_metadata_only_requests() {
         assert!(Guarded::<PartialObjectMeta<Secret>>::metadata_api());
         assert!(!Guarded::<Secret>::metadata_api());
     }

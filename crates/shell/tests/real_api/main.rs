@@ -1,7 +1,5 @@
-//! What the shell promises about an API server, asked of a real one.
-//!
-//! Runs where `GUESTCLUSTER_TOOLS` names a folder with the programs. One server serves all scenarios,
-//! each in a namespace of its own.
+//! Tests the controller runtime against a real API server from `GUESTCLUSTER_TOOLS`. The scenarios
+//! share the server, each in its own namespace.
 
 #![allow(
     clippy::unwrap_used,
@@ -17,7 +15,7 @@ use guestcluster_real::Server;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs tools"]
-async fn the_shell_keeps_its_promises_on_a_real_api_server() {
+async fn real_api_server_scenarios() {
     let tools = guestcluster_real::tools();
     let server = Server::start(&tools, Path::new(env!("CARGO_TARGET_TMPDIR"))).await;
     scenarios::run(&server).await;

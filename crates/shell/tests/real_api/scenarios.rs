@@ -1,4 +1,4 @@
-//! One function for each promise.
+//! The scenario list and shared helpers.
 
 mod stores;
 mod writes;
@@ -11,14 +11,14 @@ use serde_json::json;
 use guestcluster_real::Server;
 use guestcluster_shell::apply::Writer;
 
-/// Where a scenario takes place.
-pub struct Place {
+/// A scenario's clients and namespace.
+pub struct Env {
     pub admin: Client,
     pub nobody: Client,
     pub namespace: String,
 }
 
-impl Place {
+impl Env {
     async fn new(server: &Server, name: &str) -> Self {
         let namespace = name.replace('_', "-");
         let object = serde_json::from_value(json!({"metadata": {"name": namespace}})).unwrap();
@@ -29,7 +29,7 @@ impl Place {
             .unwrap();
         Self {
             admin: server.admin(),
-            nobody: server.nobody(),
+            nobody: server.unprivileged(),
             namespace,
         }
     }
@@ -38,7 +38,7 @@ impl Place {
         Api::namespaced(self.admin.clone(), &self.namespace)
     }
 
-    /// A config map as intended, with something in it.
+    /// Builds a ConfigMap manifest.
     pub fn map(&self, name: &str, value: &str) -> serde_json::Value {
         json!({
             "apiVersion": "v1", "kind": "ConfigMap",
@@ -50,7 +50,7 @@ impl Place {
         })
     }
 
-    pub async fn made(&self, name: &str) -> ConfigMap {
+    pub async fn create(&self, name: &str) -> ConfigMap {
         writer()
             .apply(&self.maps(), &self.map(name, "made"))
             .await
@@ -75,7 +75,7 @@ macro_rules! scenarios {
     ($server:expr, $($module:ident :: $name:ident),+ $(,)?) => {
         $(
             eprintln!(concat!("scenario ", stringify!($name)));
-            $module::$name(&Place::new($server, stringify!($name)).await).await;
+            $module::$name(&Env::new($server, stringify!($name)).await).await;
         )+
     };
 }
@@ -83,19 +83,19 @@ macro_rules! scenarios {
 pub async fn run(server: &Server) {
     scenarios!(
         server,
-        writes::an_apply_takes_fields_from_others_and_leaves_the_rest,
-        writes::an_apply_with_a_uid_never_makes_an_object,
-        writes::a_create_finds_its_own_object_and_refuses_anothers,
-        writes::a_delete_hits_the_object_that_was_observed_or_none,
-        writes::a_patch_whose_test_fails_is_a_conflict,
-        writes::a_finalizer_patch_fits_the_list_that_was_seen_or_fails,
-        writes::a_status_is_written_only_when_it_says_something_new,
-        writes::an_unknown_field_fails_an_apply_and_is_lost_in_a_create,
-        writes::who_may_not_is_denied_and_what_is_wrong_is_rejected,
-        stores::a_store_follows_and_the_ledger_knows_when_it_has_caught_up,
-        stores::secrets_come_without_content,
-        stores::a_field_selector_keeps_pods_that_run_on_a_host,
-        stores::of_two_candidates_one_leads_and_the_other_follows,
-        stores::events_about_different_machines_are_told_apart,
+        writes::apply_forces_only_own_fields,
+        writes::apply_with_uid_never_creates,
+        writes::create_checks_existing_owner,
+        writes::delete_checks_preconditions,
+        writes::failed_patch_test_is_conflict,
+        writes::stale_finalizer_patch_fails,
+        writes::unchanged_status_is_not_written,
+        writes::unknown_field_fails_apply_but_not_create,
+        writes::classifies_server_errors,
+        stores::store_satisfies_expectations,
+        stores::caches_only_secret_metadata,
+        stores::field_selector_tracks_scheduled_pods,
+        stores::elects_one_leader,
+        stores::events_are_merged_per_related_object,
     );
 }

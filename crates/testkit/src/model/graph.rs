@@ -1,93 +1,91 @@
-//! Worlds that were reached, and how.
+//! The graph of explored states.
 
 use std::collections::HashMap;
 
-use crate::world::Move;
+use crate::world::Transition;
 
-/// Number of a world, in the order in which they were found.
+/// A state's index, in discovery order.
 pub(super) type Id = usize;
 
-/// Worlds by key.
 #[derive(Default)]
 pub(super) struct Graph {
     ids: HashMap<u128, Id>,
-    worlds: Vec<Reached>,
+    states: Vec<State>,
 }
 
-struct Reached {
-    /// From which world, by which moves; the start came from none.
-    by: Option<(Id, Vec<Move>)>,
-    /// The most natural move and where it leads; none where nothing is left to come.
-    fair: Option<(Id, Move)>,
+struct State {
+    /// The predecessor and the transitions from it. `None` for the root.
+    parent: Option<(Id, Vec<Transition>)>,
+    /// The fair transition and its target. `None` for a terminal state.
+    fair: Option<(Id, Transition)>,
 }
 
 impl Graph {
     pub(super) fn len(&self) -> usize {
-        self.worlds.len()
+        self.states.len()
     }
 
-    /// The start.
     pub(super) fn root(&mut self, key: u128) -> Id {
         self.insert(key, None).0
     }
 
-    /// A world that was reached, and whether it is new.
-    pub(super) fn add(&mut self, key: u128, by: (Id, Vec<Move>)) -> (Id, bool) {
-        self.insert(key, Some(by))
+    /// Adds a state, and returns its ID and whether it is new.
+    pub(super) fn add(&mut self, key: u128, parent: (Id, Vec<Transition>)) -> (Id, bool) {
+        self.insert(key, Some(parent))
     }
 
-    fn insert(&mut self, key: u128, by: Option<(Id, Vec<Move>)>) -> (Id, bool) {
-        let id = self.worlds.len();
+    fn insert(&mut self, key: u128, parent: Option<(Id, Vec<Transition>)>) -> (Id, bool) {
+        let id = self.states.len();
         let known = *self.ids.entry(key).or_insert(id);
         if known == id {
-            self.worlds.push(Reached { by, fair: None });
+            self.states.push(State { parent, fair: None });
         }
         (known, known == id)
     }
 
-    pub(super) fn follow(&mut self, id: Id, fair: Option<(Id, Move)>) {
-        self.worlds[id].fair = fair;
+    pub(super) fn set_fair(&mut self, id: Id, fair: Option<(Id, Transition)>) {
+        self.states[id].fair = fair;
     }
 
-    /// The moves from the start.
-    pub(super) fn way(&self, mut id: Id) -> Vec<Move> {
+    /// Returns the transitions from the root to `id`.
+    pub(super) fn path(&self, mut id: Id) -> Vec<Transition> {
         let mut parts = Vec::new();
-        while let Some((before, steps)) = &self.worlds[id].by {
+        while let Some((before, steps)) = &self.states[id].parent {
             parts.push(steps);
             id = *before;
         }
         parts.into_iter().rev().flatten().cloned().collect()
     }
 
-    /// The first world on a round of natural moves, with that round.
-    pub(super) fn restless(&self) -> Option<(Id, Vec<Move>)> {
-        let mut rests = vec![false; self.worlds.len()];
-        let mut seen_from = vec![None; self.worlds.len()];
-        for start in 0..self.worlds.len() {
-            let mut way = Vec::new();
+    /// Returns a state on a cycle of fair transitions, with that cycle.
+    pub(super) fn find_cycle(&self) -> Option<(Id, Vec<Transition>)> {
+        let mut terminates = vec![false; self.states.len()];
+        let mut seen_from = vec![None; self.states.len()];
+        for start in 0..self.states.len() {
+            let mut path = Vec::new();
             let mut id = start;
-            while !rests[id] && seen_from[id] != Some(start) {
+            while !terminates[id] && seen_from[id] != Some(start) {
                 seen_from[id] = Some(start);
-                way.push(id);
-                match &self.worlds[id].fair {
+                path.push(id);
+                match &self.states[id].fair {
                     Some((next, _)) => id = *next,
-                    None => rests[id] = true,
+                    None => terminates[id] = true,
                 }
             }
-            if !rests[id] {
-                return Some((id, self.round(id)));
+            if !terminates[id] {
+                return Some((id, self.cycle(id)));
             }
-            for id in way {
-                rests[id] = true;
+            for id in path {
+                terminates[id] = true;
             }
         }
         None
     }
 
-    fn round(&self, from: Id) -> Vec<Move> {
+    fn cycle(&self, from: Id) -> Vec<Transition> {
         let mut steps = Vec::new();
         let mut id = from;
-        while let Some((next, step)) = &self.worlds[id].fair {
+        while let Some((next, step)) = &self.states[id].fair {
             steps.push(step.clone());
             id = *next;
             if id == from {

@@ -1,4 +1,4 @@
-//! A guest whose machines Cluster API made, right after it was taken over.
+//! Simulates adoption from Cluster API.
 
 use std::collections::BTreeMap;
 
@@ -6,16 +6,15 @@ use guestcluster_api::names;
 use guestcluster_planner::observed::{Meta, Secret};
 
 use super::World;
-use super::laws::Laws;
+use super::invariants::Invariants;
 use super::objects::Objects;
 
-/// The label by which kubeadm marks Nodes; others were ours.
+/// Node labels with this substring come from kubeadm; the rest come from the operator.
 const KUBERNETES: &str = "kubernetes.io/";
 
 impl World {
-    /// The same guest as if Cluster API had made its machines and they were adopted just now, as they
-    /// run: under names of its own making, with neither Services nor disks of ours, each known to etcd by
-    /// the address of its Pod.
+    /// Converts the guest into a newly adopted one. Its machines have Cluster API names and no
+    /// operator-owned Services or disks, and etcd knows them by Pod IP.
     #[must_use]
     pub fn adopted(mut self) -> Self {
         let names: Vec<String> = self.objects.vms.keys().cloned().collect();
@@ -23,22 +22,22 @@ impl World {
             self.adopt(name);
         }
         let objects = &mut self.objects;
-        let documents = names.iter().map(|name| names::user_data_secret(name));
-        let documents: Vec<String> = documents.collect();
-        objects.secrets.retain(|name, _| !documents.contains(name));
+        let user_data = names.iter().map(|name| names::user_data_secret(name));
+        let user_data: Vec<String> = user_data.collect();
+        objects.secrets.retain(|name, _| !user_data.contains(name));
         for secret in objects.secrets.values_mut().filter(|s| !s.meta.adopted) {
             secret.server = None;
         }
         self.objects = Objects {
             secrets: std::mem::take(&mut objects.secrets),
             vms: std::mem::take(&mut objects.vms),
-            instances: std::mem::take(&mut objects.instances),
+            vmis: std::mem::take(&mut objects.vmis),
             ..Objects::default()
         };
         self.guest.configuration = None;
         self.guest.addons = None;
-        self.laws = Laws::default();
-        self.last_seen = None;
+        self.invariants = Invariants::default();
+        self.last_observed = None;
         if let Some(cluster) = &mut self.cluster {
             cluster.status = None;
             cluster.metadata.finalizers = None;
@@ -46,26 +45,26 @@ impl World {
         self
     }
 
-    /// One machine gets the name that Cluster API would have given it.
+    /// Renames a machine in Cluster API style and marks it as adopted.
     fn adopt(&mut self, name: &str) {
         let (stem, number) = name.rsplit_once('-').unwrap_or((name, ""));
         let new = format!("{stem}-x{number}");
         let objects = &mut self.objects;
-        let take = |meta: &mut Meta| {
+        let mark = |meta: &mut Meta| {
             meta.machine = Some(new.clone());
             meta.adopted = true;
         };
-        rename(&mut objects.vms, name, &new, |vm| take(&mut vm.meta));
-        rename(&mut objects.instances, name, &new, |i| take(&mut i.meta));
-        let instance = objects.instances.get(&new);
-        let address = instance.and_then(|instance| instance.address.clone());
+        rename(&mut objects.vms, name, &new, |vm| mark(&mut vm.meta));
+        rename(&mut objects.vmis, name, &new, |i| mark(&mut i.meta));
+        let vmi = objects.vmis.get(&new);
+        let address = vmi.and_then(|vmi| vmi.address.clone());
         let meta = objects.vms.get(&new).map(|vm| vm.meta.clone());
-        let document = Secret {
+        let user_data = Secret {
             meta: meta.unwrap_or_default(),
             scrubbed: true,
             ..Secret::default()
         };
-        objects.secrets.insert(format!("{new}-userdata"), document);
+        objects.secrets.insert(format!("{new}-userdata"), user_data);
         rename(&mut self.machines, name, &new, |machine| {
             machine.address = address;
         });

@@ -1,4 +1,4 @@
-//! First boots: what kubeadm does on a machine, step by step, and what goes on without it.
+//! Simulates `kubeadm init` and `kubeadm join`, stage by stage.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,25 +9,25 @@ use guestcluster_planner::observed::{GuestNode, GuestPod};
 use k8s_openapi::jiff::SignedDuration;
 
 use super::World;
-use super::guest::{Guest, Machine, Member, Stage, TOKEN};
+use super::guest::{Guest, Machine, Member, Stage, TOKEN_TTL};
 use super::kubevirt::role_of;
 
-/// How long kubeadm looks for the guest's API.
-const DISCOVERY: SignedDuration = SignedDuration::from_mins(10);
-/// How long it waits while etcd has another learner.
-const ETCD: SignedDuration = SignedDuration::from_mins(5);
-const ROLE: &str = "node-role.kubernetes.io/control-plane";
+/// How long kubeadm waits for the guest's API server.
+const DISCOVERY_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
+/// How long kubeadm waits while etcd has another learner.
+const LEARNER_TIMEOUT: SignedDuration = SignedDuration::from_mins(5);
+const CONTROL_PLANE_ROLE: &str = "node-role.kubernetes.io/control-plane";
 
 impl World {
-    fn stage(&mut self, name: &str, stage: Stage) {
-        self.note(format!("{name} reaches {stage:?}"));
+    fn set_stage(&mut self, name: &str, set_stage: Stage) {
+        self.record(format!("{name} reaches {set_stage:?}"));
         if let Some(machine) = self.machines.get_mut(name) {
-            machine.stage = stage;
+            machine.stage = set_stage;
         }
     }
 
     fn fail(&mut self, name: &str, step: &str) {
-        self.note(format!("{name} fails: {step}"));
+        self.record(format!("{name} fails: {step}"));
         if let Some(machine) = self.machines.get_mut(name) {
             machine.kubeadm = false;
             machine
@@ -39,46 +39,46 @@ impl World {
         }
     }
 
-    /// One step of a machine that runs.
+    /// Advances a running machine's bootstrap by one step.
     pub(super) fn boot(&mut self, name: &str) {
         let Some(machine) = self.machines.get(name).cloned() else {
             return;
         };
-        // etcd and the kubelet go on without kubeadm, whatever became of it.
-        if machine.stage >= Stage::Underway {
+        // etcd and the kubelet keep running even if kubeadm has died.
+        if machine.stage >= Stage::Joining {
             self.start_member(name);
         }
         match (machine.kubeadm, machine.stage, machine.boot) {
-            (true, Stage::Fresh, _) => self.read_document(name),
+            (true, Stage::Fresh, _) => self.read_user_data(name),
             (true, stage, Some(FirstBoot::Init)) => self.init(name, stage),
             (true, Stage::Started, Some(_)) => self.discover(name, &machine),
-            (true, Stage::Underway, Some(FirstBoot::JoinControlPlane)) => self.promote(name),
-            (_, Stage::Underway, Some(FirstBoot::JoinWorker))
+            (true, Stage::Joining, Some(FirstBoot::JoinControlPlane)) => self.promote(name),
+            (_, Stage::Joining, Some(FirstBoot::JoinWorker))
             | (_, Stage::Voter, Some(FirstBoot::JoinControlPlane))
-                if self.may_enter(&machine) =>
+                if self.can_join(&machine) =>
             {
                 self.register(name);
             }
             (true, Stage::Node, Some(_)) => {
-                self.mark(name);
-                self.stage(name, Stage::Done);
+                self.mark_control_plane(name);
+                self.set_stage(name, Stage::Done);
             }
             _ => {}
         }
     }
 
-    fn read_document(&mut self, name: &str) {
+    fn read_user_data(&mut self, name: &str) {
         let secret = names::user_data_secret(name);
         let scrubbed = self
             .objects
             .secrets
             .get(&secret)
             .is_none_or(|secret| secret.scrubbed);
-        let Some(recipe) = self.objects.recipes.get(&secret).filter(|_| !scrubbed) else {
+        let Some(config) = self.objects.user_data.get(&secret).filter(|_| !scrubbed) else {
             self.fail(name, "this machine has joined before, but its disk is new");
             return;
         };
-        let boot = recipe.boot;
+        let boot = config.boot;
         let token = self
             .objects
             .secrets
@@ -92,17 +92,17 @@ impl World {
             machine.token = token;
             machine.since = now;
         }
-        self.stage(name, Stage::Started);
+        self.set_stage(name, Stage::Started);
     }
 
     fn init(&mut self, name: &str, stage: Stage) {
         match stage {
             Stage::Started => {
                 self.check_init(name);
-                let (epoch, id) = (self.id(), self.id());
-                let names = self.names_of_init(name);
-                let told = self.objects.secrets.get(&names::user_data_secret(name));
-                let server = told.and_then(|secret| secret.server.clone());
+                let (epoch, id) = (self.next_id(), self.next_id());
+                let names = self.init_sans(name);
+                let user_data = self.objects.secrets.get(&names::user_data_secret(name));
+                let server = user_data.and_then(|secret| secret.server.clone());
                 let machine = name.to_owned();
                 let member = Member {
                     id,
@@ -113,30 +113,30 @@ impl World {
                 self.guest = Guest {
                     epoch,
                     members: vec![member],
-                    names,
+                    sans: names,
                     server,
                     ..Guest::default()
                 };
                 self.enter_epoch(name);
-                self.stage(name, Stage::Voter);
+                self.set_stage(name, Stage::Voter);
             }
             Stage::Voter if self.serves(name) => self.register(name),
             Stage::Node if self.serves(name) => {
-                self.mark(name);
+                self.mark_control_plane(name);
                 let token = self.machines.get(name).and_then(|m| m.token.clone());
-                let expiry = self.now + TOKEN;
+                let expiry = self.now + TOKEN_TTL;
                 self.guest.tokens.extend(token.map(|token| (token, expiry)));
                 self.guest.complete = true;
-                self.stage(name, Stage::Done);
+                self.set_stage(name, Stage::Done);
             }
             _ => {}
         }
     }
 
-    /// Names that `kubeadm init` gives to certificates.
-    fn names_of_init(&self, name: &str) -> BTreeSet<String> {
-        let recipe = self.objects.recipes.get(&names::user_data_secret(name));
-        let host = recipe.map(|recipe| recipe.endpoint.0.clone());
+    /// Returns the SANs that `kubeadm init` puts in the API server certificate.
+    fn init_sans(&self, name: &str) -> BTreeSet<String> {
+        let config = self.objects.user_data.get(&names::user_data_secret(name));
+        let host = config.map(|config| config.endpoint.0.clone());
         let spec = self.cluster.as_ref().map(|cluster| &cluster.spec);
         let sans = spec.map(|spec| &spec.control_plane.endpoint.cert_sans);
         sans.into_iter().flatten().cloned().chain(host).collect()
@@ -144,30 +144,30 @@ impl World {
 
     fn enter_epoch(&mut self, name: &str) {
         let epoch = self.guest.epoch;
-        let names = self.guest.names.clone();
+        let names = self.guest.sans.clone();
         if let Some(machine) = self.machines.get_mut(name) {
             machine.epoch = epoch;
-            machine.names = names;
+            machine.sans = names;
         }
     }
 
-    /// kubeadm finds the guest, and a control plane puts its learner into etcd.
+    /// Runs kubeadm's discovery. A control-plane machine then joins etcd as a learner.
     fn discover(&mut self, name: &str, machine: &Machine) {
         let waited = self.now.duration_since(machine.since);
-        if !(self.may_enter(machine) && self.guest.complete) {
-            if waited > DISCOVERY {
+        if !(self.can_join(machine) && self.guest.complete) {
+            if waited > DISCOVERY_TIMEOUT {
                 self.fail(name, "kubeadm join");
             }
             return;
         }
         if machine.boot == Some(FirstBoot::JoinControlPlane) {
-            if self.guest.members.iter().any(|member| member.learner) || !self.quorum() {
-                if waited > ETCD {
+            if self.guest.members.iter().any(|member| member.learner) || !self.has_quorum() {
+                if waited > LEARNER_TIMEOUT {
                     self.fail(name, "kubeadm join");
                 }
                 return;
             }
-            let id = self.id();
+            let id = self.next_id();
             let machine = name.to_owned();
             self.guest.members.push(Member {
                 id,
@@ -177,11 +177,11 @@ impl World {
             });
         }
         self.enter_epoch(name);
-        self.stage(name, Stage::Underway);
+        self.set_stage(name, Stage::Joining);
     }
 
     fn start_member(&mut self, name: &str) {
-        let quorum = self.quorum();
+        let quorum = self.has_quorum();
         let mut own = self
             .guest
             .members
@@ -193,7 +193,7 @@ impl World {
     }
 
     fn promote(&mut self, name: &str) {
-        let quorum = self.quorum();
+        let quorum = self.has_quorum();
         let runs = self
             .guest
             .members
@@ -208,29 +208,29 @@ impl World {
             None => self.fail(name, "kubeadm join"),
             Some(member) if runs && quorum => {
                 member.learner = false;
-                self.stage(name, Stage::Voter);
+                self.set_stage(name, Stage::Voter);
             }
             Some(_) => {}
         }
     }
 
-    /// Its token is good and the API answers.
-    fn may_enter(&self, machine: &Machine) -> bool {
+    /// Whether the machine's token is valid and the API is reachable.
+    fn can_join(&self, machine: &Machine) -> bool {
         let expiry = machine
             .token
             .as_ref()
             .and_then(|token| self.guest.tokens.get(token));
-        self.api_answers() && expiry.is_some_and(|expiry| *expiry > self.now)
+        self.api_reachable() && expiry.is_some_and(|expiry| *expiry > self.now)
     }
 
     fn register(&mut self, name: &str) {
         let node = GuestNode {
-            uid: format!("uid-{}", self.id()),
+            uid: format!("uid-{}", self.next_id()),
             kubelet_version: self
                 .machines
                 .get(name)
                 .map_or_else(String::new, |machine| machine.version.clone()),
-            labels: self.own_labels(name),
+            labels: self.kubelet_labels(name),
             ..GuestNode::default()
         };
         let pods = ["web", "dns"].map(|pod| GuestPod {
@@ -242,24 +242,25 @@ impl World {
         self.guest.pods.insert(name.to_owned(), pods.into());
         self.guest.nodes.insert(name.to_owned(), node);
         self.enter_epoch(name);
-        self.stage(name, Stage::Node);
+        self.set_stage(name, Stage::Node);
     }
 
-    /// Labels that the kubelet gives its Node when it registers.
-    fn own_labels(&self, name: &str) -> BTreeMap<String, String> {
-        let document = self.objects.secrets.get(&names::user_data_secret(name));
-        let pool = document.and_then(|secret| secret.meta.pool.clone());
+    /// Returns the labels that the kubelet registers its Node with.
+    fn kubelet_labels(&self, name: &str) -> BTreeMap<String, String> {
+        let user_data = self.objects.secrets.get(&names::user_data_secret(name));
+        let pool = user_data.and_then(|secret| secret.meta.pool.clone());
         let label = |pool| (guestcluster_api::labels::NODE_POOL.to_owned(), pool);
         pool.map(label).into_iter().collect()
     }
 
-    fn mark(&mut self, name: &str) {
+    fn mark_control_plane(&mut self, name: &str) {
         if role_of(name) == Role::Worker {
             return;
         }
         if let Some(node) = self.guest.nodes.get_mut(name) {
-            node.labels.insert(ROLE.to_owned(), String::new());
-            node.taints.insert(ROLE.to_owned());
+            node.labels
+                .insert(CONTROL_PLANE_ROLE.to_owned(), String::new());
+            node.taints.insert(CONTROL_PLANE_ROLE.to_owned());
         }
     }
 }

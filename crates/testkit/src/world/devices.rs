@@ -1,4 +1,4 @@
-//! Devices of hosts that machines hold.
+//! Simulates host device allocation.
 
 use std::collections::BTreeMap;
 
@@ -7,28 +7,33 @@ use guestcluster_planner::observed::{Host, Quantity};
 use super::World;
 
 impl World {
-    /// How many of each device a machine holds, or will.
+    /// Returns a machine's device requests.
     pub(super) fn devices_of(&self, machine: &str) -> BTreeMap<String, u64> {
-        let instance = self.objects.instances.get(machine);
-        let pool = instance.and_then(|instance| instance.meta.pool.as_ref());
-        let all = self.cluster.iter().flat_map(|one| &one.spec.workers);
-        let own = all.filter(|one| Some(&one.name) == pool);
-        let devices = own.flat_map(|one| &one.devices);
+        let vmi = self.objects.vmis.get(machine);
+        let pool = vmi.and_then(|vmi| vmi.meta.pool.as_ref());
+        let all = self
+            .cluster
+            .iter()
+            .flat_map(|cluster| &cluster.spec.workers);
+        let own = all.filter(|spec| Some(&spec.name) == pool);
+        let devices = own.flat_map(|spec| &spec.devices);
         let counted = devices.map(|device| (device.device_name.clone(), device.count));
         let counted = counted.filter_map(|(name, count)| Some((name, u64::try_from(count).ok()?)));
         counted.collect()
     }
 
-    /// The host has as many free as the machine needs.
+    /// Whether the host has enough free devices for the machine.
     pub(super) fn has_devices(&self, host: &Host, machine: &str) -> bool {
-        let there = self.objects.instances.iter().filter(|(name, instance)| {
-            *name != machine && instance.host.as_ref() == Some(&host.name)
-        });
-        let held: Vec<_> = there.map(|(name, _)| self.devices_of(name)).collect();
+        let neighbours = self
+            .objects
+            .vmis
+            .iter()
+            .filter(|(name, vmi)| *name != machine && vmi.host.as_ref() == Some(&host.name));
+        let used: Vec<_> = neighbours.map(|(name, _)| self.devices_of(name)).collect();
         self.devices_of(machine).iter().all(|(name, needs)| {
-            let held: u64 = held.iter().filter_map(|devices| devices.get(name)).sum();
+            let used: u64 = used.iter().filter_map(|devices| devices.get(name)).sum();
             let has = host.allocatable.get(name).copied().unwrap_or_default();
-            Quantity::units(held + needs) <= has
+            Quantity::units(used + needs) <= has
         })
     }
 }

@@ -1,4 +1,4 @@
-//! Machines and the guest that they form: power, etcd's membership, Nodes, tokens.
+//! Simulates the guest: machine power, etcd membership, Nodes and tokens.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,27 +11,26 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use super::World;
 use super::kubevirt::role_of;
 
-/// How long a bootstrap token lives.
-pub(super) const TOKEN: SignedDuration = SignedDuration::from_mins(15);
+pub(super) const TOKEN_TTL: SignedDuration = SignedDuration::from_mins(15);
 
-/// The guest, as its etcd holds it.
+/// The state stored in the guest's etcd.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Guest {
-    /// Which `kubeadm init` made it.
+    /// Identifies the `kubeadm init` run that created the guest.
     pub(super) epoch: u64,
     pub(super) members: Vec<Member>,
     pub(super) nodes: BTreeMap<String, GuestNode>,
     pub(super) tokens: BTreeMap<String, Timestamp>,
     pub(super) cni: Option<String>,
-    /// `kubeadm init` came to its end.
+    /// Whether `kubeadm init` has finished.
     pub(super) complete: bool,
-    /// The member that leads, as long as it runs.
+    /// The ID of the last elected leader.
     pub(super) leader: Option<u64>,
     /// Digest of kubeadm's configuration.
     pub(super) configuration: Option<String>,
-    /// Names that it gives to certificates.
-    pub(super) names: BTreeSet<String>,
-    /// Where joins look for the API.
+    /// The SANs in kubeadm's configuration.
+    pub(super) sans: BTreeSet<String>,
+    /// The API address that joining machines discover.
     pub(super) server: Option<String>,
     /// Version of the add-ons.
     pub(super) addons: Option<String>,
@@ -48,39 +47,39 @@ pub(super) struct Member {
     pub(super) started: bool,
 }
 
-/// What a machine's disk holds and its kubeadm does.
+/// A machine's disk contents and kubeadm state.
 #[derive(Clone, Debug)]
 pub(super) struct Machine {
     pub(super) stage: Stage,
     pub(super) boot: Option<FirstBoot>,
-    /// kubeadm runs, or will as soon as the machine has its document.
+    /// Whether kubeadm is running or about to start.
     pub(super) kubeadm: bool,
     pub(super) epoch: u64,
     pub(super) console: Vec<String>,
     pub(super) token: Option<String>,
     pub(super) since: Timestamp,
-    /// The version that its image holds.
+    /// The Kubernetes version in its image.
     pub(super) version: String,
-    /// Names that its API server's certificate vouches for.
-    pub(super) names: BTreeSet<String>,
-    /// The address of an adopted machine under which etcd knows it: that of the Pod in which it first ran.
+    /// The SANs of its API server certificate.
+    pub(super) sans: BTreeSet<String>,
+    /// An adopted machine's etcd peer address: the IP of its first launcher Pod.
     pub(super) address: Option<String>,
 }
 
-/// How far its first boot came; the disk remembers it.
+/// Bootstrap progress, which persists across restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Stage {
-    /// Nothing was begun.
+    /// kubeadm has not started.
     Fresh,
-    /// kubeadm was begun.
+    /// kubeadm has started.
     Started,
-    /// A worker's kubelet knows where to ask; a control plane's etcd is a learner.
-    Underway,
-    /// etcd votes.
+    /// A worker has finished discovery, or a control-plane machine is an etcd learner.
+    Joining,
+    /// The etcd member is a voter.
     Voter,
     /// The Node exists.
     Node,
-    /// kubeadm came to its end.
+    /// kubeadm has finished.
     Done,
 }
 
@@ -96,7 +95,7 @@ impl World {
             token: None,
             since: now,
             version: String::new(),
-            names: BTreeSet::new(),
+            sans: BTreeSet::new(),
             address: None,
         });
         machine.console.clear();
@@ -108,77 +107,72 @@ impl World {
                 .push("guestcluster: machine restarted".to_owned()),
             _ => {
                 machine.kubeadm = false;
-                let words = "guestcluster: bootstrap failed: the first boot was interrupted";
-                machine.console.push(words.to_owned());
+                let line = "guestcluster: bootstrap failed: the first boot was interrupted";
+                machine.console.push(line.to_owned());
             }
         }
-        self.note(format!("{name} goes on at stage {stage:?}"));
+        self.record(format!("{name} powers on at stage {stage:?}"));
     }
 
     pub(super) fn powered(&self, name: &str) -> bool {
         let runs = self
             .objects
-            .instances
+            .vmis
             .get(name)
             .is_some_and(|i| i.phase == "Running");
-        let halted = self.is_stranded(name) || self.frozen.contains(name);
+        let halted = self.is_on_dead_host(name) || self.frozen.contains(name);
         runs && !halted && self.machines.contains_key(name)
     }
 
-    /// The member's etcd runs and its peers reach it: at its Service, or where they knew an adopted one.
+    /// Whether the member is running and reachable at its Service or, if adopted, its original IP.
     pub(super) fn etcd_runs(&self, member: &Member) -> bool {
         let name = &member.machine;
         let machine = self.machines.get(name);
         let on = self.powered(name) && machine.is_some_and(|m| m.epoch == self.guest.epoch);
-        let address = self
-            .objects
-            .instances
-            .get(name)
-            .and_then(|i| i.address.as_ref());
-        let leads = self
+        let address = self.objects.vmis.get(name).and_then(|i| i.address.as_ref());
+        let routed = self
             .objects
             .slices
             .get(name)
             .and_then(|slice| slice.addresses.first());
-        let leads = leads.filter(|_| self.objects.services.contains_key(name));
+        let routed = routed.filter(|_| self.objects.services.contains_key(name));
         let known = machine.and_then(|machine| machine.address.as_ref());
-        on && member.started && address.is_some() && known.or(leads) == address
+        on && member.started && address.is_some() && known.or(routed) == address
     }
 
-    pub(super) fn quorum(&self) -> bool {
+    pub(super) fn has_quorum(&self) -> bool {
         let voters = || self.guest.members.iter().filter(|member| !member.learner);
         voters().filter(|member| self.etcd_runs(member)).count() * 2 > voters().count()
     }
 
-    /// Cluster API made it.
     pub(super) fn is_adopted(&self, name: &str) -> bool {
         self.machines
             .get(name)
             .is_some_and(|machine| machine.address.is_some())
     }
 
-    /// Whether etcd counts on the machine.
-    pub fn votes(&self, name: &str) -> bool {
+    /// Whether the machine is a voting etcd member.
+    pub fn is_voter(&self, name: &str) -> bool {
         self.guest
             .members
             .iter()
             .any(|member| member.machine == name && !member.learner)
     }
 
-    /// Its API server answers.
+    /// Whether the machine's API server responds.
     pub(super) fn serves(&self, name: &str) -> bool {
         let mut own = self
             .guest
             .members
             .iter()
             .filter(|m| m.machine == name && !m.learner);
-        own.any(|member| self.etcd_runs(member)) && self.quorum()
+        own.any(|member| self.etcd_runs(member)) && self.has_quorum()
     }
 
-    /// The guest's API answers at its endpoint.
-    pub(super) fn api_answers(&self) -> bool {
+    /// Whether the guest's API responds at its endpoint.
+    pub(super) fn api_reachable(&self) -> bool {
         let control_plane = |name: &&String| role_of(name) == Role::ControlPlane;
-        let ready = |name: &String| self.is_served(name);
+        let ready = |name: &String| self.is_in_endpoint(name);
         self.objects
             .vms
             .keys()
@@ -186,18 +180,18 @@ impl World {
             .any(|name| ready(name) && self.serves(name))
     }
 
-    /// The endpoint leads to it.
-    pub(super) fn is_served(&self, name: &str) -> bool {
+    /// Whether the endpoint Service routes to the machine.
+    pub(super) fn is_in_endpoint(&self, name: &str) -> bool {
         let launcher = self
             .objects
-            .instances
+            .vmis
             .get(name)
             .and_then(|i| i.launcher.as_ref());
         let ready = self.objects.vms.get(name).is_some_and(|vm| vm.ready);
         ready && launcher.is_some_and(|pod| pod.serving)
     }
 
-    /// The member that leads; if it does not run, the next one at once.
+    /// Returns the etcd leader. Failover is instantaneous.
     pub(super) fn leader(&self) -> Option<&Member> {
         let voters = || {
             self.guest
@@ -205,57 +199,57 @@ impl World {
                 .iter()
                 .filter(|m| !m.learner && self.etcd_runs(m))
         };
-        let led = voters().find(|m| Some(m.id) == self.guest.leader);
-        led.or_else(|| voters().next()).filter(|_| self.quorum())
+        let current = voters().find(|m| Some(m.id) == self.guest.leader);
+        current
+            .or_else(|| voters().next())
+            .filter(|_| self.has_quorum())
     }
 
     pub(super) fn run_machines(&mut self) {
         self.elect();
         let names: Vec<String> = self.machines.keys().cloned().collect();
         for name in &names {
-            if self.powered(name) && !self.chance.one_in(3) {
+            if self.powered(name) && !self.rng.one_in(3) {
                 self.boot(name);
             }
         }
         self.refresh();
     }
 
-    /// A leader that is gone has a successor.
+    /// Elects a new leader if the current one is down.
     pub(super) fn elect(&mut self) {
         self.guest.leader = self.leader().map(|member| member.id);
     }
 
-    /// Probes and kubelets tell how the machines are.
+    /// Updates VM and Node readiness, and expires tokens.
     pub(super) fn refresh(&mut self) {
         let names: Vec<String> = self.machines.keys().cloned().collect();
-        let answers = self.api_answers();
+        let reachable = self.api_reachable();
         for name in &names {
             let ready = match role_of(name) {
-                // Nobody asks an adopted one.
-                Role::ControlPlane if self.is_adopted(name) => {
-                    self.objects.instances.contains_key(name)
-                }
+                // Adopted VMs have no readiness probe.
+                Role::ControlPlane if self.is_adopted(name) => self.objects.vmis.contains_key(name),
                 Role::ControlPlane => self.serves(name),
                 Role::Worker => self.powered(name),
             };
             self.set_vm_ready(name, ready);
         }
-        if answers {
-            self.keep_nodes();
+        if reachable {
+            self.update_nodes();
             let now = self.now;
             self.guest.tokens.retain(|_, expiry| *expiry > now);
         }
     }
 
-    fn keep_nodes(&mut self) {
+    fn update_nodes(&mut self) {
         for pods in self.guest.pods.values_mut() {
             pods.retain(|pod| !pod.deleting);
         }
-        let own = self
+        let custom_cni = self
             .cluster
             .as_ref()
             .is_some_and(|c| c.spec.addons.cni == Cni::None);
-        let network = own || self.guest.cni.is_some();
+        let network = custom_cni || self.guest.cni.is_some();
         let names: Vec<String> = self.guest.nodes.keys().cloned().collect();
         for name in names {
             let is_lost = self.is_adopted(&name)
@@ -268,14 +262,14 @@ impl World {
         }
     }
 
-    /// etcd takes a member out, if a quorum agrees.
+    /// Removes an etcd member if quorum holds before and after.
     pub(super) fn remove_member(&mut self, id: u64) -> Result<(), String> {
-        if !self.quorum() {
+        if !self.has_quorum() {
             return Err("etcd has no quorum".to_owned());
         }
         let before = self.guest.members.clone();
         self.guest.members.retain(|member| member.id != id);
-        if self.quorum() {
+        if self.has_quorum() {
             return Ok(());
         }
         // etcd's own strict-reconfig-check.

@@ -1,31 +1,31 @@
-//! The infrastructure cluster's API server, as far as the operator's objects go.
+//! Simulates the infrastructure API server for the operator's objects.
 
 use std::collections::BTreeMap;
 
 use guestcluster_api::labels;
-use guestcluster_planner::action::{Kind, Object, UserData, Victim};
+use guestcluster_planner::action::{Kind, Object, UserData, VersionedRef};
 use guestcluster_planner::observed::{
-    Disk, Instance, Meta, MigrationPolicy, Secret, Service, Slice, Vm,
+    Disk, Meta, MigrationPolicy, Secret, Service, Slice, Vm, Vmi,
 };
 use guestcluster_planner::render;
 use serde_json::Value;
 
 use super::World;
-use super::alive::Transfer;
+use super::live_migration::MigrationState;
 
-/// Objects of the cluster, in the form in which the planner sees them.
+/// The cluster's objects, as the planner observes them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Objects {
     pub(super) secrets: BTreeMap<String, Secret>,
-    /// What first-boot Secrets were made from, by Secret name.
-    pub(super) recipes: BTreeMap<String, UserData>,
+    /// The input of each user-data Secret, by Secret name.
+    pub(super) user_data: BTreeMap<String, UserData>,
     pub(super) services: BTreeMap<String, Service>,
     pub(super) slices: BTreeMap<String, Slice>,
     pub(super) disks: BTreeMap<String, Disk>,
-    pub(super) claims: BTreeMap<String, Meta>,
+    pub(super) pvcs: BTreeMap<String, Meta>,
     pub(super) vms: BTreeMap<String, Vm>,
-    pub(super) instances: BTreeMap<String, Instance>,
-    pub(super) migrations: BTreeMap<String, Transfer>,
+    pub(super) vmis: BTreeMap<String, Vmi>,
+    pub(super) migrations: BTreeMap<String, MigrationState>,
     pub(super) migration_policies: BTreeMap<String, MigrationPolicy>,
 }
 
@@ -36,9 +36,9 @@ impl Objects {
             ("Service", self.services.keys().collect()),
             ("EndpointSlice", self.slices.keys().collect()),
             ("DataVolume", self.disks.keys().collect()),
-            ("PersistentVolumeClaim", self.claims.keys().collect()),
+            ("PersistentVolumeClaim", self.pvcs.keys().collect()),
             ("VirtualMachine", self.vms.keys().collect()),
-            ("VirtualMachineInstance", self.instances.keys().collect()),
+            ("VirtualMachineInstance", self.vmis.keys().collect()),
             ("MigrationPolicy", self.migration_policies.keys().collect()),
         ];
         let named = |(kind, names): (&str, Vec<&String>)| {
@@ -50,7 +50,7 @@ impl Objects {
         all.into_iter().flat_map(named).collect()
     }
 
-    /// Names of machines of which any object is there.
+    /// Returns the machine name of every object that has one.
     pub(super) fn machines(&self) -> impl Iterator<Item = &String> {
         let metas = self
             .secrets
@@ -59,20 +59,20 @@ impl Objects {
             .chain(self.services.values().map(|service| &service.meta))
             .chain(self.slices.values().map(|slice| &slice.meta))
             .chain(self.disks.values().map(|disk| &disk.meta))
-            .chain(self.claims.values())
+            .chain(self.pvcs.values())
             .chain(self.vms.values().map(|vm| &vm.meta))
-            .chain(self.instances.values().map(|instance| &instance.meta));
+            .chain(self.vmis.values().map(|vmi| &vmi.meta));
         metas.filter_map(|meta| meta.machine.as_ref())
     }
 
     fn meta(&mut self, kind: Kind, name: &str) -> Option<&mut Meta> {
         match kind {
             Kind::VirtualMachine => self.vms.get_mut(name).map(|vm| &mut vm.meta),
-            Kind::Instance => self.instances.get_mut(name).map(|i| &mut i.meta),
+            Kind::Instance => self.vmis.get_mut(name).map(|i| &mut i.meta),
             Kind::Migration => self.migrations.get_mut(name).map(|t| &mut t.migration.meta),
             Kind::MigrationPolicy => self.migration_policies.get_mut(name).map(|p| &mut p.meta),
             Kind::DataVolume => self.disks.get_mut(name).map(|disk| &mut disk.meta),
-            Kind::Claim => self.claims.get_mut(name),
+            Kind::Claim => self.pvcs.get_mut(name),
             Kind::Service => self.services.get_mut(name).map(|service| &mut service.meta),
             Kind::EndpointSlice => self.slices.get_mut(name).map(|slice| &mut slice.meta),
             Kind::Secret => self.secrets.get_mut(name).map(|secret| &mut secret.meta),
@@ -80,16 +80,16 @@ impl Objects {
     }
 }
 
-/// What a Secret of ours carries besides keys.
+/// The non-secret fields that the planner reads from a Secret.
 #[derive(Default)]
-pub(super) struct Carries {
+pub(super) struct SecretFields {
     pub(super) token_id: Option<String>,
     pub(super) server: Option<String>,
 }
 
 impl World {
     pub(super) fn new_meta(&mut self, machine: Option<String>, pool: Option<String>) -> Meta {
-        let id = self.id();
+        let id = self.next_id();
         Meta {
             uid: format!("uid-{id}"),
             resource_version: id.to_string(),
@@ -107,13 +107,13 @@ impl World {
 
     /// Gives an object a new resource version.
     pub(super) fn touch(&mut self, kind: Kind, name: &str) {
-        let version = self.id().to_string();
+        let version = self.next_id().to_string();
         if let Some(meta) = self.objects.meta(kind, name) {
             meta.resource_version = version;
         }
     }
 
-    /// Creates an object; one that is there already stays as it is.
+    /// Creates an object unless it exists.
     pub(super) fn create(&mut self, object: &Object) {
         if self.objects.meta(object.kind, &object.name).is_some() {
             return;
@@ -144,7 +144,7 @@ impl World {
                 );
             }
             Kind::Service => {
-                let cluster_ip = Some(format!("10.98.0.{}", self.id()));
+                let cluster_ip = Some(format!("10.98.0.{}", self.next_id()));
                 let render = text(&body["metadata"]["annotations"][render::RENDER]);
                 let service = Service {
                     meta,
@@ -164,8 +164,8 @@ impl World {
                 );
             }
             Kind::Migration => {
-                let transfer = Transfer::new(&name, meta);
-                self.objects.migrations.insert(name, transfer);
+                let state = MigrationState::new(&name, meta);
+                self.objects.migrations.insert(name, state);
             }
             Kind::MigrationPolicy => {
                 let render = text(&body["metadata"]["annotations"][render::RENDER]);
@@ -176,7 +176,7 @@ impl World {
         }
     }
 
-    /// Applies an object: makes it, or sets what the operator applies of it.
+    /// Creates an object, or updates the fields that the operator manages.
     pub(super) fn apply(&mut self, object: &Object) {
         if self.objects.meta(object.kind, &object.name).is_none() {
             return self.create(object);
@@ -199,8 +199,8 @@ impl World {
         }
     }
 
-    /// Makes a Secret of ours; says whether this call made it.
-    pub(super) fn create_secret(&mut self, metadata: &Value, carries: Carries) -> bool {
+    /// Creates a Secret. Returns false if it already exists.
+    pub(super) fn create_secret(&mut self, metadata: &Value, fields: SecretFields) -> bool {
         let Some(name) = text(&metadata["name"]) else {
             return false;
         };
@@ -212,22 +212,22 @@ impl World {
             name,
             Secret {
                 meta,
-                token_id: carries.token_id,
+                token_id: fields.token_id,
                 scrubbed: false,
                 renew_at: None,
-                server: carries.server,
+                server: fields.server,
             },
         );
         true
     }
 
-    /// Whether the object is still exactly the one that was seen; `None` if it is gone.
-    pub(super) fn is_same(&mut self, victim: &Victim) -> Option<bool> {
-        let meta = self.objects.meta(victim.kind, &victim.name)?;
-        Some(meta.uid == victim.uid && meta.resource_version == victim.resource_version)
+    /// Whether the object's UID and resourceVersion still match. `None` if it is gone.
+    pub(super) fn is_unchanged(&mut self, target: &VersionedRef) -> Option<bool> {
+        let meta = self.objects.meta(target.kind, &target.name)?;
+        Some(meta.uid == target.uid && meta.resource_version == target.resource_version)
     }
 
-    /// Deletes an object: at once, or, where controllers hold it, marked until they let go.
+    /// Deletes an object, or marks it as deleting if its kind has finalizers.
     pub(super) fn delete(&mut self, kind: Kind, name: &str) {
         match kind {
             Kind::VirtualMachine
@@ -245,7 +245,7 @@ impl World {
             Kind::EndpointSlice => drop(self.objects.slices.remove(name)),
             Kind::Secret => {
                 self.objects.secrets.remove(name);
-                self.objects.recipes.remove(name);
+                self.objects.user_data.remove(name);
             }
         }
     }

@@ -1,71 +1,73 @@
-//! The operator: it looks, plans, carries out and reports, with or without mishap.
+//! Simulates the operator's reconcile, with optional fault injection.
 
 use std::sync::Arc;
 
 use guestcluster_api::names;
-use guestcluster_planner::action::{Action, FirstBoot, Kind, Victim};
+use guestcluster_planner::action::{Action, FirstBoot, Kind, VersionedRef};
 use guestcluster_planner::decide::endpoint::server;
+use guestcluster_planner::desired::Settings;
 use guestcluster_planner::observed::{GuestPod, Observed, Probe};
-use guestcluster_planner::wanted::Settings;
-use guestcluster_planner::{Plan, Wanted, plan, report};
+use guestcluster_planner::{Desired, Plan, plan, report};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 
-use super::guest::TOKEN;
-use super::objects::Carries;
-use super::{Fault, Mishap, World};
+use super::guest::TOKEN_TTL;
+use super::objects::SecretFields;
+use super::{Fault, ReconcileFault, World};
 
-/// How many failures in a row are not believed.
-const PATIENCE: u32 = 2;
+/// Consecutive probe failures for which the previous result is reused.
+const TOLERATED_PROBE_FAILURES: u32 = 2;
 
 impl World {
-    /// One visit of the operator. What it planned is returned, and checked against the laws.
-    pub fn reconcile(&mut self, mishap: Mishap) -> Plan {
+    /// Runs one reconcile, checks the invariants, and returns the plan.
+    pub fn reconcile(&mut self, fault: ReconcileFault) -> Plan {
         let Some(cluster) = self.cluster.clone() else {
             return Plan::default();
         };
         let previous = cluster.status.clone().unwrap_or_default();
-        let Ok(wanted) = Wanted::parse(&cluster, &Settings::default()) else {
-            self.laws.complain("the specification cannot be read");
+        let Ok(desired) = Desired::parse(&cluster, &Settings::default()) else {
+            self.invariants.violate("the spec is invalid");
             return Plan::default();
         };
-        let seen = self.view(mishap);
+        let observed = self.view(fault);
         let now = self.now;
-        let plan = plan(&wanted, &seen, &previous, now);
-        self.check_plan(&wanted, &seen, &plan);
-        let mut status = report::status(&wanted, &seen, &plan, &previous, now);
+        let plan = plan(&desired, &observed, &previous, now);
+        self.check_plan(&desired, &observed, &plan);
+        let mut status = report::status(&desired, &observed, &plan, &previous, now);
         keep_times(&mut status, &previous);
-        self.carry_out((&wanted, &seen), &plan, (&status, mishap));
-        let crashed = matches!(mishap, Mishap::Crash(_) | Mishap::StatusLost);
+        self.execute((&desired, &observed), &plan, (&status, fault));
+        let crashed = matches!(fault, ReconcileFault::Crash(_) | ReconcileFault::StatusLost);
         if let (Some(cluster), false) = (&mut self.cluster, crashed) {
             cluster.status = Some(status);
         }
-        // Whoever walks in moves says when it looks.
-        let looks = !self.is_in_moves();
-        self.last_seen = looks.then(|| Arc::new(self.observe()));
+        // In single-step mode, observations are explicit transitions.
+        let observes = !self.is_single_step();
+        self.last_observed = observes.then(|| Arc::new(self.observe()));
         plan
     }
 
-    fn carry_out(
+    fn execute(
         &mut self,
-        (wanted, seen): (&Wanted, &Observed),
+        (desired, observed): (&Desired, &Observed),
         plan: &Plan,
-        (status, mishap): (&guestcluster_api::GuestClusterStatus, Mishap),
+        (status, fault): (&guestcluster_api::GuestClusterStatus, ReconcileFault),
     ) {
         for (number, action) in plan.actions.iter().enumerate() {
-            let (stops, takes_effect) = match mishap {
-                Mishap::Crash(at) | Mishap::Refused(at) => (number == at, number != at),
-                Mishap::LostAnswer(at) => (number == at, true),
-                Mishap::None
-                | Mishap::StaleView
-                | Mishap::OldAnswers
-                | Mishap::Late
-                | Mishap::StatusLost => (false, true),
+            let (stops, takes_effect) = match fault {
+                ReconcileFault::Crash(at) | ReconcileFault::Rejected(at) => {
+                    (number == at, number != at)
+                }
+                ReconcileFault::LostResponse(at) => (number == at, true),
+                ReconcileFault::None
+                | ReconcileFault::StaleCache
+                | ReconcileFault::StaleProbes
+                | ReconcileFault::StaleAll
+                | ReconcileFault::StatusLost => (false, true),
             };
             let outcome = if takes_effect {
-                self.check_action((wanted, seen), action);
-                let before = self.quorum();
+                self.check_action((desired, observed), action);
+                let before = self.has_quorum();
                 let outcome = self.act(action, status);
                 self.check_quorum(before, action);
                 outcome
@@ -73,7 +75,7 @@ impl World {
                 Ok(())
             };
             let effect = if takes_effect { "" } else { " without effect" };
-            self.note(format!(
+            self.record(format!(
                 "{} {}{effect} {outcome:?}",
                 action.kind(),
                 action.subject()
@@ -84,7 +86,6 @@ impl World {
         }
     }
 
-    /// What an action does.
     fn act(
         &mut self,
         action: &Action,
@@ -98,25 +99,25 @@ impl World {
                 self.act_on_cluster(action, status);
             }
             Action::MintAuthority { metadata, .. } => {
-                self.create_secret(metadata, Carries::default());
+                self.create_secret(metadata, SecretFields::default());
             }
             Action::MintKubeconfig {
                 metadata,
                 endpoint,
-                former,
-            } => return self.mint_kubeconfig((metadata, former.as_ref()), endpoint),
+                former: previous,
+            } => return self.issue_kubeconfig((metadata, previous.as_ref()), endpoint),
             Action::Create(object) => self.create(object),
             Action::Apply(object) => self.apply(object),
-            Action::WriteUserData(recipe) => return self.write_user_data(recipe),
+            Action::WriteUserData(config) => return self.write_user_data(config),
             Action::ScrubUserData { secret, .. } => return self.scrub(secret),
-            Action::Delete { object, .. } => match self.is_same(object) {
+            Action::Delete { object, .. } => match self.is_unchanged(object) {
                 None => {}
                 Some(true) => self.delete(object.kind, &object.name),
                 Some(false) => return Err("conflict".to_owned()),
             },
             Action::RetainDisk { object, labels } => {
-                if self.objects.claims.remove(&object.name).is_some() {
-                    self.kept.insert(object.name.clone(), labels.clone());
+                if self.objects.pvcs.remove(&object.name).is_some() {
+                    self.retained.insert(object.name.clone(), labels.clone());
                 }
                 self.objects.disks.remove(&object.name);
             }
@@ -168,7 +169,7 @@ impl World {
     }
 
     pub(super) fn reach_guest(&self) -> Result<(), String> {
-        if self.has(Fault::GuestCut) || !self.api_answers() {
+        if self.has(Fault::GuestUnreachable) || !self.api_reachable() {
             return Err("the guest does not answer".to_owned());
         }
         Ok(())
@@ -178,7 +179,7 @@ impl World {
         self.reach_guest()?;
         match action {
             Action::ExtendToken { token } => {
-                let expiry = self.now + TOKEN;
+                let expiry = self.now + TOKEN_TTL;
                 let known = self.guest.tokens.get_mut(token).ok_or("no such token")?;
                 *known = expiry;
             }
@@ -201,8 +202,8 @@ impl World {
                 names,
             } => {
                 self.guest.configuration = Some(digest.clone());
-                self.guest.names = names.iter().cloned().collect();
-                self.guest.names.insert(endpoint.0.clone());
+                self.guest.sans = names.iter().cloned().collect();
+                self.guest.sans.insert(endpoint.0.clone());
             }
             Action::MoveEndpoint { server } => self.guest.server = Some(server.clone()),
             Action::UpgradeAddons { version } => {
@@ -232,59 +233,59 @@ impl World {
     }
 
     fn rule_out_migration(&mut self, machine: &str) {
-        let instance = self.objects.instances.get_mut(machine);
-        if let Some(pod) = instance.and_then(|instance| instance.launcher.as_mut()) {
+        let vmi = self.objects.vmis.get_mut(machine);
+        if let Some(pod) = vmi.and_then(|vmi| vmi.launcher.as_mut()) {
             pod.migration_ruled_out = true;
         }
     }
 
     fn set_serving(&mut self, machine: &str, out_since: Option<Timestamp>) {
-        let instance = self.objects.instances.get_mut(machine);
-        if let Some(pod) = instance.and_then(|instance| instance.launcher.as_mut()) {
+        let vmi = self.objects.vmis.get_mut(machine);
+        if let Some(pod) = vmi.and_then(|vmi| vmi.launcher.as_mut()) {
             pod.serving = out_since.is_none();
             pod.out_since = out_since;
         }
     }
 
-    /// A PodDisruptionBudget refuses now and then.
+    /// Evicts Pods. A PodDisruptionBudget rejects some evictions at random.
     fn evict_pods(&mut self, node: &str, pods: &[GuestPod]) {
-        let refused: Vec<bool> = pods.iter().map(|_| self.chance.one_in(4)).collect();
+        let refused: Vec<bool> = pods.iter().map(|_| self.rng.one_in(4)).collect();
         for (pod, refused) in pods.iter().zip(refused) {
-            let there = self.guest.pods.get_mut(node).into_iter().flatten();
-            for found in there.filter(|found| found.name == pod.name) {
+            let on_node = self.guest.pods.get_mut(node).into_iter().flatten();
+            for found in on_node.filter(|found| found.name == pod.name) {
                 found.deleting = !refused;
                 found.refused = refused.then(|| "the disruption budget web".to_owned());
             }
         }
     }
 
-    fn scrub(&mut self, victim: &Victim) -> Result<(), String> {
-        if self.is_same(victim) != Some(true) {
+    fn scrub(&mut self, target: &VersionedRef) -> Result<(), String> {
+        if self.is_unchanged(target) != Some(true) {
             return Err("conflict".to_owned());
         }
-        self.touch(Kind::Secret, &victim.name);
-        if let Some(secret) = self.objects.secrets.get_mut(&victim.name) {
+        self.touch(Kind::Secret, &target.name);
+        if let Some(secret) = self.objects.secrets.get_mut(&target.name) {
             secret.scrubbed = true;
         }
         Ok(())
     }
 
-    fn mint_kubeconfig(
+    fn issue_kubeconfig(
         &mut self,
-        (metadata, former): (&Value, Option<&Victim>),
+        (metadata, previous): (&Value, Option<&VersionedRef>),
         endpoint: &(String, u16),
     ) -> Result<(), String> {
         let server = Some(server(endpoint));
-        let Some(former) = former else {
+        let Some(previous) = previous else {
             let token_id = None;
-            self.create_secret(metadata, Carries { token_id, server });
+            self.create_secret(metadata, SecretFields { token_id, server });
             return Ok(());
         };
-        if self.is_same(former) != Some(true) {
+        if self.is_unchanged(previous) != Some(true) {
             return Err("conflict".to_owned());
         }
-        self.touch(Kind::Secret, &former.name);
-        if let Some(secret) = self.objects.secrets.get_mut(&former.name) {
+        self.touch(Kind::Secret, &previous.name);
+        if let Some(secret) = self.objects.secrets.get_mut(&previous.name) {
             secret.server = server;
         }
         Ok(())
@@ -292,60 +293,62 @@ impl World {
 
     fn write_user_data(
         &mut self,
-        recipe: &guestcluster_planner::action::UserData,
+        config: &guestcluster_planner::action::UserData,
     ) -> Result<(), String> {
-        let token = format!("t{:05}", self.id());
-        if recipe.boot != FirstBoot::Init {
+        let token = format!("t{:05}", self.next_id());
+        if config.boot != FirstBoot::Init {
             self.reach_guest()?;
-            let expiry = self.now + TOKEN;
+            let expiry = self.now + TOKEN_TTL;
             self.guest.tokens.insert(token.clone(), expiry);
         }
-        let carries = Carries {
+        let fields = SecretFields {
             token_id: Some(token.clone()),
-            server: Some(server(&recipe.endpoint)),
+            server: Some(server(&config.endpoint)),
         };
-        if self.create_secret(&recipe.metadata, carries) {
-            let name = names::user_data_secret(&recipe.machine);
-            self.objects.recipes.insert(name, recipe.clone());
+        if self.create_secret(&config.metadata, fields) {
+            let name = names::user_data_secret(&config.machine);
+            self.objects.user_data.insert(name, config.clone());
         } else {
             self.guest.tokens.remove(&token);
         }
         Ok(())
     }
 
-    /// What the operator looks at: the world, or with a stale watch objects as they were when it
-    /// last looked. Our own writes are never missing: the operator waits for them. What the guest
-    /// said may be old as well: it is not asked at every visit, and one failure is not believed.
-    fn view(&mut self, mishap: Mishap) -> Observed {
+    /// Returns the operator's possibly stale view. It always includes the operator's own writes,
+    /// which the operator waits for. Probe results may be stale too, because probes are periodic
+    /// and brief failures are tolerated.
+    fn view(&mut self, fault: ReconcileFault) -> Observed {
         let fresh = self.observe();
-        let silent = matches!(fresh.guest, Probe::Unreachable(_));
-        self.failures = if silent { self.failures + 1 } else { 0 };
-        let Some(old) = &self.last_seen else {
+        let unreachable = matches!(fresh.guest, Probe::Unreachable(_));
+        self.failures = if unreachable { self.failures + 1 } else { 0 };
+        let Some(old) = &self.last_observed else {
             return fresh;
         };
         let known = old.guest.known().is_some() && fresh.guest != Probe::NotAsked;
-        let believed = known && (1..=PATIENCE).contains(&self.failures) && !self.is_in_moves();
-        match mishap {
-            Mishap::StaleView => answered(Observed::clone(old), &fresh),
-            Mishap::Late => Observed::clone(old),
-            Mishap::OldAnswers if known => answered(fresh, old),
-            _ if believed => answered(fresh, old),
+        let tolerated = known
+            && (1..=TOLERATED_PROBE_FAILURES).contains(&self.failures)
+            && !self.is_single_step();
+        match fault {
+            ReconcileFault::StaleCache => with_probes(Observed::clone(old), &fresh),
+            ReconcileFault::StaleAll => Observed::clone(old),
+            ReconcileFault::StaleProbes if known => with_probes(fresh, old),
+            _ if tolerated => with_probes(fresh, old),
             _ => fresh,
         }
     }
 }
 
-/// Objects as in one look, and the guest's answers as in another.
-fn answered(objects: Observed, answers: &Observed) -> Observed {
+/// Combines the objects of one observation with the probe results of another.
+fn with_probes(objects: Observed, probes: &Observed) -> Observed {
     Observed {
-        guest: answers.guest.clone(),
-        etcd: answers.etcd.clone(),
-        init_unfinished: answers.init_unfinished,
+        guest: probes.guest.clone(),
+        etcd: probes.etcd.clone(),
+        init_unfinished: probes.init_unfinished,
         ..objects
     }
 }
 
-/// A status that differs in times alone is not written.
+/// Preserves transition times, because a status that differs only in those is not written.
 fn keep_times(
     status: &mut guestcluster_api::GuestClusterStatus,
     previous: &guestcluster_api::GuestClusterStatus,

@@ -1,90 +1,90 @@
-//! What can happen, and how a world comes to rest.
+//! Simulation steps, user actions and run helpers.
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_api::{GuestClusterSpec, GuestClusterStatus};
 use guestcluster_planner::action::Kind;
+use guestcluster_planner::desired::Settings;
 use guestcluster_planner::machines::recorded;
-use guestcluster_planner::wanted::Settings;
-use guestcluster_planner::{Observed, Plan, Wanted, report};
+use guestcluster_planner::{Desired, Observed, Plan, report};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::{Fault, World};
 
-/// What goes wrong during a visit of the operator.
+/// A fault injected into one reconcile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mishap {
-    /// Nothing.
+pub enum ReconcileFault {
+    /// No fault.
     None,
-    /// It dies before the n-th action, counted from 0.
+    /// The operator crashes before the n-th action, counting from 0.
     Crash(usize),
-    /// The n-th action is refused.
-    Refused(usize),
-    /// The n-th action takes effect and its answer is lost.
-    LostAnswer(usize),
-    /// Its watches lag: it sees objects as they were when it last looked.
-    StaleView,
-    /// The guest is not asked: it sees what the guest said when it last looked.
-    OldAnswers,
-    /// It acts late, on all that it saw when it last looked.
-    Late,
-    /// The status cannot be written at the end.
+    /// The n-th action is rejected.
+    Rejected(usize),
+    /// The n-th action takes effect, but its response is lost.
+    LostResponse(usize),
+    /// Watches lag: objects come from the previous observation.
+    StaleCache,
+    /// Probe results come from the previous observation.
+    StaleProbes,
+    /// Both objects and probe results come from the previous observation.
+    StaleAll,
+    /// The final status write fails.
     StatusLost,
 }
 
-/// Something that happens. Machines and hosts are counted round.
+/// A simulation step. Machine and host indices wrap around.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// The operator visits the cluster.
-    Reconcile(Mishap),
-    /// So many ticks pass.
-    Pass(u8),
-    /// The n-th running machine loses its instance and gets another.
+    /// The operator reconciles.
+    Reconcile(ReconcileFault),
+    /// Time advances by this many ticks.
+    Advance(u8),
+    /// The n-th running machine restarts with a new VMI.
     PowerCycle(usize),
-    /// The n-th host dies.
+    /// The n-th host fails.
     KillHost(usize),
-    /// It comes back.
+    /// The n-th host recovers.
     ReviveHost(usize),
-    /// The guest's API and etcd cannot be reached.
-    CutGuest,
-    /// They can again.
-    MendGuest,
-    /// A person stops the n-th VM.
+    /// The guest's API server and etcd become unreachable.
+    DisconnectGuest,
+    /// The guest becomes reachable again.
+    ReconnectGuest,
+    /// A user stops the n-th VM.
     Stop(usize),
-    /// A person starts it again.
+    /// A user starts the n-th VM.
     Start(usize),
-    /// A person deletes the n-th VM.
+    /// A user deletes the n-th VM.
     DeleteVm(usize),
-    /// A person asks for one more worker in each pool.
+    /// A user adds a worker to each pool.
     AddWorker,
-    /// A person asks for so many control-plane machines.
+    /// A user scales the control plane.
     Scale(i32),
-    /// A person asks for one worker less in each pool.
+    /// A user removes a worker from each pool.
     RemoveWorker,
-    /// A person asks for another version.
+    /// A user upgrades to this patch version.
     Upgrade(u8),
-    /// A person asks for another name of the endpoint.
+    /// A user changes the endpoint's hostname.
     Rename(u8),
-    /// A person drains the n-th host.
+    /// A user drains the n-th host.
     Drain(usize),
-    /// The host is given back.
+    /// A user uncordons the n-th host.
     Uncordon(usize),
-    /// A HostMaintenance empties the n-th host, with the policy of that number.
-    Empty(usize, u8),
+    /// A HostMaintenance starts on the n-th host. Policy 0 is Enforce, 1 Warn and 2 Ignore.
+    StartMaintenance(usize, u8),
     /// The maintenance of the n-th host ends.
     EndMaintenance(usize),
-    /// The n-th running machine stands still.
+    /// The n-th running machine hangs.
     Freeze(usize),
 }
 
 impl World {
-    /// Lets something happen.
+    /// Applies a step.
     pub fn step(&mut self, step: Step) {
         match step {
-            Step::Reconcile(mishap) => drop(self.reconcile(mishap)),
-            Step::Pass(ticks) => self.pass(ticks.into()),
+            Step::Reconcile(fault) => drop(self.reconcile(fault)),
+            Step::Advance(ticks) => self.advance(ticks.into()),
             Step::PowerCycle(number) => {
-                if let Some(name) = nth(self.objects.instances.keys(), number)
-                    && !self.is_stranded(&name)
+                if let Some(name) = nth(self.objects.vmis.keys(), number)
+                    && !self.is_on_dead_host(&name)
                 {
                     self.power_off(&name);
                 }
@@ -93,12 +93,12 @@ impl World {
             | Step::ReviveHost(_)
             | Step::Drain(_)
             | Step::Uncordon(_)
-            | Step::Empty(..)
+            | Step::StartMaintenance(..)
             | Step::EndMaintenance(_) => {
                 self.change_host(step);
             }
-            Step::CutGuest => self.set(Fault::GuestCut, true),
-            Step::MendGuest => self.set(Fault::GuestCut, false),
+            Step::DisconnectGuest => self.set(Fault::GuestUnreachable, true),
+            Step::ReconnectGuest => self.set(Fault::GuestUnreachable, false),
             Step::Stop(number) => self.strategy(number, "Halted"),
             Step::Start(number) => self.strategy(number, "Always"),
             Step::DeleteVm(number) => {
@@ -111,11 +111,11 @@ impl World {
             | Step::Scale(_)
             | Step::Upgrade(_)
             | Step::Rename(_) => {
-                self.edit(|cluster| wish(&mut cluster.spec, step));
+                self.edit(|cluster| edit_spec(&mut cluster.spec, step));
             }
             Step::Freeze(number) => {
-                if let Some(name) = nth(self.objects.instances.keys(), number) {
-                    self.note(format!("{name} stands still"));
+                if let Some(name) = nth(self.objects.vmis.keys(), number) {
+                    self.record(format!("{name} hangs"));
                     self.frozen.insert(name);
                 }
             }
@@ -127,7 +127,7 @@ impl World {
         | Step::ReviveHost(number)
         | Step::Drain(number)
         | Step::Uncordon(number)
-        | Step::Empty(number, _)
+        | Step::StartMaintenance(number, _)
         | Step::EndMaintenance(number)) = step
         else {
             return;
@@ -138,52 +138,51 @@ impl World {
         };
         match step {
             Step::KillHost(_) => {
-                self.note(format!("{host} dies"));
+                self.record(format!("{host} fails"));
                 self.hosts_down.insert(host);
             }
             Step::ReviveHost(_) => self.revive(&host),
             Step::Drain(_) => {
-                self.note(format!("{host} is being drained"));
+                self.record(format!("{host} is being drained"));
                 self.draining.insert(host);
             }
-            Step::Empty(_, 0) => self.empty_host(&host, CapacityPolicy::Enforce),
-            Step::Empty(_, 1) => self.empty_host(&host, CapacityPolicy::Warn),
-            Step::Empty(..) => self.empty_host(&host, CapacityPolicy::Ignore),
+            Step::StartMaintenance(_, 0) => self.start_maintenance(&host, CapacityPolicy::Enforce),
+            Step::StartMaintenance(_, 1) => self.start_maintenance(&host, CapacityPolicy::Warn),
+            Step::StartMaintenance(..) => self.start_maintenance(&host, CapacityPolicy::Ignore),
             Step::EndMaintenance(_) => self.end_maintenance(&host),
             _ => drop(self.draining.remove(&host)),
         }
     }
 
-    /// Lets time pass.
-    pub fn pass(&mut self, ticks: u32) {
+    /// Advances time without reconciling.
+    pub fn advance(&mut self, ticks: u32) {
         for _ in 0..ticks {
             self.tick();
         }
     }
 
-    /// From now on what the loss of each host would mean is worked out at each look, or is not known
-    /// any more, as for an operator that has just begun.
-    pub const fn foresee(&mut self, known: bool) {
-        self.foresees = known;
+    /// Enables or disables N+1 results. A freshly started operator has none.
+    pub const fn set_n_plus_one(&mut self, enabled: bool) {
+        self.n_plus_one = enabled;
     }
 
-    /// A person binds the machine's Pod to a host, past the scheduler.
+    /// Binds the machine's Pod to a host, bypassing the scheduler.
     pub fn bind(&mut self, machine: &str, host: &str) {
-        self.note(format!("{machine} is bound to {host} by hand"));
-        if let Some(instance) = self.objects.instances.get_mut(machine) {
-            instance.host = Some(host.to_owned());
+        self.record(format!("{machine} is bound to {host} by hand"));
+        if let Some(vmi) = self.objects.vmis.get_mut(machine) {
+            vmi.host = Some(host.to_owned());
         }
     }
 
-    /// A host comes back, and what ran on it starts anew.
+    /// Recovers a host and restarts its VMIs.
     pub(super) fn revive(&mut self, host: &str) {
         if !self.hosts_down.remove(host) {
             return;
         }
-        self.note(format!("{host} is back"));
+        self.record(format!("{host} is back"));
         let lost = self
             .objects
-            .instances
+            .vmis
             .iter()
             .filter(|(_, i)| i.host.as_deref() == Some(host));
         for name in lost.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
@@ -197,9 +196,9 @@ impl World {
         }
     }
 
-    /// A person deletes the cluster.
+    /// Deletes the GuestCluster, as a user would.
     pub fn delete_cluster(&mut self) {
-        self.note("a person deletes the cluster");
+        self.record("a user deletes the cluster");
         let now = self.now;
         let finalizer = |c: &guestcluster_api::GuestCluster| c.metadata.finalizers.is_some();
         if self.cluster.as_ref().is_some_and(finalizer) {
@@ -209,32 +208,33 @@ impl World {
         }
     }
 
-    /// All faults end, and what persons did is undone.
+    /// Clears all faults, ends drains and maintenances, and starts stopped VMs.
     pub fn heal(&mut self) {
-        self.note("all faults end");
+        self.record("all faults end");
         self.faults.clear();
         self.frozen.clear();
         self.draining.clear();
-        self.emptied.values_mut().for_each(|policy| *policy = None);
+        self.maintenances
+            .values_mut()
+            .for_each(|policy| *policy = None);
         self.heal_hosts();
         for number in 0..self.objects.vms.len() {
             self.strategy(number, "Always");
         }
     }
 
-    /// All hosts are back.
+    /// Recovers all hosts.
     pub fn heal_hosts(&mut self) {
         for host in self.hosts_down.clone() {
             self.revive(&host);
         }
     }
 
-    /// Lets the operator and the world go on until `done` or for `rounds`; says whether it came to
-    /// that.
-    pub fn run_until(&mut self, rounds: u32, done: impl Fn(&Self, &Plan) -> bool) -> bool {
-        for _ in 0..rounds {
-            self.pass(1);
-            let plan = self.reconcile(Mishap::None);
+    /// Reconciles once per tick until `done`. Returns false on timeout.
+    pub fn run_until(&mut self, max_ticks: u32, done: impl Fn(&Self, &Plan) -> bool) -> bool {
+        for _ in 0..max_ticks {
+            self.advance(1);
+            let plan = self.reconcile(ReconcileFault::None);
             if done(self, &plan) {
                 return true;
             }
@@ -243,75 +243,77 @@ impl World {
     }
 
     /// Runs until the cluster is ready and nothing is left to do.
-    pub fn run_until_calm(&mut self, rounds: u32) -> bool {
-        self.run_until(rounds, |world, plan| {
-            let goes = recorded(&world.status()).any(|machine| machine.phase == "Leaving");
-            let leaves = goes || plan.departures.as_ref().is_none_or(|d| !d.is_empty());
-            world.is_ready() && world.is_up_to_date() && plan.actions.is_empty() && !leaves
+    pub fn run_until_settled(&mut self, max_ticks: u32) -> bool {
+        self.run_until(max_ticks, |world, plan| {
+            let removing = recorded(&world.status()).any(|machine| machine.phase == "Leaving");
+            let disrupting = removing || plan.departures.as_ref().is_none_or(|d| !d.is_empty());
+            world.is_ready() && world.is_up_to_date() && plan.actions.is_empty() && !disrupting
         })
     }
 
-    /// What the operator would plan and say now.
-    pub fn consider(&self) -> (Plan, GuestClusterStatus) {
-        self.consider_seeing(&self.observe())
+    /// Returns the plan and status that a reconcile would produce, without executing it.
+    pub fn dry_run(&self) -> (Plan, GuestClusterStatus) {
+        self.dry_run_with(&self.observe())
     }
 
-    /// What it would plan and say if it saw something else than the world is.
-    pub fn consider_seeing(&self, seen: &Observed) -> (Plan, GuestClusterStatus) {
+    /// Like [`Self::dry_run`], but with the given observed state.
+    pub fn dry_run_with(&self, observed: &Observed) -> (Plan, GuestClusterStatus) {
         let previous = self.status();
         let Some(cluster) = &self.cluster else {
             return (Plan::default(), previous);
         };
         let settings = Settings::default();
-        let wanted = match Wanted::parse(cluster, &settings) {
-            Ok(wanted) => wanted,
+        let desired = match Desired::parse(cluster, &settings) {
+            Ok(desired) => desired,
             Err(errors) => {
-                let (wanted, _) = Wanted::read(cluster, &settings);
-                let plan = guestcluster_planner::upkeep(&wanted, seen, &previous, self.now);
+                let (desired, _) = Desired::read(cluster, &settings);
+                let plan = guestcluster_planner::plan_for_invalid_spec(
+                    &desired, observed, &previous, self.now,
+                );
                 let status = report::invalid(cluster, &errors, &previous, self.now);
                 return (plan, status);
             }
         };
-        let plan = guestcluster_planner::plan(&wanted, seen, &previous, self.now);
-        let status = report::status(&wanted, seen, &plan, &previous, self.now);
+        let plan = guestcluster_planner::plan(&desired, observed, &previous, self.now);
+        let status = report::status(&desired, observed, &plan, &previous, self.now);
         (plan, status)
     }
 
-    /// Whether another visit would write nothing: no action, and the status that is there.
+    /// Whether a reconcile would take no action and leave the status unchanged.
     pub fn is_idle(&self) -> bool {
-        let (plan, status) = self.consider();
+        let (plan, status) = self.dry_run();
         plan.actions.is_empty() && status == self.status()
     }
 
-    /// The machine loses its instance and gets another.
+    /// Restarts the machine with a new VMI.
     pub fn power_cycle(&mut self, machine: &str) {
         self.power_off(machine);
     }
 
-    /// A person sets the machine's run strategy.
+    /// Sets the VM's run strategy, as a user would.
     pub fn set_strategy(&mut self, machine: &str, strategy: &str) {
-        self.note(format!("a person sets {machine} to {strategy}"));
+        self.record(format!("a user sets {machine} to {strategy}"));
         if let Some(vm) = self.objects.vms.get_mut(machine) {
             vm.run_strategy = Some(strategy.to_owned());
         }
         self.touch(Kind::VirtualMachine, machine);
     }
 
-    /// A person deletes the machine's VM.
+    /// Deletes the machine's VM, as a user would.
     pub fn delete_vm(&mut self, machine: &str) {
-        self.note(format!("a person deletes VM {machine}"));
+        self.record(format!("a user deletes VM {machine}"));
         self.delete(Kind::VirtualMachine, machine);
     }
 
-    /// A person deletes a Secret.
+    /// Deletes a Secret, as a user would.
     pub fn delete_secret(&mut self, name: &str) {
-        self.note(format!("a person deletes Secret {name}"));
+        self.record(format!("a user deletes Secret {name}"));
         self.delete(Kind::Secret, name);
     }
 
-    /// A person deletes all that carries the machine's name.
+    /// Deletes all of the machine's objects, as a user would.
     pub fn erase(&mut self, machine: &str) {
-        self.note(format!("a person deletes all of {machine}"));
+        self.record(format!("a user deletes all objects of {machine}"));
         self.delete(Kind::VirtualMachine, machine);
         self.delete(Kind::Service, machine);
         self.delete(Kind::EndpointSlice, machine);
@@ -324,15 +326,15 @@ impl World {
             .remove(&guestcluster_api::names::root_disk(machine));
     }
 
-    /// A person deletes the machine's disk, data and all.
+    /// Deletes the machine's root disk and its data.
     pub fn destroy_disk(&mut self, machine: &str) {
-        self.note(format!("a person deletes the disk of {machine}"));
+        self.record(format!("a user deletes the disk of {machine}"));
         self.objects
             .disks
             .remove(&guestcluster_api::names::root_disk(machine));
     }
 
-    /// The machine whose etcd member is a learner.
+    /// Returns the machine whose etcd member is a learner.
     pub fn learner(&self) -> Option<&str> {
         let learner = self.guest.members.iter().find(|member| member.learner);
         learner.map(|member| member.machine.as_str())
@@ -344,17 +346,17 @@ impl World {
     }
 }
 
-/// What a person asks for. A version only goes up.
-fn wish(spec: &mut GuestClusterSpec, step: Step) {
+/// Applies a user's spec change. Downgrades are ignored.
+fn edit_spec(spec: &mut GuestClusterSpec, step: Step) {
     match step {
         Step::Scale(replicas) => spec.control_plane.replicas = replicas,
         Step::Rename(number) => {
             spec.control_plane.endpoint.host = Some(format!("api-{number}.example.com"));
         }
         Step::Upgrade(patch) => {
-            let wanted = format!("v1.36.{patch}");
-            if wanted > spec.version {
-                spec.version = wanted;
+            let desired = format!("v1.36.{patch}");
+            if desired > spec.version {
+                spec.version = desired;
             }
         }
         _ => {

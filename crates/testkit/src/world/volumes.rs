@@ -1,31 +1,34 @@
-//! Where disks lie.
+//! Simulates PV node affinity.
 
 use std::collections::BTreeMap;
 
-use guestcluster_planner::observed::{Demand, Property, Reach, Test, Volume};
+use guestcluster_planner::observed::{
+    SelectorKey, SelectorOperator, SelectorRequirement, Volume, VolumeAffinity,
+};
 
 use super::{Fault, World};
 
 impl World {
-    /// The volume under a claim can be reached from the hosts alone whose label is one of these values.
-    /// Without it a volume says nothing of that.
-    pub fn lay(&mut self, claim: &str, label: &str, values: &[&str]) {
-        let demand = Demand {
-            of: Property::Label(label.to_owned()),
-            test: Test::In(values.iter().map(|value| (*value).to_owned()).collect()),
+    /// Restricts a PVC's volume to hosts whose `label` is in `values`. By default, a volume has no
+    /// node affinity.
+    pub fn pin_volume(&mut self, pvc: &str, label: &str, values: &[&str]) {
+        let requirement = SelectorRequirement {
+            of: SelectorKey::Label(label.to_owned()),
+            test: SelectorOperator::In(values.iter().map(|value| (*value).to_owned()).collect()),
         };
-        let terms = vec![vec![demand]];
-        self.reaches.insert(claim.to_owned(), Reach { terms });
+        let terms = vec![vec![requirement]];
+        self.volume_affinities
+            .insert(pvc.to_owned(), VolumeAffinity { terms });
     }
 
     pub(super) fn volumes(&self) -> Option<BTreeMap<String, Volume>> {
-        let claims = self.objects.claims.keys();
-        let volumes = claims.map(|claim| {
+        let pvcs = self.objects.pvcs.keys();
+        let volumes = pvcs.map(|pvc| {
             let volume = Volume {
-                name: format!("pv-{claim}"),
-                reach: self.reaches.get(claim).cloned(),
+                name: format!("pv-{pvc}"),
+                reach: self.volume_affinities.get(pvc).cloned(),
             };
-            (claim.clone(), volume)
+            (pvc.clone(), volume)
         });
         (!self.has(Fault::VolumesHidden)).then(|| volumes.collect())
     }

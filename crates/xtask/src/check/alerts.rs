@@ -1,5 +1,5 @@
-//! The alert rules, by Prometheus' own tool: they are valid, each says what to do, and each was seen
-//! to fire and to keep quiet.
+//! Checks that alert rules pass promtool, are documented, and are tested both firing and not
+//! firing.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::process;
 use crate::project::Project;
 
-/// The rules, which the chart takes in as they are.
+/// The rule file, which the chart includes verbatim.
 pub const RULES: &str = "charts/guestcluster-operator/files/alerts.yaml";
 const TESTS: &str = "tests/alerts";
 const PAGE: &str = "docs/alerts.md";
@@ -29,24 +29,23 @@ pub fn check(project: &Project) -> Result<()> {
         cases.extend(groups["tests"].as_array().into_iter().flatten().cloned());
     }
     let page = fs::read_to_string(project.path(PAGE)).with_context(|| format!("read {PAGE}"))?;
-    let mut wrong = silent(&alerts);
-    wrong.extend(untold(&alerts, &page));
-    wrong.extend(untried(&alerts, &cases));
-    if !wrong.is_empty() {
-        bail!("{}", wrong.join("\n  "));
+    let mut problems = missing_fields(&alerts);
+    problems.extend(undocumented(&alerts, &page));
+    problems.extend(untested(&alerts, &cases));
+    if !problems.is_empty() {
+        bail!("{}", problems.join("\n  "));
     }
-    let promtool = super::debian::program("prometheus", "promtool")?;
+    let promtool = super::debian::binary("prometheus", "promtool")?;
     process::quiet(Command::new(&promtool).args(["check", "rules"]).arg(&file))?;
     process::quiet(Command::new(&promtool).args(["test", "rules"]).args(tests))?;
-    process::say(&format!(
-        "{} alerts hold in {} tests",
+    process::announce(&format!(
+        "{} alerts passed {} tests",
         alerts.len(),
         cases.len()
     ));
     Ok(())
 }
 
-/// The alerts of a file of rules.
 fn alerts(rules: &Value) -> Vec<&Value> {
     let groups = rules["groups"].as_array().into_iter().flatten();
     groups
@@ -55,64 +54,63 @@ fn alerts(rules: &Value) -> Vec<&Value> {
         .collect()
 }
 
-/// Alerts that lack what whoever is woken by them needs.
-fn silent(alerts: &[&Value]) -> Vec<String> {
+/// Reports alerts without a duration, severity, summary or description.
+fn missing_fields(alerts: &[&Value]) -> Vec<String> {
     let parts = [
         "/for",
         "/labels/severity",
         "/annotations/summary",
         "/annotations/description",
     ];
-    let mut wrong = Vec::new();
+    let mut problems = Vec::new();
     for alert in alerts {
         for part in parts.iter().filter(|part| alert.pointer(part).is_none()) {
-            wrong.push(format!("{RULES}: {} has no {}", name(alert), &part[1..]));
+            problems.push(format!("{RULES}: {} has no {}", name(alert), &part[1..]));
         }
     }
-    wrong
+    problems
 }
 
-/// Alerts that the page does not explain.
-fn untold(alerts: &[&Value], page: &str) -> Vec<String> {
-    let told = |alert: &&&Value| page.contains(&format!("`{}`", name(alert)));
-    let untold = alerts.iter().filter(|alert| !told(alert));
-    untold
-        .map(|alert| format!("{PAGE} does not say what {} means", name(alert)))
+fn undocumented(alerts: &[&Value], page: &str) -> Vec<String> {
+    let is_documented = |alert: &&&Value| page.contains(&format!("`{}`", name(alert)));
+    let undocumented = alerts.iter().filter(|alert| !is_documented(alert));
+    undocumented
+        .map(|alert| format!("{PAGE} does not document {}", name(alert)))
         .collect()
 }
 
-/// Alerts that no test saw fire, or none with data saw keep quiet.
-fn untried(alerts: &[&Value], cases: &[Value]) -> Vec<String> {
-    let mut seen = BTreeMap::<&str, [bool; 2]>::new();
+/// Reports alerts that lack a firing or a non-firing test.
+fn untested(alerts: &[&Value], cases: &[Value]) -> Vec<String> {
+    let mut coverage = BTreeMap::<&str, [bool; 2]>::new();
     for case in cases {
         let series = case["input_series"].as_array().into_iter().flatten();
-        let mut series = series.filter_map(|one| one["series"].as_str());
-        // A test of a Prometheus that scrapes nothing shows nothing of what good data does.
-        let is_measured = series.any(|one| !one.starts_with("up{"));
+        let mut series = series.filter_map(|input| input["series"].as_str());
+        // A non-firing test only counts if it has metrics other than `up`.
+        let has_metrics = series.any(|input| !input.starts_with("up{"));
         for test in case["alert_rule_test"].as_array().into_iter().flatten() {
             let is_firing = test["exp_alerts"]
                 .as_array()
                 .is_some_and(|all| !all.is_empty());
             if let Some(alert) = test["alertname"].as_str() {
-                let [fired, quiet] = seen.entry(alert).or_default();
+                let [fired, quiet] = coverage.entry(alert).or_default();
                 *fired |= is_firing;
-                *quiet |= !is_firing && is_measured;
+                *quiet |= !is_firing && has_metrics;
             }
         }
     }
-    let mut wrong = Vec::new();
+    let mut problems = Vec::new();
     for alert in alerts.iter().map(|alert| name(alert)) {
-        let [fired, quiet] = seen.get(alert).copied().unwrap_or_default();
+        let [fired, quiet] = coverage.get(alert).copied().unwrap_or_default();
         if !fired {
-            wrong.push(format!("{TESTS}: no test sees {alert} fire"));
+            problems.push(format!("{TESTS}: {alert} has no test in which it fires"));
         }
         if !quiet {
-            wrong.push(format!(
-                "{TESTS}: no test with data sees {alert} keep quiet"
+            problems.push(format!(
+                "{TESTS}: {alert} has no test with metrics in which it does not fire"
             ));
         }
     }
-    wrong
+    problems
 }
 
 fn name(alert: &Value) -> &str {
@@ -120,19 +118,19 @@ fn name(alert: &Value) -> &str {
 }
 
 fn test_files(project: &Project) -> Result<Vec<PathBuf>> {
-    let folder = project.path(TESTS);
+    let dir = project.path(TESTS);
     let all = project.files(".yaml")?;
-    let files: Vec<_> = all.into_iter().filter(|f| f.starts_with(&folder)).collect();
+    let files: Vec<_> = all.into_iter().filter(|f| f.starts_with(&dir)).collect();
     if files.is_empty() {
-        bail!("{TESTS} holds no test");
+        bail!("{TESTS} contains no tests");
     }
     Ok(files)
 }
 
-/// A YAML file as a value.
+/// Parses a YAML file.
 pub fn read_yaml(file: &Path) -> Result<Value> {
     let text = fs::read_to_string(file).with_context(|| format!("read {}", file.display()))?;
-    serde_saphyr::from_str(&text).with_context(|| format!("{} is no YAML", file.display()))
+    serde_saphyr::from_str(&text).with_context(|| format!("{} is not valid YAML", file.display()))
 }
 
 #[cfg(test)]
@@ -150,27 +148,27 @@ mod tests {
     }
 
     #[test]
-    fn an_alert_must_be_seen_to_fire_and_to_keep_quiet_on_data() {
+    fn requires_firing_and_non_firing_tests() {
         let alert = json!({"alert": "A"});
         let alerts = [&alert];
         let fires = case("m{}", "A", true);
-        let unmeasured = case("up{}", "A", false);
-        assert_eq!(untried(&alerts, &[]).len(), 2);
-        assert_eq!(untried(&alerts, &[fires.clone(), unmeasured]).len(), 1);
-        assert!(untried(&alerts, &[fires, case("m{}", "A", false)]).is_empty());
+        let no_metrics = case("up{}", "A", false);
+        assert_eq!(untested(&alerts, &[]).len(), 2);
+        assert_eq!(untested(&alerts, &[fires.clone(), no_metrics]).len(), 1);
+        assert!(untested(&alerts, &[fires, case("m{}", "A", false)]).is_empty());
     }
 
     #[test]
-    fn an_alert_must_say_how_bad_it_is_and_what_to_do() {
+    fn requires_annotations_and_docs() {
         let alert = json!({"alert": "A", "for": "5m", "labels": {"severity": "warning"}});
         assert_eq!(
-            silent(&[&alert]),
+            missing_fields(&[&alert]),
             [
                 format!("{RULES}: A has no annotations/summary"),
                 format!("{RULES}: A has no annotations/description"),
             ]
         );
-        assert!(untold(&[&alert], "| `A` | means |").is_empty());
-        assert_eq!(untold(&[&alert], "An A").len(), 1);
+        assert!(undocumented(&[&alert], "| `A` | means |").is_empty());
+        assert_eq!(undocumented(&[&alert], "An A").len(), 1);
     }
 }

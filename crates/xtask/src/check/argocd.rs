@@ -1,4 +1,4 @@
-//! What Argo CD shows for a GuestCluster and a HostMaintenance, by Argo CD's own runner of health checks.
+//! Tests the GuestCluster and HostMaintenance health check with Argo CD's Lua runner.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -13,82 +13,82 @@ use crate::process;
 use crate::project::Project;
 
 const MODULE: &str = "hack/tools/argocd";
-const PROGRAM: &str = "argocd-health";
+const BINARY: &str = "argocd-health";
 const SCRIPT: &str = "config/argocd/health.lua";
 
-/// Runs the health check over every state that a status tells apart.
+/// Runs the health check on each distinct status.
 pub fn check(project: &Project) -> Result<()> {
-    let program = program(project)?;
+    let binary = ensure_runner(project)?;
     let script = project.path(SCRIPT);
-    let mut wrong = Vec::new();
-    for (sentence, object, expected) in cases() {
-        let health = health(&program, &script, &object)?;
+    let mut problems = Vec::new();
+    for (case, object, expected) in cases() {
+        let health = health(&binary, &script, &object)?;
         if health["status"] != expected {
-            wrong.push(format!("{sentence}: {health}, not {expected}"));
+            problems.push(format!("{case}: got {health}, expected {expected}"));
         }
     }
-    if !wrong.is_empty() {
-        bail!("{SCRIPT}: {}", wrong.join("\n  "));
+    if !problems.is_empty() {
+        bail!("{SCRIPT}: {}", problems.join("\n  "));
     }
     Ok(())
 }
 
-/// A sentence, an object, and the health that Argo CD must show.
+/// Returns (description, object, expected health) for each case.
 fn cases() -> Vec<(&'static str, Value, &'static str)> {
     vec![
         (
-            "not seen yet",
+            "no status yet",
             json!({"kind": "GuestCluster", "metadata": {"generation": 1}}),
             "Progressing",
         ),
-        ("serving", seen(1, &[("Ready", "True")]), "Healthy"),
+        ("serving", guest_cluster(1, &[("Ready", "True")]), "Healthy"),
         (
-            "a newer specification is not seen yet",
-            seen(0, &[("Ready", "True")]),
+            "new generation not observed yet",
+            guest_cluster(0, &[("Ready", "True")]),
             "Progressing",
         ),
         (
-            "being made",
-            seen(1, &[("Ready", "False"), ("Reconciling", "True")]),
+            "provisioning",
+            guest_cluster(1, &[("Ready", "False"), ("Reconciling", "True")]),
             "Progressing",
         ),
         (
-            "broken and not being mended",
-            seen(1, &[("Ready", "False"), ("Reconciling", "False")]),
+            "not ready and not reconciling",
+            guest_cluster(1, &[("Ready", "False"), ("Reconciling", "False")]),
             "Degraded",
         ),
         (
-            "waiting for a person",
-            seen(1, &[("Stalled", "True"), ("Ready", "True")]),
+            "needs manual intervention",
+            guest_cluster(1, &[("Stalled", "True"), ("Ready", "True")]),
             "Degraded",
         ),
         (
             "paused",
-            seen(1, &[("Paused", "True"), ("Ready", "True")]),
+            guest_cluster(1, &[("Paused", "True"), ("Ready", "True")]),
             "Suspended",
         ),
         (
             "not known yet",
-            seen(1, &[("Ready", "Unknown")]),
+            guest_cluster(1, &[("Ready", "Unknown")]),
             "Progressing",
         ),
         (
-            "a host that is being emptied",
+            "host is draining",
             maintenance("Draining", &[("Ready", "False"), ("Reconciling", "True")]),
             "Progressing",
         ),
         (
-            "a maintenance that a person holds",
+            "maintenance is paused",
             maintenance("Paused", &[("Ready", "False"), ("Reconciling", "False")]),
             "Suspended",
         ),
         (
-            "a host that cannot be emptied",
+            "drain is blocked",
             maintenance("Blocked", &[("Ready", "False"), ("Stalled", "True")]),
             "Degraded",
         ),
         (
-            "an empty host",
+            "host is drained",
             maintenance("Done", &[("Ready", "True"), ("Stalled", "False")]),
             "Healthy",
         ),
@@ -96,7 +96,7 @@ fn cases() -> Vec<(&'static str, Value, &'static str)> {
 }
 
 /// A GuestCluster of generation 1 with conditions.
-fn seen(observed_generation: i64, conditions: &[(&str, &str)]) -> Value {
+fn guest_cluster(observed_generation: i64, conditions: &[(&str, &str)]) -> Value {
     let conditions: Vec<Value> = conditions
         .iter()
         .map(|(name, status)| json!({"type": name, "status": status, "reason": "Given", "message": "given"}))
@@ -110,31 +110,31 @@ fn seen(observed_generation: i64, conditions: &[(&str, &str)]) -> Value {
 
 /// A HostMaintenance in a phase.
 fn maintenance(phase: &str, conditions: &[(&str, &str)]) -> Value {
-    let mut object = seen(1, conditions);
+    let mut object = guest_cluster(1, conditions);
     object["kind"] = json!("HostMaintenance");
     object["status"]["phase"] = json!(phase);
     object
 }
 
-fn health(program: &Path, script: &Path, object: &Value) -> Result<Value> {
-    let mut child = Command::new(program)
+fn health(binary: &Path, script: &Path, object: &Value) -> Result<Value> {
+    let mut child = Command::new(binary)
         .arg(script)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
-        .with_context(|| format!("start {}", program.display()))?;
+        .with_context(|| format!("start {}", binary.display()))?;
     if let Some(mut stdin) = child.stdin.take() {
         stdin.write_all(object.to_string().as_bytes())?;
     }
     let output = child.wait_with_output()?;
     if !output.status.success() {
-        bail!("Argo CD's runner refuses {SCRIPT}");
+        bail!("Argo CD's runner failed on {SCRIPT}");
     }
-    serde_json::from_slice(&output.stdout).context("read what Argo CD's runner says")
+    serde_json::from_slice(&output.stdout).context("parse the output of Argo CD's runner")
 }
 
-/// The runner, built once.
-fn program(project: &Project) -> Result<PathBuf> {
+/// Builds the runner unless it is cached.
+fn ensure_runner(project: &Project) -> Result<PathBuf> {
     let mut key = KeyBuilder::default();
     for name in ["go.mod", "go.sum", "main.go"] {
         let file = project.path(MODULE).join(name);
@@ -142,16 +142,16 @@ fn program(project: &Project) -> Result<PathBuf> {
         key = key.input(name, content);
     }
     let progress = Progress::detect();
-    let folder = Cache::open()?.ensure(PROGRAM, &key.key(), &progress, |folder| {
-        let step = progress.step("build Argo CD's runner of health checks");
+    let dir = Cache::open()?.ensure(BINARY, &key.key(), &progress, |dir| {
+        let step = progress.step("build Argo CD's health check runner");
         let mut go = Command::new("go");
         go.current_dir(project.path(MODULE)).env("CGO_ENABLED", "0");
         go.args(["build", "-trimpath", "-ldflags=-s -w", "-o"])
-            .arg(folder.join(PROGRAM))
+            .arg(dir.join(BINARY))
             .arg(".");
         process::quiet(&mut go)?;
         step.done("");
         Ok(())
     })?;
-    Ok(folder.join(PROGRAM))
+    Ok(dir.join(BINARY))
 }

@@ -1,5 +1,5 @@
-//! The chart: it lints, renders with its defaults and with everything switched on, and refuses
-//! values that mean nothing.
+//! Checks that the chart lints, renders with default values and with all features, and rejects
+//! invalid values.
 
 use std::path::Path;
 use std::process::Command;
@@ -15,8 +15,8 @@ use crate::project::Project;
 
 const CHART: &str = "charts/guestcluster-operator";
 
-/// Values with which every template renders.
-const EVERYTHING: &[&str] = &[
+/// Values that enable every template.
+const ALL_FEATURES: &[&str] = &[
     "serviceMonitor.enabled=true",
     "prometheusRule.enabled=true",
     "prometheusRule.labels.release=prometheus",
@@ -29,8 +29,8 @@ const EVERYTHING: &[&str] = &[
     "priorityClassName=",
 ];
 
-/// Values that the chart's schema must refuse.
-const NONSENSE: &[&str] = &[
+/// Values that the chart's schema must reject.
+const INVALID_VALUES: &[&str] = &[
     "replicas=0",
     "image.digest=latest",
     "infra.podCIDRs={10.244.0.0}",
@@ -41,34 +41,36 @@ const NONSENSE: &[&str] = &[
 
 /// Runs the checks with the Helm that the local infrastructure uses.
 pub fn check(project: &Project) -> Result<()> {
-    let helm = tools::ensure(&Progress::detect())?.programs.path("helm");
+    let helm = tools::ensure(&Progress::detect())?.binaries.path("helm");
     process::quiet(
         Command::new(&helm)
             .args(["lint", "--strict"])
             .arg(project.path(CHART)),
     )?;
     let alerts = read_yaml(&project.path(RULES))?;
-    for values in [&[], EVERYTHING] {
+    for values in [&[], ALL_FEATURES] {
         let rendered = process::output(&mut template(project, &helm, values))?;
         let objects = serde_saphyr::from_multiple::<Value>(&rendered)
-            .context("what the chart renders is no YAML")?;
+            .context("the rendered chart is not valid YAML")?;
         let rules: Vec<_> = objects
             .iter()
             .filter(|object| object["kind"] == "PrometheusRule")
             .map(|object| &object["spec"])
             .collect();
-        let wanted = if values.is_empty() {
+        let expected = if values.is_empty() {
             vec![]
         } else {
             vec![&alerts]
         };
-        if rules != wanted {
-            bail!("the chart must render a PrometheusRule only on demand, and with {RULES} in it");
+        if rules != expected {
+            bail!(
+                "the chart must render a PrometheusRule only when enabled, and it must match {RULES}"
+            );
         }
     }
-    for value in NONSENSE {
+    for value in INVALID_VALUES {
         if process::quiet(&mut template(project, &helm, &[value])).is_ok() {
-            bail!("the chart takes `{value}`, which its schema must refuse");
+            bail!("the chart's schema accepts the invalid value `{value}`");
         }
     }
     Ok(())

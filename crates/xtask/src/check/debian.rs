@@ -10,33 +10,33 @@ use guestcluster_infra::progress::Progress;
 
 use crate::process;
 
-/// `/usr/bin/NAME` of a package, downloaded into the cache on first use.
-pub fn program(package: &str, name: &str) -> Result<PathBuf> {
+/// Returns a package's `/usr/bin/NAME`, downloading it into the cache on first use.
+pub fn binary(package: &str, name: &str) -> Result<PathBuf> {
     let path = format!("./usr/bin/{name}");
     let key = KeyBuilder::default()
         .input("package", package)
         .input("program", &path)
         .key();
     let progress = Progress::detect();
-    let folder = Cache::open()?.ensure(name, &key, &progress, |folder| {
+    let dir = Cache::open()?.ensure(name, &key, &progress, |dir| {
         let step = progress.step(format!("fetch {name}"));
         process::quiet(Command::new("apt-get").args(["-q", "update"]))?;
         let mut fetch = Command::new("apt-get");
-        fetch.args(["-q", "download", package]).current_dir(folder);
+        fetch.args(["-q", "download", package]).current_dir(dir);
         process::quiet(&mut fetch)?;
-        let mut files = fs::read_dir(folder)?.flatten().map(|entry| entry.path());
+        let mut files = fs::read_dir(dir)?.flatten().map(|entry| entry.path());
         let archive = files.next().context("apt-get downloaded no package")?;
-        unpack(&archive, &path, folder)?;
+        unpack(&archive, &path, dir)?;
         fs::remove_file(&archive).with_context(|| format!("remove {}", archive.display()))?;
         step.done("");
         Ok(())
     })?;
-    Ok(folder.join(&path))
+    Ok(dir.join(&path))
 }
 
-/// Takes the one program out of a package.
-fn unpack(package: &Path, path: &str, folder: &Path) -> Result<()> {
-    let archive = folder.join("files.tar");
+/// Extracts one file from a package.
+fn unpack(package: &Path, path: &str, dir: &Path) -> Result<()> {
+    let archive = dir.join("files.tar");
     let file =
         fs::File::create(&archive).with_context(|| format!("create {}", archive.display()))?;
     process::run(
@@ -51,7 +51,7 @@ fn unpack(package: &Path, path: &str, folder: &Path) -> Result<()> {
             .arg("--file")
             .arg(&archive)
             .arg("--directory")
-            .arg(folder)
+            .arg(dir)
             .arg(path),
     )?;
     fs::remove_file(&archive).with_context(|| format!("remove {}", archive.display()))

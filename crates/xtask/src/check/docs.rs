@@ -1,4 +1,4 @@
-//! Documentation: it builds, its links lead somewhere, and each promise names its tests.
+//! Checks that rustdoc builds, links resolve and documented guarantees name existing tests.
 
 use std::fs;
 use std::path::Path;
@@ -8,24 +8,23 @@ use anyhow::{Context, Result, bail};
 use crate::process;
 use crate::project::Project;
 
-/// What a line promises, and the part of it that names tests; `None` for other lines.
-type Promise = fn(&str) -> Option<(&str, &str)>;
+/// Splits a line into a guarantee and its list of tests; `None` for other lines.
+type GuaranteeParser = fn(&str) -> Option<(&str, &str)>;
 
-/// Pages of promises, and how each writes them.
-const PROMISES: [(&str, Promise); 2] = [
-    ("docs/invariants.md", numbered),
-    ("docs/capk-faults.md", in_table),
+const GUARANTEE_PAGES: [(&str, GuaranteeParser); 2] = [
+    ("docs/invariants.md", parse_numbered),
+    ("docs/capk-faults.md", parse_table_row),
 ];
 
 /// Runs the three checks.
 pub fn check(project: &Project) -> Result<()> {
-    let mut wrong = broken_links(project)?;
-    wrong.extend(unguarded(project)?);
-    if !wrong.is_empty() {
-        bail!("{}", wrong.join("\n  "));
+    let mut problems = broken_links(project)?;
+    problems.extend(untested_guarantees(project)?);
+    if !problems.is_empty() {
+        bail!("{}", problems.join("\n  "));
     }
     let mut rustdoc = project.cargo();
-    // Private items are documented as well, so a link to one leads somewhere.
+    // Links to private items resolve because those are documented too.
     rustdoc.env(
         "RUSTDOCFLAGS",
         "-D warnings -A rustdoc::private_intra_doc_links",
@@ -39,17 +38,17 @@ pub fn check(project: &Project) -> Result<()> {
     ]))
 }
 
-/// Relative links in Markdown files that lead to no file.
+/// Reports relative Markdown links to missing files.
 fn broken_links(project: &Project) -> Result<Vec<String>> {
     let mut broken = Vec::new();
     for file in project.files(".md")? {
         let text = read(&file)?;
-        let folder = file.parent().unwrap_or_else(|| project.root());
+        let dir = file.parent().unwrap_or_else(|| project.root());
         for target in relative_links(&text) {
-            if !folder.join(target).exists() {
+            if !dir.join(target).exists() {
                 broken.push(format!(
                     "{} links to {target}, which does not exist",
-                    project.shown(&file)
+                    project.display_path(&file)
                 ));
             }
         }
@@ -57,7 +56,7 @@ fn broken_links(project: &Project) -> Result<Vec<String>> {
     Ok(broken)
 }
 
-/// Targets of `[…](target)` inside the checkout, without fragments.
+/// Returns the relative targets of `[…](target)`, without fragments.
 fn relative_links(text: &str) -> impl Iterator<Item = &str> {
     text.split("](").skip(1).filter_map(|rest| {
         let target = rest.split_once(')')?.0.split('#').next()?;
@@ -66,43 +65,43 @@ fn relative_links(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Promises without a guard, and guards that are no test.
-fn unguarded(project: &Project) -> Result<Vec<String>> {
+/// Reports guarantees that name no test, or a test that does not exist.
+fn untested_guarantees(project: &Project) -> Result<Vec<String>> {
     let mut sources = String::new();
     for file in project.files(".rs")? {
         sources.push_str(&read(&file)?);
     }
-    let mut wrong = Vec::new();
-    for (page, promise) in PROMISES {
+    let mut problems = Vec::new();
+    for (page, parse) in GUARANTEE_PAGES {
         let text = read(&project.path(page))?;
-        let mut promises = text.lines().filter_map(promise).peekable();
-        if promises.peek().is_none() {
-            wrong.push(format!("{page} promises nothing"));
+        let mut guarantees = text.lines().filter_map(parse).peekable();
+        if guarantees.peek().is_none() {
+            problems.push(format!("{page} lists no guarantees"));
         }
-        for (title, guards) in promises {
-            let mut guards = guards.split('`').skip(1).step_by(2).peekable();
-            if guards.peek().is_none() {
-                wrong.push(format!(
-                    "{page}: no guard in `{title}`: end it with the `name_of_a_test`"
+        for (title, tests) in guarantees {
+            let mut tests = tests.split('`').skip(1).step_by(2).peekable();
+            if tests.peek().is_none() {
+                problems.push(format!(
+                    "{page}: `{title}` names no test; end it with the `name_of_a_test`"
                 ));
             }
-            for guard in guards.filter(|guard| !sources.contains(&format!("fn {guard}("))) {
-                wrong.push(format!("{page}: there is no test `{guard}`"));
+            for test in tests.filter(|test| !sources.contains(&format!("fn {test}("))) {
+                problems.push(format!("{page}: there is no test `{test}`"));
             }
         }
     }
-    Ok(wrong)
+    Ok(problems)
 }
 
-/// `1. What holds. Guard: tests`.
-fn numbered(line: &str) -> Option<(&str, &str)> {
+/// Parses `1. Invariant. Guard: tests`.
+fn parse_numbered(line: &str) -> Option<(&str, &str)> {
     let (number, _) = line.split_once(". ")?;
     let is_number = !number.is_empty() && number.bytes().all(|b| b.is_ascii_digit());
     is_number.then(|| line.split_once("Guard: ").unwrap_or((line, "")))
 }
 
-/// `| what was met | what is done | tests |`, under a head that ends with `tests`.
-fn in_table(line: &str) -> Option<(&str, &str)> {
+/// Parses `| fault | behaviour | tests |`, skipping the header row.
+fn parse_table_row(line: &str) -> Option<(&str, &str)> {
     let (rest, tests) = line.strip_suffix(" |")?.rsplit_once("| ")?;
     let title = rest.trim_start_matches('|').split('|').next()?.trim();
     (tests != "tests").then_some((title, tests))
@@ -117,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn links_inside_the_checkout_are_found_without_their_fragments() {
+    fn finds_relative_links() {
         let text = "[a](docs/a.md#part), [b](https://example.com), [c](#here) and [d](../d.rs).";
         assert_eq!(
             relative_links(text).collect::<Vec<_>>(),
@@ -126,19 +125,19 @@ mod tests {
     }
 
     #[test]
-    fn an_invariant_is_a_numbered_line() {
-        let guarded = numbered("12. One at a time. Guard: `a`");
+    fn parses_numbered_invariant() {
+        let guarded = parse_numbered("12. One at a time. Guard: `a`");
         assert_eq!(guarded, Some(("12. One at a time. ", "`a`")));
-        assert_eq!(numbered("12. Alone."), Some(("12. Alone.", "")));
-        assert_eq!(numbered("Since v1. there"), None);
+        assert_eq!(parse_numbered("12. Alone."), Some(("12. Alone.", "")));
+        assert_eq!(parse_numbered("Since v1. there"), None);
     }
 
     #[test]
-    fn a_row_of_a_table_ends_with_its_tests() {
-        let row = in_table("| it hangs | it does not | `a`, `b` |");
+    fn parses_table_row() {
+        let row = parse_table_row("| it hangs | it does not | `a`, `b` |");
         assert_eq!(row, Some(("it hangs", "`a`, `b`")));
-        assert_eq!(in_table("| fault | here | tests |"), None);
-        assert_eq!(in_table("|---|---|---|"), None);
-        assert_eq!(in_table("It hangs."), None);
+        assert_eq!(parse_table_row("| fault | here | tests |"), None);
+        assert_eq!(parse_table_row("|---|---|---|"), None);
+        assert_eq!(parse_table_row("It hangs."), None);
     }
 }

@@ -1,4 +1,4 @@
-//! Which crate may use which: the architecture as a table.
+//! Enforces the allowed dependencies between workspace crates.
 
 use std::collections::BTreeSet;
 
@@ -8,13 +8,13 @@ use serde::Deserialize;
 use crate::process;
 use crate::project::Project;
 
-/// One crate of the workspace and what it may use.
+/// A workspace crate and its allowed dependencies.
 struct Layer {
     /// Package name without the project's prefix.
     name: &'static str,
     /// Crates of the workspace that it may depend on.
     may_use: &'static [&'static str],
-    /// Whether it decides only: no network, no runtime, no clock.
+    /// Whether the crate must be free of I/O, async runtimes and clocks.
     pure: bool,
 }
 
@@ -26,7 +26,7 @@ const fn pure(name: &'static str, may_use: &'static [&'static str]) -> Layer {
     }
 }
 
-const fn acting(name: &'static str, may_use: &'static [&'static str]) -> Layer {
+const fn with_io(name: &'static str, may_use: &'static [&'static str]) -> Layer {
     Layer {
         name,
         may_use,
@@ -34,8 +34,8 @@ const fn acting(name: &'static str, may_use: &'static [&'static str]) -> Layer {
     }
 }
 
-/// Arrows point downwards: a crate uses only crates above its own line. Crates for development come
-/// last, and no shipped crate uses one.
+/// A crate may depend only on crates listed before it. Development crates come last, so shipped
+/// crates cannot use them.
 const LAYERS: &[Layer] = &[
     pure("capacity", &[]),
     pure("placement", &["capacity"]),
@@ -58,8 +58,8 @@ const LAYERS: &[Layer] = &[
         "bridge",
         &["api", "bootstrap", "capacity", "foreign", "planner"],
     ),
-    acting("shell", &[]),
-    acting(
+    with_io("shell", &[]),
+    with_io(
         "operator",
         &[
             "api",
@@ -73,7 +73,7 @@ const LAYERS: &[Layer] = &[
             "shell",
         ],
     ),
-    acting(
+    with_io(
         "cli",
         &[
             "api",
@@ -85,11 +85,11 @@ const LAYERS: &[Layer] = &[
             "shell",
         ],
     ),
-    acting("testkit", &["api", "foreign", "planner"]),
-    acting("real", &["capacity", "placement"]),
-    acting("infra", &["api", "foreign"]),
-    acting("paper", &["api", "infra", "pki"]),
-    acting(
+    with_io("testkit", &["api", "foreign", "planner"]),
+    with_io("real", &["capacity", "placement"]),
+    with_io("infra", &["api", "foreign"]),
+    with_io("paper", &["api", "infra", "pki"]),
+    with_io(
         "e2e",
         &[
             "api",
@@ -105,13 +105,13 @@ const LAYERS: &[Layer] = &[
         ],
     ),
     // The planner's table of permissions becomes the chart's ClusterRole.
-    acting("xtask", &["api", "infra", "planner"]),
+    with_io("xtask", &["api", "infra", "planner"]),
 ];
 
-/// Crates that any crate may use in its tests, on top of its table line.
+/// Crates allowed as a dev-dependency everywhere.
 const FOR_TESTS: &[&str] = &["testkit", "real", "infra"];
 
-/// Packages that talk, run or wait: none may be in the tree of a pure crate.
+/// I/O and runtime packages that a pure crate must not depend on, even transitively.
 const FORBIDDEN_IN_PURE: &[&str] = &[
     "kube-client",
     "kube-runtime",
@@ -123,7 +123,7 @@ const FORBIDDEN_IN_PURE: &[&str] = &[
 
 const PREFIX: &str = "guestcluster-";
 
-/// Fails on an edge that the table does not allow, and on a pure crate that pulls a runtime.
+/// Fails if a dependency is not in [`LAYERS`], or a pure crate depends on a runtime.
 pub fn check(project: &Project) -> Result<()> {
     let metadata = process::output(project.cargo().args([
         "metadata",
@@ -132,19 +132,19 @@ pub fn check(project: &Project) -> Result<()> {
         "--format-version=1",
     ]))?;
     let metadata: Metadata = serde_json::from_str(&metadata).context("read `cargo metadata`")?;
-    let mut wrong = violations(&metadata);
+    let mut problems = violations(&metadata);
     for layer in LAYERS.iter().filter(|layer| layer.pure) {
-        let pulled = pulled_by(project, layer)?;
-        if !pulled.is_empty() {
-            wrong.push(format!(
-                "{PREFIX}{} decides only, but pulls {}: depend on less of kube (derive alone)",
+        let forbidden = io_dependencies(project, layer)?;
+        if !forbidden.is_empty() {
+            problems.push(format!(
+                "{PREFIX}{} must be pure but depends on {}; enable only kube's derive feature",
                 layer.name,
-                pulled.join(", ")
+                forbidden.join(", ")
             ));
         }
     }
-    if !wrong.is_empty() {
-        bail!("{}", wrong.join("\n  "));
+    if !problems.is_empty() {
+        bail!("{}", problems.join("\n  "));
     }
     Ok(())
 }
@@ -167,16 +167,13 @@ struct Dependency {
     kind: Option<String>,
 }
 
-/// Every edge between crates of the workspace that the table does not give.
+/// Reports workspace dependencies that [`LAYERS`] does not allow.
 fn violations(metadata: &Metadata) -> Vec<String> {
-    let mut wrong = Vec::new();
+    let mut problems = Vec::new();
     for package in &metadata.packages {
         let name = package.name.strip_prefix(PREFIX).unwrap_or(&package.name);
         let Some(layer) = LAYERS.iter().find(|layer| layer.name == name) else {
-            wrong.push(format!(
-                "{} has no line in the table of layers",
-                package.name
-            ));
+            problems.push(format!("{} is missing from LAYERS", package.name));
             continue;
         };
         for dependency in &package.dependencies {
@@ -186,16 +183,16 @@ fn violations(metadata: &Metadata) -> Vec<String> {
             let in_tests = dependency.kind.as_deref() == Some("dev");
             let allowed = layer.may_use.contains(&used) || (in_tests && FOR_TESTS.contains(&used));
             if !allowed {
-                wrong.push(format!("{} may not use {}", package.name, dependency.name));
+                problems.push(format!("{} may not use {}", package.name, dependency.name));
             }
         }
     }
-    wrong
+    problems
 }
 
-/// The forbidden packages in the tree of one crate, built alone: features that other crates of the
-/// workspace switch on do not count.
-fn pulled_by(project: &Project, layer: &Layer) -> Result<Vec<&'static str>> {
+/// Returns the forbidden packages in a crate's dependency tree, ignoring features that other
+/// workspace crates enable.
+fn io_dependencies(project: &Project, layer: &Layer) -> Result<Vec<&'static str>> {
     let package = format!("{PREFIX}{}", layer.name);
     let tree = process::output(project.cargo().args([
         "tree",
@@ -238,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn an_edge_of_the_table_and_foreign_packages_are_fine() {
+    fn allows_listed_and_external_dependencies() {
         let planner = package(
             "guestcluster-planner",
             &[("guestcluster-api", None), ("serde", None)],
@@ -247,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn an_edge_against_the_arrows_is_named() {
+    fn reports_back_edge() {
         let api = package("guestcluster-api", &[("guestcluster-planner", None)]);
         assert_eq!(
             violations(&api),
@@ -256,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn the_test_kit_is_for_tests_alone() {
+    fn allows_testkit_only_as_dev_dependency() {
         let tested = package(
             "guestcluster-shell",
             &[("guestcluster-testkit", Some("dev"))],
@@ -267,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_crate_needs_a_line() {
+    fn rejects_unlisted_crate() {
         assert_eq!(violations(&package("guestcluster-new", &[])).len(), 1);
     }
 }

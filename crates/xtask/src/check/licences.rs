@@ -1,4 +1,4 @@
-//! Licences, sources and doubled versions of dependencies, by cargo-deny.
+//! Checks dependency licences, sources and duplicate versions with cargo-deny.
 
 use std::path::PathBuf;
 
@@ -12,11 +12,10 @@ use crate::project::Project;
 /// The release of cargo-deny that `deny.toml` is written for.
 const VERSION: &str = "0.20.2";
 
-/// Fails on whatever `deny.toml` denies. Advisories are left out: their database is not in the
-/// crates registry.
+/// Enforces `deny.toml`. Skips advisories, whose database is not available from the crate registry.
 pub fn check(project: &Project) -> Result<()> {
-    let program = program(project)?;
-    let mut command = std::process::Command::new(program);
+    let binary = ensure_cargo_deny(project)?;
+    let mut command = std::process::Command::new(binary);
     command.current_dir(project.root());
     command.args([
         "--locked",
@@ -29,14 +28,14 @@ pub fn check(project: &Project) -> Result<()> {
     process::run(&mut command)
 }
 
-/// The program, installed into the cache on first use.
-fn program(project: &Project) -> Result<PathBuf> {
+/// Installs cargo-deny into the cache on first use.
+fn ensure_cargo_deny(project: &Project) -> Result<PathBuf> {
     let key = KeyBuilder::default().input("version", VERSION).key();
     let progress = Progress::detect();
-    let folder = Cache::open()?.ensure("cargo-deny", &key, &progress, |folder| {
+    let dir = Cache::open()?.ensure("cargo-deny", &key, &progress, |dir| {
         let step = progress.step(format!("install cargo-deny {VERSION}"));
         let mut command = project.cargo();
-        // Without a target folder of its own, so that cargo removes what is built on the way.
+        // Without a target directory, cargo removes its intermediate files.
         command.env_remove("CARGO_TARGET_DIR");
         command.args([
             "install",
@@ -50,9 +49,9 @@ fn program(project: &Project) -> Result<PathBuf> {
             VERSION,
             "--root",
         ]);
-        process::quiet(command.arg(folder))?;
+        process::quiet(command.arg(dir))?;
         step.done("");
         Ok(())
     })?;
-    Ok(folder.join("bin/cargo-deny"))
+    Ok(dir.join("bin/cargo-deny"))
 }

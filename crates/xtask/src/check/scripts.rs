@@ -33,7 +33,7 @@ pub fn shell(project: &Project) -> Result<()> {
             continue;
         }
         let is_named = file.extension().is_some_and(|extension| extension == "sh");
-        // A file that is not text is no script.
+        // Binary files fail to decode and are skipped.
         if is_named || std::fs::read_to_string(&file).is_ok_and(|text| has_shebang(&text)) {
             command.arg(file);
         }
@@ -52,12 +52,12 @@ fn has_shebang(text: &str) -> bool {
 /// Runs actionlint, which passes each `run` step to shellcheck.
 pub fn workflows(project: &Project) -> Result<()> {
     let key = KeyBuilder::default().input("package", ACTIONLINT).key();
-    let folder = Cache::open()?.ensure("actionlint", &key, &Progress::detect(), |folder| {
+    let dir = Cache::open()?.ensure("actionlint", &key, &Progress::detect(), |dir| {
         let mut go = project.command("go");
-        go.env("GOBIN", folder).env("CGO_ENABLED", "0");
+        go.env("GOBIN", dir).env("CGO_ENABLED", "0");
         process::quiet(go.args(["install", "-trimpath", ACTIONLINT]))
     })?;
-    let mut command = project.command(folder.join("actionlint"));
+    let mut command = project.command(dir.join("actionlint"));
     command.arg("-shellcheck").arg(shellcheck()?);
     for file in project
         .path(".github/workflows")
@@ -70,7 +70,7 @@ pub fn workflows(project: &Project) -> Result<()> {
 }
 
 fn shellcheck() -> Result<PathBuf> {
-    debian::program("shellcheck", "shellcheck")
+    debian::binary("shellcheck", "shellcheck")
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use guestcluster_infra::tools;
 use serde_json::{Value, json};
 
 use super::reference::ImageReference;
-use crate::generate::clusterctl::{NAMESPACE, RELEASE, disown};
+use crate::generate::clusterctl::{NAMESPACE, RELEASE, strip_helm_metadata};
 use crate::generate::crd::yaml;
 use crate::process;
 use crate::project::Project;
@@ -67,7 +67,7 @@ impl Helm {
             json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": NAMESPACE } });
         let mut manifest = format!("{MANIFEST_HEADER}{}", yaml(&namespace)?);
         for mut object in objects {
-            disown(&mut object);
+            strip_helm_metadata(&mut object);
             manifest.push_str("---\n");
             manifest.push_str(&yaml(&object)?);
         }
@@ -101,7 +101,7 @@ mod tests {
     use crate::generate::clusterctl::COMPONENTS;
 
     fn read(path: &str) -> String {
-        fs::read_to_string(Project::of_this_checkout().unwrap().path(path)).unwrap()
+        fs::read_to_string(Project::current().unwrap().path(path)).unwrap()
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Argo CD's settings for our kinds.
+//! Generates the Argo CD health check configuration.
 
 use std::fs;
 
@@ -8,7 +8,7 @@ use crate::project::Project;
 
 const HEALTH: &str = "config/argocd/health.lua";
 
-/// A patch of the ConfigMap `argocd-cm` that holds the health check of each kind.
+/// Renders a patch for the `argocd-cm` ConfigMap with each kind's health check.
 pub fn settings(project: &Project) -> Result<String> {
     let lua = fs::read_to_string(project.path(HEALTH)).with_context(|| format!("read {HEALTH}"))?;
     let script: String = lua

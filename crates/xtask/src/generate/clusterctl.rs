@@ -1,8 +1,9 @@
-//! What `clusterctl init` installs: the chart with the provider switched on, and the kinds that it serves.
+//! Generates the components file for `clusterctl init`: the chart with the provider enabled, plus
+//! CAPK's CRDs.
 //!
-//! A file of components must bring the definitions of what it provides, as clusterctl moves objects of no other
-//! kinds. These are CAPK's own, of the release that Cluster API's users run, but for the descriptions: nine tenths
-//! of their size, and with them `kubectl apply` could not write down what it has applied.
+//! clusterctl moves only kinds whose CRDs are in a components file. Descriptions are stripped from
+//! the CRDs: they are 90% of the size and would overflow the last-applied annotation of `kubectl
+//! apply`.
 
 use std::fs;
 use std::path::Path;
@@ -26,18 +27,18 @@ pub const COMPONENTS: &str = concat!(
 
 pub const NAMESPACE: &str = "guestcluster-system";
 pub const RELEASE: &str = "guestcluster-operator";
-/// The label by which clusterctl knows whose an object is.
-const PROVIDER: (&str, &str) = ("cluster.x-k8s.io/provider", "infrastructure-guestcluster");
-/// The contract that the definitions serve, and their version that does.
-const CONTRACT: (&str, &str) = ("cluster.x-k8s.io/v1beta1", "v1alpha1");
-/// What Helm says of itself.
-const OF_HELM: [&str; 3] = [
+/// Tells clusterctl which provider owns an object.
+const PROVIDER_LABEL: (&str, &str) = ("cluster.x-k8s.io/provider", "infrastructure-guestcluster");
+/// Maps the Cluster API contract to the CRD version that implements it.
+const CONTRACT_LABEL: (&str, &str) = ("cluster.x-k8s.io/v1beta1", "v1alpha1");
+/// Helm's own labels and annotations.
+const HELM_KEYS: [&str; 3] = [
     "app.kubernetes.io/managed-by",
     "helm.sh/chart",
     "helm.sh/resource-policy",
 ];
 
-/// The file of components.
+/// Renders the components file.
 pub fn components(project: &Project) -> Result<String> {
     let tools = tools::ensure_packaging(&Progress::detect())?;
     let mut text = format!(
@@ -49,12 +50,12 @@ pub fn components(project: &Project) -> Result<String> {
     let namespace =
         json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": NAMESPACE } });
     let mut objects = vec![namespace];
-    objects.extend(definitions(&tools.capk_crds)?);
-    objects.extend(rendered(project, &tools.helm)?);
+    objects.extend(capk_crds(&tools.capk_crds)?);
+    objects.extend(render_chart(project, &tools.helm)?);
     for mut object in objects {
-        disown(&mut object);
-        rename_rights(&mut object);
-        label(&mut object, PROVIDER);
+        strip_helm_metadata(&mut object);
+        prefix_cluster_rbac(&mut object);
+        label(&mut object, PROVIDER_LABEL);
         text.push_str("---\n");
         if object["kind"] == "CustomResourceDefinition" {
             text.push_str(&object.to_string());
@@ -63,16 +64,15 @@ pub fn components(project: &Project) -> Result<String> {
             text.push_str(&yaml(&object)?);
         }
     }
-    // clusterctl would take it for a variable of its own.
     ensure!(
         !text.contains("${"),
-        "${{ in what the chart renders: clusterctl would replace it"
+        "the rendered chart contains ${{, which clusterctl would expand as a variable"
     );
     Ok(text)
 }
 
-/// The chart as it is installed by default, with the provider.
-fn rendered(project: &Project, helm: &Path) -> Result<Vec<Value>> {
+/// Renders the chart with default values and the provider enabled.
+fn render_chart(project: &Project, helm: &Path) -> Result<Vec<Value>> {
     let mut command = Command::new(helm);
     command
         .args(["template", RELEASE])
@@ -84,54 +84,54 @@ fn rendered(project: &Project, helm: &Path) -> Result<Vec<Value>> {
             "capkProvider.enabled=true",
         ]);
     serde_saphyr::from_multiple(&process::output(&mut command)?)
-        .context("what the chart renders is no YAML")
+        .context("the rendered chart is not valid YAML")
 }
 
-/// The provider's kinds, in the order of their names.
-fn definitions(folder: &Path) -> Result<Vec<Value>> {
-    let files = fs::read_dir(folder).with_context(|| format!("list {}", folder.display()))?;
+/// Reads CAPK's CRDs, sorted by name.
+fn capk_crds(dir: &Path) -> Result<Vec<Value>> {
+    let files = fs::read_dir(dir).with_context(|| format!("list {}", dir.display()))?;
     let mut files = files
         .map(|file| Ok(file?.path()))
         .collect::<Result<Vec<_>>>()?;
     files.sort();
     let read = |file: &Path| {
         let text = fs::read_to_string(file).with_context(|| format!("read {}", file.display()))?;
-        let mut definition = serde_saphyr::from_str(&text)
-            .with_context(|| format!("{} is no YAML", file.display()))?;
-        shorten(&mut definition);
-        label(&mut definition, CONTRACT);
-        Ok(definition)
+        let mut crd = serde_saphyr::from_str(&text)
+            .with_context(|| format!("{} is not valid YAML", file.display()))?;
+        strip_descriptions(&mut crd);
+        label(&mut crd, CONTRACT_LABEL);
+        Ok(crd)
     };
     files.iter().map(|file| read(file)).collect()
 }
 
-/// Takes descriptions out of a schema. A field of that name is no text.
-fn shorten(value: &mut Value) {
+/// Removes descriptions from a schema, but keeps properties named `description`.
+fn strip_descriptions(value: &mut Value) {
     match value {
         Value::Object(fields) => {
             fields.retain(|name, field| name != "description" || !field.is_string());
-            fields.values_mut().for_each(shorten);
+            fields.values_mut().for_each(strip_descriptions);
         }
-        Value::Array(items) => items.iter_mut().for_each(shorten),
+        Value::Array(items) => items.iter_mut().for_each(strip_descriptions),
         _ => {}
     }
 }
 
-/// Takes out, at any depth, what Helm says of itself.
-pub fn disown(value: &mut Value) {
+/// Removes Helm's labels and annotations recursively.
+pub fn strip_helm_metadata(value: &mut Value) {
     match value {
         Value::Object(fields) => {
-            fields.retain(|name, _| !OF_HELM.contains(&name.as_str()));
-            fields.values_mut().for_each(disown);
+            fields.retain(|name, _| !HELM_KEYS.contains(&name.as_str()));
+            fields.values_mut().for_each(strip_helm_metadata);
         }
-        Value::Array(items) => items.iter_mut().for_each(disown),
+        Value::Array(items) => items.iter_mut().for_each(strip_helm_metadata),
         _ => {}
     }
 }
 
-/// Has what gives the operator its rights in the whole cluster begin with the namespace, as `clusterctl delete`
-/// leaves roles and bindings of other names behind. The role of tenants keeps the name by which it is bound.
-fn rename_rights(object: &mut Value) {
+/// Prefixes the operator's ClusterRoles and bindings with the namespace; `clusterctl delete` skips
+/// other names. The tenant role keeps its name because users bind to it.
+fn prefix_cluster_rbac(object: &mut Value) {
     if object["kind"] == "ClusterRole" {
         rename(&mut object["metadata"]["name"]);
     } else if object["kind"] == "ClusterRoleBinding" {
@@ -141,8 +141,8 @@ fn rename_rights(object: &mut Value) {
 }
 
 fn rename(name: &mut Value) {
-    let own = name.as_str().and_then(|name| name.strip_prefix(RELEASE));
-    if let Some(rest) = own {
+    let suffix = name.as_str().and_then(|name| name.strip_prefix(RELEASE));
+    if let Some(rest) = suffix {
         *name = json!(format!("{NAMESPACE}-operator{rest}"));
     }
 }
@@ -160,14 +160,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rights_are_named_as_clusterctl_deletes_them() {
+    fn prefixes_cluster_rbac_with_namespace() {
         let mut binding = json!({
             "kind": "ClusterRoleBinding",
             "metadata": { "name": "guestcluster-operator-capk-provider" },
             "roleRef": { "kind": "ClusterRole", "name": "guestcluster-operator-capk-provider" },
             "subjects": [{ "kind": "ServiceAccount", "name": "guestcluster-operator" }],
         });
-        rename_rights(&mut binding);
+        prefix_cluster_rbac(&mut binding);
         let name = "guestcluster-system-operator-capk-provider";
         assert_eq!(binding["metadata"]["name"], name);
         assert_eq!(binding["roleRef"]["name"], name);
@@ -176,17 +176,17 @@ mod tests {
         let mut tenant =
             json!({ "kind": "ClusterRole", "metadata": { "name": "guestcluster-tenant" } });
         let before = tenant.clone();
-        rename_rights(&mut tenant);
+        prefix_cluster_rbac(&mut tenant);
         assert_eq!(tenant, before);
     }
 
     #[test]
-    fn descriptions_go_and_fields_of_that_name_stay() {
+    fn keeps_properties_named_description() {
         let mut schema = json!({
             "description": "What it is.",
             "properties": { "description": { "type": "string", "description": "Its text." } },
         });
-        shorten(&mut schema);
+        strip_descriptions(&mut schema);
         assert_eq!(
             schema,
             json!({ "properties": { "description": { "type": "string" } } })

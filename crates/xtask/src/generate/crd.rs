@@ -1,40 +1,39 @@
-//! The CustomResourceDefinitions, each alone and as a template of the chart.
+//! Generates the CRDs as plain manifests and as chart templates.
 
 use anyhow::{Context, Result};
 use guestcluster_api::{GuestCluster, HostMaintenance};
 use kube::CustomResourceExt;
 use serde_json::{Value, json};
 
-const NOTE: &str = "# Written by `cargo xtask gen` from crates/api; do not edit.\n";
+const HEADER: &str = "# Written by `cargo xtask gen` from crates/api; do not edit.\n";
 
-/// The definition of GuestCluster.
+/// Returns the GuestCluster CRD.
 pub fn guest_cluster() -> Result<Value> {
-    serde_json::to_value(GuestCluster::crd()).context("write the definition of GuestCluster")
+    serde_json::to_value(GuestCluster::crd()).context("serialize the GuestCluster CRD")
 }
 
-/// The definition of HostMaintenance.
+/// Returns the HostMaintenance CRD.
 pub fn host_maintenance() -> Result<Value> {
-    serde_json::to_value(HostMaintenance::crd()).context("write the definition of HostMaintenance")
+    serde_json::to_value(HostMaintenance::crd()).context("serialize the HostMaintenance CRD")
 }
 
-/// As YAML.
+/// Renders a CRD as a plain manifest.
 pub fn plain(crd: &Value) -> Result<String> {
-    Ok(format!("{NOTE}{}", yaml(crd)?))
+    Ok(format!("{HEADER}{}", yaml(crd)?))
 }
 
-/// As a template. Helm never upgrades what lies in a chart's `crds/`, so the definition is an
-/// ordinary template; `keep` saves every guest from an uninstall.
+/// Renders a CRD as a chart template, because Helm never upgrades files in `crds/`. The `keep`
+/// policy stops an uninstall from deleting every guest.
 pub fn chart_template(crd: &Value) -> Result<String> {
     let mut crd = crd.clone();
     crd["metadata"]["annotations"] = json!({ "helm.sh/resource-policy": "keep" });
     Ok(format!(
-        "{NOTE}{{{{- if .Values.crds.install }}}}\n{}{{{{- end }}}}\n",
+        "{HEADER}{{{{- if .Values.crds.install }}}}\n{}{{{{- end }}}}\n",
         yaml(&crd)?
     ))
 }
 
-/// YAML without folded lines: a sentence of a user-facing message stays on one line, where `grep`
-/// finds it.
+/// Serializes YAML without folding lines, so messages can be found with `grep`.
 pub fn yaml(value: &Value) -> Result<String> {
     let options = serde_saphyr::ser_options! { prefer_block_scalars: false };
     serde_saphyr::to_string_with_options(value, options).context("write YAML")

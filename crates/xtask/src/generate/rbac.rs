@@ -1,11 +1,11 @@
-//! The operator's roles, from the planner's table of permissions.
+//! Generates the operator's RBAC roles from the planner's permission table.
 
 use std::fmt::Write;
 
 use anyhow::Result;
 use guestcluster_planner::permissions::{LEASE_RULES, PROVIDER_RULES, RULES, Rule};
 
-/// The template of the chart: a ClusterRole, and a Role in the operator's own namespace.
+/// Renders the chart's ClusterRoles and the leader election Role.
 pub fn chart_template() -> Result<String> {
     let mut text =
         "# Written by `cargo xtask gen` from crates/planner/src/permissions.rs; do not edit.\n"
@@ -19,7 +19,7 @@ pub fn chart_template() -> Result<String> {
     Ok(text)
 }
 
-/// The page that a security review reads, in Markdown.
+/// Renders the RBAC reference page.
 pub fn page() -> Result<String> {
     let mut page =
         "<!-- Written by `cargo xtask gen` from crates/planner/src/permissions.rs; do not edit. -->
@@ -29,9 +29,9 @@ In all namespaces of the infrastructure cluster:
 "
         .to_owned();
     table(&mut page, RULES)?;
-    page.push_str("\nBesides, where it serves Cluster API (`capkProvider.enabled`):\n");
+    page.push_str("\nIn addition, with `capkProvider.enabled`:\n");
     table(&mut page, PROVIDER_RULES)?;
-    page.push_str("\nIn its own namespace:\n");
+    page.push_str("\nIn the operator's namespace:\n");
     table(&mut page, LEASE_RULES)?;
     Ok(page)
 }
@@ -62,7 +62,7 @@ rules:
 }
 
 fn table(page: &mut String, rules: &[Rule]) -> Result<()> {
-    page.push_str("\n| group | resources | verbs | why |\n|---|---|---|---|\n");
+    page.push_str("\n| API group | resources | verbs | purpose |\n|---|---|---|---|\n");
     for rule in rules {
         let group = if rule.group.is_empty() {
             "core"

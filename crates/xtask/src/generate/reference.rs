@@ -1,4 +1,4 @@
-//! The reference pages of our kinds, from their schemas and from the lists of conditions and reasons.
+//! Generates the API reference from the CRD schemas, conditions and reasons.
 
 use std::fmt::Write;
 
@@ -7,12 +7,12 @@ use guestcluster_api::host_maintenance::{MaintenanceCondition, MaintenanceReason
 use guestcluster_api::{ConditionType, Reason};
 use serde_json::Value;
 
-const NOTE: &str = "<!-- Written by `cargo xtask gen` from crates/api; do not edit. -->\n";
+const HEADER: &str = "<!-- Written by `cargo xtask gen` from crates/api; do not edit. -->\n";
 
-/// Names with their meanings.
-type Words = Vec<(&'static str, &'static str)>;
+/// (name, description) pairs.
+type Descriptions = Vec<(&'static str, &'static str)>;
 
-/// The page of GuestCluster, in Markdown.
+/// Renders the GuestCluster reference page.
 pub fn guest_cluster(crd: &Value) -> Result<String> {
     let head = "# GuestCluster\n\n`guestcluster.dev/v1alpha1`, namespaced, short name `gc`.\n";
     let conditions = ConditionType::ALL.map(|c| (c.as_str(), c.meaning()));
@@ -20,7 +20,7 @@ pub fn guest_cluster(crd: &Value) -> Result<String> {
     page(crd, head, (conditions.into(), reasons.collect()))
 }
 
-/// The page of HostMaintenance, in Markdown.
+/// Renders the HostMaintenance reference page.
 pub fn host_maintenance(crd: &Value) -> Result<String> {
     let head =
         "# HostMaintenance\n\n`guestcluster.dev/v1alpha1`, cluster-scoped, short name `hm`.\n";
@@ -29,17 +29,30 @@ pub fn host_maintenance(crd: &Value) -> Result<String> {
     page(crd, head, (conditions.into(), reasons.into()))
 }
 
-fn page(crd: &Value, head: &str, (conditions, reasons): (Words, Words)) -> Result<String> {
+fn page(
+    crd: &Value,
+    head: &str,
+    (conditions, reasons): (Descriptions, Descriptions),
+) -> Result<String> {
     let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
-    let mut page = format!("{NOTE}{head}");
-    page.push_str("\n## spec\n\nA bold path must be given wherever its parent is.\n\n| path | type | default | meaning |\n|---|---|---|---|\n");
+    let mut page = format!("{HEADER}{head}");
+    page.push_str(
+        "\n## spec\n\nBold fields are required when their parent is set.\n\n| path | type | \
+         default | meaning |\n|---|---|---|---|\n",
+    );
     let spec = Field::root("spec", schema);
     spec.rows(&mut page, true)?;
-    page.push_str("\n## What is refused\n\nThe API server answers with these sentences.\n\n| at | message |\n|---|---|\n");
+    page.push_str(
+        "\n## Validation\n\nThe API server rejects invalid objects with these messages.\n\n| path \
+         | message |\n|---|---|\n",
+    );
     rules("", schema, &mut page)?;
     page.push_str("\n## status\n\n| path | type | meaning |\n|---|---|---|\n");
     Field::root("status", schema).rows(&mut page, false)?;
-    page.push_str("\n## Conditions\n\nAll are there from the first visit of the operator on; `Unknown` until it knows.\n\n| type | meaning |\n|---|---|\n");
+    page.push_str(
+        "\n## Conditions\n\nEvery condition is set on the first reconcile and is `Unknown` until \
+         observed.\n\n| type | meaning |\n|---|---|\n",
+    );
     for (name, meaning) in conditions {
         writeln!(page, "| `{name}` | {meaning} |")?;
     }
@@ -50,12 +63,12 @@ fn page(crd: &Value, head: &str, (conditions, reasons): (Words, Words)) -> Resul
     Ok(page)
 }
 
-/// A field and its place.
+/// A schema field and its path.
 struct Field<'a> {
     path: String,
     schema: &'a Value,
     required: bool,
-    /// What its parent's default says about it.
+    /// The field's value in its parent's default.
     inherited: Option<&'a Value>,
 }
 
@@ -69,7 +82,7 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// Writes a line for each field below this one, in the order of their names.
+    /// Writes a table row for each descendant, sorted by name.
     fn rows(&self, page: &mut String, with_defaults: bool) -> Result<()> {
         for field in self.children() {
             let path = if field.required && with_defaults {
@@ -98,15 +111,15 @@ impl<'a> Field<'a> {
     }
 
     fn children(&self) -> Vec<Field<'a>> {
-        let (holder, suffix) = match &self.schema["items"] {
+        let (parent, suffix) = match &self.schema["items"] {
             Value::Null => (self.schema, ""),
             items => (items, "[]"),
         };
         let own_default = self.schema.get("default").or(self.inherited);
-        let required = holder["required"].as_array();
+        let required = parent["required"].as_array();
         let is_required =
-            |name: &str| required.is_some_and(|all| all.iter().any(|one| one == name));
-        let properties = holder["properties"].as_object().into_iter().flatten();
+            |name: &str| required.is_some_and(|all| all.iter().any(|entry| entry == name));
+        let properties = parent["properties"].as_object().into_iter().flatten();
         properties
             .map(|(name, schema)| Field {
                 path: format!("{}{suffix}.{name}", self.path),
@@ -117,7 +130,7 @@ impl<'a> Field<'a> {
             .collect()
     }
 
-    /// The default of a leaf; one of a whole object is told by its leaves.
+    /// Returns a leaf's default. An object's default is shown on its leaves.
     fn default(&self) -> Option<&'a Value> {
         if self.schema["properties"].is_object() {
             return None;
@@ -133,7 +146,7 @@ impl<'a> Field<'a> {
     }
 }
 
-/// A type as a reader says it.
+/// Formats a schema's type for the table.
 fn type_of(schema: &Value) -> String {
     if let Some(values) = schema["enum"].as_array() {
         let values: Vec<_> = values
@@ -153,7 +166,7 @@ fn type_of(schema: &Value) -> String {
             format!("map to {}", type_of(&schema["additionalProperties"]))
         }
         _ if schema["maximum"].is_number() => {
-            // Bounds are floating-point numbers in a schema; one that is whole prints as such.
+            // Schema bounds are floats; whole numbers print without a fraction.
             let bound = |key: &str| schema[key].as_f64().unwrap_or_default();
             format!("{name}, {} to {}", bound("minimum"), bound("maximum"))
         }
@@ -165,7 +178,7 @@ fn plural(name: &str) -> String {
     format!("{name}s")
 }
 
-/// Lines for the CEL rules at a place and below it.
+/// Writes a table row for each CEL rule at or below `path`.
 fn rules(path: &str, schema: &Value, page: &mut String) -> Result<()> {
     for rule in schema["x-kubernetes-validations"]
         .as_array()
@@ -175,12 +188,12 @@ fn rules(path: &str, schema: &Value, page: &mut String) -> Result<()> {
         let message = rule["message"]
             .as_str()
             .with_context(|| format!("a rule at `{path}` has no message"))?;
-        let place = if path.is_empty() {
+        let location = if path.is_empty() {
             "metadata.name"
         } else {
             path
         };
-        writeln!(page, "| `{place}` | {} |", cell(message))?;
+        writeln!(page, "| `{location}` | {} |", cell(message))?;
     }
     for (name, child) in schema["properties"].as_object().into_iter().flatten() {
         let path = if path.is_empty() {
@@ -196,7 +209,7 @@ fn rules(path: &str, schema: &Value, page: &mut String) -> Result<()> {
     Ok(())
 }
 
-/// Text that stays inside a table's cell.
+/// Escapes text for a Markdown table cell.
 fn cell(text: &str) -> String {
     text.split_whitespace()
         .collect::<Vec<_>>()
@@ -211,7 +224,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_leaf_shows_the_default_that_its_parent_gives() {
+    fn leaf_inherits_parent_default() {
         let schema = json!({"properties": {"spec": {
             "properties": {"machine": {
                 "type": "object",
@@ -228,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn every_rule_needs_a_sentence() {
+    fn rejects_rule_without_message() {
         let schema = json!({"x-kubernetes-validations": [{"rule": "true"}]});
         assert!(rules("spec", &schema, &mut String::new()).is_err());
     }

@@ -21,7 +21,7 @@ const TEST: [&str; 4] = ["test", "--workspace", "--locked", "--no-fail-fast"];
 
 /// Runs both passes.
 pub fn run(project: &Project, full: bool) -> Result<Tally> {
-    process::say("tests of all crates");
+    process::announce("tests of all crates");
     let mut tally = process::follow_tests(project.cargo().args(TEST))?;
     let mut command = project.cargo();
     let mut names = Vec::new();
@@ -31,7 +31,7 @@ pub fn run(project: &Project, full: bool) -> Result<Tally> {
         }
     }
     if !names.is_empty() {
-        process::say("tests with prerequisites");
+        process::announce("tests with prerequisites");
         command.args(TEST).args(["--tests", "--quiet", "--"]);
         command.args(["--format=pretty", "--ignored", "--exact"]);
         tally += process::follow_tests(command.args(names))?;
@@ -51,7 +51,7 @@ fn provide(need: &str, full: bool, tests: &mut Command) -> Result<bool> {
     }
     Ok(match need {
         "tools" => {
-            let programs = tools::ensure(&progress)?.programs;
+            let programs = tools::ensure(&progress)?.binaries;
             tests.env("GUESTCLUSTER_TOOLS", &programs.bin);
             tests.env("GUESTCLUSTER_KUBEADM", programs.path("kubeadm"));
             true
@@ -81,23 +81,23 @@ fn cloud_init(progress: &Progress) -> Result<PathBuf> {
         layers.base.display()
     );
     let key = KeyBuilder::default().input("script", &script).key();
-    let folder = Cache::open()?.ensure("cloud-init", &key, progress, |folder| {
-        let file = folder.join("cloud-init");
+    let dir = Cache::open()?.ensure("cloud-init", &key, progress, |dir| {
+        let file = dir.join("cloud-init");
         std::fs::write(&file, script)?;
         Ok(std::fs::set_permissions(
             file,
             Permissions::from_mode(0o755),
         )?)
     })?;
-    Ok(folder.join("cloud-init"))
+    Ok(dir.join("cloud-init"))
 }
 
 /// The kubeadm of an older minor, from conda-forge. Building each from source would take minutes.
 fn kubeadm(minor: &str, progress: &Progress) -> Result<PathBuf> {
     let package = format!("kubernetes-node=1.{minor}");
     let key = KeyBuilder::default().input("package", &package).key();
-    let folder = Cache::open()?.ensure("kubeadm", &key, progress, |folder| {
-        let scratch = folder.join("scratch");
+    let dir = Cache::open()?.ensure("kubeadm", &key, progress, |dir| {
+        let scratch = dir.join("scratch");
         let mut install = Command::new("micromamba");
         install.env("CONDA_PKGS_DIRS", scratch.join("packages"));
         install.args([
@@ -108,8 +108,8 @@ fn kubeadm(minor: &str, progress: &Progress) -> Result<PathBuf> {
             &package,
         ]);
         process::quiet(install.arg("--prefix").arg(scratch.join("env")))?;
-        std::fs::copy(scratch.join("env/bin/kubeadm"), folder.join("kubeadm"))?;
+        std::fs::copy(scratch.join("env/bin/kubeadm"), dir.join("kubeadm"))?;
         Ok(std::fs::remove_dir_all(scratch)?)
     })?;
-    Ok(folder.join("kubeadm"))
+    Ok(dir.join("kubeadm"))
 }

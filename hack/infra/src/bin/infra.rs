@@ -1,4 +1,4 @@
-//! The program that a local infrastructure runs as. People use `cargo xtask infra`, which starts it.
+//! Internal binary of the local infrastructure, started by `cargo xtask infra`.
 
 use std::io::IsTerminal;
 use std::path::PathBuf;
@@ -8,7 +8,7 @@ use clap::{Parser, Subcommand};
 use guestcluster_infra::{kubelet, runner};
 use tracing_subscriber::EnvFilter;
 
-/// Started by the local infrastructure itself; people use `cargo xtask infra`.
+/// Internal binary of the local infrastructure. Use `cargo xtask infra` instead.
 #[derive(Parser)]
 struct Arguments {
     #[command(subcommand)]
@@ -17,26 +17,26 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Role {
-    /// The first process of the runner's namespace.
+    /// Run as PID 1 of the runner's PID namespace.
     Init {
         /// Name of the infrastructure.
         name: String,
     },
-    /// The runner.
+    /// Start the runner.
     Run {
         /// Name of the infrastructure.
         name: String,
     },
-    /// The program of a Pod's container, in its namespaces.
+    /// Enter a Pod's namespaces and exec a container's command.
     Container {
-        /// What it is to become.
+        /// Path to the container configuration.
         document: PathBuf,
     },
 }
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    // kube's client logs every refused connection as an error, and outages are made on purpose here.
+    // kube logs every refused connection as an error, and tests cause outages on purpose.
     let filter = EnvFilter::try_from_default_env()
         .unwrap_or_else(|_| EnvFilter::new("warn,kube_client=off,guestcluster_infra=info"));
     tracing_subscriber::fmt()
@@ -44,7 +44,7 @@ fn main() -> ExitCode {
         .with_ansi(std::io::stderr().is_terminal())
         .with_writer(std::io::stderr)
         .init();
-    match act(arguments.role) {
+    match run(arguments.role) {
         Ok(code) => code,
         Err(error) => {
             tracing::error!("{error:#}");
@@ -53,10 +53,10 @@ fn main() -> ExitCode {
     }
 }
 
-fn act(role: Role) -> anyhow::Result<ExitCode> {
+fn run(role: Role) -> anyhow::Result<ExitCode> {
     match role {
         Role::Init { name } => runner::init(&name),
         Role::Run { name } => runner::run(&name).map(|()| ExitCode::SUCCESS),
-        Role::Container { document } => match kubelet::container::become_it(&document)? {},
+        Role::Container { document } => match kubelet::container::exec(&document)? {},
     }
 }

@@ -1,4 +1,4 @@
-//! The inside of a container: a process turns itself into the program of a Pod.
+//! Minimal container runtime: sets up namespaces and mounts, then execs the command.
 
 use std::convert::Infallible;
 use std::ffi::CString;
@@ -12,79 +12,82 @@ use nix::sys::prctl;
 use nix::unistd::{Gid, Uid, chdir, chroot, execve, setgid, setgroups, sethostname, setuid};
 use serde::{Deserialize, Serialize};
 
-/// A folder or file of the host that the container sees.
+/// A bind mount from the host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mount {
-    /// Where it is on the host.
+    /// Path on the host.
     pub source: PathBuf,
-    /// Where the container sees it: an absolute path.
+    /// Absolute path in the container.
     pub target: PathBuf,
-    /// The container must not write to it.
+    /// Mount read-only.
     pub read_only: bool,
 }
 
-/// Everything that makes a container of a process.
+/// Runtime configuration of a container.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ContainerDocument {
+pub struct ContainerConfig {
     /// The Pod's network namespace.
     pub network: PathBuf,
     /// The Pod's host name.
     pub hostname: String,
-    /// The folder that becomes its root.
+    /// Root filesystem directory.
     pub root: PathBuf,
-    /// The root cannot be written to.
+    /// Mount the root filesystem read-only.
     pub read_only_root: bool,
-    /// What it sees besides.
+    /// Additional mounts.
     pub mounts: Vec<Mount>,
-    /// Program and arguments, as seen inside.
+    /// Command and arguments.
     pub argv: Vec<String>,
-    /// Its environment, complete.
+    /// The complete environment.
     pub environment: Vec<(String, String)>,
-    /// Its working folder.
+    /// Working directory.
     pub folder: PathBuf,
-    /// The user that it runs as.
+    /// UID to run as.
     pub user: u32,
-    /// The group that it runs as.
+    /// GID to run as.
     pub group: u32,
-    /// Further groups.
+    /// Supplementary groups.
     pub groups: Vec<u32>,
 }
 
-/// Turns the calling process into the container that the file `document` describes. It must have
-/// one thread only.
-pub fn become_it(document: &Path) -> anyhow::Result<Infallible> {
-    let text =
-        fs::read_to_string(document).with_context(|| format!("read {}", document.display()))?;
-    let document: ContainerDocument = serde_json::from_str(&text)?;
-    let network = File::open(&document.network).context("the Pod's network namespace")?;
+/// Replaces the calling process, which must be single-threaded, with the container described in the
+/// file `config`.
+pub fn exec(config: &Path) -> anyhow::Result<Infallible> {
+    let text = fs::read_to_string(config).with_context(|| format!("read {}", config.display()))?;
+    let config: ContainerConfig = serde_json::from_str(&text)?;
+    let network = File::open(&config.network).context("open the Pod's network namespace")?;
     setns(network, CloneFlags::CLONE_NEWNET).context("enter the Pod's network namespace")?;
     unshare(CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWIPC | CloneFlags::CLONE_NEWUTS)?;
-    sethostname(&document.hostname)?;
-    build_root(&document)?;
-    chroot(&document.root).context("enter the root")?;
-    chdir(&document.folder)
-        .with_context(|| format!("no folder {} in the image", document.folder.display()))?;
-    drop_rights(&document)?;
-    let argv = document.argv.iter().map(|word| CString::new(word.as_str()));
+    sethostname(&config.hostname)?;
+    build_root(&config)?;
+    chroot(&config.root).context("enter the root")?;
+    chdir(&config.folder).with_context(|| {
+        format!(
+            "working directory {} not found in the image",
+            config.folder.display()
+        )
+    })?;
+    drop_privileges(&config)?;
+    let argv = config.argv.iter().map(|arg| CString::new(arg.as_str()));
     let argv = argv.collect::<Result<Vec<_>, _>>()?;
-    let environment = document.environment.iter();
+    let environment = config.environment.iter();
     let environment = environment
         .map(|(name, value)| CString::new(format!("{name}={value}")))
         .collect::<Result<Vec<_>, _>>()?;
-    let program = argv.first().context("the container has no program")?;
+    let program = argv.first().context("the container has no command")?;
     execve(program, &argv, &environment).with_context(|| {
         let program = program.to_string_lossy();
-        format!("exec {program} (a program that needs a dynamic loader finds none here)")
+        format!("exec {program} (the binary must be statically linked)")
     })
 }
 
-fn build_root(document: &ContainerDocument) -> anyhow::Result<()> {
-    let root = &document.root;
+fn build_root(config: &ContainerConfig) -> anyhow::Result<()> {
+    let root = &config.root;
     let none = None::<&str>;
     mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none)?;
     bind(root, root, false)?;
-    for folder in ["proc", "dev"] {
-        fs::create_dir_all(root.join(folder))?;
+    for dir in ["proc", "dev"] {
+        fs::create_dir_all(root.join(dir))?;
     }
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
     mount(Some("proc"), &root.join("proc"), Some("proc"), flags, none).context("mount /proc")?;
@@ -93,17 +96,17 @@ fn build_root(document: &ContainerDocument) -> anyhow::Result<()> {
         File::create(&target)?;
         bind(&Path::new("/dev").join(device), &target, false)?;
     }
-    for wanted in &document.mounts {
-        let target = root.join(wanted.target.strip_prefix("/").unwrap_or(&wanted.target));
-        if wanted.source.is_dir() {
+    for volume in &config.mounts {
+        let target = root.join(volume.target.strip_prefix("/").unwrap_or(&volume.target));
+        if volume.source.is_dir() {
             fs::create_dir_all(&target)?;
         } else {
             fs::create_dir_all(target.parent().unwrap_or(root))?;
             File::create(&target)?;
         }
-        bind(&wanted.source, &target, wanted.read_only)?;
+        bind(&volume.source, &target, volume.read_only)?;
     }
-    if document.read_only_root {
+    if config.read_only_root {
         remount_read_only(root)?;
     }
     Ok(())
@@ -132,12 +135,12 @@ fn remount_read_only(target: &Path) -> anyhow::Result<()> {
         .with_context(|| format!("make {} read-only", target.display()))
 }
 
-fn drop_rights(document: &ContainerDocument) -> anyhow::Result<()> {
-    let groups: Vec<_> = document.groups.iter().copied().map(Gid::from_raw).collect();
+fn drop_privileges(config: &ContainerConfig) -> anyhow::Result<()> {
+    let groups: Vec<_> = config.groups.iter().copied().map(Gid::from_raw).collect();
     setgroups(&groups)?;
-    setgid(Gid::from_raw(document.group))?;
-    // Last, since it takes the right to do the others.
-    setuid(Uid::from_raw(document.user))?;
+    setgid(Gid::from_raw(config.group))?;
+    // Must come last: the calls above need root.
+    setuid(Uid::from_raw(config.user))?;
     prctl::set_no_new_privs()?;
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! One container that is really run: started, probed, started again, and stopped.
+//! Starts, probes, restarts and stops one container process.
 
 use std::fs::File;
 use std::net::Ipv4Addr;
@@ -15,143 +15,145 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::container::ContainerDocument;
+use super::container::ContainerConfig;
 use super::images::Images;
 use super::now;
-use super::probe::ProbePlan;
-use super::prober::{self, ProbeKind, Verdict};
-use super::restarts::{Backoff, Policy};
-use super::view::{ContainerView, Doing};
+use super::pod_status::{ContainerView, RunState};
+use super::probe::ProbeConfig;
+use super::prober::{self, ProbeKind, ProbeUpdate};
+use super::restarts::{Backoff, RestartPolicy};
 
-/// The running program, even when its file has been built anew meanwhile.
-const ITSELF: &str = "/proc/self/exe";
-/// Exit codes as a shell counts them.
-const SIGNALLED: i32 = 128;
-/// The code of a container that could not be started.
-const NOT_STARTED: i32 = 128;
+/// Resolves to the running binary even after a rebuild has replaced the file.
+const CURRENT_EXE: &str = "/proc/self/exe";
+/// Added to the signal number to form an exit code, as shells do.
+const SIGNAL_EXIT_BASE: i32 = 128;
+/// Exit code of a container that failed to start.
+const START_ERROR_CODE: i32 = 128;
 
-/// What a container is run with.
+/// A container to run.
 pub struct ContainerJob {
-    /// Its position in the Pod.
+    /// Index in the Pod's container list.
     pub index: usize,
-    /// Its spec.
+    /// The container spec.
     pub spec: Container,
-    /// What it is made of.
-    pub document: ContainerDocument,
-    /// The folder of its Pod.
-    pub folder: PathBuf,
-    /// The address of its Pod.
+    /// Runtime configuration.
+    pub config: ContainerConfig,
+    /// The Pod's directory.
+    pub dir: PathBuf,
+    /// The Pod's IP.
     pub address: Ipv4Addr,
-    /// How often it was started before this kubelet took it on.
+    /// Restart count from before this kubelet started.
     pub restarts: i32,
-    /// When it is started again.
-    pub policy: Policy,
-    /// How long it gets to end.
+    /// Restart policy.
+    pub policy: RestartPolicy,
+    /// Termination grace period.
     pub grace: Duration,
     /// The images that hosts can pull.
     pub images: watch::Receiver<Images>,
 }
 
-/// Tells the Pod how a container is.
-pub type Reports = mpsc::UnboundedSender<(usize, ContainerView)>;
+/// Sends container status updates to the Pod worker.
+pub type StatusSender = mpsc::UnboundedSender<(usize, ContainerView)>;
 
-/// How one run of a container ended.
-struct Run {
+struct Exit {
     code: i32,
-    /// It was told to end by the Pod: no restart.
+    /// Stopped by the Pod worker, so it must not restart.
     stopped: bool,
 }
 
 impl ContainerJob {
-    /// Runs the container until its policy lets it rest or `stop` turns true.
-    pub async fn run(self, reports: Reports, mut stop: watch::Receiver<bool>) {
+    /// Runs and restarts the container according to its policy, or until `stop` is set.
+    pub async fn run(self, reports: StatusSender, mut stop: watch::Receiver<bool>) {
         let mut view = ContainerView::waiting("ContainerCreating", "");
         view.restarts = self.restarts;
         let mut backoff = Backoff::default();
         loop {
-            let begun = Instant::now();
+            let start_time = Instant::now();
             let started = now();
-            let run = match self.start() {
-                Ok(child) => self.live(child, (&mut view, &reports), &mut stop).await,
+            let exit = match self.start() {
+                Ok(child) => self.monitor(child, (&mut view, &reports), &mut stop).await,
                 Err(error) => {
-                    tracing::warn!(container = self.spec.name, "not started: {error:#}");
-                    Run {
-                        code: NOT_STARTED,
+                    tracing::warn!(
+                        container = self.spec.name,
+                        "failed to start container: {error:#}"
+                    );
+                    Exit {
+                        code: START_ERROR_CODE,
                         stopped: false,
                     }
                 }
             };
-            let ended = Doing::Ended {
-                code: run.code,
+            let terminated = RunState::Terminated {
+                code: exit.code,
                 started,
                 finished: now(),
             };
             view.ready = false;
             view.started = false;
-            if run.stopped || !self.policy.restarts(run.code) {
-                view.doing = ended;
-                self.tell(&view, &reports);
+            if exit.stopped || !self.policy.should_restart(exit.code) {
+                view.state = terminated;
+                self.report(&view, &reports);
                 return;
             }
-            let pause = backoff.pause(begun.elapsed());
-            view.last = Some(ended);
+            let delay = backoff.delay(start_time.elapsed());
+            view.last = Some(terminated);
             view.restarts += 1;
-            if !pause.is_zero() {
-                let message = format!("back-off {pause:?} restarting failed container");
-                view.doing = Doing::Waiting("CrashLoopBackOff", message);
-                self.tell(&view, &reports);
+            if !delay.is_zero() {
+                let message = format!("back-off {delay:?} restarting failed container");
+                view.state = RunState::Waiting("CrashLoopBackOff", message);
+                self.report(&view, &reports);
             }
             tokio::select! {
-                () = tokio::time::sleep(pause) => {}
-                () = told(&mut stop) => return,
+                () = tokio::time::sleep(delay) => {}
+                () = stop_requested(&mut stop) => return,
             }
         }
     }
 
-    /// One run, from its start to its end.
-    async fn live(
+    /// Probes the container until it exits or is stopped.
+    async fn monitor(
         &self,
         mut child: Child,
-        (view, reports): (&mut ContainerView, &Reports),
+        (view, reports): (&mut ContainerView, &StatusSender),
         stop: &mut watch::Receiver<bool>,
-    ) -> Run {
-        let (verdicts, mut turned) = mpsc::unbounded_channel();
+    ) -> Exit {
+        let (results_tx, mut results_rx) = mpsc::unbounded_channel();
         let mut probes = JoinSet::new();
-        view.doing = Doing::Running(now());
+        view.state = RunState::Running(now());
         view.started = self.spec.startup_probe.is_none();
         view.ready = view.started && self.spec.readiness_probe.is_none();
         if view.started {
             self.probe(
                 &[ProbeKind::Readiness, ProbeKind::Liveness],
                 &mut probes,
-                &verdicts,
+                &results_tx,
             );
         } else {
-            self.probe(&[ProbeKind::Startup], &mut probes, &verdicts);
+            self.probe(&[ProbeKind::Startup], &mut probes, &results_tx);
         }
-        self.tell(view, reports);
+        self.report(view, reports);
         loop {
             tokio::select! {
-                status = child.wait() => return Run { code: code(status.ok()), stopped: false },
-                () = told(stop) => {
-                    return Run { code: self.end(&mut child).await, stopped: true };
+                status = child.wait() => return Exit { code: exit_code(status.ok()), stopped: false },
+                () = stop_requested(stop) => {
+                    return Exit { code: self.terminate(&mut child).await, stopped: true };
                 }
-                Some(verdict) = turned.recv() => match (verdict.kind, verdict.passing) {
+                Some(result) = results_rx.recv() => match (result.kind, result.passing) {
                     (ProbeKind::Readiness, passing) => view.ready = passing,
                     (ProbeKind::Startup, true) => {
                         view.started = true;
                         view.ready = self.spec.readiness_probe.is_none();
                         let rest = [ProbeKind::Readiness, ProbeKind::Liveness];
-                        self.probe(&rest, &mut probes, &verdicts);
+                        self.probe(&rest, &mut probes, &results_tx);
                     }
                     (ProbeKind::Liveness, true) => continue,
                     (ProbeKind::Startup | ProbeKind::Liveness, false) => {
-                        tracing::info!(container = self.spec.name, kind = ?verdict.kind, "probe");
-                        return Run { code: self.end(&mut child).await, stopped: false };
+                        tracing::info!(container = self.spec.name, kind = ?result.kind, "probe failed");
+                        return Exit { code: self.terminate(&mut child).await, stopped: false };
                     }
                 }
             }
-            self.tell(view, reports);
+            self.report(view, reports);
         }
     }
 
@@ -159,21 +161,21 @@ impl ContainerJob {
         let reference = self.spec.image.clone().unwrap_or_default();
         let image = self.images.borrow().find(&reference).cloned();
         let image = image.with_context(|| format!("no image {reference}"))?;
-        let inside = self
-            .document
+        let destination = self
+            .config
             .root
             .join(image.entry_point.trim_start_matches('/'));
-        // A copy: the binary that was registered may be built anew while this one runs.
-        std::fs::copy(&image.binary, &inside)
+        // Copy the binary, because the original may be rebuilt while the container runs.
+        std::fs::copy(&image.binary, &destination)
             .with_context(|| format!("copy {}", image.binary.display()))?;
-        let file = self.folder.join(format!("{}.json", self.spec.name));
-        std::fs::write(&file, serde_json::to_vec(&self.document)?)?;
-        let log = log_file(&self.folder, &self.spec.name, false);
+        let file = self.dir.join(format!("{}.json", self.spec.name));
+        std::fs::write(&file, serde_json::to_vec(&self.config)?)?;
+        let log = log_file(&self.dir, &self.spec.name, false);
         if log.exists() {
-            std::fs::rename(&log, log_file(&self.folder, &self.spec.name, true))?;
+            std::fs::rename(&log, log_file(&self.dir, &self.spec.name, true))?;
         }
         let log = File::create(&log)?;
-        Command::new(ITSELF)
+        Command::new(CURRENT_EXE)
             .arg("container")
             .arg(&file)
             .stdin(Stdio::null())
@@ -184,26 +186,26 @@ impl ContainerJob {
             .context("start the container")
     }
 
-    /// Asks the container to end, and kills it after its grace.
-    async fn end(&self, child: &mut Child) -> i32 {
+    /// Sends SIGTERM, then SIGKILL after the grace period.
+    async fn terminate(&self, child: &mut Child) -> i32 {
         if let Some(pid) = child.id().and_then(|pid| i32::try_from(pid).ok()) {
-            // One that is just gone needs no signal.
+            // The process may have exited already.
             let _ = kill(Pid::from_raw(pid), Signal::SIGTERM);
         }
         if let Ok(status) = tokio::time::timeout(self.grace, child.wait()).await {
-            return code(status.ok());
+            return exit_code(status.ok());
         }
         if let Err(error) = child.kill().await {
-            tracing::warn!(container = self.spec.name, %error, "not killed");
+            tracing::warn!(container = self.spec.name, %error, "failed to kill container");
         }
-        SIGNALLED + Signal::SIGKILL as i32
+        SIGNAL_EXIT_BASE + Signal::SIGKILL as i32
     }
 
     fn probe(
         &self,
         kinds: &[ProbeKind],
         probes: &mut JoinSet<()>,
-        verdicts: &mpsc::UnboundedSender<Verdict>,
+        results_tx: &mpsc::UnboundedSender<ProbeUpdate>,
     ) {
         for &kind in kinds {
             let probe = match kind {
@@ -212,40 +214,40 @@ impl ContainerJob {
                 ProbeKind::Liveness => &self.spec.liveness_probe,
             };
             if let Some(probe) = probe {
-                let plan = ProbePlan::read(probe, &self.spec);
-                probes.spawn(prober::watch(
+                let plan = ProbeConfig::new(probe, &self.spec);
+                probes.spawn(prober::run(
                     plan,
                     self.address,
                     (self.index, kind),
-                    verdicts.clone(),
+                    results_tx.clone(),
                 ));
             }
         }
     }
 
-    fn tell(&self, view: &ContainerView, reports: &Reports) {
-        // A Pod that is gone needs no reports.
+    fn report(&self, view: &ContainerView, reports: &StatusSender) {
+        // The Pod may have been deleted.
         let _ = reports.send((self.index, view.clone()));
     }
 }
 
-/// The log of a container's present or last run.
-pub fn log_file(folder: &Path, container: &str, previous: bool) -> PathBuf {
+/// Returns the path of a container's current or previous log.
+pub fn log_file(dir: &Path, container: &str, previous: bool) -> PathBuf {
     let suffix = if previous { ".previous" } else { "" };
-    folder.join(format!("{container}{suffix}.log"))
+    dir.join(format!("{container}{suffix}.log"))
 }
 
-/// Waits until the Pod tells its containers to end, or is gone.
-async fn told(stop: &mut watch::Receiver<bool>) {
+/// Waits until `stop` is set or its sender is dropped.
+async fn stop_requested(stop: &mut watch::Receiver<bool>) {
     drop(stop.wait_for(|stop| *stop).await);
 }
 
-fn code(status: Option<std::process::ExitStatus>) -> i32 {
+fn exit_code(status: Option<std::process::ExitStatus>) -> i32 {
     use std::os::unix::process::ExitStatusExt;
     let Some(status) = status else {
-        return NOT_STARTED;
+        return START_ERROR_CODE;
     };
     status
         .code()
-        .unwrap_or_else(|| SIGNALLED + status.signal().unwrap_or_default())
+        .unwrap_or_else(|| SIGNAL_EXIT_BASE + status.signal().unwrap_or_default())
 }

@@ -1,4 +1,4 @@
-//! The environment of a container, from its spec and what the spec refers to.
+//! Resolves a container's environment variables.
 
 use std::collections::BTreeMap;
 
@@ -7,19 +7,19 @@ use k8s_openapi::api::core::v1::{Container, EnvVar, ObjectFieldSelector, Pod};
 
 use crate::addresses::KUBERNETES_SERVICE;
 
-/// What environment variables can refer to.
-pub trait Referents {
-    /// The data of a ConfigMap of the Pod's namespace.
+/// Sources of `envFrom` and `valueFrom` data.
+pub trait EnvSources {
+    /// Returns the data of a ConfigMap in the Pod's namespace.
     fn config_map(&self, name: &str) -> Option<BTreeMap<String, String>>;
-    /// The data of a Secret of the Pod's namespace.
+    /// Returns the data of a Secret in the Pod's namespace.
     fn secret(&self, name: &str) -> Option<BTreeMap<String, String>>;
 }
 
-/// The complete environment of `container`.
+/// Builds the complete environment of `container`.
 pub fn environment(
     pod: &Pod,
     container: &Container,
-    referents: &dyn Referents,
+    sources: &dyn EnvSources,
 ) -> anyhow::Result<Vec<(String, String)>> {
     let mut variables = vec![
         (
@@ -40,12 +40,10 @@ pub fn environment(
     for source in container.env_from.iter().flatten() {
         let prefix = source.prefix.clone().unwrap_or_default();
         let data = match (&source.config_map_ref, &source.secret_ref) {
-            (Some(map), _) => required(referents.config_map(&map.name), map.optional, &map.name)?,
-            (None, Some(secret)) => required(
-                referents.secret(&secret.name),
-                secret.optional,
-                &secret.name,
-            )?,
+            (Some(map), _) => required(sources.config_map(&map.name), map.optional, &map.name)?,
+            (None, Some(secret)) => {
+                required(sources.secret(&secret.name), secret.optional, &secret.name)?
+            }
             (None, None) => BTreeMap::new(),
         };
         variables.extend(
@@ -54,12 +52,12 @@ pub fn environment(
         );
     }
     for variable in container.env.iter().flatten() {
-        if let Some(value) = value(pod, variable, referents)? {
+        if let Some(value) = value(pod, variable, sources)? {
             let value = expand(&value, &variables);
             variables.push((variable.name.clone(), value));
         }
     }
-    // The last one of a name holds.
+    // The last definition of a name wins.
     let mut last = BTreeMap::new();
     last.extend(variables);
     Ok(last.into_iter().collect())
@@ -77,11 +75,7 @@ fn required(
     }
 }
 
-fn value(
-    pod: &Pod,
-    variable: &EnvVar,
-    referents: &dyn Referents,
-) -> anyhow::Result<Option<String>> {
+fn value(pod: &Pod, variable: &EnvVar, sources: &dyn EnvSources) -> anyhow::Result<Option<String>> {
     let Some(source) = &variable.value_from else {
         return Ok(Some(variable.value.clone().unwrap_or_default()));
     };
@@ -89,14 +83,11 @@ fn value(
         return field_value(pod, field).map(Some);
     }
     let (found, key, optional) = if let Some(secret) = &source.secret_key_ref {
-        (referents.secret(&secret.name), &secret.key, secret.optional)
+        (sources.secret(&secret.name), &secret.key, secret.optional)
     } else if let Some(map) = &source.config_map_key_ref {
-        (referents.config_map(&map.name), &map.key, map.optional)
+        (sources.config_map(&map.name), &map.key, map.optional)
     } else {
-        anyhow::bail!(
-            "variable {} comes from a source that is not supported",
-            variable.name
-        )
+        anyhow::bail!("variable {}: unsupported valueFrom source", variable.name)
     };
     match found.and_then(|data| data.get(key).cloned()) {
         Some(value) => Ok(Some(value)),
@@ -105,7 +96,7 @@ fn value(
     }
 }
 
-/// The value of a field of the Pod, as the downward API names it.
+/// Resolves a downward API field.
 pub fn field_value(pod: &Pod, field: &ObjectFieldSelector) -> anyhow::Result<String> {
     let (metadata, spec) = (&pod.metadata, pod.spec.as_ref());
     let status = pod.status.as_ref();
@@ -134,7 +125,7 @@ pub fn field_value(pod: &Pod, field: &ObjectFieldSelector) -> anyhow::Result<Str
     found.with_context(|| format!("field {path} is not supported or not set"))
 }
 
-/// Replaces `$(NAME)` by the variable's value; what names no variable stays, `$$` is one `$`.
+/// Expands `$(NAME)` references. Unknown names are left as is, and `$$` escapes `$`.
 pub fn expand(text: &str, variables: &[(String, String)]) -> String {
     let mut expanded = String::new();
     let mut rest = text;
@@ -164,14 +155,14 @@ pub fn expand(text: &str, variables: &[(String, String)]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{Referents, environment, expand};
+    use super::{EnvSources, environment, expand};
     use k8s_openapi::api::core::v1::{Container, Pod};
     use serde_json::json;
     use std::collections::BTreeMap;
 
-    struct Nothing;
+    struct FakeSources;
 
-    impl Referents for Nothing {
+    impl EnvSources for FakeSources {
         fn config_map(&self, _: &str) -> Option<BTreeMap<String, String>> {
             None
         }
@@ -187,13 +178,13 @@ mod tests {
             "status": {"podIP": "10.244.0.10"},
         }))?;
         let container: Container = serde_json::from_value(json!({"name": "c", "env": env}))?;
-        Ok(environment(&pod, &container, &Nothing)?
+        Ok(environment(&pod, &container, &FakeSources)?
             .into_iter()
             .collect())
     }
 
     #[test]
-    fn variables_come_from_values_fields_and_secrets() {
+    fn resolves_values_fields_and_secrets() {
         let field = |path: &str| json!({"fieldRef": {"fieldPath": path}});
         let found = read(&json!([
             {"name": "PLAIN", "value": "x"},
@@ -219,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_secret_is_an_error_unless_it_is_optional() {
+    fn missing_secret_fails_unless_optional() {
         let reference = |optional: bool| {
             json!([{"name": "A", "valueFrom":
                 {"secretKeyRef": {"name": "none", "key": "key", "optional": optional}}}])
@@ -229,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_doubled_dollar_is_a_dollar() {
+    fn double_dollar_escapes() {
         assert_eq!(
             expand("$$(A) $ $(A)", &[("A".into(), "1".into())]),
             "$(A) $ 1"

@@ -1,4 +1,4 @@
-//! A launcher Pod: the shell of a virtual machine, which lives as long as its guest.
+//! Simulates a virt-launcher Pod, which runs as long as its VM.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,112 +10,111 @@ use serde_json::Value;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::probe::ProbePlan;
-use super::prober::{self, ProbeKind, Verdict};
-use super::view::{ContainerView, Doing, Phase};
-use super::{Desk, RETRY, now};
-use crate::data_centre::DataCentre;
+use super::pod_status::{ContainerView, Phase, RunState};
+use super::probe::ProbeConfig;
+use super::prober::{self, ProbeKind, ProbeUpdate};
+use super::{PodState, RETRY_INTERVAL, now};
+use crate::context::InfraContext;
 use crate::machine::PowerState;
 
-/// The time after which a launcher ends although its instance is not final yet.
-const HANDLER_LIMIT: Duration = Duration::from_secs(5);
+/// How long a launcher waits for its VMI to reach a final phase.
+const HANDLER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The exit code of a container that was killed.
 const KILLED: i32 = 137;
 /// Marks the Pod that KubeVirt schedules only to bind WaitForFirstConsumer PVCs. It exits at once.
-const TEMPORARY: &str = "kubevirt.io/ephemeral-provisioning";
+const PROVISIONING_ANNOTATION: &str = "kubevirt.io/ephemeral-provisioning";
 
-/// Runs a launcher Pod to its end.
-pub(super) async fn run(mut desk: Desk) {
-    let instance = instance_uid(&desk);
-    if desk.phase_word() == "Running" {
-        // It was started before this kubelet: the host lost power, and launchers do not restart.
-        return end(desk, PowerState::Killed).await;
+/// Runs a launcher Pod to completion.
+pub(super) async fn run(mut state: PodState) {
+    let vmi = vmi_uid(&state);
+    if state.phase() == "Running" {
+        // The Pod predates this kubelet, so the host lost power. Launchers do not restart.
+        return finish(state, PowerState::Killed).await;
     }
-    if !wait_for_secrets(&mut desk).await {
-        return desk.release().await;
+    if !wait_for_secrets(&mut state).await {
+        return state.finalize().await;
     }
-    if desk.pod().annotations().contains_key(TEMPORARY) {
-        return end(desk, PowerState::PowerOff).await;
+    if state
+        .pod()
+        .annotations()
+        .contains_key(PROVISIONING_ANNOTATION)
+    {
+        return finish(state, PowerState::PowerOff).await;
     }
-    match desk.centre.network.allocate_ip() {
-        Ok(address) => desk.view.address = Some(address),
+    match state.ctx.network.allocate_ip() {
+        Ok(address) => state.view.address = Some(address),
         Err(error) => {
             tracing::error!("{error:#}");
-            return desk.hold().await;
+            return state.sync_until_deleted().await;
         }
     }
-    start_containers(&mut desk);
-    let ended = live(&mut desk, &instance).await;
-    // A guest that has moved, or was to come, is in another Pod, and none of this one's business.
-    if desk.has_guest(&instance) {
-        if ended.is_some() {
-            wait_for_handler(&desk, &instance).await;
+    start_containers(&mut state);
+    let exited = monitor(&mut state, &vmi).await;
+    // Leave the VM alone if it migrated away or never arrived.
+    if state.has_vm(&vmi) {
+        if exited.is_some() {
+            wait_for_handler(&state, &vmi).await;
         }
-        // However the Pod went, the machine must not outlive it.
-        desk.centre.guests.remove(&instance).await;
+        // The VM must not outlive its Pod.
+        state.ctx.vms.remove(&vmi).await;
     }
-    match ended {
-        Some(ending) => end(desk, ending).await,
-        None => desk.free_address(),
+    match exited {
+        Some(exit) => finish(state, exit).await,
+        None => state.release_ip(),
     }
 }
 
-/// Follows probes and the Pod until the guest has ended or moved; none when the Pod is gone.
-async fn live(desk: &mut Desk, instance: &str) -> Option<PowerState> {
-    let (verdicts, mut turned) = mpsc::unbounded_channel();
+/// Syncs probe results until the VM exits or migrates. Returns `None` if the Pod is gone.
+async fn monitor(state: &mut PodState, vmi: &str) -> Option<PowerState> {
+    let (results_tx, mut results_rx) = mpsc::unbounded_channel();
     let mut probes = JoinSet::new();
-    start_probes(desk, &mut probes, &verdicts);
-    let guests = desk.centre.guests.clone();
-    let ended = guests.ended(instance);
-    tokio::pin!(ended);
-    let moved = moved(
-        desk.centre.clone(),
-        instance.to_owned(),
-        desk.pod().name_any(),
-    );
-    tokio::pin!(moved);
+    start_probes(state, &mut probes, &results_tx);
+    let vms = state.ctx.vms.clone();
+    let exited = vms.wait_for_exit(vmi);
+    tokio::pin!(exited);
+    let migrated = wait_for_migration(state.ctx.clone(), vmi.to_owned(), state.pod().name_any());
+    tokio::pin!(migrated);
     loop {
-        let written = desk.report().await;
-        if desk.is_terminating() {
-            return Some(stop(desk, instance).await);
+        let written = state.sync_status().await;
+        if state.is_terminating() {
+            return Some(stop(state, vmi).await);
         }
         tokio::select! {
-            changed = desk.feed.changed() => if changed.is_err() { return None },
-            ending = &mut ended => return Some(ending),
-            ending = &mut moved => return Some(ending),
-            Some(verdict) = turned.recv() => {
-                if verdict.kind == ProbeKind::Liveness && !verdict.passing {
-                    // Before a guest has moved here there is nobody to be alive.
-                    if desk.has_guest(instance) {
+            changed = state.updates.changed() => if changed.is_err() { return None },
+            exit = &mut exited => return Some(exit),
+            exit = &mut migrated => return Some(exit),
+            Some(result) = results_rx.recv() => {
+                if result.kind == ProbeKind::Liveness && !result.passing {
+                    // Ignore liveness failures on a migration target until the VM arrives.
+                    if state.has_vm(vmi) {
                         return Some(PowerState::Killed);
                     }
                     continue;
                 }
-                if let Some(container) = desk.view.containers.get_mut(verdict.container) {
-                    container.ready = verdict.passing;
+                if let Some(container) = state.view.containers.get_mut(result.container) {
+                    container.ready = result.passing;
                 }
             }
-            () = tokio::time::sleep(RETRY), if !written => {}
+            () = tokio::time::sleep(RETRY_INTERVAL), if !written => {}
         }
     }
 }
 
-/// Waits until a migration is over that this Pod was the source or the target of; returns how the Pod ends. One that
-/// the guest moved into goes on.
-async fn moved(centre: Arc<DataCentre>, instance: String, pod: String) -> PowerState {
-    let mut changes = centre.instances.subscribe();
+/// Waits until a migration leaves this Pod without a VM, and returns the Pod's exit state.
+async fn wait_for_migration(ctx: Arc<InfraContext>, vmi: String, pod: String) -> PowerState {
+    let mut changes = ctx.vmis.subscribe();
     loop {
-        let instance = centre.instances.get(&instance);
-        if let Some(ending) = instance.and_then(|instance| after_migration(&instance.data, &pod)) {
-            return ending;
+        let vmi = ctx.vmis.get(&vmi);
+        if let Some(exit) = vmi.and_then(|vmi| exit_after_migration(&vmi.data, &pod)) {
+            return exit;
         }
         drop(changes.recv().await);
     }
 }
 
-/// How the Pod ends after the last migration of its instance, if it does.
-fn after_migration(instance: &Value, pod: &str) -> Option<PowerState> {
-    let state = instance.pointer("/status/migrationState")?;
+/// Returns the Pod's exit state if the VMI's latest migration terminates it.
+fn exit_after_migration(vmi: &Value, pod: &str) -> Option<PowerState> {
+    let state = vmi.pointer("/status/migrationState")?;
     if state["completed"] != true {
         return None;
     }
@@ -127,47 +126,47 @@ fn after_migration(instance: &Value, pod: &str) -> Option<PowerState> {
     }
 }
 
-/// The Pod is being deleted: the guest gets the Pod's grace to power off.
-async fn stop(desk: &Desk, instance: &str) -> PowerState {
-    if !desk.has_guest(instance) {
+/// Shuts the VM down within the Pod's deletion grace period.
+async fn stop(state: &PodState, vmi: &str) -> PowerState {
+    if !state.has_vm(vmi) {
         return PowerState::PowerOff;
     }
-    let seconds = desk
+    let seconds = state
         .pod()
         .metadata
         .deletion_grace_period_seconds
         .unwrap_or(30);
     let grace = Duration::from_secs(seconds.try_into().unwrap_or(0));
-    desk.centre.guests.stop(instance, grace).await
+    state.ctx.vms.stop(vmi, grace).await
 }
 
-fn start_containers(desk: &mut Desk) {
+fn start_containers(state: &mut PodState) {
     let now = now();
-    let silent = desk
-        .centre
-        .is_silent(&desk.pod().namespace().unwrap_or_default());
-    let pod = desk.pod();
+    let skip_probes = state
+        .ctx
+        .skips_probes(&state.pod().namespace().unwrap_or_default());
+    let pod = state.pod();
     let spec = pod.spec.clone().unwrap_or_default();
-    desk.set_phase(Phase::Running);
-    desk.view.containers = spec
+    state.set_phase(Phase::Running);
+    state.view.containers = spec
         .containers
         .iter()
         .map(|container| ContainerView {
-            ready: silent || container.readiness_probe.is_none(),
+            ready: skip_probes || container.readiness_probe.is_none(),
             ..ContainerView::running(now)
         })
         .collect();
-    // Init containers that restart always are sidecars: they run beside the others.
-    desk.view.inits = spec
+    // Init containers with `restartPolicy: Always` are sidecars and keep running.
+    state.view.init_containers = spec
         .init_containers
         .iter()
         .flatten()
         .map(|container| ContainerView {
             ready: true,
-            doing: if container.restart_policy.as_deref() == Some("Always") {
-                Doing::Running(now)
+            state: if container.restart_policy.as_deref() == Some("Always") {
+                RunState::Running(now)
             } else {
-                Doing::Ended {
+                RunState::Terminated {
                     code: 0,
                     started: now,
                     finished: now,
@@ -178,17 +177,21 @@ fn start_containers(desk: &mut Desk) {
         .collect();
 }
 
-fn start_probes(desk: &Desk, probes: &mut JoinSet<()>, out: &mpsc::UnboundedSender<Verdict>) {
-    let pod = desk.pod();
-    let Some(address) = desk.view.address else {
+fn start_probes(
+    state: &PodState,
+    probes: &mut JoinSet<()>,
+    out: &mpsc::UnboundedSender<ProbeUpdate>,
+) {
+    let pod = state.pod();
+    let Some(address) = state.view.address else {
         return;
     };
     let namespace = pod.namespace().unwrap_or_default();
-    if desk.centre.is_silent(&namespace) {
+    if state.ctx.skips_probes(&namespace) {
         return;
     }
-    // KubeVirt adds ten seconds for libvirt's start, which nobody waits for on paper.
-    let at_once = desk.centre.on_paper(&namespace);
+    // KubeVirt adds ten seconds for libvirt to start, which fake VMs do not need.
+    let skip_delay = state.ctx.uses_fake_vms(&namespace);
     let containers = pod
         .spec
         .iter()
@@ -196,20 +199,20 @@ fn start_probes(desk: &Desk, probes: &mut JoinSet<()>, out: &mpsc::UnboundedSend
         .enumerate();
     for (index, container) in containers {
         for (kind, mut plan) in plans(container) {
-            if at_once {
+            if skip_delay {
                 plan.initial_delay = Duration::ZERO;
             }
-            probes.spawn(prober::watch(plan, address, (index, kind), out.clone()));
+            probes.spawn(prober::run(plan, address, (index, kind), out.clone()));
         }
     }
 }
 
 /// KubeVirt gives launchers readiness and liveness probes only.
-fn plans(container: &Container) -> Vec<(ProbeKind, ProbePlan)> {
+fn plans(container: &Container) -> Vec<(ProbeKind, ProbeConfig)> {
     let read = |kind, probe: &Option<_>| {
         probe
             .as_ref()
-            .map(|probe| (kind, ProbePlan::read(probe, container)))
+            .map(|probe| (kind, ProbeConfig::new(probe, container)))
     };
     [
         read(ProbeKind::Readiness, &container.readiness_probe),
@@ -220,11 +223,11 @@ fn plans(container: &Container) -> Vec<(ProbeKind, ProbePlan)> {
     .collect()
 }
 
-/// Waits until every Secret that the Pod mounts is there; false when the Pod is deleted meanwhile.
-async fn wait_for_secrets(desk: &mut Desk) -> bool {
-    let pod = desk.pod();
+/// Waits until all mounted Secrets exist. Returns false if the Pod is deleted first.
+async fn wait_for_secrets(state: &mut PodState) -> bool {
+    let pod = state.pod();
     let namespace = pod.namespace().unwrap_or_default();
-    let secrets: Api<Secret> = Api::namespaced(desk.centre.clients.kubelet.clone(), &namespace);
+    let secrets: Api<Secret> = Api::namespaced(state.ctx.clients.kubelet.clone(), &namespace);
     let volumes = pod
         .spec
         .iter()
@@ -235,60 +238,59 @@ async fn wait_for_secrets(desk: &mut Desk) -> bool {
         .filter_map(|secret| secret.secret_name.clone())
         .collect();
     while let Some(name) = names.last() {
-        if desk.is_terminating() || desk.feed.has_changed().is_err() {
+        if state.is_terminating() || state.updates.has_changed().is_err() {
             return false;
         }
         match secrets.get_metadata_opt(name).await {
             Ok(Some(_)) => drop(names.pop()),
             Ok(None) => {
                 let message = format!("secret \"{name}\" not found");
-                desk.set_containers(&ContainerView::waiting("ContainerCreating", message));
-                desk.report().await;
-                // A kubelet looks again after some time only: it watches nothing that is missing.
+                state.set_containers(&ContainerView::waiting("ContainerCreating", message));
+                state.sync_status().await;
+                // The real kubelet also polls for missing Secrets.
                 tokio::time::sleep(Duration::from_secs(2)).await;
             }
-            Err(_) => tokio::time::sleep(RETRY).await,
+            Err(_) => tokio::time::sleep(RETRY_INTERVAL).await,
         }
     }
-    !desk.is_terminating()
+    !state.is_terminating()
 }
 
-/// The launcher ends after its handler has told how the guest ended: a Pod that vanished from
-/// under a running instance would count as a failure.
-async fn wait_for_handler(desk: &Desk, instance: &str) {
-    let (instances, uid) = (desk.centre.instances.clone(), instance.to_owned());
-    let mut changes = instances.subscribe();
+/// Waits until virt-handler has set the VMI's final phase. KubeVirt would fail a Running VMI whose
+/// Pod exits.
+async fn wait_for_handler(state: &PodState, vmi: &str) {
+    let (vmis, uid) = (state.ctx.vmis.clone(), vmi.to_owned());
+    let mut changes = vmis.subscribe();
     let settled = async move {
-        let runs = |instance: &DynamicObject| {
-            instance
-                .data
+        let is_running = |vmi: &DynamicObject| {
+            vmi.data
                 .pointer("/status/phase")
                 .is_some_and(|phase| phase == "Running")
         };
-        while instances.get(&uid).is_some_and(|instance| runs(&instance)) {
+        while vmis.get(&uid).is_some_and(|vmi| is_running(&vmi)) {
             drop(changes.recv().await);
         }
     };
-    // The limit only keeps a Pod from staying for ever when its handler cannot write.
-    let _ = tokio::time::timeout(HANDLER_LIMIT, settled).await;
+    // Do not block the Pod forever if virt-handler cannot update the VMI.
+    let _ = tokio::time::timeout(HANDLER_TIMEOUT, settled).await;
 }
 
-/// Ends the Pod as its guest ended, and waits for its deletion.
-async fn end(mut desk: Desk, ending: PowerState) {
-    let code = if ending == PowerState::Killed {
+/// Sets the Pod's final phase from the VM's exit state, and waits for deletion.
+async fn finish(mut state: PodState, exit: PowerState) {
+    let code = if exit == PowerState::Killed {
         KILLED
     } else {
         0
     };
     let now = now();
-    let since = desk.view.since;
-    desk.set_phase(if code == 0 {
+    let since = state.view.since;
+    state.set_phase(if code == 0 {
         Phase::Succeeded
     } else {
         Phase::Failed
     });
-    desk.set_containers(&ContainerView {
-        doing: Doing::Ended {
+    state.set_containers(&ContainerView {
+        state: RunState::Terminated {
             code,
             started: since,
             finished: now,
@@ -296,23 +298,23 @@ async fn end(mut desk: Desk, ending: PowerState) {
         ready: false,
         ..ContainerView::running(now)
     });
-    if desk.report_surely().await {
-        desk.bury().await;
+    if state.sync_status_with_retry().await {
+        state.wait_for_deletion().await;
     } else {
-        desk.free_address();
+        state.release_ip();
     }
 }
 
-impl Desk {
-    /// Whether the guest of the instance is in this Pod.
-    fn has_guest(&self, instance: &str) -> bool {
-        self.centre.guests.is_behind(instance, self.view.address)
+impl PodState {
+    fn has_vm(&self, vmi: &str) -> bool {
+        self.ctx.vms.is_in_pod(vmi, self.view.address)
     }
 }
 
-/// The uid of the instance that the launcher belongs to.
-fn instance_uid(desk: &Desk) -> String {
-    desk.pod()
+/// Returns the UID of the launcher's VMI.
+fn vmi_uid(state: &PodState) -> String {
+    state
+        .pod()
         .labels()
         .get("kubevirt.io/created-by")
         .cloned()
@@ -321,7 +323,7 @@ fn instance_uid(desk: &Desk) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::after_migration;
+    use super::exit_after_migration;
     use crate::machine::PowerState;
     use rstest::rstest;
     use serde_json::{Value, json};
@@ -334,14 +336,14 @@ mod tests {
         "new", json!({"completed": true, "failed": true}), Some(PowerState::Killed))]
     #[case::not_over("new", json!({}), None)]
     #[case::a_migration_of_others("older", json!({"completed": true}), None)]
-    fn a_pod_ends_when_a_migration_leaves_it_without_its_guest(
+    fn pod_without_vm_exits_after_migration(
         #[case] pod: &str,
         #[case] mut state: Value,
         #[case] expected: Option<PowerState>,
     ) {
         state["sourcePod"] = json!("old");
         state["targetPod"] = json!("new");
-        let instance = json!({"status": {"migrationState": state}});
-        assert_eq!(after_migration(&instance, pod), expected);
+        let vmi = json!({"status": {"migrationState": state}});
+        assert_eq!(exit_after_migration(&vmi, pod), expected);
     }
 }

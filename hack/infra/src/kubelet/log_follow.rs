@@ -1,4 +1,4 @@
-//! A container's log as it grows.
+//! Streams a container log for `kubectl logs --follow`.
 
 use std::io::SeekFrom;
 use std::path::PathBuf;
@@ -8,46 +8,45 @@ use futures::Stream;
 use hyper::body::{Bytes, Frame};
 use tokio::io::{AsyncReadExt, AsyncSeekExt};
 
-/// How often the file is looked at while someone follows it.
-const PERIOD: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A log that is being followed.
-pub struct Following<F> {
-    /// Its file.
+/// Tails a log file.
+pub struct LogFollower<F> {
+    /// Path of the log.
     pub file: PathBuf,
-    /// What is sent before anything new.
-    pub first: Vec<u8>,
-    /// How much of the file is read.
+    /// Existing content to send first.
+    pub backlog: Vec<u8>,
+    /// Number of bytes already read.
     pub offset: u64,
-    /// Whether more can come.
-    pub goes_on: F,
+    /// Returns whether the container can still write.
+    pub is_running: F,
 }
 
-impl<F: Fn() -> bool + Send + Sync> Following<F> {
-    /// The log in pieces; it ends once nothing more can come.
+impl<F: Fn() -> bool + Send + Sync> LogFollower<F> {
+    /// Streams the log in chunks until the container stops.
     pub fn stream(self) -> impl Stream<Item = std::io::Result<Frame<Bytes>>> + Send {
         futures::stream::unfold(self, async |mut this| {
-            let piece = this.next().await?;
-            Some((Ok(Frame::data(Bytes::from(piece))), this))
+            let chunk = this.next().await?;
+            Some((Ok(Frame::data(Bytes::from(chunk))), this))
         })
     }
 
     async fn next(&mut self) -> Option<Vec<u8>> {
-        if !self.first.is_empty() {
-            return Some(std::mem::take(&mut self.first));
+        if !self.backlog.is_empty() {
+            return Some(std::mem::take(&mut self.backlog));
         }
         loop {
-            // Asked before reading: what was said last is not lost.
-            let goes_on = (self.goes_on)();
+            // Check before reading, so that the final output is not lost.
+            let is_running = (self.is_running)();
             let new = self.read().await.unwrap_or_default();
             if !new.is_empty() {
                 self.offset += new.len() as u64;
                 return Some(new);
             }
-            if !goes_on {
+            if !is_running {
                 return None;
             }
-            tokio::time::sleep(PERIOD).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -62,23 +61,23 @@ impl<F: Fn() -> bool + Send + Sync> Following<F> {
 
 #[cfg(test)]
 mod tests {
-    use super::Following;
+    use super::LogFollower;
     use std::sync::atomic::{AtomicU32, Ordering};
 
     #[tokio::test]
-    async fn what_is_appended_is_sent_until_nothing_more_can_come() {
+    async fn streams_until_container_stops() {
         let file = std::env::temp_dir().join(format!("follow-{}", std::process::id()));
         std::fs::write(&file, "one\ntwo\n").unwrap();
-        let asked = AtomicU32::new(0);
-        let mut following = Following {
+        let polls = AtomicU32::new(0);
+        let mut follower = LogFollower {
             file: file.clone(),
-            first: b"one\n".to_vec(),
+            backlog: b"one\n".to_vec(),
             offset: 4,
-            goes_on: || asked.fetch_add(1, Ordering::Relaxed) < 1,
+            is_running: || polls.fetch_add(1, Ordering::Relaxed) < 1,
         };
-        assert_eq!(following.next().await.unwrap(), b"one\n");
-        assert_eq!(following.next().await.unwrap(), b"two\n");
-        assert_eq!(following.next().await, None);
+        assert_eq!(follower.next().await.unwrap(), b"one\n");
+        assert_eq!(follower.next().await.unwrap(), b"two\n");
+        assert_eq!(follower.next().await, None);
         std::fs::remove_file(&file).unwrap();
     }
 }

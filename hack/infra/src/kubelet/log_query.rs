@@ -1,18 +1,18 @@
-//! Which part of a container's log is asked for.
+//! Query parameters of a container log request.
 
-/// The parameters of a log request that the stand-in understands.
+/// The supported log request parameters.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LogQuery {
     tail_lines: Option<usize>,
     limit_bytes: Option<usize>,
-    /// The log of the container's last start is asked for.
+    /// Return the log of the previous run.
     pub previous: bool,
-    /// What comes later is asked for too.
+    /// Stream new output.
     pub follow: bool,
 }
 
 impl LogQuery {
-    /// Reads a URL's query.
+    /// Parses a URL query string.
     pub fn parse(query: &str) -> Self {
         let mut parsed = Self::default();
         for (name, value) in query.split('&').filter_map(|pair| pair.split_once('=')) {
@@ -27,7 +27,7 @@ impl LogQuery {
         parsed
     }
 
-    /// The part of `log` that is asked for.
+    /// Applies `tailLines` and `limitBytes` to `log`.
     pub fn select(&self, log: &[u8]) -> Vec<u8> {
         let tail = match self.tail_lines {
             None => log,
@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_lines_are_counted_from_the_end() {
+    fn selects_tail_lines() {
         let log = "one\ntwo\nthree\n";
         assert_eq!(select("", log), log);
         assert_eq!(select("tailLines=2", log), "two\nthree\n");
@@ -68,12 +68,12 @@ mod tests {
     }
 
     #[test]
-    fn the_limit_cuts_what_is_left() {
+    fn limit_applies_after_tail() {
         assert_eq!(select("tailLines=1&limitBytes=2", "one\ntwo\n"), "tw");
     }
 
     #[test]
-    fn the_previous_log_can_be_asked_for() {
+    fn parses_previous() {
         assert!(LogQuery::parse("previous=true&tailLines=1").previous);
     }
 }

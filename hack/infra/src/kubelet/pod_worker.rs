@@ -1,4 +1,5 @@
-//! A Pod of images that are there: really run, with its account's token, in its own namespaces.
+//! Runs a Pod's containers as real processes, in their own namespaces and with a ServiceAccount
+//! token.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -11,200 +12,198 @@ use kube::ResourceExt;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use super::container::{ContainerDocument, Mount};
+use super::container::{ContainerConfig, Mount};
 use super::container_worker::ContainerJob;
 use super::environment::{environment, expand};
 use super::images::Images;
+use super::pod_status::{ContainerView, Phase, RunState};
 use super::references::References;
-use super::restarts::Policy;
-use super::rights::Rights;
-use super::view::{ContainerView, Doing, Phase};
-use super::volumes::VolumeMaker;
-use super::{Desk, RETRY};
+use super::restarts::RestartPolicy;
+use super::security_context::SecurityContext;
+use super::volumes::VolumeManager;
+use super::{PodState, RETRY_INTERVAL};
 use crate::machine::delete_disk;
 
 pub use super::container_worker::log_file;
 
-/// How long to wait before a Pod that could not be set up is tried again.
-const SET_UP_RETRY: Duration = Duration::from_secs(2);
+const SETUP_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Runs the Pod to its end.
-pub(super) async fn run(mut desk: Desk) {
-    // Before the first report, which overwrites it.
-    let starts = starts_before(&desk.pod());
-    if !wait_for_images(&mut desk).await {
-        return desk.release().await;
+/// Runs the Pod to completion.
+pub(super) async fn run(mut state: PodState) {
+    // Read before the first status update overwrites it.
+    let starts = previous_starts(&state.pod());
+    if !wait_for_images(&mut state).await {
+        return state.finalize().await;
     }
-    let address = match desk.centre.network.allocate_ip() {
+    let address = match state.ctx.network.allocate_ip() {
         Ok(address) => address,
         Err(error) => {
-            desk.set_containers(&ContainerView::waiting(
+            state.set_containers(&ContainerView::waiting(
                 "CreateContainerError",
                 error.to_string(),
             ));
-            return desk.hold().await;
+            return state.sync_until_deleted().await;
         }
     };
-    desk.view.address = Some(address);
-    // The address first: variables may refer to it.
-    desk.report().await;
-    let sandbox = Sandbox::of(&desk, address, starts);
-    if let Some(parts) = sandbox.set_up(&mut desk).await {
-        live(&mut desk, &sandbox, parts).await;
+    state.view.address = Some(address);
+    // Report the IP first, because environment variables may refer to it.
+    state.sync_status().await;
+    let sandbox = Sandbox::new(&state, address, starts);
+    if let Some(resources) = sandbox.set_up(&mut state).await {
+        run_containers(&mut state, &sandbox, resources).await;
     }
-    sandbox.remove(&desk).await;
-    let ended = matches!(desk.view.phase, Phase::Succeeded | Phase::Failed);
-    if ended && !desk.is_terminating() {
-        desk.report_surely().await;
-        desk.bury().await;
+    sandbox.remove(&state).await;
+    let ended = matches!(state.view.phase, Phase::Succeeded | Phase::Failed);
+    if ended && !state.is_terminating() {
+        state.sync_status_with_retry().await;
+        state.wait_for_deletion().await;
     } else {
-        desk.release().await;
+        state.finalize().await;
     }
-    // The logs stay as long as the Pod.
-    remove_folder(&sandbox.folder);
+    // Logs are kept until the Pod is deleted.
+    remove_dir(&sandbox.dir);
 }
 
-/// Waits until every image can be pulled; false when the Pod is deleted first.
-async fn wait_for_images(desk: &mut Desk) -> bool {
-    let mut images = desk.centre.images.subscribe();
-    while !has_all(&images.borrow_and_update(), &desk.pod()) {
+/// Waits until all images are registered. Returns false if the Pod is deleted first.
+async fn wait_for_images(state: &mut PodState) -> bool {
+    let mut images = state.ctx.images.subscribe();
+    while !has_all_images(&images.borrow_and_update(), &state.pod()) {
         let message = "no binary is registered for the operator's image";
-        desk.set_containers(&ContainerView::waiting("ImagePullBackOff", message));
-        let written = desk.report().await;
-        if desk.is_terminating() {
+        state.set_containers(&ContainerView::waiting("ImagePullBackOff", message));
+        let written = state.sync_status().await;
+        if state.is_terminating() {
             return false;
         }
         tokio::select! {
             _ = images.changed() => {}
-            changed = desk.feed.changed() => if changed.is_err() { return false },
-            () = tokio::time::sleep(RETRY), if !written => {}
+            changed = state.updates.changed() => if changed.is_err() { return false },
+            () = tokio::time::sleep(RETRY_INTERVAL), if !written => {}
         }
     }
-    desk.set_containers(&ContainerView::waiting("ContainerCreating", ""));
+    state.set_containers(&ContainerView::waiting("ContainerCreating", ""));
     true
 }
 
-/// Whether the images of all containers can be pulled.
-fn has_all(images: &Images, pod: &Pod) -> bool {
+fn has_all_images(images: &Images, pod: &Pod) -> bool {
     let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
-    let mut wanted = containers.filter_map(|container| container.image.as_deref());
-    wanted.all(|image| images.find(image).is_some())
+    let mut required = containers.filter_map(|container| container.image.as_deref());
+    required.all(|image| images.find(image).is_some())
 }
 
-/// What a Pod's containers share.
+/// Resources shared by a Pod's containers.
 struct Sandbox {
-    folder: PathBuf,
-    member: String,
+    dir: PathBuf,
+    netns: String,
     address: Ipv4Addr,
-    /// How often each container was started before this kubelet took the Pod on.
+    /// Start count per container from before this kubelet started.
     starts: BTreeMap<String, i32>,
 }
 
-/// What the containers are made from, once the sandbox is set up.
-struct Parts {
+/// ConfigMaps, Secrets and volumes of a prepared sandbox.
+struct PodResources {
     references: References,
     volumes: BTreeMap<String, PathBuf>,
 }
 
 impl Sandbox {
-    fn of(desk: &Desk, address: Ipv4Addr, starts: BTreeMap<String, i32>) -> Self {
-        let pod = desk.pod();
+    fn new(state: &PodState, address: Ipv4Addr, starts: BTreeMap<String, i32>) -> Self {
+        let pod = state.pod();
         let uid = pod.uid().unwrap_or_default();
         let short = uid.split('-').next().unwrap_or_default();
         Self {
-            folder: desk.centre.run.pod(&uid),
-            member: desk
-                .centre
+            dir: state.ctx.run.pod(&uid),
+            netns: state
+                .ctx
                 .network
-                .member_namespace(&format!("pod.{}.{short}", pod.name_any())),
+                .netns_for(&format!("pod.{}.{short}", pod.name_any())),
             address,
             starts,
         }
     }
 
-    /// Network and volumes; none when the Pod is deleted meanwhile.
-    async fn set_up(&self, desk: &mut Desk) -> Option<Parts> {
+    /// Sets up the network and volumes, with retries. Returns `None` if the Pod is deleted first.
+    async fn set_up(&self, state: &mut PodState) -> Option<PodResources> {
         loop {
-            match self.try_set_up(desk).await {
-                Ok(parts) => return Some(parts),
+            match self.try_set_up(state).await {
+                Ok(resources) => return Some(resources),
                 Err(error) => {
                     let message = format!("{error:#}");
-                    desk.set_containers(&ContainerView::waiting("ContainerCreating", message));
-                    desk.report().await;
+                    state.set_containers(&ContainerView::waiting("ContainerCreating", message));
+                    state.sync_status().await;
                 }
             }
-            // Neither attached nor half filled at the next try.
-            self.remove(desk).await;
-            if desk.is_terminating() || desk.feed.has_changed().is_err() {
+            // Start the next attempt from a clean state.
+            self.remove(state).await;
+            if state.is_terminating() || state.updates.has_changed().is_err() {
                 return None;
             }
-            tokio::time::sleep(SET_UP_RETRY).await;
+            tokio::time::sleep(SETUP_RETRY_INTERVAL).await;
         }
     }
 
-    async fn try_set_up(&self, desk: &Desk) -> anyhow::Result<Parts> {
-        let pod = desk.pod();
-        let references = References::read(&desk.centre.clients.kubelet, &pod).await?;
-        std::fs::create_dir_all(&self.folder)?;
-        let volumes = VolumeMaker {
+    async fn try_set_up(&self, state: &PodState) -> anyhow::Result<PodResources> {
+        let pod = state.pod();
+        let references = References::read(&state.ctx.clients.kubelet, &pod).await?;
+        std::fs::create_dir_all(&self.dir)?;
+        let volumes = VolumeManager {
             pod: &pod,
-            client: &desk.centre.clients.kubelet,
+            client: &state.ctx.clients.kubelet,
             references: &references,
-            folder: &self.folder.join("volumes"),
+            dir: &self.dir.join("volumes"),
         }
-        .make()
+        .create()
         .await?;
-        desk.centre
+        state
+            .ctx
             .network
-            .attach(&self.member, self.address, None)
+            .attach(&self.netns, self.address, None)
             .await?;
-        Ok(Parts {
+        Ok(PodResources {
             references,
             volumes,
         })
     }
 
-    async fn remove(&self, desk: &Desk) {
-        if let Err(error) = desk.centre.network.detach(&self.member).await {
-            tracing::warn!(member = self.member, "not detached: {error:#}");
+    async fn remove(&self, state: &PodState) {
+        if let Err(error) = state.ctx.network.detach(&self.netns).await {
+            tracing::warn!(member = self.netns, "failed to detach network: {error:#}");
         }
-        for folder in ["volumes", "roots"] {
-            remove_folder(&self.folder.join(folder));
+        for dir in ["volumes", "roots"] {
+            remove_dir(&self.dir.join(dir));
         }
     }
 
     fn job(
         &self,
-        desk: &Desk,
-        parts: &Parts,
+        state: &PodState,
+        resources: &PodResources,
         (index, container): (usize, &Container),
     ) -> anyhow::Result<ContainerJob> {
-        let pod = desk.pod();
+        let pod = state.pod();
         let spec = pod.spec.clone().unwrap_or_default();
-        let variables = environment(&pod, container, &parts.references)?;
-        let root = self.folder.join("roots").join(&container.name);
+        let variables = environment(&pod, container, &resources.references)?;
+        let root = self.dir.join("roots").join(&container.name);
         std::fs::create_dir_all(&root)?;
-        let given = |words: &Option<Vec<String>>| {
-            words
-                .iter()
+        let expand_all = |args: &Option<Vec<String>>| {
+            args.iter()
                 .flatten()
-                .map(|word| expand(word, &variables))
+                .map(|arg| expand(arg, &variables))
                 .collect::<Vec<_>>()
         };
-        let mut argv = given(&container.command);
+        let mut argv = expand_all(&container.command);
         if argv.is_empty() {
             let image = container.image.as_deref().unwrap_or_default();
-            let images = desk.centre.images.borrow();
+            let images = state.ctx.images.borrow();
             argv.extend(images.find(image).map(|image| image.entry_point.clone()));
         }
-        argv.extend(given(&container.args));
-        let rights = Rights::read(&spec, container)?;
-        let document = ContainerDocument {
-            network: Path::new("/run/netns").join(&self.member),
+        argv.extend(expand_all(&container.args));
+        let security = SecurityContext::resolve(&spec, container)?;
+        let config = ContainerConfig {
+            network: Path::new("/run/netns").join(&self.netns),
             hostname: pod.name_any(),
             root,
-            read_only_root: rights.read_only_root,
-            mounts: mounts(container, &parts.volumes)?,
+            read_only_root: security.read_only_root,
+            mounts: mounts(container, &resources.volumes)?,
             argv,
             environment: variables,
             folder: container
@@ -212,89 +211,89 @@ impl Sandbox {
                 .clone()
                 .unwrap_or_else(|| "/".to_owned())
                 .into(),
-            user: rights.user,
-            group: rights.group,
-            groups: rights.groups,
+            user: security.user,
+            group: security.group,
+            groups: security.groups,
         };
         let grace = spec.termination_grace_period_seconds.unwrap_or(30);
         Ok(ContainerJob {
             index,
             spec: container.clone(),
-            document,
-            folder: self.folder.clone(),
+            config,
+            dir: self.dir.clone(),
             address: self.address,
             restarts: self.starts.get(&container.name).copied().unwrap_or(0),
-            policy: Policy::read(spec.restart_policy.as_deref()),
+            policy: RestartPolicy::parse(spec.restart_policy.as_deref()),
             grace: Duration::from_secs(grace.try_into().unwrap_or(0)),
-            images: desk.centre.images.subscribe(),
+            images: state.ctx.images.subscribe(),
         })
     }
 }
 
-fn remove_folder(folder: &Path) {
-    if let Err(error) = delete_disk(folder) {
-        tracing::warn!("not removed: {error:#}");
+fn remove_dir(dir: &Path) {
+    if let Err(error) = delete_disk(dir) {
+        tracing::warn!("failed to remove directory: {error:#}");
     }
 }
 
-/// Runs the containers until all of them rest or the Pod is deleted.
-async fn live(desk: &mut Desk, sandbox: &Sandbox, parts: Parts) {
+/// Runs the containers until all have terminated or the Pod is deleted.
+async fn run_containers(state: &mut PodState, sandbox: &Sandbox, resources: PodResources) {
     let (stop, stopped) = watch::channel(false);
     let (reports, mut reported) = mpsc::unbounded_channel();
     let mut containers = JoinSet::new();
-    let pod = desk.pod();
+    let pod = state.pod();
     let spec = pod.spec.clone().unwrap_or_default();
     for at in spec.containers.iter().enumerate() {
-        match sandbox.job(desk, &parts, at) {
+        match sandbox.job(state, &resources, at) {
             Ok(job) => drop(containers.spawn(job.run(reports.clone(), stopped.clone()))),
             Err(error) => {
                 let view =
                     ContainerView::waiting("CreateContainerConfigError", format!("{error:#}"));
-                if let Some(container) = desk.view.containers.get_mut(at.0) {
+                if let Some(container) = state.view.containers.get_mut(at.0) {
                     *container = view;
                 }
             }
         }
     }
-    desk.set_phase(Phase::Running);
-    let maker = VolumeMaker {
+    state.set_phase(Phase::Running);
+    let manager = VolumeManager {
         pod: &pod,
-        client: &desk.centre.clients.kubelet.clone(),
-        references: &parts.references,
-        folder: &sandbox.folder.join("volumes"),
+        client: &state.ctx.clients.kubelet.clone(),
+        references: &resources.references,
+        dir: &sandbox.dir.join("volumes"),
     };
-    let refresh = maker.refresh_tokens();
+    let refresh = manager.refresh_tokens();
     tokio::pin!(refresh);
     loop {
-        let written = desk.report().await;
-        if desk.is_terminating() {
+        let written = state.sync_status().await;
+        if state.is_terminating() {
             stop.send_replace(true);
         }
         tokio::select! {
             Some((index, view)) = reported.recv() => {
-                if let Some(container) = desk.view.containers.get_mut(index) {
+                if let Some(container) = state.view.containers.get_mut(index) {
                     *container = view;
                 }
             }
             ended = containers.join_next(), if reported.is_empty() => if ended.is_none() {
-                desk.set_phase(phase_of(&desk.view.containers));
+                state.set_phase(final_phase(&state.view.containers));
                 return;
             },
-            changed = desk.feed.changed() => if changed.is_err() {
-                // Removed by force: dropping the containers kills them.
+            changed = state.updates.changed() => if changed.is_err() {
+                // Force-deleted. Dropping the tasks kills the containers.
                 return;
             },
             () = &mut refresh => {}
-            () = tokio::time::sleep(RETRY), if !written => {}
+            () = tokio::time::sleep(RETRY_INTERVAL), if !written => {}
         }
     }
 }
 
-/// The phase of a Pod all of whose containers rest.
-fn phase_of(containers: &[ContainerView]) -> Phase {
-    let failed = |view: &ContainerView| match view.doing {
-        Doing::Ended { code, .. } => code != 0,
-        Doing::Waiting(..) | Doing::Running(_) => true,
+/// Returns the phase of a Pod whose containers have all stopped.
+fn final_phase(containers: &[ContainerView]) -> Phase {
+    let failed = |view: &ContainerView| match view.state {
+        RunState::Terminated { code, .. } => code != 0,
+        RunState::Waiting(..) | RunState::Running(_) => true,
     };
     if containers.iter().any(failed) {
         Phase::Failed
@@ -303,8 +302,8 @@ fn phase_of(containers: &[ContainerView]) -> Phase {
     }
 }
 
-/// How often the containers of `pod` were started already: they ran before their host lost power.
-fn starts_before(pod: &Pod) -> BTreeMap<String, i32> {
+/// Returns how often each container was started before the host lost power.
+fn previous_starts(pod: &Pod) -> BTreeMap<String, i32> {
     let statuses = pod
         .status
         .iter()
@@ -321,11 +320,11 @@ fn mounts(
     volumes: &BTreeMap<String, PathBuf>,
 ) -> anyhow::Result<Vec<Mount>> {
     let mounts = container.volume_mounts.iter().flatten().map(|mount| {
-        let folder = volumes.get(&mount.name);
-        let folder = folder.with_context(|| format!("no volume \"{}\"", mount.name))?;
+        let dir = volumes.get(&mount.name);
+        let dir = dir.with_context(|| format!("no volume \"{}\"", mount.name))?;
         let source = match &mount.sub_path {
-            Some(path) => folder.join(path),
-            None => folder.clone(),
+            Some(path) => dir.join(path),
+            None => dir.clone(),
         };
         anyhow::Ok(Mount {
             source,
@@ -338,14 +337,14 @@ fn mounts(
 
 #[cfg(test)]
 mod tests {
-    use super::{phase_of, starts_before};
-    use crate::kubelet::view::{ContainerView, Doing, Phase};
+    use super::{final_phase, previous_starts};
+    use crate::kubelet::pod_status::{ContainerView, Phase, RunState};
     use k8s_openapi::jiff::Timestamp;
 
     fn ended(code: i32) -> ContainerView {
         let at = Timestamp::UNIX_EPOCH;
         ContainerView {
-            doing: Doing::Ended {
+            state: RunState::Terminated {
                 code,
                 started: at,
                 finished: at,
@@ -355,19 +354,19 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_fails_when_one_of_its_containers_did() {
-        assert_eq!(phase_of(&[ended(0), ended(0)]), Phase::Succeeded);
-        assert_eq!(phase_of(&[ended(0), ended(1)]), Phase::Failed);
+    fn pod_fails_if_any_container_failed() {
+        assert_eq!(final_phase(&[ended(0), ended(0)]), Phase::Succeeded);
+        assert_eq!(final_phase(&[ended(0), ended(1)]), Phase::Failed);
     }
 
     #[test]
-    fn a_container_that_ran_before_a_power_loss_counts_as_restarted() {
+    fn power_loss_counts_as_restart() {
         let pod = serde_json::from_value(serde_json::json!({"status": {"containerStatuses": [
             {"name": "ran", "containerID": "stand-in://ran", "restartCount": 2,
              "image": "", "imageID": "", "ready": true},
             {"name": "waited", "restartCount": 0, "image": "", "imageID": "", "ready": false},
         ]}}))
         .unwrap();
-        assert_eq!(starts_before(&pod), [("ran".to_owned(), 3)].into());
+        assert_eq!(previous_starts(&pod), [("ran".to_owned(), 3)].into());
     }
 }

@@ -1,18 +1,18 @@
-//! A container's probe: what it asks, and what its answers add up to.
+//! Container probe configuration and success/failure thresholds.
 
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Container, HTTPGetAction, Probe, TCPSocketAction};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
-/// What a probe asks.
+/// The check that a probe performs.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Question {
-    /// An HTTP request; any answer from 200 to 399 is good.
+pub enum ProbeAction {
+    /// An HTTP GET, which succeeds with status 200 to 399.
     Http {
-        /// With TLS, whose certificate is not checked.
+        /// Use TLS, without certificate verification.
         tls: bool,
-        /// Another host than the Pod.
+        /// Overrides the Pod IP.
         host: Option<String>,
         /// The port.
         port: u16,
@@ -21,37 +21,37 @@ pub enum Question {
         /// Header fields.
         headers: Vec<(String, String)>,
     },
-    /// A TCP connection; it is good when it opens.
+    /// A TCP connection attempt.
     Tcp {
-        /// Another host than the Pod.
+        /// Overrides the Pod IP.
         host: Option<String>,
         /// The port.
         port: u16,
     },
-    /// A question that the stand-in cannot ask; it counts as failing, with this reason.
+    /// An unsupported probe, which always fails with this reason.
     Unsupported(&'static str),
 }
 
-/// A probe with its timing, defaults filled in as the API server does.
+/// A probe with the API server's defaults applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ProbePlan {
-    /// What it asks.
-    pub question: Question,
-    /// How long to wait after the container's start.
+pub struct ProbeConfig {
+    /// The check to perform.
+    pub action: ProbeAction,
+    /// Delay after the container starts.
     pub initial_delay: Duration,
-    /// How often to ask.
+    /// Interval between checks.
     pub period: Duration,
-    /// How long to wait for an answer.
+    /// Timeout of one check.
     pub timeout: Duration,
-    /// Good answers in a row that make it pass.
-    pub successes: u32,
-    /// Bad answers in a row that make it fail.
-    pub failures: u32,
+    /// Consecutive successes required to pass.
+    pub success_threshold: u32,
+    /// Consecutive failures required to fail.
+    pub failure_threshold: u32,
 }
 
-impl ProbePlan {
-    /// Reads the probe of `container`.
-    pub fn read(probe: &Probe, container: &Container) -> Self {
+impl ProbeConfig {
+    /// Resolves `probe` against the ports of `container`.
+    pub fn new(probe: &Probe, container: &Container) -> Self {
         let seconds = |value: Option<i32>, default: u64| {
             Duration::from_secs(value.and_then(|v| u64::try_from(v).ok()).unwrap_or(default))
         };
@@ -62,42 +62,42 @@ impl ProbePlan {
                 .unwrap_or(default)
         };
         Self {
-            question: question(probe, container),
+            action: action(probe, container),
             initial_delay: seconds(probe.initial_delay_seconds, 0),
             period: seconds(probe.period_seconds.filter(|v| *v > 0), 10),
             timeout: seconds(probe.timeout_seconds.filter(|v| *v > 0), 1),
-            successes: count(probe.success_threshold, 1),
-            failures: count(probe.failure_threshold, 3),
+            success_threshold: count(probe.success_threshold, 1),
+            failure_threshold: count(probe.failure_threshold, 3),
         }
     }
 }
 
-fn question(probe: &Probe, container: &Container) -> Question {
+fn action(probe: &Probe, container: &Container) -> ProbeAction {
     if let Some(http) = &probe.http_get {
-        http_question(http, container)
+        http_action(http, container)
     } else if let Some(TCPSocketAction { host, port }) = &probe.tcp_socket {
         match resolve(port, container) {
-            Some(port) => Question::Tcp {
+            Some(port) => ProbeAction::Tcp {
                 host: host.clone(),
                 port,
             },
-            None => Question::Unsupported("the port has no such name"),
+            None => ProbeAction::Unsupported("unknown port name"),
         }
     } else {
-        Question::Unsupported("only httpGet and tcpSocket probes are asked")
+        ProbeAction::Unsupported("only httpGet and tcpSocket probes are supported")
     }
 }
 
-fn http_question(http: &HTTPGetAction, container: &Container) -> Question {
+fn http_action(http: &HTTPGetAction, container: &Container) -> ProbeAction {
     let Some(port) = resolve(&http.port, container) else {
-        return Question::Unsupported("the port has no such name");
+        return ProbeAction::Unsupported("unknown port name");
     };
     let path = http
         .path
         .clone()
         .filter(|path| !path.is_empty())
         .unwrap_or_else(|| "/".into());
-    Question::Http {
+    ProbeAction::Http {
         tls: http
             .scheme
             .as_deref()
@@ -131,67 +131,72 @@ fn resolve(port: &IntOrString, container: &Container) -> Option<u16> {
     }
 }
 
-/// Counts answers in a row and tells when the verdict turns.
+/// Applies a probe's thresholds to consecutive results.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Tally {
+pub struct ThresholdCounter {
     passing: bool,
-    in_a_row: u32,
-    successes: u32,
-    failures: u32,
+    consecutive: u32,
+    success_threshold: u32,
+    failure_threshold: u32,
 }
 
-impl Tally {
-    /// A tally that begins with the verdict `passing`.
-    pub fn new(plan: &ProbePlan, passing: bool) -> Self {
+impl ThresholdCounter {
+    /// Creates a counter with the initial state `passing`.
+    pub fn new(config: &ProbeConfig, passing: bool) -> Self {
         Self {
             passing,
-            in_a_row: 0,
-            successes: plan.successes,
-            failures: plan.failures,
+            consecutive: 0,
+            success_threshold: config.success_threshold,
+            failure_threshold: config.failure_threshold,
         }
     }
 
-    /// Counts one answer; the new verdict if it turned.
+    /// Records one result and returns the new state if it changed.
     ///
-    /// A single answer that agrees with the verdict starts the count anew, as in the kubelet.
-    pub fn count(&mut self, good: bool) -> Option<bool> {
-        if good == self.passing {
-            self.in_a_row = 0;
+    /// As in the kubelet, a result that matches the current state resets the count.
+    pub fn record(&mut self, success: bool) -> Option<bool> {
+        if success == self.passing {
+            self.consecutive = 0;
             return None;
         }
-        self.in_a_row += 1;
-        let needed = if good { self.successes } else { self.failures };
-        if self.in_a_row < needed {
+        self.consecutive += 1;
+        let needed = if success {
+            self.success_threshold
+        } else {
+            self.failure_threshold
+        };
+        if self.consecutive < needed {
             return None;
         }
-        self.passing = good;
-        self.in_a_row = 0;
-        Some(good)
+        self.passing = success;
+        self.consecutive = 0;
+        Some(success)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{ProbePlan, Question, Tally};
+    use super::{ProbeAction, ProbeConfig, ThresholdCounter};
     use k8s_openapi::api::core::v1::{Container, Probe};
     use serde_json::json;
     use std::time::Duration;
 
-    fn plan(probe: serde_json::Value) -> ProbePlan {
+    fn config(probe: serde_json::Value) -> ProbeConfig {
         let container: Container = serde_json::from_value(
             json!({"name": "c", "ports": [{"name": "api", "containerPort": 6443}]}),
         )
         .unwrap();
         let probe: Probe = serde_json::from_value(probe).unwrap();
-        ProbePlan::read(&probe, &container)
+        ProbeConfig::new(&probe, &container)
     }
 
     #[test]
-    fn a_named_port_is_looked_up_and_defaults_are_filled_in() {
-        let plan = plan(json!({"httpGet": {"port": "api", "path": "readyz", "scheme": "HTTPS"}}));
+    fn resolves_named_port_and_defaults() {
+        let config =
+            config(json!({"httpGet": {"port": "api", "path": "readyz", "scheme": "HTTPS"}}));
         assert_eq!(
-            plan.question,
-            Question::Http {
+            config.action,
+            ProbeAction::Http {
                 tls: true,
                 host: None,
                 port: 6443,
@@ -199,30 +204,26 @@ mod tests {
                 headers: vec![],
             }
         );
-        assert_eq!(plan.period, Duration::from_secs(10));
-        assert_eq!((plan.successes, plan.failures), (1, 3));
+        assert_eq!(config.period, Duration::from_secs(10));
+        assert_eq!((config.success_threshold, config.failure_threshold), (1, 3));
     }
 
     #[test]
-    fn a_question_that_cannot_be_asked_says_so() {
-        let plan = plan(json!({"exec": {"command": ["true"]}}));
-        assert!(matches!(plan.question, Question::Unsupported(_)));
+    fn exec_probe_is_unsupported() {
+        let config = config(json!({"exec": {"command": ["true"]}}));
+        assert!(matches!(config.action, ProbeAction::Unsupported(_)));
     }
 
     #[test]
-    fn a_verdict_turns_only_after_enough_answers_in_a_row() {
-        let plan = plan(json!({"tcpSocket": {"port": 1}, "failureThreshold": 2}));
-        let mut tally = Tally::new(&plan, false);
-        assert_eq!(tally.count(false), None);
-        assert_eq!(tally.count(true), Some(true));
-        assert_eq!(tally.count(false), None);
-        assert_eq!(
-            tally.count(true),
-            None,
-            "a good answer starts the count anew"
-        );
-        assert_eq!(tally.count(false), None);
-        assert_eq!(tally.count(false), Some(false));
-        assert_eq!(tally.count(false), None, "told once");
+    fn state_changes_at_threshold() {
+        let config = config(json!({"tcpSocket": {"port": 1}, "failureThreshold": 2}));
+        let mut counter = ThresholdCounter::new(&config, false);
+        assert_eq!(counter.record(false), None);
+        assert_eq!(counter.record(true), Some(true));
+        assert_eq!(counter.record(false), None);
+        assert_eq!(counter.record(true), None, "a success resets the count");
+        assert_eq!(counter.record(false), None);
+        assert_eq!(counter.record(false), Some(false));
+        assert_eq!(counter.record(false), None, "reported only once");
     }
 }

@@ -1,4 +1,4 @@
-//! Asks a container's probes over the network, as a kubelet does, and reports the verdicts.
+//! Runs HTTP and TCP container probes and reports state changes.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -17,47 +17,47 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsConnector;
 
-use super::probe::{ProbePlan, Question, Tally};
+use super::probe::{ProbeAction, ProbeConfig, ThresholdCounter};
 
-/// Which probe of a container a verdict is about.
+/// The type of a container probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ProbeKind {
-    /// Has it started? The others wait for it.
+    /// Startup probe, which must pass before the others run.
     Startup,
-    /// May it get traffic?
+    /// Readiness probe.
     Readiness,
-    /// Must it be started again?
+    /// Liveness probe.
     Liveness,
 }
 
-/// A verdict that turned.
+/// A change in a probe's state.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Verdict {
-    /// Position of the container in the Pod.
+pub struct ProbeUpdate {
+    /// Index of the container in the Pod.
     pub container: usize,
-    /// Which of its probes.
+    /// The probe that changed.
     pub kind: ProbeKind,
-    /// What it says now.
+    /// The new state.
     pub passing: bool,
 }
 
-/// Asks one probe until the receiver of its verdicts is gone.
-pub async fn watch(
-    plan: ProbePlan,
+/// Runs one probe until the receiver is dropped.
+pub async fn run(
+    config: ProbeConfig,
     address: Ipv4Addr,
     (container, kind): (usize, ProbeKind),
-    verdicts: mpsc::UnboundedSender<Verdict>,
+    updates: mpsc::UnboundedSender<ProbeUpdate>,
 ) {
-    // A container is alive until shown otherwise, and not ready before it is shown to be.
-    let mut tally = Tally::new(&plan, kind == ProbeKind::Liveness);
+    // Liveness starts as passing; readiness and startup start as failing.
+    let mut counter = ThresholdCounter::new(&config, kind == ProbeKind::Liveness);
     let mut failures = 0_u32;
-    tokio::time::sleep(plan.initial_delay).await;
-    let mut ticks = tokio::time::interval(plan.period);
+    tokio::time::sleep(config.initial_delay).await;
+    let mut ticks = tokio::time::interval(config.period);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        let answer = tokio::time::timeout(plan.timeout, ask(&plan.question, address)).await;
-        let good = match answer {
+        let result = tokio::time::timeout(config.timeout, check(&config.action, address)).await;
+        let success = match result {
             Ok(Ok(())) => true,
             Ok(Err(error)) => {
                 tracing::trace!(%address, ?kind, %error, "probe failed");
@@ -65,13 +65,13 @@ pub async fn watch(
             }
             Err(_) => false,
         };
-        failures = if good { 0 } else { failures + 1 };
-        // A startup probe that never passes is a verdict too: the container is started again.
-        let never_started = kind == ProbeKind::Startup && failures == plan.failures;
-        let turned = tally.count(good).or(never_started.then_some(false));
-        if let Some(passing) = turned
-            && verdicts
-                .send(Verdict {
+        failures = if success { 0 } else { failures + 1 };
+        // Also report a startup probe that never passes, so that the container restarts.
+        let never_started = kind == ProbeKind::Startup && failures == config.failure_threshold;
+        let changed = counter.record(success).or(never_started.then_some(false));
+        if let Some(passing) = changed
+            && updates
+                .send(ProbeUpdate {
                     container,
                     kind,
                     passing,
@@ -80,17 +80,17 @@ pub async fn watch(
         {
             return;
         }
-        if kind == ProbeKind::Startup && turned.is_some() {
+        if kind == ProbeKind::Startup && changed.is_some() {
             return;
         }
     }
 }
 
-async fn ask(question: &Question, address: Ipv4Addr) -> anyhow::Result<()> {
-    match question {
-        Question::Unsupported(why) => anyhow::bail!("{why}"),
-        Question::Tcp { host, port } => connect(host.as_deref(), address, *port).await.map(drop),
-        Question::Http {
+async fn check(action: &ProbeAction, address: Ipv4Addr) -> anyhow::Result<()> {
+    match action {
+        ProbeAction::Unsupported(reason) => anyhow::bail!("{reason}"),
+        ProbeAction::Tcp { host, port } => connect(host.as_deref(), address, *port).await.map(drop),
+        ProbeAction::Http {
             tls,
             host,
             port,
@@ -99,11 +99,9 @@ async fn ask(question: &Question, address: Ipv4Addr) -> anyhow::Result<()> {
         } => {
             let stream = connect(host.as_deref(), address, *port).await?;
             let mut request = http::Request::get(path.as_str());
-            let fields = request
-                .headers_mut()
-                .context("the probe's path is not a path")?;
-            let authority = format!("{}:{port}", host.clone().unwrap_or(address.to_string()));
-            fields.insert(http::header::HOST, authority.parse()?);
+            let fields = request.headers_mut().context("invalid probe path")?;
+            let host_header = format!("{}:{port}", host.clone().unwrap_or(address.to_string()));
+            fields.insert(http::header::HOST, host_header.parse()?);
             fields.insert(http::header::USER_AGENT, "kube-probe/1.36".parse()?);
             for (name, value) in headers {
                 fields.insert(name.parse::<http::HeaderName>()?, value.parse()?);
@@ -133,11 +131,11 @@ where
 {
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    // Dropped with this function, which ends the connection.
+    // Dropping the task closes the connection.
     let mut driver = JoinSet::new();
     driver.spawn(connection);
     let status = sender.send_request(request).await?.status().as_u16();
-    anyhow::ensure!((200..400).contains(&status), "answered {status}");
+    anyhow::ensure!((200..400).contains(&status), "HTTP status {status}");
     Ok(())
 }
 
@@ -151,7 +149,7 @@ fn connector() -> anyhow::Result<TlsConnector> {
     Ok(TlsConnector::from(Arc::new(config)))
 }
 
-/// A kubelet's probe asks whether a server answers, not who it is.
+/// Skips certificate verification, as the kubelet's probes do.
 #[derive(Debug)]
 struct AnyCertificate(Arc<CryptoProvider>);
 

@@ -1,13 +1,13 @@
-//! The ConfigMaps and Secrets that a Pod refers to, read before its containers start.
+//! Fetches the ConfigMaps and Secrets that a Pod references.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret};
 use kube::{Api, Client, ResourceExt};
 
-use super::environment::Referents;
+use super::environment::EnvSources;
 
-/// Their data, by name. What does not exist is not here.
+/// ConfigMap and Secret data by name. Missing objects are omitted.
 #[derive(Debug, Default)]
 pub struct References {
     config_maps: BTreeMap<String, BTreeMap<String, String>>,
@@ -15,7 +15,7 @@ pub struct References {
 }
 
 impl References {
-    /// Reads everything that `pod` names.
+    /// Fetches every object that `pod` references.
     pub async fn read(client: &Client, pod: &Pod) -> Result<Self, kube::Error> {
         let namespace = pod.namespace().unwrap_or_default();
         let maps: Api<ConfigMap> = Api::namespaced(client.clone(), &namespace);
@@ -39,7 +39,7 @@ impl References {
     }
 }
 
-impl Referents for References {
+impl EnvSources for References {
     fn config_map(&self, name: &str) -> Option<BTreeMap<String, String>> {
         self.config_maps.get(name).cloned()
     }
@@ -49,7 +49,7 @@ impl Referents for References {
     }
 }
 
-/// The names of all ConfigMaps and Secrets in the Pod's volumes and environments.
+/// Collects the ConfigMap and Secret names from the Pod's volumes and environment.
 fn names(pod: &Pod) -> (BTreeSet<String>, BTreeSet<String>) {
     let (mut maps, mut secrets) = (BTreeSet::new(), BTreeSet::new());
     let Some(spec) = &pod.spec else {

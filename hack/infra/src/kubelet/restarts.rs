@@ -1,37 +1,36 @@
-//! When a container that ended is started again.
+//! Container restart policy and crash-loop backoff.
 
 use std::time::Duration;
 
-/// The pause before the second restart; it doubles from there.
-const FIRST: Duration = Duration::from_secs(1);
-/// The longest pause: shorter than a kubelet's five minutes, so that tests need not wait.
-const LONGEST: Duration = Duration::from_secs(30);
-/// A container that ran this long is trusted again.
-const TRUSTED: Duration = Duration::from_secs(60);
+/// Delay before the second restart. It doubles from there.
+const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
+/// Shorter than the kubelet's five minutes, to keep tests fast.
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
+const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(60);
 
 /// The restart policy of a Pod.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Policy {
-    /// However it ended.
+pub enum RestartPolicy {
+    /// Restart after any exit.
     Always,
-    /// When it ended badly.
+    /// Restart after a non-zero exit.
     OnFailure,
-    /// Not at all.
+    /// Never restart.
     Never,
 }
 
-impl Policy {
-    /// Reads the word of the API; a Pod without one restarts always.
-    pub fn read(word: Option<&str>) -> Self {
-        match word {
+impl RestartPolicy {
+    /// Parses `spec.restartPolicy`, which defaults to Always.
+    pub fn parse(value: Option<&str>) -> Self {
+        match value {
             Some("Never") => Self::Never,
             Some("OnFailure") => Self::OnFailure,
             _ => Self::Always,
         }
     }
 
-    /// Whether a container that ended with `code` is started again.
-    pub fn restarts(self, code: i32) -> bool {
+    /// Returns whether a container that exited with `code` restarts.
+    pub fn should_restart(self, code: i32) -> bool {
         match self {
             Self::Always => true,
             Self::OnFailure => code != 0,
@@ -40,44 +39,44 @@ impl Policy {
     }
 }
 
-/// The growing pause of a container that keeps ending.
+/// Exponential crash-loop backoff.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Backoff {
     next: Duration,
 }
 
 impl Backoff {
-    /// The pause before the next start, after a run of this length. The first restart is at once.
-    pub fn pause(&mut self, ran: Duration) -> Duration {
-        if ran >= TRUSTED {
+    /// Returns the restart delay after a run of length `uptime`. The first restart is immediate.
+    pub fn delay(&mut self, uptime: Duration) -> Duration {
+        if uptime >= BACKOFF_RESET_AFTER {
             self.next = Duration::ZERO;
         }
-        let pause = self.next;
-        self.next = (self.next * 2).clamp(FIRST, LONGEST);
-        pause
+        let delay = self.next;
+        self.next = (self.next * 2).clamp(INITIAL_BACKOFF, MAX_BACKOFF);
+        delay
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Backoff, Policy};
+    use super::{Backoff, RestartPolicy};
     use std::time::Duration;
 
     #[test]
-    fn pauses_double_until_the_container_is_trusted_again() {
+    fn backoff_doubles_and_resets() {
         let mut backoff = Backoff::default();
-        let pauses: Vec<_> = (0..7)
-            .map(|_| backoff.pause(Duration::from_secs(1)).as_secs())
+        let delays: Vec<_> = (0..7)
+            .map(|_| backoff.delay(Duration::from_secs(1)).as_secs())
             .collect();
-        assert_eq!(pauses, [0, 1, 2, 4, 8, 16, 30]);
-        assert_eq!(backoff.pause(Duration::from_secs(100)), Duration::ZERO);
+        assert_eq!(delays, [0, 1, 2, 4, 8, 16, 30]);
+        assert_eq!(backoff.delay(Duration::from_secs(100)), Duration::ZERO);
     }
 
     #[test]
-    fn the_policy_decides() {
-        assert!(Policy::read(None).restarts(0));
-        assert!(!Policy::read(Some("OnFailure")).restarts(0));
-        assert!(Policy::read(Some("OnFailure")).restarts(1));
-        assert!(!Policy::read(Some("Never")).restarts(1));
+    fn restarts_follow_policy() {
+        assert!(RestartPolicy::parse(None).should_restart(0));
+        assert!(!RestartPolicy::parse(Some("OnFailure")).should_restart(0));
+        assert!(RestartPolicy::parse(Some("OnFailure")).should_restart(1));
+        assert!(!RestartPolicy::parse(Some("Never")).should_restart(1));
     }
 }

@@ -1,4 +1,4 @@
-//! What the API server asks of a host's kubelet: the logs of containers.
+//! The kubelet API. Only container logs are served.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -19,30 +19,30 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 
-use super::log_follow::Following;
+use super::log_follow::LogFollower;
 use super::log_query::LogQuery;
-use super::{is_on, pod_worker};
+use super::{is_on_host, pod_worker};
 use crate::addresses::KUBELET_PORT;
-use crate::data_centre::DataCentre;
+use crate::context::InfraContext;
 use crate::hosts::Host;
-use crate::pki::{Authority, Leaf};
+use crate::pki::{Ca, Leaf};
 
-/// The container of a launcher that repeats what the guest's console says.
+/// The launcher container that logs the VM's serial console.
 pub const CONSOLE_CONTAINER: &str = "guest-console-log";
 
-/// A whole log, or one that grows.
+/// A complete or streamed log.
 type Body = UnsyncBoxBody<Bytes, std::io::Error>;
 
-/// How the kubelets serve; all share one certificate with all their addresses.
+/// TLS configuration shared by all kubelets. One certificate covers all their IPs.
 #[derive(Clone)]
 pub struct ServerTls(Arc<ServerConfig>);
 
 impl ServerTls {
-    /// Serves with `leaf` and takes clients with a certificate of `authority` only.
-    pub fn new(authority: &Authority, leaf: &Leaf) -> anyhow::Result<Self> {
+    /// Serves `leaf` and requires a client certificate signed by `ca`.
+    pub fn new(ca: &Ca, leaf: &Leaf) -> anyhow::Result<Self> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let mut roots = RootCertStore::empty();
-        roots.add(CertificateDer::from(authority.der().to_vec()))?;
+        roots.add(CertificateDer::from(ca.der().to_vec()))?;
         let clients =
             WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider.clone())
                 .build()?;
@@ -56,12 +56,12 @@ impl ServerTls {
     }
 }
 
-/// Serves the kubelet API of `host` until it is dropped; open connections end with it.
-pub async fn serve(host: Arc<Host>, centre: Arc<DataCentre>, tls: ServerTls) {
+/// Serves the kubelet API of `host`. Dropping the future closes all connections.
+pub async fn serve(host: Arc<Host>, ctx: Arc<InfraContext>, tls: ServerTls) {
     let listener = match TcpListener::bind((host.address, KUBELET_PORT)).await {
         Ok(listener) => listener,
         Err(error) => {
-            tracing::error!(host = host.name, %error, "the kubelet's port");
+            tracing::error!(host = host.name, %error, "failed to bind the kubelet port");
             return;
         }
     };
@@ -69,29 +69,29 @@ pub async fn serve(host: Arc<Host>, centre: Arc<DataCentre>, tls: ServerTls) {
     loop {
         match listener.accept().await {
             Ok((stream, _)) => {
-                let (host, centre, tls) = (host.clone(), centre.clone(), tls.clone());
+                let (host, ctx, tls) = (host.clone(), ctx.clone(), tls.clone());
                 connections.spawn(async move {
-                    if let Err(error) = converse(stream, tls, host, centre).await {
+                    if let Err(error) = serve_connection(stream, tls, host, ctx).await {
                         tracing::debug!("kubelet connection: {error:#}");
                     }
                 });
             }
-            Err(error) => tracing::warn!(host = host.name, %error, "accept"),
+            Err(error) => tracing::warn!(host = host.name, %error, "accept failed"),
         }
         while connections.try_join_next().is_some() {}
     }
 }
 
-async fn converse(
+async fn serve_connection(
     stream: TcpStream,
     tls: ServerTls,
     host: Arc<Host>,
-    centre: Arc<DataCentre>,
+    ctx: Arc<InfraContext>,
 ) -> anyhow::Result<()> {
     let stream = TlsAcceptor::from(tls.0).accept(stream).await?;
     let service = service_fn(move |request| {
-        let (host, centre) = (host.clone(), centre.clone());
-        async move { answer(&host, &centre, &request).await }
+        let (host, ctx) = (host.clone(), ctx.clone());
+        async move { handle(&host, &ctx, &request).await }
     });
     hyper::server::conn::http1::Builder::new()
         .serve_connection(TokioIo::new(stream), service)
@@ -99,9 +99,9 @@ async fn converse(
     Ok(())
 }
 
-async fn answer(
+async fn handle(
     host: &Host,
-    centre: &DataCentre,
+    ctx: &InfraContext,
     request: &Request<Incoming>,
 ) -> anyhow::Result<Response<Body>> {
     let path = request.uri().path().trim_start_matches('/');
@@ -109,32 +109,32 @@ async fn answer(
     let ["containerLogs", namespace, name, container] = parts[..] else {
         return text(StatusCode::NOT_FOUND, "only containerLogs is served\n");
     };
-    let pod = centre.pods.find(namespace, name);
-    let Some(pod) = pod.filter(|pod| is_on(pod, &host.name)) else {
+    let pod = ctx.pods.find(namespace, name);
+    let Some(pod) = pod.filter(|pod| is_on_host(pod, &host.name)) else {
         let message = format!("pod \"{namespace}/{name}\" is not on this host\n");
         return text(StatusCode::NOT_FOUND, message);
     };
     let query = LogQuery::parse(request.uri().query().unwrap_or_default());
-    let Some(file) = log_file(centre, &pod, container, query.previous) else {
+    let Some(file) = log_file(ctx, &pod, container, query.previous) else {
         return text(StatusCode::OK, "");
     };
-    // A container that has said nothing yet has no file.
+    // The file is missing until the container writes output.
     let log = tokio::fs::read(&file).await.unwrap_or_default();
     if !query.follow {
         return text(StatusCode::OK, query.select(&log));
     }
-    let (pods, uid) = (centre.pods.clone(), pod.uid().unwrap_or_default());
-    let following = Following {
+    let (pods, uid) = (ctx.pods.clone(), pod.uid().unwrap_or_default());
+    let follower = LogFollower {
         file,
-        first: query.select(&log),
+        backlog: query.select(&log),
         offset: log.len() as u64,
-        goes_on: move || pods.get(&uid).is_some_and(|pod| runs(&pod)),
+        is_running: move || pods.get(&uid).is_some_and(|pod| is_running(&pod)),
     };
-    let body = StreamBody::new(following.stream()).boxed_unsync();
+    let body = StreamBody::new(follower.stream()).boxed_unsync();
     Ok(Response::new(body))
 }
 
-fn runs(pod: &Pod) -> bool {
+fn is_running(pod: &Pod) -> bool {
     let phase = pod
         .status
         .as_ref()
@@ -142,16 +142,16 @@ fn runs(pod: &Pod) -> bool {
     !matches!(phase, Some("Succeeded" | "Failed"))
 }
 
-/// The file with the log of a container; none when it says nothing.
-fn log_file(centre: &DataCentre, pod: &Pod, container: &str, previous: bool) -> Option<PathBuf> {
-    let Some(instance) = pod.labels().get("kubevirt.io/created-by") else {
-        let folder = centre.run.pod(&pod.uid().unwrap_or_default());
-        return Some(pod_worker::log_file(&folder, container, previous));
+/// Returns the log file of a container, if it has one.
+fn log_file(ctx: &InfraContext, pod: &Pod, container: &str, previous: bool) -> Option<PathBuf> {
+    let Some(vmi_uid) = pod.labels().get("kubevirt.io/created-by") else {
+        let dir = ctx.run.pod(&pod.uid().unwrap_or_default());
+        return Some(pod_worker::log_file(&dir, container, previous));
     };
     let name = pod.annotations().get("kubevirt.io/domain")?;
     let namespace = pod.namespace().unwrap_or_default();
-    let folder = centre.run.machine(&namespace, name, instance);
-    (container == CONSOLE_CONTAINER).then(|| folder.join("console.log"))
+    let dir = ctx.run.machine(&namespace, name, vmi_uid);
+    (container == CONSOLE_CONTAINER).then(|| dir.join("console.log"))
 }
 
 fn text(status: StatusCode, body: impl Into<Bytes>) -> anyhow::Result<Response<Body>> {

@@ -1,4 +1,4 @@
-//! The volumes of a Pod that is really run, as folders.
+//! Sets up a Pod's volumes as directories.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -14,56 +14,57 @@ use k8s_openapi::api::core::v1::{
 use kube::api::PostParams;
 use kube::{Api, Client, ResourceExt};
 
-use super::environment::{Referents, field_value};
+use super::environment::{EnvSources, field_value};
 use super::references::References;
 
-/// What a Pod's volumes are made from.
-pub struct VolumeMaker<'a> {
+/// Creates and refreshes the volumes of one Pod.
+pub struct VolumeManager<'a> {
     /// The Pod.
     pub pod: &'a Pod,
     /// A client that may request tokens.
     pub client: &'a Client,
-    /// What the Pod refers to.
+    /// The referenced ConfigMaps and Secrets.
     pub references: &'a References,
-    /// Where the volumes' folders are made.
-    pub folder: &'a Path,
+    /// Parent directory of the volumes.
+    pub dir: &'a Path,
 }
 
-/// The default life of a token, and after which share of it a kubelet replaces it.
+/// Default lifetime of a projected ServiceAccount token.
 const TOKEN_SECONDS: i64 = 3607;
 const TOKEN_REFRESH_PERCENT: u64 = 80;
 
-impl VolumeMaker<'_> {
-    /// Makes every volume; returns the folders by volume name.
-    pub async fn make(&self) -> anyhow::Result<BTreeMap<String, PathBuf>> {
-        let mut folders = BTreeMap::new();
+impl VolumeManager<'_> {
+    /// Creates all volumes and returns their directories by name.
+    pub async fn create(&self) -> anyhow::Result<BTreeMap<String, PathBuf>> {
+        let mut dirs = BTreeMap::new();
         let spec = self.pod.spec.clone().unwrap_or_default();
         for volume in spec.volumes.iter().flatten() {
-            let folder = self.folder.join(&volume.name);
-            fs::create_dir_all(&folder)?;
-            self.fill(volume, &folder)
+            let dir = self.dir.join(&volume.name);
+            fs::create_dir_all(&dir)?;
+            self.fill(volume, &dir)
                 .await
                 .with_context(|| format!("volume \"{}\"", volume.name))?;
-            folders.insert(volume.name.clone(), folder);
+            dirs.insert(volume.name.clone(), dir);
         }
-        Ok(folders)
+        Ok(dirs)
     }
 
-    /// Replaces the Pod's tokens before they end, for as long as it is polled.
+    /// Renews the Pod's tokens before they expire. Never returns.
     pub async fn refresh_tokens(&self) {
-        let life = Duration::from_secs(TOKEN_SECONDS.cast_unsigned() * TOKEN_REFRESH_PERCENT / 100);
+        let interval =
+            Duration::from_secs(TOKEN_SECONDS.cast_unsigned() * TOKEN_REFRESH_PERCENT / 100);
         let tokens = self.tokens();
         loop {
-            tokio::time::sleep(life).await;
+            tokio::time::sleep(interval).await;
             for (volume, token) in &tokens {
-                if let Err(error) = self.write_token(token, &self.folder.join(volume)).await {
-                    tracing::warn!(pod = self.pod.name_any(), "token: {error:#}");
+                if let Err(error) = self.write_token(token, &self.dir.join(volume)).await {
+                    tracing::warn!(pod = self.pod.name_any(), "token refresh failed: {error:#}");
                 }
             }
         }
     }
 
-    /// Every token among the volumes, with the name of its volume.
+    /// Lists the projected tokens with their volume names.
     fn tokens(&self) -> Vec<(String, ServiceAccountTokenProjection)> {
         let volumes = self
             .pod
@@ -84,47 +85,32 @@ impl VolumeMaker<'_> {
             .collect()
     }
 
-    async fn fill(&self, volume: &Volume, folder: &Path) -> anyhow::Result<()> {
+    async fn fill(&self, volume: &Volume, dir: &Path) -> anyhow::Result<()> {
         if volume.empty_dir.is_some() {
-            fs::set_permissions(folder, fs::Permissions::from_mode(0o777))?;
+            fs::set_permissions(dir, fs::Permissions::from_mode(0o777))?;
         } else if let Some(map) = &volume.config_map {
             let data = self.references.config_map(&map.name);
-            write_data(
-                data,
-                map.optional,
-                (&map.name, map.items.as_deref()),
-                folder,
-            )?;
+            write_data(data, map.optional, (&map.name, map.items.as_deref()), dir)?;
         } else if let Some(secret) = &volume.secret {
             let name = secret.secret_name.clone().unwrap_or_default();
             let data = self.references.secret(&name);
-            write_data(
-                data,
-                secret.optional,
-                (&name, secret.items.as_deref()),
-                folder,
-            )?;
+            write_data(data, secret.optional, (&name, secret.items.as_deref()), dir)?;
         } else if let Some(projected) = &volume.projected {
-            self.project(projected, folder).await?;
+            self.project(projected, dir).await?;
         } else {
             anyhow::bail!("volumes of this kind are not supported");
         }
         Ok(())
     }
 
-    async fn project(&self, volume: &ProjectedVolumeSource, folder: &Path) -> anyhow::Result<()> {
+    async fn project(&self, volume: &ProjectedVolumeSource, dir: &Path) -> anyhow::Result<()> {
         for source in volume.sources.iter().flatten() {
             if let Some(token) = &source.service_account_token {
-                self.write_token(token, folder).await?;
+                self.write_token(token, dir).await?;
             }
             if let Some(map) = &source.config_map {
                 let data = self.references.config_map(&map.name);
-                write_data(
-                    data,
-                    map.optional,
-                    (&map.name, map.items.as_deref()),
-                    folder,
-                )?;
+                write_data(data, map.optional, (&map.name, map.items.as_deref()), dir)?;
             }
             if let Some(secret) = &source.secret {
                 let data = self.references.secret(&secret.name);
@@ -132,7 +118,7 @@ impl VolumeMaker<'_> {
                     data,
                     secret.optional,
                     (&secret.name, secret.items.as_deref()),
-                    folder,
+                    dir,
                 )?;
             }
             let fields = source
@@ -144,17 +130,17 @@ impl VolumeMaker<'_> {
                     .field_ref
                     .as_ref()
                     .context("only fieldRef is supported")?;
-                write(&folder.join(&file.path), &field_value(self.pod, field)?)?;
+                write(&dir.join(&file.path), &field_value(self.pod, field)?)?;
             }
         }
         Ok(())
     }
 
-    /// Asks for a token that is bound to the Pod, as a kubelet does.
+    /// Requests a Pod-bound token and writes it to the volume.
     async fn write_token(
         &self,
         token: &ServiceAccountTokenProjection,
-        folder: &Path,
+        dir: &Path,
     ) -> anyhow::Result<()> {
         let namespace = self.pod.namespace().unwrap_or_default();
         let account = self
@@ -177,20 +163,22 @@ impl VolumeMaker<'_> {
             ..TokenRequest::default()
         };
         let name = account.unwrap_or_else(|| "default".to_owned());
-        let answer = accounts
+        let response = accounts
             .create_token_request(&name, &PostParams::default(), &request)
             .await?;
-        let status = answer.status.context("the API server gave no token")?;
-        write(&folder.join(&token.path), &status.token)
+        let status = response
+            .status
+            .context("the TokenRequest returned no token")?;
+        write(&dir.join(&token.path), &status.token)
     }
 }
 
-/// Writes the keys of a ConfigMap or Secret as files, all of them or those that are listed.
+/// Writes the keys of a ConfigMap or Secret as files, limited to `items` if set.
 fn write_data(
     data: Option<BTreeMap<String, String>>,
     optional: Option<bool>,
     (name, items): (&str, Option<&[KeyToPath]>),
-    folder: &Path,
+    dir: &Path,
 ) -> anyhow::Result<()> {
     let data = match (data, optional) {
         (Some(data), _) => data,
@@ -200,24 +188,24 @@ fn write_data(
     match items {
         None => data
             .iter()
-            .try_for_each(|(key, value)| write(&folder.join(key), value)),
+            .try_for_each(|(key, value)| write(&dir.join(key), value)),
         Some(items) => items.iter().try_for_each(|item| match data.get(&item.key) {
-            Some(value) => write(&folder.join(&item.path), value),
+            Some(value) => write(&dir.join(&item.path), value),
             None if optional == Some(true) => Ok(()),
             None => anyhow::bail!("\"{name}\" has no key {}", item.key),
         }),
     }
 }
 
-/// Replaces a file at once: a reader sees the old or the new content.
+/// Replaces a file atomically.
 fn write(path: &Path, content: &str) -> anyhow::Result<()> {
-    if let Some(folder) = path.parent() {
-        fs::create_dir_all(folder)?;
+    if let Some(dir) = path.parent() {
+        fs::create_dir_all(dir)?;
     }
     let partial = path.with_extension("partial");
     fs::write(&partial, content)?;
     fs::set_permissions(&partial, fs::Permissions::from_mode(0o644))?;
-    // Files of a kubelet are root's, and readable for the Pod's group.
+    // The kubelet's files are owned by root and readable by the Pod's group.
     chown(&partial, Some(0), None)?;
     fs::rename(&partial, path).with_context(|| format!("write {}", path.display()))
 }
@@ -228,8 +216,8 @@ mod tests {
     use k8s_openapi::api::core::v1::KeyToPath;
 
     #[test]
-    fn listed_keys_go_where_the_list_says() {
-        let folder = std::env::temp_dir().join(format!("volumes-{}", std::process::id()));
+    fn items_map_keys_to_paths() {
+        let dir = std::env::temp_dir().join(format!("volumes-{}", std::process::id()));
         let data = [
             ("ca.crt".to_owned(), "pem".to_owned()),
             ("x".to_owned(), "y".to_owned()),
@@ -239,13 +227,13 @@ mod tests {
             path: "certs/ca".into(),
             ..KeyToPath::default()
         }];
-        write_data(Some(data.into()), None, ("map", Some(&items)), &folder).unwrap();
+        write_data(Some(data.into()), None, ("map", Some(&items)), &dir).unwrap();
         assert_eq!(
-            std::fs::read_to_string(folder.join("certs/ca")).unwrap(),
+            std::fs::read_to_string(dir.join("certs/ca")).unwrap(),
             "pem"
         );
-        assert!(!folder.join("x").exists());
-        assert!(write_data(None, None, ("map", None), &folder).is_err());
-        std::fs::remove_dir_all(&folder).unwrap();
+        assert!(!dir.join("x").exists());
+        assert!(write_data(None, None, ("map", None), &dir).is_err());
+        std::fs::remove_dir_all(&dir).unwrap();
     }
 }

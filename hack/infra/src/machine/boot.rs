@@ -1,4 +1,4 @@
-//! What the helper program is told about the machine it boots: the one document between the two.
+//! Boot configuration that the machine host passes to the helper binary.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -9,47 +9,45 @@ use serde::{Deserialize, Serialize};
 
 use super::cgroup::Hierarchy;
 
-/// Everything that pid 1 needs to turn folders into a machine.
+/// Everything PID 1 needs to set up a machine.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Boot {
-    /// The machine's name in its own UTS namespace.
+pub(super) struct BootConfig {
+    /// Host name.
     pub(super) hostname: String,
-    /// CPUs that the machine shows and may use.
+    /// Number of CPUs.
     pub(super) cpus: u32,
-    /// Its memory, in bytes.
+    /// Memory in bytes.
     pub(super) memory_bytes: u64,
-    /// Its machine ID: 32 hexadecimal digits.
+    /// Machine ID, as 32 hex digits.
     pub(super) machine_id: String,
-    /// The file that names its network namespace.
+    /// Path of the network namespace.
     pub(super) network: PathBuf,
-    /// Its own folder in each control group hierarchy, and how the hierarchy is mounted.
+    /// Each cgroup hierarchy with the machine's directory in it.
     pub(super) cgroups: Vec<(Hierarchy, PathBuf)>,
-    /// Read-only layers of its root, topmost first.
+    /// Read-only overlayfs layers, topmost first.
     pub(super) lower: Vec<PathBuf>,
-    /// Its writable layer.
+    /// Writable overlayfs layer.
     pub(super) upper: PathBuf,
-    /// The work folder that overlayfs needs beside `upper`.
+    /// overlayfs work directory.
     pub(super) work: PathBuf,
-    /// State folders that cannot lie on an overlay, with their place in the machine.
+    /// Source and target of bind mounts for state that cannot be on overlayfs.
     pub(super) state: Vec<(PathBuf, PathBuf)>,
-    /// An empty folder to mount the root on.
+    /// Mount point of the root filesystem.
     pub(super) root: PathBuf,
-    /// A folder for the machine's own versions of kernel files, made anew at every start.
+    /// Directory for the /proc and /sys overrides, recreated at each start.
     pub(super) files: PathBuf,
-    /// Where its console's output is appended.
+    /// Console log file.
     pub(super) console: PathBuf,
-    /// The name server it is told of.
+    /// DNS server.
     pub(super) name_server: Ipv4Addr,
 }
 
-impl Boot {
-    /// Writes the document.
+impl BootConfig {
     pub(super) fn write(&self, path: &Path) -> Result<()> {
         fs::write(path, serde_json::to_vec_pretty(self)?)
             .with_context(|| format!("cannot write {}", path.display()))
     }
 
-    /// Reads it again.
     pub(super) fn read(path: &Path) -> Result<Self> {
         let text = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
         serde_json::from_slice(&text).with_context(|| format!("{} is not valid", path.display()))

@@ -1,8 +1,7 @@
-//! Control groups: one subtree per machine in every hierarchy of the box, below a folder of the run.
+//! Manages one cgroup per machine in every hierarchy, under a parent cgroup for the run.
 //!
-//! Both layouts are handled: version 1 with a version 2 hierarchy beside it for grouping only (the
-//! "hybrid" layout), and version 2 alone. Freezing and killing use version 2 in either, because a
-//! process frozen by version 1 cannot be killed before it is thawed.
+//! Supports the hybrid and unified layouts. Freezing and killing always use cgroup v2, because a
+//! process frozen by v1 cannot be killed until it is thawed.
 
 use std::fs;
 use std::io;
@@ -16,37 +15,36 @@ use serde::{Deserialize, Serialize};
 /// Where all hierarchies are mounted.
 pub(super) const CGROUP_ROOT: &str = "/sys/fs/cgroup";
 
-/// The period of the CPU quota, in microseconds; the kernel's own default.
+/// CPU quota period in microseconds (the kernel default).
 const CPU_PERIOD: u64 = 100_000;
 
-/// How often, and how long each time, to wait for processes to die or freeze: ten seconds in all, since
-/// a loaded box takes its time.
-const PATIENCE: (u32, Duration) = (500, Duration::from_millis(20));
+/// Attempts and interval when waiting for processes to exit or freeze. Ten seconds allow for a
+/// loaded system.
+const POLL: (u32, Duration) = (500, Duration::from_millis(20));
 
-/// One mounted control group hierarchy.
+/// A mounted cgroup hierarchy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Hierarchy {
-    /// Where it is mounted.
+    /// Mount point.
     pub(super) mount: PathBuf,
-    /// The mount options that select it; `None` for version 2.
+    /// Mount options that identify a v1 hierarchy; `None` for v2.
     pub(super) v1_options: Option<String>,
 }
 
 impl Hierarchy {
-    /// Every hierarchy of this box.
+    /// Lists the mounted hierarchies.
     pub(super) fn all() -> Result<Vec<Self>> {
         let mounts = fs::read_to_string("/proc/self/mounts").context("cannot read the mounts")?;
-        let found = hierarchies(&mounts);
+        let found = parse_hierarchies(&mounts);
         anyhow::ensure!(
             found.iter().any(|hierarchy| hierarchy.v1_options.is_none()),
-            "no cgroup2 hierarchy is mounted below {CGROUP_ROOT}: machines cannot be frozen or killed as a whole"
+            "no cgroup2 hierarchy is mounted under {CGROUP_ROOT}; it is required to freeze and kill machines"
         );
         Ok(found)
     }
 }
 
-/// Reads hierarchies out of the mount table.
-fn hierarchies(mounts: &str) -> Vec<Hierarchy> {
+fn parse_hierarchies(mounts: &str) -> Vec<Hierarchy> {
     let mut found = Vec::new();
     for line in mounts.lines() {
         let mut fields = line.split(' ').skip(1);
@@ -70,7 +68,7 @@ fn hierarchies(mounts: &str) -> Vec<Hierarchy> {
     found
 }
 
-/// The mount options that name a version 1 hierarchy: controllers, or `none,name=…`, and `xattr`.
+/// Keeps the options that identify a v1 hierarchy: controllers or `none,name=…`, and `xattr`.
 fn selecting_options(options: &str) -> String {
     let generic = [
         "rw", "ro", "nosuid", "nodev", "noexec", "relatime", "noatime", "seclabel",
@@ -85,43 +83,41 @@ fn selecting_options(options: &str) -> String {
     selecting.join(",")
 }
 
-/// The groups of one machine (`gc-<name>/<machine>` in each hierarchy), or of a whole run.
+/// The cgroup of a run (`gc-<name>`) or machine (`gc-<name>/<machine>`) across all hierarchies.
 #[derive(Debug, Clone)]
-pub(super) struct Group {
+pub(super) struct Cgroup {
     path: PathBuf,
     hierarchies: Vec<Hierarchy>,
 }
 
-impl Group {
-    /// The group of the run `name`.
-    pub(super) fn of_run(name: &str) -> Result<Self> {
+impl Cgroup {
+    pub(super) fn for_run(name: &str) -> Result<Self> {
         Ok(Self {
             path: format!("gc-{name}").into(),
             hierarchies: Hierarchy::all()?,
         })
     }
 
-    /// The group of one of the run's machines.
-    pub(super) fn of_machine(&self, id: &str) -> Self {
+    pub(super) fn for_machine(&self, id: &str) -> Self {
         Self {
             path: self.path.join(id),
             hierarchies: self.hierarchies.clone(),
         }
     }
 
-    /// Each hierarchy with this group's folder in it.
-    pub(super) fn folders(&self) -> Vec<(Hierarchy, PathBuf)> {
-        let folder = |hierarchy: &Hierarchy| hierarchy.mount.join(&self.path);
+    /// Returns each hierarchy with this cgroup's directory in it.
+    pub(super) fn dirs(&self) -> Vec<(Hierarchy, PathBuf)> {
+        let dir = |hierarchy: &Hierarchy| hierarchy.mount.join(&self.path);
         self.hierarchies
             .iter()
-            .map(|one| (one.clone(), folder(one)))
+            .map(|hierarchy| (hierarchy.clone(), dir(hierarchy)))
             .collect()
     }
 
-    /// Creates the group with its limits. One that is there already is made to fit.
+    /// Creates the cgroup if needed and sets its limits.
     pub(super) fn create(&self, cpus: u32, memory_bytes: u64) -> Result<()> {
-        for (hierarchy, folder) in self.folders() {
-            self.create_folders(&hierarchy)?;
+        for (hierarchy, dir) in self.dirs() {
+            self.create_dirs(&hierarchy)?;
             let quota = u64::from(cpus) * CPU_PERIOD;
             let limits = [
                 ("memory.limit_in_bytes", memory_bytes.to_string()),
@@ -132,144 +128,145 @@ impl Group {
             ];
             // Each hierarchy has the files of its own controllers only.
             for (file, value) in limits {
-                write_if_there(&folder.join(file), &value)?;
+                write_if_exists(&dir.join(file), &value)?;
             }
         }
         Ok(())
     }
 
-    /// Creates the folders from the run's down to this one, each ready to hold the next.
-    fn create_folders(&self, hierarchy: &Hierarchy) -> Result<()> {
-        let mut folder = hierarchy.mount.clone();
+    /// Creates the cgroup and its ancestors, each configured to allow children.
+    fn create_dirs(&self, hierarchy: &Hierarchy) -> Result<()> {
+        let mut dir = hierarchy.mount.clone();
         for part in &self.path {
             if hierarchy.v1_options.is_none() {
-                let _ = delegate(&folder);
+                let _ = delegate(&dir);
             }
-            let parent = folder.clone();
-            folder.push(part);
-            fs::create_dir_all(&folder)
-                .with_context(|| format!("cannot create control group {}", folder.display()))?;
-            // A version 1 cpuset takes no process before both are set; new ones start empty.
+            let parent = dir.clone();
+            dir.push(part);
+            fs::create_dir_all(&dir)
+                .with_context(|| format!("cannot create control group {}", dir.display()))?;
+            // A new v1 cpuset is empty and rejects processes until both files are set.
             for file in ["cpuset.cpus", "cpuset.mems"] {
-                if hierarchy.v1_options.is_some() && folder.join(file).exists() {
+                if hierarchy.v1_options.is_some() && dir.join(file).exists() {
                     let value = fs::read_to_string(parent.join(file))?;
-                    write_if_there(&folder.join(file), value.trim())?;
+                    write_if_exists(&dir.join(file), value.trim())?;
                 }
             }
             if hierarchy.v1_options.is_some() {
-                write_if_there(&folder.join("cgroup.clone_children"), "1")?;
+                write_if_exists(&dir.join("cgroup.clone_children"), "1")?;
             }
         }
         Ok(())
     }
 
-    /// Moves a process into the group.
+    /// Moves a process into the cgroup.
     pub(super) fn add(&self, pid: u32) -> Result<()> {
-        let mut folders = self.folders().into_iter();
-        folders.try_for_each(|(_, folder)| {
-            write_if_there(&folder.join("cgroup.procs"), &pid.to_string())
-        })
+        let mut dirs = self.dirs().into_iter();
+        dirs.try_for_each(|(_, dir)| write_if_exists(&dir.join("cgroup.procs"), &pid.to_string()))
     }
 
-    /// Whether any process is in the group.
+    /// Returns whether the cgroup contains any process.
     pub(super) fn populated(&self) -> bool {
-        self.unified().any(|folder| event(&folder, "populated 1"))
+        self.unified().any(|dir| has_event(&dir, "populated 1"))
     }
 
-    /// The processes of the group, and of all groups below it, whose program has this name.
+    /// Lists the PIDs with this command name in the cgroup and its descendants.
     pub(super) fn processes_named(&self, name: &str) -> Vec<i32> {
         let mut found = Vec::new();
-        for folder in self.unified() {
-            collect_processes(&folder, &mut found);
+        for dir in self.unified() {
+            collect_processes(&dir, &mut found);
         }
         let is_named = |pid: &i32| {
-            let program = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
-            program.trim_end() == name
+            let comm = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
+            comm.trim_end() == name
         };
         found.retain(is_named);
         found
     }
 
-    /// Stops every process of the group where it stands, or lets them go on.
+    /// Freezes or thaws all processes.
     pub(super) fn set_frozen(&self, frozen: bool) -> Result<()> {
         let value = if frozen { "1" } else { "0" };
-        for folder in self.unified() {
-            fs::write(folder.join("cgroup.freeze"), value)
-                .with_context(|| format!("cannot freeze or thaw {}", folder.display()))?;
-            let wanted = format!("frozen {value}");
-            wait(|| event(&folder, &wanted))
-                .with_context(|| format!("{} does not become {wanted}", folder.display()))?;
+        for dir in self.unified() {
+            fs::write(dir.join("cgroup.freeze"), value)
+                .with_context(|| format!("cannot freeze or thaw {}", dir.display()))?;
+            let desired = format!("frozen {value}");
+            wait(|| has_event(&dir, &desired))
+                .with_context(|| format!("{} did not report {desired}", dir.display()))?;
         }
         Ok(())
     }
 
-    /// Kills every process of the group, frozen or not. A group that is gone is fine.
+    /// Kills all processes, even frozen ones. Succeeds if the cgroup is gone.
     pub(super) fn kill(&self) -> Result<()> {
-        for folder in self.unified() {
-            write_if_there(&folder.join("cgroup.freeze"), "0")?;
-            write_if_there(&folder.join("cgroup.kill"), "1")?;
+        for dir in self.unified() {
+            write_if_exists(&dir.join("cgroup.freeze"), "0")?;
+            write_if_exists(&dir.join("cgroup.kill"), "1")?;
         }
         Ok(())
     }
 
-    /// Removes the group and everything below it once its last process has left; says what it removed.
+    /// Removes the cgroup tree once it is empty, and describes what was removed.
     pub(super) fn remove(&self) -> Result<Vec<String>> {
         let mut removed = Vec::new();
-        for (_, folder) in self.folders() {
-            if folder.exists() {
-                remove_tree(&folder)
-                    .with_context(|| format!("cannot remove control group {}", folder.display()))?;
-                removed.push(format!("control group {}", folder.display()));
+        for (_, dir) in self.dirs() {
+            if dir.exists() {
+                remove_tree(&dir)
+                    .with_context(|| format!("cannot remove control group {}", dir.display()))?;
+                removed.push(format!("control group {}", dir.display()));
             }
         }
         Ok(removed)
     }
 
     fn unified(&self) -> impl Iterator<Item = PathBuf> {
-        self.folders()
+        self.dirs()
             .into_iter()
-            .filter(|(one, _)| one.v1_options.is_none())
-            .map(|(_, folder)| folder)
+            .filter(|(hierarchy, _)| hierarchy.v1_options.is_none())
+            .map(|(_, dir)| dir)
     }
 }
 
-/// Adds the processes of a version 2 group and of those below it; groups that go meanwhile have none.
-fn collect_processes(folder: &Path, found: &mut Vec<i32>) {
-    let listed = fs::read_to_string(folder.join("cgroup.procs")).unwrap_or_default();
+/// Collects the PIDs of a v2 cgroup tree, skipping cgroups that disappear.
+fn collect_processes(dir: &Path, found: &mut Vec<i32>) {
+    let listed = fs::read_to_string(dir.join("cgroup.procs")).unwrap_or_default();
     found.extend(listed.lines().filter_map(|pid| pid.parse::<i32>().ok()));
-    let below = fs::read_dir(folder).into_iter().flatten().flatten();
-    for entry in below.map(|entry| entry.path()).filter(|path| path.is_dir()) {
+    let children = fs::read_dir(dir).into_iter().flatten().flatten();
+    for entry in children
+        .map(|entry| entry.path())
+        .filter(|path| path.is_dir())
+    {
         collect_processes(&entry, found);
     }
 }
 
-/// Whether a version 2 group is in a state, such as `frozen 1`.
-fn event(folder: &Path, state: &str) -> bool {
-    let events = fs::read_to_string(folder.join("cgroup.events")).unwrap_or_default();
+/// Returns whether `cgroup.events` contains `state`, such as `frozen 1`.
+fn has_event(dir: &Path, state: &str) -> bool {
+    let events = fs::read_to_string(dir.join("cgroup.events")).unwrap_or_default();
     events.lines().any(|line| line == state)
 }
 
-/// Lets a version 2 group's children have every controller that the group itself has.
-fn delegate(folder: &Path) -> io::Result<()> {
-    let controllers = fs::read_to_string(folder.join("cgroup.controllers"))?;
-    let wanted: Vec<String> = controllers
+/// Enables all controllers of a v2 cgroup for its children.
+fn delegate(dir: &Path) -> io::Result<()> {
+    let controllers = fs::read_to_string(dir.join("cgroup.controllers"))?;
+    let desired: Vec<String> = controllers
         .split_whitespace()
         .map(|name| format!("+{name}"))
         .collect();
-    fs::write(folder.join("cgroup.subtree_control"), wanted.join(" "))
+    fs::write(dir.join("cgroup.subtree_control"), desired.join(" "))
 }
 
 /// Writes a control file that not every hierarchy has.
-fn write_if_there(file: &Path, value: &str) -> Result<()> {
+fn write_if_exists(file: &Path, value: &str) -> Result<()> {
     if !file.exists() {
         return Ok(());
     }
     fs::write(file, value).with_context(|| format!("cannot write {value} to {}", file.display()))
 }
 
-/// Removes leaves first. Processes that were just killed may take a moment to be gone.
-fn remove_tree(folder: &Path) -> Result<()> {
-    let children: Vec<PathBuf> = match fs::read_dir(folder) {
+/// Removes a cgroup tree bottom-up, waiting for killed processes to exit.
+fn remove_tree(dir: &Path) -> Result<()> {
+    let children: Vec<PathBuf> = match fs::read_dir(dir) {
         Ok(entries) => entries
             .flatten()
             .map(|entry| entry.path())
@@ -281,21 +278,21 @@ fn remove_tree(folder: &Path) -> Result<()> {
     for child in children {
         remove_tree(&child)?;
     }
-    wait(|| match fs::remove_dir(folder) {
+    wait(|| match fs::remove_dir(dir) {
         Ok(()) => true,
         Err(error) => error.kind() == io::ErrorKind::NotFound,
     })
-    .context("processes stay in it")
+    .context("the cgroup still has processes")
 }
 
 fn wait(mut done: impl FnMut() -> bool) -> Result<()> {
-    for _ in 0..PATIENCE.0 {
+    for _ in 0..POLL.0 {
         if done() {
             return Ok(());
         }
-        thread::sleep(PATIENCE.1);
+        thread::sleep(POLL.1);
     }
-    anyhow::bail!("waited for {:?}", PATIENCE.1 * PATIENCE.0)
+    anyhow::bail!("timed out after {:?}", POLL.1 * POLL.0)
 }
 
 #[cfg(test)]
@@ -303,16 +300,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_hybrid_layout_is_read_as_it_is_mounted() {
+    fn parses_hybrid_layout() {
         let mounts = "tmpfs /sys/fs/cgroup tmpfs rw,relatime,mode=755 0 0
 cgroup /sys/fs/cgroup/cpu,cpuacct cgroup rw,nosuid,relatime,cpu,cpuacct 0 0
 cgroup /sys/fs/cgroup/systemd cgroup rw,xattr,name=systemd 0 0
 cgroup2 /sys/fs/cgroup/unified cgroup2 rw,nosuid,relatime 0 0
 cgroup2 /mnt/elsewhere cgroup2 rw 0 0
 ";
-        let found: Vec<_> = hierarchies(mounts)
+        let found: Vec<_> = parse_hierarchies(mounts)
             .into_iter()
-            .map(|one| (one.mount, one.v1_options))
+            .map(|hierarchy| (hierarchy.mount, hierarchy.v1_options))
             .collect();
         assert_eq!(
             found,
@@ -331,10 +328,10 @@ cgroup2 /mnt/elsewhere cgroup2 rw 0 0
     }
 
     #[test]
-    fn version_2_alone_is_one_hierarchy() {
+    fn parses_unified_layout() {
         let mounts =
             "cgroup2 /sys/fs/cgroup cgroup2 rw,nosuid,nodev,noexec,relatime,nsdelegate 0 0\n";
-        let found = hierarchies(mounts);
+        let found = parse_hierarchies(mounts);
         assert_eq!(
             found,
             [Hierarchy {

@@ -1,12 +1,8 @@
-//! The disk under a machine's etcd: a file system of its own in a sparse file, so that it has an end of its own.
+//! A machine's etcd disk: an ext4 filesystem in a sparse file, which can be filled without using
+//! space on the host.
 //!
-//! A folder of the box ends where the box's file system does: it could be filled only together with everything else.
-//! The file takes no more of the box than what is written, and filling it takes nothing.
-//!
-//! # Guarantees
-//! - What is written survives the machine, however that ends: the file system is unmounted cleanly, since the kernel
-//!   under it goes on. That is why it has no journal, without which a write to it costs what it costs in a folder.
-//! - A full disk stays full over restarts, as a real one does.
+//! The host kernel always unmounts it cleanly, so data survives a killed machine without the cost
+//! of a journal. A full disk stays full across restarts.
 
 use std::fs::{self, File};
 use std::io;
@@ -19,103 +15,104 @@ use nix::fcntl::{FallocateFlags, fallocate};
 use nix::mount::{MntFlags, umount2};
 use tokio::process::Command;
 
-use super::disk::create_folder;
+use super::disk::create_dir;
 use crate::process;
 
-/// The file in a disk's folder that holds the file system.
+/// The backing file in the disk's directory.
 const IMAGE: &str = "etcd.img";
-/// The folder in it that the machine sees: beside it is room for what fills the disk, which no machine should meet.
+/// The subdirectory that the machine sees, which keeps the filler file hidden.
 const DATA: &str = "data";
-/// What fills the disk.
+/// The file that takes up the free space.
 const FILLER: &str = "filler";
 
-/// Its size: more than etcd's own quota of 2 GiB and its log, so that nothing but a fault fills it.
+/// Exceeds etcd's 2 GiB quota plus its WAL, so only an injected fault fills the disk.
 const CAPACITY: u64 = 8 << 30;
-/// How much is claimed at a time to fill the disk. The last one is a block: nothing smaller can be free.
-const PORTIONS: [i64; 3] = [1 << 30, 1 << 20, 1 << 12];
+/// Allocation sizes for filling the disk, down to a single block.
+const FILL_CHUNKS: [i64; 3] = [1 << 30, 1 << 20, 1 << 12];
 
-/// The disk of one machine that runs.
+/// The etcd disk of a running machine.
 #[derive(Debug, Clone)]
 pub(super) struct EtcdDisk {
-    /// The file.
+    /// Backing file.
     image: PathBuf,
-    /// Where it is mounted, in the runner's mount namespace.
-    place: PathBuf,
+    /// Mount point in the runner's mount namespace.
+    mount_point: PathBuf,
 }
 
 impl EtcdDisk {
-    /// The disk that lies in `folder` and is to be used at `place`.
-    pub(super) fn new(folder: &Path, place: PathBuf) -> Self {
+    pub(super) fn new(dir: &Path, mount_point: PathBuf) -> Self {
         Self {
-            image: folder.join(IMAGE),
-            place,
+            image: dir.join(IMAGE),
+            mount_point,
         }
     }
 
-    /// The folder that becomes the machine's `/var/lib/etcd`.
+    /// Returns the directory that becomes the machine's `/var/lib/etcd`.
     pub(super) fn data(&self) -> PathBuf {
-        self.place.join(DATA)
+        self.mount_point.join(DATA)
     }
 
-    /// Attaches the disk, and formats it the first time.
+    /// Mounts the disk, formatting it on first use.
     pub(super) async fn attach(&self) -> Result<()> {
         if !self.image.exists() {
             self.format().await?;
         }
-        create_folder(&self.place)?;
-        // A loop device that a machine's end has not quite released yet is taken over as it is.
+        create_dir(&self.mount_point)?;
+        // mount reuses a loop device that the previous boot has not released yet.
         let mut mount = Command::new("mount");
         mount.args(["-o", "loop,noatime"]);
-        process::run(mount.arg(&self.image).arg(&self.place)).await?;
+        process::run(mount.arg(&self.image).arg(&self.mount_point)).await?;
         let data = self.data();
-        create_folder(&data)?;
+        create_dir(&data)?;
         // ext4 sizes its internal reserve (`reserved_clusters`) at each mount. Some kernels choose a
         // smaller one for a full file system, which makes the difference writable.
         if self.is_full() {
             self.fill()?;
         }
-        // etcd wants its folder closed to others.
+        // etcd expects mode 0700 on its data directory.
         fs::set_permissions(&data, fs::Permissions::from_mode(0o700))
-            .with_context(|| format!("cannot close {}", data.display()))
+            .with_context(|| format!("cannot set permissions on {}", data.display()))
     }
 
-    /// Under another name until it is complete: a half-made file system would look like a broken one.
+    /// Formats a temporary file and renames it, so that an interrupted format is never used.
     async fn format(&self) -> Result<()> {
         let partial = self.image.with_extension("partial");
         let file = File::create(&partial)
             .with_context(|| format!("cannot create {}", partial.display()))?;
         file.set_len(CAPACITY)?;
         let mut format = Command::new("mkfs.ext4");
-        // Nothing kept back for root, who is everybody here; and nothing written that need not be.
+        // No reserved blocks, since everything runs as root, and as few writes as possible.
         format.args(["-q", "-F", "-m", "0", "-O", "^has_journal"]);
         format.args(["-E", "lazy_itable_init=1"]);
         process::run(format.arg(&partial)).await?;
         fs::rename(&partial, &self.image).context("cannot finish the etcd disk")
     }
 
-    /// Detaches the disk; one that is detached already is fine. The last process that has a file open keeps it.
+    /// Lazily unmounts the disk, if it is mounted.
     pub(super) fn detach(&self) -> Result<()> {
-        match umount2(&self.place, MntFlags::MNT_DETACH) {
+        match umount2(&self.mount_point, MntFlags::MNT_DETACH) {
             Ok(()) | Err(Errno::EINVAL | Errno::ENOENT) => Ok(()),
-            Err(error) => Err(error).with_context(|| format!("unmount {}", self.place.display())),
+            Err(error) => {
+                Err(error).with_context(|| format!("unmount {}", self.mount_point.display()))
+            }
         }
     }
 
-    /// Leaves no block free: the next write that needs one fails with ENOSPC.
+    /// Allocates all free blocks, so that further allocations fail with ENOSPC.
     ///
-    /// What etcd has claimed before it can still write: the rest of its log, and pages of its database that it uses
-    /// again. So it may go on for a while, as on a real disk.
+    /// As on a real disk, etcd may keep running for a while on its preallocated WAL and reused
+    /// database pages.
     pub(super) fn fill(&self) -> Result<()> {
-        let filler = self.place.join(FILLER);
+        let filler = self.mount_point.join(FILLER);
         let file = File::options()
             .create(true)
             .append(true)
             .open(&filler)
             .with_context(|| format!("cannot open {}", filler.display()))?;
-        for portion in PORTIONS {
+        for chunk in FILL_CHUNKS {
             loop {
                 let end = i64::try_from(file.metadata()?.len())?;
-                match fallocate(&file, FallocateFlags::empty(), end, portion) {
+                match fallocate(&file, FallocateFlags::empty(), end, chunk) {
                     Ok(()) => {}
                     Err(Errno::ENOSPC) => break,
                     Err(error) => return Err(error).context("cannot fill the etcd disk"),
@@ -125,9 +122,9 @@ impl EtcdDisk {
         Ok(())
     }
 
-    /// Gives back what [`EtcdDisk::fill`] took; what was not filled is fine.
+    /// Undoes [`EtcdDisk::fill`]. Idempotent.
     pub(super) fn free(&self) -> Result<()> {
-        match fs::remove_file(self.place.join(FILLER)) {
+        match fs::remove_file(self.mount_point.join(FILLER)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 Err(error).context("cannot free the etcd disk")
             }
@@ -135,9 +132,8 @@ impl EtcdDisk {
         }
     }
 
-    /// Whether it was filled.
     pub(super) fn is_full(&self) -> bool {
-        self.place.join(FILLER).exists()
+        self.mount_point.join(FILLER).exists()
     }
 }
 
@@ -147,20 +143,20 @@ mod tests {
 
     use super::*;
 
-    /// Mounting takes root, and loop devices: a box that has neither boots no machines.
+    /// Needs root and loop devices, as booting machines does.
     #[tokio::test]
     #[ignore = "needs root"]
-    async fn a_full_disk_refuses_writes_until_it_is_freed_and_takes_nothing_of_the_box() {
-        let folder = std::env::temp_dir().join(format!("etcd-disk-{}", std::process::id()));
-        fs::create_dir_all(&folder).unwrap();
-        let disk = EtcdDisk::new(&folder, folder.join("mount"));
+    async fn full_disk_rejects_writes_and_stays_sparse() {
+        let dir = std::env::temp_dir().join(format!("etcd-disk-{}", std::process::id()));
+        fs::create_dir_all(&dir).unwrap();
+        let disk = EtcdDisk::new(&dir, dir.join("mount"));
         disk.attach().await.unwrap();
         let write = |name: &str| fs::write(disk.data().join(name), vec![1; 1 << 16]);
         write("before").unwrap();
         disk.fill().unwrap();
         assert!(disk.is_full());
-        let refused = write("while").unwrap_err();
-        assert_eq!(refused.raw_os_error(), Some(Errno::ENOSPC as i32));
+        let error = write("while").unwrap_err();
+        assert_eq!(error.raw_os_error(), Some(Errno::ENOSPC as i32));
         // Still full after a restart of the machine.
         disk.detach().unwrap();
         disk.attach().await.unwrap();
@@ -169,9 +165,12 @@ mod tests {
         write("after").unwrap();
         assert!(disk.data().join("before").exists());
         let blocks = fs::metadata(&disk.image).unwrap().blocks();
-        assert!(blocks * 512 < 64 << 20, "{blocks} blocks of the box");
+        assert!(
+            blocks * 512 < 64 << 20,
+            "the backing file uses {blocks} blocks"
+        );
         disk.detach().unwrap();
         disk.detach().unwrap();
-        fs::remove_dir_all(folder).unwrap();
+        fs::remove_dir_all(dir).unwrap();
     }
 }

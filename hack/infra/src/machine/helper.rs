@@ -1,12 +1,9 @@
-//! The helper program: what a machine needs done from inside its own namespaces.
+//! Helper binary that enters a machine's namespaces, which the multi-threaded runner cannot do.
 //!
-//! It has three parts, chosen by its first argument:
-//! - `launch`: stays outside, keeps the console's other end, and ends as the machine ends. It is to the
-//!   machine what the virtual machine monitor is to a VM.
-//! - `boot`: pid 1 of the new process namespace; builds the root and becomes the machine's init.
-//! - `exec`: runs a program inside a machine, as a login on its console would.
-//!
-//! A process of its own is needed, because namespaces are entered per thread and the runner has many.
+//! Subcommands:
+//! - `launch`: stays outside like a VMM, logs the console, and exits with the machine.
+//! - `boot`: runs as PID 1, builds the root filesystem, and execs init.
+//! - `exec`: runs a command inside a running machine.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File, OpenOptions};
@@ -24,18 +21,18 @@ use nix::sched::{CloneFlags, setns, unshare};
 use nix::unistd::{dup2_stdin, setsid, ttyname};
 
 use super::PowerState;
-use super::boot::Boot;
-use super::root;
+use super::boot::BootConfig;
+use super::rootfs;
 
-/// What `boot` says when the next thing it does is to become init.
+/// Sent by `boot` just before it execs init.
 const BOOTED: &str = "booted";
 
-/// What the kernel does to pid 1 of a process namespace that calls for a restart or for power-off
-/// (`reboot_pid_ns`): it ends with these signals.
+/// Signals with which the kernel terminates a namespace's PID 1 on reboot and power-off
+/// (`reboot_pid_ns`).
 const RESTART_SIGNAL: i32 = 1;
 const POWER_OFF_SIGNAL: i32 = 2;
 
-/// What every program in a machine starts with.
+/// Initial environment of processes in a machine.
 const ENVIRONMENT: [(&str, &str); 3] = [
     (
         "PATH",
@@ -45,52 +42,55 @@ const ENVIRONMENT: [(&str, &str); 3] = [
     ("TERM", "dumb"),
 ];
 
-/// Runs the helper with the arguments of its process.
+/// Entry point of the helper binary.
 pub fn main() -> ExitCode {
     let arguments: Vec<OsString> = std::env::args_os().skip(1).collect();
     let arguments: Vec<&OsStr> = arguments.iter().map(OsString::as_os_str).collect();
-    let done = match arguments.as_slice() {
-        [part, boot] if *part == "launch" => launch(Path::new(boot)),
-        [part, boot, console] if *part == "boot" => {
+    let result = match arguments.as_slice() {
+        [subcommand, boot] if *subcommand == "launch" => launch(Path::new(boot)),
+        [subcommand, boot, console] if *subcommand == "boot" => {
             boot_machine(Path::new(boot), Path::new(console))
         }
-        [part, boot, pid, argv @ ..] if *part == "exec" => exec(Path::new(boot), pid, argv),
+        [subcommand, boot, pid, argv @ ..] if *subcommand == "exec" => {
+            exec(Path::new(boot), pid, argv)
+        }
         _ => Err(anyhow::anyhow!(
-            "started by the machine host only: launch, boot or exec"
+            "internal helper of the machine host; expected launch, boot or exec"
         )),
     };
-    done.unwrap_or_else(|error| {
+    result.unwrap_or_else(|error| {
         eprintln!("{error:#}");
         ExitCode::FAILURE
     })
 }
 
-/// Starts `boot` as pid 1 of a new process namespace and waits for its end.
+/// Starts `boot` as PID 1 of a new PID namespace and waits for it.
 ///
-/// Prints one line for the machine host: the machine's process ID once its init runs, or what went
-/// wrong. The exit code is the [`PowerState`]'s.
-fn launch(document: &Path) -> Result<ExitCode> {
-    let boot = Boot::read(document)?;
-    let console = openpty(None, None).context("cannot make a console")?;
+/// Prints one line for the machine host: the PID of init, or an error. The exit code encodes the
+/// [`PowerState`].
+fn launch(config_path: &Path) -> Result<ExitCode> {
+    let boot = BootConfig::read(config_path)?;
+    let console = openpty(None, None).context("cannot open a pty for the console")?;
     for end in [&console.master, &console.slave] {
-        fcntl(end, FcntlArg::F_SETFD(FdFlag::FD_CLOEXEC)).context("cannot keep the console")?;
+        fcntl(end, FcntlArg::F_SETFD(FdFlag::FD_CLOEXEC))
+            .context("cannot set FD_CLOEXEC on the console")?;
     }
-    let name = ttyname(&console.slave).context("cannot name the console")?;
+    let name = ttyname(&console.slave).context("cannot get the console's path")?;
     let (progress, report) = io::pipe()?;
-    // Before the process namespace: the kernel allows no new thread once children go elsewhere.
+    // Start the thread first: the kernel forbids new threads after unshare(CLONE_NEWPID).
     let log = copy_console(console.master, &boot.console)?;
-    unshare(CloneFlags::CLONE_NEWPID).context("cannot make a process namespace")?;
+    unshare(CloneFlags::CLONE_NEWPID).context("cannot create a PID namespace")?;
     let mut machine = Command::new("/proc/self/exe")
         .arg("boot")
-        .args([document, &name])
+        .args([config_path, &name])
         .stdin(OwnedFd::from(report))
         .stdout(console.slave.try_clone()?)
         .stderr(console.slave.try_clone()?)
         .spawn()
         .context("cannot start pid 1")?;
-    announce(&machine, progress)?;
+    report_boot(&machine, progress)?;
     let status = machine.wait()?;
-    // Held until now, because a terminal nobody has open reads as ended, and init opens and closes it.
+    // Held until now: init reopens the console, and reads fail whenever no process has it open.
     drop(console.slave);
     let _ = log.join();
     let state = match status.signal() {
@@ -101,7 +101,7 @@ fn launch(document: &Path) -> Result<ExitCode> {
     Ok(ExitCode::from(state.exit_code()))
 }
 
-/// Appends what the machine writes to its console to a file, as a launcher's console log does.
+/// Appends the console output to a log file.
 fn copy_console(master: OwnedFd, log: &Path) -> Result<JoinHandle<()>> {
     let mut log = OpenOptions::new()
         .create(true)
@@ -111,44 +111,44 @@ fn copy_console(master: OwnedFd, log: &Path) -> Result<JoinHandle<()>> {
     let mut master = File::from(master);
     Ok(thread::spawn(move || {
         let mut buffer = [0; 8192];
-        // The end of a terminal whose other side is closed is an error (EIO), not an empty read.
+        // A closed pty returns EIO rather than EOF.
         while let Ok(read @ 1..) = master.read(&mut buffer) {
-            // A full disk must not stop the machine: its console goes on into nothing.
+            // Discard the output if the disk is full, so that the machine keeps running.
             let _ = log.write_all(&buffer[..read]);
         }
     }))
 }
 
-/// Tells the machine host how the boot went.
-fn announce(machine: &Child, mut progress: PipeReader) -> Result<()> {
-    let mut said = String::new();
-    progress.read_to_string(&mut said)?;
-    let line = if said == BOOTED {
+/// Reports the boot result to the machine host.
+fn report_boot(machine: &Child, mut progress: PipeReader) -> Result<()> {
+    let mut message = String::new();
+    progress.read_to_string(&mut message)?;
+    let line = if message == BOOTED {
         machine.id().to_string()
     } else {
-        said.replace('\n', " ")
+        message.replace('\n', " ")
     };
     println!("{line}");
-    // The host waits for the end of this stream, or goes on reading in vain.
+    // Close stdout, so that the machine host sees EOF.
     let null = OpenOptions::new().write(true).open("/dev/null")?;
-    nix::unistd::dup2_stdout(null).context("cannot close the report")
+    nix::unistd::dup2_stdout(null).context("cannot close stdout")
 }
 
-/// Becomes the machine's init; comes back only with an error, which it has then reported.
-fn boot_machine(document: &Path, console: &Path) -> Result<ExitCode> {
+/// Execs the machine's init. Returns only on error, after reporting it.
+fn boot_machine(config_path: &Path, console: &Path) -> Result<ExitCode> {
     // Standard input is the pipe to `launch`.
     let mut report = File::from(io::stdin().as_fd().try_clone_to_owned()?);
-    let error = match enter_machine(document, console) {
+    let error = match enter_machine(config_path, console) {
         Ok(()) => {
             report.write_all(BOOTED.as_bytes())?;
             drop(report);
             dup2_stdin(File::open("/dev/null")?)?;
             let mut init = Command::new("/sbin/init");
-            // With this set, systemd leaves alone what belongs to the kernel: modules, devices, clock.
+            // With `container` set, systemd does not touch kernel modules, devices or the clock.
             init.env_clear()
                 .envs(ENVIRONMENT)
                 .env("container", "guestcluster");
-            anyhow::Error::from(init.exec()).context("cannot become /sbin/init")
+            anyhow::Error::from(init.exec()).context("cannot exec /sbin/init")
         }
         Err(error) => {
             report.write_all(format!("{error:#}").as_bytes())?;
@@ -158,11 +158,11 @@ fn boot_machine(document: &Path, console: &Path) -> Result<ExitCode> {
     Err(error)
 }
 
-/// Joins the control groups, makes the namespaces and builds the root.
-fn enter_machine(document: &Path, console: &Path) -> Result<()> {
-    let boot = Boot::read(document)?;
-    // First of all: a control group namespace has the groups of its maker as its root.
-    join_groups(&boot)?;
+/// Joins the cgroups, creates the namespaces and builds the root filesystem.
+fn enter_machine(config_path: &Path, console: &Path) -> Result<()> {
+    let boot = BootConfig::read(config_path)?;
+    // Must come first: a cgroup namespace is rooted at its creator's cgroups.
+    join_cgroups(&boot)?;
     let network = File::open(&boot.network)
         .with_context(|| format!("cannot open {}", boot.network.display()))?;
     setns(network, CloneFlags::CLONE_NEWNET).context("cannot enter the machine's network")?;
@@ -172,23 +172,23 @@ fn enter_machine(document: &Path, console: &Path) -> Result<()> {
             | CloneFlags::CLONE_NEWIPC
             | CloneFlags::CLONE_NEWCGROUP,
     )
-    .context("cannot make namespaces")?;
-    setsid().context("cannot make a session")?;
-    root::build(&boot, console)
+    .context("cannot create namespaces")?;
+    setsid().context("cannot create a session")?;
+    rootfs::build(&boot, console)
 }
 
-fn join_groups(boot: &Boot) -> Result<()> {
-    for (_, folder) in &boot.cgroups {
+fn join_cgroups(boot: &BootConfig) -> Result<()> {
+    for (_, dir) in &boot.cgroups {
         // 0 stands for the writing process.
-        fs::write(folder.join("cgroup.procs"), "0")
-            .with_context(|| format!("cannot join {}", folder.display()))?;
+        fs::write(dir.join("cgroup.procs"), "0")
+            .with_context(|| format!("cannot join {}", dir.display()))?;
     }
     Ok(())
 }
 
-/// Runs a program inside a running machine and ends as it ends.
-fn exec(document: &Path, pid: &OsStr, argv: &[&OsStr]) -> Result<ExitCode> {
-    let boot = Boot::read(document)?;
+/// Runs a command inside a running machine and returns its exit code.
+fn exec(config_path: &Path, pid: &OsStr, argv: &[&OsStr]) -> Result<ExitCode> {
+    let boot = BootConfig::read(config_path)?;
     let [program, arguments @ ..] = argv else {
         bail!("nothing to run")
     };
@@ -200,17 +200,17 @@ fn exec(document: &Path, pid: &OsStr, argv: &[&OsStr]) -> Result<ExitCode> {
         ("pid", CloneFlags::CLONE_NEWPID),
         ("mnt", CloneFlags::CLONE_NEWNS),
     ];
-    // All are opened before any is entered: behind the machine's mounts they have other names.
-    let folder = Path::new("/proc").join(pid).join("ns");
+    // Open all namespaces first: their paths change inside the machine's mount namespace.
+    let dir = Path::new("/proc").join(pid).join("ns");
     let mut opened = Vec::new();
     for (name, flag) in namespaces {
         opened.push((
-            File::open(folder.join(name)).context("the machine is gone")?,
+            File::open(dir.join(name)).context("the machine is gone")?,
             flag,
         ));
     }
-    // So that a frozen machine freezes what is run in it.
-    join_groups(&boot)?;
+    // The command must freeze with the machine.
+    join_cgroups(&boot)?;
     for (namespace, flag) in opened {
         setns(namespace, flag).context("cannot enter the machine")?;
     }
@@ -223,7 +223,7 @@ fn exec(document: &Path, pid: &OsStr, argv: &[&OsStr]) -> Result<ExitCode> {
         .stdin(Stdio::null())
         .status()
         .with_context(|| format!("cannot run {}", program.display()))?;
-    // A shell's convention for programs ended by a signal.
+    // Shells report death by signal as 128 + the signal number.
     let code = status
         .code()
         .or(status.signal().map(|signal| 128 + signal))

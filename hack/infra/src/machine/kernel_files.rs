@@ -1,22 +1,20 @@
-//! The machine's own versions of files in which the kernel describes the box: the kubelet reads its
-//! node's capacity there.
+//! Per-machine overrides of the /proc and /sys files from which the kubelet reads Node capacity.
 
 use std::fmt::Write as _;
 
-/// A file with its path below some folder, and its content.
+/// Relative path and content.
 pub(super) type File = (String, String);
 
-/// The memory that a machine's kernel keeps to itself: its page structures (64 bytes for each 4 KiB
-/// page) and about 96 MiB for kernel and boot.
-fn kernel_share(memory_bytes: u64) -> u64 {
+/// Estimates the memory that a VM's kernel reserves: 64 bytes per 4 KiB page, plus about 96 MiB.
+fn kernel_reserved(memory_bytes: u64) -> u64 {
     memory_bytes / 64 + 96 * 1024 * 1024
 }
 
-/// `/proc/meminfo` of a machine with `memory_bytes` of memory, in the layout of the box's own.
-pub(super) fn meminfo(box_meminfo: &str, memory_bytes: u64) -> String {
-    let usable = memory_bytes.saturating_sub(kernel_share(memory_bytes)) / 1024;
+/// Rewrites the host's `/proc/meminfo` for a machine with `memory_bytes`.
+pub(super) fn meminfo(host_meminfo: &str, memory_bytes: u64) -> String {
+    let usable = memory_bytes.saturating_sub(kernel_reserved(memory_bytes)) / 1024;
     let mut text = String::new();
-    for line in box_meminfo.lines() {
+    for line in host_meminfo.lines() {
         let name = line.split(':').next().unwrap_or_default();
         let value = match name {
             "MemTotal" | "MemFree" | "MemAvailable" => usable,
@@ -32,9 +30,9 @@ pub(super) fn meminfo(box_meminfo: &str, memory_bytes: u64) -> String {
     text
 }
 
-/// `/proc/cpuinfo` of a machine with `cpus` CPUs: the box's first CPU, so many times.
-pub(super) fn cpuinfo(box_cpuinfo: &str, cpus: u32) -> String {
-    let first = box_cpuinfo.split("\n\n").next().unwrap_or_default();
+/// Builds `/proc/cpuinfo` by repeating the host's first CPU `cpus` times.
+pub(super) fn cpuinfo(host_cpuinfo: &str, cpus: u32) -> String {
+    let first = host_cpuinfo.split("\n\n").next().unwrap_or_default();
     let mut text = String::new();
     for cpu in 0..cpus {
         for line in first.lines() {
@@ -52,7 +50,7 @@ pub(super) fn cpuinfo(box_cpuinfo: &str, cpus: u32) -> String {
     text
 }
 
-/// CPU numbers out of the kernel's list format, such as `0-3,8`.
+/// Parses a kernel CPU list such as `0-3,8`.
 pub(super) fn cpu_list(text: &str) -> Vec<u32> {
     let range = |part: &str| {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
@@ -61,13 +59,13 @@ pub(super) fn cpu_list(text: &str) -> Vec<u32> {
     text.trim().split(',').filter_map(range).flatten().collect()
 }
 
-/// `/sys/devices/system/cpu` and `/sys/devices/system/node`: one socket and one memory node.
+/// Builds `/sys/devices/system/{cpu,node}` with one socket and one NUMA node.
 ///
-/// The C library counts what `cpu/online` lists. The kubelet counts the folders `node*/cpu*` (cadvisor,
-/// `utils/sysinfo`), and then confines its Pods to the CPUs of those numbers (`GetAllCPUs` of its CPU
-/// manager), which must exist on the box. A machine with more CPUs than the box therefore lists some of
-/// the box's several times, told apart by leading zeros: they count, and read as the same number.
-pub(super) fn topology(cpus: u32, box_cpus: &[u32], memory_bytes: u64) -> Vec<File> {
+/// libc counts `cpu/online`. The kubelet counts `node*/cpu*` (cadvisor `utils/sysinfo`) and pins
+/// Pods to those CPU numbers (the CPU manager's `GetAllCPUs`), which must exist on the host. A
+/// machine with more CPUs than the host therefore repeats host CPUs with leading zeros, which count
+/// separately but parse as the same number.
+pub(super) fn topology(cpus: u32, host_cpus: &[u32], memory_bytes: u64) -> Vec<File> {
     let range = if cpus > 1 {
         format!("0-{}\n", cpus - 1)
     } else {
@@ -77,22 +75,22 @@ pub(super) fn topology(cpus: u32, box_cpus: &[u32], memory_bytes: u64) -> Vec<Fi
         .into_iter()
         .map(|path| (path.to_owned(), range.clone()))
         .collect();
-    let rounds = (0..).flat_map(|round| box_cpus.iter().map(move |cpu| (round, cpu)));
+    let rounds = (0..).flat_map(|round| host_cpus.iter().map(move |cpu| (round, cpu)));
     for (cpu, (round, real)) in (0..cpus).zip(rounds) {
         let zeros = "0".repeat(round);
-        for folder in [
+        for dir in [
             format!("cpu/cpu{cpu}"),
             format!("node/node0/cpu{zeros}{real}"),
         ] {
-            files.push((format!("{folder}/topology/core_id"), format!("{cpu}\n")));
+            files.push((format!("{dir}/topology/core_id"), format!("{cpu}\n")));
             files.push((
-                format!("{folder}/topology/physical_package_id"),
+                format!("{dir}/topology/physical_package_id"),
                 "0\n".to_owned(),
             ));
-            files.push((format!("{folder}/topology/die_id"), "0\n".to_owned()));
+            files.push((format!("{dir}/topology/die_id"), "0\n".to_owned()));
         }
     }
-    let total = memory_bytes.saturating_sub(kernel_share(memory_bytes)) / 1024;
+    let total = memory_bytes.saturating_sub(kernel_reserved(memory_bytes)) / 1024;
     files.push(("node/online".to_owned(), "0\n".to_owned()));
     files.push(("node/possible".to_owned(), "0\n".to_owned()));
     files.push(("node/node0/cpulist".to_owned(), range));
@@ -111,46 +109,46 @@ mod tests {
     const GIB: u64 = 1024 * 1024 * 1024;
 
     #[test]
-    fn a_machine_sees_its_own_memory_less_its_kernels_share() {
-        let seen = meminfo(
+    fn meminfo_excludes_kernel_reserve() {
+        let rendered = meminfo(
             "MemTotal:       24000000 kB\nMemFree: 1 kB\nCached: 7 kB\nSwapTotal: 9 kB\n",
             4 * GIB,
         );
         assert_eq!(
-            seen,
+            rendered,
             "MemTotal:        4030464 kB\nMemFree:         4030464 kB\nCached: 7 kB\nSwapTotal:             0 kB\n"
         );
     }
 
     #[test]
-    fn a_machine_smaller_than_its_kernels_share_has_none() {
+    fn meminfo_saturates_at_zero() {
         assert!(meminfo("MemTotal: 5 kB\n", 1024).contains(" 0 kB"));
     }
 
     #[test]
-    fn a_machine_sees_its_own_cpus() {
-        let one = "processor\t: 0\nmodel name\t: fast\ncpu cores\t: 1\n\nprocessor\t: 1\n\n";
-        let seen = cpuinfo(one, 3);
-        assert_eq!(seen.matches("model name\t: fast").count(), 3);
-        assert!(seen.contains("processor\t: 2") && seen.contains("cpu cores\t: 3"));
-        assert!(!seen.contains("processor\t: 3"));
+    fn cpuinfo_lists_machine_cpus() {
+        let host = "processor\t: 0\nmodel name\t: fast\ncpu cores\t: 1\n\nprocessor\t: 1\n\n";
+        let rendered = cpuinfo(host, 3);
+        assert_eq!(rendered.matches("model name\t: fast").count(), 3);
+        assert!(rendered.contains("processor\t: 2") && rendered.contains("cpu cores\t: 3"));
+        assert!(!rendered.contains("processor\t: 3"));
     }
 
     #[test]
-    fn cpu_lists_are_read_as_the_kernel_writes_them() {
+    fn parses_cpu_lists() {
         assert_eq!(cpu_list("0-1,4,6-7\n"), [0, 1, 4, 6, 7]);
         assert_eq!(cpu_list("0\n"), [0]);
         assert_eq!(cpu_list("\n"), Vec::<u32>::new());
     }
 
     #[test]
-    fn each_cpu_is_listed_once_for_the_c_library_and_once_for_the_kubelet() {
+    fn topology_lists_cpus_for_libc_and_kubelet() {
         let files = topology(5, &[0, 1], GIB);
         let cores = |prefix: &str| -> Vec<String> {
-            let folder = |path: &String| path.strip_suffix("/topology/core_id").map(str::to_owned);
+            let dir = |path: &String| path.strip_suffix("/topology/core_id").map(str::to_owned);
             files
                 .iter()
-                .filter_map(|(path, _)| folder(path))
+                .filter_map(|(path, _)| dir(path))
                 .filter(|f| f.starts_with(prefix))
                 .collect()
         };

@@ -1,31 +1,28 @@
-//! Limits of the box that many machines run into.
+//! Raises kernel limits that are too low for many machines.
 
 use std::fs;
 
 use anyhow::{Context, Result};
 
-/// systemd, containerd and the kubelet of one machine take about two dozen inotify instances, all of
-/// them root's: the kernel's default of 128 is used up by five machines.
+/// Each machine uses about two dozen of root's inotify instances, so five exhaust the default of
+/// 128.
 const INOTIFY_INSTANCES: (&str, u64) = ("/proc/sys/fs/inotify/max_user_instances", 1024);
 
-/// Raises what is too low for a dozen machines; says what it changed, one sentence each.
+/// Raises the limits to fit a dozen machines and describes each change. Requires root.
 ///
-/// Not undone at the end: other programs may rely on it by then, and a higher limit costs nothing.
-///
-/// # Errors
-/// When a limit cannot be read or written (needs root).
+/// The changes are not reverted, because other processes may come to rely on them.
 pub fn raise_limits() -> Result<Vec<String>> {
-    let (file, wanted) = INOTIFY_INSTANCES;
+    let (file, desired) = INOTIFY_INSTANCES;
     let text = fs::read_to_string(file).with_context(|| format!("cannot read {file}"))?;
-    let present: u64 = text
+    let current: u64 = text
         .trim()
         .parse()
         .with_context(|| format!("{file} is not a number"))?;
-    if present >= wanted {
+    if current >= desired {
         return Ok(Vec::new());
     }
-    fs::write(file, wanted.to_string()).with_context(|| format!("cannot write {file}"))?;
+    fs::write(file, desired.to_string()).with_context(|| format!("cannot write {file}"))?;
     Ok(vec![format!(
-        "raised fs.inotify.max_user_instances from {present} to {wanted}"
+        "raised fs.inotify.max_user_instances from {current} to {desired}"
     )])
 }

@@ -11,8 +11,8 @@ use nix::unistd::Pid;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
-use super::boot::Boot;
-use super::{MachineSpec, Parts, attach, console_path, delete_disk, disk};
+use super::boot::BootConfig;
+use super::{HostResources, MachineSpec, attach, console_path, delete_disk, disk};
 use crate::addresses::ROUTER;
 use crate::node_image::Layers;
 use crate::process;
@@ -22,38 +22,38 @@ pub(super) async fn start(
     helper: &Path,
     spec: &MachineSpec,
     image: &Layers,
-    parts: &Parts,
+    resources: &HostResources,
 ) -> Result<(Child, Pid)> {
     disk::prepare(&spec.disk, image).await?;
     if let Some(etcd_disk) = &spec.etcd_disk {
-        disk::create_folder(etcd_disk)?;
+        disk::create_dir(etcd_disk)?;
     }
     disk::write_seed(&spec.disk, &spec.seed)?;
-    let document = document_path(&spec.run);
+    let config = config_path(&spec.run);
     prepare_run(&spec.run)?;
-    parts.etcd.attach().await?;
-    boot_document(spec, image, parts).write(&document)?;
-    parts.group.create(spec.cpus, spec.memory_bytes)?;
-    attach(spec, parts).await?;
+    resources.etcd.attach().await?;
+    boot_config(spec, image, resources).write(&config)?;
+    resources.cgroup.create(spec.cpus, spec.memory_bytes)?;
+    attach(spec, resources).await?;
     let mut child = Command::new(helper)
         .arg("launch")
-        .arg(&document)
+        .arg(&config)
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .spawn()
-        .context("cannot start the helper program")?;
+        .context("cannot start the helper binary")?;
     let output = child
         .stdout
         .take()
-        .context("the helper program has no output")?;
-    let said = BufReader::new(output)
+        .context("the helper binary has no stdout")?;
+    let line = BufReader::new(output)
         .lines()
         .next_line()
         .await?
         .unwrap_or_default();
-    match said.parse() {
+    match line.parse() {
         Ok(pid) => Ok((child, Pid::from_raw(pid))),
-        Err(_) => anyhow::bail!("{said}"),
+        Err(_) => anyhow::bail!("{line}"),
     }
 }
 
@@ -70,7 +70,7 @@ pub(super) async fn exec(helper: &Path, run: &Path, init: Pid, argv: &[&str]) ->
     let mut command = Command::new(helper);
     command
         .arg("exec")
-        .arg(document_path(run))
+        .arg(config_path(run))
         .arg(init.to_string())
         .args(argv);
     Ok(command
@@ -80,10 +80,10 @@ pub(super) async fn exec(helper: &Path, run: &Path, init: Pid, argv: &[&str]) ->
         .await?)
 }
 
-fn boot_document(spec: &MachineSpec, image: &Layers, parts: &Parts) -> Boot {
+fn boot_config(spec: &MachineSpec, image: &Layers, resources: &HostResources) -> BootConfig {
     let state = |name: &str| Path::new("/var/lib").join(name);
-    let own = disk::STATE.map(|name| (spec.disk.join(name), state(name)));
-    Boot {
+    let state_mounts = disk::STATE_DIRS.map(|name| (spec.disk.join(name), state(name)));
+    BootConfig {
         hostname: spec.hostname.clone(),
         cpus: spec.cpus,
         memory_bytes: spec.memory_bytes,
@@ -91,14 +91,14 @@ fn boot_document(spec: &MachineSpec, image: &Layers, parts: &Parts) -> Boot {
             .seed
             .machine_id()
             .unwrap_or_else(|| format!("{:032x}", rand::random::<u128>())),
-        network: Path::new("/run/netns").join(&parts.namespace),
-        cgroups: parts.group.folders(),
+        network: Path::new("/run/netns").join(&resources.namespace),
+        cgroups: resources.cgroup.dirs(),
         lower: vec![image.layer.clone(), image.base.clone()],
         upper: spec.disk.join("upper"),
         work: spec.disk.join("work"),
-        state: own
+        state: state_mounts
             .into_iter()
-            .chain([(parts.etcd.data(), state("etcd"))])
+            .chain([(resources.etcd.data(), state("etcd"))])
             .collect(),
         root: spec.run.join("root"),
         files: spec.run.join("files"),
@@ -107,17 +107,16 @@ fn boot_document(spec: &MachineSpec, image: &Layers, parts: &Parts) -> Boot {
     }
 }
 
-/// Makes the run folder, with nothing in it of an earlier start but the console log.
+/// Prepares the run directory, keeping only the console log of earlier boots.
 fn prepare_run(run: &Path) -> Result<()> {
     delete_disk(&run.join("files"))?;
-    for folder in ["root", "files"] {
-        let folder = run.join(folder);
-        fs::create_dir_all(&folder)
-            .with_context(|| format!("cannot create {}", folder.display()))?;
+    for dir in ["root", "files"] {
+        let dir = run.join(dir);
+        fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
     }
     Ok(())
 }
 
-fn document_path(run: &Path) -> PathBuf {
+fn config_path(run: &Path) -> PathBuf {
     run.join("boot.json")
 }

@@ -12,8 +12,8 @@ use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 use tokio::process::{Child, Command};
 
-use super::{DiskSource, MachineSpec, Parts, PowerState, SeedFormat, attach, disk};
-use crate::host_packages::{self, Evidence, package};
+use super::{DiskSource, HostResources, MachineSpec, PowerState, SeedFormat, attach, disk};
+use crate::host_packages::{self, Marker, package};
 use crate::network::tap;
 use crate::node_image::bootable::DISK_BYTES;
 use crate::process;
@@ -45,11 +45,11 @@ pub enum Accelerator {
 /// Installs the Debian packages of the QEMU back end if they are missing.
 pub fn install_qemu(progress: &Progress) -> Result<()> {
     let packages = [
-        package("qemu-system-x86", Evidence::Program(BINARY)),
-        package("qemu-utils", Evidence::Program("qemu-img")),
-        package("ovmf", Evidence::File(OVMF)),
-        package("genisoimage", Evidence::Program("genisoimage")),
-        package("dnsmasq-base", Evidence::Program("dnsmasq")),
+        package("qemu-system-x86", Marker::Binary(BINARY)),
+        package("qemu-utils", Marker::Binary("qemu-img")),
+        package("ovmf", Marker::File(OVMF)),
+        package("genisoimage", Marker::Binary("genisoimage")),
+        package("dnsmasq-base", Marker::Binary("dnsmasq")),
     ];
     host_packages::install(&packages, progress)
 }
@@ -59,28 +59,28 @@ pub(super) async fn start(
     accelerator: Accelerator,
     spec: &MachineSpec,
     image: &Path,
-    parts: &Parts,
+    resources: &HostResources,
 ) -> Result<(Child, Pid)> {
     let arguments = arguments::build(spec, accelerator)?;
     write_seed_iso(spec).await?;
     for device in &spec.hardware.disks {
-        if let DiskSource::Pvc { folder, bytes } = &device.source {
-            create_disk(folder, *bytes, (*folder == spec.disk).then_some(image)).await?;
+        if let DiskSource::Pvc { dir, bytes } = &device.source {
+            create_disk(dir, *bytes, (*dir == spec.disk).then_some(image)).await?;
         }
     }
     // The extra CPU is for the emulator thread.
-    parts
-        .group
+    resources
+        .cgroup
         .create(spec.cpus + 1, spec.memory_bytes + MEMORY_OVERHEAD)?;
-    attach(spec, parts).await?;
-    tap::create(&parts.namespace, arguments::queues(spec)).await?;
-    parts
-        .group
-        .add(tap::start_dhcp(&parts.namespace, spec).await?)?;
+    attach(spec, resources).await?;
+    tap::create(&resources.namespace, arguments::queues(spec)).await?;
+    resources
+        .cgroup
+        .add(tap::start_dhcp(&resources.namespace, spec).await?)?;
 
     let log = spec.run.join("qemu.log");
     let mut child = Command::new("nsenter")
-        .arg(format!("--net=/run/netns/{}", parts.namespace))
+        .arg(format!("--net=/run/netns/{}", resources.namespace))
         .arg(BINARY)
         .args(arguments)
         .current_dir(&spec.run)
@@ -90,7 +90,7 @@ pub(super) async fn start(
         .spawn()
         .context("cannot start nsenter")?;
     let id = child.id().context("QEMU has no PID")?;
-    parts.group.add(id)?;
+    resources.cgroup.add(id)?;
     let pid = Pid::from_raw(id.cast_signed());
     tokio::select! {
         ready = qmp::wait_for_monitor(pid) => ready?,
@@ -124,8 +124,8 @@ async fn write_seed_iso(spec: &MachineSpec) -> Result<()> {
 }
 
 /// Creates a PVC's disk at first boot: blank, or copy-on-write over `image`. As with CDI, it has the PVC's size.
-async fn create_disk(folder: &Path, bytes: u64, image: Option<&Path>) -> Result<()> {
-    let file = folder.join(DISK_FILE);
+async fn create_disk(dir: &Path, bytes: u64, image: Option<&Path>) -> Result<()> {
+    let file = dir.join(DISK_FILE);
     if file.exists() {
         return Ok(());
     }
@@ -139,7 +139,7 @@ async fn create_disk(folder: &Path, bytes: u64, image: Option<&Path>) -> Result<
         );
         command.args(["-F", "qcow2", "-b"]).arg(image);
     }
-    disk::create_folder(folder)?;
+    disk::create_dir(dir)?;
     process::run(command.arg(file).arg(bytes.to_string()))
         .await
         .map(drop)

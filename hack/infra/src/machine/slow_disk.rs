@@ -1,9 +1,8 @@
-//! A disk that takes its time: each fsync and fdatasync of a machine's etcd is held back.
+//! Simulates a slow disk by delaying etcd's fsync and fdatasync calls with strace.
 //!
-//! It is done to the process and not to the disk. Limits of control groups are per device and slow everybody who
-//! waits for the same file system's next sync, and etcd is linked statically, so nothing can be put between it and
-//! the kernel but a tracer: strace delays the two calls and nothing else, in every thread, and for etcd that is what a
-//! slow disk is. The price is that the tracer sees etcd's other calls too, which costs each some microseconds.
+//! cgroup I/O limits apply per device and would slow every user of the filesystem, and etcd is
+//! statically linked, which rules out `LD_PRELOAD`. Tracing adds a few microseconds to etcd's other
+//! system calls.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -15,66 +14,64 @@ use tokio::process::{Child, Command};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-use super::cgroup::Group;
+use super::cgroup::Cgroup;
 
-/// The process that is slowed.
 const ETCD: &str = "etcd";
-/// How long a tracer may take to get hold of a process.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// How often to look for an etcd that was started anew.
-const LOOK: Duration = Duration::from_millis(200);
+const ATTACH_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often to check for a restarted etcd.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Slows a machine's etcd, also after restarts of it, until it is dropped.
+/// Guard that slows a machine's etcd, across etcd restarts, until dropped.
 #[derive(Debug)]
 pub struct SlowDisk {
     delay: Duration,
-    /// Goes with this value, and ends the watch.
+    /// Dropping this stops the task.
     stop: oneshot::Sender<()>,
-    watch: JoinHandle<()>,
+    task: JoinHandle<()>,
 }
 
 impl SlowDisk {
-    /// Begins to hold back the syncs of the etcd in `group`.
-    ///
-    /// # Errors
-    /// When none runs there now, or strace cannot trace it.
-    pub(super) async fn begin(group: Group, delay: Duration) -> Result<Self> {
+    /// Starts delaying the etcd in `cgroup`. Fails if etcd is not running or strace cannot attach.
+    pub(super) async fn start(cgroup: Cgroup, delay: Duration) -> Result<Self> {
         let mut traced = HashMap::new();
-        follow(&group, delay, &mut traced)?;
+        sync_tracers(&cgroup, delay, &mut traced)?;
         ensure!(!traced.is_empty(), "no etcd is running in the machine");
         for pid in traced.keys() {
-            tokio::time::timeout(PATIENCE, attached(*pid))
+            tokio::time::timeout(ATTACH_TIMEOUT, attached(*pid))
                 .await
-                .context("strace does not get hold of etcd: may root trace processes here?")?;
+                .context("strace did not attach to etcd; check that ptrace is permitted")?;
         }
         let (stop, mut stopped) = oneshot::channel();
-        let watch = tokio::spawn(async move {
-            while tokio::time::timeout(LOOK, &mut stopped).await.is_err() {
-                if let Err(error) = follow(&group, delay, &mut traced) {
+        let task = tokio::spawn(async move {
+            while tokio::time::timeout(POLL_INTERVAL, &mut stopped)
+                .await
+                .is_err()
+            {
+                if let Err(error) = sync_tracers(&cgroup, delay, &mut traced) {
                     tracing::warn!("slow disk: {error:#}");
                 }
             }
             for tracer in traced.values_mut() {
-                // The kernel lets go on what a tracer held.
+                // The kernel resumes the tracee when its tracer dies.
                 let _ = tracer.kill().await;
             }
         });
-        Ok(Self { delay, stop, watch })
+        Ok(Self { delay, stop, task })
     }
 
-    /// Lets the calls go on, and returns once every tracer is gone.
-    pub async fn end(self) {
+    /// Removes the delay and waits for all tracers to exit.
+    pub async fn stop(self) {
         drop(self.stop);
-        let _ = self.watch.await;
+        let _ = self.task.await;
     }
 
-    /// How long each call is held back.
+    /// Returns the delay per call.
     pub fn delay(&self) -> Duration {
         self.delay
     }
 }
 
-/// Waits until a process has a tracer; one that is gone needs none.
+/// Waits until the process is traced or has exited.
 async fn attached(pid: i32) {
     let is_traced = |status: &str| {
         let tracer = status
@@ -88,11 +85,11 @@ async fn attached(pid: i32) {
     }
 }
 
-/// Traces every etcd of the group that is not traced yet, and forgets those that have ended.
-fn follow(group: &Group, delay: Duration, traced: &mut HashMap<i32, Child>) -> Result<()> {
-    // A tracer ends with the process that it traces.
+/// Attaches to new etcd processes and drops exited ones.
+fn sync_tracers(cgroup: &Cgroup, delay: Duration, traced: &mut HashMap<i32, Child>) -> Result<()> {
+    // A tracer exits with its tracee.
     traced.retain(|_, tracer| matches!(tracer.try_wait(), Ok(None)));
-    for pid in group.processes_named(ETCD) {
+    for pid in cgroup.processes_named(ETCD) {
         if let Entry::Vacant(untraced) = traced.entry(pid) {
             untraced.insert(trace(pid, delay)?);
         }
@@ -127,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_syncs_are_held_back() {
+    fn delays_only_syncs() {
         assert_eq!(
             arguments(7, Duration::from_millis(500)),
             [

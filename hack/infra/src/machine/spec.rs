@@ -1,4 +1,4 @@
-//! What a machine is made of, and how it can end.
+//! Machine specs and exit states.
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -8,34 +8,34 @@ use anyhow::{Result, ensure};
 use crate::network::Binding;
 use crate::node_image::NodeImage;
 
-/// What a VM is made of.
+/// Everything needed to boot a machine.
 #[derive(Debug, Clone)]
 pub struct MachineSpec {
-    /// Unique in the infrastructure, and a file name: `<namespace>.<vm>`.
+    /// Unique ID that is also used as a file name: `<namespace>.<vm>`.
     pub id: String,
     /// Host name.
     pub hostname: String,
-    /// CPUs it shows and may use at most.
+    /// Number of CPUs.
     pub cpus: u32,
-    /// Memory in bytes; the machine's own kernel keeps a share, as on a VM.
+    /// Memory in bytes, including the kernel's reserve.
     pub memory_bytes: u64,
-    /// The address of its Pod, a /32 behind the router.
+    /// IP of the launcher Pod, a /32 behind the router.
     pub address: Ipv4Addr,
-    /// Whether it has that address itself.
+    /// Network binding.
     pub binding: Binding,
     /// MAC address of `eth0`.
     pub mac: String,
-    /// What is on its root disk before the first boot.
+    /// Initial content of the root disk.
     pub image: NodeImage,
-    /// The folder of its root disk; persists over restarts, may be empty or missing before the first.
+    /// Persistent directory of the root disk. May be empty or missing before first boot.
     pub disk: PathBuf,
-    /// The folder of a disk for `/var/lib/etcd`, if it has one of its own.
+    /// Directory of a dedicated disk for `/var/lib/etcd`.
     pub etcd_disk: Option<PathBuf>,
     /// Virtual hardware, which only the QEMU back end provides.
     pub hardware: Hardware,
-    /// First-boot documents.
+    /// cloud-init data.
     pub seed: Seed,
-    /// A folder of this run of the machine: console log and what it is started with.
+    /// Runtime directory for the console log and boot configuration.
     pub run: PathBuf,
 }
 
@@ -89,7 +89,7 @@ pub enum DiskSource {
     /// A PVC.
     Pvc {
         /// The directory of its PV.
-        folder: PathBuf,
+        dir: PathBuf,
         /// Its requested size.
         bytes: u64,
     },
@@ -99,7 +99,7 @@ pub enum DiskSource {
     Unsupported(String),
 }
 
-/// In which of cloud-init's formats the first-boot documents are.
+/// The cloud-init data source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SeedFormat {
     /// KubeVirt's `cloudInitNoCloud`.
@@ -108,33 +108,33 @@ pub enum SeedFormat {
     ConfigDrive,
 }
 
-/// cloud-init's first-boot documents.
+/// The content of a cloud-init seed.
 #[derive(Debug, Clone)]
 pub struct Seed {
-    /// Their format.
+    /// The data source.
     pub format: SeedFormat,
-    /// The user-data, as it is in the Secret.
+    /// The raw user-data.
     pub user_data: Vec<u8>,
-    /// The meta-data. Its `instance-id`, or on a config drive its `uuid`, must be the VM's firmware UUID:
-    /// with another one cloud-init takes the machine for a new one and runs everything again.
+    /// The meta-data. Its `instance-id` (`uuid` on a config drive) must be the firmware UUID, or
+    /// cloud-init treats the boot as a first boot.
     pub meta_data: String,
     /// The network configuration, if there is one.
     pub network_config: Option<String>,
 }
 
-/// How a machine ended.
+/// How a machine exited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PowerState {
-    /// It switched itself off.
+    /// Clean shutdown.
     PowerOff,
-    /// It asked to be started again.
+    /// Reboot requested.
     Reboot,
-    /// Its pid 1 was killed: the plug was pulled.
+    /// PID 1 was killed.
     Killed,
 }
 
 impl PowerState {
-    /// The exit code by which the helper tells.
+    /// Encodes the state as the helper's exit code.
     pub(super) fn exit_code(self) -> u8 {
         match self {
             Self::PowerOff => 10,
@@ -143,7 +143,7 @@ impl PowerState {
         }
     }
 
-    /// Any other end of the helper ends the machine too: the machine host kills what is left of it.
+    /// Decodes the helper's exit code. After any other exit, the machine host kills the machine.
     pub(super) fn from_exit_code(code: Option<i32>) -> Self {
         [Self::PowerOff, Self::Reboot]
             .into_iter()
@@ -153,11 +153,11 @@ impl PowerState {
 }
 
 impl MachineSpec {
-    /// Refuses what would reach beyond the machine's own folders or cannot boot.
-    pub(super) fn check(&self) -> Result<()> {
-        let fits = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
+    /// Rejects IDs that are unsafe as file names, and machines without CPUs.
+    pub(super) fn validate(&self) -> Result<()> {
+        let allowed = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
         ensure!(
-            !self.id.is_empty() && self.id.chars().all(fits) && !self.id.starts_with('.'),
+            !self.id.is_empty() && self.id.chars().all(allowed) && !self.id.starts_with('.'),
             "machine id {:?} is not a plain file name",
             self.id
         );
@@ -167,7 +167,7 @@ impl MachineSpec {
 }
 
 impl Seed {
-    /// The firmware UUID out of the meta-data (YAML, or JSON as KubeVirt writes it), without dashes.
+    /// Extracts the firmware UUID, without dashes, from YAML or JSON meta-data.
     pub(super) fn machine_id(&self) -> Option<String> {
         let key = match self.format {
             SeedFormat::NoCloud => "instance-id",
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn the_machine_id_is_the_firmware_uuid() {
+    fn machine_id_is_firmware_uuid() {
         let id = Some("d6a1f3e2b0c94b1e8f3c0123456789ab".to_owned());
         for text in [
             "instance-id: D6A1F3E2-b0c9-4b1e-8f3c-0123456789ab\nlocal-hostname: a\n",
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn power_states_survive_the_exit_code() {
+    fn exit_code_round_trips() {
         for state in [PowerState::PowerOff, PowerState::Reboot, PowerState::Killed] {
             assert_eq!(
                 PowerState::from_exit_code(Some(state.exit_code().into())),

@@ -8,15 +8,14 @@ use tokio::process::Command;
 
 use crate::process;
 
-/// Runs one `ip` command and returns what it printed.
+/// Runs one `ip` command and returns its stdout.
 pub(super) async fn ip(arguments: &[&str]) -> Result<String> {
     process::run(Command::new("ip").args(arguments)).await
 }
 
-/// Runs `ip` commands, one a line, in the network namespace `namespace`; the first that fails ends it.
+/// Runs an `ip -batch` script in `namespace`, stopping at the first error.
 ///
-/// One process for all of them: a machine's wire is eight commands, and starting programs is what
-/// they cost.
+/// Attaching a machine takes eight commands, whose cost is mostly process start-up.
 pub(super) async fn batch(namespace: &str, script: &str) -> Result<()> {
     let mut child = Command::new("ip")
         .args(["-n", namespace, "-batch", "-"])
@@ -27,15 +26,18 @@ pub(super) async fn batch(namespace: &str, script: &str) -> Result<()> {
         .spawn()
         .context("cannot start ip")?;
     if let Some(mut input) = child.stdin.take() {
-        // If it has ended early, its exit status below tells why.
+        // If ip exited early, the exit status below reports why.
         let _ = input.write_all(script.as_bytes()).await;
     }
-    let output = child.wait_with_output().await.context("lost ip")?;
-    let said = String::from_utf8_lossy(&output.stderr);
+    let output = child
+        .wait_with_output()
+        .await
+        .context("cannot wait for ip")?;
+    let stderr = String::from_utf8_lossy(&output.stderr);
     ensure!(
         output.status.success(),
         "ip in namespace {namespace}: {}",
-        said.trim()
+        stderr.trim()
     );
     Ok(())
 }

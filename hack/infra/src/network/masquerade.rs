@@ -1,8 +1,8 @@
-//! Machines behind their Pod's address: KubeVirt's masquerade binding.
+//! KubeVirt's masquerade binding.
 //!
-//! Every such machine has the same address inside. A namespace of its own stands for its Pod: it has the Pod's address
-//! on the bridge, translates, and forwards to the machine over a second wire. A machine that moves keeps its end of that
-//! wire; the other end goes to the namespace of the next Pod.
+//! Every machine has the same internal IP. A separate namespace acts as its Pod: it holds the Pod
+//! IP and NATs to the machine over a second veth pair. A migration moves the Pod's end of that pair
+//! to the target Pod's namespace.
 
 use std::net::Ipv4Addr;
 use std::sync::{MutexGuard, PoisonError};
@@ -10,154 +10,167 @@ use std::sync::{MutexGuard, PoisonError};
 use anyhow::{Context, Result};
 
 use super::ip::{batch, ip};
-use super::{Network, inside, namespaces, port_name};
+use super::{Network, namespaces, netns_exec, port_name};
 
-/// The address that every masqueraded machine has inside.
-pub const INSIDE: Ipv4Addr = Ipv4Addr::new(10, 0, 2, 2);
-/// Its router: the Pod.
+/// Internal IP of every masqueraded machine.
+pub const MASQUERADE_IP: Ipv4Addr = Ipv4Addr::new(10, 0, 2, 2);
+/// The Pod's IP on the internal link.
 pub(super) const GATEWAY: Ipv4Addr = Ipv4Addr::new(10, 0, 2, 1);
-/// The same in every Pod, so that a machine that has moved still knows its router.
+/// Identical in every Pod, so that ARP entries stay valid after a migration.
 const GATEWAY_MAC: &str = "02:67:63:00:00:02";
-/// The Pod's end of the wire to the machine.
+/// The Pod's end of the veth pair to the machine.
 const INNER_LINK: &str = "vm0";
 
 /// A port that is forwarded to a machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Port {
-    /// UDP, and not TCP.
+    /// UDP instead of TCP.
     pub udp: bool,
-    /// Its number.
+    /// Port number.
     pub number: u16,
 }
 
 /// How a machine is bound to the network of its Pod.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Binding {
-    /// It has the Pod's address itself.
+    /// The machine takes the Pod's IP.
     Bridge,
-    /// It stands behind the Pod's address; these ports of it are forwarded, all if none is listed.
+    /// The machine is behind NAT. The listed ports are forwarded, or all if the list is empty.
     Masquerade(Vec<Port>),
 }
 
 impl Network {
-    /// Makes the namespace `member` for a machine behind the Pod address `address`.
+    /// Creates the namespace `netns` for a machine behind the Pod IP `address`.
     ///
     /// # Errors
-    /// When a namespace exists already, or `ip` or `iptables` fail; nothing is left behind then.
-    pub async fn attach_behind(
+    /// Fails if a namespace exists, or `ip` or `iptables` fails. Partial changes are undone.
+    pub async fn attach_masqueraded(
         &self,
-        member: &str,
+        netns: &str,
         (address, ports): (Ipv4Addr, &[Port]),
         mac: &str,
     ) -> Result<()> {
-        ip(&["netns", "add", member]).await?;
-        self.behind().insert(member.to_owned(), address);
-        let wired = self.wire_behind(member, (address, ports), mac).await;
-        if wired.is_err() {
-            // The first error is the one to tell.
-            let _ = self.detach(member).await;
+        ip(&["netns", "add", netns]).await?;
+        self.masqueraded().insert(netns.to_owned(), address);
+        let result = self.connect_masqueraded(netns, (address, ports), mac).await;
+        if result.is_err() {
+            // Report the original error.
+            let _ = self.detach(netns).await;
         }
-        wired.with_context(|| format!("cannot attach {member} behind address {address}"))
+        result.with_context(|| format!("cannot attach {netns} behind address {address}"))
     }
 
-    async fn wire_behind(&self, member: &str, pod: (Ipv4Addr, &[Port]), mac: &str) -> Result<()> {
-        let outside = self.open_pod(pod).await?;
-        let wire = format!("link add {INNER_LINK} type veth peer name eth0 netns {member}\n");
-        batch(&outside, &wire).await?;
-        batch(&outside, &gateway_script()).await?;
-        batch(member, &machine_script(mac)).await
+    async fn connect_masqueraded(
+        &self,
+        netns: &str,
+        pod: (Ipv4Addr, &[Port]),
+        mac: &str,
+    ) -> Result<()> {
+        let pod_netns = self.create_pod(pod).await?;
+        let veth = format!("link add {INNER_LINK} type veth peer name eth0 netns {netns}\n");
+        batch(&pod_netns, &veth).await?;
+        batch(&pod_netns, &gateway_script()).await?;
+        batch(netns, &machine_script(mac)).await
     }
 
-    /// Moves a machine behind another Pod address. It keeps what it has inside; connections to the address that it
-    /// leaves are lost.
+    /// Moves a machine behind another Pod IP. Its internal IP stays; connections to the old Pod IP
+    /// are lost.
     ///
     /// # Errors
-    /// When the machine is not behind an address, or `ip` or `iptables` fail; while its wire has not moved, it stays
-    /// where it was.
-    pub async fn rehome(&self, member: &str, to: (Ipv4Addr, &[Port])) -> Result<()> {
-        let from = self.behind().get(member).copied();
-        let from = from.with_context(|| format!("{member} has its Pod's address itself"))?;
-        let opened = self.open_pod(to).await;
-        let moved = match &opened {
-            Ok(outside) => {
+    /// Fails if the machine is not masqueraded, or `ip` or `iptables` fails. Until the veth has
+    /// moved, it stays in the source Pod.
+    pub async fn migrate(&self, netns: &str, to: (Ipv4Addr, &[Port])) -> Result<()> {
+        let from = self.masqueraded().get(netns).copied();
+        let from = from.with_context(|| format!("{netns} does not use masquerade binding"))?;
+        let created = self.create_pod(to).await;
+        let moved = match &created {
+            Ok(pod_netns) => {
                 let source = self.pod_namespace(from);
-                batch(&source, &format!("link set {INNER_LINK} netns {outside}\n")).await
+                batch(
+                    &source,
+                    &format!("link set {INNER_LINK} netns {pod_netns}\n"),
+                )
+                .await
             }
             Err(error) => Err(anyhow::anyhow!("{error:#}")),
         };
         if let Err(error) = moved {
-            let _ = self.remove_member(&self.pod_namespace(to.0)).await;
-            return Err(error.context(format!("cannot move {member} behind {}", to.0)));
+            let _ = self.remove_netns(&self.pod_namespace(to.0)).await;
+            return Err(error.context(format!("cannot move {netns} behind {}", to.0)));
         }
-        self.behind().insert(member.to_owned(), to.0);
+        self.masqueraded().insert(netns.to_owned(), to.0);
         batch(&self.pod_namespace(to.0), &gateway_script()).await?;
-        self.remove_member(&self.pod_namespace(from)).await
+        self.remove_netns(&self.pod_namespace(from)).await
     }
 
-    /// The namespace of a Pod with a machine behind it: on the bridge, with everything but the wire to the machine.
-    async fn open_pod(&self, (address, ports): (Ipv4Addr, &[Port])) -> Result<String> {
-        let outside = self.pod_namespace(address);
-        self.attach(&outside, address, None).await?;
+    /// Creates a Pod's namespace and NAT rules, without the veth to the machine.
+    async fn create_pod(&self, (address, ports): (Ipv4Addr, &[Port])) -> Result<String> {
+        let pod_netns = self.pod_namespace(address);
+        self.attach(&pod_netns, address, None).await?;
         for setting in [
             "net.ipv4.ip_forward=1",
             "net.ipv4.conf.all.send_redirects=0",
         ] {
-            inside(&outside, &["sysctl", "-q", "-w", setting]).await?;
+            netns_exec(&pod_netns, &["sysctl", "-q", "-w", setting]).await?;
         }
-        for rule in translation(address, ports) {
-            let words: Vec<&str> = rule.split(' ').collect();
-            inside(
-                &outside,
-                &[&["iptables", "-w", "-t", "nat", "-A"], &words[..]].concat(),
+        for rule in nat_rules(address, ports) {
+            let args: Vec<&str> = rule.split(' ').collect();
+            netns_exec(
+                &pod_netns,
+                &[&["iptables", "-w", "-t", "nat", "-A"], &args[..]].concat(),
             )
             .await?;
         }
-        Ok(outside)
+        Ok(pod_netns)
     }
 
-    /// The namespace by which a member is on the bridge: its own, or that of the Pod before it.
-    pub(super) fn edge(&self, member: &str) -> String {
-        let pod = self.behind().get(member).copied();
-        pod.map_or_else(|| member.to_owned(), |address| self.pod_namespace(address))
+    /// Returns the namespace that connects `netns` to the bridge: itself, or its Pod's.
+    pub(super) fn bridged_netns(&self, netns: &str) -> String {
+        let pod = self.masqueraded().get(netns).copied();
+        pod.map_or_else(|| netns.to_owned(), |address| self.pod_namespace(address))
     }
 
-    /// Removes the namespace of the Pod before a member, if there is one.
-    pub(super) async fn detach_pod(&self, member: &str) -> Result<()> {
-        let pod = self.behind().remove(member);
+    /// Removes the Pod namespace of a masqueraded machine.
+    pub(super) async fn detach_pod(&self, netns: &str) -> Result<()> {
+        let pod = self.masqueraded().remove(netns);
         match pod {
-            Some(address) => self.remove_member(&self.pod_namespace(address)).await,
+            Some(address) => self.remove_netns(&self.pod_namespace(address)).await,
             None => Ok(()),
         }
     }
 
-    /// Removes one namespace and its port on the bridge. One that is gone already is fine.
-    pub(super) async fn remove_member(&self, member: &str) -> Result<()> {
-        // A namespace dies some time after its name: the port is removed by name, and at once, so
-        // that a machine started again under the same name finds it free.
-        let _ = ip(&["-n", &self.namespace(), "link", "del", &port_name(member)]).await;
-        if !namespaces().await?.iter().any(|name| name == member) {
+    /// Removes a namespace and its bridge port, if they exist.
+    pub(super) async fn remove_netns(&self, netns: &str) -> Result<()> {
+        // Namespaces are destroyed asynchronously. Delete the port now, so that a restarted machine
+        // can reuse its name.
+        let _ = ip(&["-n", &self.namespace(), "link", "del", &port_name(netns)]).await;
+        if !namespaces().await?.iter().any(|name| name == netns) {
             return Ok(());
         }
-        ip(&["netns", "del", member]).await.map(drop)
+        ip(&["netns", "del", netns]).await.map(drop)
     }
 
     fn pod_namespace(&self, address: Ipv4Addr) -> String {
-        self.member_namespace(&format!("pod-{address}"))
+        self.netns_for(&format!("pod-{address}"))
     }
 
-    fn behind(&self) -> MutexGuard<'_, std::collections::BTreeMap<String, Ipv4Addr>> {
-        self.behind.lock().unwrap_or_else(PoisonError::into_inner)
+    fn masqueraded(&self) -> MutexGuard<'_, std::collections::BTreeMap<String, Ipv4Addr>> {
+        self.masqueraded
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// What the table `nat` of a Pod does, a rule each.
+/// Builds a Pod's NAT rules.
 ///
-/// As in KubeVirt, only what comes over the Pod's own interface is forwarded: a machine that dials its Pod's address
-/// itself meets the Pod, and sources of what comes in stay what they are.
-fn translation(address: Ipv4Addr, ports: &[Port]) -> Vec<String> {
+/// As in KubeVirt, only traffic from `eth0` is forwarded, with its source IP intact. A machine that
+/// dials its own Pod IP reaches the Pod.
+fn nat_rules(address: Ipv4Addr, ports: &[Port]) -> Vec<String> {
     let incoming = format!("PREROUTING -i eth0 -d {address}");
-    let forward = format!("-j DNAT --to-destination {INSIDE}");
-    let mut rules = vec![format!("POSTROUTING -o eth0 -s {INSIDE} -j MASQUERADE")];
+    let forward = format!("-j DNAT --to-destination {MASQUERADE_IP}");
+    let mut rules = vec![format!(
+        "POSTROUTING -o eth0 -s {MASQUERADE_IP} -j MASQUERADE"
+    )];
     if ports.is_empty() {
         rules.push(format!("{incoming} {forward}"));
     }
@@ -181,9 +194,9 @@ fn machine_script(mac: &str) -> String {
     format!(
         "link set lo up
 link set eth0 address {mac}
-addr add {INSIDE}/24 dev eth0
+addr add {MASQUERADE_IP}/24 dev eth0
 link set eth0 up
-route add default via {GATEWAY} src {INSIDE}
+route add default via {GATEWAY} src {MASQUERADE_IP}
 "
     )
 }
@@ -195,17 +208,17 @@ mod tests {
     const POD: Ipv4Addr = Ipv4Addr::new(10, 244, 0, 12);
 
     #[test]
-    fn a_machine_without_listed_ports_gets_everything() {
-        let rules = translation(POD, &[]);
+    fn forwards_all_ports_by_default() {
+        let rules = nat_rules(POD, &[]);
         assert!(rules.contains(
             &"PREROUTING -i eth0 -d 10.244.0.12 -j DNAT --to-destination 10.0.2.2".to_owned()
         ));
     }
 
     #[test]
-    fn of_listed_ports_nothing_else_is_forwarded() {
+    fn forwards_only_listed_ports() {
         let port = |udp, number| Port { udp, number };
-        let rules = translation(POD, &[port(false, 6443), port(true, 53)]);
+        let rules = nat_rules(POD, &[port(false, 6443), port(true, 53)]);
         let forwarded: Vec<_> = rules.iter().filter(|rule| rule.contains("DNAT")).collect();
         assert_eq!(forwarded.len(), 2);
         assert!(forwarded[0].contains("-p tcp --dport 6443"));
@@ -213,11 +226,11 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_is_cut_off_at_the_pod_before_it() {
+    fn masqueraded_machine_is_bridged_through_pod() {
         let network = Network::open("test").unwrap();
-        let member = network.member_namespace("a.b");
-        assert_eq!(network.edge(&member), member);
-        network.behind().insert(member.clone(), POD);
-        assert_eq!(network.edge(&member), "gc-test.pod-10.244.0.12");
+        let netns = network.netns_for("a.b");
+        assert_eq!(network.bridged_netns(&netns), netns);
+        network.masqueraded().insert(netns.clone(), POD);
+        assert_eq!(network.bridged_netns(&netns), "gc-test.pod-10.244.0.12");
     }
 }

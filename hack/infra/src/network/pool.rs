@@ -1,22 +1,22 @@
-//! The addresses of machines and Pods.
+//! IP allocation for machines and Pods.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-/// First and last address given to machines and Pods; the lowest few stay free for fixed uses.
+/// First and last allocatable IP. The lowest few are reserved.
 const POOL: (Ipv4Addr, Ipv4Addr) = (
     Ipv4Addr::new(10, 244, 0, 10),
     Ipv4Addr::new(10, 244, 255, 250),
 );
 
-/// Addresses in use, and where to look for the next one.
+/// A round-robin IP allocator.
 #[derive(Debug)]
-pub(super) struct Pool {
+pub(super) struct IpPool {
     used: BTreeSet<Ipv4Addr>,
     next: Ipv4Addr,
 }
 
-impl Default for Pool {
+impl Default for IpPool {
     fn default() -> Self {
         Self {
             used: BTreeSet::new(),
@@ -25,14 +25,14 @@ impl Default for Pool {
     }
 }
 
-impl Pool {
-    /// Gives an address back; its turn comes after all others'.
+impl IpPool {
+    /// Releases an IP for reuse after the pool wraps around.
     pub(super) fn release(&mut self, address: Ipv4Addr) {
         self.used.remove(&address);
     }
 
-    /// The next free address, running around; none when all are taken.
-    pub(super) fn take(&mut self) -> Option<Ipv4Addr> {
+    /// Allocates the next free IP, or returns `None` if the pool is exhausted.
+    pub(super) fn allocate(&mut self) -> Option<Ipv4Addr> {
         let size = POOL.1.to_bits() - POOL.0.to_bits() + 1;
         for _ in 0..size {
             let candidate = self.next;
@@ -54,22 +54,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_run_around_and_skip_those_in_use() {
-        let mut pool = Pool {
+    fn wraps_around_and_skips_used_ips() {
+        let mut pool = IpPool {
             next: POOL.1,
-            ..Pool::default()
+            ..IpPool::default()
         };
         pool.used.insert(POOL.0);
-        assert_eq!(pool.take(), Some(POOL.1));
-        assert_eq!(pool.take(), Some(Ipv4Addr::new(10, 244, 0, 11)));
+        assert_eq!(pool.allocate(), Some(POOL.1));
+        assert_eq!(pool.allocate(), Some(Ipv4Addr::new(10, 244, 0, 11)));
     }
 
     #[test]
-    fn a_full_pool_says_so() {
-        let mut pool = Pool::default();
-        while pool.take().is_some() {}
-        assert_eq!(pool.take(), None);
+    fn exhausted_pool_returns_none() {
+        let mut pool = IpPool::default();
+        while pool.allocate().is_some() {}
+        assert_eq!(pool.allocate(), None);
         pool.used.remove(&Ipv4Addr::new(10, 244, 4, 4));
-        assert_eq!(pool.take(), Some(Ipv4Addr::new(10, 244, 4, 4)));
+        assert_eq!(pool.allocate(), Some(Ipv4Addr::new(10, 244, 4, 4)));
     }
 }

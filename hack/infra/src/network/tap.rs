@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 
 use super::ip::batch;
 use super::masquerade::GATEWAY;
-use super::{Binding, INSIDE, inside};
+use super::{Binding, MASQUERADE_IP, netns_exec};
 use crate::addresses::ROUTER;
 use crate::machine::MachineSpec;
 
@@ -21,8 +21,8 @@ const BRIDGE: &str = "k6t-eth0";
 /// The DHCP server's source address. Leases never expire, so it needs no route.
 const SERVER: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 
-/// Creates the tap device in the attached namespace `member`.
-pub(crate) async fn create(member: &str, queues: u32) -> Result<()> {
+/// Creates the tap device in the attached namespace `netns`.
+pub(crate) async fn create(netns: &str, queues: u32) -> Result<()> {
     let multi_queue = if queues > 1 { "multi_queue" } else { "" };
     // Hairpin mode reflects the VM's broadcasts. With learning on, the bridge would then look for the VM behind eth0.
     let script = format!(
@@ -38,15 +38,15 @@ addr add {SERVER}/32 dev {BRIDGE}
 link set {BRIDGE} up
 "
     );
-    batch(member, &script).await
+    batch(netns, &script).await
 }
 
-/// Starts the DHCP server in the namespace `member` and returns its PID.
-pub(crate) async fn start_dhcp(member: &str, spec: &MachineSpec) -> Result<u32> {
+/// Starts the DHCP server in the namespace `netns` and returns its PID.
+pub(crate) async fn start_dhcp(netns: &str, spec: &MachineSpec) -> Result<u32> {
     let config = spec.run.join("dhcp.conf");
     std::fs::write(&config, dnsmasq_config(spec))?;
-    inside(
-        member,
+    netns_exec(
+        netns,
         &["dnsmasq", &format!("--conf-file={}", config.display())],
     )
     .await?;
@@ -58,7 +58,7 @@ pub(crate) async fn start_dhcp(member: &str, spec: &MachineSpec) -> Result<u32> 
 fn dnsmasq_config(spec: &MachineSpec) -> String {
     let (address, netmask, router) = match spec.binding {
         Binding::Bridge => (spec.address, "255.255.255.255", ROUTER),
-        Binding::Masquerade(_) => (INSIDE, "255.255.255.0", GATEWAY),
+        Binding::Masquerade(_) => (MASQUERADE_IP, "255.255.255.0", GATEWAY),
     };
     let domains = &spec.hardware.search_domains;
     format!(

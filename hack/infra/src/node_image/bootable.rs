@@ -10,12 +10,10 @@ use serde_json::json;
 
 use super::containers::{self, KubeProxy, References};
 use super::debian::{self, Debian};
-use super::{
-    DIGEST_FILE, ImageFormat, NodeImage, REPOSITORY, Recipe, STORE_FOLDER, oci, store, tree,
-};
-use crate::build_command::{Confined, run};
-use crate::cache::{Cache, KeyBuilder, remove_folder};
-use crate::host_packages::{self, Evidence, package};
+use super::{DIGEST_FILE, ImageFormat, NodeImage, REPOSITORY, Recipe, STORE_DIR, oci, store, tree};
+use crate::build_command::{Sandbox, run};
+use crate::cache::{Cache, KeyBuilder, remove_dir_if_exists};
+use crate::host_packages::{self, Marker, package};
 use crate::progress::{Progress, mebibytes};
 use crate::tools::{self, Release};
 
@@ -38,8 +36,8 @@ pub fn ensure(progress: &Progress) -> Result<NodeImage> {
     let os = ensure_os(&cache, &debian, progress)?;
     let recipe = Recipe {
         kubernetes: Release::Current.version(),
-        before: None,
-        programs: tools::ensure_node(Release::Current, progress)?,
+        previous: None,
+        binaries: tools::ensure_node(Release::Current, progress)?,
         debian,
     };
     let key = KeyBuilder::default()
@@ -48,15 +46,15 @@ pub fn ensure(progress: &Progress) -> Result<NodeImage> {
         .input("files", tree::describe(&sources())?)
         .input("recipe", include_str!("bootable.rs"))
         .key();
-    let folder = cache.ensure("vm-images", &key, progress, |folder| {
-        build_disk(folder, &recipe, &os, progress)
+    let dir = cache.ensure("vm-images", &key, progress, |dir| {
+        build_disk(dir, &recipe, &os, progress)
     })?;
-    let digest = fs::read_to_string(folder.join(DIGEST_FILE)).context("read the image's digest")?;
+    let digest = fs::read_to_string(dir.join(DIGEST_FILE)).context("read the image's digest")?;
     Ok(NodeImage {
         kubernetes: recipe.kubernetes.to_owned(),
         reference: format!("{REPOSITORY}:{}-vm@{digest}", recipe.kubernetes),
         digest,
-        format: ImageFormat::Qcow2(std::path::absolute(folder.join(DISK_FILE))?),
+        format: ImageFormat::Qcow2(std::path::absolute(dir.join(DISK_FILE))?),
     })
 }
 
@@ -78,34 +76,34 @@ fn ensure_os(cache: &Cache, debian: &Debian, progress: &Progress) -> Result<Path
         .input("debian", &debian.packages)
         .input("script", fs::read(&script)?)
         .key();
-    let folder = cache.ensure("vm-roots", &key, progress, |folder| {
+    let dir = cache.ensure("vm-roots", &key, progress, |dir| {
         host_packages::require_root("build a node image")?;
         let step = progress.step("install the kernel and boot loader");
-        run(Confined::Host
+        run(Sandbox::Host
             .command("sh")
             .arg(&script)
             .arg(&debian.root)
-            .arg(folder.join("root")))?;
-        step.done(&mebibytes(tree::size(folder)?));
+            .arg(dir.join("root")))?;
+        step.done(&mebibytes(tree::size(dir)?));
         Ok(())
     })?;
-    Ok(folder.join("root"))
+    Ok(dir.join("root"))
 }
 
-fn build_disk(folder: &Path, recipe: &Recipe, os: &Path, progress: &Progress) -> Result<()> {
+fn build_disk(dir: &Path, recipe: &Recipe, os: &Path, progress: &Progress) -> Result<()> {
     host_packages::require_root("build a node image")?;
     let packages = [
-        package("qemu-utils", Evidence::Program("qemu-img")),
-        package("fdisk", Evidence::Program("sfdisk")),
-        package("mtools", Evidence::Program("mformat")),
+        package("qemu-utils", Marker::Binary("qemu-img")),
+        package("fdisk", Marker::Binary("sfdisk")),
+        package("mtools", Marker::Binary("mformat")),
     ];
     host_packages::install(&packages, progress)?;
-    let (programs, scratch) = (&recipe.programs, folder.join("scratch"));
+    let (programs, scratch) = (&recipe.binaries, dir.join("scratch"));
     fs::create_dir(&scratch)?;
 
     // The namespace image's store cannot be reused: its kube-proxy image is wrapped.
     let step = progress.step("unpack the container images");
-    let references = References::of_kubeadm(programs, recipe.kubernetes)?;
+    let references = References::from_kubeadm(programs, recipe.kubernetes)?;
     let proxy = [(references.get("kube-proxy")?.to_owned(), programs)];
     let blobs = scratch.join("images");
     let images = containers::write(
@@ -114,20 +112,20 @@ fn build_disk(folder: &Path, recipe: &Recipe, os: &Path, progress: &Progress) ->
         (&references, &proxy),
         KubeProxy::Stock,
     )?;
-    store::import(&scratch.join(STORE_FOLDER), &images.archive, programs)?;
-    remove_folder(&blobs)?;
+    store::import(&scratch.join(STORE_DIR), &images.archive, programs)?;
+    remove_dir_if_exists(&blobs)?;
     step.done("");
 
     let step = progress.step(format!("write the bootable disk of {}", recipe.kubernetes));
-    let disk = folder.join(DISK_FILE);
-    run(Confined::Host
+    let disk = dir.join(DISK_FILE);
+    run(Sandbox::Host
         .command("sh")
         .arg(sources().join("write-disk.sh"))
         .args([os, &programs.bin, &scratch, &disk])
         .args([&DISK_BYTES.to_string(), &references.pause]))?;
-    remove_folder(&scratch)?;
+    remove_dir_if_exists(&scratch)?;
     fs::write(
-        folder.join(DIGEST_FILE),
+        dir.join(DIGEST_FILE),
         format!("sha256:{}", tree::digest(&disk)?),
     )?;
     step.done(&mebibytes(fs::metadata(disk)?.len()));

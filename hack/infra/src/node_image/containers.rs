@@ -1,4 +1,4 @@
-//! The container images that a node has before it ever pulls one.
+//! Builds the container images preloaded on every node.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -8,36 +8,36 @@ use anyhow::{Context, Result};
 
 use super::oci::{Files, Layout};
 use super::{programs, sources};
-use crate::build_command::{bound, run};
-use crate::tools::{FLANNEL_VERSION, Programs};
+use crate::build_command::{child_command, run};
+use crate::tools::{Binaries, FLANNEL_VERSION};
 
-/// The name that flannel's own manifests use, so that the operator's manifest is the same here and elsewhere.
+/// The upstream image name, so the operator's flannel manifest works unchanged.
 const FLANNEL: &str = "ghcr.io/flannel-io/flannel";
-/// An image with a shell, a web server and a client, for workloads of tests.
+/// Provides a shell, web server and HTTP client for test workloads.
 const BUSYBOX: &str = "registry.local/busybox:1";
 
-/// The names under which kubeadm of this version asks for its images.
+/// The image references that kubeadm expects.
 pub(super) struct References {
     all: BTreeMap<String, String>,
-    /// The image that holds a Pod's namespaces open.
+    /// The Pod sandbox image.
     pub(super) pause: String,
 }
 
 impl References {
-    /// Asks kubeadm: its releases change these names and versions.
-    pub(super) fn of_kubeadm(built: &Programs, kubernetes: &str) -> Result<Self> {
-        let printed = run(bound(built.path("kubeadm")).args([
+    /// Queries kubeadm, because the references change between releases.
+    pub(super) fn from_kubeadm(binaries: &Binaries, kubernetes: &str) -> Result<Self> {
+        let output = run(child_command(binaries.path("kubeadm")).args([
             "config",
             "images",
             "list",
             "--kubernetes-version",
             kubernetes,
         ]))?;
-        Self::parse(&printed)
+        Self::parse(&output)
     }
 
-    fn parse(printed: &str) -> Result<Self> {
-        let all: BTreeMap<String, String> = printed
+    fn parse(output: &str) -> Result<Self> {
+        let all: BTreeMap<String, String> = output
             .lines()
             .filter_map(|line| {
                 let (path, _) = line.rsplit_once(':')?;
@@ -47,7 +47,7 @@ impl References {
             .collect();
         let pause = all
             .get("pause")
-            .context("kubeadm names no pause image")?
+            .context("kubeadm lists no pause image")?
             .clone();
         Ok(Self { all, pause })
     }
@@ -56,20 +56,19 @@ impl References {
         self.all
             .get(name)
             .map(String::as_str)
-            .with_context(|| format!("kubeadm names no image {name}"))
+            .with_context(|| format!("kubeadm lists no {name} image"))
     }
 }
 
-/// The images, written.
-pub(super) struct Written {
-    /// One OCI archive with all of them.
+/// An OCI archive of all preloaded images.
+pub(super) struct ImageArchive {
     pub(super) archive: PathBuf,
-    /// Its index, which names each by digest.
+    /// The archive's index, which lists each image by digest.
     pub(super) index: String,
 }
 
-/// Images of one static program each: its name, its place in the container, and the programs beside it.
-const SINGLE: &[(&str, &str, &[&str])] = &[
+/// Images of static binaries: (name, entrypoint path, extra binaries).
+const STATIC_IMAGES: &[(&str, &str, &[&str])] = &[
     ("pause", "pause", &[]),
     ("coredns", "coredns", &[]),
     ("kube-apiserver", "usr/local/bin/kube-apiserver", &[]),
@@ -79,7 +78,7 @@ const SINGLE: &[(&str, &str, &[&str])] = &[
         &[],
     ),
     ("kube-scheduler", "usr/local/bin/kube-scheduler", &[]),
-    // The version that is built stands in for the one that kubeadm names: both are patch releases of one minor.
+    // The built etcd may be a different patch release from the tag that kubeadm expects.
     ("etcd", "usr/local/bin/etcd", &["etcdctl", "etcdutl"]),
 ];
 
@@ -92,24 +91,24 @@ pub(super) enum KubeProxy {
     Wrapped,
 }
 
-/// Writes all images into one archive in `scratch`, which is created. There may be several of kube-proxy, each with
-/// its name and where its program is.
+/// Creates `scratch` and writes all images into one archive there. `proxies` lists the reference
+/// and binaries of each kube-proxy version.
 pub(super) fn write(
     scratch: &Path,
-    (built, debian): (&Programs, &Path),
-    (references, proxies): (&References, &[(String, &Programs)]),
+    (binaries, debian): (&Binaries, &Path),
+    (references, proxies): (&References, &[(String, &Binaries)]),
     kube_proxy: KubeProxy,
-) -> Result<Written> {
+) -> Result<ImageArchive> {
     fs::create_dir(scratch).with_context(|| format!("create {}", scratch.display()))?;
     let mut layout = Layout::new(scratch);
-    for (program, place, beside) in SINGLE {
+    for (binary, path, extras) in STATIC_IMAGES {
         let mut files = skeleton();
-        files.copy(place, built.path(program));
-        for other in *beside {
-            files.copy(&format!("usr/local/bin/{other}"), built.path(other));
+        files.copy(path, binaries.path(binary));
+        for other in *extras {
+            files.copy(&format!("usr/local/bin/{other}"), binaries.path(other));
         }
         let layer = layout.layer(&files)?;
-        layout.image(references.get(program)?, &format!("/{place}"), &[&layer])?;
+        layout.image(references.get(binary)?, &format!("/{path}"), &[&layer])?;
     }
 
     let mut files = skeleton();
@@ -121,12 +120,12 @@ pub(super) fn write(
     programs::add_network(&mut files, debian)?;
     let network = layout.layer(&files)?;
 
-    for (reference, built) in proxies {
+    for (reference, binaries) in proxies {
         let mut files = Files::default();
         let entrypoint = match kube_proxy {
-            KubeProxy::Stock => built.path("kube-proxy"),
+            KubeProxy::Stock => binaries.path("kube-proxy"),
             KubeProxy::Wrapped => {
-                files.copy("usr/local/libexec/kube-proxy", built.path("kube-proxy"));
+                files.copy("usr/local/libexec/kube-proxy", binaries.path("kube-proxy"));
                 sources().join("kube-proxy/kube-proxy")
             }
         };
@@ -137,7 +136,7 @@ pub(super) fn write(
     }
 
     let mut files = Files::default();
-    files.copy("opt/bin/flanneld", built.path("flanneld"));
+    files.copy("opt/bin/flanneld", binaries.path("flanneld"));
     let flannel = layout.layer(&files)?;
     let reference = format!("{FLANNEL}:{FLANNEL_VERSION}");
     layout.image(
@@ -148,15 +147,15 @@ pub(super) fn write(
 
     let archive = scratch.join("images.tar");
     let index = layout.write(&archive)?;
-    Ok(Written { archive, index })
+    Ok(ImageArchive { archive, index })
 }
 
-/// What programs expect in any root.
+/// Returns the files and directories that every image needs.
 fn skeleton() -> Files {
     let mut files = Files::default();
-    files.folder("tmp", 0o1777);
-    for folder in ["run", "var/lib", "var/run"] {
-        files.folder(folder, 0o755);
+    files.dir("tmp", 0o1777);
+    for dir in ["run", "var/lib", "var/run"] {
+        files.dir(dir, 0o755);
     }
     files.text(
         "etc/passwd",
@@ -172,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn references_are_found_by_the_last_part_of_their_name() {
+    fn looks_up_images_by_base_name() {
         let references = References::parse(
             "registry.example/kube-apiserver:v1.2.3\nregistry.example/coredns/coredns:v1.0.0\nregistry.example/pause:3\n",
         )
@@ -186,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_kubeadm_without_a_pause_image_is_refused() {
+    fn requires_pause_image() {
         assert!(References::parse("registry.example/etcd:3\n").is_err());
     }
 }

@@ -5,27 +5,26 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use crate::build_command::{Confined, run};
-use crate::cache::{Cache, KeyBuilder, remove_folder};
+use crate::build_command::{Sandbox, run};
+use crate::cache::{Cache, KeyBuilder, remove_dir_if_exists};
 use crate::host_packages;
 use crate::progress::{Progress, mebibytes};
 
 use super::tree;
 
-/// The release.
 const SUITE: &str = "bookworm";
 
-/// What a node needs besides the smallest Debian.
+/// Packages installed on top of minbase.
 const PACKAGES: &[&str] = &[
-    // Boots and reads user data.
+    // Init and user-data.
     "systemd",
     "systemd-sysv",
     "dbus",
     "cloud-init",
-    // Runs containers. This runc is built with seccomp, and these are the standard CNI plugins.
+    // Container runtime (built with seccomp) and the standard CNI plugins.
     "runc",
     "containernetworking-plugins",
-    // What kubeadm, kubelet and kube-proxy call.
+    // Used by kubeadm, kubelet and kube-proxy.
     "conntrack",
     "ethtool",
     "iproute2",
@@ -36,15 +35,15 @@ const PACKAGES: &[&str] = &[
     "procps",
     "socat",
     "util-linux",
-    // Certificates, names of ports, and tools to look around with.
+    // CA certificates, service names and debugging tools.
     "busybox-static",
     "ca-certificates",
     "curl",
     "netbase",
 ];
 
-/// Documentation and translations, which no node reads; and no waiting for the disk, which the build can repeat.
-const PACKAGE_SETTINGS: &str = "force-unsafe-io
+/// Skips documentation and translations, and fsync, since the build can be repeated.
+const DPKG_CONFIG: &str = "force-unsafe-io
 path-exclude=/usr/share/doc/*
 path-exclude=/usr/share/info/*
 path-exclude=/usr/share/locale/*
@@ -52,60 +51,60 @@ path-exclude=/usr/share/man/*
 ";
 
 /// Keeps packages from starting services while they are installed.
-const START_NOTHING: &str = "#!/bin/sh\nexit 101\n";
+const POLICY_RC_D: &str = "#!/bin/sh\nexit 101\n";
 
-/// A Debian root, built.
+/// A built Debian root.
 pub(super) struct Debian {
-    /// Its root folder.
     pub(super) root: PathBuf,
-    /// Its packages with their versions, one a line.
+    /// Installed packages and versions, one per line.
     pub(super) packages: String,
 }
 
-/// Builds the root if the cache has none for this list of packages.
+/// Builds the root unless it is cached.
 ///
-/// The key cannot hold the versions that the mirror will serve: they are read from the result.
+/// Package versions depend on the mirror, so they are read from the result and are not part of the
+/// key.
 pub(super) fn ensure(cache: &Cache, progress: &Progress) -> Result<Debian> {
     let key = KeyBuilder::default()
         .input("recipe", include_str!("debian.rs"))
         .input("architecture", std::env::consts::ARCH)
         .key();
-    let folder = cache.ensure("debian", &key, progress, |folder| {
+    let dir = cache.ensure("debian", &key, progress, |dir| {
         host_packages::require_root("build a Debian root")?;
-        build(folder, progress)
+        build(dir, progress)
     })?;
-    let file = folder.join("packages");
+    let file = dir.join("packages");
     Ok(Debian {
-        root: folder.join("root"),
+        root: dir.join("root"),
         packages: fs::read_to_string(&file).with_context(|| format!("read {}", file.display()))?,
     })
 }
 
-fn build(folder: &Path, progress: &Progress) -> Result<()> {
-    let root = folder.join("root");
+fn build(dir: &Path, progress: &Progress) -> Result<()> {
+    let root = dir.join("root");
     let step = progress.step(format!("build a Debian {SUITE} root"));
-    run(Confined::Host
+    run(Sandbox::Host
         .command("debootstrap")
         .args(["--variant=minbase", SUITE])
         .arg(&root))?;
     step.done("");
 
-    let step = progress.step(format!("install {} packages into it", PACKAGES.len()));
-    fs::write(
-        root.join("etc/dpkg/dpkg.cfg.d/node-image"),
-        PACKAGE_SETTINGS,
-    )?;
+    let step = progress.step(format!(
+        "install {} packages into the Debian root",
+        PACKAGES.len()
+    ));
+    fs::write(root.join("etc/dpkg/dpkg.cfg.d/node-image"), DPKG_CONFIG)?;
     let policy = root.join("usr/sbin/policy-rc.d");
-    fs::write(&policy, START_NOTHING)?;
+    fs::write(&policy, POLICY_RC_D)?;
     fs::set_permissions(&policy, std::os::unix::fs::PermissionsExt::from_mode(0o755))?;
-    // The host's way to look up names, for as long as packages are fetched.
-    let names = ["etc/resolv.conf", "etc/hosts"];
-    for file in names {
+    // Borrow the host's DNS configuration while downloading packages.
+    let resolver_files = ["etc/resolv.conf", "etc/hosts"];
+    for file in resolver_files {
         fs::copy(Path::new("/").join(file), root.join(file))
             .with_context(|| format!("copy /{file}"))?;
     }
     let apt = |arguments: &[&str]| {
-        let mut command = Confined::Root(&root).command("apt-get");
+        let mut command = Sandbox::Root(&root).command("apt-get");
         run(command
             .env("DEBIAN_FRONTEND", "noninteractive")
             .args(arguments))
@@ -118,26 +117,29 @@ fn build(folder: &Path, progress: &Progress) -> Result<()> {
         .collect();
     apt(&install)?;
     apt(&["clean"])?;
-    // Who a machine is, its first boot says; debootstrap has taken the builder's name.
-    for file in names.iter().chain(&["etc/hostname", "etc/machine-id"]) {
+    // debootstrap copied the build host's identity; each machine sets its own at first boot.
+    for file in resolver_files
+        .iter()
+        .chain(&["etc/hostname", "etc/machine-id"])
+    {
         fs::remove_file(root.join(file)).with_context(|| format!("remove /{file} of the root"))?;
     }
     fs::remove_file(policy)?;
-    for folder in [
+    for dir in [
         "var/lib/apt/lists",
         "usr/share/doc",
         "usr/share/info",
         "usr/share/locale",
         "usr/share/man",
     ] {
-        remove_folder(&root.join(folder))?;
+        remove_dir_if_exists(&root.join(dir))?;
     }
-    let packages = run(Confined::Root(&root).command("dpkg-query").args([
+    let packages = run(Sandbox::Root(&root).command("dpkg-query").args([
         "-W",
         "-f",
         "${Package}=${Version}\\n",
     ]))?;
-    fs::write(folder.join("packages"), &packages)?;
+    fs::write(dir.join("packages"), &packages)?;
     step.done(&format!(
         "{}, {} packages in all",
         mebibytes(tree::size(&root)?),

@@ -1,4 +1,4 @@
-//! What the node image adds to its Debian root: programs, services, settings.
+//! The node image layer above the Debian root: binaries, systemd units and configuration.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -7,10 +7,10 @@ use std::path::Path;
 use anyhow::{Context, Result};
 
 use super::{sources, tree};
-use crate::tools::Programs;
+use crate::tools::Binaries;
 
-/// Where each program goes. The real kubeadm stands aside for the script of its name.
-const PROGRAMS: &[(&str, &str)] = &[
+/// Install paths. kubeadm goes to libexec because a wrapper script takes its place.
+const BINARIES: &[(&str, &str)] = &[
     ("kubelet", "usr/bin/kubelet"),
     ("kubeadm", "usr/libexec/kubeadm"),
     ("kubectl", "usr/bin/kubectl"),
@@ -27,8 +27,8 @@ const PROGRAMS: &[(&str, &str)] = &[
 /// The services that start at boot.
 const ENABLED: &[&str] = &["containerd.service", "kubelet.service"];
 
-/// Services of the distribution that a node does without: logins on screens, module loading (the host's kernel has
-/// what it has), clocks (the host's), and timers that would wake an idle machine.
+/// Units a node does not need: console logins, module loading and time sync (the host provides
+/// both), and timers that would wake an idle machine.
 const MASKED: &[&str] = &[
     "apt-daily-upgrade.timer",
     "apt-daily.timer",
@@ -45,15 +45,15 @@ const MASKED: &[&str] = &[
     "systemd-timesyncd.service",
 ];
 
-/// Writes the layer. The reference is that of the image that holds a Pod's namespaces open.
-pub(super) fn write(layer: &Path, built: &Programs, debian: &Path, pause: &str) -> Result<()> {
-    create_folder(layer)?;
+/// Writes the layer. `pause` is the sandbox image reference.
+pub(super) fn write(layer: &Path, binaries: &Binaries, debian: &Path, pause: &str) -> Result<()> {
+    create_dir(layer)?;
     copy_files(&sources().join("root"), layer)?;
-    for (program, target) in PROGRAMS {
+    for (binary, target) in BINARIES {
         let target = layer.join(target);
         create_parent(&target, layer)?;
-        // A link: the cache holds one copy of each program.
-        fs::hard_link(built.path(program), &target)
+        // A hard link keeps one copy of each binary in the cache.
+        fs::hard_link(binaries.path(binary), &target)
             .with_context(|| format!("link {}", target.display()))?;
     }
     write_file(
@@ -61,7 +61,7 @@ pub(super) fn write(layer: &Path, built: &Programs, debian: &Path, pause: &str) 
         "etc/containerd/conf.d/pause.toml",
         &sandbox_settings(pause),
     )?;
-    // Empty, and filled by the first boot: a machine id in an image would be the same on all machines.
+    // Left empty so that each machine generates its own ID at first boot.
     write_file(layer, "etc/machine-id", "")?;
     link_units(layer)?;
     link_plugins(layer, debian)
@@ -87,8 +87,8 @@ fn link_units(layer: &Path) -> Result<()> {
         .try_for_each(|unit| link(layer, &format!("etc/systemd/system/{unit}"), "/dev/null"))
 }
 
-/// Puts the standard CNI plugins where Kubernetes looks for them. A folder of links instead of one link to the
-/// folder: whoever adds a plugin must not add it to Debian's.
+/// Links the CNI plugins into `/opt/cni/bin` individually, so plugins added later stay out of
+/// Debian's directory.
 fn link_plugins(layer: &Path, debian: &Path) -> Result<()> {
     for (plugin, _) in tree::list(&debian.join("usr/lib/cni"))? {
         let plugin = plugin.display();
@@ -101,12 +101,12 @@ fn link_plugins(layer: &Path, debian: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Copies a folder of this checkout. Of the modes only the right to execute counts: the rest is the user's umask.
+/// Copies a directory, keeping only the executable bit; other mode bits depend on the user's umask.
 fn copy_files(from: &Path, to: &Path) -> Result<()> {
     for (path, metadata) in tree::list(from)? {
         let target = to.join(&path);
         if metadata.is_dir() {
-            create_folder(&target)?;
+            create_dir(&target)?;
             continue;
         }
         fs::copy(from.join(&path), &target)
@@ -136,7 +136,7 @@ fn link(layer: &Path, path: &str, target: &str) -> Result<()> {
     symlink(target, &path).with_context(|| format!("link {}", path.display()))
 }
 
-/// Creates the missing folders above a path, each with the mode of a system folder.
+/// Creates missing parent directories with mode 0755.
 fn create_parent(path: &Path, layer: &Path) -> Result<()> {
     let Some(parent) = path
         .parent()
@@ -145,15 +145,12 @@ fn create_parent(path: &Path, layer: &Path) -> Result<()> {
         return Ok(());
     };
     create_parent(parent, layer)?;
-    create_folder(parent)
+    create_dir(parent)
 }
 
-fn create_folder(folder: &Path) -> Result<()> {
-    fs::create_dir(folder).with_context(|| format!("create {}", folder.display()))?;
-    Ok(fs::set_permissions(
-        folder,
-        PermissionsExt::from_mode(0o755),
-    )?)
+fn create_dir(dir: &Path) -> Result<()> {
+    fs::create_dir(dir).with_context(|| format!("create {}", dir.display()))?;
+    Ok(fs::set_permissions(dir, PermissionsExt::from_mode(0o755))?)
 }
 
 #[cfg(test)]
@@ -161,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_enabled_service_is_one_of_ours_or_a_mask() {
+    fn enabled_units_exist_and_are_not_masked() {
         for unit in ENABLED {
             assert!(
                 sources()
@@ -175,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn the_pause_image_is_the_one_that_kubeadm_names() {
+    fn configures_sandbox_image() {
         assert!(
             sandbox_settings("registry.example/pause:1")
                 .contains("sandbox = 'registry.example/pause:1'")

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use tar::{Builder, EntryType, Header};
 
 use super::tree::{Hashed, Hasher};
-use crate::cache::remove_folder;
+use crate::cache::remove_dir_if_exists;
 
 /// Writes an archive with one single-layer image and returns its manifest digest.
 ///
@@ -35,7 +35,7 @@ pub fn write_archive(
         layout.write(archive)?;
         Ok(manifest.digest())
     });
-    remove_folder(&scratch)?;
+    remove_dir_if_exists(&scratch)?;
     written
 }
 
@@ -63,7 +63,7 @@ pub struct Files {
 
 #[derive(Clone, Debug)]
 enum Entry {
-    Folder { mode: u32 },
+    Dir { mode: u32 },
     Copy { source: PathBuf },
     Text(String),
     Link { target: String },
@@ -78,9 +78,9 @@ impl Files {
         }
     }
 
-    /// Adds a folder with a mode of its own. Folders above other entries need no mention.
-    pub fn folder(&mut self, path: &str, mode: u32) {
-        self.entries.insert(path.to_owned(), Entry::Folder { mode });
+    /// Adds a directory with an explicit mode. Parent directories are added automatically.
+    pub fn dir(&mut self, path: &str, mode: u32) {
+        self.entries.insert(path.to_owned(), Entry::Dir { mode });
     }
 
     /// Adds a copy of a file.
@@ -109,20 +109,21 @@ impl Files {
         );
     }
 
-    /// Adds the folders that lie above entries and were not mentioned: an archive names them before their content.
+    /// Returns the entries plus their implicit parent directories, which a tar archive must list
+    /// first.
     fn with_parents(&self) -> BTreeMap<String, Entry> {
         let mut all = self.entries.clone();
         for path in self.entries.keys() {
             for (end, _) in path.match_indices('/') {
                 all.entry(path[..end].to_owned())
-                    .or_insert(Entry::Folder { mode: 0o755 });
+                    .or_insert(Entry::Dir { mode: 0o755 });
             }
         }
         all
     }
 }
 
-/// A blob as manifests refer to it.
+/// An OCI content descriptor.
 #[derive(Clone, Debug)]
 pub(super) struct Descriptor {
     media_type: &'static str,
@@ -159,7 +160,7 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    /// Begins a layout; `scratch` must exist and have room for all layers.
+    /// Creates a layout. `scratch` must exist and have space for all layers.
     pub(super) fn new(scratch: &Path) -> Self {
         Self {
             scratch: scratch.to_owned(),
@@ -221,7 +222,7 @@ impl Layout {
         let descriptor = self.blob(MANIFEST, &manifest)?;
         let mut manifest = descriptor.json();
         manifest["platform"] = json!({"architecture": architecture(), "os": "linux"});
-        // containerd's own annotation: the specification has room for a tag only, not for a whole reference.
+        // The OCI annotation holds only a tag, so containerd's carries the full reference.
         manifest["annotations"] = json!({"io.containerd.image.name": reference});
         self.manifests.push(manifest);
         self.docker_manifests.push(json!({
@@ -274,7 +275,7 @@ fn digests(layers: &[&Descriptor]) -> Vec<String> {
     layers.iter().map(|layer| layer.digest()).collect()
 }
 
-/// This machine's architecture as Go, and with it every container tool, calls it.
+/// Returns the host architecture as a GOARCH name.
 fn architecture() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",
@@ -299,7 +300,7 @@ fn append<W: io::Write>(
         header
     };
     match entry {
-        Entry::Folder { mode } => {
+        Entry::Dir { mode } => {
             archive.append_data(
                 &mut header(EntryType::Directory, *mode, 0),
                 path,

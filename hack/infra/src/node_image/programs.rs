@@ -1,4 +1,4 @@
-//! Takes programs of the Debian root into container images, with the shared libraries that they load.
+//! Copies binaries and their shared libraries from the Debian root into container images.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -8,22 +8,22 @@ use anyhow::Result;
 
 use super::oci::Files;
 use super::tree;
-use crate::build_command::{Confined, run};
+use crate::build_command::{Sandbox, run};
 
-/// Adds busybox with a link for everything that it can do. The container has Debian's merged `/usr`.
+/// Adds busybox and a symlink for each applet, using Debian's merged `/usr` layout.
 pub(super) fn add_busybox(files: &mut Files, debian: &Path) -> Result<()> {
-    let names = run(Confined::Root(debian).command("busybox").arg("--list"))?;
+    let names = run(Sandbox::Root(debian).command("busybox").arg("--list"))?;
     for name in names.lines() {
         files.link(&format!("usr/bin/{name}"), "busybox");
     }
-    // After the links: it lists itself.
+    // Must follow the symlinks, because busybox lists itself as an applet.
     files.copy("usr/bin/busybox", debian.join("usr/bin/busybox"));
     files.link("bin", "usr/bin");
     files.link("sbin", "usr/sbin");
     Ok(())
 }
 
-/// The programs that set up packet filters, routes and links.
+/// Binaries that configure packet filters, routes and links.
 const NETWORK: &[&str] = &[
     "usr/sbin/xtables-nft-multi",
     "usr/sbin/nft",
@@ -31,7 +31,7 @@ const NETWORK: &[&str] = &[
     "usr/bin/ip",
 ];
 
-/// The names under which one program does iptables' work.
+/// Symlinks to `xtables-nft-multi`.
 const IPTABLES: &[&str] = &[
     "iptables",
     "iptables-save",
@@ -63,8 +63,8 @@ pub(super) fn add_network(files: &mut Files, debian: &Path) -> Result<()> {
     for name in IPTABLES {
         files.link(&format!("usr/sbin/{name}"), "xtables-nft-multi");
     }
-    for (library, source) in libraries_of(&dynamic, debian)? {
-        // Programs name /lib and /lib64, which are links into /usr here as there.
+    for (library, source) in shared_libraries(&dynamic, debian)? {
+        // Binaries refer to /lib and /lib64, which are symlinks into /usr.
         files.copy(&format!("usr{library}"), source);
     }
     files.link("lib", "usr/lib");
@@ -72,14 +72,13 @@ pub(super) fn add_network(files: &mut Files, debian: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The libraries that these files of the root load: their paths in it, and where the host finds the content.
+/// Returns the libraries that `paths` load, as (path in the root, path on the host).
 ///
-/// The path is often a link to a file with a longer version, and such links may be absolute: only a look from inside
-/// the root follows them right.
-fn libraries_of(paths: &[String], debian: &Path) -> Result<Vec<(String, PathBuf)>> {
-    let inside = Confined::Root(debian);
+/// Library symlinks may be absolute, so they are resolved inside the root.
+fn shared_libraries(paths: &[String], debian: &Path) -> Result<Vec<(String, PathBuf)>> {
+    let inside = Sandbox::Root(debian);
     let paths = paths.iter().map(|path| format!("/{path}"));
-    let libraries = loaded(&run(inside.command("ldd").args(paths))?);
+    let libraries = parse_ldd(&run(inside.command("ldd").args(paths))?);
     let files = run(inside.command("readlink").arg("-e").args(&libraries))?;
     let files = files
         .lines()
@@ -87,9 +86,9 @@ fn libraries_of(paths: &[String], debian: &Path) -> Result<Vec<(String, PathBuf)
     Ok(libraries.into_iter().zip(files).collect())
 }
 
-/// Reads the paths from what ldd prints: `name => /path (address)` or `/path (address)`.
-fn loaded(printed: &str) -> BTreeSet<String> {
-    printed
+/// Parses ldd lines: `name => /path (address)` or `/path (address)`.
+fn parse_ldd(output: &str) -> BTreeSet<String> {
+    output
         .lines()
         .filter(|line| line.trim_end().ends_with(')'))
         .filter_map(|line| {
@@ -105,12 +104,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn libraries_are_read_from_what_ldd_prints() {
-        let printed = "/usr/sbin/nft:\n\
+    fn parses_ldd_output() {
+        let output = "/usr/sbin/nft:\n\
             \tlinux-vdso.so.1 (0x00007ffe)\n\
             \tlibmnl.so.0 => /lib/x86_64-linux-gnu/libmnl.so.0 (0x00007f)\n\
             \t/lib64/ld-linux-x86-64.so.2 (0x00007f)\n";
-        let found: Vec<String> = loaded(printed).into_iter().collect();
+        let found: Vec<String> = parse_ldd(output).into_iter().collect();
         assert_eq!(
             found,
             [

@@ -1,4 +1,4 @@
-//! Folders as values: what is in them, and how much.
+//! Lists, measures and hashes directory trees.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, Write};
@@ -8,28 +8,28 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use ring::digest::{Context as Sha256, SHA256};
 
-use crate::cache::hexadecimal;
+use crate::cache::to_hex;
 
-/// Everything below a folder, as paths relative to it, in a fixed order; links are not followed.
+/// Lists a tree as sorted relative paths, without following symlinks.
 pub(super) fn list(root: &Path) -> Result<Vec<(PathBuf, Metadata)>> {
     let mut found = Vec::new();
-    let mut folders = vec![PathBuf::new()];
-    while let Some(folder) = folders.pop() {
-        let path = root.join(&folder);
+    let mut dirs = vec![PathBuf::new()];
+    while let Some(dir) = dirs.pop() {
+        let path = root.join(&dir);
         for entry in fs::read_dir(&path).with_context(|| format!("list {}", path.display()))? {
             let entry = entry?;
-            let (relative, metadata) = (folder.join(entry.file_name()), entry.metadata()?);
+            let (relative, metadata) = (dir.join(entry.file_name()), entry.metadata()?);
             if metadata.is_dir() {
-                folders.push(relative.clone());
+                dirs.push(relative.clone());
             }
             found.push((relative, metadata));
         }
     }
-    found.sort_by(|one, other| one.0.cmp(&other.0));
+    found.sort_by(|a, b| a.0.cmp(&b.0));
     Ok(found)
 }
 
-/// The bytes in all files below a folder.
+/// Returns the total size of a tree's files in bytes.
 pub(super) fn size(root: &Path) -> Result<u64> {
     let files = list(root)?;
     Ok(files
@@ -39,7 +39,7 @@ pub(super) fn size(root: &Path) -> Result<u64> {
         .sum())
 }
 
-/// One line for everything below a folder: its mode, its digest or target, its path. Times don't count.
+/// Describes each entry on one line: mode, digest or link target, and path. Timestamps are ignored.
 pub(super) fn describe(root: &Path) -> Result<String> {
     let line = |(path, metadata): (PathBuf, Metadata)| {
         let full = root.join(&path);
@@ -56,7 +56,7 @@ pub(super) fn describe(root: &Path) -> Result<String> {
     list(root)?.into_iter().map(line).collect()
 }
 
-/// The SHA-256 of a file, in hexadecimal.
+/// Returns a file's SHA-256 in hexadecimal.
 pub(super) fn digest(file: &Path) -> Result<String> {
     let mut hasher = Hasher::new(io::sink());
     let mut content = File::open(file).with_context(|| format!("read {}", file.display()))?;
@@ -64,14 +64,14 @@ pub(super) fn digest(file: &Path) -> Result<String> {
     Ok(hasher.finish().digest)
 }
 
-/// Passes bytes on and takes their digest and number on the way.
+/// A writer that hashes and counts the bytes passing through it.
 pub(super) struct Hasher<W> {
     inner: W,
     digest: Sha256,
     size: u64,
 }
 
-/// What a [`Hasher`] saw.
+/// The result of a [`Hasher`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Hashed {
     /// SHA-256 in hexadecimal.
@@ -81,7 +81,7 @@ pub(super) struct Hashed {
 }
 
 impl<W: Write> Hasher<W> {
-    /// Hashes what is written to `inner` through it.
+    /// Wraps `inner`.
     pub(super) fn new(inner: W) -> Self {
         Self {
             inner,
@@ -90,10 +90,10 @@ impl<W: Write> Hasher<W> {
         }
     }
 
-    /// The digest and number of all bytes.
+    /// Returns the digest and size.
     pub(super) fn finish(self) -> Hashed {
         Hashed {
-            digest: hexadecimal(self.digest.finish().as_ref()),
+            digest: to_hex(self.digest.finish().as_ref()),
             size: self.size,
         }
     }
@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_folder_is_described_by_content_mode_and_name() {
+    fn describes_mode_content_and_path() {
         let root = std::env::temp_dir().join(format!("guestcluster-tree-{}", std::process::id()));
         fs::create_dir_all(root.join("sub")).unwrap();
         fs::write(root.join("sub/file"), "abc").unwrap();

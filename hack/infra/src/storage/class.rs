@@ -29,7 +29,7 @@ pub enum Driver {
 }
 
 impl Driver {
-    /// A StorageClass of this driver.
+    /// Builds a StorageClass for this driver.
     pub fn class(self, name: &str) -> Value {
         json!({
             "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass",
@@ -61,7 +61,7 @@ impl Driver {
         self != Self::LocalPath
     }
 
-    /// The access and volume modes that it provisions, the preferred pair first.
+    /// Returns the supported access and volume modes, the preferred pair first.
     pub(super) fn modes(self) -> &'static [(&'static str, &'static str)] {
         match self {
             Self::Network => &[
@@ -75,9 +75,9 @@ impl Driver {
         }
     }
 
-    pub(super) fn supports(self, claim: &PersistentVolumeClaimSpec) -> bool {
-        let volume = claim.volume_mode.as_deref().unwrap_or("Filesystem");
-        let mut access = claim.access_modes.iter().flatten();
+    pub(super) fn supports(self, pvc: &PersistentVolumeClaimSpec) -> bool {
+        let volume = pvc.volume_mode.as_deref().unwrap_or("Filesystem");
+        let mut access = pvc.access_modes.iter().flatten();
         access.all(|access| self.modes().contains(&(access, volume)))
     }
 }
@@ -103,7 +103,7 @@ impl Class {
     }
 }
 
-/// The class of a DataVolume that names none. Among several defaults the newest wins.
+/// Returns the default class for DataVolumes. Among several defaults the newest wins.
 pub fn default_class(classes: &[Arc<StorageClass>]) -> Option<Arc<StorageClass>> {
     [DEFAULT_VIRT_CLASS, DEFAULT_CLASS].iter().find_map(|key| {
         classes
@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_default_virt_class_wins() {
+    fn default_virt_class_wins() {
         let classes = [("a", DEFAULT_CLASS), ("b", DEFAULT_VIRT_CLASS)].map(|(name, key)| {
             let mut class = Driver::Network.class(name);
             class["metadata"]["annotations"] = json!({key: "true"});

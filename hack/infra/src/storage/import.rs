@@ -23,12 +23,12 @@ use crate::process;
 
 /// CDI checks only that this annotation is present.
 const BIND_IMMEDIATELY: &str = "cdi.kubevirt.io/storage.bind.immediate.requested";
-/// The PVC annotation that is set once the data is there.
+/// PVC annotation that is set once the import has finished.
 const POD_PHASE: &str = "cdi.kubevirt.io/storage.pod.phase";
 /// The virtual size that the fake assumes for every node image.
 const IMAGE_BYTES: u64 = 2 << 30;
 
-/// Why a DataVolume could not be worked on now; it is tried again.
+/// A retryable reconcile error.
 #[derive(Debug)]
 pub struct ImportError(anyhow::Error);
 
@@ -40,7 +40,7 @@ impl std::fmt::Display for ImportError {
 
 impl std::error::Error for ImportError {}
 
-/// Brings one DataVolume a step further.
+/// Reconciles one DataVolume.
 pub async fn reconcile(
     volume: Arc<DynamicObject>,
     storage: Arc<Storage>,
@@ -53,20 +53,20 @@ pub async fn reconcile(
 }
 
 async fn advance(volume: &DynamicObject, storage: &Storage) -> anyhow::Result<()> {
-    let client = &storage.centre.clients.storage;
+    let client = &storage.ctx.clients.storage;
     let namespace = volume.namespace().unwrap_or_default();
     let import = Import {
         storage,
         volume,
         source: Source::resolve(client, &volume.data["spec"], &namespace).await?,
-        claims: Api::namespaced(client.clone(), &namespace),
+        pvcs: Api::namespaced(client.clone(), &namespace),
     };
-    let (status, claim) = match import.ensure_claim().await? {
-        Ok(claim) => (import.populate(&claim).await?, Some(claim)),
+    let (status, pvc) = match import.ensure_pvc().await? {
+        Ok(pvc) => (import.populate(&pvc).await?, Some(pvc)),
         Err(status) => (status, None),
     };
     let stored = &volume.data["status"];
-    let status = status.render(claim.as_ref(), stored, Timestamp::now());
+    let status = status.render(pvc.as_ref(), stored, Timestamp::now());
     if status != *stored {
         let patch = json!({"metadata": {"uid": volume.uid()}, "status": status});
         Api::<DynamicObject>::namespaced_with(client.clone(), &namespace, &resource("DataVolume"))
@@ -84,10 +84,10 @@ struct Import<'a> {
     storage: &'a Storage,
     volume: &'a DynamicObject,
     source: Source,
-    claims: Api<PersistentVolumeClaim>,
+    pvcs: Api<PersistentVolumeClaim>,
 }
 
-/// What is written to the volume.
+/// The data to write to the volume.
 enum Content<'a> {
     Empty,
     Image(&'a NodeImage),
@@ -95,40 +95,39 @@ enum Content<'a> {
 }
 
 impl Import<'_> {
-    async fn ensure_claim(&self) -> anyhow::Result<Result<PersistentVolumeClaim, Status>> {
+    async fn ensure_pvc(&self) -> anyhow::Result<Result<PersistentVolumeClaim, Status>> {
         let name = self.volume.name_any();
-        Ok(match self.claims.get_opt(&name).await? {
-            Some(claim) if is_owned(&claim, self.volume) => Ok(claim),
+        Ok(match self.pvcs.get_opt(&name).await? {
+            Some(pvc) if is_owned(&pvc, self.volume) => Ok(pvc),
             Some(_) => {
                 let message = format!("PVC {name} exists and belongs to something else");
                 Err(Status::rejected("ErrResourceExists", message))
             }
-            None => match self.new_claim() {
-                Ok(claim) => Ok(self.claims.create(&PostParams::default(), &claim).await?),
+            None => match self.new_pvc() {
+                Ok(pvc) => Ok(self.pvcs.create(&PostParams::default(), &pvc).await?),
                 rejected => rejected,
             },
         })
     }
 
-    fn new_claim(&self) -> Result<PersistentVolumeClaim, Status> {
-        let claim = pvc::render(self.volume, &self.profile())
+    fn new_pvc(&self) -> Result<PersistentVolumeClaim, Status> {
+        let pvc = pvc::render(self.volume, &self.profile())
             .map_err(|message| Status::rejected("ErrClaimNotValid", message))?;
         if let Source::Pvc { namespace, name } = &self.source {
-            let Some(source) = self.storage.centre.claims.find(namespace, name) else {
+            let Some(source) = self.storage.ctx.pvcs.find(namespace, name) else {
                 let message = format!("The source pvc {name} doesn't exist");
                 return Err(Status::rejected("CloneWithoutSource", message));
             };
             // A Filesystem source is checked only once the PVC exists.
-            if let Some(error) =
-                pvc::clone_error(&source, &claim).filter(|_| pvc::is_block(&source))
+            if let Some(error) = pvc::clone_error(&source, &pvc).filter(|_| pvc::is_block(&source))
             {
                 return Err(Status::rejected("CloneValidationFailed", error));
             }
         }
-        Ok(claim)
+        Ok(pvc)
     }
 
-    /// The status of the StorageProfile that applies; null if there is no such class.
+    /// Returns the status of the applicable StorageProfile, or null if the class does not exist.
     fn profile(&self) -> Value {
         let Storage {
             classes, profiles, ..
@@ -145,17 +144,17 @@ impl Import<'_> {
         })
     }
 
-    async fn populate(&self, claim: &PersistentVolumeClaim) -> anyhow::Result<Status> {
-        let centre = &self.storage.centre;
-        let Some(class) = self.storage.class_of(claim) else {
+    async fn populate(&self, pvc: &PersistentVolumeClaim) -> anyhow::Result<Status> {
+        let ctx = &self.storage.ctx;
+        let Some(class) = self.storage.class_of(pvc) else {
             return Ok(Status::waiting("Pending"));
         };
         let (_, in_progress) = self.source.phases();
-        if !claim.annotations().contains_key(POD_PHASE) {
-            if let Some(waiting) = self.wait_for_host(claim, &class).await? {
+        if !pvc.annotations().contains_key(POD_PHASE) {
+            if let Some(waiting) = self.wait_for_host(pvc, &class).await? {
                 return Ok(waiting);
             }
-            let content = match self.open(claim).await? {
+            let content = match self.open(pvc).await? {
                 Ok(content) => content,
                 Err(status) => return Ok(status),
             };
@@ -167,7 +166,7 @@ impl Import<'_> {
                     100 * elapsed / class.transfer_seconds,
                 ));
             }
-            let disk = centre.run.disk(&volume_name(claim));
+            let disk = ctx.run.disk(&volume_name(pvc));
             match content {
                 Content::Empty => {}
                 Content::Image(image) => import_image(&disk, image)?,
@@ -175,38 +174,39 @@ impl Import<'_> {
             }
             self.annotate(POD_PHASE, SUCCEEDED).await?;
         }
-        if !pvc::is_bound(claim) {
-            // With a populator the PVC stays Pending until its data is there.
-            create_volume(centre, claim, &class).await?;
+        if !pvc::is_bound(pvc) {
+            // With a populator, the PVC stays Pending until it is populated.
+            create_volume(ctx, pvc, &class).await?;
             return Ok(Status::running(in_progress, 100));
         }
         if class.driver.is_host_local() {
-            worker::delete(&centre.clients.storage, claim).await?;
+            worker::delete(&ctx.clients.storage, pvc).await?;
         }
         Ok(Status::stopped(SUCCEEDED, "Completed", "Transfer complete"))
     }
 
-    /// The status while the volume has no consumer, or its worker Pod no host.
+    /// Returns a waiting status while the volume has no consumer or its worker Pod is unscheduled.
     async fn wait_for_host(
         &self,
-        claim: &PersistentVolumeClaim,
+        pvc: &PersistentVolumeClaim,
         class: &Class,
     ) -> anyhow::Result<Option<Status>> {
-        let has = |key| claim.annotations().contains_key(key);
+        let has = |key| pvc.annotations().contains_key(key);
         if class.waits_for_consumer && !has(BIND_IMMEDIATELY) {
-            // KubeVirt answers the first phase with the launcher, the second with a temporary Pod.
+            // KubeVirt creates the launcher Pod in the first phase, and a temporary Pod in the
+            // second.
             if class.driver.is_csi() && !has(SELECTED_NODE) {
                 return Ok(Some(Status::waiting("PendingPopulation")));
             }
-            if !class.driver.is_csi() && !pvc::is_bound(claim) {
+            if !class.driver.is_csi() && !pvc::is_bound(pvc) {
                 return Ok(Some(Status::waiting("WaitForFirstConsumer")));
             }
         }
         if !class.driver.is_host_local() {
             return Ok(None);
         }
-        let client = &self.storage.centre.clients.storage;
-        match worker::schedule(client, claim, &self.source).await? {
+        let client = &self.storage.ctx.clients.storage;
+        match worker::schedule(client, pvc, &self.source).await? {
             Ok(host) if !has(SELECTED_NODE) => {
                 // The worker is the first consumer: the volume lands wherever it does.
                 self.annotate(SELECTED_NODE, &host).await?;
@@ -216,12 +216,12 @@ impl Import<'_> {
         }
     }
 
-    /// The content, or the status while it cannot be read or does not fit.
+    /// Returns the content, or a status if it is unreadable or does not fit.
     async fn open(
         &self,
-        claim: &PersistentVolumeClaim,
+        pvc: &PersistentVolumeClaim,
     ) -> anyhow::Result<Result<Content<'_>, Status>> {
-        let centre = &self.storage.centre;
+        let ctx = &self.storage.ctx;
         let (scheduled, in_progress) = self.source.phases();
         let failed = |message: &str| Err(Status::stopped(in_progress, "Error", message));
         Ok(match &self.source {
@@ -231,25 +231,25 @@ impl Import<'_> {
             )),
             Source::Registry(registry) => {
                 match registry
-                    .open(centre, &claim.namespace().unwrap_or_default())
+                    .open(ctx, &pvc.namespace().unwrap_or_default())
                     .await?
                 {
-                    Ok(_) if pvc::usable(claim) < IMAGE_BYTES => {
+                    Ok(_) if pvc::usable(pvc) < IMAGE_BYTES => {
                         failed("DataVolume too small to contain image")
                     }
                     pulled => pulled.map(|image| image.map_or(Content::Empty, Content::Image)),
                 }
             }
             Source::Pvc { namespace, name } => {
-                match centre
-                    .claims
+                match ctx
+                    .pvcs
                     .find(namespace, name)
                     .filter(|source| is_populated(source))
                 {
                     None => Err(Status::stopped(scheduled, "Pending", "Clone Pending")),
-                    Some(source) => match pvc::clone_error(&source, claim) {
+                    Some(source) => match pvc::clone_error(&source, pvc) {
                         Some(error) => Err(Status::stopped(scheduled, "Error", error)),
-                        None => Ok(Content::Disk(centre.run.disk(&volume_name(&source)))),
+                        None => Ok(Content::Disk(ctx.run.disk(&volume_name(&source)))),
                     },
                 }
             }
@@ -259,30 +259,29 @@ impl Import<'_> {
     async fn annotate(&self, key: &str, value: &str) -> kube::Result<()> {
         let patch = Patch::Merge(json!({"metadata": {"annotations": {key: value}}}));
         let name = self.volume.name_any();
-        self.claims
+        self.pvcs
             .patch(&name, &PatchParams::default(), &patch)
             .await
             .map(drop)
     }
 }
 
-/// Whether a PVC is bound and no DataVolume is still filling it.
-fn is_populated(claim: &PersistentVolumeClaim) -> bool {
-    let is_managed = claim
+/// Returns whether a PVC is bound and no DataVolume is still filling it.
+fn is_populated(pvc: &PersistentVolumeClaim) -> bool {
+    let is_managed = pvc
         .owner_references()
         .iter()
         .any(|o| o.kind == "DataVolume");
-    pvc::is_bound(claim) && (!is_managed || claim.annotations().contains_key(POD_PHASE))
+    pvc::is_bound(pvc) && (!is_managed || pvc.annotations().contains_key(POD_PHASE))
 }
 
-fn is_owned(claim: &PersistentVolumeClaim, volume: &DynamicObject) -> bool {
-    claim
-        .owner_references()
+fn is_owned(pvc: &PersistentVolumeClaim, volume: &DynamicObject) -> bool {
+    pvc.owner_references()
         .iter()
         .any(|owner| Some(&owner.uid) == volume.metadata.uid.as_ref())
 }
 
-/// Copies a disk; one that was never booted from is an empty folder.
+/// Copies a disk directory.
 async fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
     std::fs::create_dir_all(to)?;
     let content = from.join(".");

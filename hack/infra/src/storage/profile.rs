@@ -14,7 +14,7 @@ pub async fn run(storage: &Storage) {
     loop {
         for class in storage.classes.list(|_| true) {
             if let Err(error) = reconcile(storage, &class).await {
-                tracing::warn!(class = class.name_any(), %error, "StorageProfile");
+                tracing::warn!(class = class.name_any(), %error, "failed to reconcile StorageProfile");
             }
         }
         // The timeout picks up edited profiles and failed writes.
@@ -37,14 +37,14 @@ async fn reconcile(storage: &Storage, class: &StorageClass) -> kube::Result<()> 
         "metadata": {"name": name, "ownerReferences": [class.owner_ref(&())]},
         "spec": {}, "status": status,
     }));
-    let client = storage.centre.clients.storage.clone();
+    let client = storage.ctx.clients.storage.clone();
     let api = Api::<DynamicObject>::all_with(client, &resource("StorageProfile"));
     let params = PatchParams::apply("cdi-controller").force();
     api.patch(&name, &params, &profile).await?;
     api.patch_status(&name, &params, &profile).await.map(drop)
 }
 
-/// The administrator's modes, else those that CDI knows for the provisioner, else none.
+/// Builds the profile status. Modes in the spec override those that CDI knows for the provisioner.
 pub fn status(class: &StorageClass, spec: &Value) -> Value {
     let known = Driver::named(&class.provisioner).filter(|driver| driver.is_csi());
     let known = known.map(|driver| {

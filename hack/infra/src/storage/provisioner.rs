@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::class::{Class, Driver};
 use super::{REQUEUE_AFTER, Storage};
-use crate::data_centre::DataCentre;
+use crate::context::InfraContext;
 use crate::informer::{Change, Informer};
 use crate::machine::delete_disk;
 
@@ -20,60 +20,59 @@ const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
 
 /// Provisions every PVC that has no populator.
 pub async fn provision(storage: &Storage) {
-    let mut feed = storage.centre.claims.subscribe();
-    while let Some(change) = feed.recv().await {
-        let Change::Applied(claim) = change else {
+    let mut changes = storage.ctx.pvcs.subscribe();
+    while let Some(change) = changes.recv().await {
+        let Change::Applied(pvc) = change else {
             continue;
         };
-        if !waits_for_disk(&claim) || has_populator(&claim) {
+        if !needs_volume(&pvc) || has_populator(&pvc) {
             continue;
         }
-        let Some(class) = storage.class_of(&claim) else {
+        let Some(class) = storage.class_of(&pvc) else {
             continue;
         };
-        if class.waits_for_consumer && !claim.annotations().contains_key(SELECTED_NODE) {
+        if class.waits_for_consumer && !pvc.annotations().contains_key(SELECTED_NODE) {
             continue;
         }
-        while let Err(error) = create_volume(&storage.centre, &claim, &class).await {
-            tracing::warn!(claim = claim.name_any(), "no disk: {error:#}");
+        while let Err(error) = create_volume(&storage.ctx, &pvc, &class).await {
+            tracing::warn!(claim = pvc.name_any(), "provisioning failed: {error:#}");
             tokio::time::sleep(REQUEUE_AFTER).await;
         }
     }
 }
 
-fn waits_for_disk(claim: &PersistentVolumeClaim) -> bool {
-    let spec = claim.spec.as_ref();
-    claim.metadata.deletion_timestamp.is_none()
+fn needs_volume(pvc: &PersistentVolumeClaim) -> bool {
+    let spec = pvc.spec.as_ref();
+    pvc.metadata.deletion_timestamp.is_none()
         && spec.is_some_and(|spec| spec.volume_name.as_deref().unwrap_or_default().is_empty())
 }
 
-/// A claim with a data source is provided by whoever fills it.
-fn has_populator(claim: &PersistentVolumeClaim) -> bool {
-    claim
-        .spec
+/// A PVC with a `dataSourceRef` is provisioned by its populator.
+fn has_populator(pvc: &PersistentVolumeClaim) -> bool {
+    pvc.spec
         .as_ref()
         .is_some_and(|spec| spec.data_source_ref.is_some())
 }
 
-/// The name of the volume that is made for a claim.
-pub fn volume_name(claim: &PersistentVolumeClaim) -> String {
-    format!("pvc-{}", claim.uid().unwrap_or_default())
+/// Returns the name of the PV for a PVC.
+pub fn volume_name(pvc: &PersistentVolumeClaim) -> String {
+    format!("pvc-{}", pvc.uid().unwrap_or_default())
 }
 
-/// Writes the volume that stands for the claim's disk; binding is Kubernetes' own affair.
+/// Creates the directory and PV for a PVC. kube-controller-manager binds them.
 pub async fn create_volume(
-    centre: &DataCentre,
-    claim: &PersistentVolumeClaim,
+    ctx: &InfraContext,
+    pvc: &PersistentVolumeClaim,
     class: &Class,
 ) -> anyhow::Result<()> {
-    let name = volume_name(claim);
-    let spec = claim.spec.clone().unwrap_or_default();
+    let name = volume_name(pvc);
+    let spec = pvc.spec.clone().unwrap_or_default();
     let requests = spec
         .resources
         .and_then(|resources| resources.requests)
         .unwrap_or_default();
-    std::fs::create_dir_all(centre.run.disk(&name))?;
-    let host = claim.annotations().get(SELECTED_NODE);
+    std::fs::create_dir_all(ctx.run.disk(&name))?;
+    let host = pvc.annotations().get(SELECTED_NODE);
     let affinity = host.filter(|_| class.driver.is_host_local()).map(|host| {
         let term = json!({"key": "kubernetes.io/hostname", "operator": "In", "values": [host]});
         json!({"required": {"nodeSelectorTerms": [{"matchExpressions": [term]}]}})
@@ -82,7 +81,7 @@ pub async fn create_volume(
     let (kind, source) = if class.driver.is_csi() {
         ("csi", json!({"driver": provisioner, "volumeHandle": name}))
     } else {
-        ("hostPath", json!({"path": centre.run.disk(&name)}))
+        ("hostPath", json!({"path": ctx.run.disk(&name)}))
     };
     let volume: PersistentVolume = serde_json::from_value(json!({
         "apiVersion": "v1", "kind": "PersistentVolume",
@@ -100,40 +99,40 @@ pub async fn create_volume(
             "nodeAffinity": affinity,
             "claimRef": {
                 "apiVersion": "v1", "kind": "PersistentVolumeClaim",
-                "namespace": claim.namespace(), "name": claim.name_any(), "uid": claim.uid(),
+                "namespace": pvc.namespace(), "name": pvc.name_any(), "uid": pvc.uid(),
             },
         },
     }))?;
-    let volumes: Api<PersistentVolume> = Api::all(centre.clients.storage.clone());
+    let volumes: Api<PersistentVolume> = Api::all(ctx.clients.storage.clone());
     match volumes.create(&PostParams::default(), &volume).await {
         Err(kube::Error::Api(status)) if status.is_already_exists() => Ok(()),
         other => Ok(other.map(drop)?),
     }
 }
 
-/// Removes the disk of every volume that was released and whose policy says so.
-pub async fn reclaim(centre: Arc<DataCentre>) {
-    let volumes: Api<PersistentVolume> = Api::all(centre.clients.storage.clone());
-    let mut feed = Informer::start(volumes.clone()).subscribe();
-    while let Some(change) = feed.recv().await {
+/// Deletes released PVs with reclaim policy Delete, and their disks.
+pub async fn reclaim(ctx: Arc<InfraContext>) {
+    let volumes: Api<PersistentVolume> = Api::all(ctx.clients.storage.clone());
+    let mut changes = Informer::start(volumes.clone()).subscribe();
+    while let Some(change) = changes.recv().await {
         let Change::Applied(volume) = change else {
             continue;
         };
-        if !is_to_be_removed(&volume) {
+        if !should_reclaim(&volume) {
             continue;
         }
         let name = volume.name_any();
-        if let Err(error) = delete_folder(&centre.run.disk(&name)).await {
-            tracing::warn!(name, "disk not removed: {error:#}");
+        if let Err(error) = delete_dir(&ctx.run.disk(&name)).await {
+            tracing::warn!(name, "failed to delete disk: {error:#}");
         }
-        // A volume that could not be deleted now is met again with its next change.
+        // A failed deletion is retried on the PV's next event.
         if let Err(error) = volumes.delete(&name, &DeleteParams::default()).await {
-            tracing::debug!(name, %error, "volume not deleted");
+            tracing::debug!(name, %error, "failed to delete PV");
         }
     }
 }
 
-fn is_to_be_removed(volume: &PersistentVolume) -> bool {
+fn should_reclaim(volume: &PersistentVolume) -> bool {
     let phase = volume
         .status
         .as_ref()
@@ -151,30 +150,30 @@ fn is_to_be_removed(volume: &PersistentVolume) -> bool {
             .is_some_and(|name| Driver::named(name).is_some())
 }
 
-async fn delete_folder(folder: &Path) -> anyhow::Result<()> {
-    let folder = folder.to_owned();
-    tokio::task::spawn_blocking(move || delete_disk(&folder)).await?
+async fn delete_dir(dir: &Path) -> anyhow::Result<()> {
+    let dir = dir.to_owned();
+    tokio::task::spawn_blocking(move || delete_disk(&dir)).await?
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{has_populator, is_to_be_removed, waits_for_disk};
+    use super::{has_populator, needs_volume, should_reclaim};
     use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
     use serde_json::json;
 
     #[test]
-    fn a_claim_waits_until_it_has_a_volume() {
-        let claim = |spec| -> PersistentVolumeClaim {
+    fn only_unbound_pvc_needs_volume() {
+        let pvc = |spec| -> PersistentVolumeClaim {
             serde_json::from_value(json!({"spec": spec})).unwrap()
         };
-        assert!(waits_for_disk(&claim(json!({}))));
-        assert!(!waits_for_disk(&claim(json!({"volumeName": "pv"}))));
+        assert!(needs_volume(&pvc(json!({}))));
+        assert!(!needs_volume(&pvc(json!({"volumeName": "pv"}))));
         let source = json!({"dataSourceRef": {"kind": "VolumeImportSource", "name": "x"}});
-        assert!(has_populator(&claim(source)));
+        assert!(has_populator(&pvc(source)));
     }
 
     #[test]
-    fn a_retained_disk_is_kept() {
+    fn retain_policy_keeps_disk() {
         let volume = |policy: &str| -> PersistentVolume {
             serde_json::from_value(json!({
                 "metadata": {"annotations":
@@ -184,7 +183,7 @@ mod tests {
             }))
             .unwrap()
         };
-        assert!(is_to_be_removed(&volume("Delete")));
-        assert!(!is_to_be_removed(&volume("Retain")));
+        assert!(should_reclaim(&volume("Delete")));
+        assert!(!should_reclaim(&volume("Retain")));
     }
 }

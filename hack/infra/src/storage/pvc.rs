@@ -6,23 +6,23 @@ use kube::{Resource, ResourceExt};
 use serde_json::{Value, json};
 
 use super::{Driver, resource};
-use crate::handler::bytes;
+use crate::virt_handler::parse_bytes;
 
-/// What CDI adds to the size of a Filesystem volume.
+/// CDI's filesystem overhead.
 pub const OVERHEAD_PERCENT: u64 = 6;
 const CONTENT_TYPE: &str = "cdi.kubevirt.io/storage.contentType";
 
-/// The PVC, or why there is none. `profile` is the StorageProfile's status; null without a class.
+/// Builds the PVC. `profile` is the StorageProfile's status, or null without a class.
 pub fn render(volume: &DynamicObject, profile: &Value) -> Result<PersistentVolumeClaim, String> {
-    let wanted = &volume.data["spec"];
-    let mut spec = match wanted.get("storage") {
+    let desired = &volume.data["spec"];
+    let mut spec = match desired.get("storage") {
         Some(storage) => complete(storage.clone(), profile)?,
-        None => wanted["pvc"].clone(),
+        None => desired["pvc"].clone(),
     };
     let driver = profile["provisioner"].as_str().and_then(Driver::named);
     let has_populator = driver.is_some_and(Driver::is_csi);
     if has_populator {
-        let is_clone = wanted["source"]["pvc"].is_object() || wanted["sourceRef"].is_object();
+        let is_clone = desired["source"]["pvc"].is_object() || desired["sourceRef"].is_object();
         spec["dataSourceRef"] = json!({
             "apiGroup": "cdi.kubevirt.io",
             "kind": if is_clone { "VolumeCloneSource" } else { "VolumeImportSource" },
@@ -71,7 +71,7 @@ fn complete(mut spec: Value, profile: &Value) -> Result<Value, String> {
     }
     let size = spec["resources"]["requests"]["storage"]
         .as_str()
-        .and_then(bytes);
+        .and_then(parse_bytes);
     let size = size.ok_or("the CDI fake needs a storage size in whole units")?;
     if spec["volumeMode"] != "Block" {
         let size = (size.next_multiple_of(1 << 20) * (100 + OVERHEAD_PERCENT)).div_ceil(100);
@@ -80,7 +80,7 @@ fn complete(mut spec: Value, profile: &Value) -> Result<Value, String> {
     Ok(spec)
 }
 
-/// Why `source` cannot be cloned into `target`, if it cannot.
+/// Returns an error message if `target` is too small for a clone of `source`.
 pub fn clone_error(
     source: &PersistentVolumeClaim,
     target: &PersistentVolumeClaim,
@@ -101,24 +101,24 @@ pub fn clone_error(
         .then(|| format!("target size is smaller than the source {offered} < {needed}"))
 }
 
-/// The size of the disk that fits into the PVC.
-pub fn usable(claim: &PersistentVolumeClaim) -> u64 {
-    let overhead = if is_block(claim) { 0 } else { OVERHEAD_PERCENT };
-    requested(claim) * 100 / (100 + overhead)
+/// Returns the PVC's size minus the filesystem overhead.
+pub fn usable(pvc: &PersistentVolumeClaim) -> u64 {
+    let overhead = if is_block(pvc) { 0 } else { OVERHEAD_PERCENT };
+    requested(pvc) * 100 / (100 + overhead)
 }
 
-fn requested(claim: &PersistentVolumeClaim) -> u64 {
-    let resources = claim.spec.as_ref().and_then(|spec| spec.resources.as_ref());
+fn requested(pvc: &PersistentVolumeClaim) -> u64 {
+    let resources = pvc.spec.as_ref().and_then(|spec| spec.resources.as_ref());
     let size = resources.and_then(|resources| resources.requests.as_ref()?.get("storage"));
-    size.and_then(|size| bytes(&size.0)).unwrap_or(0)
+    size.and_then(|size| parse_bytes(&size.0)).unwrap_or(0)
 }
 
-pub fn is_block(claim: &PersistentVolumeClaim) -> bool {
-    claim.spec.as_ref().and_then(|s| s.volume_mode.as_deref()) == Some("Block")
+pub fn is_block(pvc: &PersistentVolumeClaim) -> bool {
+    pvc.spec.as_ref().and_then(|s| s.volume_mode.as_deref()) == Some("Block")
 }
 
-pub fn is_bound(claim: &PersistentVolumeClaim) -> bool {
-    claim.status.as_ref().and_then(|s| s.phase.as_deref()) == Some("Bound")
+pub fn is_bound(pvc: &PersistentVolumeClaim) -> bool {
+    pvc.status.as_ref().and_then(|s| s.phase.as_deref()) == Some("Bound")
 }
 
 #[cfg(test)]
@@ -127,7 +127,7 @@ mod tests {
     use crate::storage::profile;
     use rstest::rstest;
 
-    fn claim(
+    fn pvc(
         driver: Driver,
         size: &str,
         mut storage: Value,
@@ -140,36 +140,36 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_profile_needs_an_access_mode() {
-        let error = claim(Driver::LocalPath, "1Gi", json!({})).unwrap_err();
+    fn empty_profile_requires_access_mode() {
+        let error = pvc(Driver::LocalPath, "1Gi", json!({})).unwrap_err();
         assert_eq!(error, "no accessMode specified in StorageProfile c");
-        let stated = json!({"accessModes": ["ReadWriteOnce"]});
-        assert!(!is_block(&claim(Driver::LocalPath, "1Gi", stated).unwrap()));
+        let explicit = json!({"accessModes": ["ReadWriteOnce"]});
+        assert!(!is_block(&pvc(Driver::LocalPath, "1Gi", explicit).unwrap()));
     }
 
     #[test]
     fn only_filesystem_volumes_are_enlarged() {
-        let size = |storage| requested(&claim(Driver::Lvm, "100Mi", storage).unwrap());
+        let size = |storage| requested(&pvc(Driver::Lvm, "100Mi", storage).unwrap());
         assert_eq!(size(json!({})), 100 << 20);
         assert_eq!(size(json!({"volumeMode": "Filesystem"})), 106 << 20);
     }
 
     #[rstest]
-    fn a_clone_needs_the_nominal_size_of_its_source(
+    fn clone_requires_source_size(
         #[values(Driver::Network, Driver::Lvm)] from: Driver,
         #[values(Driver::Network, Driver::Lvm)] to: Driver,
     ) {
-        let source = claim(from, "20Gi", json!({})).unwrap();
-        let error = |size| clone_error(&source, &claim(to, size, json!({})).unwrap());
+        let source = pvc(from, "20Gi", json!({})).unwrap();
+        let error = |size| clone_error(&source, &pvc(to, size, json!({})).unwrap());
         assert_eq!(error("20Gi"), None);
         assert!(error("19Gi").is_some());
     }
 
     #[test]
-    fn a_block_clone_of_an_unmarked_pvc_needs_its_whole_size() {
-        let mut source = claim(Driver::Network, "20Gi", json!({})).unwrap();
+    fn block_clone_of_unmarked_pvc_includes_overhead() {
+        let mut source = pvc(Driver::Network, "20Gi", json!({})).unwrap();
         source.annotations_mut().clear();
-        let target = claim(Driver::Lvm, "20Gi", json!({})).unwrap();
+        let target = pvc(Driver::Lvm, "20Gi", json!({})).unwrap();
         assert!(clone_error(&source, &target).is_some());
     }
 }

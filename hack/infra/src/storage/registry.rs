@@ -5,12 +5,12 @@ use kube::Api;
 use serde::Deserialize;
 
 use super::status::Status;
-use crate::data_centre::DataCentre;
+use crate::context::InfraContext;
 use crate::node_image::{NodeImage, REPOSITORY};
 
 /// Serves the node images with a certificate of the infrastructure's CA. Hosts are logged in.
 pub const PRIVATE_REPOSITORY: &str = "private.registry.local/guest/node";
-/// Its login, under the Secret keys that CDI reads.
+/// Credentials for the private registry, under the Secret keys that CDI reads.
 pub const PRIVATE_LOGIN: [(&str, &str); 2] = [("accessKeyId", "puller"), ("secretKey", "example")];
 
 /// `spec.source.registry` of a DataVolume.
@@ -24,13 +24,13 @@ pub struct Registry {
 }
 
 impl Registry {
-    /// The image (none for fake guests), or the status of an importer that cannot pull it.
+    /// Returns the image (`None` with fake VMs), or the status of a failed pull.
     pub async fn open<'a>(
         &self,
-        centre: &'a DataCentre,
+        ctx: &'a InfraContext,
         namespace: &str,
     ) -> anyhow::Result<Result<Option<&'a NodeImage>, Status>> {
-        let client = &centre.clients.storage;
+        let client = &ctx.clients.storage;
         let secrets = Api::<Secret>::namespaced(client.clone(), namespace);
         let maps = Api::<ConfigMap>::namespaced(client.clone(), namespace);
         let secret = match &self.secret_ref {
@@ -41,15 +41,15 @@ impl Registry {
             Some(name) => maps.get_opt(name).await?,
             None => None,
         };
-        let ca = std::fs::read_to_string(centre.run.pki().join("ca.crt"))?;
+        let ca = std::fs::read_to_string(ctx.run.pki().join("ca.crt"))?;
         if let Err(status) = self.connect(secret, map, &ca) {
             return Ok(Err(status));
         }
-        let images: Vec<_> = centre.options.images().collect();
+        let images: Vec<_> = ctx.options.images().collect();
         let url = self.url.replace(PRIVATE_REPOSITORY, REPOSITORY);
         Ok(match pull(&url, &images) {
             Pulled::Image(image) => Ok(Some(image)),
-            Pulled::OnPaper => Ok(None),
+            Pulled::Fake => Ok(None),
             Pulled::Unknown => Err(self.pull_failed("manifest unknown")),
         })
     }
@@ -104,20 +104,20 @@ impl Registry {
     }
 }
 
-/// What a registry has under a URL.
+/// The result of an image lookup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Pulled<'a> {
     /// A node image.
     Image(&'a NodeImage),
-    /// A node image that exists on paper only, where nothing boots from it.
-    OnPaper,
-    /// Nothing.
+    /// A placeholder for fake VMs, which boot nothing.
+    Fake,
+    /// No such image.
     Unknown,
 }
 
-/// Finds what `url` names among the node images; on paper there are none, and any version will do.
+/// Looks up `url` by digest or, without one, by version tag.
 ///
-/// A digest decides, whatever the tag says; without one the tag must be the version.
+/// With fake VMs there are no images, and any version matches.
 fn pull<'a>(url: &str, images: &[&'a NodeImage]) -> Pulled<'a> {
     let reference = url.strip_prefix("docker://").unwrap_or(url);
     let (name, digest) = match reference.split_once('@') {
@@ -132,7 +132,7 @@ fn pull<'a>(url: &str, images: &[&'a NodeImage]) -> Pulled<'a> {
         return Pulled::Unknown;
     }
     if images.is_empty() {
-        return Pulled::OnPaper;
+        return Pulled::Fake;
     }
     let is_named = |image: &&&NodeImage| match digest {
         Some(digest) => image.digest == digest,
@@ -167,22 +167,22 @@ mod tests {
     #[case("docker://registry.local/guest/node@sha256:123", None)]
     #[case("docker://registry.local/guest/nodes:v1.36.3", None)]
     #[case("docker://quay.example/node@sha256:abc", None)]
-    fn only_what_was_built_can_be_pulled(#[case] url: &str, #[case] version: Option<&str>) {
+    fn pulls_only_built_images(#[case] url: &str, #[case] version: Option<&str>) {
         let built = [
             NodeImage::fake("v1.36.3", "sha256:abc"),
             NodeImage::fake("v1.37.2", "sha256:def"),
         ];
         let pulled = match pull(url, &built.each_ref()) {
             Pulled::Image(image) => Some(image.kubernetes.as_str()),
-            Pulled::OnPaper | Pulled::Unknown => None,
+            Pulled::Fake | Pulled::Unknown => None,
         };
         assert_eq!(pulled, version);
     }
 
     #[test]
-    fn on_paper_any_version_will_do() {
+    fn fake_vms_accept_any_version() {
         let pulled = pull("docker://registry.local/guest/node:v1.0.0", &[]);
-        assert_eq!(pulled, Pulled::OnPaper);
+        assert_eq!(pulled, Pulled::Fake);
         let pulled = pull("docker://quay.example/node:v1.0.0", &[]);
         assert_eq!(pulled, Pulled::Unknown);
     }
@@ -192,7 +192,7 @@ mod tests {
     #[case::wrong_password("secretKey", "bm8=", "ca.crt", Some("unauthorized"))]
     #[case::docker_config(".dockerconfigjson", "e30=", "ca.crt", Some("find key secretKey"))]
     #[case::wrong_extension("secretKey", "ZXhhbXBsZQ==", "ca.pem", Some("x509"))]
-    fn the_private_registry_needs_login_and_ca(
+    fn private_registry_requires_login_and_ca(
         #[case] key: &str,
         #[case] password: &str,
         #[case] file: &str,

@@ -1,4 +1,4 @@
-//! Where the content of a DataVolume comes from.
+//! DataVolume sources.
 
 use anyhow::Context;
 use kube::core::DynamicObject;
@@ -48,7 +48,7 @@ impl Source {
         }
     }
 
-    /// The phases before and during the transfer.
+    /// Returns the phases before and during the transfer.
     pub fn phases(&self) -> (&'static str, &'static str) {
         if matches!(self, Self::Pvc { .. }) {
             ("CloneScheduled", "CloneInProgress")
@@ -58,11 +58,11 @@ impl Source {
     }
 }
 
-/// Namespace and name in an object reference.
+/// Extracts namespace and name from an object reference.
 fn reference(value: &Value, namespace: &str) -> Option<(String, String)> {
-    let stated = value["namespace"].as_str().filter(|text| !text.is_empty());
+    let explicit = value["namespace"].as_str().filter(|text| !text.is_empty());
     let name = value["name"].as_str()?;
-    Some((stated.unwrap_or(namespace).to_owned(), name.to_owned()))
+    Some((explicit.unwrap_or(namespace).to_owned(), name.to_owned()))
 }
 
 #[cfg(test)]
@@ -71,7 +71,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn sources_are_told_apart() {
+    fn parses_source_kinds() {
         let read = |source| Source::read(&source, "here");
         assert_eq!(read(json!({"blank": {}})), Source::Blank);
         assert_eq!(

@@ -20,7 +20,7 @@ pub struct Status {
 }
 
 impl Status {
-    /// No transfer runs. CDI retries for ever: an error never leads to the phase Failed.
+    /// No transfer is running. CDI retries forever, so errors never set the phase to Failed.
     pub fn stopped(phase: &'static str, reason: &'static str, message: impl Into<String>) -> Self {
         Self {
             phase,
@@ -46,10 +46,10 @@ impl Status {
         }
     }
 
-    /// The new `status`; equal to `stored` if nothing has changed.
+    /// Builds the new `status`, which equals `stored` if nothing changed.
     pub fn render(
         &self,
-        claim: Option<&PersistentVolumeClaim>,
+        pvc: Option<&PersistentVolumeClaim>,
         stored: &Value,
         now: Timestamp,
     ) -> Value {
@@ -69,7 +69,7 @@ impl Status {
             condition
         };
         let cause = (self.reason, self.message.as_str());
-        let Some(claim) = claim else {
+        let Some(pvc) = pvc else {
             return json!({"conditions": [
                 condition("Bound", false, cause),
                 condition("Ready", false, cause),
@@ -82,12 +82,12 @@ impl Status {
             None if done => ("100.0%".to_owned(), ""),
             None => ("N/A".to_owned(), ""),
         };
-        let name = claim.name_any();
-        let binding = if is_bound(claim) { "Bound" } else { "Pending" };
+        let name = pvc.name_any();
+        let binding = if is_bound(pvc) { "Bound" } else { "Pending" };
         json!({
             "phase": self.phase, "claimName": name, "progress": progress,
             "conditions": [
-                condition("Bound", is_bound(claim), (binding, &format!("PVC {name} {binding}"))),
+                condition("Bound", is_bound(pvc), (binding, &format!("PVC {name} {binding}"))),
                 condition("Ready", done, (transfer, "")),
                 condition("Running", self.percent.is_some(), cause),
             ],
@@ -95,7 +95,7 @@ impl Status {
     }
 }
 
-/// When the running transfer began.
+/// Returns the start time of the running transfer.
 pub fn running_since(stored: &Value) -> Option<Timestamp> {
     since(stored, "Running", "True")?.as_str()?.parse().ok()
 }
@@ -111,17 +111,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_import_error_is_in_running_behind_a_pending_pvc() {
-        let claim = serde_json::from_value(json!({"metadata": {"name": "d"}})).unwrap();
+    fn import_error_is_in_running_condition() {
+        let pvc = serde_json::from_value(json!({"metadata": {"name": "d"}})).unwrap();
         let failed = Status::stopped("ImportInProgress", "Error", "denied");
-        let status = failed.render(Some(&claim), &Value::Null, Timestamp::UNIX_EPOCH);
+        let status = failed.render(Some(&pvc), &Value::Null, Timestamp::UNIX_EPOCH);
         assert_eq!(status["conditions"][0]["message"], "PVC d Pending");
         assert_eq!(status["conditions"][2]["message"], "denied");
-        assert_eq!(failed.render(Some(&claim), &status, Timestamp::MAX), status);
+        assert_eq!(failed.render(Some(&pvc), &status, Timestamp::MAX), status);
     }
 
     #[test]
-    fn an_error_before_the_pvc_is_in_bound_without_a_phase() {
+    fn rejection_is_in_bound_condition() {
         let rejected = Status::rejected("ErrClaimNotValid", "no accessMode".into());
         let status = rejected.render(None, &Value::Null, Timestamp::UNIX_EPOCH);
         assert_eq!(status["conditions"][0]["reason"], "ErrClaimNotValid");

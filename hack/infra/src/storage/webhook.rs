@@ -11,13 +11,13 @@ use tokio::net::TcpListener;
 
 use super::source::Source;
 use crate::https;
-use crate::pki::Authority;
+use crate::pki::Ca;
 
 /// Starts the webhook and returns the object that registers it.
-pub async fn start(client: Client, authority: &Authority) -> anyhow::Result<Value> {
+pub async fn start(client: Client, ca: &Ca) -> anyhow::Result<Value> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?;
-    let leaf = authority.issue("cdi-api", "cdi-api", vec![address.ip().to_string()])?;
+    let leaf = ca.issue("cdi-api", "cdi-api", vec![address.ip().to_string()])?;
     tokio::spawn(https::serve(listener, leaf, move |_, review| {
         let client = client.clone();
         async move {
@@ -30,7 +30,7 @@ pub async fn start(client: Client, authority: &Authority) -> anyhow::Result<Valu
             Some(json!({"apiVersion": version, "kind": kind, "response": response}))
         }
     }));
-    let ca = base64::engine::general_purpose::STANDARD.encode(std::fs::read(authority.file())?);
+    let ca = base64::engine::general_purpose::STANDARD.encode(std::fs::read(ca.file())?);
     Ok(json!({
         "apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration",
         "metadata": {"name": "cdi-api-datavolume-validate"},

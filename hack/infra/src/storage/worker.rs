@@ -12,19 +12,19 @@ use super::status::Status;
 /// Creates the Pod if it is missing. Returns its host, or the status while it has none.
 pub async fn schedule(
     client: &Client,
-    claim: &PersistentVolumeClaim,
+    pvc: &PersistentVolumeClaim,
     source: &Source,
 ) -> anyhow::Result<Result<String, Status>> {
-    let (pods, name) = locate(client, claim);
+    let (pods, name) = locate(client, pvc);
     let (phase, _) = source.phases();
     let Some(pod) = pods.get_opt(&name).await? else {
         // An importer inherits the PVC's labels, so the anti-affinity of other Pods can repel it.
-        let labels = (!matches!(source, Source::Pvc { .. })).then(|| claim.labels());
-        let host = claim.annotations().get(SELECTED_NODE);
+        let labels = (!matches!(source, Source::Pvc { .. })).then(|| pvc.labels());
+        let host = pvc.annotations().get(SELECTED_NODE);
         let pod = serde_json::from_value(json!({
             "metadata": {
                 "name": name, "labels": labels,
-                "ownerReferences": [claim.controller_owner_ref(&())],
+                "ownerReferences": [pvc.controller_owner_ref(&())],
             },
             "spec": {
                 "nodeSelector": host.map(|host| json!({"kubernetes.io/hostname": host})),
@@ -50,15 +50,15 @@ pub async fn schedule(
     Ok(pod.spec.and_then(|spec| spec.node_name).ok_or(status))
 }
 
-pub async fn delete(client: &Client, claim: &PersistentVolumeClaim) -> kube::Result<()> {
-    let (pods, name) = locate(client, claim);
+pub async fn delete(client: &Client, pvc: &PersistentVolumeClaim) -> kube::Result<()> {
+    let (pods, name) = locate(client, pvc);
     match pods.delete(&name, &DeleteParams::default()).await {
         Err(kube::Error::Api(status)) if status.is_not_found() => Ok(()),
         other => other.map(drop),
     }
 }
 
-fn locate(client: &Client, claim: &PersistentVolumeClaim) -> (Api<Pod>, String) {
-    let pods = Api::namespaced(client.clone(), &claim.namespace().unwrap_or_default());
-    (pods, format!("importer-{}", claim.name_any()))
+fn locate(client: &Client, pvc: &PersistentVolumeClaim) -> (Api<Pod>, String) {
+    let pods = Api::namespaced(client.clone(), &pvc.namespace().unwrap_or_default());
+    (pods, format!("importer-{}", pvc.name_any()))
 }

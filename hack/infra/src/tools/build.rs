@@ -1,4 +1,4 @@
-//! Builds the programs of one module with the host's Go compiler.
+//! Builds a module's binaries with the host's Go compiler.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,31 +8,31 @@ use anyhow::{Context, Result, ensure};
 
 use super::catalogue::{Module, Program};
 use super::definitions::Definitions;
-use crate::build_command::{bound, run};
+use crate::build_command::{child_command, run};
 use crate::cache::{Key, KeyBuilder};
 use crate::progress::{Progress, mebibytes};
 
 /// The oldest Go release that the modules accept, as (major, minor).
-const OLDEST_GO: (u32, u32) = (1, 26);
+const MIN_GO_VERSION: (u32, u32) = (1, 26);
 
 /// The Go compiler of the host.
 pub(super) struct Compiler {
-    /// What it says of itself: version, system and architecture.
+    /// Output of `go version`.
     version: String,
 }
 
 impl Compiler {
-    /// Fails when there is none or it is too old, saying which one is wanted.
+    /// Fails if Go is missing or too old.
     pub(super) fn find() -> Result<Self> {
-        let wanted = format!(
-            "the tools are built with Go {}.{} or newer",
-            OLDEST_GO.0, OLDEST_GO.1
+        let requirement = format!(
+            "building the tools needs Go {}.{} or newer",
+            MIN_GO_VERSION.0, MIN_GO_VERSION.1
         );
-        let version = run(bound("go").arg("version"))
-            .with_context(|| format!("{wanted}: install it and put it into PATH"))?;
+        let version = run(child_command("go").arg("version"))
+            .with_context(|| format!("{requirement}; install it and add it to PATH"))?;
         ensure!(
-            release(&version) >= Some(OLDEST_GO),
-            "{wanted}, not with {}",
+            parse_go_version(&version) >= Some(MIN_GO_VERSION),
+            "{requirement}; found {}",
             version.trim()
         );
         Ok(Self { version })
@@ -40,7 +40,7 @@ impl Compiler {
 }
 
 /// Reads major and minor version from "go version go1.26.8 linux/amd64".
-fn release(version: &str) -> Option<(u32, u32)> {
+fn parse_go_version(version: &str) -> Option<(u32, u32)> {
     let mut numbers = version
         .split_whitespace()
         .nth(2)?
@@ -49,14 +49,14 @@ fn release(version: &str) -> Option<(u32, u32)> {
     Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
 }
 
-/// The folder of a module in this checkout.
+/// Returns the directory of a Go module in this checkout.
 pub(super) fn module_folder(name: &str) -> PathBuf {
     Path::new(env!("GUESTCLUSTER_CHECKOUT"))
         .join("hack/tools")
         .join(name)
 }
 
-/// A digest of everything that the module's programs depend on.
+/// Returns the module's cache key.
 pub(super) fn key(module: &Module, compiler: &Compiler) -> Result<Key> {
     let mut key = KeyBuilder::default().input("compiler", &compiler.version);
     for file in sources(&module_folder(module.name))? {
@@ -73,7 +73,7 @@ pub(super) fn key(module: &Module, compiler: &Compiler) -> Result<Key> {
     Ok(key.input("crds", definitions).key())
 }
 
-/// Every file of a module, in a fixed order.
+/// Lists a directory's files recursively, sorted.
 fn sources(folder: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(folder).with_context(|| format!("list {}", folder.display()))? {
@@ -88,9 +88,7 @@ fn sources(folder: &Path) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Builds the programs of a module into `folder/bin`, and its CustomResourceDefinitions into `folder/<module>`.
-///
-/// One after another: the compiler uses every core by itself.
+/// Builds a module's binaries into `dir/bin` and its CRDs into `dir/<module>`.
 pub(super) fn module(module: &Module, folder: &Path, progress: &Progress) -> Result<()> {
     let bin = folder.join("bin");
     fs::create_dir(&bin)?;
@@ -106,7 +104,7 @@ pub(super) fn module(module: &Module, folder: &Path, progress: &Progress) -> Res
     }
     if let Some(definitions) = module.crds {
         let target = folder.join(module.name);
-        let step = progress.step(format!("write the definitions of {}", module.name));
+        let step = progress.step(format!("write CRDs ({})", module.name));
         match definitions {
             Definitions::Generated(package) => generate(module, package, &bin, &target)?,
             Definitions::Published {
@@ -122,7 +120,7 @@ pub(super) fn module(module: &Module, folder: &Path, progress: &Progress) -> Res
 }
 
 fn generate(module: &Module, package: &str, bin: &Path, target: &Path) -> Result<()> {
-    let mut generator = bound(bin.join("controller-gen"));
+    let mut generator = child_command(bin.join("controller-gen"));
     let generator = environment(&mut generator, module)
         .arg("crd")
         .arg(format!("paths={package}"));
@@ -130,16 +128,16 @@ fn generate(module: &Module, package: &str, bin: &Path, target: &Path) -> Result
     Ok(())
 }
 
-/// Copies definitions that another module carries; `go.sum` holds the digest of what is downloaded.
+/// Copies CRDs from a downloaded Go module, which `go.sum` verifies.
 fn copy_published(module: &Module, path: &str, folders: &[&str], target: &Path) -> Result<()> {
     #[derive(serde::Deserialize)]
     #[serde(rename_all = "PascalCase")]
     struct Download {
         dir: PathBuf,
     }
-    let answer = run(go(module).args(["mod", "download", "-json", path]))?;
-    let download: Download =
-        serde_json::from_str(&answer).with_context(|| format!("read where Go put {path}"))?;
+    let output = run(go(module).args(["mod", "download", "-json", path]))?;
+    let download: Download = serde_json::from_str(&output)
+        .with_context(|| format!("parse `go mod download` output for {path}"))?;
     fs::create_dir(target)?;
     for folder in folders {
         let folder = download.dir.join(folder);
@@ -153,12 +151,12 @@ fn copy_published(module: &Module, path: &str, folders: &[&str], target: &Path) 
 }
 
 fn go(module: &Module) -> Command {
-    let mut command = bound("go");
+    let mut command = child_command("go");
     environment(&mut command, module);
     command
 }
 
-/// The same build wherever it runs: no flags, workspace or other compiler of the caller's.
+/// Overrides the caller's Go flags, workspace and toolchain, for reproducible builds.
 fn environment<'a>(command: &'a mut Command, module: &Module) -> &'a mut Command {
     command
         .current_dir(module_folder(module.name))
@@ -168,7 +166,7 @@ fn environment<'a>(command: &'a mut Command, module: &Module) -> &'a mut Command
         .env("GOTOOLCHAIN", "local")
 }
 
-/// The arguments of `go` for a program, up to the output file.
+/// Returns the `go` arguments for a binary, except the output file and package.
 fn arguments(module: &Module, program: &Program) -> Vec<String> {
     let mut link = vec!["-s -w".to_owned()];
     let variables = program.variables.iter();
@@ -192,14 +190,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_release_is_read_from_what_go_says() {
-        assert_eq!(release("go version go1.26.8 linux/amd64\n"), Some((1, 26)));
-        assert_eq!(release("go version go1.27rc1 linux/amd64"), None);
-        assert_eq!(release("gopher"), None);
+    fn parses_go_version() {
+        assert_eq!(
+            parse_go_version("go version go1.26.8 linux/amd64\n"),
+            Some((1, 26))
+        );
+        assert_eq!(parse_go_version("go version go1.27rc1 linux/amd64"), None);
+        assert_eq!(parse_go_version("gopher"), None);
     }
 
     #[test]
-    fn versions_are_linked_in_and_c_code_is_linked_statically() {
+    fn sets_version_and_static_link_flags() {
         let module = Module {
             name: "m",
             cgo: true,

@@ -1,9 +1,8 @@
-//! Which programs are built from which module, and how.
+//! The pinned versions, and the binaries built from each Go module.
 
 use super::definitions::{self, Definitions};
 
-/// The version of Kubernetes on the infrastructure, and in the node image that machines boot from unless they ask for
-/// another.
+/// The Kubernetes version of the infrastructure and the default node image.
 pub const KUBERNETES_VERSION: &str = "v1.36.3";
 /// The version of Kubernetes that guests are upgraded to.
 pub const NEXT_KUBERNETES_VERSION: &str = "v1.37.2";
@@ -11,32 +10,30 @@ pub const NEXT_KUBERNETES_VERSION: &str = "v1.37.2";
 pub const KUBEVIRT_VERSION: &str = "v1.8.0";
 /// The version of etcd.
 pub const ETCD_VERSION: &str = "v3.6.15";
-/// The version of etcd beside the next Kubernetes.
+/// The etcd version for the next Kubernetes minor.
 pub const NEXT_ETCD_VERSION: &str = "v3.7.3";
 /// The version of containerd.
 pub const CONTAINERD_VERSION: &str = "v2.4.2";
 /// The version of CoreDNS.
 pub const COREDNS_VERSION: &str = "v1.14.2";
-/// The version of CoreDNS beside the next Kubernetes.
+/// The CoreDNS version for the next Kubernetes minor.
 pub const NEXT_COREDNS_VERSION: &str = "v1.14.6";
 /// The version of flannel.
 pub const FLANNEL_VERSION: &str = "v0.27.4";
 /// The version of Helm.
 pub const HELM_VERSION: &str = "v4.3.1";
 
-/// A minor release of Kubernetes that there is a node image of.
-///
-/// Two are what an upgrade of a guest takes: Kubernetes supports no step of more than one minor.
+/// A Kubernetes minor with a node image. Upgrade tests need two consecutive minors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Release {
-    /// The infrastructure's own.
+    /// The minor that the infrastructure runs.
     Current,
     /// The minor after it.
     Next,
 }
 
 impl Release {
-    /// Its version, with its v.
+    /// Returns the version, with the `v` prefix.
     pub fn version(self) -> &'static str {
         match self {
             Self::Current => KUBERNETES_VERSION,
@@ -44,15 +41,15 @@ impl Release {
         }
     }
 
-    /// The one that guests are upgraded from to this one.
-    pub fn before(self) -> Option<Self> {
+    /// Returns the release that guests upgrade from.
+    pub fn previous(self) -> Option<Self> {
         match self {
             Self::Current => None,
             Self::Next => Some(Self::Current),
         }
     }
 
-    /// The modules of a node's programs: those that go with Kubernetes' minor, and those that any minor runs on.
+    /// Returns the modules that provide a node's binaries.
     pub(super) fn node_modules(self) -> [&'static Module; 7] {
         let [kubernetes, etcd, coredns] = match self {
             Self::Current => [&KUBERNETES, &ETCD, &COREDNS],
@@ -76,14 +73,14 @@ pub(super) struct Module {
     pub(super) name: &'static str,
     /// Whether its programs have C code, which is then linked statically.
     pub(super) cgo: bool,
-    /// What is built from it, in this order.
+    /// The binaries, in build order.
     pub(super) programs: &'static [Program],
-    /// Which CustomResourceDefinitions it gives.
+    /// The CRDs that the module provides.
     pub(super) crds: Option<Definitions>,
 }
 
 impl Module {
-    /// A module without C code and definitions.
+    /// Returns a module without cgo or CRDs.
     pub(super) const fn plain(name: &'static str, programs: &'static [Program]) -> Self {
         Self {
             name,
@@ -94,14 +91,14 @@ impl Module {
     }
 }
 
-/// A program of a module.
+/// A Go binary.
 pub(super) struct Program {
-    /// The name it gets.
+    /// The output file name.
     pub(super) name: &'static str,
-    /// The Go package of its main function.
+    /// The main package.
     pub(super) package: &'static str,
-    /// Go variables that are set when linking: without them the programs don't know their version, and kubeadm and
-    /// kubectl refuse to work with a server whose version they can't read.
+    /// Version variables set with `-ldflags -X`. kubeadm and kubectl reject a server without a
+    /// valid version.
     pub(super) variables: Variables,
 }
 
@@ -123,7 +120,6 @@ pub(super) const fn versioned(
     }
 }
 
-/// Kubernetes' programs, all of which a node runs.
 const fn kubernetes(variables: Variables) -> [Program; 7] {
     [
         versioned(
@@ -148,7 +144,6 @@ const fn kubernetes(variables: Variables) -> [Program; 7] {
     ]
 }
 
-/// etcd and its tools.
 const fn etcd() -> [Program; 3] {
     [
         program("etcd", "go.etcd.io/etcd/server/v3"),
@@ -283,8 +278,7 @@ const PAUSE: Module = Module::plain(
     &[program("pause", "guestcluster.dev/hack/tools/pause")],
 );
 
-/// The modules of the infrastructure. The order is that of the builds: what takes longest comes first, so that a build
-/// that will fail for lack of space or memory fails early.
+/// The infrastructure's modules, largest first so that a lack of disk or memory shows early.
 pub(super) const INFRASTRUCTURE: &[&Module] = &[
     &KUBERNETES,
     &KUBEVIRT,
@@ -300,7 +294,7 @@ pub(super) const INFRASTRUCTURE: &[&Module] = &[
     &PAUSE,
 ];
 
-/// The modules of which the file for clusterctl is made.
+/// The modules needed to generate the clusterctl components file.
 pub(super) const PACKAGING: &[&Module] = &[&HELM, &definitions::CAPK];
 
 #[cfg(test)]
@@ -320,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn the_versions_named_here_are_those_that_the_modules_pin() {
+    fn versions_match_go_mod() {
         for (module, path, version) in [
             ("kubernetes", "k8s.io/kubernetes", KUBERNETES_VERSION),
             (
@@ -348,13 +342,13 @@ mod tests {
         ] {
             assert!(
                 pins(module).contains(&format!("{path} {version}")),
-                "{module} pins another {path}"
+                "{module} pins a different version of {path}"
             );
         }
     }
 
     #[test]
-    fn every_program_of_another_module_is_pinned_as_a_tool() {
+    fn binaries_are_pinned_as_tools() {
         for module in sets().concat() {
             let pins = pins(module.name);
             for program in module
@@ -373,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn no_two_programs_of_a_set_share_a_name() {
+    fn binary_names_are_unique() {
         for set in sets() {
             let mut names: Vec<&str> = set
                 .iter()
@@ -388,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn the_minor_that_programs_tell_is_that_of_their_version() {
+    fn linked_minor_matches_version() {
         for release in RELEASES {
             let [kubernetes, ..] = release.node_modules();
             for program in kubernetes.programs {

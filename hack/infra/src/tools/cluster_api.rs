@@ -1,8 +1,7 @@
-//! Cluster API's controllers, the KubeVirt provider (CAPK), and the objects that each is installed with.
+//! Builds the Cluster API and CAPK controllers and their manifests on demand.
 //!
-//! They are built for whoever asks only: an infrastructure works without them. The objects come out of the same
-//! modules as the programs, built with kustomize as for a release, so that definitions carry the labels of the
-//! contracts that they serve.
+//! The manifests are rendered with kustomize from the same Go modules, as in a release, so that the
+//! CRDs carry their contract labels.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,7 +12,7 @@ use serde_json::Value;
 use super::build::module_folder;
 use super::catalogue::{Module, Variables, program, versioned};
 use super::{assemble, ensure};
-use crate::build_command::{bound, run};
+use crate::build_command::{child_command, run};
 use crate::cache::{Cache, KeyBuilder};
 use crate::progress::Progress;
 
@@ -58,9 +57,8 @@ const CAPK: Module = Module::plain(
     &[program("capk", "sigs.k8s.io/cluster-api-provider-kubevirt")],
 );
 
-/// Where the objects of a program are described: the program, its module's folder here, the Go module, and the
-/// folder in it.
-const CONFIGURATIONS: [(&str, &str, &str, &str); 4] = [
+/// (binary, directory under `hack/tools`, Go module, kustomization path) for each controller.
+const KUSTOMIZATIONS: [(&str, &str, &str, &str); 4] = [
     (
         "capi-core",
         "cluster-api",
@@ -87,22 +85,19 @@ const CONFIGURATIONS: [(&str, &str, &str, &str); 4] = [
     ),
 ];
 
-/// Programs and objects of Cluster API.
+/// Cluster API's binaries and manifests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterApi {
-    /// The folder of the programs: `capi-core`, `capi-kubeadm-bootstrap`, `capi-kubeadm-control-plane`, `capk` and
+    /// Directory of `capi-core`, `capi-kubeadm-bootstrap`, `capi-kubeadm-control-plane`, `capk` and
     /// `clusterctl`.
     pub bin: PathBuf,
-    /// The folder of the objects: `<program>.json`, a list in the order in which they are applied.
+    /// Directory of `<binary>.json` files, each a list of objects in apply order.
     pub objects: PathBuf,
 }
 
-/// Builds what is missing of Cluster API; returns at once when everything is cached.
-///
-/// # Errors
-/// Without Go; without the module registry for what isn't cached.
+/// Builds Cluster API and CAPK unless they are cached. Has the same requirements as [`ensure`].
 pub fn ensure_cluster_api(progress: &Progress) -> Result<ClusterApi> {
-    let kubectl = ensure(progress)?.programs.path("kubectl");
+    let kubectl = ensure(progress)?.binaries.path("kubectl");
     let (root, digest) = assemble("cluster-api-programs", &[&CLUSTER_API, &CAPK], progress)?;
     let key = KeyBuilder::default()
         .input("programs", digest)
@@ -118,12 +113,12 @@ pub fn ensure_cluster_api(progress: &Progress) -> Result<ClusterApi> {
 }
 
 fn write_objects(kubectl: &Path, folder: &Path, progress: &Progress) -> Result<()> {
-    for (program, module, go_module, configuration) in CONFIGURATIONS {
-        let step = progress.step(format!("write the objects of {program}"));
-        let source = source_folder(module, go_module)?.join(configuration);
-        let text = run(bound(kubectl).arg("kustomize").arg(&source))?;
+    for (program, module, go_module, kustomization) in KUSTOMIZATIONS {
+        let step = progress.step(format!("render the manifests of {program}"));
+        let source = source_folder(module, go_module)?.join(kustomization);
+        let text = run(child_command(kubectl).arg("kustomize").arg(&source))?;
         let objects = serde_saphyr::from_multiple::<Value>(&with_defaults(&text))
-            .with_context(|| format!("the objects of {program}"))?;
+            .with_context(|| format!("parse the manifests of {program}"))?;
         let file = folder.join(format!("{program}.json"));
         fs::write(&file, serde_json::to_vec(&objects)?)?;
         step.done(&format!("{} objects", objects.len()));
@@ -131,15 +126,15 @@ fn write_objects(kubectl: &Path, folder: &Path, progress: &Progress) -> Result<(
     Ok(())
 }
 
-/// The folder with the sources of a module, as pinned by the module in the folder `pinned_by`.
+/// Returns the source directory of `go_module` at the version in `hack/tools/<pinned_by>`.
 fn source_folder(pinned_by: &str, go_module: &str) -> Result<PathBuf> {
-    let mut go = bound("go");
+    let mut go = child_command("go");
     let go = go.current_dir(module_folder(pinned_by));
-    let said = run(go
+    let output = run(go
         .env("GOWORK", "off")
         .args(["mod", "download", "-json", go_module]))?;
-    let said: Value = serde_json::from_str(&said)?;
-    let folder = said["Dir"].as_str();
+    let output: Value = serde_json::from_str(&output)?;
+    let folder = output["Dir"].as_str();
     let folder = folder.with_context(|| format!("Go has no sources of {go_module}"))?;
     Ok(folder.into())
 }
@@ -170,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_variable_becomes_its_default() {
+    fn substitutes_defaults() {
         for (text, expected) in [
             ("--a=${A:=:8443},${B:=true}.", "--a=:8443,true."),
             ("${A}", "${A}"),
@@ -181,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn the_versions_named_here_are_those_that_the_modules_pin() {
+    fn versions_match_go_mod() {
         for (module, path, version) in [
             (
                 "cluster-api",
@@ -200,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn every_program_is_pinned_as_a_tool() {
+    fn binaries_are_pinned_as_tools() {
         for module in [CLUSTER_API, CAPK] {
             let pins = fs::read_to_string(module_folder(module.name).join("go.mod")).unwrap();
             for program in module.programs {

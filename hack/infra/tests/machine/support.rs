@@ -2,9 +2,9 @@
     clippy::unwrap_used,
     clippy::panic,
     unreachable_pub,
-    reason = "helpers of tests are tests"
+    reason = "test helpers"
 )]
-//! What the tests of machines share: an infrastructure of their own, and ways to look at it.
+//! Fixtures and assertions for the machine tests.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -14,28 +14,28 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use guestcluster_infra::machine::{
-    Machine, MachineHost, MachineSpec, Seed, SeedFormat, delete_disk, raise_limits, sweep,
+    Machine, MachineHost, MachineSpec, Seed, SeedFormat, clean_up, delete_disk, raise_limits,
 };
 use guestcluster_infra::network::{Binding, Network};
 use guestcluster_infra::node_image::{self, NodeImage};
 use guestcluster_infra::progress::Progress;
 use guestcluster_infra::tools::Release;
 
-use crate::user_data::{Role, document, service_address};
+use crate::user_data::{Role, render, service_address};
 
 /// Firmware UUID of every machine of these tests.
 pub const UUID: &str = "0f8a9c5e-7d43-4a0b-9d51-3b1f6e2a7c10";
 
-/// Prints the Node object, asked for with the kubelet's own rights.
+/// Prints the Node, using the kubelet's credentials.
 pub const GET_NODE: &str = "curl -sf --cacert /etc/kubernetes/pki/ca.crt \
     --cert /var/lib/kubelet/pki/kubelet-client-current.pem https://10.96.0.10:6443/api/v1/nodes/cp-0";
 
-/// The kubelet has reported what it is.
+/// Succeeds once the kubelet has reported its Node status.
 pub const NODE_REPORTED: &str = "curl -sf --cacert /etc/kubernetes/pki/ca.crt \
     --cert /var/lib/kubelet/pki/kubelet-client-current.pem https://10.96.0.10:6443/api/v1/nodes/cp-0 \
     | grep -q containerRuntimeVersion";
 
-/// The API server on the machine is ready.
+/// Succeeds once the machine's API server is ready.
 pub const API_READY: &str = "curl -skf https://10.96.0.10:6443/readyz";
 
 /// Builds the node image before a test enters its PID namespace.
@@ -44,15 +44,14 @@ pub fn prepare() {
     image();
 }
 
-/// The node image, from the cache.
 fn image() -> NodeImage {
     static IMAGE: OnceLock<NodeImage> = OnceLock::new();
     let build = || node_image::ensure(Release::Current, &Progress::plain()).unwrap();
     IMAGE.get_or_init(build).clone()
 }
 
-/// This test program again, with one test, as pid 1 of a process namespace that dies with its parent.
-pub fn inside_a_process_namespace(test: &str) -> Command {
+/// Builds a command that runs `test` as PID 1 of a new PID namespace, which dies with its parent.
+pub fn in_pid_namespace(test: &str) -> Command {
     let mut command = Command::new("unshare");
     command
         .args(["--pid", "--fork", "--kill-child", "--mount-proc"])
@@ -61,8 +60,8 @@ pub fn inside_a_process_namespace(test: &str) -> Command {
     command
 }
 
-/// Network namespaces, control groups and mounts that belong to an infrastructure.
-pub fn traces(name: &str) -> Vec<String> {
+/// Lists the network namespaces, cgroups and mounts of an infrastructure.
+pub fn leftovers(name: &str) -> Vec<String> {
     let namespaces = Command::new("ip")
         .args(["netns", "list"])
         .output()
@@ -78,12 +77,16 @@ pub fn traces(name: &str) -> Vec<String> {
         })
         .map(str::to_owned)
         .collect();
-    found.extend(groups(name).iter().map(|group| group.display().to_string()));
+    found.extend(
+        cgroups(name)
+            .iter()
+            .map(|group| group.display().to_string()),
+    );
     found
 }
 
-/// The run's control groups, in every hierarchy.
-fn groups(name: &str) -> Vec<PathBuf> {
+/// Lists the run's cgroups in all hierarchies.
+fn cgroups(name: &str) -> Vec<PathBuf> {
     let hierarchies = fs::read_dir("/sys/fs/cgroup")
         .unwrap()
         .map(|entry| entry.unwrap().path());
@@ -93,9 +96,9 @@ fn groups(name: &str) -> Vec<PathBuf> {
         .collect()
 }
 
-/// How many processes are left in the run's control groups.
+/// Counts the processes in the run's cgroups.
 pub fn processes(name: &str) -> usize {
-    fn below(group: &Path) -> usize {
+    fn count(group: &Path) -> usize {
         let own =
             fs::read_to_string(group.join("cgroup.procs")).map_or(0, |text| text.lines().count());
         let children = fs::read_dir(group)
@@ -105,27 +108,27 @@ pub fn processes(name: &str) -> usize {
             .map(|entry| entry.path());
         own + children
             .filter(|path| path.is_dir())
-            .map(|path| below(&path))
+            .map(|path| count(&path))
             .sum::<usize>()
     }
-    groups(name).iter().map(|group| below(group)).sum()
+    cgroups(name).iter().map(|group| count(group)).sum()
 }
 
 pub fn wait_until(seconds: u64, mut done: impl FnMut() -> bool) {
-    let began = Instant::now();
+    let started = Instant::now();
     while !done() {
         assert!(
-            began.elapsed() < Duration::from_secs(seconds),
-            "waited {seconds} s in vain"
+            started.elapsed() < Duration::from_secs(seconds),
+            "timed out after {seconds} s"
         );
         std::thread::sleep(Duration::from_millis(100));
     }
 }
 
-/// An infrastructure of network and machine host only.
+/// A minimal infrastructure: network and machine host.
 pub struct Rig {
     name: &'static str,
-    pub folder: PathBuf,
+    pub dir: PathBuf,
     pub network: Arc<Network>,
     pub host: MachineHost,
 }
@@ -135,16 +138,16 @@ impl Rig {
         for changed in raise_limits().unwrap() {
             eprintln!("{changed}");
         }
-        sweep(name).await.unwrap();
-        let folder = PathBuf::from(format!("/var/tmp/guestcluster-{name}"));
-        delete_disk(&folder).unwrap();
-        fs::create_dir_all(&folder).unwrap();
+        clean_up(name).await.unwrap();
+        let dir = PathBuf::from(format!("/var/tmp/guestcluster-{name}"));
+        delete_disk(&dir).unwrap();
+        fs::create_dir_all(&dir).unwrap();
         let network = Arc::new(Network::create(name, 2).await.unwrap());
         let helper = Path::new(env!("CARGO_BIN_EXE_guestcluster-machine-init"));
         let host = MachineHost::new(Arc::clone(&network), helper).unwrap();
         Self {
             name,
-            folder,
+            dir,
             network,
             host,
         }
@@ -152,12 +155,12 @@ impl Rig {
 
     pub async fn down(self) {
         self.network.destroy().await.unwrap();
-        sweep(self.name).await.unwrap();
-        assert_eq!(traces(self.name), Vec::<String>::new());
-        delete_disk(&self.folder).unwrap();
+        clean_up(self.name).await.unwrap();
+        assert_eq!(leftovers(self.name), Vec::<String>::new());
+        delete_disk(&self.dir).unwrap();
     }
 
-    /// A machine with no duties.
+    /// Builds the spec of a machine with empty user-data.
     pub fn plain(&self, name: &str) -> MachineSpec {
         let address = self.network.allocate_ip().unwrap();
         let [_, _, third, fourth] = address.octets();
@@ -170,7 +173,7 @@ impl Rig {
             binding: Binding::Bridge,
             mac: format!("02:00:00:00:{third:02x}:{fourth:02x}"),
             image: image(),
-            disk: self.folder.join("disks").join(name),
+            disk: self.dir.join("disks").join(name),
             etcd_disk: None,
             hardware: guestcluster_infra::machine::Hardware::default(),
             seed: Seed {
@@ -179,25 +182,25 @@ impl Rig {
                 meta_data: format!("{{\"instance-id\":\"{UUID}\",\"local-hostname\":\"{name}\"}}"),
                 network_config: None,
             },
-            run: self.folder.join("machines").join(name),
+            run: self.dir.join("machines").join(name),
         }
     }
 
-    /// A machine that becomes a node, the `number`th of its cluster.
+    /// Builds the spec of Kubernetes node number `number`.
     pub fn node(&self, role: Role, name: &str, number: u8) -> MachineSpec {
         let mut spec = self.plain(name);
         spec.memory_bytes = 3 << 30;
-        spec.seed.user_data = document(role, name, number, &image().kubernetes).into_bytes();
+        spec.seed.user_data = render(role, name, number, &image().kubernetes).into_bytes();
         let uuid = format!("0f8a9c5e-7d43-4a0b-9d51-3b1f6e2a7c{:02x}", 16 + number);
         spec.seed.meta_data = spec.seed.meta_data.replace(UUID, &uuid);
         if role != Role::JoinWorker {
-            spec.etcd_disk = Some(self.folder.join("disks").join(format!("{name}-etcd")));
+            spec.etcd_disk = Some(self.dir.join("disks").join(format!("{name}-etcd")));
             self.route(&service_address(number), spec.address);
         }
         spec
     }
 
-    /// Tells the router which machine has an address on its `lo`.
+    /// Routes the stable IP `service` to a machine.
     pub fn route(&self, service: &str, machine: Ipv4Addr) {
         let (namespace, machine) = (self.network.namespace(), machine.to_string());
         let argv = [
@@ -206,29 +209,29 @@ impl Rig {
         assert!(Command::new("ip").args(argv).status().unwrap().success());
     }
 
-    /// Runs a shell command in the machine and returns what it printed.
+    /// Runs a shell command in the machine and returns its stdout.
     pub async fn shell(&self, machine: &Machine, command: &str) -> String {
         let output = machine.exec(&["sh", "-c", command]).await.unwrap();
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
-    /// Waits until a shell command succeeds in the machine; shows its console if it does not.
+    /// Waits until a shell command succeeds in the machine. Panics with the console log otherwise.
     pub async fn wait_for(&self, machine: &Machine, command: &str, seconds: u64) {
-        let began = Instant::now();
+        let started = Instant::now();
         loop {
             let output = machine.exec(&["sh", "-c", command]).await.unwrap();
             if output.status.success() {
-                eprintln!("{:5.1} s {command}", began.elapsed().as_secs_f64());
+                eprintln!("{:5.1} s {command}", started.elapsed().as_secs_f64());
                 return;
             }
-            let late = began.elapsed() > Duration::from_secs(seconds);
+            let timed_out = started.elapsed() > Duration::from_secs(seconds);
             let failed = machine
                 .exec(&["test", "-e", "/run/failed"])
                 .await
                 .unwrap()
                 .status
                 .success();
-            if late || failed || machine.ended().is_some() {
+            if timed_out || failed || machine.exit_state().is_some() {
                 let console = fs::read_to_string(machine.console()).unwrap_or_default();
                 let tail: Vec<&str> = console.lines().rev().take(60).collect();
                 let tail: Vec<&str> = tail.into_iter().rev().collect();
@@ -241,19 +244,19 @@ impl Rig {
         }
     }
 
-    /// Whether the machine's API server takes connections from the data centre's network.
-    pub fn answers(&self, address: Ipv4Addr) -> bool {
-        self.outside(&format!("exec 3<>/dev/tcp/{address}/6443"))
+    /// Returns whether the machine's API server port accepts connections from the router.
+    pub fn accepts_tcp(&self, address: Ipv4Addr) -> bool {
+        self.run_on_router(&format!("exec 3<>/dev/tcp/{address}/6443"))
     }
 
-    /// Whether it also says something.
-    pub fn answers_tls(&self, address: Ipv4Addr) -> bool {
-        self.outside(&format!(
+    /// Returns whether the API server responds to HTTPS requests.
+    pub fn serves_https(&self, address: Ipv4Addr) -> bool {
+        self.run_on_router(&format!(
             "curl -sk -o /dev/null https://{address}:6443/readyz"
         ))
     }
 
-    fn outside(&self, command: &str) -> bool {
+    fn run_on_router(&self, command: &str) -> bool {
         let namespace = self.network.namespace();
         let argv = [
             "netns", "exec", &namespace, "timeout", "3", "bash", "-c", command,
@@ -265,7 +268,7 @@ impl Rig {
         output.status.success()
     }
 
-    /// What a machine takes, out of its version 1 control groups.
+    /// Reads a machine's resource usage from cgroup v1.
     pub fn usage(&self, name: &str) -> String {
         let read = |controller: &str, file: &str| {
             let group = format!("/sys/fs/cgroup/{controller}/gc-{}/test.{name}", self.name);
@@ -285,18 +288,18 @@ impl Rig {
         format!("{resident} MiB resident, {cache} MiB page cache, {processor:.1} s of CPU")
     }
 
-    /// A machine that ended has left no namespace, control group or process.
-    pub fn assert_nothing_of(&self, name: &str) {
-        let left: Vec<String> = traces(self.name)
+    /// Asserts that a stopped machine left no namespace, cgroup or process.
+    pub fn assert_cleaned_up(&self, name: &str) {
+        let left: Vec<String> = leftovers(self.name)
             .into_iter()
-            .filter(|trace| trace.contains(&format!("test.{name}")))
+            .filter(|leftover| leftover.contains(&format!("test.{name}")))
             .collect();
         assert!(left.is_empty(), "{left:?}");
-        let groups: Vec<PathBuf> = groups(self.name)
+        let cgroups: Vec<PathBuf> = cgroups(self.name)
             .iter()
             .map(|group| group.join(format!("test.{name}")))
             .collect();
-        assert!(groups.iter().all(|group| !group.exists()), "{groups:?}");
+        assert!(cgroups.iter().all(|group| !group.exists()), "{cgroups:?}");
         assert_eq!(processes(self.name), 0);
     }
 }

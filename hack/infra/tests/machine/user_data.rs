@@ -1,10 +1,10 @@
-#![allow(unreachable_pub, reason = "a module of a test program has no outside")]
-//! First-boot documents for a small cluster, as a bootstrap provider writes them.
+#![allow(unreachable_pub, reason = "test helpers")]
+//! cloud-init user-data for a small kubeadm cluster.
 //!
-//! Control planes are known by addresses of their own on `lo`, to which the router has routes, so that a
-//! machine may come back with another address.
+//! Each control-plane machine has a stable, routed IP on `lo`, so that it can restart with another
+//! Pod IP.
 
-/// What a machine becomes.
+/// A machine's kubeadm role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
     /// The first control plane.
@@ -21,14 +21,14 @@ pub const ENDPOINT: &str = "10.96.0.10";
 const TOKEN: &str = "abcdef.0123456789abcdef";
 const CERTIFICATE_KEY: &str = "e6a2eb8581237ab72a4f494f30285ec12a9694d750b9785706a83bfcbbbd2204";
 
-/// The address that control plane `number` keeps.
+/// Returns the stable IP of control-plane machine `number`.
 pub fn service_address(number: u8) -> String {
     format!("10.96.0.{}", 10 + number)
 }
 
-/// The user-data of machine `name`, the `number`th of the cluster counted from 0.
-pub fn document(role: Role, name: &str, number: u8, kubernetes: &str) -> String {
-    let verb = if role == Role::Init {
+/// Renders the user-data of machine `name`, with the 0-based index `number`.
+pub fn render(role: Role, name: &str, number: u8, kubernetes: &str) -> String {
+    let subcommand = if role == Role::Init {
         "init --upload-certs"
     } else {
         "join"
@@ -48,7 +48,7 @@ runcmd:
 - sysctl -w net.ipv4.ip_forward=1
 - echo $(($(cat /var/lib/boots 2>/dev/null || echo 0) + 1)) > /var/lib/boots
 - systemctl enable --now containerd kubelet
-- kubeadm {verb} --config /etc/kubeadm.yaml && touch /run/bootstrapped || touch /run/failed
+- kubeadm {subcommand} --config /etc/kubeadm.yaml && touch /run/bootstrapped || touch /run/failed
 "#,
         address = address_command(role, number),
         configuration = indent(&configuration(role, name, number, kubernetes)),

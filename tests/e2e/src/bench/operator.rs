@@ -1,4 +1,4 @@
-//! The operator's own cost, read from its metrics.
+//! Scrapes the operator's metrics.
 
 use anyhow::Context as _;
 use http_body_util::{BodyExt as _, Empty};
@@ -8,13 +8,13 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::ListParams;
 
-use crate::stage::{SYSTEM, Stage};
+use crate::env::{SYSTEM, TestEnv};
 
 const PORT: u16 = 8081;
 
-/// The largest value of a metric over the operator's Pods: the leader's, for what only it has.
-pub(super) async fn largest(stage: &Stage, metric: &str) -> anyhow::Result<f64> {
-    let pods = Api::<Pod>::namespaced(stage.client(), SYSTEM)
+/// Returns the maximum of a metric over the operator's Pods, which is usually the leader's.
+pub(super) async fn max_metric(env: &TestEnv, metric: &str) -> anyhow::Result<f64> {
+    let pods = Api::<Pod>::namespaced(env.client(), SYSTEM)
         .list(&ListParams::default())
         .await?;
     let addresses = pods
@@ -30,12 +30,12 @@ pub(super) async fn largest(stage: &Stage, metric: &str) -> anyhow::Result<f64> 
         });
         largest = value.into_iter().chain(largest).reduce(f64::max);
     }
-    largest.with_context(|| format!("no Pod of the operator has the metric {metric}"))
+    largest.with_context(|| format!("no operator Pod exports {metric}"))
 }
 
 async fn scrape(address: &str) -> anyhow::Result<String> {
     let client = Client::builder(TokioExecutor::new()).build_http::<Empty<hyper::body::Bytes>>();
     let url = format!("http://{address}:{PORT}/metrics").parse()?;
-    let answer = client.get(url).await?.into_body().collect().await?;
-    Ok(String::from_utf8(answer.to_bytes().to_vec())?)
+    let body = client.get(url).await?.into_body().collect().await?;
+    Ok(String::from_utf8(body.to_bytes().to_vec())?)
 }

@@ -1,52 +1,53 @@
-//! Benchmarks on the local infrastructure: prints figures and ratios, asserts nothing.
+//! Runs benchmarks on the local infrastructure. Prints results and ratios, and asserts nothing.
 
 use std::path::PathBuf;
 
 use anyhow::Context as _;
 use clap::Parser;
-use guestcluster_e2e::bench::{Figures, fleet, guest, life};
-use guestcluster_e2e::bridge::bench::{self as bridge, Contender};
+use guestcluster_e2e::bench::{Results, fleet, guest, life};
+use guestcluster_e2e::bridge::bench::{self as bridge, Stack};
+use guestcluster_e2e::env::{Backend, TestEnv};
 use guestcluster_e2e::install::install_operator;
-use guestcluster_e2e::stage::{Place, Stage};
 use guestcluster_infra::progress::Progress;
 use guestcluster_infra::tools::ensure_cluster_api;
 use guestcluster_infra::up::{Infra, UpOptions, down, up};
 
-/// Measures groups, each on an infrastructure of its own.
+/// Runs benchmark groups, each on a dedicated infrastructure.
 #[derive(Parser)]
 struct Arguments {
-    /// Groups, or parts of groups; all if none is named.
+    /// Groups or subgroups to run (default: all).
     names: Vec<String>,
-    /// Write the figures as a flat JSON object.
+    /// Write the results to this JSON file.
     #[arg(long)]
     json: Option<PathBuf>,
-    /// How often each thing is measured that is measured more than once; the median counts.
+    /// Number of samples for repeated measurements; the median is reported.
     #[arg(long)]
     rounds: Option<usize>,
     /// The operator's static binary.
     #[arg(long)]
     operator: PathBuf,
-    /// The project's folder, for the chart.
+    /// The project directory, which contains the chart.
     #[arg(long, default_value = ".")]
     project: PathBuf,
-    /// Already inside the network of the infrastructure of this group.
+    /// The group whose network namespace this process is in.
     #[arg(long, hide = true, value_parser = Group::parse)]
     inside: Option<Group>,
 }
 
-/// What is measured on one infrastructure.
+/// Benchmarks that share an infrastructure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Group {
-    /// Time to a Ready guest, beside a yardstick driven by hand.
+    /// Time to a Ready guest, against a baseline without the operator.
     Guest,
-    /// What upgrades, repairs and other changes take, beside bare joins.
+    /// Upgrades, remediation and scaling, against baseline joins.
     Life,
-    /// Memory and pace with 200 guests on paper.
+    /// Memory and throughput with 200 fake guests.
     Fleet,
-    /// A guest of Cluster API beside one of ours.
+    /// A Cluster API guest against a GuestCluster.
     BridgeGuest,
-    /// A hundred of them on paper, of one contender: what another left behind would count for it.
-    BridgeFleet(Contender),
+    /// 100 fake guests. Each stack gets a fresh infrastructure, so leftovers cannot skew its
+    /// results.
+    BridgeFleet(Stack),
 }
 
 impl Group {
@@ -55,8 +56,8 @@ impl Group {
         Self::Life,
         Self::Fleet,
         Self::BridgeGuest,
-        Self::BridgeFleet(Contender::Capk),
-        Self::BridgeFleet(Contender::Native),
+        Self::BridgeFleet(Stack::Capk),
+        Self::BridgeFleet(Stack::Native),
     ];
 
     fn name(self) -> String {
@@ -65,24 +66,24 @@ impl Group {
             Self::Life => "life".to_owned(),
             Self::Fleet => "fleet".to_owned(),
             Self::BridgeGuest => "bridge/guest".to_owned(),
-            Self::BridgeFleet(contender) => format!("bridge/fleet/{}", contender.name()),
+            Self::BridgeFleet(stack) => format!("bridge/fleet/{}", stack.name()),
         }
     }
 
     fn parse(name: &str) -> Result<Self, String> {
         let mut all = Self::ALL.into_iter();
         all.find(|group| group.name() == name)
-            .ok_or_else(|| format!("no group is called {name:?}"))
+            .ok_or_else(|| format!("unknown group {name:?}"))
     }
 
-    /// Whether `name` is the group's or that of a whole that it is a part of.
-    fn is_in(self, name: &str) -> bool {
+    /// Whether `name` is this group or one of its parents.
+    fn matches(self, name: &str) -> bool {
         let own = self.name();
         let rest = own.strip_prefix(name);
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     }
 
-    /// Five members take five hosts, and many machines on paper take room.
+    /// Five etcd members need five hosts, and fake VMs consume capacity too.
     const fn hosts(self) -> u8 {
         match self {
             Self::Guest | Self::BridgeGuest => 4,
@@ -92,17 +93,15 @@ impl Group {
         }
     }
 
-    /// Whether its machines exist on paper alone.
-    const fn is_on_paper(self) -> bool {
+    const fn uses_fake_vms(self) -> bool {
         matches!(self, Self::Fleet | Self::BridgeFleet(_))
     }
 
-    /// Whether Cluster API's controllers are needed.
-    fn needs_peers(self) -> bool {
-        matches!(self, Self::BridgeGuest | Self::BridgeFleet(Contender::Capk))
+    fn needs_cluster_api(self) -> bool {
+        matches!(self, Self::BridgeGuest | Self::BridgeFleet(Stack::Capk))
     }
 
-    /// How often it measures if nobody says so. A guest of Cluster API takes minutes.
+    /// The default number of samples. A Cluster API guest takes minutes.
     const fn rounds(self) -> usize {
         match self {
             Self::Guest | Self::Life => 3,
@@ -110,21 +109,21 @@ impl Group {
         }
     }
 
-    /// Parts of a whole come one after another, each on one of its own.
+    /// The infrastructure's name. Subgroups run sequentially and can reuse it.
     fn infra(self) -> String {
         let name = self.name();
         format!("bench-{}", name.split('/').next().unwrap_or_default())
     }
 }
 
-/// The groups that names stand for, in their order.
+/// Resolves names to groups, in run order.
 fn selected(names: &[String]) -> anyhow::Result<Vec<Group>> {
     for name in names {
-        let is_known = Group::ALL.into_iter().any(|group| group.is_in(name));
+        let is_known = Group::ALL.into_iter().any(|group| group.matches(name));
         let known = Group::ALL.map(Group::name).join(", ");
-        anyhow::ensure!(is_known, "no group is called {name:?}; there are {known}");
+        anyhow::ensure!(is_known, "unknown group {name:?}; expected one of {known}");
     }
-    let is_named = |group: &Group| names.is_empty() || names.iter().any(|name| group.is_in(name));
+    let is_named = |group: &Group| names.is_empty() || names.iter().any(|name| group.matches(name));
     Ok(Group::ALL.into_iter().filter(is_named).collect())
 }
 
@@ -135,33 +134,33 @@ async fn main() -> anyhow::Result<()> {
         return measure(&arguments, group).await;
     }
     let groups = selected(&arguments.names)?;
-    if groups.iter().any(|group| group.needs_peers()) {
-        // It asks the module registry, which is not to be reached from inside.
+    if groups.iter().any(|group| group.needs_cluster_api()) {
+        // The build downloads Go modules, so it must run outside the network namespace.
         tokio::task::spawn_blocking(|| ensure_cluster_api(&Progress::detect())).await??;
     }
-    let mut all = Figures::default();
+    let mut all = Results::default();
     for group in groups {
         all.extend(enter(&arguments, group).await?);
     }
-    all.compare(Contender::Capk.name(), Contender::Native.name());
+    all.compare(Stack::Capk.name(), Stack::Native.name());
     match &arguments.json {
         Some(file) => all.write(file),
         None => Ok(()),
     }
 }
 
-/// Brings the group's infrastructure up, measures inside its network, and takes it down.
-async fn enter(arguments: &Arguments, group: Group) -> anyhow::Result<Figures> {
+/// Starts the group's infrastructure, runs the group in its network namespace, and tears it down.
+async fn enter(arguments: &Arguments, group: Group) -> anyhow::Result<Results> {
     let options = UpOptions {
         name: group.infra(),
         hosts: group.hosts(),
-        paper: group.is_on_paper(),
+        paper: group.uses_fake_vms(),
         upgrades: group == Group::Life,
         operator_binary: Some(arguments.operator.clone()),
         ..UpOptions::default()
     };
     let infra = up(options, &Progress::detect()).await?;
-    let figures = infra.run_dir().root().join("figures.json");
+    let results = infra.run_dir().root().join("figures.json");
     let status = infra
         .command(std::env::current_exe()?)
         .args(std::env::args_os().skip(1))
@@ -169,40 +168,40 @@ async fn enter(arguments: &Arguments, group: Group) -> anyhow::Result<Figures> {
         .arg(group.name())
         .status()
         .context("cannot enter the infrastructure's network")?;
-    let measured = Figures::read(&figures);
+    let measured = Results::read(&results);
     down(&group.infra()).await?;
-    anyhow::ensure!(status.success(), "group {} was not measured", group.name());
+    anyhow::ensure!(status.success(), "group {} failed", group.name());
     measured
 }
 
 async fn measure(arguments: &Arguments, group: Group) -> anyhow::Result<()> {
     let infra = Infra::open(&group.infra()).await?;
     let file = infra.run_dir().root().join("figures.json");
-    let stage = Stage::set(Place::Local(Box::new(infra)), &arguments.project, false).await?;
+    let env = TestEnv::connect(Backend::Local(Box::new(infra)), &arguments.project, false).await?;
     let rounds = arguments.rounds.unwrap_or(group.rounds());
-    let mut figures = Figures::default();
+    let mut results = Results::default();
     if matches!(group, Group::Guest | Group::Life | Group::Fleet) {
-        install_operator(&stage).await?;
+        install_operator(&env).await?;
     }
     match group {
-        Group::Guest => guest::run(&stage, &mut figures, rounds).await?,
-        Group::Life => life::run(&stage, &mut figures, rounds).await?,
-        Group::Fleet => fleet::run(&stage, &mut figures).await?,
-        Group::BridgeGuest => bridge::guest::run(&stage, &mut figures, rounds).await?,
-        Group::BridgeFleet(contender) => {
-            bridge::fleet::run(&stage, &mut figures, contender).await?;
+        Group::Guest => guest::run(&env, &mut results, rounds).await?,
+        Group::Life => life::run(&env, &mut results, rounds).await?,
+        Group::Fleet => fleet::run(&env, &mut results).await?,
+        Group::BridgeGuest => bridge::guest::run(&env, &mut results, rounds).await?,
+        Group::BridgeFleet(stack) => {
+            bridge::fleet::run(&env, &mut results, stack).await?;
         }
     }
-    figures.write(&file)
+    results.write(&file)
 }
 
 #[cfg(test)]
 mod tests {
     use super::{Group, selected};
 
-    fn names(wanted: &[&str]) -> Vec<String> {
-        let wanted: Vec<_> = wanted.iter().map(|&name| name.to_owned()).collect();
-        selected(&wanted)
+    fn names(desired: &[&str]) -> Vec<String> {
+        let desired: Vec<_> = desired.iter().map(|&name| name.to_owned()).collect();
+        selected(&desired)
             .unwrap()
             .into_iter()
             .map(Group::name)
@@ -210,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_stands_for_all_of_its_parts() {
+    fn name_selects_subgroups() {
         assert_eq!(
             names(&["bridge/fleet"]),
             ["bridge/fleet/capk", "bridge/fleet/native"]

@@ -1,4 +1,4 @@
-//! Crash tables on paper guests: see `guestcluster_e2e::crash`.
+//! Runs the fault-injection matrix on fake guests. See `guestcluster_e2e::crash`.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -6,32 +6,33 @@ use std::process::ExitCode;
 use clap::Parser;
 use clap::builder::PossibleValuesParser;
 use guestcluster_e2e::crash;
-use guestcluster_e2e::stage::{Place, Stage, again_inside};
+use guestcluster_e2e::env::{Backend, TestEnv, reexec_inside};
 use guestcluster_infra::progress::Progress;
 use guestcluster_infra::up::{Infra, UpOptions, down, up};
 
-/// Lets something go wrong at writes of a guest's life, and ends with `N passed, N failed`.
+/// Injects faults into the operator's writes throughout a guest's lifecycle, and ends with `N
+/// passed, N failed`.
 #[derive(Parser)]
 struct Arguments {
-    /// Columns of the table; all if none is named.
+    /// Faults to inject, named as the table's columns (default: all).
     #[arg(value_parser = PossibleValuesParser::new(crash::COLUMNS))]
     columns: Vec<String>,
-    /// One life for each write, instead of a few in which much goes wrong.
+    /// Run one lifecycle per write instead of a few lifecycles with many faults.
     #[arg(long)]
     full: bool,
     /// The operator's binary.
     #[arg(long)]
     operator: PathBuf,
-    /// The project's folder, for the chart.
+    /// The project directory, which contains the chart.
     #[arg(long, default_value = ".")]
     project: PathBuf,
-    /// Which local infrastructure; it is brought up, and taken down if all is well.
+    /// The local infrastructure to start. It is torn down on success.
     #[arg(long, default_value = "paper")]
     infra: String,
     /// Leave the infrastructure up.
     #[arg(long)]
     keep: bool,
-    /// Already inside its network.
+    /// This process is already in the infrastructure's network namespace.
     #[arg(long, hide = true)]
     inside: bool,
 }
@@ -43,13 +44,13 @@ async fn main() -> anyhow::Result<ExitCode> {
         return enter(&arguments).await;
     }
     let infra = Infra::open(&arguments.infra).await?;
-    let stage = Stage::set(
-        Place::Local(Box::new(infra)),
+    let env = TestEnv::connect(
+        Backend::Local(Box::new(infra)),
         &arguments.project,
         arguments.full,
     )
     .await?;
-    let (passed, failed) = crash::run(&stage, &arguments.operator, &arguments.columns).await?;
+    let (passed, failed) = crash::run(&env, &arguments.operator, &arguments.columns).await?;
     println!("{passed} passed, {failed} failed");
     Ok(if failed == 0 {
         ExitCode::SUCCESS
@@ -58,7 +59,7 @@ async fn main() -> anyhow::Result<ExitCode> {
     })
 }
 
-/// Brings the infrastructure up and starts again inside its network.
+/// Starts the infrastructure and re-executes this binary in its network namespace.
 async fn enter(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let options = UpOptions {
         name: arguments.infra.clone(),
@@ -67,7 +68,7 @@ async fn enter(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         ..UpOptions::default()
     };
     let infra = up(options, &Progress::detect()).await?;
-    let status = again_inside(&infra)?;
+    let status = reexec_inside(&infra)?;
     if !status.success() {
         return Ok(ExitCode::FAILURE);
     }

@@ -1,9 +1,8 @@
-//! Benchmark group `bridge`: Cluster API with its KubeVirt provider, and the operator, one after the other in the
-//! same run on the same hosts.
+//! Benchmark group `bridge`: Cluster API with CAPK against the operator, on the same hosts.
 
-mod contender;
 pub mod fleet;
 pub mod guest;
+mod stack;
 
 use std::collections::BTreeMap;
 
@@ -16,16 +15,16 @@ use serde_json::{Value, json};
 
 use crate::audit::Mark;
 use crate::cluster::merge;
-use crate::stage::Stage;
-pub use contender::Contender;
+use crate::env::TestEnv;
+pub use stack::Stack;
 
 /// Control-plane machines and workers of each guest.
 const SIZE: (u32, u32) = (3, 3);
 
-/// Gives a guest of Cluster API its size, and leaves out what its machines come to be without.
-fn of_size(objects: Vec<Value>, left_out: &[&str]) -> Vec<Value> {
-    let stays = |object: &Value| left_out.iter().all(|kind| object["kind"] != *kind);
-    let mut objects: Vec<_> = objects.into_iter().filter(stays).collect();
+/// Sets the replica counts of a Cluster API guest and drops the `excluded` kinds.
+fn with_replicas(objects: Vec<Value>, excluded: &[&str]) -> Vec<Value> {
+    let keep = |object: &Value| excluded.iter().all(|kind| object["kind"] != *kind);
+    let mut objects: Vec<_> = objects.into_iter().filter(keep).collect();
     for object in &mut objects {
         let replicas = match object["kind"].as_str() {
             Some("KubeadmControlPlane") => SIZE.0,
@@ -37,41 +36,42 @@ fn of_size(objects: Vec<Value>, left_out: &[&str]) -> Vec<Value> {
     objects
 }
 
-/// Seconds from the first of the user's writes in a namespace to the creation of each VM there, in order.
-async fn vms_after(stage: &Stage, mark: Mark, namespace: &str) -> anyhow::Result<Vec<f64>> {
-    let us = our_name(stage).await?;
-    let mut begun = None;
-    let mut made = BTreeMap::<String, Timestamp>::new();
-    for write in mark.everyones_writes(stage)? {
+/// Returns the sorted seconds from the user's first write in a namespace to each VM's creation.
+async fn vm_creation_times(env: &TestEnv, mark: Mark, namespace: &str) -> anyhow::Result<Vec<f64>> {
+    let user = current_user(env).await?;
+    let mut started = None;
+    let mut created = BTreeMap::<String, Timestamp>::new();
+    for write in mark.all_writes(env)? {
         if write.namespace() != namespace {
             continue;
         }
-        if write.user() == us {
-            begun = begun.or(Some(write.at()));
+        if write.user() == user {
+            started = started.or(Some(write.timestamp()));
         }
         if write.resource() == "virtualmachines" {
-            made.entry(write.name().to_owned()).or_insert(write.at());
+            created
+                .entry(write.name().to_owned())
+                .or_insert(write.timestamp());
         }
     }
-    let begun = begun.context("the user wrote nothing")?;
-    let mut taken: Vec<_> = made
+    let started = started.context("the user wrote nothing")?;
+    let mut seconds: Vec<_> = created
         .values()
-        .map(|at| at.duration_since(begun).as_secs_f64())
+        .map(|at| at.duration_since(started).as_secs_f64())
         .collect();
-    taken.sort_by(f64::total_cmp);
-    Ok(taken)
+    seconds.sort_by(f64::total_cmp);
+    Ok(seconds)
 }
 
-/// Our own user at the API server.
-async fn our_name(stage: &Stage) -> anyhow::Result<String> {
-    let reviews = Api::<SelfSubjectReview>::all(stage.client());
-    let asked = SelfSubjectReview::default();
-    let review = reviews.create(&PostParams::default(), &asked).await?;
+async fn current_user(env: &TestEnv) -> anyhow::Result<String> {
+    let reviews = Api::<SelfSubjectReview>::all(env.client());
+    let request = SelfSubjectReview::default();
+    let review = reviews.create(&PostParams::default(), &request).await?;
     let user = review.status.and_then(|status| status.user_info);
     let name = user.and_then(|user| user.username);
-    name.context("the API server does not say who we are")
+    name.context("the SelfSubjectReview has no user name")
 }
 
-fn number(count: usize) -> anyhow::Result<f64> {
+fn to_f64(count: usize) -> anyhow::Result<f64> {
     Ok(f64::from(u32::try_from(count)?))
 }

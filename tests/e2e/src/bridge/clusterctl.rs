@@ -1,5 +1,4 @@
-//! The operator as clusterctl knows it: a provider that it installs, whose templates it fills in, and whose
-//! objects it takes to another cluster and back.
+//! The operator as a clusterctl provider: `init`, `generate cluster` and `move`.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -13,47 +12,47 @@ use guestcluster_infra::tools::{
 use guestcluster_real::Server;
 use serde_json::{Value, json};
 
-use super::guest::{Guest, of_image};
-use super::{Provider, STEP, stop_capk};
-use crate::stage::{RELEASE, SYSTEM, Stage};
+use super::guest::{Guest, version_and_url};
+use super::{Provider, STEP_TIMEOUT, stop_capk};
+use crate::env::{RELEASE, SYSTEM, TestEnv};
 use crate::wait::until;
 
 const NAMESPACE: &str = "clusterctl";
 const NAME: &str = "moved";
-/// What the machine is made of, beside which Cluster API's objects come and go.
-const MACHINE: &str = "vm,vmi,dv,pvc,service";
-/// What clusterctl takes along.
-const MOVED: &str = "clusters.cluster.x-k8s.io,machines.cluster.x-k8s.io,kubevirtclusters,kubevirtmachines,\
+/// Kinds that a move must not touch.
+const VM_KINDS: &str = "vm,vmi,dv,pvc,service";
+/// Kinds that `clusterctl move` transfers.
+const MOVED_KINDS: &str = "clusters.cluster.x-k8s.io,machines.cluster.x-k8s.io,kubevirtclusters,kubevirtmachines,\
                      kubevirtmachinetemplates,kubeadmcontrolplanes";
 
-/// `clusterctl init` installs the operator, `generate cluster` gives manifests of a guest that it makes, and the
-/// guest's machine runs on while `move` takes its objects away and brings them back.
-pub async fn clusterctl_installs_templates_and_moves(stage: &Stage) -> anyhow::Result<()> {
-    let clusterctl = Clusterctl::beside_cluster_api(stage).await?;
+/// `clusterctl init` installs the operator, and `generate cluster` yields a working guest. Its VM
+/// keeps running while `move` takes the objects to another cluster and back.
+pub async fn clusterctl_init_and_move(env: &TestEnv) -> anyhow::Result<()> {
+    let clusterctl = Clusterctl::set_up(env).await?;
     let init = ["init", "--infrastructure", "guestcluster"];
-    let begun = Instant::now();
+    let started = Instant::now();
     clusterctl
         .run(&[&init[..], &["--wait-providers"]].concat())
         .await?;
     println!(
-        "  the provider was there after {:.0} s",
-        begun.elapsed().as_secs_f32()
+        "  provider installed after {:.0} s",
+        started.elapsed().as_secs_f32()
     );
-    let guest = Guest::new((stage, Provider::Ours), NAMESPACE, NAME);
-    clusterctl.make_guest().await?;
-    is_known(&guest).await?;
+    let guest = Guest::new((env, Provider::Operator), NAMESPACE, NAME);
+    clusterctl.create_guest().await?;
+    wait_for_node_ref(&guest).await?;
     println!(
-        "  its first guest after {:.0} s",
-        begun.elapsed().as_secs_f32()
+        "  first guest created after {:.0} s",
+        started.elapsed().as_secs_f32()
     );
     let before = uids(&guest).await?;
 
-    let (backup, elsewhere) = (
-        clusterctl.folder.join("backup"),
-        clusterctl.elsewhere().await?,
+    let (backup, target) = (
+        clusterctl.directory.join("backup"),
+        clusterctl.start_target_cluster().await?,
     );
     std::fs::create_dir_all(&backup)?;
-    let (backup, other) = (shown(&backup), shown(&elsewhere.kubeconfig()));
+    let (backup, other) = (path_string(&backup), path_string(&target.kubeconfig()));
     let from = ["move", "--namespace", NAMESPACE];
     clusterctl
         .run(&[&from[..], &["--to-directory", &backup]].concat())
@@ -64,29 +63,35 @@ pub async fn clusterctl_installs_templates_and_moves(stage: &Stage) -> anyhow::R
     clusterctl
         .run(&[&from[..], &["--to-kubeconfig", &other]].concat())
         .await?;
-    let left = guest.kubectl(&["get", MOVED, "-o", "name"]).await?;
+    let left = guest.kubectl(&["get", MOVED_KINDS, "-o", "name"]).await?;
     anyhow::ensure!(left.is_empty(), "clusterctl left {left}");
-    // The operator hears of it within a second.
+    // Give the operator time to react.
     tokio::time::sleep(Duration::from_secs(10)).await;
-    anyhow::ensure!(uids(&guest).await? == before, "the machine went along");
+    anyhow::ensure!(
+        uids(&guest).await? == before,
+        "the move changed the VM's objects"
+    );
     clusterctl
         .run(&["move", "--from-directory", &backup])
         .await?;
-    is_known(&guest).await?;
-    anyhow::ensure!(uids(&guest).await? == before, "another machine was made");
+    wait_for_node_ref(&guest).await?;
+    anyhow::ensure!(
+        uids(&guest).await? == before,
+        "the restore recreated the VM's objects"
+    );
 
     guest.delete().await?;
-    guest.nothing_is_left().await?;
+    guest.ensure_no_leftovers().await?;
     clusterctl
         .run(&["delete", "--infrastructure", "guestcluster"])
         .await?;
-    no_rights_are_left(stage).await?;
-    back_to_helm(stage).await
+    ensure_no_rbac_left(env).await?;
+    reinstall_with_helm(env).await
 }
 
-/// Waits until Cluster API knows the Node of the guest's only machine.
-async fn is_known(guest: &Guest<'_>) -> anyhow::Result<()> {
-    until("its machine is known", STEP, || async {
+/// Waits until the guest's only Machine has a `nodeRef`.
+async fn wait_for_node_ref(guest: &Guest<'_>) -> anyhow::Result<()> {
+    until("the Machine has a Node", STEP_TIMEOUT, || async {
         let cluster = guest.get(&format!("cluster/{NAME}")).await?;
         let started = &cluster["status"]["initialization"];
         anyhow::ensure!(started["controlPlaneInitialized"] == true, "{started}");
@@ -101,28 +106,27 @@ async fn is_known(guest: &Guest<'_>) -> anyhow::Result<()> {
     .await
 }
 
-/// What says that these are the same objects, and no others of their names.
 async fn uids(guest: &Guest<'_>) -> anyhow::Result<String> {
     let each = "jsonpath={range .items[*]}{.kind}/{.metadata.name} {.metadata.uid}{'\\n'}{end}";
-    guest.kubectl(&["get", MACHINE, "-o", each]).await
+    guest.kubectl(&["get", VM_KINDS, "-o", each]).await
 }
 
-/// Only the role of tenants may stay, which is theirs to bind.
-async fn no_rights_are_left(stage: &Stage) -> anyhow::Result<()> {
+/// Only the tenant ClusterRole may remain, because users bind it.
+async fn ensure_no_rbac_left(env: &TestEnv) -> anyhow::Result<()> {
     let ours = [
         "-l",
         "cluster.x-k8s.io/provider=infrastructure-guestcluster",
     ];
     let roles = ["get", "clusterroles,clusterrolebindings", "-o", "name"];
-    let left = stage.kubectl(&[&roles[..], &ours].concat()).await?;
+    let left = env.kubectl(&[&roles[..], &ours].concat()).await?;
     let tenants = "clusterrole.rbac.authorization.k8s.io/guestcluster-tenant";
     anyhow::ensure!(left.trim() == tenants, "clusterctl left {left}");
     Ok(())
 }
 
-/// Helm takes over what clusterctl leaves behind: definitions, and the role of tenants.
-pub(super) async fn back_to_helm(stage: &Stage) -> anyhow::Result<()> {
-    let chart = shown(&stage.file("charts/guestcluster-operator"));
+/// Reinstalls with Helm, which adopts the CRDs and the tenant role that clusterctl leaves behind.
+pub(super) async fn reinstall_with_helm(env: &TestEnv) -> anyhow::Result<()> {
+    let chart = path_string(&env.file("charts/guestcluster-operator"));
     let upgrade = [
         "upgrade",
         "--install",
@@ -133,49 +137,48 @@ pub(super) async fn back_to_helm(stage: &Stage) -> anyhow::Result<()> {
     ];
     let take = ["--take-ownership", "--force-conflicts"];
     let wait = ["--wait", "--timeout", "120s"];
-    stage
-        .helm(&[&upgrade[..], &take, &wait].concat())
+    env.helm(&[&upgrade[..], &take, &wait].concat())
         .await
         .map(drop)
 }
 
-/// clusterctl with a configuration that asks nobody outside.
+/// clusterctl with an offline configuration.
 pub(super) struct Clusterctl<'a> {
-    stage: &'a Stage,
-    program: PathBuf,
-    folder: PathBuf,
+    env: &'a TestEnv,
+    binary: PathBuf,
+    directory: PathBuf,
 }
 
 impl<'a> Clusterctl<'a> {
-    /// With Cluster API's other controllers on the infrastructure, and nobody who provides machines.
-    pub(super) async fn beside_cluster_api(stage: &'a Stage) -> anyhow::Result<Self> {
+    /// Installs Cluster API's controllers without an infrastructure provider.
+    pub(super) async fn set_up(env: &'a TestEnv) -> anyhow::Result<Self> {
         let built = tokio::task::spawn_blocking(|| ensure_cluster_api(&Progress::detect()));
-        let (built, infra) = (built.await??, stage.infra()?);
+        let (built, infra) = (built.await??, env.infra()?);
         let uninstall = ["uninstall", RELEASE, "--namespace", SYSTEM];
-        stage
-            .helm(&[&uninstall[..], &["--ignore-not-found", "--wait"]].concat())
+        env.helm(&[&uninstall[..], &["--ignore-not-found", "--wait"]].concat())
             .await?;
-        stop_capk(stage).await?;
+        stop_capk(env).await?;
         infra
             .install_cluster_api(&built, cluster_api::Provider::None)
             .await?;
         let new = Self {
-            stage,
-            program: built.bin.join("clusterctl"),
-            folder: infra.run_dir().root().join("clusterctl"),
+            env,
+            binary: built.bin.join("clusterctl"),
+            directory: infra.run_dir().root().join("clusterctl"),
         };
-        std::fs::create_dir_all(&new.folder)?;
+        std::fs::create_dir_all(&new.directory)?;
         let class = [
             "get",
             "storageclass",
             "-o",
             "jsonpath={.items[0].metadata.name}",
         ];
-        new.configure(&built, &stage.kubectl(&class).await?)?;
+        new.configure(&built, &env.kubectl(&class).await?)?;
         Ok(new)
     }
 
-    /// Says where each provider is: Cluster API's own and CAPK in a repository made here, ours in the checkout.
+    /// Points clusterctl at generated repositories for Cluster API and CAPK, and at the checkout
+    /// for the operator.
     fn configure(&self, built: &ClusterApi, storage_class: &str) -> anyhow::Result<()> {
         let (core, capk) = (("v1beta2", CLUSTER_API_VERSION), ("v1beta1", CAPK_VERSION));
         let others = [
@@ -203,18 +206,18 @@ impl<'a> Clusterctl<'a> {
             ),
         ];
         let mut providers = Vec::new();
-        for (program, prefix, name, kind, release) in others {
-            let objects = std::fs::read(built.objects.join(format!("{program}.json")))?;
-            let objects = installed(serde_json::from_slice(&objects)?);
+        for (binary, prefix, name, kind, release) in others {
+            let objects = std::fs::read(built.objects.join(format!("{binary}.json")))?;
+            let objects = without_certificates(serde_json::from_slice(&objects)?);
             let url = self.repository(&format!("{prefix}{name}"), release, &objects)?;
             providers.push(json!({"name": name, "type": kind, "url": url}));
         }
-        let ours = self.stage.file("config/clusterctl").canonicalize()?;
+        let ours = self.env.file("config/clusterctl").canonicalize()?;
         let ours = ours.join("infrastructure-guestcluster/latest/infrastructure-components.yaml");
         let kind = "InfrastructureProvider";
         providers.push(json!({"name": "guestcluster", "type": kind, "url": ours}));
-        let (_, image) = of_image(self.stage.infra()?.options().image.as_ref())?;
-        let certificates = self.repository("cert-manager", core, &certificates())?;
+        let (_, image) = version_and_url(self.env.infra()?.options().image.as_ref())?;
+        let certificates = self.repository("cert-manager", core, &cert_manager_crds())?;
         let configuration = json!({
             "providers": providers,
             "cert-manager": {"url": certificates, "version": CLUSTER_API_VERSION},
@@ -228,46 +231,46 @@ impl<'a> Clusterctl<'a> {
         )?)
     }
 
-    /// Writes what a provider is installed with, its contract and version beside it, and answers where.
+    /// Writes a provider's components and metadata, and returns the components' path.
     fn repository(
         &self,
         provider: &str,
         (contract, version): (&str, &str),
         objects: &[Value],
     ) -> anyhow::Result<PathBuf> {
-        let folder = self.folder.join(provider).join(version);
-        std::fs::create_dir_all(&folder)?;
+        let directory = self.directory.join(provider).join(version);
+        std::fs::create_dir_all(&directory)?;
         let mut numbers = version
             .trim_start_matches('v')
             .split('.')
             .map(str::parse::<u32>);
-        let mut number = || numbers.next().context("a version has three numbers");
+        let mut number = || numbers.next().context("malformed version");
         let (major, minor) = (number()??, number()??);
         let series = json!([{"major": major, "minor": minor, "contract": contract}]);
         let metadata = json!({
             "apiVersion": "clusterctl.cluster.x-k8s.io/v1alpha3", "kind": "Metadata", "releaseSeries": series,
         });
-        std::fs::write(folder.join("metadata.yaml"), metadata.to_string())?;
-        let components = folder.join("components.yaml");
+        std::fs::write(directory.join("metadata.yaml"), metadata.to_string())?;
+        let components = directory.join("components.yaml");
         let objects: Vec<_> = objects.iter().map(Value::to_string).collect();
         std::fs::write(&components, objects.join("\n---\n"))?;
         Ok(components)
     }
 
     fn configuration(&self) -> PathBuf {
-        self.folder.join("clusterctl.yaml")
+        self.directory.join("clusterctl.yaml")
     }
 
     pub(super) async fn run(&self, arguments: &[&str]) -> anyhow::Result<String> {
-        let configuration = shown(&self.configuration());
+        let configuration = path_string(&self.configuration());
         let arguments = [arguments, &["--config", &configuration]].concat();
-        self.stage.run(&self.program, &arguments, "").await
+        self.env.run(&self.binary, &arguments, "").await
     }
 
-    /// Fills in a template for one control-plane machine.
+    /// Generates a guest with one control-plane machine.
     async fn generate(&self, flavor: &[&str]) -> anyhow::Result<String> {
-        let image = self.stage.infra()?.options().image.as_ref();
-        let (version, _) = of_image(image)?;
+        let image = self.env.infra()?.options().image.as_ref();
+        let (version, _) = version_and_url(image)?;
         let generate = ["generate", "cluster", NAME, "--target-namespace", NAMESPACE];
         let size = [
             "--control-plane-machine-count=1",
@@ -278,29 +281,29 @@ impl<'a> Clusterctl<'a> {
             .await
     }
 
-    /// Applies a guest of the template with disks; the API server looks at the other one as well.
-    async fn make_guest(&self) -> anyhow::Result<()> {
-        self.stage
+    /// Applies the persistent-storage flavor and dry-runs the default one.
+    async fn create_guest(&self) -> anyhow::Result<()> {
+        self.env
             .kubectl(&["create", "namespace", NAMESPACE])
             .await?;
         let apply = ["apply", "--server-side", "--validate=strict", "-f", "-"];
-        let try_out = [&apply[..], &["--dry-run=server"]].concat();
+        let dry_run = [&apply[..], &["--dry-run=server"]].concat();
         let others = self.generate(&[]).await?;
-        self.stage.kubectl_with(&try_out, &others).await?;
+        self.env.kubectl_with(&dry_run, &others).await?;
         let guest = self.generate(&["--flavor", "persistent-storage"]).await?;
-        self.stage.kubectl_with(&apply, &guest).await.map(drop)
+        self.env.kubectl_with(&apply, &guest).await.map(drop)
     }
 
-    /// Another cluster, of which there is no more than an API server.
-    async fn elsewhere(&self) -> anyhow::Result<Server> {
-        let programs = &self.stage.infra()?.options().programs;
-        Ok(Server::start(programs, &self.folder).await)
+    /// Starts a bare API server as the target of a move.
+    async fn start_target_cluster(&self) -> anyhow::Result<Server> {
+        let programs = &self.env.infra()?.options().programs;
+        Ok(Server::start(programs, &self.directory).await)
     }
 }
 
-/// What an installed provider is made of, without what its certificates have been put into: that stays as it is.
-fn installed(objects: Vec<Value>) -> Vec<Value> {
-    const OTHERS: [&str; 4] = [
+/// Drops certificates and webhook configurations, so that the installed CA bundles are kept.
+fn without_certificates(objects: Vec<Value>) -> Vec<Value> {
+    const EXCLUDED: [&str; 4] = [
         "Certificate",
         "Issuer",
         "MutatingWebhookConfiguration",
@@ -308,12 +311,12 @@ fn installed(objects: Vec<Value>) -> Vec<Value> {
     ];
     let kept = objects
         .into_iter()
-        .filter(|object| OTHERS.iter().all(|kind| object["kind"] != *kind));
+        .filter(|object| EXCLUDED.iter().all(|kind| object["kind"] != *kind));
     kept.collect()
 }
 
-/// In the place of cert-manager: its kinds, which clusterctl tries before it installs anything.
-fn certificates() -> [Value; 2] {
+/// Stubs cert-manager's CRDs, which clusterctl probes before it installs anything.
+fn cert_manager_crds() -> [Value; 2] {
     ["Certificate", "Issuer"].map(|kind| {
         let plural = format!("{}s", kind.to_lowercase());
         let schema = json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true});
@@ -331,6 +334,6 @@ fn certificates() -> [Value; 2] {
     })
 }
 
-fn shown(path: &Path) -> String {
+fn path_string(path: &Path) -> String {
     path.display().to_string()
 }

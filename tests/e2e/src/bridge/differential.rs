@@ -1,12 +1,12 @@
-//! The same manifests, given to CAPK and to the operator: whatever either writes is compared field by field.
+//! Gives the same manifests to CAPK and the operator, and compares what they write field by field.
 //!
-//! No guest boots: all machines but one stay off, and that one joins nothing.
+//! No guest boots: only one VM starts, and it joins no cluster.
 
 mod canonical;
 mod compare;
+mod fixtures;
 mod intended;
 mod page;
-mod shapes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,68 +16,71 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 
-use super::guest::of_image;
-use super::{Provider, STEP};
+use super::guest::version_and_url;
+use super::{Provider, STEP_TIMEOUT};
 use crate::audit::Mark;
-use crate::stage::Stage;
+use crate::env::TestEnv;
 use crate::wait::until;
 use canonical::{Names, canonical};
 use compare::{Differences, Objects, differences};
 use intended::INTENDED;
 use page::{PAGE, page};
 
-/// Each difference between what CAPK and the operator write is intended, with a reason, and told to users.
-pub async fn same_manifests_same_machines(stage: &Stage) -> anyhow::Result<()> {
-    let capk = written_by(stage, Provider::Capk, "differ-capk").await?;
-    let ours = written_by(stage, Provider::Ours, "differ-ours").await?;
+/// Every difference between CAPK's and the operator's objects is intended and documented.
+pub async fn compare_with_capk(env: &TestEnv) -> anyhow::Result<()> {
+    let capk = written_by(env, Provider::Capk, "differ-capk").await?;
+    let ours = written_by(env, Provider::Operator, "differ-ours").await?;
     let found = differences(&capk, &ours);
     let text = page(&found);
     println!("{text}");
-    let wrong = judge(&found);
-    anyhow::ensure!(wrong.is_empty(), "{}", wrong.join("; "));
-    let file = stage.file(PAGE);
+    let problems = check_intended(&found);
+    anyhow::ensure!(problems.is_empty(), "{}", problems.join("; "));
+    let file = env.file(PAGE);
     if !file.exists() {
         std::fs::write(&file, text).with_context(|| format!("write {}", file.display()))?;
         return Ok(());
     }
-    let told = std::fs::read_to_string(&file)?;
+    let documented = std::fs::read_to_string(&file)?;
     anyhow::ensure!(
-        told == text,
-        "{PAGE} shows other values than those above: delete it, run this again, and read what has changed"
+        documented == text,
+        "{PAGE} differs from the table above: delete it, rerun this scenario and review the diff"
     );
     Ok(())
 }
 
-/// What differs and is not in the list, and what is in the list and does not differ.
-fn judge(found: &Differences) -> Vec<String> {
-    let listed: BTreeSet<_> = INTENDED.iter().map(|one| (one.kind, one.field)).collect();
+/// Lists unintended differences, and intended ones that no longer occur.
+fn check_intended(found: &Differences) -> Vec<String> {
+    let listed: BTreeSet<_> = INTENDED
+        .iter()
+        .map(|item| (item.kind, item.field))
+        .collect();
     let differ: BTreeSet<_> = found
         .keys()
         .map(|(kind, field)| (kind.as_str(), field.as_str()))
         .collect();
     let unlisted = differ.difference(&listed);
     let unlisted = unlisted.map(|(kind, field)| format!("{kind} differs in {field:?}"));
-    let alike = listed.difference(&differ);
-    let alike = alike.map(|(kind, field)| format!("{kind} is alike in {field:?} by now"));
-    unlisted.chain(alike).collect()
+    let stale = listed.difference(&differ);
+    let stale = stale.map(|(kind, field)| format!("{kind} no longer differs in {field:?}"));
+    unlisted.chain(stale).collect()
 }
 
-/// Everything that a provider writes for the manifests.
-async fn written_by(stage: &Stage, provider: Provider, namespace: &str) -> anyhow::Result<Objects> {
-    provider.take_over(stage).await?;
-    let (version, image) = of_image(stage.infra()?.options().image.as_ref())?;
-    let given = shapes::manifests(namespace, (&version, &image))?;
-    let list = serde_json::json!({ "apiVersion": "v1", "kind": "List", "items": given });
-    let mark = Mark::now(stage)?;
+/// Returns every object that a provider writes for the manifests.
+async fn written_by(env: &TestEnv, provider: Provider, namespace: &str) -> anyhow::Result<Objects> {
+    provider.activate(env).await?;
+    let (version, image) = version_and_url(env.infra()?.options().image.as_ref())?;
+    let manifests = fixtures::manifests(namespace, (&version, &image))?;
+    let list = serde_json::json!({ "apiVersion": "v1", "kind": "List", "items": manifests });
+    let mark = Mark::now(env)?;
     let apply = ["apply", "--server-side", "-f", "-"];
-    stage.kubectl_with(&apply, &list.to_string()).await?;
+    env.kubectl_with(&apply, &list.to_string()).await?;
     let run = Run {
-        stage,
+        env,
         namespace,
         provider,
         mark,
     };
-    let objects = run.at_rest().await;
+    let objects = run.stable_objects().await;
     let delete = [
         "-n",
         namespace,
@@ -86,41 +89,45 @@ async fn written_by(stage: &Stage, provider: Provider, namespace: &str) -> anyho
         "--all",
         "--timeout=120s",
     ];
-    stage.kubectl(&delete).await?;
+    env.kubectl(&delete).await?;
     let delete = ["delete", "namespace", namespace, "--timeout=120s"];
-    stage.kubectl(&delete).await?;
+    env.kubectl(&delete).await?;
     objects
 }
 
-/// The manifests in the hands of one provider.
+/// One provider's run over the manifests.
 struct Run<'a> {
-    stage: &'a Stage,
+    env: &'a TestEnv,
     namespace: &'a str,
     provider: Provider,
-    /// When they were given to it.
+    /// Taken just before the manifests were applied.
     mark: Mark,
 }
 
 impl Run<'_> {
-    /// Its objects once each machine is made and nothing changes any more.
-    async fn at_rest(&self) -> anyhow::Result<Objects> {
-        until("every machine is made", STEP, || async {
+    /// Returns the objects once every VM exists and nothing changes.
+    async fn stable_objects(&self) -> anyhow::Result<Objects> {
+        until("every VM is created", STEP_TIMEOUT, || async {
             let vms = self.list("virtualmachines").await?;
-            let running = format!("{}-worker", shapes::RUNNING);
+            let running = format!("{}-worker", fixtures::RUNNING);
             let machines = self.list("kubevirtmachines").await?;
             let running = machines
                 .iter()
-                .find(|one| one["metadata"]["name"] == *running)
-                .context("no machine is to run")?;
-            anyhow::ensure!(vms.len() == shapes::NAMES.len(), "{} are made", vms.len());
+                .find(|item| item["metadata"]["name"] == *running)
+                .context("the running KubevirtMachine is missing")?;
+            anyhow::ensure!(
+                vms.len() == fixtures::NAMES.len(),
+                "found {} VMs",
+                vms.len()
+            );
             anyhow::ensure!(running["status"]["ready"] == true, "{}", running["status"]);
             Ok(Some(()))
         })
         .await?;
-        // CAPK looks at a machine that is off every 20 s.
+        // CAPK requeues a stopped machine every 20 s.
         let pause = Duration::from_secs(match self.provider {
             Provider::Capk => 25,
-            Provider::Ours => 5,
+            Provider::Operator => 5,
         });
         let mut before = self.objects().await?;
         for _ in 0..6 {
@@ -131,13 +138,13 @@ impl Run<'_> {
             }
             before = now;
         }
-        anyhow::bail!("{:?} does not come to rest", self.provider)
+        anyhow::bail!("the objects of {:?} keep changing", self.provider)
     }
 
-    /// Every object of the namespace that the provider has written to, as any run would have it.
+    /// Returns the objects that the provider wrote, in canonical form.
     async fn objects(&self) -> anyhow::Result<Objects> {
         let mut written: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-        for write in self.mark.everyones_writes(self.stage)? {
+        for write in self.mark.all_writes(self.env)? {
             if write.user() == self.provider.user() && write.namespace() == self.namespace {
                 let names = written.entry(write.resource().to_owned()).or_default();
                 names.insert(write.name().to_owned());
@@ -154,24 +161,24 @@ impl Run<'_> {
                 }
                 let bootstrap = name
                     .strip_suffix("-userdata")
-                    .and_then(|name| document(&secrets, name));
+                    .and_then(|name| bootstrap_data(&secrets, name));
                 let kind = object["kind"].as_str().unwrap_or_default().to_owned();
-                let key = (kind, names.common(name));
+                let key = (kind, names.normalize(name));
                 objects.insert(key, canonical(object, &names, bootstrap.as_deref()));
             }
         }
         Ok(objects)
     }
 
-    /// What another run would call otherwise: the namespace, the machine of the control plane, and addresses.
+    /// Collects run-specific values: the namespace, the control-plane machine's name and IPs.
     async fn names(&self) -> anyhow::Result<Names> {
         let mut names = Names::default();
         for machine in self.list("kubevirtmachines").await? {
             let name = machine["metadata"]["name"].as_str().unwrap_or_default();
-            if name.starts_with(shapes::KUBEADM) {
+            if name.starts_with(fixtures::KUBEADM) {
                 names
                     .parts
-                    .push((name.to_owned(), format!("{}-1", shapes::KUBEADM)));
+                    .push((name.to_owned(), format!("{}-1", fixtures::KUBEADM)));
             }
         }
         names
@@ -206,7 +213,7 @@ impl Run<'_> {
 
     async fn list(&self, resource: &str) -> anyhow::Result<Vec<Value>> {
         let get = ["-n", self.namespace, "get", resource, "-o", "json"];
-        let mut list: Value = serde_json::from_str(&self.stage.kubectl(&get).await?)?;
+        let mut list: Value = serde_json::from_str(&self.env.kubectl(&get).await?)?;
         match list["items"].take() {
             Value::Array(items) => Ok(items),
             _ => anyhow::bail!("no list of {resource}"),
@@ -214,8 +221,10 @@ impl Run<'_> {
     }
 }
 
-/// What a bootstrap Secret holds.
-fn document(secrets: &[Value], name: &str) -> Option<Vec<u8>> {
-    let secret = secrets.iter().find(|one| one["metadata"]["name"] == name)?;
+/// Decodes a bootstrap Secret.
+fn bootstrap_data(secrets: &[Value], name: &str) -> Option<Vec<u8>> {
+    let secret = secrets
+        .iter()
+        .find(|item| item["metadata"]["name"] == name)?;
     STANDARD.decode(secret["data"]["value"].as_str()?).ok()
 }

@@ -1,4 +1,4 @@
-//! A guest of Cluster API, read as its user reads it.
+//! A Cluster API guest under test, driven through kubectl.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,43 +13,43 @@ use kube::{Api, Client, Config};
 use serde_json::{Value, json};
 
 use super::manifests::{EXTRA, Template};
-use super::{Provider, STEP};
+use super::{Provider, STEP_TIMEOUT};
 use crate::cluster::{Cluster, is_ready};
-use crate::stage::Stage;
+use crate::env::TestEnv;
 use crate::wait::until;
 
-/// Everything that a guest may leave behind.
+/// Kinds to check for leftovers.
 const KINDS: &str = "vm,vmi,dv,pvc,service,pod,clusters.cluster.x-k8s.io,machines.cluster.x-k8s.io,\
                      kubevirtclusters,kubevirtmachines,kubeadmconfigs,kubeadmcontrolplanes";
 
-/// A guest by name, in a namespace of its own.
+/// A guest with its own namespace.
 pub(super) struct Guest<'a> {
-    stage: &'a Stage,
+    env: &'a TestEnv,
     namespace: &'a str,
     name: &'a str,
     provider: Provider,
-    /// The namespace to which a kubeconfig leads, if its machines run there.
-    elsewhere: Option<&'a str>,
+    /// Namespace of the VMs on an external infrastructure cluster.
+    external_namespace: Option<&'a str>,
 }
 
 impl<'a> Guest<'a> {
     pub(super) const fn new(
-        (stage, provider): (&'a Stage, Provider),
+        (env, provider): (&'a TestEnv, Provider),
         namespace: &'a str,
         name: &'a str,
     ) -> Self {
         Self {
-            stage,
+            env,
             namespace,
             name,
             provider,
-            elsewhere: None,
+            external_namespace: None,
         }
     }
 
-    /// The same with machines where a kubeconfig leads.
-    pub(super) const fn with_machines_in(mut self, namespace: &'a str) -> Self {
-        self.elsewhere = Some(namespace);
+    /// Runs the VMs in this namespace of an external infrastructure cluster.
+    pub(super) const fn with_external_infra(mut self, namespace: &'a str) -> Self {
+        self.external_namespace = Some(namespace);
         self
     }
 
@@ -57,29 +57,29 @@ impl<'a> Guest<'a> {
         self.name
     }
 
-    /// Applies it, with one control-plane machine and no worker.
+    /// Applies the guest with one control-plane machine and no workers.
     pub(super) async fn apply(&self) -> anyhow::Result<()> {
         self.apply_all(self.objects()?).await
     }
 
-    /// What its user writes.
+    /// Builds the guest's manifests.
     pub(super) fn objects(&self) -> anyhow::Result<Vec<Value>> {
-        let options = self.stage.infra()?.options();
-        let (version, image) = of_image(options.image.as_ref())?;
+        let options = self.env.infra()?.options();
+        let (version, image) = version_and_url(options.image.as_ref())?;
         self.template(&version, &image).objects()
     }
 
-    /// What its user writes beside it.
-    pub(super) fn surroundings(&self) -> anyhow::Result<Vec<Value>> {
-        let options = self.stage.infra()?.options();
-        let (version, image) = of_image(options.image.as_ref())?;
-        Ok(self.template(&version, &image).surroundings()?.to_vec())
+    /// Builds the namespace and CNI manifests.
+    pub(super) fn prerequisites(&self) -> anyhow::Result<Vec<Value>> {
+        let options = self.env.infra()?.options();
+        let (version, image) = version_and_url(options.image.as_ref())?;
+        Ok(self.template(&version, &image).prerequisites()?.to_vec())
     }
 
-    /// Tells control plane and workers to go to the next minor, which it answers.
+    /// Starts an upgrade to the next minor and returns that version.
     pub(super) async fn upgrade(&self) -> anyhow::Result<String> {
-        let options = self.stage.infra()?.options();
-        let (version, image) = of_image(options.next_image.as_ref())?;
+        let options = self.env.infra()?.options();
+        let (version, image) = version_and_url(options.next_image.as_ref())?;
         let (templates, patches) = self.template(&version, &image).upgrade("next");
         self.apply_all(templates).await?;
         for (object, patch) in patches {
@@ -96,22 +96,22 @@ impl<'a> Guest<'a> {
             name: self.name,
             version,
             image,
-            // The operator does both for a template that says nothing of it.
-            is_careful: self.provider == Provider::Capk,
-            elsewhere: self.elsewhere,
+            // The operator adds both by default.
+            explicit_defaults: self.provider == Provider::Capk,
+            external_namespace: self.external_namespace,
         }
     }
 
     pub(super) async fn apply_all(&self, objects: Vec<Value>) -> anyhow::Result<()> {
         let list = json!({"apiVersion": "v1", "kind": "List", "items": objects});
         let apply = ["apply", "--server-side", "-f", "-"];
-        self.stage
+        self.env
             .kubectl_with(&apply, &list.to_string())
             .await
             .map(drop)
     }
 
-    /// Names of machines by a label of theirs.
+    /// Lists the names of the VMs that match a label selector.
     pub(super) async fn machines(&self, selector: &str) -> anyhow::Result<Vec<String>> {
         let names = "jsonpath={.items[*].metadata.name}";
         let names = self
@@ -120,7 +120,7 @@ impl<'a> Guest<'a> {
         Ok(names.split_whitespace().map(str::to_owned).collect())
     }
 
-    /// Hosts of machines by a label of theirs, in the order of the machines' names.
+    /// Lists the hosts of the matching VMIs, ordered by VMI name.
     pub(super) async fn hosts(&self, selector: &str) -> anyhow::Result<Vec<String>> {
         let hosts = "jsonpath={.items[*].status.nodeName}";
         let hosts = self
@@ -129,28 +129,30 @@ impl<'a> Guest<'a> {
         Ok(hosts.split_whitespace().map(str::to_owned).collect())
     }
 
-    /// The host on which a machine runs; fails while it is on none.
+    /// Returns the host of a running machine.
     pub(super) async fn host_of(&self, machine: &str) -> anyhow::Result<String> {
-        let instance = self.get(&format!("vmi/{machine}")).await?;
-        let host = instance["status"]["nodeName"].as_str().unwrap_or_default();
-        anyhow::ensure!(instance["status"]["phase"] == "Running", "it does not run");
+        let vmi = self.get(&format!("vmi/{machine}")).await?;
+        let host = vmi["status"]["nodeName"].as_str().unwrap_or_default();
+        anyhow::ensure!(
+            vmi["status"]["phase"] == "Running",
+            "the VMI is not running"
+        );
         Ok(host.to_owned())
     }
 
-    /// Versions of all kubelets.
-    pub(super) async fn kubelets(&self) -> anyhow::Result<Vec<String>> {
+    /// Lists the kubelet versions.
+    pub(super) async fn kubelet_versions(&self) -> anyhow::Result<Vec<String>> {
         let nodes = self.nodes().await?.into_iter();
         let versions = nodes.filter_map(|node| Some(node.status?.node_info?.kubelet_version));
         Ok(versions.collect())
     }
 
-    /// What its Nodes are called.
     pub(super) async fn node_names(&self) -> anyhow::Result<Vec<String>> {
         let nodes = self.nodes().await?.into_iter();
         Ok(nodes.filter_map(|node| node.metadata.name).collect())
     }
 
-    /// Nodes that take no Pods.
+    /// Lists the cordoned Nodes.
     pub(super) async fn cordoned(&self) -> anyhow::Result<Vec<String>> {
         let nodes = self.nodes().await?.into_iter();
         let cordoned = nodes
@@ -158,7 +160,7 @@ impl<'a> Guest<'a> {
         Ok(cordoned.filter_map(|node| node.metadata.name).collect())
     }
 
-    /// Asks for these many machines.
+    /// Sets the replica counts.
     pub(super) async fn scale(&self, control_plane: u32, workers: u32) -> anyhow::Result<()> {
         let cluster = self.get(&format!("cluster/{}", self.name)).await?;
         let pools = [
@@ -172,26 +174,34 @@ impl<'a> Guest<'a> {
         Ok(())
     }
 
-    /// Waits until Cluster API says that these many machines are there and available, and each is a Ready Node.
-    pub(super) async fn has_machines(
+    /// Waits until Cluster API reports these replica counts as available and all Nodes are Ready.
+    pub(super) async fn wait_for_machines(
         &self,
         control_plane: u32,
         workers: u32,
     ) -> anyhow::Result<()> {
         let what = format!("{control_plane} + {workers} machines");
-        until(&what, STEP, || async {
+        until(&what, STEP_TIMEOUT, || async {
             let cluster = self.get(&format!("cluster/{}", self.name)).await?;
-            let first = self.get(&control_plane_of(&cluster)?).await?;
-            is_available_with(&first, control_plane)?;
-            anyhow::ensure!(has_condition(&first, "Available"), "{}", told(&first));
+            let kcp = self.get(&control_plane_of(&cluster)?).await?;
+            ensure_available(&kcp, control_plane)?;
+            anyhow::ensure!(
+                has_condition(&kcp, "Available"),
+                "{}",
+                format_conditions(&kcp)
+            );
             let object = format!("machinedeployment/{}-workers", self.name);
-            is_available_with(&self.get(&object).await?, workers)?;
-            anyhow::ensure!(has_condition(&cluster, "Available"), "{}", told(&cluster));
+            ensure_available(&self.get(&object).await?, workers)?;
+            anyhow::ensure!(
+                has_condition(&cluster, "Available"),
+                "{}",
+                format_conditions(&cluster)
+            );
             let nodes = self.nodes().await?;
             let ready = nodes.iter().filter(|node| is_ready(node)).count();
-            let wanted = usize::try_from(control_plane + workers)?;
+            let desired = usize::try_from(control_plane + workers)?;
             anyhow::ensure!(
-                ready == wanted && nodes.len() == wanted,
+                ready == desired && nodes.len() == desired,
                 "{ready} of {} Nodes are Ready",
                 nodes.len()
             );
@@ -200,49 +210,50 @@ impl<'a> Guest<'a> {
         .await
     }
 
-    /// Waits until nothing stands against an adoption, and lets the API server check the GuestCluster that it
-    /// would become.
-    pub(super) async fn can_be_adopted(&self) -> anyhow::Result<()> {
-        until("it can be adopted", Duration::from_secs(60), || async {
-            self.adopt(&[]).await.map(Some)
-        })
+    /// Waits until the adoption checks pass, then dry-runs the resulting GuestCluster.
+    pub(super) async fn wait_until_adoptable(&self) -> anyhow::Result<()> {
+        until(
+            "the adoption checks pass",
+            Duration::from_secs(60),
+            || async { self.adopt(&[]).await.map(Some) },
+        )
         .await?;
         let guest_cluster = self.adopt(&["--guest-cluster"]).await?;
         let check = ["create", "--dry-run=server", "-f", "-"];
-        self.stage
+        self.env
             .kubectl_with(&check, &guest_cluster)
             .await
             .map(drop)
     }
 
-    /// Runs `kubectl guestcluster adopt` for it.
-    pub(super) async fn adopt(&self, what: &[&str]) -> anyhow::Result<String> {
+    /// Runs `kubectl guestcluster adopt`.
+    pub(super) async fn adopt(&self, flags: &[&str]) -> anyhow::Result<String> {
         let adopt = ["adopt", self.name, "--namespace", self.namespace];
-        self.stage.plugin(&[&adopt[..], what].concat()).await
+        self.env.plugin(&[&adopt[..], flags].concat()).await
     }
 
-    /// Waits until the GuestCluster that it became is as it should be.
-    pub(super) async fn until_ours(
+    /// Waits until the adopted GuestCluster passes `check`.
+    pub(super) async fn wait_for_guest_cluster(
         &self,
         what: &str,
-        is_so: impl Fn(GuestCluster) -> anyhow::Result<()>,
+        check: impl Fn(GuestCluster) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
-        let ours = Cluster::new(self.stage, self.namespace, self.name);
-        until(what, STEP, || async {
-            is_so(ours.get().await?)?;
+        let cluster = Cluster::new(self.env, self.namespace, self.name);
+        until(what, STEP_TIMEOUT, || async {
+            check(cluster.get().await?)?;
             Ok(Some(()))
         })
         .await
     }
 
-    /// What changes whenever a machine boots, by Node.
-    pub(super) async fn boots(&self) -> anyhow::Result<BTreeMap<String, String>> {
+    /// Returns the boot ID of each Node.
+    pub(super) async fn boot_ids(&self) -> anyhow::Result<BTreeMap<String, String>> {
         let nodes = self.nodes().await?.into_iter();
-        let boots = nodes.filter_map(|node| {
+        let boot_ids = nodes.filter_map(|node| {
             let boot = node.status?.node_info?.boot_id;
             Some((node.metadata.name?, boot))
         });
-        Ok(boots.collect())
+        Ok(boot_ids.collect())
     }
 
     /// Deletes the Cluster and waits until it is gone.
@@ -253,8 +264,8 @@ impl<'a> Guest<'a> {
             .map(drop)
     }
 
-    /// Fails if anything but what the user wrote is left; then that goes too.
-    pub(super) async fn nothing_is_left(&self) -> anyhow::Result<()> {
+    /// Fails if generated objects remain, then deletes the namespace.
+    pub(super) async fn ensure_no_leftovers(&self) -> anyhow::Result<()> {
         // The provider does not wait for its VMs.
         until("nothing is left", Duration::from_secs(60), || async {
             let mut left = self.kubectl(&["get", KINDS, "-o", "name"]).await?;
@@ -267,7 +278,7 @@ impl<'a> Guest<'a> {
         })
         .await?;
         let arguments = ["delete", "namespace", self.namespace, "--timeout=120s"];
-        self.stage.kubectl(&arguments).await.map(drop)
+        self.env.kubectl(&arguments).await.map(drop)
     }
 
     async fn nodes(&self) -> anyhow::Result<Vec<Node>> {
@@ -275,12 +286,12 @@ impl<'a> Guest<'a> {
         Ok(nodes.list(&ListParams::default()).await?.items)
     }
 
-    /// How the guest is reached as its administrator.
+    /// Returns the guest's admin client config.
     pub(super) async fn config(&self) -> anyhow::Result<Config> {
-        let secrets = Api::<Secret>::namespaced(self.stage.client(), self.namespace);
+        let secrets = Api::<Secret>::namespaced(self.env.client(), self.namespace);
         let secret = secrets.get(&format!("{}-kubeconfig", self.name)).await?;
         let value = secret.data.unwrap_or_default().remove("value");
-        let text = String::from_utf8(value.context("no key value")?.0)?;
+        let text = String::from_utf8(value.context("the kubeconfig Secret has no `value` key")?.0)?;
         let kubeconfig = Kubeconfig::from_yaml(&text)?;
         let options = KubeConfigOptions::default();
         let mut config = Config::from_custom_kubeconfig(kubeconfig, &options).await?;
@@ -296,13 +307,13 @@ impl<'a> Guest<'a> {
 
     pub(super) async fn kubectl(&self, arguments: &[&str]) -> anyhow::Result<String> {
         let arguments = [&["--namespace", self.namespace], arguments].concat();
-        self.stage.kubectl(&arguments).await
+        self.env.kubectl(&arguments).await
     }
 }
 
-/// Version of an image, and the URL that disks are imported from.
-pub(super) fn of_image(image: Option<&NodeImage>) -> anyhow::Result<(String, String)> {
-    let image = image.context("the infrastructure boots no such machines")?;
+/// Returns an image's Kubernetes version and import URL.
+pub(super) fn version_and_url(image: Option<&NodeImage>) -> anyhow::Result<(String, String)> {
+    let image = image.context("the infrastructure lacks this node image")?;
     let (repository, _) = image
         .reference
         .rsplit_once(':')
@@ -316,15 +327,15 @@ pub(super) fn of_image(image: Option<&NodeImage>) -> anyhow::Result<(String, Str
     ))
 }
 
-/// The control plane of a Cluster, which manifests name as they like.
+/// Resolves a Cluster's `controlPlaneRef`.
 fn control_plane_of(cluster: &Value) -> anyhow::Result<String> {
     let name = cluster["spec"]["controlPlaneRef"]["name"].as_str();
     let name = name.context("the Cluster has no control plane")?;
     Ok(format!("kubeadmcontrolplane/{name}"))
 }
 
-/// Whether an object that has replicas says of today's specification that all these are available.
-fn is_available_with(object: &Value, count: u32) -> anyhow::Result<()> {
+/// Fails unless the status is current and reports `count` available replicas.
+fn ensure_available(object: &Value, count: u32) -> anyhow::Result<()> {
     let status = &object["status"];
     let number = |field: &str| status[field].as_u64().unwrap_or_default();
     let counts = ["replicas", "readyReplicas", "availableReplicas"].map(number);
@@ -333,7 +344,7 @@ fn is_available_with(object: &Value, count: u32) -> anyhow::Result<()> {
             && counts == [u64::from(count); 3],
         "{}: {counts:?} replicas, ready, available; {}",
         object["kind"],
-        told(object)
+        format_conditions(object)
     );
     Ok(())
 }
@@ -342,7 +353,7 @@ pub(super) fn has_condition(object: &Value, kind: &str) -> bool {
     condition(object, kind)["status"] == "True"
 }
 
-/// A condition of an object, or nothing.
+/// Returns a condition, or null if it is absent.
 pub(super) fn condition(object: &Value, kind: &str) -> Value {
     let conditions = object["status"]["conditions"].as_array();
     let mut conditions = conditions.into_iter().flatten();
@@ -350,12 +361,11 @@ pub(super) fn condition(object: &Value, kind: &str) -> Value {
     found.cloned().unwrap_or_default()
 }
 
-/// What an object complains of.
-fn told(object: &Value) -> String {
+fn format_conditions(object: &Value) -> String {
     let conditions = object["status"]["conditions"].as_array();
-    let told = conditions.into_iter().flatten().map(|condition| {
+    let lines = conditions.into_iter().flatten().map(|condition| {
         let field = |name: &str| condition[name].as_str().unwrap_or_default();
         format!("{}={} {}", field("type"), field("status"), field("message"))
     });
-    told.collect::<Vec<_>>().join("; ")
+    lines.collect::<Vec<_>>().join("; ")
 }

@@ -1,39 +1,39 @@
-//! A HostMaintenance empties hosts of machines of Cluster API.
+//! HostMaintenance with Cluster API machines.
 
 use std::time::Instant;
 
 use anyhow::Context as _;
 
 use super::guest::{Guest, condition};
-use super::life::{CONTROL_PLANE, WORKERS};
-use super::{Provider, STEP};
-use crate::layers::maintenance::{begin, end};
-use crate::stage::Stage;
+use super::lifecycle::{CONTROL_PLANE, WORKERS};
+use super::{Provider, STEP_TIMEOUT};
+use crate::env::TestEnv;
+use crate::layers::maintenance::{end_maintenance, start_maintenance};
 use crate::wait::until;
 
-/// A worker starts elsewhere, a member of etcd is replaced by its control plane, and both are counted as
-/// machines of a guest.
-pub async fn a_host_is_emptied_of_cluster_apis_machines(stage: &Stage) -> anyhow::Result<()> {
-    Provider::Ours.take_over(stage).await?;
-    let guest = Guest::new((stage, Provider::Ours), "bridge-hosts", "hosts");
+/// A worker restarts on another host and a control-plane machine is replaced. The summary counts
+/// both.
+pub async fn host_maintenance(env: &TestEnv) -> anyhow::Result<()> {
+    Provider::Operator.activate(env).await?;
+    let guest = Guest::new((env, Provider::Operator), "bridge-hosts", "hosts");
     guest.apply().await?;
-    guest.has_machines(1, 0).await?;
+    guest.wait_for_machines(1, 0).await?;
     guest.scale(3, 1).await?;
-    guest.has_machines(3, 1).await?;
+    guest.wait_for_machines(3, 1).await?;
     for role in [WORKERS, CONTROL_PLANE] {
         let hosts = guest.hosts(role).await?;
         let host = hosts.first().context("no machine")?;
-        is_emptied(stage, &guest, host).await?;
+        drain_host(env, &guest, host).await?;
     }
     guest.delete().await?;
-    guest.nothing_is_left().await
+    guest.ensure_no_leftovers().await
 }
 
-async fn is_emptied(stage: &Stage, guest: &Guest<'_>, host: &str) -> anyhow::Result<()> {
-    let there = machines_on(guest, host).await?;
-    let begun = Instant::now();
-    begin(stage, "bridged", host).await?;
-    let emptied = until(&format!("{host} is empty"), STEP, || async {
+async fn drain_host(env: &TestEnv, guest: &Guest<'_>, host: &str) -> anyhow::Result<()> {
+    let count = machines_on(guest, host).await?;
+    let started = Instant::now();
+    start_maintenance(env, "bridged", host).await?;
+    let drained = until(&format!("{host} is drained"), STEP_TIMEOUT, || async {
         let maintenance = guest.get("hostmaintenance/bridged").await?;
         let ready = condition(&maintenance, "Ready");
         anyhow::ensure!(ready["status"] == "True", "{}", maintenance["status"]);
@@ -41,18 +41,18 @@ async fn is_emptied(stage: &Stage, guest: &Guest<'_>, host: &str) -> anyhow::Res
     })
     .await;
     let left = machines_on(guest, host).await;
-    end(stage, "bridged").await?;
-    let (status, left) = (emptied?, left?);
-    anyhow::ensure!(left == 0, "{left} machines are still there: {status}");
+    end_maintenance(env, "bridged").await?;
+    let (status, left) = (drained?, left?);
+    anyhow::ensure!(left == 0, "{left} machines remain: {status}");
     anyhow::ensure!(
-        status["summary"] == format!("{there}/{there} moved"),
+        status["summary"] == format!("{count}/{count} moved"),
         "{status}"
     );
     println!(
-        "  {host} was empty of {there} machines after {:.0} s",
-        begun.elapsed().as_secs_f32()
+        "  drained {count} machines from {host} in {:.0} s",
+        started.elapsed().as_secs_f32()
     );
-    guest.has_machines(3, 1).await
+    guest.wait_for_machines(3, 1).await
 }
 
 async fn machines_on(guest: &Guest<'_>, host: &str) -> anyhow::Result<usize> {

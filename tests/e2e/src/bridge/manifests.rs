@@ -1,47 +1,46 @@
-//! The objects that a user of Cluster API writes for a guest.
+//! Cluster API manifests for a test guest.
 
 use guestcluster_api::GuestCluster;
-use guestcluster_planner::wanted::Settings;
-use guestcluster_planner::{Wanted, render};
+use guestcluster_planner::desired::Settings;
+use guestcluster_planner::{Desired, render};
 use serde_json::{Value, json};
 
-/// Pods and Services of the guest: beside those of the infrastructure, as its network is routed through that.
-pub(super) const PODS: &str = "10.243.0.0/16";
-pub(super) const SERVICES: &str = "10.95.0.0/16";
-/// The address of the guest's API among its Services.
+/// The guest's CIDRs must not overlap the infrastructure's, which routes its traffic.
+pub(super) const POD_CIDR: &str = "10.243.0.0/16";
+pub(super) const SERVICE_CIDR: &str = "10.95.0.0/16";
+/// The address of the guest's `kubernetes` Service.
 const API: (&str, u16) = ("10.95.0.1", 443);
 
 const CORE: &str = "cluster.x-k8s.io";
 const BOOTSTRAP: &str = "bootstrap.cluster.x-k8s.io";
 const CONTROL_PLANE: &str = "controlplane.cluster.x-k8s.io";
-const MACHINES: &str = "infrastructure.cluster.x-k8s.io";
+const INFRASTRUCTURE: &str = "infrastructure.cluster.x-k8s.io";
 
-/// Label on what goes with a Cluster.
+/// Marks extra resources that are deleted with the Cluster.
 pub(super) const EXTRA: &str = "capk.cluster.x-k8s.io/template-kind";
 
-/// What a guest is made of.
+/// Parameters of the manifests.
 pub(super) struct Template<'a> {
     pub(super) namespace: &'a str,
     pub(super) name: &'a str,
-    /// Kubernetes' version, with its v.
+    /// The Kubernetes version, with its `v` prefix.
     pub(super) version: &'a str,
-    /// The URL that its disks are imported from.
+    /// The URL that root disks are imported from.
     pub(super) image: &'a str,
-    /// Whether its control planes are kept apart, and out of the endpoint while they boot, by what its user
-    /// writes.
-    pub(super) is_careful: bool,
-    /// The namespace to which the Secret `elsewhere` leads, if machines run there.
-    pub(super) elsewhere: Option<&'a str>,
+    /// Whether the control-plane template sets anti-affinity and a readiness probe itself.
+    pub(super) explicit_defaults: bool,
+    /// Namespace of the VMs on an external infrastructure cluster.
+    pub(super) external_namespace: Option<&'a str>,
 }
 
 impl Template<'_> {
-    /// Everything, with one control-plane machine and no worker.
+    /// Builds all objects, with one control-plane machine and no workers.
     pub(super) fn objects(&self) -> anyhow::Result<Vec<Value>> {
-        let mut objects = self.surroundings()?.to_vec();
+        let mut objects = self.prerequisites()?.to_vec();
         objects.extend([
-            self.machines(self.name, &self.of_control_plane()),
-            self.machines(&self.workers(), &json!({})),
-            self.joining(),
+            self.machine_template(self.name, &self.control_plane_overrides()),
+            self.machine_template(&self.workers(), &json!({})),
+            self.bootstrap_template(),
             self.infrastructure(),
             self.control_plane(),
             self.cluster(),
@@ -52,38 +51,40 @@ impl Template<'_> {
         Ok(objects)
     }
 
-    /// The namespace, and a pod network for each Cluster there that asks for it by label.
-    pub(super) fn surroundings(&self) -> anyhow::Result<[Value; 3]> {
+    /// Builds the namespace, and a CNI for the Clusters labelled `pod-network`.
+    pub(super) fn prerequisites(&self) -> anyhow::Result<[Value; 3]> {
         let namespace =
             json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": self.namespace}});
         Ok([namespace, self.pod_network()?, self.pod_network_set()])
     }
 
-    /// The templates from which machines of this version are made, and how control plane and workers are
-    /// told to use them.
+    /// Builds machine templates for this version, and the patches that roll them out.
     pub(super) fn upgrade(&self, suffix: &str) -> (Vec<Value>, [(String, Value); 2]) {
         let (control_plane, workers) = (
             format!("{}-{suffix}", self.name),
             format!("{}-{suffix}", self.workers()),
         );
         let templates = vec![
-            self.machines(&control_plane, &self.of_control_plane()),
-            self.machines(&workers, &json!({})),
+            self.machine_template(&control_plane, &self.control_plane_overrides()),
+            self.machine_template(&workers, &json!({})),
         ];
         let reference = |name: &str| json!({ "name": name });
         let machines = json!({ "spec": { "infrastructureRef": reference(&control_plane) } });
-        let first = json!({ "spec": { "version": self.version, "machineTemplate": machines } });
+        let kcp_patch = json!({ "spec": { "version": self.version, "machineTemplate": machines } });
         let spec = json!({ "version": self.version, "infrastructureRef": reference(&workers) });
-        let then = json!({ "spec": { "template": { "spec": spec } } });
+        let worker_patch = json!({ "spec": { "template": { "spec": spec } } });
         let patches = [
-            (format!("kubeadmcontrolplane/{}", self.name), first),
-            (format!("machinedeployment/{}", self.workers()), then),
+            (format!("kubeadmcontrolplane/{}", self.name), kcp_patch),
+            (
+                format!("machinedeployment/{}", self.workers()),
+                worker_patch,
+            ),
         ];
         (templates, patches)
     }
 
-    /// What a provider says of a machine has it replaced soon, and nothing else does within the time of
-    /// a scenario: Cluster API has stopped to take a machine's `failureReason` for that by itself.
+    /// Remediates quickly on InfrastructureReady, because Cluster API no longer acts on
+    /// `failureReason`. The other checks outlast any scenario.
     fn health_check(&self) -> Value {
         let conditions = ["Unknown", "False"]
             .map(|status| json!({"type": "Ready", "status": status, "timeoutSeconds": 900}));
@@ -101,7 +102,7 @@ impl Template<'_> {
         self.object((CORE, "v1beta2"), "MachineHealthCheck", self.name, &spec)
     }
 
-    /// Something that is to go with the Cluster.
+    /// Builds an object that must be deleted with the Cluster.
     fn extra_resource(&self) -> Value {
         let labels = json!({"cluster.x-k8s.io/cluster-name": self.name, EXTRA: "extra-resource"});
         let metadata =
@@ -131,12 +132,12 @@ impl Template<'_> {
     fn cluster(&self) -> Value {
         let spec = json!({
             "clusterNetwork": {
-                "pods": {"cidrBlocks": [PODS]},
-                "services": {"cidrBlocks": [SERVICES]},
+                "pods": {"cidrBlocks": [POD_CIDR]},
+                "services": {"cidrBlocks": [SERVICE_CIDR]},
                 "serviceDomain": "cluster.local",
             },
             "infrastructureRef":
-                {"apiGroup": MACHINES, "kind": "KubevirtCluster", "name": self.name},
+                {"apiGroup": INFRASTRUCTURE, "kind": "KubevirtCluster", "name": self.name},
             "controlPlaneRef":
                 {"apiGroup": CONTROL_PLANE, "kind": "KubeadmControlPlane", "name": self.name},
         });
@@ -147,19 +148,23 @@ impl Template<'_> {
 
     fn infrastructure(&self) -> Value {
         let mut spec = json!({"controlPlaneServiceTemplate": {"spec": {"type": "LoadBalancer"}}});
-        if self.elsewhere.is_some() {
+        if self.external_namespace.is_some() {
             let secret = json!({
                 "apiVersion": "v1", "kind": "Secret",
                 "namespace": self.namespace, "name": "elsewhere",
             });
             spec["infraClusterSecretRef"] = secret;
         }
-        self.object((MACHINES, "v1alpha1"), "KubevirtCluster", self.name, &spec)
+        self.object(
+            (INFRASTRUCTURE, "v1alpha1"),
+            "KubevirtCluster",
+            self.name,
+            &spec,
+        )
     }
 
     fn control_plane(&self) -> Value {
-        let reference =
-            json!({"apiGroup": MACHINES, "kind": "KubevirtMachineTemplate", "name": self.name});
+        let reference = json!({"apiGroup": INFRASTRUCTURE, "kind": "KubevirtMachineTemplate", "name": self.name});
         let spec = json!({
             "replicas": 1,
             "version": self.version,
@@ -177,7 +182,7 @@ impl Template<'_> {
         )
     }
 
-    fn joining(&self) -> Value {
+    fn bootstrap_template(&self) -> Value {
         let spec = json!({"template": {"spec": {"joinConfiguration": node_registration()}}});
         let name = self.workers();
         self.object(
@@ -193,7 +198,7 @@ impl Template<'_> {
         let configuration =
             json!({"apiGroup": BOOTSTRAP, "kind": "KubeadmConfigTemplate", "name": name});
         let machines =
-            json!({"apiGroup": MACHINES, "kind": "KubevirtMachineTemplate", "name": name});
+            json!({"apiGroup": INFRASTRUCTURE, "kind": "KubevirtMachineTemplate", "name": name});
         let spec = json!({
             "clusterName": self.name,
             "replicas": 0,
@@ -208,11 +213,11 @@ impl Template<'_> {
         self.object((CORE, "v1beta2"), "MachineDeployment", &name, &spec)
     }
 
-    /// Control-plane machines stand on hosts of their own, as those of native guests do, and are ready once their
-    /// API server is: the Service for it asks nothing else, and a connection to a machine that is still joining,
-    /// refused at the wrong moment, ends kubeadm's join for good.
-    fn of_control_plane(&self) -> Value {
-        if !self.is_careful {
+    /// Adds host anti-affinity and an API server readiness probe. Without the probe, the Service
+    /// routes to machines that are still joining, and a refused connection can fail `kubeadm join`
+    /// permanently.
+    fn control_plane_overrides(&self) -> Value {
+        if !self.explicit_defaults {
             return json!({});
         }
         let labels = json!({
@@ -235,7 +240,7 @@ impl Template<'_> {
         })
     }
 
-    pub(super) fn machines(&self, name: &str, placement: &Value) -> Value {
+    pub(super) fn machine_template(&self, name: &str, placement: &Value) -> Value {
         let disk = json!({
             "metadata": {"name": "root"},
             "spec": {
@@ -258,10 +263,10 @@ impl Template<'_> {
         });
         crate::cluster::merge(&mut machine, placement);
         let spec = json!({"template": {"spec": {
-            // Nobody logs in to see whether a machine has booted.
+            // Skip CAPK's SSH bootstrap check.
             "virtualMachineBootstrapCheck": {"checkStrategy": "none"},
             "virtualMachineTemplate": {
-                "metadata": {"namespace": self.elsewhere.unwrap_or(self.namespace)},
+                "metadata": {"namespace": self.external_namespace.unwrap_or(self.namespace)},
                 "spec": {
                     "runStrategy": "Always",
                     "dataVolumeTemplates": [disk],
@@ -270,14 +275,14 @@ impl Template<'_> {
             },
         }}});
         self.object(
-            (MACHINES, "v1alpha1"),
+            (INFRASTRUCTURE, "v1alpha1"),
             "KubevirtMachineTemplate",
             name,
             &spec,
         )
     }
 
-    /// The pod network of native guests, for Cluster API to apply.
+    /// Wraps the operator's flannel manifests for a ClusterResourceSet.
     fn pod_network(&self) -> anyhow::Result<Value> {
         let cluster: GuestCluster = serde_json::from_value(json!({
             "apiVersion": "guestcluster.dev/v1alpha1", "kind": "GuestCluster",
@@ -285,13 +290,13 @@ impl Template<'_> {
             "spec": {
                 "version": self.version,
                 "image": {"registry": self.image.trim_start_matches("docker://")},
-                "network": {"podCIDR": PODS, "serviceCIDR": SERVICES},
+                "network": {"podCIDR": POD_CIDR, "serviceCIDR": SERVICE_CIDR},
             },
         }))?;
-        let wanted = Wanted::parse(&cluster, &Settings::default())
+        let desired = Desired::parse(&cluster, &Settings::default())
             .map_err(|errors| anyhow::anyhow!("{}", errors.0.join("; ")))?;
-        // One document each: a List is not understood.
-        let objects: Vec<_> = render::flannel(&wanted, API)
+        // A ClusterResourceSet does not accept a List.
+        let objects: Vec<_> = render::flannel(&desired, API)
             .iter()
             .map(Value::to_string)
             .collect();

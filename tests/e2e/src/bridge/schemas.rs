@@ -1,13 +1,13 @@
-//! The provider's kinds as CAPK's main branch defines them, which is told apart by their schema alone.
+//! The CRDs of CAPK's main branch, which can be recognised only by their schema.
 
 use std::time::Duration;
 
-use guestcluster_real::on_main_branch;
+use guestcluster_real::capk_main_crd;
 use serde_json::{Value, json};
 
 use super::Provider;
 use super::guest::Guest;
-use crate::stage::{RELEASE, SYSTEM, Stage};
+use crate::env::{RELEASE, SYSTEM, TestEnv};
 use crate::wait::until;
 
 /// The kinds that differ.
@@ -16,30 +16,30 @@ const KINDS: [&str; 3] = [
     "kubevirtmachines",
     "kubevirtmachinetemplates",
 ];
-/// By which Cluster API knows that a definition serves its newest contract.
+/// The CRD label that declares support for Cluster API's newest contract.
 const NEW_CONTRACT: &str = "cluster.x-k8s.io/v1beta2";
 
-/// With the definitions of the main branch the operator makes the same guest, and says of it what they ask for.
-/// Zones it tells only once the definitions promise the contract in whose shape they are.
-pub async fn the_main_branchs_schema_is_served(stage: &Stage) -> anyhow::Result<()> {
-    Provider::Ours.take_over(stage).await?;
-    let released = definitions(stage).await?;
-    let outcome = a_guest_is_made(stage, &released).await;
-    define(stage, &released).await?;
+/// With the main branch's CRDs the operator creates the same guest and writes the new status
+/// fields. It reports failure domains only once the CRDs declare the matching contract.
+pub async fn capk_main_branch_crds(env: &TestEnv) -> anyhow::Result<()> {
+    Provider::Operator.activate(env).await?;
+    let released = get_crds(env).await?;
+    let outcome = create_guest(env, &released).await;
+    replace_crds(env, &released).await?;
     outcome
 }
 
-async fn a_guest_is_made(stage: &Stage, released: &[Value]) -> anyhow::Result<()> {
-    let mut main: Vec<_> = released.iter().cloned().map(on_main_branch).collect();
-    define(stage, &main).await?;
-    let guest = Guest::new((stage, Provider::Ours), "bridge-main", "main");
+async fn create_guest(env: &TestEnv, released: &[Value]) -> anyhow::Result<()> {
+    let mut main: Vec<_> = released.iter().cloned().map(capk_main_crd).collect();
+    replace_crds(env, &main).await?;
+    let guest = Guest::new((env, Provider::Operator), "bridge-main", "main");
     guest.apply().await?;
-    guest.has_machines(1, 0).await?;
+    guest.wait_for_machines(1, 0).await?;
     for object in ["kubevirtcluster/main", "kubevirtmachines"] {
-        let told = guest.get(object).await?;
-        let status = told.pointer("/items/0/status").unwrap_or(&told["status"]);
+        let found = guest.get(object).await?;
+        let status = found.pointer("/items/0/status").unwrap_or(&found["status"]);
         let conditions = status["conditions"].as_array().into_iter().flatten();
-        let has_reasons = conditions.clone().all(|one| one["reason"].is_string());
+        let has_reasons = conditions.clone().all(|c| c["reason"].is_string());
         anyhow::ensure!(
             status["initialization"]["provisioned"] == true
                 && has_reasons
@@ -48,12 +48,12 @@ async fn a_guest_is_made(stage: &Stage, released: &[Value]) -> anyhow::Result<()
             "{object}: {status}"
         );
     }
-    for definition in &mut main {
-        definition["metadata"]["labels"][NEW_CONTRACT] = json!("v1alpha1");
+    for crd in &mut main {
+        crd["metadata"]["labels"][NEW_CONTRACT] = json!("v1alpha1");
     }
-    define(stage, &main).await?;
+    replace_crds(env, &main).await?;
     until(
-        "Cluster API knows the zones",
+        "the Cluster has failure domains",
         Duration::from_secs(60),
         || async {
             let cluster = guest.get("cluster/main").await?;
@@ -62,34 +62,38 @@ async fn a_guest_is_made(stage: &Stage, released: &[Value]) -> anyhow::Result<()
         },
     )
     .await?;
-    guest.has_machines(1, 0).await?;
+    guest.wait_for_machines(1, 0).await?;
     guest.delete().await?;
-    guest.nothing_is_left().await
+    guest.ensure_no_leftovers().await
 }
 
-async fn definitions(stage: &Stage) -> anyhow::Result<Vec<Value>> {
+async fn get_crds(env: &TestEnv) -> anyhow::Result<Vec<Value>> {
     let mut found = Vec::new();
     for kind in KINDS {
         let name = format!("{kind}.infrastructure.cluster.x-k8s.io");
-        let text = stage.kubectl(&["get", "crd", &name, "-o", "json"]).await?;
-        let mut definition: Value = serde_json::from_str(&text)?;
-        let metadata = definition["metadata"].take();
-        definition["metadata"] = json!({"name": metadata["name"], "labels": metadata["labels"]});
-        found.push(definition);
+        let text = env.kubectl(&["get", "crd", &name, "-o", "json"]).await?;
+        let mut crd: Value = serde_json::from_str(&text)?;
+        let metadata = crd["metadata"].take();
+        crd["metadata"] = json!({"name": metadata["name"], "labels": metadata["labels"]});
+        found.push(crd);
     }
     Ok(found)
 }
 
-/// Replaces the definitions, and has the operator look at them again, as it does when it starts.
-async fn define(stage: &Stage, definitions: &[Value]) -> anyhow::Result<()> {
-    let list = json!({"apiVersion": "v1", "kind": "List", "items": definitions});
-    stage
-        .kubectl_with(&["replace", "-f", "-"], &list.to_string())
+/// Replaces the CRDs and restarts the operator, which reads them at start-up.
+async fn replace_crds(env: &TestEnv, crds: &[Value]) -> anyhow::Result<()> {
+    let list = json!({"apiVersion": "v1", "kind": "List", "items": crds});
+    env.kubectl_with(&["replace", "-f", "-"], &list.to_string())
         .await?;
     let deployment = format!("deployment/{RELEASE}");
-    for verb in [&["restart"][..], &["status", "--timeout=120s"]] {
-        let arguments = [&["--namespace", SYSTEM, "rollout"], verb, &[&deployment]].concat();
-        stage.kubectl(&arguments).await?;
+    for subcommand in [&["restart"][..], &["status", "--timeout=120s"]] {
+        let arguments = [
+            &["--namespace", SYSTEM, "rollout"],
+            subcommand,
+            &[&deployment],
+        ]
+        .concat();
+        env.kubectl(&arguments).await?;
     }
     Ok(())
 }

@@ -10,42 +10,42 @@ use guestcluster_infra::tools::KUBERNETES_VERSION;
 use serde_json::{Value, json};
 
 use super::manifests::Template;
-use super::single::Single;
-use crate::cluster::READY;
-use crate::stage::Stage;
+use super::single_worker::SingleWorker;
+use crate::cluster::READY_TIMEOUT;
+use crate::env::TestEnv;
 use crate::wait::until;
 
 const NAME: &str = "capk-smoke";
 
 /// A KubevirtCluster gets an endpoint, a KubevirtMachine a running VM, and deletion removes both.
-pub(crate) async fn capk_provider(stage: &Stage) -> anyhow::Result<()> {
-    install_crds(stage).await?;
-    super::serve(stage, true).await?;
-    stage.kubectl(&["create", "namespace", NAME]).await?;
-    let image = format!("docker://{}", stage.image()?);
+pub(crate) async fn capk_provider(env: &TestEnv) -> anyhow::Result<()> {
+    install_crds(env).await?;
+    super::set_provider_enabled(env, true).await?;
+    env.kubectl(&["create", "namespace", NAME]).await?;
+    let image = format!("docker://{}", env.image()?);
     let template = Template {
         namespace: NAME,
         name: NAME,
         version: KUBERNETES_VERSION,
         image: &image,
-        is_careful: false,
-        elsewhere: None,
+        explicit_defaults: false,
+        external_namespace: None,
     };
-    let single = Single {
+    let single = SingleWorker {
         namespace: NAME,
         name: NAME,
         cluster: json!({}),
-        machine: template.machines(NAME, &json!({}))["spec"]["template"]["spec"].take(),
-        document: "#cloud-config\n{}\n",
+        machine: template.machine_template(NAME, &json!({}))["spec"]["template"]["spec"].take(),
+        user_data: "#cloud-config\n{}\n",
     };
     let [secret, cluster, infra_cluster, infra_machine, machine] = single.objects();
-    create(stage, secret, None).await?;
-    let cluster = create(stage, cluster, None).await?;
-    create(stage, infra_cluster, Some(&cluster)).await?;
+    create(env, secret, None).await?;
+    let cluster = create(env, cluster, None).await?;
+    create(env, infra_cluster, Some(&cluster)).await?;
 
-    let ready = wait_ready(stage, "kubevirtcluster").await?;
+    let ready = wait_ready(env, "kubevirtcluster").await?;
     let host = &ready["spec"]["controlPlaneEndpoint"]["host"];
-    let service = first(stage, "service").await?;
+    let service = first(env, "service").await?;
     anyhow::ensure!(
         *host == service["spec"]["clusterIP"],
         "the endpoint is {host}"
@@ -60,51 +60,55 @@ pub(crate) async fn capk_provider(stage: &Stage) -> anyhow::Result<()> {
         "--type=merge",
         status,
     ];
-    kubectl(stage, &patch).await?;
-    let machine = create(stage, machine, Some(&cluster)).await?;
-    create(stage, infra_machine, Some(&machine)).await?;
-    let ready = wait_ready(stage, "kubevirtmachine").await?;
+    kubectl(env, &patch).await?;
+    let machine = create(env, machine, Some(&cluster)).await?;
+    create(env, infra_machine, Some(&machine)).await?;
+    let ready = wait_ready(env, "kubevirtmachine").await?;
     let id = &ready["spec"]["providerID"];
     anyhow::ensure!(
         *id == format!("kubevirt://{}", single.worker()),
         "providerID is {id}"
     );
-    let vmi = first(stage, "vmi").await?;
+    let vmi = first(env, "vmi").await?;
     anyhow::ensure!(vmi["status"]["phase"] == "Running", "{}", vmi["status"]);
-    user_data::lifecycle(stage, &single).await?;
-    delete(stage).await
+    user_data::lifecycle(env, &single).await?;
+    delete(env).await
 }
 
-async fn delete(stage: &Stage) -> anyhow::Result<()> {
+async fn delete(env: &TestEnv) -> anyhow::Result<()> {
     for kind in ["kubevirtmachine", "kubevirtcluster"] {
-        kubectl(stage, &["delete", kind, "--all", "--timeout=240s"]).await?;
+        kubectl(env, &["delete", kind, "--all", "--timeout=240s"]).await?;
     }
-    until("the VM and the Service are deleted", READY, || async {
-        let left = kubectl(stage, &["get", "vm,vmi,service", "-o", "name"]).await?;
-        anyhow::ensure!(left.is_empty(), "{left}");
-        Ok(Some(()))
-    })
+    until(
+        "the VM and the Service are deleted",
+        READY_TIMEOUT,
+        || async {
+            let left = kubectl(env, &["get", "vm,vmi,service", "-o", "name"]).await?;
+            anyhow::ensure!(left.is_empty(), "{left}");
+            Ok(Some(()))
+        },
+    )
     .await
 }
 
-async fn install_crds(stage: &Stage) -> anyhow::Result<()> {
+async fn install_crds(env: &TestEnv) -> anyhow::Result<()> {
     for directory in ["cluster-api-crds", "capk-crds"] {
-        let path = stage.infra()?.options().programs.with_file_name(directory);
+        let path = env.infra()?.options().programs.with_file_name(directory);
         let files = format!("--filename={}", path.display());
-        stage.kubectl(&["apply", "--server-side", &files]).await?;
+        env.kubectl(&["apply", "--server-side", &files]).await?;
     }
-    until("the CRDs are served", READY, || async {
+    until("the CRDs are served", READY_TIMEOUT, || async {
         let kinds = "machines.cluster.x-k8s.io,kubevirtclusters,kubevirtmachines";
-        kubectl(stage, &["get", kinds]).await.map(|_| Some(()))
+        kubectl(env, &["get", kinds]).await.map(|_| Some(()))
     })
     .await
 }
 
-async fn kubectl(stage: &Stage, arguments: &[&str]) -> anyhow::Result<String> {
-    stage.kubectl(&[&["-n", NAME], arguments].concat()).await
+async fn kubectl(env: &TestEnv, arguments: &[&str]) -> anyhow::Result<String> {
+    env.kubectl(&[&["-n", NAME], arguments].concat()).await
 }
 
-async fn create(stage: &Stage, mut object: Value, owner: Option<&Value>) -> anyhow::Result<Value> {
+async fn create(env: &TestEnv, mut object: Value, owner: Option<&Value>) -> anyhow::Result<Value> {
     object["metadata"]["labels"][CAPI_CLUSTER] = json!(NAME);
     if let Some(owner) = owner {
         object["metadata"]["ownerReferences"] = json!([{
@@ -113,21 +117,21 @@ async fn create(stage: &Stage, mut object: Value, owner: Option<&Value>) -> anyh
         }]);
     }
     let arguments = ["create", "-f", "-", "-o", "json"];
-    let created = stage.kubectl_with(&arguments, &object.to_string()).await?;
+    let created = env.kubectl_with(&arguments, &object.to_string()).await?;
     Ok(serde_json::from_str(&created)?)
 }
 
-async fn first(stage: &Stage, kind: &str) -> anyhow::Result<Value> {
-    let list: Value = serde_json::from_str(&kubectl(stage, &["get", kind, "-o", "json"]).await?)?;
+async fn first(env: &TestEnv, kind: &str) -> anyhow::Result<Value> {
+    let list: Value = serde_json::from_str(&kubectl(env, &["get", kind, "-o", "json"]).await?)?;
     list["items"]
         .get(0)
         .cloned()
         .with_context(|| format!("no {kind}"))
 }
 
-async fn wait_ready(stage: &Stage, kind: &str) -> anyhow::Result<Value> {
-    until(&format!("the {kind} is ready"), READY, || async {
-        let object = first(stage, kind).await?;
+async fn wait_ready(env: &TestEnv, kind: &str) -> anyhow::Result<Value> {
+    until(&format!("the {kind} is ready"), READY_TIMEOUT, || async {
+        let object = first(env, kind).await?;
         anyhow::ensure!(object["status"]["ready"] == true, "{}", object["status"]);
         Ok(Some(object))
     })

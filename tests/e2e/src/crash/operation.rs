@@ -1,4 +1,4 @@
-//! What is done to a cluster, one after another in its life.
+//! The lifecycle operations under test.
 
 use std::time::Duration;
 
@@ -10,87 +10,87 @@ use serde_json::{Value, json};
 use crate::cluster::Cluster;
 use crate::wait::until;
 
-/// The longest that one operation may take, whatever goes wrong.
-pub const LIMIT: Duration = Duration::from_secs(120);
+/// Timeout of one operation, including faults.
+pub const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// An operation.
+/// A change that a user makes to a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Operation {
-    /// A cluster of one control-plane machine and one worker.
+    /// Creates one control-plane machine and one worker.
     Create,
-    /// The control plane becomes three.
-    Grow,
-    /// A person deletes the VM of a control-plane machine.
-    Repair,
-    /// The worker is replaced by one of another size.
-    RenewWorker,
-    /// All of the control plane is replaced by machines of another size.
-    RenewControlPlane,
-    /// The control plane becomes one.
-    Shrink,
-    /// The cluster goes.
+    /// Scales the control plane to three.
+    ScaleUp,
+    /// Deletes the VM of a control-plane machine.
+    Remediate,
+    /// Resizes the worker, which replaces it.
+    RollWorker,
+    /// Resizes the control-plane machines, which replaces them.
+    RollControlPlane,
+    /// Scales the control plane to one.
+    ScaleDown,
+    /// Deletes the cluster.
     Delete,
 }
 
 impl Operation {
-    /// All of them.
+    /// Every operation.
     pub const ALL: [Self; 7] = [
         Self::Create,
-        Self::Grow,
-        Self::Repair,
-        Self::RenewWorker,
-        Self::RenewControlPlane,
-        Self::Shrink,
+        Self::ScaleUp,
+        Self::Remediate,
+        Self::RollWorker,
+        Self::RollControlPlane,
+        Self::ScaleDown,
         Self::Delete,
     ];
 
-    /// A life. In all lives the same is left after an operation.
+    /// The default sequence. An operation must end in the same state in every sequence.
     pub const SHORT: &[Self] = &[
         Self::Create,
-        Self::Grow,
-        Self::Repair,
-        Self::RenewWorker,
-        Self::Shrink,
+        Self::ScaleUp,
+        Self::Remediate,
+        Self::RollWorker,
+        Self::ScaleDown,
         Self::Delete,
     ];
 
-    /// One with the replacement of a whole control plane, which takes as long as all the rest.
+    /// Includes a control-plane rollout, which takes as long as all the rest.
     pub const LONG: &[Self] = &[
         Self::Create,
-        Self::Grow,
-        Self::Repair,
-        Self::RenewWorker,
-        Self::RenewControlPlane,
+        Self::ScaleUp,
+        Self::Remediate,
+        Self::RollWorker,
+        Self::RollControlPlane,
         Self::Delete,
     ];
 
-    /// One without what takes long.
-    pub const BRIEF: &[Self] = &[Self::Create, Self::Grow, Self::Repair, Self::Delete];
+    /// Omits the slow operations.
+    pub const BRIEF: &[Self] = &[Self::Create, Self::ScaleUp, Self::Remediate, Self::Delete];
 
-    /// For the table.
+    /// Returns the row label.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Create => "create 1+1",
-            Self::Grow => "scale 1 to 3",
-            Self::RenewWorker => "renew worker",
-            Self::Repair => "repair",
-            Self::RenewControlPlane => "renew 3 of 3",
-            Self::Shrink => "scale 3 to 1",
+            Self::ScaleUp => "scale 1 to 3",
+            Self::RollWorker => "roll worker",
+            Self::Remediate => "remediate",
+            Self::RollControlPlane => "roll 3 of 3",
+            Self::ScaleDown => "scale 3 to 1",
             Self::Delete => "delete",
         }
     }
 
-    /// How many machines there are after it.
+    /// Returns the expected number of machines afterwards.
     const fn machines(self) -> usize {
         match self {
-            Self::Create | Self::Shrink => 2,
-            Self::Grow | Self::RenewWorker | Self::Repair | Self::RenewControlPlane => 4,
+            Self::Create | Self::ScaleDown => 2,
+            Self::ScaleUp | Self::RollWorker | Self::Remediate | Self::RollControlPlane => 4,
             Self::Delete => 0,
         }
     }
 
-    /// Does what a person does.
-    pub async fn begin(self, cluster: &Cluster<'_>) -> anyhow::Result<()> {
+    /// Starts the operation.
+    pub async fn start(self, cluster: &Cluster<'_>) -> anyhow::Result<()> {
         let machine = |memory: &str| json!({ "cpu": 2, "memory": memory });
         let worker =
             |memory| json!([{ "name": "general", "replicas": 1, "machine": machine(memory) }]);
@@ -111,21 +111,21 @@ impl Operation {
                 });
                 let apply = ["apply", "-f", "-"];
                 cluster
-                    .stage
+                    .env
                     .kubectl_with(&apply, &document.to_string())
                     .await
                     .map(drop)
             }
-            Self::Grow => edit(json!({ "controlPlane": { "replicas": 3 } })).await,
-            Self::RenewWorker => edit(json!({ "workers": worker("3Gi") })).await,
-            Self::RenewControlPlane => {
+            Self::ScaleUp => edit(json!({ "controlPlane": { "replicas": 3 } })).await,
+            Self::RollWorker => edit(json!({ "workers": worker("3Gi") })).await,
+            Self::RollControlPlane => {
                 edit(json!({ "controlPlane": { "machine": machine("3Gi") } })).await
             }
-            Self::Shrink => edit(json!({ "controlPlane": { "replicas": 1 } })).await,
-            Self::Repair => delete_a_vm(cluster).await,
+            Self::ScaleDown => edit(json!({ "controlPlane": { "replicas": 1 } })).await,
+            Self::Remediate => delete_vm(cluster).await,
             Self::Delete => {
                 let api = Api::<guestcluster_api::GuestCluster>::namespaced(
-                    cluster.stage.client(),
+                    cluster.env.client(),
                     cluster.namespace,
                 );
                 api.delete(cluster.name, &DeleteParams::default()).await?;
@@ -134,20 +134,20 @@ impl Operation {
         }
     }
 
-    /// Waits until the cluster's status says that it is over.
-    pub async fn is_over(self, cluster: &Cluster<'_>) -> anyhow::Result<()> {
-        until(self.name(), LIMIT, || async {
+    /// Waits until the operation has completed.
+    pub async fn wait(self, cluster: &Cluster<'_>) -> anyhow::Result<()> {
+        until(self.name(), TIMEOUT, || async {
             if self == Self::Delete {
                 let api = Api::<guestcluster_api::GuestCluster>::namespaced(
-                    cluster.stage.client(),
+                    cluster.env.client(),
                     cluster.namespace,
                 );
                 let found = api.get_opt(cluster.name).await?;
-                anyhow::ensure!(found.is_none(), "it is still there");
+                anyhow::ensure!(found.is_none(), "the GuestCluster still exists");
                 return Ok(Some(()));
             }
-            cluster.has_settled().await?;
-            // The status of a cluster whose VM was deleted is out of date at first.
+            cluster.ensure_settled().await?;
+            // The status is briefly stale after a VM is deleted.
             let vms = cluster.vms().await?;
             let ready = |vm: &VirtualMachine| vm.status.as_ref().is_some_and(|s| s.ready);
             let all = vms.len() == self.machines() && vms.values().all(ready);
@@ -159,7 +159,7 @@ impl Operation {
 }
 
 /// Deletes the VM of the last control-plane machine and waits until it is gone.
-async fn delete_a_vm(cluster: &Cluster<'_>) -> anyhow::Result<()> {
+async fn delete_vm(cluster: &Cluster<'_>) -> anyhow::Result<()> {
     let machines = cluster.control_plane().await?;
     let victim = machines.last().cloned().unwrap_or_default();
     let vms = cluster.vms().await?;
@@ -172,8 +172,8 @@ async fn delete_a_vm(cluster: &Cluster<'_>) -> anyhow::Result<()> {
         &victim,
         "--wait=false",
     ];
-    cluster.stage.kubectl(&vm).await?;
-    until("the VM goes", LIMIT, || async {
+    cluster.env.kubectl(&vm).await?;
+    until("the VM is deleted", TIMEOUT, || async {
         let now = cluster.vms().await?;
         let uid = now.get(&victim).and_then(kube::ResourceExt::uid);
         Ok((uid != before).then_some(()))

@@ -1,5 +1,4 @@
-//! The operator as one or two processes of ours: they die or stand still on order and are started
-//! again.
+//! Runs operator replicas as child processes, and kills, suspends and restarts them.
 
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
@@ -8,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use futures::future::select_all;
-use guestcluster_infra::addresses::POD_RANGE;
+use guestcluster_infra::addresses::POD_CIDR;
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::api::DeleteParams;
 use kube::{Api, Client};
@@ -16,80 +15,80 @@ use tokio::process::{Child, Command};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::tripwire::{Deed, Order, Tripwire};
-use crate::stage::{RELEASE, SYSTEM};
+use super::injector::{Injector, ProcessAction, ProcessRequest};
+use crate::env::{RELEASE, SYSTEM};
 use crate::wait::until;
 
-/// Between an end that nobody ordered and the next start.
-const PAUSE: Duration = Duration::from_millis(500);
-/// How long a leader that stands still may remain in office: its lease, and some time to notice.
-const TAKEOVER: Duration = Duration::from_secs(60);
-/// How long the new leader works before the old one goes on, and then both until it has gone.
+/// Delay before restarting after an unexpected exit.
+const RESTART_DELAY: Duration = Duration::from_millis(500);
+/// The Lease duration plus a margin.
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long the new leader runs alone, and then alongside the resumed old one.
 const OVERLAP: Duration = Duration::from_secs(4);
 
-/// What to run.
+/// How to run the operator.
 #[derive(Clone)]
-pub struct Program {
+pub struct OperatorConfig {
     /// The operator.
     pub binary: PathBuf,
-    /// Leads through the proxy.
+    /// Points at the proxy.
     pub kubeconfig: PathBuf,
-    /// What it says is appended here.
+    /// The file that output is appended to.
     pub log: PathBuf,
-    /// Tells who leads.
+    /// Used to read the Lease.
     pub client: Client,
 }
 
 /// Operators that are kept alive until this is dropped.
 pub struct Process {
-    _keeper: JoinSet<()>,
+    _supervisor: JoinSet<()>,
 }
 
 impl Process {
-    /// Starts so many, and carries out what is ordered.
+    /// Starts the replicas and handles the injector's requests.
     pub async fn start(
-        program: &Program,
+        config: &OperatorConfig,
         replicas: usize,
-        tripwire: &Arc<Tripwire>,
+        injector: &Arc<Injector>,
     ) -> anyhow::Result<Self> {
-        // Who led in an earlier life is dead, but its lease lasts.
-        let _ = program
+        // The previous run's leader is dead, but its Lease has not expired.
+        let _ = config
             .leases()
             .delete(RELEASE, &DeleteParams::default())
             .await;
-        let (executioner, orders) = mpsc::channel(1);
-        tripwire.give_orders_to(executioner);
-        tripwire.open();
-        let children = (0..replicas).map(|number| program.start(number, replicas));
-        let keeper = Keeper {
-            program: program.clone(),
+        let (sender, requests) = mpsc::channel(1);
+        injector.set_supervisor(sender);
+        injector.open();
+        let children = (0..replicas).map(|index| config.start(index, replicas));
+        let supervisor = Supervisor {
+            config: config.clone(),
             children: children.collect::<anyhow::Result<_>>()?,
-            tripwire: tripwire.clone(),
+            injector: injector.clone(),
         };
         let mut tasks = JoinSet::new();
-        tasks.spawn(keeper.keep(orders));
-        Ok(Self { _keeper: tasks })
+        tasks.spawn(supervisor.run(requests));
+        Ok(Self { _supervisor: tasks })
     }
 }
 
-struct Keeper {
-    program: Program,
+struct Supervisor {
+    config: OperatorConfig,
     children: Vec<Child>,
-    tripwire: Arc<Tripwire>,
+    injector: Arc<Injector>,
 }
 
-impl Keeper {
-    async fn keep(mut self, mut orders: mpsc::Receiver<Order>) {
+impl Supervisor {
+    async fn run(mut self, mut requests: mpsc::Receiver<ProcessRequest>) {
         loop {
             let outcome = tokio::select! {
-                Some(order) = orders.recv() => match order.deed {
-                    Deed::Kill => self.kill(order).await,
-                    Deed::Freeze => self.freeze(order).await,
+                Some(request) = requests.recv() => match request.action {
+                    ProcessAction::Kill => self.kill(request).await,
+                    ProcessAction::Freeze => self.freeze(request).await,
                 },
-                (number, ended) = an_end(&mut self.children) => {
-                    println!("  operator {number} ended by itself: {ended:?}");
-                    tokio::time::sleep(PAUSE).await;
-                    self.start_again(number)
+                (index, status) = wait_for_exit(&mut self.children) => {
+                    println!("  operator {index} exited: {status:?}");
+                    tokio::time::sleep(RESTART_DELAY).await;
+                    self.restart(index)
                 }
             };
             if let Err(error) = outcome {
@@ -99,44 +98,43 @@ impl Keeper {
         }
     }
 
-    async fn kill(&mut self, order: Order) -> anyhow::Result<()> {
-        // It may have ended by itself at that moment.
+    async fn kill(&mut self, request: ProcessRequest) -> anyhow::Result<()> {
+        // The process may have just exited.
         let _ = self.children[0].kill().await;
-        let _ = order.done.send(());
-        self.start_again(0)
+        let _ = request.done.send(());
+        self.restart(0)
     }
 
-    /// Lets the leader stand still until another leads and works, and then go on.
-    async fn freeze(&mut self, order: Order) -> anyhow::Result<()> {
-        let leader = self.program.leader().await?;
-        let child = self.children.get(leader).context("nobody leads")?;
-        let pid = child.id().context("the leader has ended")?.to_string();
+    /// Suspends the leader until another replica has taken over, then resumes it.
+    async fn freeze(&mut self, request: ProcessRequest) -> anyhow::Result<()> {
+        let leader = self.config.leader().await?;
+        let child = self.children.get(leader).context("no leader")?;
+        let pid = child.id().context("the leader has exited")?.to_string();
         signal("-STOP", &pid).await?;
-        let _ = order.done.send(());
-        let program = &self.program;
-        let taken = until("another takes over", TAKEOVER, || async {
-            Ok((program.leader().await? != leader).then_some(()))
+        let _ = request.done.send(());
+        let config = &self.config;
+        let takeover = until("another replica takes over", TAKEOVER_TIMEOUT, || async {
+            Ok((config.leader().await? != leader).then_some(()))
         });
-        let taken = taken.await;
+        let takeover = takeover.await;
         tokio::time::sleep(OVERLAP).await;
         signal("-CONT", &pid).await?;
         tokio::time::sleep(OVERLAP).await;
-        drop(order.pending);
-        taken
+        drop(request.pending);
+        takeover
     }
 
-    fn start_again(&mut self, number: usize) -> anyhow::Result<()> {
-        self.tripwire.open();
-        self.children[number] = self.program.start(number, self.children.len())?;
+    fn restart(&mut self, index: usize) -> anyhow::Result<()> {
+        self.injector.open();
+        self.children[index] = self.config.start(index, self.children.len())?;
         Ok(())
     }
 }
 
-/// Waits until one of them ends by itself.
-async fn an_end(children: &mut [Child]) -> (usize, std::io::Result<ExitStatus>) {
-    let ends = children.iter_mut().map(|child| Box::pin(child.wait()));
-    let (ended, number, _) = select_all(ends).await;
-    (number, ended)
+async fn wait_for_exit(children: &mut [Child]) -> (usize, std::io::Result<ExitStatus>) {
+    let exits = children.iter_mut().map(|child| Box::pin(child.wait()));
+    let (status, index, _) = select_all(exits).await;
+    (index, status)
 }
 
 async fn signal(signal: &str, pid: &str) -> anyhow::Result<()> {
@@ -145,21 +143,21 @@ async fn signal(signal: &str, pid: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-impl Program {
-    fn start(&self, number: usize, replicas: usize) -> anyhow::Result<Child> {
+impl OperatorConfig {
+    fn start(&self, index: usize, replicas: usize) -> anyhow::Result<Child> {
         let log = std::fs::File::options()
             .create(true)
             .append(true)
             .open(&self.log)?;
-        // Whatever ends this process, the operator must not outlive it.
+        // The operator must not outlive this process.
         Command::new("setpriv")
             .args(["--pdeathsig", "KILL"])
             .arg(&self.binary)
             .arg(format!("--leader-election={}", replicas > 1))
-            .arg(format!("--identity={number}"))
+            .arg(format!("--identity={index}"))
             .arg("--http-address=127.0.0.1:0")
             .arg("--log-format=text")
-            .arg(format!("--infra-pod-cidr={POD_RANGE}"))
+            .arg(format!("--infra-pod-cidr={POD_CIDR}"))
             .env("KUBECONFIG", &self.kubeconfig)
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
@@ -173,18 +171,18 @@ impl Program {
         Api::namespaced(self.client.clone(), SYSTEM)
     }
 
-    /// The number of the operator that leads.
+    /// Returns the index of the leading replica.
     async fn leader(&self) -> anyhow::Result<usize> {
         let lease = self.leases().get(RELEASE).await?;
         let holder = lease.spec.and_then(|spec| spec.holder_identity);
-        let holder = holder.context("nobody leads")?;
-        // What follows the number was drawn for the process.
-        let (number, _) = holder.split_once('_').context("a strange leader")?;
-        Ok(number.parse()?)
+        let holder = holder.context("no leader")?;
+        // The holder is the index with a random suffix.
+        let (index, _) = holder.split_once('_').context("malformed Lease holder")?;
+        Ok(index.parse()?)
     }
 }
 
-/// A kubeconfig whose one cluster is the proxy; who asks is the proxy's affair.
+/// Writes a kubeconfig without credentials. The proxy adds them.
 pub fn write_kubeconfig(file: &Path, url: &str) -> anyhow::Result<()> {
     let text = format!(
         "apiVersion: v1\nkind: Config\ncurrent-context: proxy\n\

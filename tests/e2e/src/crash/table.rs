@@ -1,31 +1,30 @@
-//! The table: operations down, mishaps across.
+//! The result table, with a row per operation and a column per fault.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::mishap::{Trouble, Which};
+use super::fault::{Injection, Trigger};
 use super::operation::Operation;
 
-/// How often, and how often it ended well.
 #[derive(Clone, Copy, Debug, Default)]
 struct Cell {
-    mishaps: usize,
+    faults: usize,
     runs: usize,
     converged: usize,
 }
 
-/// What was seen.
+/// Results of all runs.
 #[derive(Debug, Default)]
 pub struct Table {
     writes: BTreeMap<Operation, usize>,
     cells: BTreeMap<(Operation, &'static str), Cell>,
 }
 
-/// Where nothing goes wrong.
-pub const CALM: &str = "calm";
+/// The column of runs without faults.
+pub const NO_FAULT: &str = "calm";
 
 /// Columns in order.
 pub const COLUMNS: [&str; 12] = [
-    CALM,
+    NO_FAULT,
     "death",
     "lost-answer",
     "409",
@@ -40,36 +39,38 @@ pub const COLUMNS: [&str; 12] = [
 ];
 
 impl Table {
-    /// Enters one operation of one life. One in which nothing went wrong though it should have had
-    /// too few writes, and says nothing.
-    pub fn enter(
+    /// Records one operation. Ignores a success with too few writes to trigger its fault.
+    pub fn record(
         &mut self,
         operation: Operation,
-        trouble: Trouble,
-        (writes, mishaps): (usize, usize),
+        injection: Injection,
+        (writes, faults): (usize, usize),
         converged: bool,
     ) {
-        if trouble.which == Which::None && converged {
+        if injection.trigger == Trigger::None && converged {
             self.writes.insert(operation, writes);
-        } else if mishaps == 0 && converged {
+        } else if faults == 0 && converged {
             return;
         }
-        let cell = self.cells.entry((operation, trouble.column())).or_default();
-        cell.mishaps += mishaps;
+        let cell = self
+            .cells
+            .entry((operation, injection.column()))
+            .or_default();
+        cell.faults += faults;
         cell.runs += 1;
         cell.converged += usize::from(converged);
     }
 
-    /// The most writes that one of these operations takes when nothing goes wrong.
-    pub fn most_writes(&self, among: &[Operation]) -> usize {
+    /// Returns the highest fault-free write count among these operations.
+    pub fn max_writes(&self, among: &[Operation]) -> usize {
         let writes = among
             .iter()
             .filter_map(|operation| self.writes.get(operation));
         writes.copied().max().unwrap_or_default()
     }
 
-    /// For people.
-    pub fn show(&self) -> String {
+    /// Renders the table as text.
+    pub fn render(&self) -> String {
         let used = |column: &&str| self.cells.keys().any(|(_, name)| name == column);
         let columns: Vec<&str> = COLUMNS.into_iter().filter(used).collect();
         let heads = columns.iter().map(|column| format!("{column:>13}"));
@@ -85,7 +86,7 @@ impl Table {
             let cells = columns.iter().map(|column| {
                 let cell = self.cells.get(&(operation, *column));
                 let shown = cell.map_or_else(String::new, |cell| {
-                    format!("{}/{} ({})", cell.converged, cell.runs, cell.mishaps)
+                    format!("{}/{} ({})", cell.converged, cell.runs, cell.faults)
                 });
                 format!("{shown:>13}")
             });
@@ -96,16 +97,16 @@ impl Table {
             )
         });
         let lines: String = lines.collect();
-        format!("{head}{lines}\nconverged/runs (mishaps)")
+        format!("{head}{lines}\nconverged/runs (faults)")
     }
 
-    /// Those of these columns in which nothing ever went wrong, so that they show nothing.
+    /// Returns the columns whose fault never fired.
     pub fn untried(&self, columns: impl Iterator<Item = &'static str>) -> BTreeSet<&'static str> {
         let tried = |column: &&str| self.cells.keys().any(|(_, name)| name == column);
         columns.filter(|column| !tried(column)).collect()
     }
 
-    /// Cells that are as they must be, and those that are not.
+    /// Counts the passed and failed cells.
     pub fn tally(&self) -> (usize, usize) {
         let good = self
             .cells
@@ -119,22 +120,25 @@ impl Table {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::crash::mishap::Mishap;
+    use crate::crash::fault::Fault;
 
     #[test]
-    fn a_cell_counts_lives_in_which_something_went_wrong() {
+    fn counts_only_runs_with_faults() {
         let mut table = Table::default();
-        let trouble = Trouble {
-            which: Which::Only(9),
-            mishap: Mishap::Death,
+        let injection = Injection {
+            trigger: Trigger::Only(9),
+            fault: Fault::Crash,
         };
-        table.enter(Operation::Create, Trouble::NONE, (8, 0), true);
-        table.enter(Operation::Create, trouble, (8, 0), true);
+        table.record(Operation::Create, Injection::NONE, (8, 0), true);
+        table.record(Operation::Create, injection, (8, 0), true);
         assert_eq!(table.tally(), (1, 0));
-        assert_eq!(table.untried([CALM, "death"].into_iter()), ["death"].into());
-        table.enter(Operation::Create, trouble, (9, 1), false);
+        assert_eq!(
+            table.untried([NO_FAULT, "death"].into_iter()),
+            ["death"].into()
+        );
+        table.record(Operation::Create, injection, (9, 1), false);
         assert_eq!(table.tally(), (1, 1));
-        assert_eq!(table.most_writes(&Operation::ALL), 8);
-        assert!(table.show().contains("0/1 (1)"), "{}", table.show());
+        assert_eq!(table.max_writes(&Operation::ALL), 8);
+        assert!(table.render().contains("0/1 (1)"), "{}", table.render());
     }
 }

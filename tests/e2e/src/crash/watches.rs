@@ -1,4 +1,4 @@
-//! The operator's watches, which can be made to lag behind and be cut.
+//! Stalls and disconnects the operator's watches.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -14,48 +14,48 @@ use tokio::sync::watch;
 
 use super::proxy::BoxError;
 
-/// All watches that lead through a proxy.
+/// All watches that pass through the proxy.
 #[derive(Default)]
 pub struct Watches {
     flow: watch::Sender<Flow>,
     known: Mutex<Known>,
 }
 
-/// What the bodies of answers look at.
+/// State that the response bodies subscribe to.
 #[derive(Clone, Debug, Default)]
 struct Flow {
-    /// How often all were cut.
+    /// Number of disconnects so far.
     cuts: usize,
-    withheld: Withheld,
+    stalled: Stalled,
 }
 
 #[derive(Clone, Debug, Default)]
-enum Withheld {
+enum Stalled {
     #[default]
     Nothing,
     Everything,
     Path(String),
 }
 
-/// What was asked for.
+/// The watches requested so far.
 #[derive(Debug, Default)]
 struct Known {
     paths: BTreeSet<String>,
-    /// Those that cannot be taken up where they were cut.
+    /// Paths whose next watch fails with 410 Gone.
     expired: BTreeSet<String>,
-    /// How often something was withheld.
+    /// Number of stalls so far.
     turn: usize,
 }
 
 impl Watches {
-    /// Whether this asks for a watch.
-    pub fn is_one(uri: &Uri) -> bool {
+    /// Whether the request is a watch.
+    pub fn is_watch(uri: &Uri) -> bool {
         let query = uri.query().unwrap_or_default();
         query.split('&').any(|pair| pair == "watch=true")
     }
 
-    /// A watch begins; the end of it, if the version from which it is to go on has expired.
-    pub fn begin(&self, path: &str) -> Option<Bytes> {
+    /// Registers a watch. Returns a 410 event if it must not resume.
+    pub fn register(&self, path: &str) -> Option<Bytes> {
         let mut known = self.known();
         known.paths.insert(path.to_owned());
         known.expired.remove(path).then(|| {
@@ -70,8 +70,8 @@ impl Watches {
         })
     }
 
-    /// The answer to a watch, as long as it is not cut, and when it is not withheld.
-    pub fn follow(&self, path: String, body: Body) -> UnsyncBoxBody<Bytes, BoxError> {
+    /// Wraps a watch's response body so that it can be stalled or disconnected.
+    pub fn wrap(&self, path: String, body: Body) -> UnsyncBoxBody<Bytes, BoxError> {
         let flow = self.flow.subscribe();
         let cuts = flow.borrow().cuts;
         let frames = stream::try_unfold(body, move |mut body| {
@@ -80,7 +80,7 @@ impl Watches {
                 let next = async {
                     let frame = body.frame().await;
                     // An error means that the run is over.
-                    let _ = flow.wait_for(|flow| !flow.withholds(&path)).await;
+                    let _ = flow.wait_for(|flow| !flow.is_stalled(&path)).await;
                     frame
                 };
                 let frame: Option<Frame<Bytes>> = tokio::select! {
@@ -93,28 +93,28 @@ impl Watches {
         StreamBody::new(frames).boxed_unsync()
     }
 
-    /// Withholds what all watches tell, or what one of them tells, each time another, until it is
-    /// released.
-    pub fn withhold(&self) {
-        let withheld = {
+    /// Stalls watches until released. Successive calls rotate between all watches and each single
+    /// one.
+    pub fn stall(&self) {
+        let stalled = {
             let mut known = self.known();
             let turn = known.turn % (known.paths.len() + 1);
             known.turn += 1;
-            let one = turn
+            let selected = turn
                 .checked_sub(1)
                 .and_then(|turn| known.paths.iter().nth(turn));
-            one.map_or(Withheld::Everything, |path| Withheld::Path(path.clone()))
+            selected.map_or(Stalled::Everything, |path| Stalled::Path(path.clone()))
         };
-        self.flow.send_modify(|flow| flow.withheld = withheld);
+        self.flow.send_modify(|flow| flow.stalled = stalled);
     }
 
-    /// Tells what was withheld.
+    /// Delivers the stalled events.
     pub fn release(&self) {
         self.flow
-            .send_modify(|flow| flow.withheld = Withheld::Nothing);
+            .send_modify(|flow| flow.stalled = Stalled::Nothing);
     }
 
-    /// Ends all; every other time they cannot go on from where they were.
+    /// Disconnects all watches. Every second call also forces a relist.
     pub fn cut(&self) {
         let mut known = self.known();
         if self.flow.borrow().cuts % 2 == 1 {
@@ -130,11 +130,11 @@ impl Watches {
 }
 
 impl Flow {
-    fn withholds(&self, path: &str) -> bool {
-        match &self.withheld {
-            Withheld::Nothing => false,
-            Withheld::Everything => true,
-            Withheld::Path(withheld) => withheld == path,
+    fn is_stalled(&self, path: &str) -> bool {
+        match &self.stalled {
+            Stalled::Nothing => false,
+            Stalled::Everything => true,
+            Stalled::Path(stalled) => stalled == path,
         }
     }
 }
@@ -146,18 +146,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_watch_is_known_by_its_query() {
-        let is_one = |uri: &'static str| Watches::is_one(&Uri::from_static(uri));
-        assert!(is_one("/api/v1/pods?&watch=true&timeoutSeconds=290"));
-        assert!(!is_one("/api/v1/pods?&limit=100"));
+    fn detects_watch_requests() {
+        let is_watch = |uri: &'static str| Watches::is_watch(&Uri::from_static(uri));
+        assert!(is_watch("/api/v1/pods?&watch=true&timeoutSeconds=290"));
+        assert!(!is_watch("/api/v1/pods?&limit=100"));
     }
 
     #[tokio::test]
-    async fn what_is_withheld_comes_when_it_is_released() {
+    async fn release_delivers_stalled_events() {
         let watches = Watches::default();
-        watches.begin("/pods");
-        let mut body = watches.follow("/pods".to_owned(), Body::from(b"event".to_vec()));
-        watches.withhold();
+        watches.register("/pods");
+        let mut body = watches.wrap("/pods".to_owned(), Body::from(b"event".to_vec()));
+        watches.stall();
         assert!(body.frame().now_or_never().is_none());
         watches.release();
         let frame = body.frame().await.unwrap().unwrap();
@@ -165,15 +165,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn every_second_cut_cannot_be_taken_up_again() {
+    async fn every_second_cut_forces_relist() {
         let watches = Watches::default();
         for expired in [false, true, false] {
-            assert!(watches.begin("/pods").is_none());
-            let mut body = watches.follow("/pods".to_owned(), Body::from(Vec::new()));
-            watches.withhold();
+            assert!(watches.register("/pods").is_none());
+            let mut body = watches.wrap("/pods".to_owned(), Body::from(Vec::new()));
+            watches.stall();
             watches.cut();
             assert!(body.frame().await.unwrap().is_err());
-            assert_eq!(watches.begin("/pods").is_some(), expired);
+            assert_eq!(watches.register("/pods").is_some(), expired);
             watches.release();
         }
     }

@@ -4,10 +4,10 @@ use guestcluster_api::spec::GuestClusterSpec;
 use guestcluster_infra::storage::Driver;
 use serde_json::{Map, json};
 
+use crate::env::TestEnv;
 use crate::site::{apply, kubectl};
-use crate::stage::Stage;
 
-pub async fn provide(stage: &Stage, spec: &GuestClusterSpec) -> anyhow::Result<()> {
+pub async fn provide(env: &TestEnv, spec: &GuestClusterSpec) -> anyhow::Result<()> {
     let (mut labels, mut resources) = (Map::new(), Map::new());
     let control_plane = (&spec.control_plane.machine, &spec.control_plane.placement);
     let workers = spec
@@ -19,7 +19,7 @@ pub async fn provide(stage: &Stage, spec: &GuestClusterSpec) -> anyhow::Result<(
             .disks()
             .filter_map(|disk| disk.storage_class_name.as_ref())
         {
-            apply(stage, &Driver::Network.class(class)).await?;
+            apply(env, &Driver::Network.class(class)).await?;
         }
         for (key, value) in &placement.node_selector {
             labels.insert(key.clone(), json!(value));
@@ -40,7 +40,7 @@ pub async fn provide(stage: &Stage, spec: &GuestClusterSpec) -> anyhow::Result<(
         let configuration = json!({ "permittedHostDevices": { "pciHostDevices": permitted } });
         let patch = json!({ "spec": { "configuration": configuration } });
         kubectl(
-            stage,
+            env,
             &format!("-n kubevirt patch kubevirt kubevirt --type=merge -p {patch}"),
         )
         .await?;
@@ -49,9 +49,9 @@ pub async fn provide(stage: &Stage, spec: &GuestClusterSpec) -> anyhow::Result<(
         "metadata": { "labels": labels },
         "status": { "capacity": resources, "allocatable": resources },
     });
-    let hosts = kubectl(stage, "get nodes -o jsonpath={.items[*].metadata.name}").await?;
+    let hosts = kubectl(env, "get nodes -o jsonpath={.items[*].metadata.name}").await?;
     kubectl(
-        stage,
+        env,
         &format!("patch node {hosts} --subresource=status -p {patch}"),
     )
     .await

@@ -1,4 +1,4 @@
-//! The ways to reach a guest other than its own load balancer.
+//! Endpoint types other than LoadBalancer.
 
 use std::time::Duration;
 
@@ -11,52 +11,52 @@ use kube::api::ListParams;
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
-use crate::stage::Stage;
+use crate::env::TestEnv;
 use crate::wait::until;
 
 const NAMESPACE: &str = "endpoints";
 
-/// A ClusterIP, a node port, and a balancer of the user's own, each for a cluster of one machine.
-/// One of them is called as a cluster in another namespace is, and keeps etcd on a disk of its own.
-/// While they are made, the infrastructure's API server goes away for some seconds.
-pub async fn endpoints_of_every_type_serve(stage: &Stage) -> anyhow::Result<()> {
-    let inner = Cluster::new(stage, NAMESPACE, super::PROD);
-    let ported = Cluster::new(stage, NAMESPACE, "ported");
-    let external = Cluster::new(stage, NAMESPACE, "balanced");
-    inner.namespace().await?;
-    let nodes = node_addresses(stage).await?;
+/// One-machine guests serve at ClusterIP, NodePort and External endpoints. The first shares its
+/// name with a guest in another namespace and has an etcd disk. The infrastructure API server
+/// restarts during creation.
+pub async fn endpoint_types(env: &TestEnv) -> anyhow::Result<()> {
+    let internal = Cluster::new(env, NAMESPACE, super::PROD);
+    let node_port = Cluster::new(env, NAMESPACE, "ported");
+    let external = Cluster::new(env, NAMESPACE, "balanced");
+    internal.create_namespace().await?;
+    let nodes = node_addresses(env).await?;
     let node = nodes.into_iter().next().context("no host has an address")?;
-    let balancer = own_balancer(&external).await?;
+    let balancer = create_load_balancer(&external).await?;
     let etcd = json!({ "cpu": 2, "memory": "4Gi", "etcdDisk": { "size": "2Gi" } });
-    make(&inner, json!({ "type": "ClusterIP" }), etcd).await?;
-    make(
-        &ported,
+    create(&internal, json!({ "type": "ClusterIP" }), etcd).await?;
+    create(
+        &node_port,
         json!({ "type": "NodePort", "host": node, "port": 31443 }),
         small(),
     )
     .await?;
-    make(
+    create(
         &external,
         json!({ "type": "External", "host": balancer }),
         small(),
     )
     .await?;
-    interrupt(stage, &inner).await?;
-    let clusters = [&inner, &ported, &external];
+    restart_api_server(env, &internal).await?;
+    let clusters = [&internal, &node_port, &external];
     for cluster in clusters {
-        cluster.ready().await?;
-        cluster.nodes_ready(1).await?;
+        cluster.wait_until_ready().await?;
+        cluster.wait_for_nodes(1).await?;
         let machines: Vec<_> = cluster.vms().await?.into_keys().collect();
         anyhow::ensure!(
             machines == [names::machine(cluster.name, "cp", 1)],
             "{machines:?}"
         );
     }
-    let address = cluster_ip(&inner).await?;
-    serves_at(&inner, &format!("https://{address}:6443")).await?;
-    serves_at(&ported, &format!("https://{node}:31443")).await?;
-    serves_at(&external, &format!("https://{balancer}:6443")).await?;
-    etcd_is_on_its_disk(&inner).await?;
+    let address = cluster_ip(&internal).await?;
+    check_server(&internal, &format!("https://{address}:6443")).await?;
+    check_server(&node_port, &format!("https://{node}:31443")).await?;
+    check_server(&external, &format!("https://{balancer}:6443")).await?;
+    check_etcd_disk(&internal).await?;
     for cluster in clusters {
         delete(cluster, "--wait=false").await?;
     }
@@ -70,7 +70,7 @@ fn small() -> Value {
     json!({ "cpu": 2, "memory": "4Gi" })
 }
 
-async fn make(cluster: &Cluster<'_>, endpoint: Value, machine: Value) -> anyhow::Result<()> {
+async fn create(cluster: &Cluster<'_>, endpoint: Value, machine: Value) -> anyhow::Result<()> {
     let spec = json!({ "controlPlane": {
         "replicas": 1,
         "endpoint": endpoint,
@@ -79,24 +79,24 @@ async fn make(cluster: &Cluster<'_>, endpoint: Value, machine: Value) -> anyhow:
     cluster.apply(0, &spec).await
 }
 
-async fn delete(cluster: &Cluster<'_>, how: &str) -> anyhow::Result<()> {
-    let arguments = ["-n", NAMESPACE, "delete", "gc", cluster.name, how];
+async fn delete(cluster: &Cluster<'_>, flag: &str) -> anyhow::Result<()> {
+    let arguments = ["-n", NAMESPACE, "delete", "gc", cluster.name, flag];
     let arguments = [&arguments[..], &["--ignore-not-found"]].concat();
-    cluster.stage.kubectl(&arguments).await.map(drop)
+    cluster.env.kubectl(&arguments).await.map(drop)
 }
 
-/// The API server is away for some seconds once the first VM exists.
-async fn interrupt(stage: &Stage, cluster: &Cluster<'_>) -> anyhow::Result<()> {
-    if stage.infra().is_err() {
+/// Stops the infrastructure API server briefly once the first VM exists.
+async fn restart_api_server(env: &TestEnv, cluster: &Cluster<'_>) -> anyhow::Result<()> {
+    if env.infra().is_err() {
         return Ok(());
     }
-    until("there is a VM", Duration::from_secs(60), || async {
+    until("a VM exists", Duration::from_secs(60), || async {
         Ok((!cluster.vms().await?.is_empty()).then_some(()))
     })
     .await?;
-    stage.fault(Fault::StopApiServer).await?;
+    env.fault(Fault::StopApiServer).await?;
     tokio::time::sleep(Duration::from_secs(6)).await;
-    stage.fault(Fault::StartApiServer).await?;
+    env.fault(Fault::StartApiServer).await?;
     until(
         "the API server is back",
         Duration::from_secs(60),
@@ -106,22 +106,21 @@ async fn interrupt(stage: &Stage, cluster: &Cluster<'_>) -> anyhow::Result<()> {
     .map(drop)
 }
 
-/// Addresses of hosts, behind which node ports are.
-pub(crate) async fn node_addresses(stage: &Stage) -> anyhow::Result<Vec<String>> {
-    let nodes = Api::<Node>::all(stage.client())
+/// Lists the hosts' internal IPs.
+pub(crate) async fn node_addresses(env: &TestEnv) -> anyhow::Result<Vec<String>> {
+    let nodes = Api::<Node>::all(env.client())
         .list(&ListParams::default())
         .await?;
     let addresses = nodes
         .items
         .into_iter()
         .filter_map(|node| node.status?.addresses);
-    let inner = addresses.flatten().filter(|a| a.type_ == "InternalIP");
-    Ok(inner.map(|address| address.address).collect())
+    let internal = addresses.flatten().filter(|a| a.type_ == "InternalIP");
+    Ok(internal.map(|address| address.address).collect())
 }
 
-/// A balancer that is not the operator's: here a Service of the user's, before the cluster's
-/// control-plane machines.
-async fn own_balancer(cluster: &Cluster<'_>) -> anyhow::Result<String> {
+/// Creates a user-managed load balancer in front of the control plane.
+async fn create_load_balancer(cluster: &Cluster<'_>) -> anyhow::Result<String> {
     let service = json!({
         "apiVersion": "v1", "kind": "Service",
         "metadata": { "name": "own-balancer", "namespace": NAMESPACE },
@@ -135,9 +134,9 @@ async fn own_balancer(cluster: &Cluster<'_>) -> anyhow::Result<String> {
         },
     });
     let arguments = ["apply", "-f", "-"];
-    let stage = cluster.stage;
-    stage.kubectl_with(&arguments, &service.to_string()).await?;
-    let services = Api::<Service>::namespaced(stage.client(), NAMESPACE);
+    let env = cluster.env;
+    env.kubectl_with(&arguments, &service.to_string()).await?;
+    let services = Api::<Service>::namespaced(env.client(), NAMESPACE);
     until(
         "the balancer has an address",
         Duration::from_secs(60),
@@ -151,7 +150,7 @@ async fn own_balancer(cluster: &Cluster<'_>) -> anyhow::Result<String> {
 }
 
 async fn cluster_ip(cluster: &Cluster<'_>) -> anyhow::Result<String> {
-    let services = Api::<Service>::namespaced(cluster.stage.client(), NAMESPACE);
+    let services = Api::<Service>::namespaced(cluster.env.client(), NAMESPACE);
     let service = services.get(&names::endpoint_service(cluster.name)).await?;
     service
         .spec
@@ -159,37 +158,34 @@ async fn cluster_ip(cluster: &Cluster<'_>) -> anyhow::Result<String> {
         .context("no ClusterIP")
 }
 
-/// The kubeconfig that users get names this server, and status does.
-async fn serves_at(cluster: &Cluster<'_>, server: &str) -> anyhow::Result<()> {
+/// Checks that the kubeconfig and the status name this server.
+async fn check_server(cluster: &Cluster<'_>, server: &str) -> anyhow::Result<()> {
     let kubeconfig = cluster.kubeconfig().await?;
-    let named = kubeconfig
+    let actual = kubeconfig
         .clusters
         .into_iter()
         .find_map(|cluster| cluster.cluster?.server)
         .context("no server")?;
-    anyhow::ensure!(named == server, "{}: {named}, not {server}", cluster.name);
-    let said = [server.trim_start_matches("https://")];
+    anyhow::ensure!(actual == server, "{}: {actual}, not {server}", cluster.name);
+    let expected = [server.trim_start_matches("https://")];
     cluster
-        .condition_says("EndpointReady", "True", "Settled", &said)
+        .wait_for_message("EndpointReady", "True", "Settled", &expected)
         .await
 }
 
-async fn etcd_is_on_its_disk(cluster: &Cluster<'_>) -> anyhow::Result<()> {
+async fn check_etcd_disk(cluster: &Cluster<'_>) -> anyhow::Result<()> {
     let machine = names::machine(cluster.name, "cp", 1);
-    let claims = cluster
-        .stage
+    let pvcs = cluster
+        .env
         .kubectl(&["-n", NAMESPACE, "get", "pvc", "-o", "name"])
         .await?;
-    let claim = format!("persistentvolumeclaim/{}", names::etcd_disk(&machine));
-    anyhow::ensure!(claims.lines().any(|line| line == claim), "{claims}");
-    if cluster.stage.infra().is_err() {
+    let pvc = format!("persistentvolumeclaim/{}", names::etcd_disk(&machine));
+    anyhow::ensure!(pvcs.lines().any(|line| line == pvc), "{pvcs}");
+    if cluster.env.infra().is_err() {
         return Ok(());
     }
-    let look = ["stat", "-c", "%m", "/var/lib/etcd/member"];
-    let mount = cluster
-        .stage
-        .on_console(cluster.target(&machine), &look)
-        .await?;
-    anyhow::ensure!(mount.trim() == "/var/lib/etcd", "etcd lies on {mount}");
+    let command = ["stat", "-c", "%m", "/var/lib/etcd/member"];
+    let mount = cluster.env.exec(cluster.target(&machine), &command).await?;
+    anyhow::ensure!(mount.trim() == "/var/lib/etcd", "etcd's data is on {mount}");
     Ok(())
 }

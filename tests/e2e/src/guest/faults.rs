@@ -1,4 +1,4 @@
-//! Machines restart with other addresses, hosts die, the operator is killed.
+//! Machine restarts, host failures and operator crashes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,25 +12,25 @@ use serde_json::json;
 
 use super::{PROD, TENANT};
 use crate::cluster::Cluster;
+use crate::env::{RELEASE, SYSTEM, TestEnv};
 use crate::prober::Prober;
-use crate::stage::{RELEASE, SYSTEM, Stage};
 use crate::wait::until;
 
-/// Longest time until a restarted guest is whole again.
-const BACK: Duration = Duration::from_secs(300);
+/// Timeout for a guest to become healthy after a restart.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// One after another, each member comes back under another pod address and keeps its identity.
-pub async fn every_member_restarts_in_turn_with_a_new_address(stage: &Stage) -> anyhow::Result<()> {
-    let cluster = Cluster::new(stage, TENANT, PROD);
+/// Each member in turn restarts with a new Pod IP and keeps its etcd identity.
+pub async fn restart_each_member(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = Cluster::new(env, TENANT, PROD);
     for machine in cluster.control_plane().await? {
         restart(&cluster, &[machine]).await?;
     }
     Ok(())
 }
 
-/// Quorum is lost and comes back without help.
-pub async fn two_members_restart_at_once(stage: &Stage) -> anyhow::Result<()> {
-    let cluster = Cluster::new(stage, TENANT, PROD);
+/// Quorum is lost and recovers without intervention.
+pub async fn restart_two_members(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = Cluster::new(env, TENANT, PROD);
     let machines = cluster.control_plane().await?;
     restart(
         &cluster,
@@ -39,57 +39,60 @@ pub async fn two_members_restart_at_once(stage: &Stage) -> anyhow::Result<()> {
     .await
 }
 
-/// The whole control plane goes and comes back.
-pub async fn all_members_restart_at_once(stage: &Stage) -> anyhow::Result<()> {
-    let cluster = Cluster::new(stage, TENANT, PROD);
+/// The whole control plane restarts and recovers.
+pub async fn restart_all_members(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = Cluster::new(env, TENANT, PROD);
     let machines = cluster.control_plane().await?;
     restart(&cluster, &machines).await
 }
 
-/// Restarts machines together, and waits until the guest is whole: same members, all healthy, every
-/// machine under another address, all Nodes Ready.
+/// Restarts machines together. Waits until they have new IPs, the same etcd members are healthy and
+/// all Nodes are Ready.
 pub(crate) async fn restart(cluster: &Cluster<'_>, machines: &[String]) -> anyhow::Result<()> {
     let before = addresses(cluster).await?;
     let first = machines.first().context("no machine")?;
-    let members = ids(cluster, first).await?;
+    let members = member_ids(cluster, first).await?;
     let restarts = machines
         .iter()
-        .map(|machine| cluster.stage.fault(Fault::Restart(cluster.target(machine))));
+        .map(|machine| cluster.env.fault(Fault::Restart(cluster.target(machine))));
     futures::future::try_join_all(restarts).await?;
-    is_back(cluster, machines, &before).await?;
-    let now = ids(cluster, first).await?;
+    wait_for_recovery(cluster, machines, &before).await?;
+    let now = member_ids(cluster, first).await?;
     anyhow::ensure!(now == members, "members were {members:?} and are {now:?}");
     Ok(())
 }
 
-async fn is_back(
+async fn wait_for_recovery(
     cluster: &Cluster<'_>,
     machines: &[String],
     before: &BTreeMap<String, String>,
 ) -> anyhow::Result<()> {
-    until("the machines have other addresses", BACK, || async {
+    until("the machines have new IPs", RECOVERY_TIMEOUT, || async {
         let now = addresses(cluster).await?;
-        let other = |machine: &&String| {
+        let has_new_ip = |machine: &&String| {
             now.get(*machine)
                 .is_some_and(|ip| before.get(*machine) != Some(ip))
         };
-        Ok(machines.iter().all(|machine| other(&machine)).then_some(()))
+        Ok(machines
+            .iter()
+            .all(|machine| has_new_ip(&machine))
+            .then_some(()))
     })
     .await?;
-    until("etcd is whole", BACK, || async {
-        cluster.etcd_is_whole().await.map(Some)
+    until("etcd is healthy", RECOVERY_TIMEOUT, || async {
+        cluster.ensure_etcd_healthy().await.map(Some)
     })
     .await?;
     let count = cluster.vms().await?.len();
-    cluster.nodes_ready(count).await?;
-    cluster.ready().await
+    cluster.wait_for_nodes(count).await?;
+    cluster.wait_until_ready().await
 }
 
 async fn addresses(cluster: &Cluster<'_>) -> anyhow::Result<BTreeMap<String, String>> {
-    let instances = cluster.instances().await?.into_iter();
-    Ok(instances
-        .filter_map(|(name, instance)| {
-            let status = instance.status?;
+    let vmis = cluster.vmis().await?.into_iter();
+    Ok(vmis
+        .filter_map(|(name, vmi)| {
+            let status = vmi.status?;
             let running = status.phase.as_deref() == Some("Running");
             let address = status.interfaces.first()?.ip_address.clone()?;
             running.then_some((name, address))
@@ -97,7 +100,7 @@ async fn addresses(cluster: &Cluster<'_>) -> anyhow::Result<BTreeMap<String, Str
         .collect())
 }
 
-async fn ids(cluster: &Cluster<'_>, machine: &str) -> anyhow::Result<BTreeMap<String, u64>> {
+async fn member_ids(cluster: &Cluster<'_>, machine: &str) -> anyhow::Result<BTreeMap<String, u64>> {
     let members = cluster.etcd_members(machine).await?;
     Ok(members
         .into_iter()
@@ -105,17 +108,15 @@ async fn ids(cluster: &Cluster<'_>, machine: &str) -> anyhow::Result<BTreeMap<St
         .collect())
 }
 
-/// The one thing that a guest needs the operator for: where a control-plane machine is now. It
-/// rejoins when the operator is back.
-pub async fn a_member_restarts_while_the_operator_is_down(stage: &Stage) -> anyhow::Result<()> {
-    let cluster = Cluster::new(stage, TENANT, PROD);
+/// A running guest needs the operator only to publish a member's new IP. The member rejoins once
+/// the operator is back.
+pub async fn restart_member_without_operator(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = Cluster::new(env, TENANT, PROD);
     let machine = cluster.control_plane().await?.pop().context("no machine")?;
     let before = addresses(&cluster).await?;
-    scale_operator(stage, 0).await?;
-    stage
-        .fault(Fault::Restart(cluster.target(&machine)))
-        .await?;
-    until("the machine runs again", BACK, || async {
+    scale_operator(env, 0).await?;
+    env.fault(Fault::Restart(cluster.target(&machine))).await?;
+    until("the machine runs again", RECOVERY_TIMEOUT, || async {
         let now = addresses(&cluster).await?;
         Ok(now
             .get(&machine)
@@ -123,19 +124,18 @@ pub async fn a_member_restarts_while_the_operator_is_down(stage: &Stage) -> anyh
             .map(|_| ()))
     })
     .await?;
-    // A request may still be sent to the address that the machine had.
-    let ask = || async { cluster.nodes().await.map(Some) };
-    let guest = until("the guest answers", Duration::from_secs(15), ask).await;
-    scale_operator(stage, 2).await?;
+    // A request may still be routed to the old IP.
+    let list_nodes = || async { cluster.nodes().await.map(Some) };
+    let guest = until("the guest responds", Duration::from_secs(15), list_nodes).await;
+    scale_operator(env, 2).await?;
     guest.context("the guest did not serve while the operator was down")?;
-    is_back(&cluster, &[machine], &before).await
+    wait_for_recovery(&cluster, &[machine], &before).await
 }
 
-async fn scale_operator(stage: &Stage, replicas: u32) -> anyhow::Result<()> {
+async fn scale_operator(env: &TestEnv, replicas: u32) -> anyhow::Result<()> {
     let deployment = format!("deployment/{RELEASE}");
     let replicas_flag = format!("--replicas={replicas}");
-    stage
-        .kubectl(&["-n", SYSTEM, "scale", &deployment, &replicas_flag])
+    env.kubectl(&["-n", SYSTEM, "scale", &deployment, &replicas_flag])
         .await?;
     let arguments = [
         "-n",
@@ -145,92 +145,95 @@ async fn scale_operator(stage: &Stage, replicas: u32) -> anyhow::Result<()> {
         &deployment,
         "--timeout=90s",
     ];
-    stage.kubectl(&arguments).await?;
-    until("as many Pods run", Duration::from_secs(60), || async {
-        let pods = stage
-            .kubectl(&["-n", SYSTEM, "get", "pods", "-o", "name"])
-            .await?;
-        Ok((pods.lines().count() == replicas as usize).then_some(()))
-    })
+    env.kubectl(&arguments).await?;
+    until(
+        "the operator is scaled",
+        Duration::from_secs(60),
+        || async {
+            let pods = env
+                .kubectl(&["-n", SYSTEM, "get", "pods", "-o", "name"])
+                .await?;
+            Ok((pods.lines().count() == replicas as usize).then_some(()))
+        },
+    )
     .await
 }
 
-/// How long a dead host's machine may stay in the endpoint: the node controller marks the host after
-/// 50 s without a heartbeat, the last of which may be 10 s old, and looks every 5 s.
-const TAKEN_OUT: Duration = Duration::from_secs(80);
+/// How long a dead host's machine may stay in the endpoint: the node controller's 50 s grace
+/// period, the 10 s heartbeat interval and its 5 s check period.
+const ENDPOINT_REMOVAL_DELAY: Duration = Duration::from_secs(80);
 
-/// The machine of the etcd leader dies with its host. Until it is taken out of the endpoint some
-/// requests fail; then the two others serve alone. When the host is back, so is the member.
-pub async fn the_leaders_host_dies_and_the_api_answers(stage: &Stage) -> anyhow::Result<()> {
-    let cluster = Cluster::new(stage, TENANT, PROD);
+/// The etcd leader's host fails. Some requests fail until its machine is removed from the endpoint.
+/// The member recovers with the host.
+pub async fn leader_host_failure(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = Cluster::new(env, TENANT, PROD);
     let leader = cluster.etcd_leader().await?;
-    let instances = cluster.instances().await?;
-    let host = instances
+    let vmis = cluster.vmis().await?;
+    let host = vmis
         .get(&leader)
         .and_then(|i| i.status.as_ref()?.node_name.clone());
     let host = host.context("the leader has no host")?;
     let prober = Prober::start(cluster.guest_config().await?);
-    stage.fault(Fault::KillHost(host.clone())).await?;
-    tokio::time::sleep(TAKEN_OUT + Duration::from_secs(20)).await;
+    env.fault(Fault::KillHost(host.clone())).await?;
+    tokio::time::sleep(ENDPOINT_REMOVAL_DELAY + Duration::from_secs(20)).await;
     let outcome = prober.stop().await?;
-    stage.fault(Fault::ReviveHost(host)).await?;
-    let (asked, failed) = outcome.since(Duration::ZERO);
-    let (asked_late, failed_late) = outcome.since(TAKEN_OUT);
+    env.fault(Fault::ReviveHost(host)).await?;
+    let (sent, failed) = outcome.since(Duration::ZERO);
+    let (sent_late, failed_late) = outcome.since(ENDPOINT_REMOVAL_DELAY);
     let last = outcome.last_failure().unwrap_or_default();
-    println!("  {failed} of {asked} requests failed, the last: {last}");
-    // Two thirds of the endpoint answer all the time; one that is gone for good is not asked.
-    anyhow::ensure!(failed * 2 < asked, "{failed} of {asked} requests failed");
+    println!("  {failed} of {sent} requests failed, the last: {last}");
+    // Two of the three backends respond throughout.
+    anyhow::ensure!(failed * 2 < sent, "{failed} of {sent} requests failed");
     anyhow::ensure!(
-        failed_late * 20 < asked_late,
-        "{failed_late} of {asked_late} requests failed long after the host's death, the last: {last}"
+        failed_late * 20 < sent_late,
+        "{failed_late} of {sent_late} requests failed long after the host did, the last: {last}"
     );
-    until("etcd is whole", BACK, || async {
-        cluster.etcd_is_whole().await.map(Some)
+    until("etcd is healthy", RECOVERY_TIMEOUT, || async {
+        cluster.ensure_etcd_healthy().await.map(Some)
     })
     .await?;
-    cluster.nodes_ready(6).await?;
-    cluster.ready().await
+    cluster.wait_for_nodes(6).await?;
+    cluster.wait_until_ready().await
 }
 
-/// A control-plane machine loses power in the middle of its join: it is replaced under another name,
-/// the others join, and no trace is left in etcd.
-pub async fn a_join_cut_short_recovers(stage: &Stage) -> anyhow::Result<()> {
-    let cluster = Cluster::new(stage, "cut-short", "cut");
+/// A control-plane machine loses power while joining. It is replaced and leaves no stale etcd
+/// member.
+pub async fn interrupted_join(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = Cluster::new(env, "cut-short", "cut");
     cluster.apply(0, &json!({})).await?;
-    // Control-plane machines join one after another, so that it can be no other one.
+    // Joins are sequential, so the first learner is this machine.
     let machine = "cut-cp-2";
-    until("it is a learner", Duration::from_secs(120), || async {
+    until("etcd has a learner", Duration::from_secs(120), || async {
         let members = cluster.etcd_members("cut-cp-1").await?;
         Ok(members.iter().any(|member| member.learner).then_some(()))
     })
     .await?;
-    stage.fault(Fault::Restart(cluster.target(machine))).await?;
-    cluster.ready().await?;
-    cluster.etcd_is_whole().await?;
+    env.fault(Fault::Restart(cluster.target(machine))).await?;
+    cluster.wait_until_ready().await?;
+    cluster.ensure_etcd_healthy().await?;
     let machines = cluster.control_plane().await?;
-    println!("  {machine} was cut short; now there are {machines:?}");
+    println!("  interrupted {machine}; the control plane is now {machines:?}");
     anyhow::ensure!(machines.len() == 3, "{machines:?}");
-    cluster.nodes_ready(3).await?;
+    cluster.wait_for_nodes(3).await?;
     cluster.delete().await
 }
 
-/// Killed twenty times while a cluster is made, at random moments of its work, the operator makes
-/// each object once. It runs alone: a standby would take over only when the dead leader's Lease
-/// has run out, and most kills would hit one that waits.
-pub async fn an_operator_killed_at_random_makes_nothing_twice(stage: &Stage) -> anyhow::Result<()> {
-    let cluster = Cluster::new(stage, "tenant-b", "twice");
-    let arguments = run_alone(stage).await?;
+/// The operator is killed at random moments during creation and creates no duplicates. Leader
+/// election is off, because most kills would otherwise hit a replica that is waiting for the Lease.
+pub async fn operator_crashes(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = Cluster::new(env, "tenant-b", "twice");
+    let arguments = disable_leader_election(env).await?;
     cluster
         .apply(1, &json!({ "controlPlane": { "replicas": 1 } }))
         .await?;
-    for _ in 0..if stage.full { 100 } else { 20 } {
-        operator_runs(stage).await?;
+    for _ in 0..if env.full { 100 } else { 20 } {
+        wait_for_operator(env).await?;
         let moment = rand::random::<u64>() % 2_500;
         tokio::time::sleep(Duration::from_millis(moment)).await;
-        kill_operators(stage).await?;
+        kill_operators(env).await?;
     }
-    cluster.ready().await?;
-    run_as(stage, 2, &arguments).await?;
+    cluster.wait_until_ready().await?;
+    redeploy_operator(env, 2, &arguments).await?;
     let names: Vec<_> = cluster.vms().await?.into_keys().collect();
     anyhow::ensure!(names == ["twice-cp-1", "twice-general-1"], "{names:?}");
     let nodes: Vec<_> = cluster.nodes().await?.into_keys().collect();
@@ -246,29 +249,33 @@ pub async fn an_operator_killed_at_random_makes_nothing_twice(stage: &Stage) -> 
         "-o",
         "name",
     ];
-    let objects = stage.kubectl(&arguments).await?;
-    // Two root disks; the endpoint and one address; four authorities, a kubeconfig, two first boots.
+    let objects = env.kubectl(&arguments).await?;
+    // Two root disks, two Services, four CA Secrets, a kubeconfig and two user-data Secrets.
     anyhow::ensure!(objects.lines().count() == 11, "{objects}");
     Ok(())
 }
 
-/// One replica without election; returns the arguments that it had before.
-async fn run_alone(stage: &Stage) -> anyhow::Result<Vec<String>> {
-    let before = operator_arguments(stage).await?;
+/// Runs one replica without leader election. Returns the previous arguments.
+async fn disable_leader_election(env: &TestEnv) -> anyhow::Result<Vec<String>> {
+    let before = operator_arguments(env).await?;
     let alone = [before.clone(), vec!["--leader-election=false".to_owned()]].concat();
-    scale_operator(stage, 0).await?;
-    run_as(stage, 1, &alone).await?;
+    scale_operator(env, 0).await?;
+    redeploy_operator(env, 1, &alone).await?;
     Ok(before)
 }
 
-async fn run_as(stage: &Stage, replicas: u32, arguments: &[String]) -> anyhow::Result<()> {
-    set_operator_arguments(stage, arguments).await?;
-    scale_operator(stage, replicas).await
+async fn redeploy_operator(
+    env: &TestEnv,
+    replicas: u32,
+    arguments: &[String],
+) -> anyhow::Result<()> {
+    set_operator_arguments(env, arguments).await?;
+    scale_operator(env, replicas).await
 }
 
-/// The operator's arguments as its Deployment has them.
-pub async fn operator_arguments(stage: &Stage) -> anyhow::Result<Vec<String>> {
-    let deployments = kube::Api::<Deployment>::namespaced(stage.client(), SYSTEM);
+/// Reads the operator's arguments from its Deployment.
+pub async fn operator_arguments(env: &TestEnv) -> anyhow::Result<Vec<String>> {
+    let deployments = kube::Api::<Deployment>::namespaced(env.client(), SYSTEM);
     let template = deployments
         .get(RELEASE)
         .await?
@@ -280,32 +287,32 @@ pub async fn operator_arguments(stage: &Stage) -> anyhow::Result<Vec<String>> {
     Ok(container.args.unwrap_or_default())
 }
 
-/// Gives the operator other arguments; its Pods are replaced.
-pub async fn set_operator_arguments(stage: &Stage, arguments: &[String]) -> anyhow::Result<()> {
+/// Sets the operator's arguments, which rolls its Pods.
+pub async fn set_operator_arguments(env: &TestEnv, arguments: &[String]) -> anyhow::Result<()> {
     let container = json!({ "name": "manager", "args": arguments });
     let patch = json!({ "spec": { "template": { "spec": { "containers": [container] } } } });
     let patch = patch.to_string();
     let arguments = ["-n", SYSTEM, "patch", "deployment", RELEASE, "-p", &patch];
-    stage.kubectl(&arguments).await.map(drop)
+    env.kubectl(&arguments).await.map(drop)
 }
 
-async fn operator_runs(stage: &Stage) -> anyhow::Result<()> {
-    let pods = kube::Api::<Pod>::namespaced(stage.client(), SYSTEM);
+async fn wait_for_operator(env: &TestEnv) -> anyhow::Result<()> {
+    let pods = kube::Api::<Pod>::namespaced(env.client(), SYSTEM);
     until("an operator runs", Duration::from_secs(60), || async {
         let pods = pods.list(&ListParams::default()).await?.items;
-        let runs = |pod: &Pod| {
+        let is_running = |pod: &Pod| {
             let status = pod.status.as_ref();
             let phase = status.and_then(|status| status.phase.as_deref());
             phase == Some("Running") && pod.metadata.deletion_timestamp.is_none()
         };
-        Ok(pods.iter().any(runs).then_some(()))
+        Ok(pods.iter().any(is_running).then_some(()))
     })
     .await
 }
 
 /// Kills every replica of the operator at once.
-pub async fn kill_operators(stage: &Stage) -> anyhow::Result<()> {
-    let pods = kube::Api::<Pod>::namespaced(stage.client(), SYSTEM);
+pub async fn kill_operators(env: &TestEnv) -> anyhow::Result<()> {
+    let pods = kube::Api::<Pod>::namespaced(env.client(), SYSTEM);
     let now = DeleteParams::default().grace_period(0);
     pods.delete_collection(&now, &ListParams::default()).await?;
     Ok(())

@@ -1,8 +1,8 @@
-//! What the infrastructure's API server refuses as a guest's machine, whoever makes it.
+//! The admission policies for VMs in guest namespaces.
 
-mod table;
+mod cases;
 
-pub(super) use table::wanted;
+pub(super) use cases::desired;
 
 use std::time::Duration;
 
@@ -11,70 +11,70 @@ use guestcluster_api::labels;
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
-use crate::stage::{RELEASE, SYSTEM, Stage};
+use crate::env::{RELEASE, SYSTEM, TestEnv};
 use crate::wait::until;
 
 /// The policies of the chart.
 const POLICIES: [&str; 3] = ["deletion", "guests", "guests-instances"];
-/// Policies are in force within seconds of their writing.
-const IN_FORCE: Duration = Duration::from_secs(30);
-/// A namespace of guests.
-const GUESTS: &str = "judged";
-/// A namespace that becomes one.
-const LATER: &str = "judged-later";
-/// Who makes an instance of each VirtualMachine.
+/// Policies take a few seconds to become active.
+const POLICY_TIMEOUT: Duration = Duration::from_secs(30);
+/// A guest namespace.
+const NAMESPACE: &str = "judged";
+/// A namespace that is labelled for guests after it has a VM.
+const LEGACY_NAMESPACE: &str = "judged-later";
+/// The user that creates a VirtualMachine's VMI.
 const VIRT_CONTROLLER: &str = "system:serviceaccount:kubevirt:kubevirt-controller";
 
-/// Each rule is tried with a machine that breaks this rule alone, and every machine that the operator
-/// renders passes; then the same with rules that only warn.
-pub async fn machines_of_guests_are_held_to_the_rules(stage: &Stage) -> anyhow::Result<()> {
-    Cluster::new(stage, GUESTS, "g").namespace().await?;
-    every_field_of_the_rules_exists(stage).await?;
-    let refused = table::refused()?;
-    let bad = refused.first().context("the table is empty")?;
-    until("the rules are in force", IN_FORCE, || async {
-        let complaint = create(stage, GUESTS, &bad.document, &[]).await.err();
-        Ok(complaint.filter(|error| error.to_string().contains(&bad.says)))
+/// Each rule rejects a VM that violates only that rule, and every VM that the operator renders
+/// passes. Audit mode only warns.
+pub async fn admission_policies(env: &TestEnv) -> anyhow::Result<()> {
+    Cluster::new(env, NAMESPACE, "g").create_namespace().await?;
+    check_policy_types(env).await?;
+    let rejected = cases::rejected()?;
+    let bad = rejected.first().context("the table is empty")?;
+    until("the policies are active", POLICY_TIMEOUT, || async {
+        let error = create(env, NAMESPACE, &bad.document, &[]).await.err();
+        Ok(error.filter(|error| error.to_string().contains(&bad.expected)))
     })
     .await?;
-    let mut faults = Vec::new();
-    for case in &refused {
-        match create(stage, GUESTS, &case.document, &[]).await {
-            Ok(_) => faults.push(format!("{}: accepted", case.what)),
-            Err(error) if error.to_string().contains(&case.says) => {}
-            Err(error) => faults.push(format!("{}: {error}", case.what)),
+    let mut failures = Vec::new();
+    for case in &rejected {
+        match create(env, NAMESPACE, &case.document, &[]).await {
+            Ok(_) => failures.push(format!("{}: accepted", case.name)),
+            Err(error) if error.to_string().contains(&case.expected) => {}
+            Err(error) => failures.push(format!("{}: {error}", case.name)),
         }
     }
-    for (what, document) in table::accepted()? {
-        if let Err(error) = create(stage, GUESTS, &document, &[]).await {
-            faults.push(format!("{what}: {error}"));
+    for (name, document) in cases::accepted()? {
+        if let Err(error) = create(env, NAMESPACE, &document, &[]).await {
+            failures.push(format!("{name}: {error}"));
         }
     }
-    anyhow::ensure!(faults.is_empty(), "{faults:#?}");
-    an_instance_of_a_machine_passes(stage).await?;
-    audit_warns_and_lets_pass(stage, bad).await
+    anyhow::ensure!(failures.is_empty(), "{failures:#?}");
+    check_vmi_exemption(env).await?;
+    check_audit_mode(env, bad).await
 }
 
 async fn create(
-    stage: &Stage,
+    env: &TestEnv,
     namespace: &str,
     document: &Value,
-    more: &[&str],
+    flags: &[&str],
 ) -> anyhow::Result<String> {
     let arguments = ["-n", namespace, "create", "--dry-run=server", "-f", "-"];
-    let arguments = [&arguments[..], more].concat();
-    stage.kubectl_with(&arguments, &document.to_string()).await
+    let arguments = [&arguments[..], flags].concat();
+    env.kubectl_with(&arguments, &document.to_string()).await
 }
 
-/// A field that no schema knows would make a rule that never holds, or always.
-async fn every_field_of_the_rules_exists(stage: &Stage) -> anyhow::Result<()> {
+/// A misspelled field would make a rule always pass or always fail.
+async fn check_policy_types(env: &TestEnv) -> anyhow::Result<()> {
     for policy in POLICIES {
         let name = format!("{RELEASE}-{policy}");
-        let look = ["get", "validatingadmissionpolicy", &name, "-o", "json"];
-        let checked = until("a policy's types are checked", IN_FORCE, || async {
-            let policy: Value = serde_json::from_str(&stage.kubectl(&look).await?)?;
-            let seen = &policy["status"]["observedGeneration"];
-            Ok((*seen == policy["metadata"]["generation"]).then_some(policy))
+        let get = ["get", "validatingadmissionpolicy", &name, "-o", "json"];
+        let checked = until("the policy is type-checked", POLICY_TIMEOUT, || async {
+            let policy: Value = serde_json::from_str(&env.kubectl(&get).await?)?;
+            let observed = &policy["status"]["observedGeneration"];
+            Ok((*observed == policy["metadata"]["generation"]).then_some(policy))
         })
         .await?;
         let warnings = &checked["status"]["typeChecking"]["expressionWarnings"];
@@ -83,118 +83,113 @@ async fn every_field_of_the_rules_exists(stage: &Stage) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// virt-controller's own is not judged again; the same by anybody else is.
-async fn an_instance_of_a_machine_passes(stage: &Stage) -> anyhow::Result<()> {
-    let mut instance = table::instance(&json!({ "metadata": { "labels": null } }))?;
-    instance["metadata"]["ownerReferences"] = json!([{
+/// A VM's VMI is exempt only if virt-controller creates it.
+async fn check_vmi_exemption(env: &TestEnv) -> anyhow::Result<()> {
+    let mut vmi = cases::patched_vmi(&json!({ "metadata": { "labels": null } }))?;
+    vmi["metadata"]["ownerReferences"] = json!([{
         "apiVersion": "kubevirt.io/v1", "kind": "VirtualMachine", "name": "t-cp-1", "uid": "u",
         "controller": true, "blockOwnerDeletion": true,
     }]);
-    let named = format!("--as={VIRT_CONTROLLER}");
-    create(stage, GUESTS, &instance, &[&named]).await?;
-    let complaint = create(stage, GUESTS, &instance, &[]).await.err();
-    let complaint = complaint.context("anybody's instance passes")?.to_string();
-    anyhow::ensure!(complaint.contains("belongs to no guest"), "{complaint}");
+    let impersonate = format!("--as={VIRT_CONTROLLER}");
+    create(env, NAMESPACE, &vmi, &[&impersonate]).await?;
+    let error = create(env, NAMESPACE, &vmi, &[]).await.err();
+    let error = error
+        .context("a VMI from another user was accepted")?
+        .to_string();
+    anyhow::ensure!(error.contains("belongs to no guest"), "{error}");
     Ok(())
 }
 
-/// `admission.guests: Audit` and back: the sentence comes as a warning.
-async fn audit_warns_and_lets_pass(stage: &Stage, bad: &table::Refused) -> anyhow::Result<()> {
-    set_rules(stage, "Audit").await?;
-    let warned = until("the rules only warn", IN_FORCE, || async {
-        create(stage, GUESTS, &bad.document, &[]).await?;
+/// With `admission.guests: Audit`, the message becomes a warning.
+async fn check_audit_mode(env: &TestEnv, bad: &cases::Rejected) -> anyhow::Result<()> {
+    set_mode(env, "Audit").await?;
+    let warned = until("the policies only warn", POLICY_TIMEOUT, || async {
+        create(env, NAMESPACE, &bad.document, &[]).await?;
         let strictly = ["--warnings-as-errors"];
-        let warning = create(stage, GUESTS, &bad.document, &strictly).await.err();
-        Ok(warning.filter(|warning| warning.to_string().contains(&bad.says)))
+        let warning = create(env, NAMESPACE, &bad.document, &strictly).await.err();
+        Ok(warning.filter(|warning| warning.to_string().contains(&bad.expected)))
     })
     .await;
-    set_rules(stage, "Enforce").await?;
+    set_mode(env, "Enforce").await?;
     warned?;
-    until("the rules are in force again", IN_FORCE, || async {
-        let complaint = create(stage, GUESTS, &bad.document, &[]).await.err();
-        Ok(complaint.map(drop))
-    })
+    until(
+        "the policies are enforced again",
+        POLICY_TIMEOUT,
+        || async {
+            let error = create(env, NAMESPACE, &bad.document, &[]).await.err();
+            Ok(error.map(drop))
+        },
+    )
     .await
 }
 
-async fn set_rules(stage: &Stage, rules: &str) -> anyhow::Result<()> {
-    let chart = stage.file("charts/guestcluster-operator");
+async fn set_mode(env: &TestEnv, mode: &str) -> anyhow::Result<()> {
+    let chart = env.file("charts/guestcluster-operator");
     let chart = chart.display().to_string();
-    let value = format!("admission.guests={rules}");
+    let value = format!("admission.guests={mode}");
     let arguments = ["upgrade", "--namespace", SYSTEM, RELEASE, &chart];
     let values = ["--reset-then-reuse-values", "--set", &value];
-    // A group before this one may have changed the operator's arguments by hand.
+    // An earlier group may have patched the operator's arguments.
     let force = ["--force-conflicts", "--wait", "--timeout", "120s"];
-    stage
-        .helm(&[&arguments[..], &values, &force].concat())
+    env.helm(&[&arguments[..], &values, &force].concat())
         .await?;
     Ok(())
 }
 
-/// A machine from before the rules is not judged until its template or its place in a guest changes:
-/// it can be labelled, stopped and deleted.
-pub async fn machines_from_before_the_rules_stay_usable(stage: &Stage) -> anyhow::Result<()> {
-    let namespace =
-        json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": LATER } });
+/// A VM that predates the policies can be labelled, stopped and deleted. It is validated only when
+/// its template or guest labels change.
+pub async fn admission_exempts_existing_vms(env: &TestEnv) -> anyhow::Result<()> {
+    let namespace = json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": LEGACY_NAMESPACE } });
     let apply = ["apply", "-f", "-"];
-    stage.kubectl_with(&apply, &namespace.to_string()).await?;
-    let old = table::changed(&json!({ "spec": {
+    env.kubectl_with(&apply, &namespace.to_string()).await?;
+    let old = cases::patched_vm(&json!({ "spec": {
         "runStrategy": "Halted",
         "template": { "spec": { "affinity": null } },
     }}))?;
-    let make = ["-n", LATER, "apply", "-f", "-"];
-    stage.kubectl_with(&make, &old.to_string()).await?;
+    let create = ["-n", LEGACY_NAMESPACE, "apply", "-f", "-"];
+    env.kubectl_with(&create, &old.to_string()).await?;
     let label = format!("{}=true", labels::GUESTS_NAMESPACE);
-    stage
-        .kubectl(&["label", "namespace", LATER, &label])
+    env.kubectl(&["label", "namespace", LEGACY_NAMESPACE, &label])
         .await?;
-    let judged =
+    let new_template =
         json!({ "spec": { "template": { "spec": { "terminationGracePeriodSeconds": 9 } } } });
-    let moved = json!({ "metadata": { "labels": { labels::TENANT: "other" } } });
-    for (change, says) in [(judged, "may share a host"), (moved, "belongs to no guest")] {
-        until("a change is judged", IN_FORCE, || async {
-            let complaint = patch(stage, &change, true).await.err();
-            Ok(complaint.filter(|error| error.to_string().contains(says)))
+    let new_tenant = json!({ "metadata": { "labels": { labels::TENANT: "other" } } });
+    for (change, expected) in [
+        (new_template, "may share a host"),
+        (new_tenant, "belongs to no guest"),
+    ] {
+        until("the change is rejected", POLICY_TIMEOUT, || async {
+            let error = patch(env, &change, true).await.err();
+            Ok(error.filter(|error| error.to_string().contains(expected)))
         })
         .await?;
     }
-    // One that is adopted keeps the template that others gave it.
+    // An adopted VM may keep its original template.
     let adopted = json!({ labels::TENANT: "other", labels::ADOPTED: "true" });
-    patch(stage, &json!({ "metadata": { "labels": adopted } }), true).await?;
+    patch(env, &json!({ "metadata": { "labels": adopted } }), true).await?;
     let shared =
         json!({ "spec": { "template": { "spec": { "affinity": { "nodeAffinity": {} } } } } });
     let mut both = json!({ "metadata": { "labels": adopted } });
     json_patch::merge(&mut both, &shared);
-    let complaint = patch(stage, &both, true).await.err();
-    let complaint = complaint.context("an adopted machine may be changed at will")?;
-    anyhow::ensure!(
-        complaint.to_string().contains("belongs to no guest"),
-        "{complaint}"
-    );
+    let error = patch(env, &both, true).await.err();
+    let error = error.context("a change to an adopted VM's template was accepted")?;
+    anyhow::ensure!(error.to_string().contains("belongs to no guest"), "{error}");
     let finalizer =
         json!({ "metadata": { "finalizers": ["example.com/wait"], "labels": { "a": "b" } } });
-    patch(stage, &finalizer, false).await?;
-    patch(
-        stage,
-        &json!({ "spec": { "runStrategy": "Manual" } }),
-        false,
-    )
-    .await?;
-    let delete = ["-n", LATER, "delete", "vm", "t-cp-1"];
-    stage
-        .kubectl(&[&delete[..], &["--wait=false"]].concat())
+    patch(env, &finalizer, false).await?;
+    patch(env, &json!({ "spec": { "runStrategy": "Manual" } }), false).await?;
+    let delete = ["-n", LEGACY_NAMESPACE, "delete", "vm", "t-cp-1"];
+    env.kubectl(&[&delete[..], &["--wait=false"]].concat())
         .await?;
-    patch(stage, &json!({ "metadata": { "finalizers": null } }), false).await?;
-    stage
-        .kubectl(&[&delete[..], &["--ignore-not-found"]].concat())
+    patch(env, &json!({ "metadata": { "finalizers": null } }), false).await?;
+    env.kubectl(&[&delete[..], &["--ignore-not-found"]].concat())
         .await?;
-    stage
-        .kubectl(&["delete", "namespace", LATER, "--wait=false"])
+    env.kubectl(&["delete", "namespace", LEGACY_NAMESPACE, "--wait=false"])
         .await?;
     Ok(())
 }
 
-async fn patch(stage: &Stage, change: &Value, dry: bool) -> anyhow::Result<String> {
+async fn patch(env: &TestEnv, change: &Value, dry: bool) -> anyhow::Result<String> {
     let change = change.to_string();
     let dry = if dry {
         "--dry-run=server"
@@ -203,7 +198,7 @@ async fn patch(stage: &Stage, change: &Value, dry: bool) -> anyhow::Result<Strin
     };
     let arguments = [
         "-n",
-        LATER,
+        LEGACY_NAMESPACE,
         "patch",
         "vm",
         "t-cp-1",
@@ -212,5 +207,5 @@ async fn patch(stage: &Stage, change: &Value, dry: bool) -> anyhow::Result<Strin
         "-p",
         &change,
     ];
-    stage.kubectl(&arguments).await
+    env.kubectl(&arguments).await
 }

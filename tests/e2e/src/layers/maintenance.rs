@@ -1,4 +1,4 @@
-//! A host is emptied of guests, called off in the middle, and has nowhere to empty to.
+//! HostMaintenance: draining, cancelling, and blocking on capacity.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -16,144 +16,142 @@ use serde_json::{Value, json};
 
 use super::hosts;
 use crate::cluster::Cluster;
+use crate::env::TestEnv;
 use crate::guest::kill_operators;
 use crate::prober::Prober;
-use crate::stage::Stage;
 use crate::wait::until;
 
 const NAMESPACE: &str = "maintenance";
-/// The longest that a host may take to be empty.
-const EMPTY: Duration = Duration::from_secs(240);
-/// The longest until a maintenance has said something.
-const TOLD: Duration = Duration::from_secs(60);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(240);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What the guests of this module are.
-fn control_plane_alone() -> Value {
+fn control_plane_only() -> Value {
     json!({ "controlPlane": { "replicas": 3 }, "workers": [] })
 }
 
-/// A host that carries the leader of a guest's etcd, and in the longer form a member of another guest, is
-/// emptied while the operator is killed once: no request of a guest is lost, the leader is none any more, every
-/// member is back elsewhere as itself, and the end of the maintenance uncordons the host.
-pub async fn a_host_is_emptied_without_a_lost_request(stage: &Stage) -> anyhow::Result<()> {
-    // Two that move at once take more than two processors have: some writes then wait for ten seconds.
+/// Drains the etcd leader's host and kills the operator midway. No request is lost, members keep
+/// their IDs, and ending the maintenance uncordons the host. With `--full`, a second guest shares
+/// the host.
+pub async fn maintenance_drains_host(env: &TestEnv) -> anyhow::Result<()> {
+    // Two simultaneous moves overload two cores, and some writes then take ten seconds.
     let names = ["red", "blue"].into_iter();
     let guests: Vec<_> = names
-        .take(if stage.full { 2 } else { 1 })
-        .map(|name| Cluster::new(stage, NAMESPACE, name))
+        .take(if env.full { 2 } else { 1 })
+        .map(|name| Cluster::new(env, NAMESPACE, name))
         .collect();
     for guest in &guests {
-        guest.apply(0, &control_plane_alone()).await?;
+        guest.apply(0, &control_plane_only()).await?;
     }
     for guest in &guests {
-        guest.is_whole_with(3, 0).await?;
+        guest.wait_until_healthy(3, 0).await?;
     }
     let host = shared_host(&guests).await?;
-    let carried = machines_on(stage, &host).await?;
+    let on_host = machines_on(env, &host).await?;
     let leader = guests[0].etcd_leader().await?;
     let member = guests[0].member_id(&leader).await?;
     let mut probers = Vec::new();
     for guest in &guests {
         probers.push(Prober::start(guest.guest_config().await?));
     }
-    let begun = Instant::now();
-    begin(stage, "firmware", &host).await?;
-    says(stage, "firmware", "a machine leaves", |status| {
+    let started = Instant::now();
+    start_maintenance(env, "firmware", &host).await?;
+    wait_for_status(env, "firmware", "an eviction has started", |status| {
         let mut machines = status.machines.iter();
         machines.any(|m| m.state != MaintenanceState::Waiting)
     })
     .await?;
-    kill_operators(stage).await?;
-    let status = done(stage, "firmware").await?;
+    kill_operators(env).await?;
+    let status = wait_until_drained(env, "firmware").await?;
     println!(
-        "  {host} was empty after {:.0} s",
-        begun.elapsed().as_secs_f32()
+        "  drained {host} in {:.0} s",
+        started.elapsed().as_secs_f32()
     );
-    let all = format!("{0}/{0} moved", carried.len());
+    let all = format!("{0}/{0} moved", on_host.len());
     anyhow::ensure!(status.summary.as_ref() == Some(&all), "{status:?}");
-    let left = machines_on(stage, &host).await?;
-    anyhow::ensure!(left.is_empty(), "{host} carries {left:?}");
+    let left = machines_on(env, &host).await?;
+    anyhow::ensure!(left.is_empty(), "{host} still runs {left:?}");
     for guest in &guests {
-        guest.is_whole_with(3, 0).await?;
+        guest.wait_until_healthy(3, 0).await?;
     }
     for prober in probers {
-        prober.stop().await?.has_lost_nothing()?;
+        prober.stop().await?.ensure_none_lost()?;
     }
     anyhow::ensure!(
         guests[0].member_id(&leader).await? == member,
-        "{leader} came back as another member"
+        "the member ID of {leader} changed"
     );
-    anyhow::ensure!(is_cordoned(stage, &host).await?, "{host} is not cordoned");
-    end(stage, "firmware").await?;
-    anyhow::ensure!(!is_cordoned(stage, &host).await?, "{host} is cordoned");
+    anyhow::ensure!(is_cordoned(env, &host).await?, "{host} is not cordoned");
+    end_maintenance(env, "firmware").await?;
+    anyhow::ensure!(!is_cordoned(env, &host).await?, "{host} is cordoned");
     Ok(())
 }
 
-/// A maintenance that is called off before the machine has gone leaves it where it is, in service. One
-/// without another host keeps every machine as long as its policy does not allow more, says why, and
-/// goes on when a host is free.
-pub async fn a_maintenance_can_be_called_off_and_waits_for_a_host(
-    stage: &Stage,
-) -> anyhow::Result<()> {
-    let guest = Cluster::new(stage, NAMESPACE, "red");
-    guest.apply(0, &control_plane_alone()).await?;
-    guest.is_whole_with(3, 0).await?;
+/// A cancelled maintenance leaves the guest healthy. Without a feasible host, a maintenance blocks
+/// and reports why, then continues once a host is free.
+pub async fn maintenance_cancelled_or_blocked(env: &TestEnv) -> anyhow::Result<()> {
+    let guest = Cluster::new(env, NAMESPACE, "red");
+    guest.apply(0, &control_plane_only()).await?;
+    guest.wait_until_healthy(3, 0).await?;
     let machine = guest.control_plane().await?.pop().context("no machine")?;
     let host = guest.host_of(&machine).await?;
-    begin(stage, "mistake", &host).await?;
-    says(stage, "mistake", "it drains", |status| {
+    start_maintenance(env, "mistake", &host).await?;
+    wait_for_status(env, "mistake", "the phase is Draining", |status| {
         status.phase == Some(MaintenancePhase::Draining)
     })
     .await?;
-    end(stage, "mistake").await?;
-    guest.is_whole_with(3, 0).await?;
-    anyhow::ensure!(!is_cordoned(stage, &host).await?, "{host} is cordoned");
+    end_maintenance(env, "mistake").await?;
+    guest.wait_until_healthy(3, 0).await?;
+    anyhow::ensure!(!is_cordoned(env, &host).await?, "{host} is cordoned");
 
     let host = guest.host_of(&machine).await?;
-    let others: Vec<String> = hosts(stage)
+    let others: Vec<String> = hosts(env)
         .await?
         .into_iter()
         .filter(|h| *h != host)
         .collect();
     for other in &others {
-        stage.kubectl(&["cordon", other]).await?;
+        env.kubectl(&["cordon", other]).await?;
     }
-    let outcome = waits_for_a_host(stage, (&guest, &machine, &host)).await;
+    let outcome = check_blocked(env, (&guest, &machine, &host)).await;
     for other in &others {
-        stage.kubectl(&["uncordon", other]).await?;
+        env.kubectl(&["uncordon", other]).await?;
     }
     outcome?;
-    done(stage, "nowhere").await?;
-    end(stage, "nowhere").await?;
-    guest.is_whole_with(3, 0).await?;
+    wait_until_drained(env, "nowhere").await?;
+    end_maintenance(env, "nowhere").await?;
+    guest.wait_until_healthy(3, 0).await?;
     let arguments = ["-n", NAMESPACE, "delete", "gc", "--all", "--timeout=180s"];
-    stage.kubectl(&arguments).await.map(drop)
+    env.kubectl(&arguments).await.map(drop)
 }
 
-/// As long as its machines would find no other host, the host is not touched, and the maintenance names
-/// them.
-async fn waits_for_a_host(
-    stage: &Stage,
+/// A blocked maintenance names the machine and leaves the host untouched.
+async fn check_blocked(
+    env: &TestEnv,
     (guest, machine, host): (&Cluster<'_>, &str, &str),
 ) -> anyhow::Result<()> {
-    begin(stage, "nowhere", host).await?;
-    says(stage, "nowhere", "it names the machine", |status| {
-        let mut conditions = status.conditions.iter();
-        let named = conditions.any(|c| c.type_ == "Ready" && c.message.contains(machine));
-        status.phase == Some(MaintenancePhase::Blocked) && named
-    })
+    start_maintenance(env, "nowhere", host).await?;
+    wait_for_status(
+        env,
+        "nowhere",
+        "Ready names the blocked machine",
+        |status| {
+            let mut conditions = status.conditions.iter();
+            let named = conditions.any(|c| c.type_ == "Ready" && c.message.contains(machine));
+            status.phase == Some(MaintenancePhase::Blocked) && named
+        },
+    )
     .await?;
     anyhow::ensure!(
         guest.host_of(machine).await? == host,
-        "{machine} left {host} with nowhere to go"
+        "{machine} was evicted from {host} without a feasible host"
     );
-    let cordoned = is_cordoned(stage, host).await?;
+    let cordoned = is_cordoned(env, host).await?;
     anyhow::ensure!(!cordoned, "{host} is cordoned");
     Ok(())
 }
 
-/// Begins a maintenance.
-pub(crate) async fn begin(stage: &Stage, name: &str, host: &str) -> anyhow::Result<()> {
+/// Creates a HostMaintenance.
+pub(crate) async fn start_maintenance(env: &TestEnv, name: &str, host: &str) -> anyhow::Result<()> {
     let document: Value = json!({
         "apiVersion": "guestcluster.dev/v1alpha1",
         "kind": "HostMaintenance",
@@ -161,52 +159,56 @@ pub(crate) async fn begin(stage: &Stage, name: &str, host: &str) -> anyhow::Resu
         "spec": { "nodeName": host, "reason": "a test" },
     });
     let apply = ["apply", "-f", "-"];
-    stage
-        .kubectl_with(&apply, &document.to_string())
+    env.kubectl_with(&apply, &document.to_string())
         .await
         .map(drop)
 }
 
-/// Ends a maintenance.
-pub(crate) async fn end(stage: &Stage, name: &str) -> anyhow::Result<()> {
+/// Deletes a HostMaintenance.
+pub(crate) async fn end_maintenance(env: &TestEnv, name: &str) -> anyhow::Result<()> {
     let arguments = ["delete", "hm", name, "--timeout=60s"];
-    stage.kubectl(&arguments).await.map(drop)
+    env.kubectl(&arguments).await.map(drop)
 }
 
-/// Waits until status is so.
-async fn says(
-    stage: &Stage,
+async fn wait_for_status(
+    env: &TestEnv,
     name: &str,
     what: &str,
-    is: impl Fn(&HostMaintenanceStatus) -> bool,
+    predicate: impl Fn(&HostMaintenanceStatus) -> bool,
 ) -> anyhow::Result<HostMaintenanceStatus> {
-    within(stage, (name, what, TOLD), is).await
+    poll_status(env, (name, what, STATUS_TIMEOUT), predicate).await
 }
 
-/// Waits until the host is empty.
-pub(super) async fn done(stage: &Stage, name: &str) -> anyhow::Result<HostMaintenanceStatus> {
-    within(stage, (name, "the host is empty", EMPTY), |status| {
-        status.phase == Some(MaintenancePhase::Done)
-    })
+/// Waits for the phase Done.
+pub(super) async fn wait_until_drained(
+    env: &TestEnv,
+    name: &str,
+) -> anyhow::Result<HostMaintenanceStatus> {
+    poll_status(
+        env,
+        (name, "the host is drained", DRAIN_TIMEOUT),
+        |status| status.phase == Some(MaintenancePhase::Done),
+    )
     .await
 }
 
-async fn within(
-    stage: &Stage,
-    (name, what, limit): (&str, &str, Duration),
-    is: impl Fn(&HostMaintenanceStatus) -> bool,
+async fn poll_status(
+    env: &TestEnv,
+    (name, what, timeout): (&str, &str, Duration),
+    predicate: impl Fn(&HostMaintenanceStatus) -> bool,
 ) -> anyhow::Result<HostMaintenanceStatus> {
-    let api = Api::<HostMaintenance>::all(stage.client());
-    let (api, is) = (&api, &is);
-    until(what, limit, || async move {
+    let api = Api::<HostMaintenance>::all(env.client());
+    let (api, predicate) = (&api, &predicate);
+    until(what, timeout, || async move {
         let status = api.get(name).await?.status.unwrap_or_default();
-        anyhow::ensure!(is(&status), "{status:?}");
+        anyhow::ensure!(predicate(&status), "{status:?}");
         Ok(Some(status))
     })
     .await
 }
 
-/// The host of the first guest's etcd leader, once the others have a member there as well.
+/// Returns the host of the first guest's etcd leader, after moving a member of each other guest
+/// there.
 async fn shared_host(guests: &[Cluster<'_>]) -> anyhow::Result<String> {
     let (first, others) = guests.split_first().context("no guest")?;
     let leader = first.etcd_leader().await?;
@@ -215,53 +217,57 @@ async fn shared_host(guests: &[Cluster<'_>]) -> anyhow::Result<String> {
         if !guest.control_plane_hosts().await?.contains(&host) {
             let machine = guest.control_plane().await?.pop().context("no machine")?;
             let from = guest.host_of(&machine).await?;
-            moves_to(guest, (&machine, &from), &host).await?;
+            move_machine(guest, (&machine, &from), &host).await?;
         }
     }
     Ok(host)
 }
 
-/// Moves a machine to a host by closing all others to it.
-async fn moves_to(
+/// Moves a machine to a host by cordoning all others.
+async fn move_machine(
     guest: &Cluster<'_>,
     (machine, from): (&str, &str),
     to: &str,
 ) -> anyhow::Result<()> {
-    let stage = guest.stage;
-    let all = hosts(stage).await?;
+    let env = guest.env;
+    let all = hosts(env).await?;
     let others: Vec<&String> = all.iter().filter(|host| *host != to).collect();
     for host in &others {
-        stage.kubectl(&["cordon", host]).await?;
+        env.kubectl(&["cordon", host]).await?;
     }
     let arguments = ["-n", guest.namespace, "delete", "vmi", machine];
     let moved = async {
-        stage.kubectl(&arguments).await?;
-        until(&format!("{machine} left {from}"), TOLD, || async {
-            let host = guest.host_of(machine).await?;
-            Ok((host == to).then_some(()))
-        })
+        env.kubectl(&arguments).await?;
+        until(
+            &format!("{machine} left {from}"),
+            STATUS_TIMEOUT,
+            || async {
+                let host = guest.host_of(machine).await?;
+                Ok((host == to).then_some(()))
+            },
+        )
         .await
     }
     .await;
     for host in &others {
-        stage.kubectl(&["uncordon", host]).await?;
+        env.kubectl(&["uncordon", host]).await?;
     }
     moved?;
-    guest.is_whole_with(3, 0).await
+    guest.wait_until_healthy(3, 0).await
 }
 
-async fn is_cordoned(stage: &Stage, host: &str) -> anyhow::Result<bool> {
-    let api = Api::<HostNode>::all(stage.client());
+async fn is_cordoned(env: &TestEnv, host: &str) -> anyhow::Result<bool> {
+    let api = Api::<HostNode>::all(env.client());
     Ok(api.get(host).await?.spec.unschedulable)
 }
 
-/// Machines of all guests on a host.
-pub(super) async fn machines_on(stage: &Stage, host: &str) -> anyhow::Result<BTreeSet<String>> {
-    let api = Api::<VirtualMachineInstance>::all(stage.client());
+/// Lists the VMIs on a host, across all guests.
+pub(super) async fn machines_on(env: &TestEnv, host: &str) -> anyhow::Result<BTreeSet<String>> {
+    let api = Api::<VirtualMachineInstance>::all(env.client());
     let all = api.list(&ListParams::default()).await?.items.into_iter();
-    let here = all.filter(|instance| {
-        let status = instance.status.as_ref();
+    let on_host = all.filter(|vmi| {
+        let status = vmi.status.as_ref();
         status.and_then(|status| status.node_name.as_deref()) == Some(host)
     });
-    Ok(here.map(|instance| instance.name_any()).collect())
+    Ok(on_host.map(|vmi| vmi.name_any()).collect())
 }

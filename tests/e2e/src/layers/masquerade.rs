@@ -1,4 +1,4 @@
-//! A guest whose machines can live-migrate: behind masquerade, on disks that several hosts can have.
+//! A guest that can live-migrate, with masquerade binding and ReadWriteMany disks.
 
 use std::time::Duration;
 
@@ -10,31 +10,30 @@ use kube::{Api, Client};
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
-use crate::stage::Stage;
+use crate::env::TestEnv;
 use crate::wait::until;
 
 const NAMESPACE: &str = "masquerade";
-/// The longest that Pods may take to run and to find each other.
-const PODS: Duration = Duration::from_secs(120);
+/// Timeout for Pods to start and become reachable.
+const POD_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// One control-plane machine and one worker, each behind its own Service's address: kubelets answer
-/// there, Pods of both Nodes reach each other through the tunnel, and KubeVirt holds that both machines
-/// can move.
-pub async fn a_guest_behind_masquerade_serves(stage: &Stage) -> anyhow::Result<()> {
-    let cluster = Cluster::new(stage, NAMESPACE, "mobile");
-    cluster.apply(0, &mobile(1)).await?;
-    cluster.is_whole_with(1, 1).await?;
-    nodes_go_by_their_services(&cluster).await?;
-    pods_reach_each_other(&cluster).await?;
+/// In a 1 + 1 guest, kubelets are reachable at their Service IPs, Pods are reachable across Nodes,
+/// and KubeVirt reports both VMs as migratable.
+pub async fn masquerade_guest(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = Cluster::new(env, NAMESPACE, "mobile");
+    cluster.apply(0, &migratable_spec(1)).await?;
+    cluster.wait_until_healthy(1, 1).await?;
+    check_node_ips(&cluster).await?;
+    check_pod_network(&cluster).await?;
     cluster
-        .condition("LiveMigratable", "True", "Migratable")
+        .wait_for_condition("LiveMigratable", "True", "Migratable")
         .await?;
     let arguments = ["-n", NAMESPACE, "delete", "gc", "--all", "--timeout=180s"];
-    stage.kubectl(&arguments).await.map(drop)
+    env.kubectl(&arguments).await.map(drop)
 }
 
-/// A guest of so many control-plane machines and one worker, all of which can live-migrate.
-pub(super) fn mobile(control_plane: usize) -> Value {
+/// Builds the spec of a migratable guest with one worker.
+pub(super) fn migratable_spec(control_plane: usize) -> Value {
     let shared =
         json!({ "cpu": 2, "memory": "4Gi", "rootDisk": { "accessMode": "ReadWriteMany" } });
     json!({
@@ -44,12 +43,12 @@ pub(super) fn mobile(control_plane: usize) -> Value {
     })
 }
 
-/// The InternalIP of each Node is the address of its machine's Service, and launcher Pods say so.
-async fn nodes_go_by_their_services(cluster: &Cluster<'_>) -> anyhow::Result<()> {
+/// Each Node's InternalIP is its Service's IP, and launcher Pods have the stable-address label.
+async fn check_node_ips(cluster: &Cluster<'_>) -> anyhow::Result<()> {
     for (name, node) in cluster.nodes().await? {
         let path = "jsonpath={.spec.clusterIP}";
         let arguments = ["-n", NAMESPACE, "get", "service", &name, "-o", path];
-        let service = cluster.stage.kubectl(&arguments).await?;
+        let service = cluster.env.kubectl(&arguments).await?;
         let addresses = node.status.and_then(|status| status.addresses);
         let mut addresses = addresses.unwrap_or_default().into_iter();
         let internal = addresses.find(|address| address.type_ == "InternalIP");
@@ -70,8 +69,8 @@ async fn nodes_go_by_their_services(cluster: &Cluster<'_>) -> anyhow::Result<()>
     Ok(())
 }
 
-/// A Pod on each Node shows its log, and answers from the other Node.
-async fn pods_reach_each_other(cluster: &Cluster<'_>) -> anyhow::Result<()> {
+/// A Pod on each Node serves its log and is reachable from both machines.
+async fn check_pod_network(cluster: &Cluster<'_>) -> anyhow::Result<()> {
     let guest = cluster.guest().await?;
     let request = http::Request::patch(
         "/apis/apps/v1/namespaces/default/daemonsets/hello?fieldManager=e2e&force=true",
@@ -80,25 +79,25 @@ async fn pods_reach_each_other(cluster: &Cluster<'_>) -> anyhow::Result<()> {
     .body(serde_json::to_vec(&daemon_set())?)?;
     guest.request::<Value>(request).await?;
     let pods = Api::<Pod>::namespaced(guest.clone(), "default");
-    let of_set = ListParams::default().labels("app=hello");
-    until("a Pod runs on each Node", PODS, || async {
-        let found = pods.list(&of_set).await?.items;
-        let is_on = |pod: &&Pod| pod.status.as_ref().is_some_and(|s| s.pod_ip.is_some());
-        Ok((found.iter().filter(is_on).count() == 2).then_some(()))
+    let selector = ListParams::default().labels("app=hello");
+    until("a Pod runs on each Node", POD_TIMEOUT, || async {
+        let found = pods.list(&selector).await?.items;
+        let has_ip = |pod: &&Pod| pod.status.as_ref().is_some_and(|s| s.pod_ip.is_some());
+        Ok((found.iter().filter(has_ip).count() == 2).then_some(()))
     })
     .await?;
-    for pod in pods.list(&of_set).await?.items {
+    for pod in pods.list(&selector).await?.items {
         let name = pod.metadata.name.context("no name")?;
         let address = pod.status.and_then(|status| status.pod_ip);
         let url = format!("http://{}:8080/", address.context("no address")?);
-        shows_its_log(&guest, &name).await?;
+        wait_for_log(&guest, &name).await?;
         for machine in cluster.vms().await?.into_keys() {
-            let what = format!("{name} answers on {machine}");
-            until(&what, PODS, || async {
+            let what = format!("{name} is reachable from {machine}");
+            until(&what, POD_TIMEOUT, || async {
                 let argv = ["curl", "--silent", "--fail", "--max-time", "5", &*url];
                 let target = cluster.target(&machine);
-                let answer = cluster.stage.on_console(target, &argv).await?;
-                Ok(answer.contains("hello").then_some(()))
+                let response = cluster.env.exec(target, &argv).await?;
+                Ok(response.contains("hello").then_some(()))
             })
             .await?;
         }
@@ -106,14 +105,18 @@ async fn pods_reach_each_other(cluster: &Cluster<'_>) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The API server finds the kubelet.
-async fn shows_its_log(guest: &Client, pod: &str) -> anyhow::Result<()> {
-    until(&format!("{pod} shows its log"), PODS, || async {
-        let path = format!("/api/v1/namespaces/default/pods/{pod}/log");
-        let request = http::Request::get(path).body(Vec::new())?;
-        let log = guest.request_text(request).await?;
-        Ok(log.contains("serving").then_some(()))
-    })
+/// Reading a log shows that the API server reaches the kubelet.
+async fn wait_for_log(guest: &Client, pod: &str) -> anyhow::Result<()> {
+    until(
+        &format!("the log of {pod} is readable"),
+        POD_TIMEOUT,
+        || async {
+            let path = format!("/api/v1/namespaces/default/pods/{pod}/log");
+            let request = http::Request::get(path).body(Vec::new())?;
+            let log = guest.request_text(request).await?;
+            Ok(log.contains("serving").then_some(()))
+        },
+    )
     .await
 }
 

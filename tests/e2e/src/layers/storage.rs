@@ -1,4 +1,4 @@
-//! Disks of etcd that one storage host takes with it.
+//! etcd disks that share a storage host.
 
 use std::time::{Duration, Instant};
 
@@ -8,68 +8,76 @@ use serde_json::json;
 
 use super::hosts;
 use crate::cluster::Cluster;
-use crate::stage::Stage;
+use crate::env::TestEnv;
 
 const NAMESPACE: &str = "storage-spread";
-/// Within so long it is told of.
-const FOUND: Duration = Duration::from_secs(30);
+/// Deadline for reporting the shared host.
+const REPORT_DEADLINE: Duration = Duration::from_secs(30);
 
-/// Volumes that say nothing of where they lie are not judged. Then they are given hosts, which the API
-/// server allows once: two of them the same. Status names disks, volume and host, and nothing is moved.
-pub async fn etcd_disks_on_one_storage_host_are_found(stage: &Stage) -> anyhow::Result<()> {
-    let cluster = Cluster::new(stage, NAMESPACE, "disks");
+/// Volumes without node affinity are reported as unknown. After two are pinned to one host, the
+/// status names the disks, volumes and host, and no machine is replaced.
+pub async fn shared_storage_host(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = Cluster::new(env, NAMESPACE, "disks");
     let spec = json!({ "controlPlane": { "replicas": 3 }, "workers": [] });
     cluster.apply(0, &spec).await?;
-    cluster.is_whole_with(3, 0).await?;
+    cluster.wait_until_healthy(3, 0).await?;
     let kind = "StorageSpread";
-    cluster.condition(kind, "Unknown", "StorageUnknown").await?;
+    cluster
+        .wait_for_condition(kind, "Unknown", "StorageUnknown")
+        .await?;
     let machines = cluster.control_plane().await?;
-    let hosts = hosts(stage).await?;
+    let hosts = hosts(env).await?;
     let (Some(shared), Some(other)) = (hosts.first(), hosts.get(1)) else {
-        anyhow::bail!("it takes two hosts, there are {hosts:?}");
+        anyhow::bail!("need two hosts, found {hosts:?}");
     };
-    let mut words = vec![shared.clone(), "Delete no disk by hand".to_owned()];
+    let mut expected = vec![shared.clone(), "Delete no disk by hand".to_owned()];
     for (machine, host) in machines.iter().zip([shared, shared, other]) {
-        let volume = lay(stage, machine, host).await?;
+        let volume = pin_volume(env, machine, host).await?;
         if host == shared {
-            words.extend([names::root_disk(machine), volume]);
+            expected.extend([names::root_disk(machine), volume]);
         }
     }
-    let begun = Instant::now();
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    let started = Instant::now();
+    let expected: Vec<&str> = expected.iter().map(String::as_str).collect();
     cluster
-        .condition_says(kind, "False", "StorageHostShared", &words)
+        .wait_for_message(kind, "False", "StorageHostShared", &expected)
         .await?;
-    let found = begun.elapsed();
-    println!("  told of after {:.1} s", found.as_secs_f32());
-    anyhow::ensure!(found <= FOUND, "it took {found:?}");
-    cluster.is_whole_with(3, 0).await?;
+    let elapsed = started.elapsed();
+    println!("  reported after {:.1} s", elapsed.as_secs_f32());
+    anyhow::ensure!(
+        elapsed <= REPORT_DEADLINE,
+        "reported only after {elapsed:?}"
+    );
+    cluster.wait_until_healthy(3, 0).await?;
     let status = cluster.get().await?.status.context("no status")?;
     anyhow::ensure!(
         status.control_plane.disks_sharing_storage == Some(2),
-        "status says {:?}",
+        "disksSharingStorage is {:?}",
         status.control_plane.disks_sharing_storage
     );
     let selector = "--field-selector=reason=StorageHostShared";
     let events = ["-n", NAMESPACE, "get", "events", "-o", "name", selector];
-    let told = stage.kubectl(&events).await?;
-    anyhow::ensure!(told.lines().count() == 1, "events: {told:?}");
-    anyhow::ensure!(cluster.control_plane().await? == machines, "machines went");
+    let reported = env.kubectl(&events).await?;
+    anyhow::ensure!(reported.lines().count() == 1, "events: {reported:?}");
+    anyhow::ensure!(
+        cluster.control_plane().await? == machines,
+        "machines were replaced"
+    );
     cluster.delete().await
 }
 
-/// The volume of a machine's root disk can be reached from this host alone from now on. Answers its
-/// name.
-async fn lay(stage: &Stage, machine: &str, host: &str) -> anyhow::Result<String> {
-    let claim = names::root_disk(machine);
+/// Sets the node affinity of a root disk's PV, which is allowed once, and returns the PV's name.
+async fn pin_volume(env: &TestEnv, machine: &str, host: &str) -> anyhow::Result<String> {
+    let pvc = names::root_disk(machine);
     let name = "jsonpath={.spec.volumeName}";
-    let get = ["-n", NAMESPACE, "get", "pvc", &claim, "-o", name];
-    let volume = stage.kubectl(&get).await?.trim().to_owned();
-    let on = json!({ "key": "kubernetes.io/hostname", "operator": "In", "values": [host] });
-    let terms = json!([{ "matchExpressions": [on] }]);
+    let get = ["-n", NAMESPACE, "get", "pvc", &pvc, "-o", name];
+    let volume = env.kubectl(&get).await?.trim().to_owned();
+    let requirement =
+        json!({ "key": "kubernetes.io/hostname", "operator": "In", "values": [host] });
+    let terms = json!([{ "matchExpressions": [requirement] }]);
     let affinity = json!({ "nodeAffinity": { "required": { "nodeSelectorTerms": terms } } });
     let patch = json!({ "spec": affinity }).to_string();
     let arguments = ["patch", "pv", &volume, "--type=merge", "-p", &patch];
-    stage.kubectl(&arguments).await?;
+    env.kubectl(&arguments).await?;
     Ok(volume)
 }

@@ -1,4 +1,4 @@
-//! Certificates are renewed before they end.
+//! Certificate renewal.
 
 use std::time::{Duration, Instant};
 
@@ -6,30 +6,30 @@ use anyhow::Context as _;
 use serde_json::json;
 
 use crate::cluster::Cluster;
+use crate::env::TestEnv;
 use crate::prober::Prober;
-use crate::stage::Stage;
 use crate::wait::until;
 
-/// A guest whose certificates live for six minutes: its machine is replaced and its kubeconfig made
-/// anew before they end, without a person and without a lost request.
-pub async fn certificates_are_renewed_in_time(stage: &Stage) -> anyhow::Result<()> {
-    let cluster = Cluster::new(stage, "certificates", "short");
+/// With six-minute certificates, the machine is replaced and the kubeconfig reissued before expiry,
+/// without a lost request.
+pub async fn renew_certificates(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = Cluster::new(env, "certificates", "short");
     let short = json!({
         "controlPlane": { "replicas": 1, "certificateValidityPeriod": "6m" },
     });
     cluster.apply(0, &short).await?;
-    cluster.is_whole_with(1, 0).await?;
-    let (first, kubeconfig) = (end(&cluster).await?, user(&cluster).await?);
-    let begun = Instant::now();
+    cluster.wait_until_healthy(1, 0).await?;
+    let (first, kubeconfig) = (expiry(&cluster).await?, client_certificate(&cluster).await?);
+    let started = Instant::now();
     until(
-        "the kubeconfig is another",
+        "the kubeconfig is reissued",
         Duration::from_secs(360),
-        || async { Ok((user(&cluster).await? != kubeconfig).then_some(())) },
+        || async { Ok((client_certificate(&cluster).await? != kubeconfig).then_some(())) },
     )
     .await?;
     let prober = Prober::start(cluster.guest_config().await?);
     until(
-        "the machine is another",
+        "the machine is replaced",
         Duration::from_secs(360),
         || async {
             let machines = cluster.control_plane().await?;
@@ -39,12 +39,12 @@ pub async fn certificates_are_renewed_in_time(stage: &Stage) -> anyhow::Result<(
     .await?;
     println!(
         "  the machine was replaced after {:.0} s",
-        begun.elapsed().as_secs_f32()
+        started.elapsed().as_secs_f32()
     );
-    prober.stop().await?.has_lost_nothing()?;
-    let later = Duration::from_secs(30);
-    until("status tells of another end", later, || async {
-        Ok((end(&cluster).await? > first).then_some(()))
+    prober.stop().await?.ensure_none_lost()?;
+    let timeout = Duration::from_secs(30);
+    until("the status shows a later expiry", timeout, || async {
+        Ok((expiry(&cluster).await? > first).then_some(()))
     })
     .await?;
     let arguments = [
@@ -55,13 +55,13 @@ pub async fn certificates_are_renewed_in_time(stage: &Stage) -> anyhow::Result<(
         "short",
         "--timeout=180s",
     ];
-    stage.kubectl(&arguments).await.map(drop)
+    env.kubectl(&arguments).await.map(drop)
 }
 
-/// When the machines' certificates end, as status says.
-async fn end(cluster: &Cluster<'_>) -> anyhow::Result<String> {
+/// Reads the certificate expiry from the status.
+async fn expiry(cluster: &Cluster<'_>) -> anyhow::Result<String> {
     until(
-        "the end of certificates is known",
+        "the status shows the expiry",
         Duration::from_secs(30),
         || async {
             let status = cluster.get().await?.status.unwrap_or_default();
@@ -74,8 +74,7 @@ async fn end(cluster: &Cluster<'_>) -> anyhow::Result<String> {
     .await
 }
 
-/// The client certificate of the kubeconfig.
-async fn user(cluster: &Cluster<'_>) -> anyhow::Result<String> {
+async fn client_certificate(cluster: &Cluster<'_>) -> anyhow::Result<String> {
     let kubeconfig = cluster.kubeconfig().await?;
     let user = kubeconfig
         .auth_infos

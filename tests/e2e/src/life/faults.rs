@@ -1,5 +1,5 @@
-//! What is around a guest fails: a link, the load balancer, the infrastructure's API server. What it
-//! needs no repair for is repaired by nobody.
+//! Failures of the network, the load balancer and the infrastructure API server, which must not
+//! trigger remediation.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -9,32 +9,34 @@ use guestcluster_infra::faults::Fault;
 use kube::ResourceExt;
 use serde_json::json;
 
-use super::repair::PATIENCE;
+use super::remediation::FAST_REMEDIATION;
 use super::{LIFE, operator};
 use crate::audit::{Mark, Write};
 use crate::cluster::Cluster;
+use crate::env::TestEnv;
 use crate::prober::Prober;
-use crate::stage::Stage;
 use crate::wait::until;
 
-/// How long a machine may be unhealthy unless somebody sets it otherwise.
-pub(super) const PATIENT: &str = "--unhealthy-after=300s";
+/// The operator's default.
+pub(super) const DEFAULT_REMEDIATION: &str = "--unhealthy-after=300s";
 
-/// The group's guest, with 3 + 1 machines and nothing left to do, under an operator that leaves a
-/// machine which fails as long as `patience` says.
-pub(super) async fn stands<'a>(stage: &'a Stage, patience: &str) -> anyhow::Result<Cluster<'a>> {
-    operator::runs_with(stage, &[patience]).await?;
-    let cluster = Cluster::new(stage, LIFE, LIFE);
+/// Sets the operator's `--unhealthy-after` flag and returns the shared guest, healthy at 3 + 1.
+pub(super) async fn healthy_cluster<'a>(
+    env: &'a TestEnv,
+    flag: &str,
+) -> anyhow::Result<Cluster<'a>> {
+    operator::set_flags(env, &[flag]).await?;
+    let cluster = Cluster::new(env, LIFE, LIFE);
     let size = json!({
         "controlPlane": { "replicas": 3 },
         "workers": [{ "name": "general", "replicas": 1 }],
     });
-    cluster.is_given(&size).await?;
-    cluster.is_whole_with(3, 1).await?;
+    cluster.create_or_resize(&size).await?;
+    cluster.wait_until_healthy(3, 1).await?;
     Ok(cluster)
 }
 
-/// Who a guest's machines are: of each the UIDs of its VM and its instance, and the ID of its member.
+/// The VM and VMI UIDs and etcd member IDs of a guest.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Identities {
     machines: BTreeMap<String, (Option<String>, Option<String>)>,
@@ -42,9 +44,9 @@ pub(super) struct Identities {
 }
 
 impl Identities {
-    pub(super) async fn of(cluster: &Cluster<'_>) -> anyhow::Result<Self> {
-        let instances = cluster.instances().await?;
-        let uid = |name: &String| instances.get(name).and_then(ResourceExt::uid);
+    pub(super) async fn capture(cluster: &Cluster<'_>) -> anyhow::Result<Self> {
+        let vmis = cluster.vmis().await?;
+        let uid = |name: &String| vmis.get(name).and_then(ResourceExt::uid);
         let vms = cluster.vms().await?.into_iter();
         let first = cluster.control_plane().await?.into_iter().next();
         let members = cluster.etcd_members(&first.context("no machine")?).await?;
@@ -56,206 +58,212 @@ impl Identities {
         })
     }
 
-    /// Fails unless the guest is whole and its machines are those of before.
-    pub(super) async fn are_kept(&self, cluster: &Cluster<'_>) -> anyhow::Result<()> {
-        cluster.is_whole_with(3, 1).await?;
-        let now = Self::of(cluster).await?;
-        anyhow::ensure!(now == *self, "they were {self:?} and are {now:?}");
+    /// Fails unless the guest is healthy with the same machines.
+    pub(super) async fn ensure_unchanged(&self, cluster: &Cluster<'_>) -> anyhow::Result<()> {
+        cluster.wait_until_healthy(3, 1).await?;
+        let now = Self::capture(cluster).await?;
+        anyhow::ensure!(now == *self, "expected {self:?}, found {now:?}");
         Ok(())
     }
 }
 
 impl Cluster<'_> {
-    /// Has the operator look at the guest now: one in which nothing happens is looked at once a minute.
-    pub(super) async fn is_looked_at(&self) -> anyhow::Result<()> {
+    /// Triggers a reconcile. An idle guest is otherwise reconciled once a minute.
+    pub(super) async fn trigger_reconcile(&self) -> anyhow::Result<()> {
         let machine = self.control_plane().await?.pop().context("no machine")?;
-        let stamp = format!("e2e/looked-at={:?}", rand::random::<u64>());
+        let stamp = format!("e2e/reconcile={:?}", rand::random::<u64>());
         let arguments = ["annotate", "vm", &machine, &stamp, "--overwrite"];
         let arguments = [&["-n", self.namespace][..], &arguments].concat();
-        self.stage.kubectl(&arguments).await.map(drop)
+        self.env.kubectl(&arguments).await.map(drop)
     }
 }
 
-/// How long load balancers and kube-proxies may lead to a member after its machine is said not to be ready.
-const AFTERGLOW: Duration = Duration::from_secs(5);
+/// How long load balancers and kube-proxy may keep routing to an unready machine.
+const PROPAGATION_DELAY: Duration = Duration::from_secs(5);
 
-/// How often the link is cut if etcd elects a leader meanwhile, as it may on a busy computer: then another
-/// member is without one, and the endpoint needs as long as before to be rid of it.
-const CUTS: u32 = 3;
+/// Load can cause an etcd election, which isolates a different member and invalidates the attempt.
+const MAX_ATTEMPTS: u32 = 3;
 
-/// The link between etcd's leader and another member is cut. That one has no leader, because the third
-/// one hears the old one still: it leaves the endpoint, and status tells. Nobody is replaced, and when
-/// the link is back so is the member.
-pub async fn a_cut_link_replaces_nobody(stage: &Stage) -> anyhow::Result<()> {
-    let cluster = stands(stage, PATIENT).await?;
-    let before = Identities::of(&cluster).await?;
-    for _ in 0..CUTS {
-        let reign = cluster.etcd_reign().await?;
+/// Partitions the etcd leader from one follower. The third member prevents an election, so the
+/// follower is removed from the endpoint and reported. It recovers afterwards, and no machine is
+/// replaced.
+pub async fn network_partition(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = healthy_cluster(env, DEFAULT_REMEDIATION).await?;
+    let before = Identities::capture(&cluster).await?;
+    for _ in 0..MAX_ATTEMPTS {
+        let leadership = cluster.etcd_leader_and_term().await?;
         let prober = Prober::start(cluster.guest_config().await?);
-        let out = a_link_is_cut(&cluster, &reign.0).await?;
-        before.are_kept(&cluster).await?;
+        let removed_after = partition(&cluster, &leadership.0).await?;
+        before.ensure_unchanged(&cluster).await?;
         let outcome = prober.stop().await?;
-        let (asked, failed) = outcome.since(Duration::ZERO);
+        let (sent, failed) = outcome.since(Duration::ZERO);
         println!(
-            "  {failed} of {asked} requests failed; the member was out after {} s",
-            out.as_secs()
+            "  {failed} of {sent} requests failed; the member left the endpoint after {} s",
+            removed_after.as_secs()
         );
-        let now = cluster.etcd_reign().await?;
-        if now != reign {
-            println!("  etcd had an election: {reign:?} became {now:?}");
+        let now = cluster.etcd_leader_and_term().await?;
+        if now != leadership {
+            println!("  etcd had an election: {leadership:?} became {now:?}");
             continue;
         }
-        // A third of the endpoint, for as long as it takes to leave it.
+        // A third of the requests fail until the member leaves the endpoint.
         anyhow::ensure!(failed <= 50, "{failed} requests failed");
-        return outcome.after(out).has_lost_nothing();
+        return outcome.after(removed_after).ensure_none_lost();
     }
-    anyhow::bail!("etcd had an election each of {CUTS} times")
+    anyhow::bail!("etcd had an election in all {MAX_ATTEMPTS} attempts")
 }
 
-/// Cuts the link between etcd's leader and another member until that one is out of the endpoint, and
-/// returns after how long it was.
-async fn a_link_is_cut(cluster: &Cluster<'_>, leader: &str) -> anyhow::Result<Duration> {
+/// Partitions the leader from a follower, and returns how long the follower took to leave the
+/// endpoint.
+async fn partition(cluster: &Cluster<'_>, leader: &str) -> anyhow::Result<Duration> {
     let mut others = cluster.control_plane().await?.into_iter();
-    let other = others.find(|name| name != leader).context("it is alone")?;
+    let other = others.find(|name| name != leader).context("no follower")?;
     let (one, two) = (cluster.target(leader), cluster.target(&other));
-    let begun = Instant::now();
+    let started = Instant::now();
     let cut = Fault::CutBetween(one.clone(), two.clone());
-    cluster.stage.fault(cut).await?;
-    let told = async {
-        is_told_of(cluster, &other).await?;
-        let out = begun.elapsed() + AFTERGLOW;
-        tokio::time::sleep(AFTERGLOW * 3).await;
-        anyhow::Ok(out)
+    cluster.env.fault(cut).await?;
+    let reported = async {
+        wait_until_degraded(cluster, &other).await?;
+        let removed_after = started.elapsed() + PROPAGATION_DELAY;
+        tokio::time::sleep(PROPAGATION_DELAY * 3).await;
+        anyhow::Ok(removed_after)
     }
     .await;
-    cluster.stage.fault(Fault::RestoreBetween(one, two)).await?;
-    told
+    cluster.env.fault(Fault::RestoreBetween(one, two)).await?;
+    reported
 }
 
-/// Status says that a machine's member is sick, and then that the machine does not serve.
-async fn is_told_of(cluster: &Cluster<'_>, machine: &str) -> anyhow::Result<()> {
-    let words = [machine, "does not answer"];
+/// Waits until the status reports the member as unhealthy and the control plane as degraded.
+async fn wait_until_degraded(cluster: &Cluster<'_>, machine: &str) -> anyhow::Result<()> {
+    let expected = [machine, "does not answer"];
     cluster
-        .condition_says("EtcdHealthy", "False", "EtcdUnhealthy", &words)
+        .wait_for_message("EtcdHealthy", "False", "EtcdUnhealthy", &expected)
         .await?;
-    let words = ["2 of 3", machine];
+    let expected = ["2 of 3", machine];
     cluster
-        .condition_says("ControlPlaneAvailable", "True", "Degraded", &words)
+        .wait_for_message("ControlPlaneAvailable", "True", "Degraded", &expected)
         .await?;
     Ok(())
 }
 
-/// The load balancer is dead. The guest lives on behind it; status says that nobody gets through, which
-/// is not that there is no guest; no machine is touched, and all is well when it is back.
-pub async fn a_dead_load_balancer_costs_no_machine(stage: &Stage) -> anyhow::Result<()> {
-    let cluster = stands(stage, PATIENCE).await?;
-    let before = Identities::of(&cluster).await?;
-    // The longer form is longer than it takes the guest to give a worker's Node up, which is 50 s, and
-    // the operator to lose its patience.
-    let away = Duration::from_secs(if stage.full { 120 } else { 40 });
-    let begun = Instant::now();
-    stage.fault(Fault::StopLoadBalancer).await?;
-    let told = async {
-        cluster.is_looked_at().await?;
-        let words = ["the guest serves", "no connection"];
+/// During a load balancer outage, the status reports an unreachable endpoint but a healthy control
+/// plane. No machine is touched.
+pub async fn load_balancer_outage(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = healthy_cluster(env, FAST_REMEDIATION).await?;
+    let before = Identities::capture(&cluster).await?;
+    // With `--full`, outlast the guest's 50 s node grace period plus `--unhealthy-after`.
+    let outage = Duration::from_secs(if env.full { 120 } else { 40 });
+    let started = Instant::now();
+    env.fault(Fault::StopLoadBalancer).await?;
+    let reported = async {
+        cluster.trigger_reconcile().await?;
+        let expected = ["the guest serves", "no connection"];
         cluster
-            .condition_says("EndpointReady", "Unknown", "EndpointUnreachable", &words)
+            .wait_for_message("EndpointReady", "Unknown", "EndpointUnreachable", &expected)
             .await?;
-        println!("  status told after {:.0} s", begun.elapsed().as_secs_f32());
-        // Until the guest gives up its workers, the way there may be cut for the operator alone.
-        if stage.full {
+        println!("  reported after {:.0} s", started.elapsed().as_secs_f32());
+        // Until workers become NotReady, the outage might affect only the operator.
+        if env.full {
             cluster
-                .condition("Ready", "False", "EndpointUnreachable")
+                .wait_for_condition("Ready", "False", "EndpointUnreachable")
                 .await?;
         }
         cluster
-            .condition_says("ControlPlaneAvailable", "True", "Available", &["3 of 3"])
+            .wait_for_message("ControlPlaneAvailable", "True", "Available", &["3 of 3"])
             .await?;
-        anyhow::ensure!(cluster.nodes().await.is_err(), "the endpoint answers");
-        tokio::time::sleep(away.saturating_sub(begun.elapsed())).await;
-        cluster.etcd_is_whole().await
+        anyhow::ensure!(
+            cluster.nodes().await.is_err(),
+            "the endpoint is still reachable"
+        );
+        tokio::time::sleep(outage.saturating_sub(started.elapsed())).await;
+        cluster.ensure_etcd_healthy().await
     }
     .await;
-    stage.fault(Fault::StartLoadBalancer).await?;
-    told?;
-    let back = Instant::now();
-    before.are_kept(&cluster).await?;
+    env.fault(Fault::StartLoadBalancer).await?;
+    reported?;
+    let restored = Instant::now();
+    before.ensure_unchanged(&cluster).await?;
     println!(
-        "  all was well {:.0} s after it was back",
-        back.elapsed().as_secs_f32()
+        "  recovered {:.0} s after the outage",
+        restored.elapsed().as_secs_f32()
     );
     Ok(())
 }
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// The infrastructure's API server is away for a minute, or for ten. The guest serves without it and loses no
-/// request; when it is back, nothing is made, deleted or restarted.
-pub async fn a_guest_serves_without_the_infrastructures_api(stage: &Stage) -> anyhow::Result<()> {
-    let cluster = stands(stage, PATIENT).await?;
-    let before = Identities::of(&cluster).await?;
+/// The infrastructure API server is down for a minute, or ten with `--full`. The guest loses no
+/// request, and nothing is created, deleted or restarted afterwards.
+pub async fn infra_api_outage(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = healthy_cluster(env, DEFAULT_REMEDIATION).await?;
+    let before = Identities::capture(&cluster).await?;
     let prober = Prober::start(cluster.guest_config().await?);
-    let mark = Mark::now(stage)?;
-    stage.fault(Fault::StopApiServer).await?;
-    tokio::time::sleep(MINUTE * if stage.full { 10 } else { 1 }).await;
-    stage.fault(Fault::StartApiServer).await?;
-    let back = Instant::now();
-    until("it is back", Duration::from_secs(90), || async {
-        cluster.get().await.map(Some)
-    })
+    let mark = Mark::now(env)?;
+    env.fault(Fault::StopApiServer).await?;
+    tokio::time::sleep(MINUTE * if env.full { 10 } else { 1 }).await;
+    env.fault(Fault::StartApiServer).await?;
+    let restored = Instant::now();
+    until(
+        "the API server is back",
+        Duration::from_secs(90),
+        || async { cluster.get().await.map(Some) },
+    )
     .await?;
-    before.are_kept(&cluster).await?;
-    // Whoever takes a host for dead whose heartbeats did not arrive does so within a minute.
-    if stage.full {
-        tokio::time::sleep(MINUTE.saturating_sub(back.elapsed())).await;
-        before.are_kept(&cluster).await?;
+    before.ensure_unchanged(&cluster).await?;
+    // Any reaction to the missed host heartbeats would come within a minute.
+    if env.full {
+        tokio::time::sleep(MINUTE.saturating_sub(restored.elapsed())).await;
+        before.ensure_unchanged(&cluster).await?;
     }
-    let made_or_deleted = |write: &&Write| write.verb != "patch" && write.verb != "update";
-    let writes = mark.writes(stage)?;
-    let writes: Vec<_> = writes.iter().filter(made_or_deleted).collect();
+    let creates_or_deletes = |write: &&Write| write.verb != "patch" && write.verb != "update";
+    let writes = mark.writes(env)?;
+    let writes: Vec<_> = writes.iter().filter(creates_or_deletes).collect();
     let lines: Vec<_> = writes.iter().map(|write| write.line()).collect();
     anyhow::ensure!(lines.is_empty(), "{lines:?}");
-    prober.stop().await?.has_lost_nothing()
+    prober.stop().await?.ensure_none_lost()
 }
 
-/// A person adds members to etcd that no machine of ours will ever start: a learner, which would block
-/// every join, and a voter, which counts as one that does not answer. Both are taken out, and an event
-/// says so.
-pub async fn members_without_a_machine_are_taken_out(stage: &Stage) -> anyhow::Result<()> {
-    let cluster = stands(stage, PATIENT).await?;
-    let before = Identities::of(&cluster).await?;
-    let asked = cluster.etcd_leader().await?;
-    // Addresses that documents may use and nobody has (RFC 5737).
+/// etcd members without a machine are removed, with an event. A learner would block every join, and
+/// a voter counts against quorum.
+pub async fn remove_orphan_members(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = healthy_cluster(env, DEFAULT_REMEDIATION).await?;
+    let before = Identities::capture(&cluster).await?;
+    let leader = cluster.etcd_leader().await?;
+    // Documentation addresses (RFC 5737).
     for (address, learner) in [("192.0.2.1", true), ("192.0.2.2", false)] {
-        let id = cluster.gets_a_stranger(address, learner).await?;
-        let begun = Instant::now();
-        cluster.is_looked_at().await?;
-        until("it is out", Duration::from_secs(60), || async {
-            let members = cluster.etcd_members(&asked).await?;
+        let id = cluster.add_orphan_member(address, learner).await?;
+        let started = Instant::now();
+        cluster.trigger_reconcile().await?;
+        until("the member is removed", Duration::from_secs(60), || async {
+            let members = cluster.etcd_members(&leader).await?;
             Ok(members.iter().all(|m| m.id != id).then_some(()))
         })
         .await?;
-        let what = if learner { "learner" } else { "voter" };
+        let kind = if learner { "learner" } else { "voter" };
         println!(
-            "  the {what} {id:x} was out after {:.0} s",
-            begun.elapsed().as_secs_f32()
+            "  {kind} {id:x} was removed after {:.0} s",
+            started.elapsed().as_secs_f32()
         );
         let id = format!("{id:x}");
-        until("an event tells", Duration::from_secs(20), || async {
-            let reason = "reason=EtcdMemberRemoved";
-            let text = "jsonpath={range .items[*]}{.message}{'\\n'}{end}";
-            let events = ["get", "events", "--field-selector", reason, "-o", text];
-            let events = [&["-n", LIFE][..], &events].concat();
-            let told = stage.kubectl(&events).await?;
-            anyhow::ensure!(told.contains(&id), "events: {told}");
-            Ok(Some(()))
-        })
+        until(
+            "an event names the member",
+            Duration::from_secs(20),
+            || async {
+                let reason = "reason=EtcdMemberRemoved";
+                let text = "jsonpath={range .items[*]}{.message}{'\\n'}{end}";
+                let events = ["get", "events", "--field-selector", reason, "-o", text];
+                let events = [&["-n", LIFE][..], &events].concat();
+                let reported = env.kubectl(&events).await?;
+                anyhow::ensure!(reported.contains(&id), "events: {reported}");
+                Ok(Some(()))
+            },
+        )
         .await?;
-        let words = ["3 members healthy"];
+        let expected = ["3 members healthy"];
         cluster
-            .condition_says("EtcdHealthy", "True", "Settled", &words)
+            .wait_for_message("EtcdHealthy", "True", "Settled", &expected)
             .await?;
-        before.are_kept(&cluster).await?;
+        before.ensure_unchanged(&cluster).await?;
     }
     Ok(())
 }

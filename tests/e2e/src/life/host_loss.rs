@@ -1,4 +1,4 @@
-//! A host dies for good while a guest changes.
+//! Permanent host failure during a rollout.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -8,79 +8,81 @@ use guestcluster_infra::faults::Fault;
 use kube::ResourceExt as _;
 use serde_json::json;
 
-use super::CHANGE;
-use super::faults::{PATIENT, stands};
+use super::CHANGE_TIMEOUT;
+use super::faults::{DEFAULT_REMEDIATION, healthy_cluster};
 use crate::cluster::Cluster;
+use crate::env::TestEnv;
 use crate::prober::Prober;
-use crate::stage::Stage;
 use crate::wait::until;
 
-/// The taint that says that a host is off.
+/// The taint that marks a host as fenced.
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
-/// With two thirds of an endpoint that answer there is no such long time without an answer, elections
-/// of a leader included.
-const SILENCE: Duration = Duration::from_secs(10);
+/// With two of three backends up, no outage lasts this long, even with a leader election.
+const MAX_OUTAGE: Duration = Duration::from_secs(10);
 
-/// A host dies in the middle of an upgrade, with a member that is still to be replaced. Until a person
-/// says that it is off nothing is forced, and a condition says what to do; then its machine comes back
-/// elsewhere, and the upgrade comes to its end. There was a quorum at any time.
-pub async fn a_host_dies_amid_an_upgrade(stage: &Stage) -> anyhow::Result<()> {
-    let cluster = stands(stage, PATIENT).await?;
+/// The host of an old member fails during an upgrade. The operator forces nothing and asks for
+/// fencing. Once fenced, the machine restarts on another host and the upgrade completes. Quorum
+/// holds throughout.
+pub async fn host_loss_during_upgrade(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = healthy_cluster(env, DEFAULT_REMEDIATION).await?;
     let old: BTreeSet<String> = cluster.vms().await?.into_keys().collect();
-    // The oldest machine goes first.
+    // The newest machine is replaced last.
     let last = cluster.control_plane().await?.pop().context("no machine")?;
-    let (version, image) = stage.next_image()?;
+    let (version, image) = env.next_image()?;
     let prober = Prober::start(cluster.guest_config().await?);
-    let begun = Instant::now();
+    let started = Instant::now();
     cluster
         .edit(&json!({ "version": version, "image": { "registry": image } }))
         .await?;
-    a_successor_votes(&cluster, (&last, &old)).await?;
+    wait_for_new_voter(&cluster, (&last, &old)).await?;
     let host = cluster.host_of(&last).await?;
-    stage.fault(Fault::KillHost(host.clone())).await?;
+    env.fault(Fault::KillHost(host.clone())).await?;
     println!(
-        "  {host} died with {last} after {:.0} s",
-        begun.elapsed().as_secs_f32()
+        "  killed {host}, which ran {last}, after {:.0} s",
+        started.elapsed().as_secs_f32()
     );
-    let ended = async {
-        is_awaited(&cluster, (&last, &host)).await?;
-        is_fenced(&cluster, (&last, &host)).await?;
-        cluster.is_whole_with(3, 1).await
+    let upgraded = async {
+        check_awaiting_fence(&cluster, (&last, &host)).await?;
+        fence(&cluster, (&last, &host)).await?;
+        cluster.wait_until_healthy(3, 1).await
     }
     .await;
-    stage.fault(Fault::ReviveHost(host.clone())).await?;
+    env.fault(Fault::ReviveHost(host.clone())).await?;
     let untaint = format!("{OUT_OF_SERVICE}-");
-    let untainted = stage.kubectl(&["taint", "node", &host, &untaint]).await;
-    ended?;
+    let untainted = env.kubectl(&["taint", "node", &host, &untaint]).await;
+    upgraded?;
     untainted?;
     println!(
         "  3 + 1 ran {version} after {:.0} s",
-        begun.elapsed().as_secs_f32()
+        started.elapsed().as_secs_f32()
     );
     let outcome = prober.stop().await?;
-    let (asked, failed) = outcome.since(Duration::ZERO);
-    let silence = outcome.longest_silence();
-    println!("  {failed} of {asked} requests were lost, the longest silence was {silence:.1?}");
-    anyhow::ensure!(silence < SILENCE, "nobody answered for {silence:?}");
-    is_new(&cluster, (&version, &old)).await?;
+    let (sent, failed) = outcome.since(Duration::ZERO);
+    let outage = outcome.longest_outage();
+    println!("  {failed} of {sent} requests were lost, the longest outage was {outage:.1?}");
+    anyhow::ensure!(
+        outage < MAX_OUTAGE,
+        "the API was unavailable for {outage:?}"
+    );
+    check_upgraded(&cluster, (&version, &old)).await?;
     until("the host is back", Duration::from_secs(60), || async {
         let is_ready = "jsonpath={.status.conditions[?(@.type=='Ready')].status}";
         let arguments = ["get", "node", &host, "-o", is_ready];
-        let ready = stage.kubectl(&arguments).await?;
+        let ready = env.kubectl(&arguments).await?;
         Ok((ready == "True").then_some(()))
     })
     .await?;
-    cluster.is_whole_with(3, 1).await
+    cluster.wait_until_healthy(3, 1).await
 }
 
-/// Waits until one of the new control-plane machines votes, asked of one that stays for long.
-async fn a_successor_votes(
+/// Waits until `witness` sees a new control-plane machine as a voter.
+async fn wait_for_new_voter(
     cluster: &Cluster<'_>,
-    (asked, old): (&str, &BTreeSet<String>),
+    (witness, old): (&str, &BTreeSet<String>),
 ) -> anyhow::Result<()> {
-    until("a successor votes", CHANGE, || async {
-        let members = cluster.etcd_members(asked).await?;
+    until("a replacement is a voter", CHANGE_TIMEOUT, || async {
+        let members = cluster.etcd_members(witness).await?;
         let new = |name: &String| !name.is_empty() && !old.contains(name);
         let votes = members.iter().any(|m| !m.learner && new(&m.name));
         Ok(votes.then_some(()))
@@ -88,60 +90,70 @@ async fn a_successor_votes(
     .await
 }
 
-/// What died is told of with what a person can do, and left as it is until somebody does.
-async fn is_awaited(cluster: &Cluster<'_>, (machine, host): (&str, &str)) -> anyhow::Result<()> {
-    let before = traces(cluster, machine).await?;
+/// The condition shows the fencing command, and the machine's objects stay untouched.
+async fn check_awaiting_fence(
+    cluster: &Cluster<'_>,
+    (machine, host): (&str, &str),
+) -> anyhow::Result<()> {
+    let before = object_states(cluster, machine).await?;
     let command = format!("kubectl taint node {host} {OUT_OF_SERVICE}=nodeshutdown:NoExecute");
-    let words = [host, machine, "may still run", &command];
+    let expected = [host, machine, "may still run", &command];
     cluster
-        .condition_says("Remediating", "True", "AwaitingFence", &words)
+        .wait_for_message("Remediating", "True", "AwaitingFence", &expected)
         .await?;
     tokio::time::sleep(Duration::from_secs(10)).await;
-    let now = traces(cluster, machine).await?;
+    let now = object_states(cluster, machine).await?;
     anyhow::ensure!(
         now == before,
-        "{machine} was {before:?} and is {now:?} before anybody said that {host} is off"
+        "{machine} changed from {before:?} to {now:?} before {host} was fenced"
     );
     Ok(())
 }
 
-/// UIDs of a machine's VM, instance and launcher Pod, and whether they are being deleted.
-async fn traces(cluster: &Cluster<'_>, machine: &str) -> anyhow::Result<[(String, bool); 3]> {
+/// Returns the UID and deletion state of a machine's VM, VMI and launcher Pod.
+async fn object_states(
+    cluster: &Cluster<'_>,
+    machine: &str,
+) -> anyhow::Result<[(String, bool); 3]> {
     let vm = cluster.vms().await?.remove(machine).context("no VM")?;
-    let mut instances = cluster.instances().await?;
-    let instance = instances.remove(machine).context("no instance")?;
+    let mut vmis = cluster.vmis().await?;
+    let vmi = vmis.remove(machine).context("no VMI")?;
     let mut launchers = cluster.launchers().await?;
     let launcher = launchers.remove(machine).context("no launcher Pod")?;
-    let metas = [vm.metadata, instance.metadata, launcher.metadata];
+    let metas = [vm.metadata, vmi.metadata, launcher.metadata];
     Ok(metas.map(|meta| {
-        let going = meta.deletion_timestamp.is_some();
-        (meta.uid.unwrap_or_default(), going)
+        let terminating = meta.deletion_timestamp.is_some();
+        (meta.uid.unwrap_or_default(), terminating)
     }))
 }
 
-/// A person says that the host is off, in the words of the condition: its machine comes back on another.
-async fn is_fenced(cluster: &Cluster<'_>, (machine, host): (&str, &str)) -> anyhow::Result<()> {
+/// Taints the host as the condition advises, and waits for the machine to move.
+async fn fence(cluster: &Cluster<'_>, (machine, host): (&str, &str)) -> anyhow::Result<()> {
     let uid = || async { anyhow::Ok(cluster.vms().await?.remove(machine).and_then(|vm| vm.uid())) };
     let before = uid().await?;
     let taint = format!("{OUT_OF_SERVICE}=nodeshutdown:NoExecute");
-    let begun = Instant::now();
+    let started = Instant::now();
     let arguments = ["taint", "node", host, &taint];
-    cluster.stage.kubectl(&arguments).await?;
-    until("it runs elsewhere", Duration::from_secs(120), || async {
-        let now = cluster.host_of(machine).await?;
-        Ok((now != host).then_some(()))
-    })
+    cluster.env.kubectl(&arguments).await?;
+    until(
+        "the machine runs on another host",
+        Duration::from_secs(120),
+        || async {
+            let now = cluster.host_of(machine).await?;
+            Ok((now != host).then_some(()))
+        },
+    )
     .await?;
     println!(
         "  {machine} was on another host {:.0} s after the taint",
-        begun.elapsed().as_secs_f32()
+        started.elapsed().as_secs_f32()
     );
-    anyhow::ensure!(uid().await? == before, "{machine} is another machine");
+    anyhow::ensure!(uid().await? == before, "the VM of {machine} was recreated");
     Ok(())
 }
 
-/// Every machine is another one, of the new version.
-async fn is_new(
+/// Checks that every machine was replaced and runs the new version.
+async fn check_upgraded(
     cluster: &Cluster<'_>,
     (version, old): (&str, &BTreeSet<String>),
 ) -> anyhow::Result<()> {

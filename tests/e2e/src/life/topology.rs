@@ -1,4 +1,4 @@
-//! Guests whose control-plane machines are workers too, and a guest on one machine.
+//! The Converged topology and the Lab profile.
 
 use std::collections::BTreeMap;
 
@@ -7,15 +7,15 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use serde_json::json;
 
 use crate::cluster::{Cluster, is_ready};
-use crate::stage::Stage;
+use crate::env::TestEnv;
 
 const NAMESPACE: &str = "topology";
 
-/// Three converged machines carry the control plane and the tenant's Pods; a lab guest does the same on
-/// one, and says what that means. The first shrinks to one machine and serves on.
-pub async fn converged_and_lab_guests_run(stage: &Stage) -> anyhow::Result<()> {
-    let converged = Cluster::new(stage, NAMESPACE, "converged");
-    let lab = Cluster::new(stage, NAMESPACE, "lab");
+/// A converged guest and a one-machine lab guest run workloads. The lab guest reports its lack of
+/// redundancy, and the converged one scales down to one machine.
+pub async fn converged_and_lab(env: &TestEnv) -> anyhow::Result<()> {
+    let converged = Cluster::new(env, NAMESPACE, "converged");
+    let lab = Cluster::new(env, NAMESPACE, "lab");
     let three = json!({ "topology": "Converged", "workers": [] });
     let one = json!({
         "topology": "Converged", "profile": "Lab", "workers": [],
@@ -23,15 +23,15 @@ pub async fn converged_and_lab_guests_run(stage: &Stage) -> anyhow::Result<()> {
     });
     converged.apply(0, &three).await?;
     lab.apply(0, &one).await?;
-    lab.is_whole_with(1, 0).await?;
-    converged.is_whole_with(3, 0).await?;
+    lab.wait_until_healthy(1, 0).await?;
+    converged.wait_until_healthy(3, 0).await?;
     for cluster in [&converged, &lab] {
-        carries_both(cluster).await?;
+        check_converged_nodes(cluster).await?;
     }
-    converged.guest_deploys("web", 6, None).await?;
-    lab.guest_deploys("web", 2, None).await?;
-    let words = ["does not survive the loss of"];
-    lab.condition_says("PlacementHealthy", "True", "LabProfile", &words)
+    converged.deploy_workload("web", 6, None).await?;
+    lab.deploy_workload("web", 2, None).await?;
+    let expected = ["does not survive the loss of"];
+    lab.wait_for_message("PlacementHealthy", "True", "LabProfile", &expected)
         .await?;
     let vm = [
         "-n",
@@ -42,19 +42,19 @@ pub async fn converged_and_lab_guests_run(stage: &Stage) -> anyhow::Result<()> {
         "-o",
         "jsonpath={.spec.template.spec.affinity}",
     ];
-    let affinity = stage.kubectl(&vm).await?;
+    let affinity = env.kubectl(&vm).await?;
     anyhow::ensure!(affinity.is_empty(), "a lab machine has affinity {affinity}");
     converged
         .edit(&json!({ "controlPlane": { "replicas": 1 } }))
         .await?;
-    converged.is_whole_with(1, 0).await?;
-    converged.guest_deploys("web", 6, None).await?;
+    converged.wait_until_healthy(1, 0).await?;
+    converged.deploy_workload("web", 6, None).await?;
     let arguments = ["-n", NAMESPACE, "delete", "gc", "--all", "--timeout=180s"];
-    stage.kubectl(&arguments).await.map(drop)
+    env.kubectl(&arguments).await.map(drop)
 }
 
-/// Every Node has both roles and takes Pods, and keeps memory back for the control plane.
-async fn carries_both(cluster: &Cluster<'_>) -> anyhow::Result<()> {
+/// Every Node has both roles, no control-plane taint, and reserved memory.
+async fn check_converged_nodes(cluster: &Cluster<'_>) -> anyhow::Result<()> {
     for (name, node) in cluster.nodes().await? {
         anyhow::ensure!(is_ready(&node), "{name} is not ready");
         let labels = node.metadata.labels.unwrap_or_default();
@@ -63,16 +63,16 @@ async fn carries_both(cluster: &Cluster<'_>) -> anyhow::Result<()> {
             anyhow::ensure!(labels.contains_key(&label), "{name} lacks {label}");
         }
         let taints = node.spec.and_then(|spec| spec.taints).unwrap_or_default();
-        let repels = taints
+        let is_tainted = taints
             .iter()
             .any(|taint| taint.key.contains("control-plane"));
-        anyhow::ensure!(!repels, "{name} has {taints:?}");
+        anyhow::ensure!(!is_tainted, "{name} has {taints:?}");
         let status = node.status.context("no status")?;
         let memory = |all: Option<BTreeMap<String, Quantity>>| all?.remove("memory");
-        let (all, left) = (memory(status.capacity), memory(status.allocatable));
+        let (capacity, allocatable) = (memory(status.capacity), memory(status.allocatable));
         anyhow::ensure!(
-            all != left,
-            "{name} keeps no memory back: {left:?} of {all:?}"
+            capacity != allocatable,
+            "{name} reserves no memory: {allocatable:?} of {capacity:?}"
         );
     }
     Ok(())

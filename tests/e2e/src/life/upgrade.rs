@@ -1,4 +1,4 @@
-//! Machines are replaced because their specification changes.
+//! Version upgrades and template rollouts.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -13,51 +13,50 @@ use serde_json::json;
 use super::workload::Watcher;
 use crate::audit::Mark;
 use crate::cluster::Cluster;
+use crate::env::TestEnv;
 use crate::prober::Prober;
-use crate::stage::Stage;
 use crate::wait::until;
 
 /// Namespace and name of the cluster that is upgraded.
 const UPGRADE: &str = "upgrade";
 
-/// A guest of 3 + 3 goes from one minor to the next: every machine is another one afterwards, all of
-/// the guest runs the new version, no request is lost, and a workload with a budget always has a ready
-/// Pod.
-pub async fn an_upgrade_loses_no_request(stage: &Stage) -> anyhow::Result<()> {
-    let cluster = Cluster::new(stage, UPGRADE, UPGRADE);
+/// Upgrades a 3 + 3 guest by one minor. Every machine is replaced, no request is lost, and a
+/// workload with a PDB always has a ready Pod.
+pub async fn upgrade_minor(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = Cluster::new(env, UPGRADE, UPGRADE);
     cluster.apply(3, &json!({})).await?;
-    cluster.is_whole_with(3, 3).await?;
-    cluster.guest_deploys("web", 3, Some(2)).await?;
+    cluster.wait_until_healthy(3, 3).await?;
+    cluster.deploy_workload("web", 3, Some(2)).await?;
     let before: BTreeSet<String> = cluster.vms().await?.into_keys().collect();
-    let (version, image) = stage.next_image()?;
+    let (version, image) = env.next_image()?;
     let prober = Prober::start(cluster.guest_config().await?);
     let watcher = Watcher::start(&cluster, "web").await?;
-    let (begun, mark) = (Instant::now(), Mark::now(stage)?);
+    let (started, mark) = (Instant::now(), Mark::now(env)?);
     cluster
         .edit(&json!({ "version": version, "image": { "registry": image } }))
         .await?;
-    cluster.is_whole_with(3, 3).await?;
-    let took = begun.elapsed().as_secs_f32();
-    let writes = mark.writes(stage)?.len();
-    println!("  3 + 3 upgraded in {took:.0} s with {writes} writes");
+    cluster.wait_until_healthy(3, 3).await?;
+    let elapsed = started.elapsed().as_secs_f32();
+    let writes = mark.writes(env)?.len();
+    println!("  3 + 3 upgraded in {elapsed:.0} s with {writes} writes");
     let outcome = prober.stop().await?;
-    watcher.never_saw_none().await?;
+    watcher.ensure_always_available().await?;
     let after: BTreeSet<String> = cluster.vms().await?.into_keys().collect();
     anyhow::ensure!(before.is_disjoint(&after), "not all of {after:?} are new");
-    outcome.has_lost_nothing()?;
-    runs(&cluster, &version).await?;
+    outcome.ensure_none_lost()?;
+    check_version(&cluster, &version).await?;
     until("one image is left", Duration::from_secs(60), || async {
         let selector = "guestcluster.dev/disk=golden";
         let images = ["-n", UPGRADE, "get", "dv", "-l", selector, "-o", "name"];
-        let images = stage.kubectl(&images).await?;
-        anyhow::ensure!(images.lines().count() == 1, "there are {images}");
+        let images = env.kubectl(&images).await?;
+        anyhow::ensure!(images.lines().count() == 1, "found {images}");
         Ok(Some(()))
     })
     .await
 }
 
-/// Kubelets, static Pods and add-ons are of this version.
-async fn runs(cluster: &Cluster<'_>, version: &str) -> anyhow::Result<()> {
+/// Checks the version of kubelets, static Pods and add-ons.
+async fn check_version(cluster: &Cluster<'_>, version: &str) -> anyhow::Result<()> {
     let nodes = cluster.nodes().await?;
     for (name, node) in &nodes {
         let status = node.status.as_ref();
@@ -68,8 +67,8 @@ async fn runs(cluster: &Cluster<'_>, version: &str) -> anyhow::Result<()> {
     let guest = cluster.guest().await?;
     let pods = Api::<Pod>::namespaced(guest.clone(), "kube-system");
     let servers = ListParams::default().labels("component=kube-apiserver");
-    // Pods of a Node that is gone go a little later.
-    let is_there = |pod: &Pod| {
+    // Pods of a deleted Node are garbage-collected later.
+    let has_node = |pod: &Pod| {
         let node = pod.spec.as_ref().and_then(|spec| spec.node_name.as_ref());
         node.is_some_and(|node| nodes.contains_key(node))
     };
@@ -78,7 +77,7 @@ async fn runs(cluster: &Cluster<'_>, version: &str) -> anyhow::Result<()> {
         .await?
         .items
         .into_iter()
-        .filter(is_there)
+        .filter(has_node)
     {
         let images: Vec<_> = pod.spec.iter().flat_map(|s| &s.containers).collect();
         let image = images
@@ -117,15 +116,13 @@ async fn runs(cluster: &Cluster<'_>, version: &str) -> anyhow::Result<()> {
     .await
 }
 
-/// More memory for the workers rolls the workers and nothing else; an edit that changes nothing about
-/// machines writes to none.
-pub async fn a_changed_template_rolls_and_a_null_change_does_not(
-    stage: &Stage,
-) -> anyhow::Result<()> {
-    let cluster = Cluster::new(stage, UPGRADE, UPGRADE);
+/// Changing the workers' memory rolls only the workers. Changing labels or rollout limits rolls
+/// nothing.
+pub async fn template_rollout(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = Cluster::new(env, UPGRADE, UPGRADE);
     if cluster.get().await.is_err() {
         cluster.apply(3, &json!({})).await?;
-        cluster.is_whole_with(3, 3).await?;
+        cluster.wait_until_healthy(3, 3).await?;
     }
     let names = || async {
         let all = cluster.vms().await?.into_keys();
@@ -139,13 +136,13 @@ pub async fn a_changed_template_rolls_and_a_null_change_does_not(
         }]})
     };
     cluster.edit(&pool("8Gi")).await?;
-    cluster.is_whole_with(3, 3).await?;
+    cluster.wait_until_healthy(3, 3).await?;
     anyhow::ensure!(
         names().await? == (control_plane.clone(), workers.clone()),
-        "labels and limits of a rollout replaced machines"
+        "changing labels and rollout limits replaced machines"
     );
     cluster.edit(&pool("9Gi")).await?;
-    cluster.is_whole_with(3, 3).await?;
+    cluster.wait_until_healthy(3, 3).await?;
     let (same, others) = names().await?;
     anyhow::ensure!(same == control_plane, "{same:?} are not {control_plane:?}");
     let is_new = others.iter().all(|name| !workers.contains(name));

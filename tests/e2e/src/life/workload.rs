@@ -1,4 +1,4 @@
-//! A workload of the guest's tenant: a Deployment, its budget, and a watcher of its ready Pods.
+//! A test workload in the guest: a Deployment, its PDB, and a watcher of its ready replicas.
 
 use std::time::Duration;
 
@@ -11,12 +11,12 @@ use serde_json::json;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-use crate::cluster::{Cluster, READY};
+use crate::cluster::{Cluster, READY_TIMEOUT};
 use crate::wait::until;
 
 impl Cluster<'_> {
-    /// Runs Pods in the guest, held by a budget if `available` is given, and waits until all are ready.
-    pub(crate) async fn guest_deploys(
+    /// Applies a Deployment, with a PDB if `available` is given, and waits until it is ready.
+    pub(crate) async fn deploy_workload(
         &self,
         name: &str,
         replicas: u32,
@@ -58,15 +58,15 @@ impl Cluster<'_> {
                 .patch(name, &params, &Patch::Apply(&budget))
                 .await?;
         }
-        until("its Pods are ready", READY, || async {
+        until("the Deployment is ready", READY_TIMEOUT, || async {
             let ready = ready(&deployments, name).await?;
             Ok((ready == i32::try_from(replicas)?).then_some(()))
         })
         .await
     }
 
-    /// Writes enough for etcd to claim space that its disk may not have.
-    pub(super) async fn guest_writes_much(&self) -> anyhow::Result<()> {
+    /// Writes enough data to make etcd allocate more disk space.
+    pub(super) async fn grow_etcd(&self) -> anyhow::Result<()> {
         let maps = Api::<ConfigMap>::namespaced(self.guest().await?, "default");
         let params = PatchParams::apply("e2e").force();
         for number in 0..150 {
@@ -75,14 +75,13 @@ impl Cluster<'_> {
                 "metadata": { "name": "much" },
                 "data": { "text": number.to_string().repeat(40_000) },
             });
-            // A member that dies meanwhile takes requests with it.
+            // Requests fail when the member crashes.
             let _ = maps.patch("much", &params, &Patch::Apply(&map)).await;
         }
         Ok(())
     }
 
-    /// Takes the budget away.
-    pub(super) async fn guest_deletes_budget(&self, name: &str) -> anyhow::Result<()> {
+    pub(super) async fn delete_pdb(&self, name: &str) -> anyhow::Result<()> {
         let budgets = Api::<PodDisruptionBudget>::namespaced(self.guest().await?, "default");
         budgets.delete(name, &DeleteParams::default()).await?;
         Ok(())
@@ -94,39 +93,38 @@ async fn ready(deployments: &Api<Deployment>, name: &str) -> anyhow::Result<i32>
     Ok(status.ready_replicas.unwrap_or_default())
 }
 
-/// Looks at a Deployment's ready Pods once a second.
+/// Polls a Deployment's ready replicas once a second.
 pub(super) struct Watcher {
     stop: oneshot::Sender<()>,
     task: JoinHandle<i32>,
 }
 
 impl Watcher {
-    /// Starts looking.
     pub(super) async fn start(cluster: &Cluster<'_>, name: &'static str) -> anyhow::Result<Self> {
         let deployments = Api::<Deployment>::namespaced(cluster.guest().await?, "default");
         let (stop, mut stopped) = oneshot::channel();
         let task = tokio::spawn(async move {
-            let mut least = i32::MAX;
+            let mut minimum = i32::MAX;
             loop {
                 tokio::select! {
                     () = tokio::time::sleep(Duration::from_secs(1)) => {
                         if let Ok(ready) = ready(&deployments, name).await {
-                            least = least.min(ready);
+                            minimum = minimum.min(ready);
                         }
                     }
-                    _ = &mut stopped => return least,
+                    _ = &mut stopped => return minimum,
                 }
             }
         });
         Ok(Self { stop, task })
     }
 
-    /// Stops, and fails if there was ever no ready Pod.
-    pub(super) async fn never_saw_none(self) -> anyhow::Result<()> {
+    /// Stops polling, and fails if the ready replicas ever dropped to zero.
+    pub(super) async fn ensure_always_available(self) -> anyhow::Result<()> {
         let _ = self.stop.send(());
-        let least = self.task.await?;
-        println!("  at least {least} Pods of the workload were ready");
-        anyhow::ensure!(least > 0, "there was a moment without a ready Pod");
+        let minimum = self.task.await?;
+        println!("  at least {minimum} Pods of the workload were ready");
+        anyhow::ensure!(minimum > 0, "the ready replicas dropped to zero");
         Ok(())
     }
 }

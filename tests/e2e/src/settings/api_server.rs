@@ -11,9 +11,9 @@ use serde_json::{Value, json};
 
 use super::services::{self, Cas, Server};
 use super::{CONTROL_PLANE, guest, shell};
-use crate::cluster::{Cluster, READY};
+use crate::cluster::{Cluster, READY_TIMEOUT};
+use crate::env::TestEnv;
 use crate::site::ensure_fields;
-use crate::stage::Stage;
 use crate::wait::until;
 
 const PLAINTEXT: &str = "readable-only-through-the-api";
@@ -33,13 +33,13 @@ pub fn control_plane(cas: &Cas) -> Value {
 }
 
 /// The audit log holds this user's requests and, as the policy says, nobody else's.
-pub async fn oidc_users_are_authenticated_and_audited(stage: &Stage) -> anyhow::Result<()> {
-    let cluster = guest(stage);
+pub async fn oidc_and_audit(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = guest(env);
     let claims = json!({
         "iss": services::url(), "aud": "guest", "exp": Timestamp::now().as_second() + 3600,
         "sub": "1", "name": "ada", "teams": ["dev"],
     });
-    let (_issuer, token) = Server::issuer(stage, &claims).await?;
+    let (_issuer, token) = Server::issuer(env, &claims).await?;
     let mut config = cluster.guest_config().await?;
     config.auth_info = AuthInfo {
         token: Some(token.into()),
@@ -47,7 +47,7 @@ pub async fn oidc_users_are_authenticated_and_audited(stage: &Stage) -> anyhow::
     };
     let reviews = Api::<SelfSubjectReview>::all(Client::try_from(config)?);
     // The API server retries discovery every ten seconds.
-    let status = until("the token is accepted", READY, || async {
+    let status = until("the token is accepted", READY_TIMEOUT, || async {
         Ok(reviews
             .create(&PostParams::default(), &SelfSubjectReview::default())
             .await?
@@ -58,7 +58,7 @@ pub async fn oidc_users_are_authenticated_and_audited(stage: &Stage) -> anyhow::
     ensure_fields(&json!(status.user_info), &user)?;
 
     let machine = cluster.control_plane().await?.pop().context("no machine")?;
-    let log = shell(stage, &machine, "cat /var/log/kubernetes/audit/audit.log").await?;
+    let log = shell(env, &machine, "cat /var/log/kubernetes/audit/audit.log").await?;
     anyhow::ensure!(log.contains("selfsubjectreviews"), "audit log: {log}");
     let event = json!({ "level": "Metadata", "user": user });
     log.lines()
@@ -66,8 +66,8 @@ pub async fn oidc_users_are_authenticated_and_audited(stage: &Stage) -> anyhow::
 }
 
 /// etcd holds ciphertext, and the setting cannot be turned off.
-pub async fn secrets_are_encrypted_in_etcd(stage: &Stage) -> anyhow::Result<()> {
-    let cluster = guest(stage);
+pub async fn encryption_at_rest(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = guest(env);
     let secret = json!({ "metadata": { "name": "probe" }, "stringData": { "key": PLAINTEXT } });
     Api::<Secret>::namespaced(cluster.guest().await?, "default")
         .create(&PostParams::default(), &serde_json::from_value(secret)?)
@@ -83,10 +83,10 @@ pub async fn secrets_are_encrypted_in_etcd(stage: &Stage) -> anyhow::Result<()> 
         .await;
     let error = edit.err().context("encryption was turned off")?;
     anyhow::ensure!(error.to_string().contains("immutable"), "{error}");
-    secret_is_readable(&cluster).await
+    ensure_secret_readable(&cluster).await
 }
 
-pub async fn secret_is_readable(cluster: &Cluster<'_>) -> anyhow::Result<()> {
+pub async fn ensure_secret_readable(cluster: &Cluster<'_>) -> anyhow::Result<()> {
     let secrets = Api::<Secret>::namespaced(cluster.guest().await?, "default");
     let data = secrets.get("probe").await?.data.unwrap_or_default();
     anyhow::ensure!(

@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 
 use super::{WORKER, guest};
 use crate::cluster::merge;
+use crate::env::TestEnv;
 use crate::site::{ensure_fields, kubectl};
-use crate::stage::Stage;
 
 const CPU_MODEL: &str = "Skylake-Server";
 
@@ -19,9 +19,9 @@ fn metadata() -> Value {
 }
 
 /// Advertises the CPU model on the hosts and returns the workers' `machine`.
-pub async fn prepare(stage: &Stage) -> anyhow::Result<Value> {
+pub async fn prepare(env: &TestEnv) -> anyhow::Result<Value> {
     kubectl(
-        stage,
+        env,
         &format!("label nodes --all cpu-model.node.kubevirt.io/{CPU_MODEL}=true"),
     )
     .await?;
@@ -35,15 +35,15 @@ pub async fn prepare(stage: &Stage) -> anyhow::Result<Value> {
     Ok(machine)
 }
 
-pub async fn machine_settings_reach_the_vmi(stage: &Stage) -> anyhow::Result<()> {
-    let cluster = guest(stage);
+pub async fn machine_settings(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = guest(env);
     let vm = cluster.infra_object(&format!("vm/{WORKER}")).await?;
-    let instance = cluster.infra_object(&format!("vmi/{WORKER}")).await?;
+    let vmi = cluster.infra_object(&format!("vmi/{WORKER}")).await?;
     let launcher = json!(cluster.launchers().await?.get(WORKER));
-    for object in [&vm, &instance, &launcher] {
+    for object in [&vm, &vmi, &launcher] {
         ensure_fields(&object["metadata"], &metadata()).context(object["kind"].clone())?;
     }
-    let domain = &instance["spec"]["domain"];
+    let domain = &vmi["spec"]["domain"];
     let expected = json!({
         "cpu": { "cores": 4, "model": CPU_MODEL, "dedicatedCpuPlacement": null },
         "firmware": { "bootloader": { "efi": { "secureBoot": false } } },

@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 use super::services::{self, Cas, Server};
 use super::{CONTROL_PLANE, WORKER, guest, shell};
 use crate::cluster::Cluster;
+use crate::env::TestEnv;
 use crate::site::{ensure_fields, kubectl};
-use crate::stage::Stage;
 
 /// Text that YAML, Jinja or a shell would change.
 const TEXT: &str = "## template: jinja\r\n\t{{ v1.x }} $HOME `id` '\"\\n é 🦀 \u{2028}\n\n ";
@@ -72,7 +72,7 @@ pub async fn prepare(cluster: &Cluster<'_>, cas: &Cas) -> anyhow::Result<Value> 
 }
 
 /// The settings that only the worker pool has.
-pub fn of_workers() -> Value {
+pub fn worker_settings() -> Value {
     json!({
         "sshAuthorizedKeys": [SSH_KEY],
         "kubelet": {
@@ -86,9 +86,9 @@ pub fn of_workers() -> Value {
 }
 
 /// An unlabelled Secret is not read, and an oversized one is reported with the limit.
-pub async fn unusable_files_are_reported(stage: &Stage) -> anyhow::Result<()> {
-    let cluster = Cluster::new(stage, "bad-files", "g");
-    cluster.namespace().await?;
+pub async fn invalid_files(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = Cluster::new(env, "bad-files", "g");
+    cluster.create_namespace().await?;
     let large = json!({ "stringData": { "key": "x".repeat(900_000) } });
     cluster.provide("Secret", "large", large).await?;
     let file = json!({ "path": "/etc/large", "secretKeyRef": { "name": "large", "key": "key" } });
@@ -96,16 +96,16 @@ pub async fn unusable_files_are_reported(stage: &Stage) -> anyhow::Result<()> {
         .apply(0, &json!({ "profile": "Lab", "node": { "files": [file] } }))
         .await?;
     cluster
-        .is_blocked("UserDataInvalid", &["Secret large", NODE_FILES])
+        .wait_until_blocked("UserDataInvalid", &["Secret large", NODE_FILES])
         .await?;
     kubectl(
-        stage,
+        env,
         &format!("-n bad-files label secret large {NODE_FILES}=true"),
     )
     .await?;
     // Base64 turns the content into 1,200,000 bytes.
     cluster
-        .is_blocked(
+        .wait_until_blocked(
             "UserDataInvalid",
             &[" 1200", &MAX_OPTIONS_BYTES.to_string()],
         )
@@ -113,7 +113,7 @@ pub async fn unusable_files_are_reported(stage: &Stage) -> anyhow::Result<()> {
     cluster.delete().await
 }
 
-pub async fn files_keys_and_commands_reach_the_node(stage: &Stage) -> anyhow::Result<()> {
+pub async fn files_keys_and_commands(env: &TestEnv) -> anyhow::Result<()> {
     let file = |name| format!("stat -c %a /etc/site/{name}; base64 -w0 /etc/site/{name}");
     let keys = "find /home /root -name authorized_keys -exec cat {} +";
     let proxy = services::proxy_url();
@@ -126,7 +126,7 @@ pub async fn files_keys_and_commands_reach_the_node(stage: &Stage) -> anyhow::Re
             ("cat /etc/site/commands".to_owned(), commands.clone()),
             (keys.to_owned(), key.to_owned()),
         ] {
-            let output = shell(stage, machine, &script).await?;
+            let output = shell(env, machine, &script).await?;
             anyhow::ensure!(
                 output.trim() == expected,
                 "{machine}: `{script}` printed {output:?}, expected {expected:?}"
@@ -137,8 +137,8 @@ pub async fn files_keys_and_commands_reach_the_node(stage: &Stage) -> anyhow::Re
 }
 
 /// The pool's settings override the cluster's, and the computed reservation fills in the rest.
-pub async fn kubelet_settings_apply(stage: &Stage) -> anyhow::Result<()> {
-    let cluster = guest(stage);
+pub async fn kubelet_settings(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = guest(env);
     let expected = json!({
         CONTROL_PLANE: { "status": { "allocatable": { "pods": "50" } } },
         WORKER: { "status": { "allocatable": { "pods": "60", "cpu": "3500m" } } },
@@ -164,8 +164,8 @@ pub async fn kubelet_settings_apply(stage: &Stage) -> anyhow::Result<()> {
 
 /// System Pods use the site's repository. A pull tries the mirror, whose CA is private, and then the
 /// registry itself through the proxy.
-pub async fn images_come_from_the_site(stage: &Stage) -> anyhow::Result<()> {
-    let pods = Api::<Pod>::all(guest(stage).guest().await?);
+pub async fn registry_mirror_and_proxy(env: &TestEnv) -> anyhow::Result<()> {
+    let pods = Api::<Pod>::all(guest(env).guest().await?);
     let pods = pods.list(&ListParams::default()).await?;
     let containers = pods
         .into_iter()
@@ -177,8 +177,8 @@ pub async fn images_come_from_the_site(stage: &Stage) -> anyhow::Result<()> {
         "Pods run {images:?}"
     );
 
-    let (mut mirror, mut proxy) = (Server::mirror(stage).await?, Server::proxy().await?);
-    let output = shell(stage, WORKER, "! crictl pull apps.site.test/web:1 2>&1").await?;
+    let (mut mirror, mut proxy) = (Server::mirror(env).await?, Server::proxy().await?);
+    let output = shell(env, WORKER, "! crictl pull apps.site.test/web:1 2>&1").await?;
     mirror
         .received("/v2/web/manifests/1")
         .and(proxy.received("CONNECT apps.site.test:443"))

@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use guestcluster_infra::addresses::ROUTER;
-use guestcluster_infra::https::{self, Authority, Leaf};
+use guestcluster_infra::https::{self, Ca, Leaf};
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as ES256, EcdsaKeyPair, KeyPair as _};
 use serde_json::{Value, json};
@@ -15,7 +15,7 @@ use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use crate::stage::Stage;
+use crate::env::TestEnv;
 
 const HTTPS_PORT: u16 = 18443;
 const PROXY_PORT: u16 = 13128;
@@ -35,11 +35,11 @@ pub struct Cas {
     pub mirror: String,
 }
 
-pub fn create_pki(stage: &Stage) -> anyhow::Result<Cas> {
+pub fn create_pki(env: &TestEnv) -> anyhow::Result<Cas> {
     let create = |service| {
-        let directory = pki(stage, service)?;
+        let directory = pki(env, service)?;
         std::fs::create_dir_all(&directory)?;
-        let ca = Authority::create(&directory)?;
+        let ca = Ca::create(&directory)?;
         ca.issue("server", service, vec![ROUTER.to_string()])?;
         anyhow::Ok(std::fs::read_to_string(ca.file())?)
     };
@@ -49,8 +49,8 @@ pub fn create_pki(stage: &Stage) -> anyhow::Result<Cas> {
     })
 }
 
-fn pki(stage: &Stage, service: &str) -> anyhow::Result<PathBuf> {
-    Ok(stage.infra()?.run_dir().pki().join(service))
+fn pki(env: &TestEnv, service: &str) -> anyhow::Result<PathBuf> {
+    Ok(env.infra()?.run_dir().pki().join(service))
 }
 
 /// A server that runs until it is dropped.
@@ -61,8 +61,8 @@ pub struct Server {
 
 impl Server {
     /// A mirror without images.
-    pub async fn mirror(stage: &Stage) -> anyhow::Result<Self> {
-        Self::https(stage, "mirror", json!({})).await
+    pub async fn mirror(env: &TestEnv) -> anyhow::Result<Self> {
+        Self::https(env, "mirror", json!({})).await
     }
 
     /// A proxy that forwards nothing.
@@ -82,7 +82,7 @@ impl Server {
     }
 
     /// An issuer, and a token with these claims that it has signed.
-    pub async fn issuer(stage: &Stage, claims: &Value) -> anyhow::Result<(Self, String)> {
+    pub async fn issuer(env: &TestEnv, claims: &Value) -> anyhow::Result<(Self, String)> {
         let (key, token) = sign(claims).context("cannot sign a token")?;
         let documents = json!({
             "/.well-known/openid-configuration": {
@@ -90,11 +90,11 @@ impl Server {
             },
             "/keys": { "keys": [key] },
         });
-        Ok((Self::https(stage, "issuer", documents).await?, token))
+        Ok((Self::https(env, "issuer", documents).await?, token))
     }
 
-    async fn https(stage: &Stage, service: &str, documents: Value) -> anyhow::Result<Self> {
-        let directory = pki(stage, service)?;
+    async fn https(env: &TestEnv, service: &str, documents: Value) -> anyhow::Result<Self> {
+        let directory = pki(env, service)?;
         let leaf = Leaf {
             certificate: directory.join("server.crt"),
             key: directory.join("server.key"),

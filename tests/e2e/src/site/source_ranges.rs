@@ -10,41 +10,40 @@ use tokio::net::TcpSocket;
 
 use super::single;
 use crate::cluster::Cluster;
-use crate::stage::Stage;
+use crate::env::TestEnv;
 
 const LISTED: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 7);
 const UNLISTED: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 7);
 
 /// The CNI starts and a worker joins, although the spec does not list the machines' addresses.
-pub async fn source_ranges_refuse_only_outsiders(stage: &Stage) -> anyhow::Result<()> {
-    let cluster = Cluster::new(stage, "source-ranges", "g");
+pub async fn source_ranges(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = Cluster::new(env, "source-ranges", "g");
     let spec = json!({ "controlPlane": { "endpoint": { "sourceRanges": ["203.0.113.0/24"] } } });
     cluster.apply(1, &single(&spec)).await?;
     cluster.settle().await?;
     let url = cluster.guest_config().await?.cluster_url;
     let endpoint = url.authority().context("no endpoint")?.as_str().parse()?;
     anyhow::ensure!(
-        connects(stage, LISTED, endpoint).await?,
+        connects(env, LISTED, endpoint).await?,
         "{LISTED} is refused"
     );
     anyhow::ensure!(
-        !connects(stage, UNLISTED, endpoint).await?,
+        !connects(env, UNLISTED, endpoint).await?,
         "{UNLISTED} is admitted"
     );
     cluster.delete().await
 }
 
 /// Connects from `client`, which exists in the infrastructure's network namespace for that time.
-async fn connects(stage: &Stage, client: Ipv4Addr, endpoint: SocketAddr) -> anyhow::Result<bool> {
+async fn connects(env: &TestEnv, client: Ipv4Addr, endpoint: SocketAddr) -> anyhow::Result<bool> {
     let address = format!("{client}/32");
     let ip = async |verb| {
-        stage
-            .run(
-                Path::new("ip"),
-                &["address", verb, &address, "dev", "lo"],
-                "",
-            )
-            .await
+        env.run(
+            Path::new("ip"),
+            &["address", verb, &address, "dev", "lo"],
+            "",
+        )
+        .await
     };
     ip("replace").await?;
     let socket = TcpSocket::new_v4()?;

@@ -8,20 +8,20 @@ use serde_json::json;
 
 use super::{apply, ensure_fields, kubectl, single};
 use crate::cluster::Cluster;
-use crate::stage::Stage;
+use crate::env::TestEnv;
 
 /// With a CSI driver, the launcher Pod is the first consumer of Block volumes.
-pub async fn control_planes_run_on_host_local_storage(stage: &Stage) -> anyhow::Result<()> {
-    let cluster = Cluster::new(stage, "lvm", "g");
+pub async fn host_local_storage(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = Cluster::new(env, "lvm", "g");
     create_on(&cluster, Driver::Lvm, "Block").await?;
-    cluster.etcd_is_whole().await?;
+    cluster.ensure_etcd_healthy().await?;
     cluster.delete().await?;
-    kubectl(stage, "delete sc lvm").await.map(drop)
+    kubectl(env, "delete sc lvm").await.map(drop)
 }
 
 /// Without CSI, CDI knows no access mode, and KubeVirt binds the volumes with a temporary Pod.
-pub async fn an_empty_storage_profile_works(stage: &Stage) -> anyhow::Result<()> {
-    let cluster = Cluster::new(stage, "local-path", "g");
+pub async fn empty_storage_profile(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = Cluster::new(env, "local-path", "g");
     let _machines = cluster.fake_machines().await?;
     create_on(&cluster, Driver::LocalPath, "Filesystem").await?;
     let profile = cluster.infra_object("storageprofile/local-path").await?;
@@ -30,13 +30,13 @@ pub async fn an_empty_storage_profile_works(stage: &Stage) -> anyhow::Result<()>
         &json!({ "storageClass": "local-path", "claimPropertySets": null }),
     )?;
     cluster.delete().await?;
-    kubectl(stage, "delete sc local-path").await.map(drop)
+    kubectl(env, "delete sc local-path").await.map(drop)
 }
 
 /// Three control planes confined to three of five hosts: a disk that picks its own host strands one.
 async fn create_on(cluster: &Cluster<'_>, driver: Driver, mode: &str) -> anyhow::Result<()> {
     let class = cluster.namespace;
-    apply(cluster.stage, &driver.class(class)).await?;
+    apply(cluster.env, &driver.class(class)).await?;
     let disk = json!({ "size": "4Gi", "storageClassName": class });
     let spec = json!({ "controlPlane": {
         "machine": { "rootDisk": disk, "etcdDisk": disk },
@@ -63,24 +63,24 @@ async fn create_on(cluster: &Cluster<'_>, driver: Driver, mode: &str) -> anyhow:
         }
     }
     cluster
-        .condition("StorageSpread", "True", "DisksSpread")
+        .wait_for_condition("StorageSpread", "True", "DisksSpread")
         .await
 }
 
 /// The cluster's only default is CDI's. The class is slow, so that status shows the import's progress.
-pub async fn the_default_virt_class_is_used(stage: &Stage) -> anyhow::Result<()> {
-    let cluster = Cluster::new(stage, "virt-class", "g");
+pub async fn default_virt_class(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = Cluster::new(env, "virt-class", "g");
     let _machines = cluster.fake_machines().await?;
     let mut class = Driver::Network.class("virt");
     class["metadata"]["annotations"] = json!({ DEFAULT_VIRT_CLASS: "true" });
     class["parameters"] = json!({ TRANSFER_SECONDS: "8" });
-    apply(stage, &class).await?;
+    apply(env, &class).await?;
     let annotate = format!("annotate sc {STORAGE_CLASS} {DEFAULT_CLASS}");
-    kubectl(stage, &format!("{annotate}-")).await?;
+    kubectl(env, &format!("{annotate}-")).await?;
     let outcome = async {
         cluster.apply(0, &single(&json!({}))).await?;
         cluster
-            .condition_says("Ready", "False", "ImagePending", &["%"])
+            .wait_for_message("Ready", "False", "ImagePending", &["%"])
             .await?;
         cluster.settle().await?;
         let root = format!("pvc/{}", names::root_disk("g-cp-1"));
@@ -89,7 +89,7 @@ pub async fn the_default_virt_class_is_used(stage: &Stage) -> anyhow::Result<()>
         cluster.delete().await
     }
     .await;
-    kubectl(stage, &format!("{annotate}=true")).await?;
-    kubectl(stage, "delete sc virt").await?;
+    kubectl(env, &format!("{annotate}=true")).await?;
+    kubectl(env, "delete sc virt").await?;
     outcome
 }

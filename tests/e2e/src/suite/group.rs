@@ -104,7 +104,7 @@ impl Group {
 
     /// Builds what the scenarios need besides the infrastructure.
     pub fn build(&self, project: &Path, progress: &Progress) -> anyhow::Result<()> {
-        if self.scenarios.iter().any(|s| s.needs == Needs::Peers) {
+        if self.scenarios.iter().any(|s| s.needs == Needs::ClusterApi) {
             ensure_cluster_api(progress)?;
         }
         self.prepare
@@ -132,7 +132,7 @@ impl Group {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn every_split_names_a_scenario_and_parts_cover_the_group() {
+    fn splits_name_existing_scenarios() {
         for group in crate::groups::all() {
             let parts = group.parts();
             assert_eq!(parts.len(), group.splits.len() + 1, "{}", group.name);

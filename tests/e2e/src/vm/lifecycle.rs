@@ -5,14 +5,14 @@ use guestcluster_infra::faults::Fault;
 
 use super::{Vm, node, workload};
 use crate::cluster::is_ready;
-use crate::stage::Stage;
+use crate::env::TestEnv;
 
 const MAC: &str = "cat /sys/class/net/enp1s0/address";
 
 /// A GuestCluster applied with kubectl becomes Ready.
-pub async fn a_guest_becomes_ready(stage: &Stage) -> Result<()> {
-    let vm = Vm::lab(stage);
-    vm.apply(&node::settings(stage).await?).await?;
+pub async fn create(env: &TestEnv) -> Result<()> {
+    let vm = Vm::lab(env);
+    vm.apply(&node::settings(env).await?).await?;
     for line in [
         "Linux version",
         "kubeadm init started",
@@ -24,8 +24,8 @@ pub async fn a_guest_becomes_ready(stage: &Stage) -> Result<()> {
 }
 
 /// After a restart in a new Pod, the same machine is Ready again with the data on all three disks.
-pub async fn data_survives_a_new_mac_and_ip(stage: &Stage) -> Result<()> {
-    let vm = Vm::lab(stage);
+pub async fn restart_with_new_mac_and_ip(env: &TestEnv) -> Result<()> {
+    let vm = Vm::lab(env);
     let (old_mac, (_, old_ip)) = (vm.shell(MAC).await?, vm.launcher().await?);
     let (old_boot, pod_uid) = (
         vm.shell(workload::BOOT_ID).await?,
@@ -34,8 +34,7 @@ pub async fn data_survives_a_new_mac_and_ip(stage: &Stage) -> Result<()> {
     vm.shell(&format!("echo {old_boot} > {}", node::DATA_DISK))
         .await?;
 
-    stage
-        .fault(Fault::Restart(vm.cluster.target(&vm.machine)))
+    env.fault(Fault::Restart(vm.cluster.target(&vm.machine)))
         .await?;
     let new_pod = || async {
         let (_, ip) = vm.launcher().await?;
@@ -73,15 +72,15 @@ pub async fn data_survives_a_new_mac_and_ip(stage: &Stage) -> Result<()> {
         machines == [vm.machine.as_str()],
         "the machines are now {machines:?}"
     );
-    node::cloud_init_keeps_no_private_keys(stage).await
+    node::cloud_init_keeps_no_private_keys(env).await
 }
 
 /// Deleting the GuestCluster shuts the VM down through ACPI.
-pub async fn deletion_stops_qemu(stage: &Stage) -> Result<()> {
-    let running = || async { anyhow::Ok(stage.infra()?.status().await?.guests) };
+pub async fn deletion_stops_qemu(env: &TestEnv) -> Result<()> {
+    let running = || async { anyhow::Ok(env.infra()?.status().await?.guests) };
     let console = running().await?.pop().and_then(|machine| machine.console);
     let console = std::fs::File::open(console.context("no VM is running")?)?;
-    Vm::lab(stage).cluster.delete().await?;
+    Vm::lab(env).cluster.delete().await?;
     let left = running().await?;
     ensure!(left.is_empty(), "still running: {left:?}");
     ensure!(
@@ -115,7 +114,7 @@ async fn wait_until_ready(vm: &Vm<'_>) -> Result<()> {
         Ok(())
     })
     .await?;
-    vm.wait("GuestCluster Ready", || vm.cluster.has_settled())
+    vm.wait("GuestCluster Ready", || vm.cluster.ensure_settled())
         .await?;
     vm.prints("systemctl --failed --no-legend", "").await
 }

@@ -6,11 +6,11 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 use guestcluster_infra::addresses::ROUTER;
 use guestcluster_infra::machine::Accelerator;
-use guestcluster_infra::network::{INSIDE, tap};
+use guestcluster_infra::network::{MASQUERADE_IP, tap};
 use serde_json::{Value, json};
 
 use super::{Vm, workload};
-use crate::stage::Stage;
+use crate::env::TestEnv;
 
 pub(super) const DATA_DISK: &str = "/dev/disk/by-id/virtio-data";
 
@@ -23,16 +23,16 @@ systemctl restart systemd-networkd
 timeout 120 sh -c 'until grep -q svc /etc/resolv.conf; do sleep 1; done'";
 
 /// The part of the shared guest's spec that this module checks.
-pub(super) async fn settings(stage: &Stage) -> Result<Value> {
-    let key = ssh_key(stage)?;
+pub(super) async fn settings(env: &TestEnv) -> Result<Value> {
+    let key = ssh_key(env)?;
     if !Path::new(&key).exists() {
         let arguments = ["-q", "-t", "ed25519", "-N", "", "-C", "e2e", "-f", &key];
-        stage.run(Path::new("ssh-keygen"), &arguments, "").await?;
+        env.run(Path::new("ssh-keygen"), &arguments, "").await?;
     }
     let mut commands = vec![USE_DHCP_DOMAINS.to_owned()];
-    if stage.infra()?.options().accelerator == Accelerator::Tcg {
+    if env.infra()?.options().accelerator == Accelerator::Tcg {
         commands.push(fs::read_to_string(
-            stage.file("tests/e2e/src/vm/emulation.sh"),
+            env.file("tests/e2e/src/vm/emulation.sh"),
         )?);
     }
     Ok(json!({
@@ -49,8 +49,8 @@ pub(super) async fn settings(stage: &Stage) -> Result<Value> {
     }))
 }
 
-fn ssh_key(stage: &Stage) -> Result<String> {
-    Ok(stage
+fn ssh_key(env: &TestEnv) -> Result<String> {
+    Ok(env
         .infra()?
         .run_dir()
         .pki()
@@ -60,8 +60,8 @@ fn ssh_key(stage: &Stage) -> Result<String> {
 }
 
 /// The root file system grows to its PVC, etcd is on its own disk, and the data disk is blank.
-pub async fn disks_match_the_spec(stage: &Stage) -> Result<()> {
-    let vm = Vm::lab(stage);
+pub async fn disks(env: &TestEnv) -> Result<()> {
+    let vm = Vm::lab(env);
     let root: u64 = vm.shell("findmnt -bno SIZE /").await?.parse()?;
     ensure!(root > 28 << 30, "the root file system has {root} bytes");
     vm.prints(
@@ -78,12 +78,12 @@ pub async fn disks_match_the_spec(stage: &Stage) -> Result<()> {
 }
 
 /// The key logs in, and timesyncd uses the server.
-pub async fn cloud_init_applies_ssh_keys_and_ntp(stage: &Stage) -> Result<()> {
-    let vm = Vm::lab(stage);
+pub async fn cloud_init_applies_ssh_keys_and_ntp(env: &TestEnv) -> Result<()> {
+    let vm = Vm::lab(env);
     vm.prints("cloud-init status --wait | tail -n 1", "status: done")
         .await?;
     let (key, login) = (
-        ssh_key(stage)?,
+        ssh_key(env)?,
         format!("guestcluster@{}", vm.launcher().await?.1),
     );
     let arguments = [
@@ -97,7 +97,7 @@ pub async fn cloud_init_applies_ssh_keys_and_ntp(stage: &Stage) -> Result<()> {
         &login,
         "sudo -n whoami",
     ];
-    let user = stage.run(Path::new("ssh"), &arguments, "").await?;
+    let user = env.run(Path::new("ssh"), &arguments, "").await?;
     ensure!(user.trim() == "root", "sudo over SSH ran as {user:?}");
     vm.prints(
         "timedatectl show-timesync --value -p ServerName",
@@ -107,8 +107,8 @@ pub async fn cloud_init_applies_ssh_keys_and_ntp(stage: &Stage) -> Result<()> {
 }
 
 /// The VM takes MTU and search domains from DHCP. Its Pods must not search the infrastructure's namespace.
-pub async fn dhcp_search_domains_do_not_reach_pods(stage: &Stage) -> Result<()> {
-    let vm = Vm::lab(stage);
+pub async fn dhcp_search_domains_do_not_reach_pods(env: &TestEnv) -> Result<()> {
+    let vm = Vm::lab(env);
     vm.prints("cat /sys/class/net/enp1s0/mtu", &tap::MTU.to_string())
         .await?;
     let domain = format!("{}.svc.cluster.local", vm.cluster.namespace);
@@ -126,16 +126,16 @@ pub async fn dhcp_search_domains_do_not_reach_pods(stage: &Stage) -> Result<()> 
 }
 
 /// The CA keys of the user-data are gone from cloud-init's cache and logs.
-pub async fn cloud_init_keeps_no_private_keys(stage: &Stage) -> Result<()> {
+pub async fn cloud_init_keeps_no_private_keys(env: &TestEnv) -> Result<()> {
     let search =
         "grep -rl 'PRIVATE KEY' /var/lib/cloud /run/cloud-init /var/log/cloud-init* || [ $? = 1 ]";
-    Vm::lab(stage).prints(search, "").await
+    Vm::lab(env).prints(search, "").await
 }
 
 /// A second machine shape, followed only up to the start of kubeadm.
-pub async fn efi_masquerade_multiqueue_and_trusted_cas_work(stage: &Stage) -> Result<()> {
-    let vm = Vm::new(stage, "efi");
-    let ca = fs::read_to_string(stage.infra()?.run_dir().pki().join("ca.crt"))?;
+pub async fn efi_masquerade_and_trusted_cas(env: &TestEnv) -> Result<()> {
+    let vm = Vm::new(env, "efi");
+    let ca = fs::read_to_string(env.infra()?.run_dir().pki().join("ca.crt"))?;
     vm.apply(&json!({
         "controlPlane": { "machine": { "firmware": "EFI", "networkMultiqueue": true } },
         "network": { "machine": { "binding": "Masquerade" } },
@@ -151,6 +151,6 @@ pub async fn efi_masquerade_multiqueue_and_trusted_cas_work(stage: &Stage) -> Re
     let connect = format!(
         "curl -sS --max-time 60 -o /dev/null -w '%{{local_ip}}' https://{ROUTER}:6443/livez"
     );
-    vm.prints(&connect, &INSIDE.to_string()).await?;
+    vm.prints(&connect, &MASQUERADE_IP.to_string()).await?;
     vm.cluster.delete().await
 }

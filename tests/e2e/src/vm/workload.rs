@@ -6,15 +6,15 @@ use kube::api::{Api, LogParams, Patch, PatchParams};
 use serde_json::json;
 
 use super::Vm;
-use crate::stage::Stage;
+use crate::env::TestEnv;
 
 /// Prints an ID that changes with every boot.
 pub(super) const BOOT_ID: &str = "cat /proc/sys/kernel/random/boot_id";
 const NAME: &str = "recorder";
 
 /// The Pod logs only after a DNS lookup, which needs flannel, kube-proxy and CoreDNS.
-pub async fn a_pod_runs_and_resolves_a_service(stage: &Stage) -> Result<()> {
-    let vm = Vm::lab(stage);
+pub async fn pod_dns(env: &TestEnv) -> Result<()> {
+    let vm = Vm::lab(env);
     let script = format!(
         "trap exit TERM
         {BOOT_ID} >> /data/boots

@@ -1,11 +1,9 @@
-//! Which hosts take a machine, against the filters of the real scheduler, host by host.
+//! Differential test of host feasibility against the real kube-scheduler.
 //!
-//! Runs where `GUESTCLUSTER_TOOLS` names a folder with the programs. Each host of each world is asked
-//! by a launcher Pod of its own that may go nowhere else, so that no Pod takes another's room, and all
-//! of them are there before the scheduler starts.
+//! Each host gets its own launcher Pod, pinned to it so that Pods do not compete for capacity. All
+//! Pods are created before the scheduler starts. Requires `GUESTCLUSTER_TOOLS`.
 //!
-//! One difference is meant: a host that is not ready takes no machine, even one that tolerates the
-//! taints by which the scheduler would know.
+//! One difference is intended: we reject a NotReady host even if the machine tolerates its taints.
 
 #![allow(
     clippy::unwrap_used,
@@ -14,8 +12,8 @@
 )]
 
 mod objects;
-mod residents;
-mod worlds;
+mod pods;
+mod scenarios;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -25,37 +23,39 @@ use guestcluster_placement::{
     Fleet, Machine, Needs, Outcome, Refusal, Requirements, WhatIf, fit, refusal,
 };
 use guestcluster_real::Server;
-use worlds::{Metal, World};
+use scenarios::{Candidate, Scenario};
 
-/// With this one every reason comes up.
+/// This seed covers every rejection reason.
 const SEED: u64 = 5;
-const WORLDS: usize = 50;
+const SCENARIOS: usize = 50;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs tools"]
-async fn a_host_takes_a_machine_if_the_real_scheduler_says_so() {
+async fn feasibility_matches_kube_scheduler() {
     let tools = guestcluster_real::tools();
-    let worlds = worlds::random(SEED, WORLDS);
+    let scenarios = scenarios::random(SEED, SCENARIOS);
     let mut server = Server::start(&tools, Path::new(env!("CARGO_TARGET_TMPDIR"))).await;
-    objects::make(&server.admin(), &worlds).await;
+    objects::create_all(&server.admin(), &scenarios).await;
     server.run_scheduler();
-    let verdicts = objects::verdicts(&server.admin(), &worlds).await;
-    let differences = worlds.iter().flat_map(|world| {
-        let metals = world.metals.iter();
-        metals.filter_map(|metal| difference(world, metal, &verdicts[&metal.host.name]))
+    let decisions = objects::decisions(&server.admin(), &scenarios).await;
+    let differences = scenarios.iter().flat_map(|scenario| {
+        let candidates = scenario.candidates.iter();
+        candidates.filter_map(|candidate| {
+            difference(scenario, candidate, &decisions[&candidate.host.name])
+        })
     });
     let differences = differences.collect::<Vec<_>>();
     assert!(differences.is_empty(), "{}", differences.join("\n"));
 }
 
-/// Without the programs: worlds in which everything fits, or nothing, would prove little.
+/// Guards against scenarios in which everything or nothing fits. Needs no binaries.
 #[test]
-fn the_worlds_hold_every_reason_to_refuse() {
+fn scenarios_cover_every_rejection() {
     let mut reasons = BTreeMap::<_, usize>::new();
-    for world in worlds::random(SEED, WORLDS) {
-        for metal in &world.metals {
-            let reason = match judge(&world, metal) {
-                Ok(()) => "takes it".to_owned(),
+    for scenario in scenarios::random(SEED, SCENARIOS) {
+        for candidate in &scenario.candidates {
+            let reason = match check_fit(&scenario, candidate) {
+                Ok(()) => "fits".to_owned(),
                 Err(Refusal::Full { resource, .. }) => format!("full of {resource}"),
                 Err(refusal) => kind(&refusal).to_owned(),
             };
@@ -63,14 +63,14 @@ fn the_worlds_hold_every_reason_to_refuse() {
         }
     }
     let expected = [
-        "takes it",
+        "fits",
         "not ready",
         "cordoned",
         "no VMs",
         "label",
         "taint",
         "too small",
-        "carries",
+        "anti-affinity",
         "full of cpu",
         "full of memory",
         "full of ephemeral-storage",
@@ -80,7 +80,7 @@ fn the_worlds_hold_every_reason_to_refuse() {
     ];
     let found = reasons.keys().map(String::as_str).collect::<BTreeSet<_>>();
     assert!(found.is_superset(&expected.into()), "{reasons:?}");
-    assert!(reasons["takes it"] > 50, "{reasons:?}");
+    assert!(reasons["fits"] > 50, "{reasons:?}");
 }
 
 fn kind(refusal: &Refusal) -> &'static str {
@@ -91,34 +91,38 @@ fn kind(refusal: &Refusal) -> &'static str {
         Refusal::Label(_) => "label",
         Refusal::Taint(_) => "taint",
         Refusal::TooSmall { .. } => "too small",
-        Refusal::Carries(_) => "carries",
+        Refusal::Carries(_) => "anti-affinity",
         Refusal::Full { .. } | Refusal::KeptFor(_) | Refusal::TenantCap { .. } => "others",
     }
 }
 
-fn difference(world: &World, metal: &Metal, verdict: &Result<(), String>) -> Option<String> {
-    let ours = judge(world, metal);
-    let place = &metal.host.name;
-    if ours.is_ok() != what_if(world, metal) {
-        return Some(format!("{place}: fit and what-if differ: {ours:?}"));
+fn difference(
+    scenario: &Scenario,
+    candidate: &Candidate,
+    decision: &Result<(), String>,
+) -> Option<String> {
+    let ours = check_fit(scenario, candidate);
+    let host_name = &candidate.host.name;
+    if ours.is_ok() != what_if(scenario, candidate) {
+        return Some(format!("{host_name}: fit and what-if differ: {ours:?}"));
     }
-    let is_meant = ours == Err(Refusal::NotReady) && {
+    let is_intended = ours == Err(Refusal::NotReady) && {
         let ready = Host {
             ready: true,
-            ..metal.host.clone()
+            ..candidate.host.clone()
         };
-        refusal(&ready, &sizeless(&world.machine.requirements)).is_none()
+        refusal(&ready, &without_resources(&scenario.machine.requirements)).is_none()
     };
-    let differs = ours.is_ok() != verdict.is_ok() && !is_meant;
+    let differs = ours.is_ok() != decision.is_ok() && !is_intended;
     differs.then(|| {
         format!(
-            "{place}: we say {ours:?}, the scheduler {verdict:?}: {:?} {:?}",
-            world.machine, metal.host
+            "{host_name}: ours {ours:?}, scheduler {decision:?}: {:?} {:?}",
+            scenario.machine, candidate.host
         )
     })
 }
 
-fn sizeless(needs: &Requirements) -> Requirements {
+fn without_resources(needs: &Requirements) -> Requirements {
     Requirements {
         node_selector: needs.node_selector.clone(),
         tolerations: needs.tolerations.clone(),
@@ -126,47 +130,51 @@ fn sizeless(needs: &Requirements) -> Requirements {
     }
 }
 
-fn usage(metal: &Metal) -> Usage {
+fn usage(candidate: &Candidate) -> Usage {
     let mut usage = Usage::default();
-    for resident in metal.residents.iter().filter(|resident| !resident.over) {
-        usage.hold(&metal.host.name, &resident.shape.requests());
+    for pod in candidate.pods.iter().filter(|pod| !pod.failed) {
+        usage.allocate(&candidate.host.name, &pod.shape.requests());
     }
     usage
 }
 
-fn judge(world: &World, metal: &Metal) -> Result<(), Refusal> {
-    let free: Requests = usage(metal).free(&metal.host);
-    let apart_from = if world.machine.apart {
-        metal.kin().collect()
+fn check_fit(scenario: &Scenario, candidate: &Candidate) -> Result<(), Refusal> {
+    let free: Requests = usage(candidate).free(&candidate.host);
+    let apart_from = if scenario.machine.anti_affine {
+        candidate.peers().collect()
     } else {
         Vec::new()
     };
     let needs = Needs {
-        requirements: &world.machine.requirements,
-        requests: &world.machine.launcher.requests(),
+        requirements: &scenario.machine.requirements,
+        requests: &scenario.machine.launcher.requests(),
         apart_from: &apart_from,
     };
-    fit(&metal.host, &needs, &free)
+    fit(&candidate.host, &needs, &free)
 }
 
-/// Whether a world of this host alone has a home for the machine.
-fn what_if(world: &World, metal: &Metal) -> bool {
-    let requests = world.machine.launcher.requests();
-    let kin = metal.kin().collect::<Vec<_>>();
-    let apart = world.machine.apart.then_some("guest");
+/// Returns whether the what-if analysis places the machine when this is the only host.
+fn what_if(scenario: &Scenario, candidate: &Candidate) -> bool {
+    let requests = scenario.machine.launcher.requests();
+    let peers = candidate.peers().collect::<Vec<_>>();
+    let apart = scenario.machine.anti_affine.then_some("guest");
     let machine = |name, hosts| Machine {
         name,
         hosts,
         requests: &requests,
-        requirements: &world.machine.requirements,
+        requirements: &scenario.machine.requirements,
         apart,
         tenant: None,
     };
     let mut machines = vec![machine("probe", Vec::new())];
-    machines.extend(kin.iter().map(|kin| machine(&kin.machine, vec![&kin.host])));
+    machines.extend(
+        peers
+            .iter()
+            .map(|peer| machine(&peer.machine, vec![&peer.host])),
+    );
     let fleet = Fleet {
-        hosts: std::slice::from_ref(&metal.host),
-        usage: &usage(metal),
+        hosts: std::slice::from_ref(&candidate.host),
+        usage: &usage(candidate),
         machines: &machines,
         caps: &BTreeMap::new(),
     };

@@ -1,4 +1,4 @@
-//! Worlds as objects of the API, and what the scheduler makes of them.
+//! Creates scenarios as API objects and reads the scheduler's decisions.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,88 +14,103 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::residents::{RUNTIME, Resident, launcher_shape, overhead};
-use crate::worlds::{Metal, Wanted, World};
+use crate::pods::{ExistingPod, RUNTIME_CLASS, launcher_shape, overhead};
+use crate::scenarios::{Candidate, PendingMachine, Scenario};
 
 const NAMESPACE: &str = "default";
-/// How long the scheduler may think about all Pods together; seconds are usual.
-const DECIDED: Duration = Duration::from_secs(120);
-/// What every host of virtual machines offers a thousand of.
+/// Scheduling all Pods usually takes seconds.
+const SCHEDULING_TIMEOUT: Duration = Duration::from_secs(120);
+/// Device plugin resources that every KubeVirt host advertises.
 const KUBEVIRT_DEVICES: [&str; 3] = ["kvm", "tun", "vhost-net"];
 
-/// Makes hosts, the Pods that are there, and for each host the launcher Pod that asks it.
-pub async fn make(client: &Client, worlds: &[World]) {
+/// Creates the Nodes, their existing Pods, and one probe Pod per host.
+pub async fn create_all(client: &Client, scenarios: &[Scenario]) {
     let accounts = Api::<ServiceAccount>::namespaced(client.clone(), NAMESPACE);
     create(&accounts, &json!({ "metadata": { "name": "default" } })).await;
     let runtime = json!({
-        "metadata": { "name": RUNTIME },
-        "handler": RUNTIME,
+        "metadata": { "name": RUNTIME_CLASS },
+        "handler": RUNTIME_CLASS,
         "overhead": { "podFixed": amounts(&overhead()) },
     });
     create(&Api::<RuntimeClass>::all(client.clone()), &runtime).await;
-    let metals = worlds
-        .iter()
-        .flat_map(|world| world.metals.iter().map(move |metal| (world, metal)));
-    stream::iter(metals)
-        .for_each_concurrent(16, |(world, metal)| furnish(client, &world.machine, metal))
+    let candidates = scenarios.iter().flat_map(|scenario| {
+        scenario
+            .candidates
+            .iter()
+            .map(move |candidate| (scenario, candidate))
+    });
+    stream::iter(candidates)
+        .for_each_concurrent(16, |(scenario, candidate)| {
+            create_host(client, &scenario.machine, candidate)
+        })
         .await;
 }
 
-async fn furnish(client: &Client, machine: &Wanted, metal: &Metal) {
+async fn create_host(client: &Client, machine: &PendingMachine, candidate: &Candidate) {
     let pods = Api::<Pod>::namespaced(client.clone(), NAMESPACE);
-    create(&Api::<Node>::all(client.clone()), &node(metal)).await;
-    for (at, resident) in metal.residents.iter().enumerate() {
-        let name = format!("{}-{at}", metal.host.name);
-        create(&pods, &resident_pod(&name, &metal.host.name, resident)).await;
-        if resident.over {
+    create(&Api::<Node>::all(client.clone()), &node(candidate)).await;
+    for (index, pod) in candidate.pods.iter().enumerate() {
+        let name = format!("{}-{index}", candidate.host.name);
+        create(&pods, &existing_pod(&name, &candidate.host.name, pod)).await;
+        if pod.failed {
             let failed = Patch::Merge(json!({ "status": { "phase": "Failed" } }));
             let parameters = PatchParams::default();
             let patched = pods.patch_status(&name, &parameters, &failed).await;
             patched.unwrap();
         }
     }
-    create(&pods, &probe(machine, &metal.host.name)).await;
+    create(&pods, &probe(machine, &candidate.host.name)).await;
 }
 
 async fn create<K>(api: &Api<K>, object: &Value)
 where
     K: Clone + DeserializeOwned + Serialize + std::fmt::Debug,
 {
-    let object_of_kind = serde_json::from_value(object.clone()).unwrap();
-    let made = api.create(&PostParams::default(), &object_of_kind).await;
-    made.unwrap_or_else(|error| panic!("{error}: {object:#}"));
+    let typed = serde_json::from_value(object.clone()).unwrap();
+    let created = api.create(&PostParams::default(), &typed).await;
+    created.unwrap_or_else(|error| panic!("{error}: {object:#}"));
 }
 
-/// By host: whether its launcher Pod was bound, else the scheduler's reason.
-pub async fn verdicts(client: &Client, worlds: &[World]) -> BTreeMap<String, Result<(), String>> {
+/// Waits for the decision on each host's probe Pod: bound, or the scheduler's message.
+pub async fn decisions(
+    client: &Client,
+    scenarios: &[Scenario],
+) -> BTreeMap<String, Result<(), String>> {
     let pods = Api::<Pod>::namespaced(client.clone(), NAMESPACE);
-    let hosts: usize = worlds.iter().map(|world| world.metals.len()).sum();
+    let hosts: usize = scenarios
+        .iter()
+        .map(|scenario| scenario.candidates.len())
+        .sum();
     let all = async {
         loop {
-            let probes = ListParams::default().labels("asks");
+            let probes = ListParams::default().labels("probed-host");
             let probes = pods.list(&probes).await.unwrap();
-            let verdicts = probes
+            let decisions = probes
                 .iter()
-                .filter_map(verdict)
+                .filter_map(decision)
                 .collect::<BTreeMap<_, _>>();
-            if verdicts.len() == hosts {
-                return verdicts;
+            if decisions.len() == hosts {
+                return decisions;
             }
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
     };
-    tokio::time::timeout(DECIDED, all).await.unwrap()
+    tokio::time::timeout(SCHEDULING_TIMEOUT, all).await.unwrap()
 }
 
-fn verdict(probe: &Pod) -> Option<(String, Result<(), String>)> {
-    let host = probe.labels()["asks"].clone();
+fn decision(probe: &Pod) -> Option<(String, Result<(), String>)> {
+    let host = probe.labels()["probed-host"].clone();
     if let Some(bound) = probe.spec.as_ref()?.node_name.as_ref() {
         assert_eq!(*bound, host);
         return Some((host, Ok(())));
     }
     let mut conditions = probe.status.as_ref()?.conditions.iter().flatten();
-    let refused = conditions.find(|condition| condition.reason.as_deref() == Some("Unschedulable"));
-    Some((host, Err(refused?.message.clone().unwrap_or_default())))
+    let unschedulable =
+        conditions.find(|condition| condition.reason.as_deref() == Some("Unschedulable"));
+    Some((
+        host,
+        Err(unschedulable?.message.clone().unwrap_or_default()),
+    ))
 }
 
 fn amounts(requests: &Requests) -> Value {
@@ -105,8 +120,8 @@ fn amounts(requests: &Requests) -> Value {
     Value::Object(amounts.collect())
 }
 
-fn node(metal: &Metal) -> Value {
-    let host = &metal.host;
+fn node(candidate: &Candidate) -> Value {
+    let host = &candidate.host;
     let taints = host
         .taints
         .iter()
@@ -129,7 +144,7 @@ fn node(metal: &Metal) -> Value {
     })
 }
 
-/// A container; huge pages and devices are stated as limits too, or the API server takes neither.
+/// Builds a container. The API server requires limits for huge pages and devices.
 fn container(name: &str, requests: &Requests) -> Value {
     let limited = |name: &str| name.starts_with("hugepages-") || name.contains('/');
     let limits = requests.iter().filter(|(name, _)| limited(name));
@@ -139,8 +154,8 @@ fn container(name: &str, requests: &Requests) -> Value {
     })
 }
 
-fn init_container(at: usize, init: &InitContainer) -> Value {
-    let mut container = container(&format!("init-{at}"), &init.requests);
+fn init_container(index: usize, init: &InitContainer) -> Value {
+    let mut container = container(&format!("init-{index}"), &init.requests);
     if init.stays {
         container["restartPolicy"] = "Always".into();
     }
@@ -149,30 +164,30 @@ fn init_container(at: usize, init: &InitContainer) -> Value {
 
 fn spec(shape: &PodShape) -> Value {
     let containers = shape.containers.iter().enumerate();
-    let containers = containers.map(|(at, requests)| container(&format!("c-{at}"), requests));
+    let containers = containers.map(|(index, requests)| container(&format!("c-{index}"), requests));
     let init = shape.init.iter().enumerate();
     let mut spec = json!({
         "containers": containers.collect::<Vec<_>>(),
-        "initContainers": init.map(|(at, init)| init_container(at, init)).collect::<Vec<_>>(),
+        "initContainers": init.map(|(index, init)| init_container(index, init)).collect::<Vec<_>>(),
     });
     if shape.whole != Requests::new() {
         spec["resources"] = json!({ "requests": amounts(&shape.whole) });
     }
     if shape.overhead != Requests::new() {
-        spec["runtimeClassName"] = RUNTIME.into();
+        spec["runtimeClassName"] = RUNTIME_CLASS.into();
     }
     spec
 }
 
-/// Whoever is apart is apart from control-plane machines.
-fn labels(apart: bool) -> Value {
-    json!({ "guest": "prod", "role": if apart { "control-plane" } else { "worker" } })
+/// The anti-affinity selects the control-plane role.
+fn labels(anti_affine: bool) -> Value {
+    json!({ "guest": "prod", "role": if anti_affine { "control-plane" } else { "worker" } })
 }
 
-fn resident_pod(name: &str, host: &str, resident: &Resident) -> Value {
-    let mut spec = spec(&resident.shape);
+fn existing_pod(name: &str, host: &str, pod: &ExistingPod) -> Value {
+    let mut spec = spec(&pod.shape);
     spec["nodeName"] = host.into();
-    let labels = if resident.kin {
+    let labels = if pod.is_peer {
         spec["affinity"] = json!({ "podAntiAffinity": anti_affinity() });
         labels(true)
     } else {
@@ -188,8 +203,8 @@ fn anti_affinity() -> Value {
     }]})
 }
 
-/// The machine's launcher Pod, which may go to this host alone.
-fn probe(machine: &Wanted, host: &str) -> Value {
+/// Builds the machine's launcher Pod, pinned to `host`.
+fn probe(machine: &PendingMachine, host: &str) -> Value {
     let shape = launcher_shape(&machine.launcher);
     assert_eq!(shape.requests(), machine.launcher.requests());
     let mut spec = spec(&shape);
@@ -202,7 +217,7 @@ fn probe(machine: &Wanted, host: &str) -> Value {
             "matchFields": [{ "key": "metadata.name", "operator": "In", "values": [host] }],
         }]},
     }});
-    if machine.apart {
+    if machine.anti_affine {
         spec["affinity"]["podAntiAffinity"] = anti_affinity();
     }
     let mut selector = json!(machine.requirements.node_selector);
@@ -212,8 +227,8 @@ fn probe(machine: &Wanted, host: &str) -> Value {
     spec["nodeSelector"] = selector;
     let tolerations = machine.requirements.tolerations.iter().map(toleration);
     spec["tolerations"] = tolerations.collect();
-    let mut labels = labels(machine.apart);
-    labels["asks"] = host.into();
+    let mut labels = labels(machine.anti_affine);
+    labels["probed-host"] = host.into();
     json!({ "metadata": { "name": format!("ask-{host}"), "labels": labels }, "spec": spec })
 }
 

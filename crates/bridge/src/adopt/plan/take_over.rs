@@ -1,4 +1,4 @@
-//! The steps out of the shadow: Cluster API's objects go, and the operator takes care of the machines.
+//! Takeover steps: delete the Cluster API objects and hand the machines to the operator.
 
 use std::collections::BTreeMap;
 
@@ -6,157 +6,163 @@ use guestcluster_api::labels;
 use guestcluster_planner::render;
 use serde_json::{Map, Value, json};
 
-use super::shadow::mark;
-use super::{Change, Facts, Step};
-use crate::adopt::copy::Copy;
-use crate::adopt::course::Goal;
-use crate::adopt::guest;
+use super::shadow::set_labels;
+use super::{Change, Context, Step};
+use crate::adopt::backup::Backup;
+use crate::adopt::convert;
 use crate::adopt::inventory::Member;
-use crate::adopt::seen::{Kind, Object, Seen, name};
+use crate::adopt::observed::{Kind, Object, Observed, name};
+use crate::adopt::progress::Goal;
 use crate::capi;
 
-/// From the first object that goes to the last step.
-pub(in crate::adopt) fn take_over(facts: &Facts<'_>) -> Vec<Step> {
-    vec![let_go(facts), scrub(facts), hand_over(facts)]
+pub(in crate::adopt) fn take_over(context: &Context<'_>) -> Vec<Step> {
+    vec![
+        delete_cluster_api_objects(context),
+        scrub(context),
+        hand_over(context),
+    ]
 }
 
-/// Objects of Cluster API and CAPK, leaves first: nothing is deleted before what it owns, so that nothing of
-/// it is collected. Workers come before the control plane, should one be lost against all reason.
-pub(in crate::adopt) fn leaving<'a>(seen: &'a Seen, members: &[Member]) -> Vec<&'a Value> {
-    let of_members = |kind, name: fn(&Member) -> Option<&str>| {
+/// Lists Cluster API and CAPK objects, dependents first so that none is garbage-collected. Workers
+/// precede the control plane as a precaution.
+pub(in crate::adopt) fn deletion_order<'a>(
+    observed: &'a Observed,
+    members: &[Member],
+) -> Vec<&'a Value> {
+    let member_objects = |kind, name: fn(&Member) -> Option<&str>| {
         let names = members.iter().rev().filter_map(name);
         names
-            .filter_map(|name| seen.named(kind, name))
+            .filter_map(|name| observed.named(kind, name))
             .collect::<Vec<_>>()
     };
-    let mut leaving = of_members(Kind::KubevirtMachine, |one| Some(&one.infrastructure));
-    leaving.extend(of_members(Kind::KubeadmConfig, |one| {
-        one.bootstrap.as_deref()
+    let mut objects = member_objects(Kind::KubevirtMachine, |member| Some(&member.infrastructure));
+    objects.extend(member_objects(Kind::KubeadmConfig, |member| {
+        member.bootstrap.as_deref()
     }));
-    leaving.extend(of_members(Kind::Machine, |one| Some(&one.machine)));
-    leaving.extend(seen.own(Kind::MachineSet));
-    leaving.extend(seen.own(Kind::MachineDeployment));
-    leaving.extend(seen.own(Kind::MachineHealthCheck));
-    leaving.extend(seen.control_plane());
-    leaving.extend(guest::own_templates(seen));
-    leaving.extend(seen.infrastructure());
-    leaving.extend(seen.cluster());
-    leaving
+    objects.extend(member_objects(Kind::Machine, |member| {
+        Some(&member.machine)
+    }));
+    objects.extend(observed.own(Kind::MachineSet));
+    objects.extend(observed.own(Kind::MachineDeployment));
+    objects.extend(observed.own(Kind::MachineHealthCheck));
+    objects.extend(observed.control_plane());
+    objects.extend(convert::owned_templates(observed));
+    objects.extend(observed.infrastructure());
+    objects.extend(observed.cluster());
+    objects
 }
 
-fn let_go(facts: &Facts<'_>) -> Step {
-    let copy = Copy::secret(&facts.before.name);
-    let begun = mark(
-        copy,
+fn delete_cluster_api_objects(context: &Context<'_>) -> Step {
+    let backup = Backup::secret(&context.before.name);
+    let mark_started = set_labels(
+        backup,
         [(labels::LEAVING.to_owned(), "true".to_owned())].into(),
     );
-    let objects = leaving(facts.before, facts.members).into_iter();
+    let objects = deletion_order(context.before, context.members).into_iter();
     let removals = objects.filter_map(|object| {
         let finalizers = object["metadata"]["finalizers"].as_array();
         let finalizers = finalizers.into_iter().flatten().filter_map(Value::as_str);
         Some(Change::Remove {
-            object: Object::of(object)?,
+            object: Object::from_manifest(object)?,
             finalizers: finalizers.map(str::to_owned).collect(),
         })
     });
     Step {
         goal: Goal::TakeOver,
-        title: "Let Cluster API's objects go, from leaf to root".to_owned(),
-        why: "none of their finalizers may run, since CAPK's deletes VM and first-boot document: \
-              what is CAPK's loses its owner first, without whom CAPK does nothing; then each is \
-              deleted with propagation policy Orphan, and only then loses its finalizers, which \
-              Cluster API would put back on what is not being deleted. Take their manifests out of Git \
-              and out of whatever else applies them before: a Cluster that comes back takes the guest's \
-              keys and endpoint"
-            .to_owned(),
+        title: "Delete the Cluster API objects, dependents first".to_owned(),
+        why:
+            "their finalizers must not run, because CAPK's deletes the VM and its user-data. CAPK \
+             objects first lose their owner, so CAPK ignores them. Each object is then deleted \
+             with propagation policy Orphan, and loses its finalizers only afterwards, or Cluster \
+             API would restore them. First remove the manifests from Git and anything else that \
+             applies them: a recreated Cluster claims the guest's keys and endpoint"
+                .to_owned(),
         undo: Some(
-            "they are made again from the copy, paused, and own each other as before; their UIDs \
-             are new, and their controllers find out again what they had reported"
+            "they are recreated from the backup, paused, with the same owners and new UIDs; their \
+             controllers rebuild the status"
                 .to_owned(),
         ),
-        changes: std::iter::once(begun).chain(removals).collect(),
+        changes: std::iter::once(mark_started).chain(removals).collect(),
     }
 }
 
-fn scrub(facts: &Facts<'_>) -> Step {
-    let documents = facts
+fn scrub(context: &Context<'_>) -> Step {
+    let user_data = context
         .members
         .iter()
-        .filter_map(|one| one.user_data.as_ref());
-    let documents = documents.map(|name| Change::Scrub {
+        .filter_map(|member| member.user_data.as_ref());
+    let user_data = user_data.map(|name| Change::Scrub {
         object: Object::new(Kind::Secret, name),
     });
-    let bootstrap = facts.members.iter().filter_map(Member::bootstrap_secret);
-    let bootstrap = bootstrap.filter(|name| facts.before.secret(name).is_some());
-    let left = bootstrap.map(|name| Object::new(Kind::Secret, name));
-    let mut labels = render::cluster_labels(facts.wanted);
+    let bootstrap = context.members.iter().filter_map(Member::bootstrap_secret);
+    let bootstrap = bootstrap.filter(|name| context.before.secret(name).is_some());
+    let retained = bootstrap.map(|name| Object::new(Kind::Secret, name));
+    let mut labels = render::cluster_labels(context.desired);
     let purpose = labels::secret_purpose::ADOPTION.to_owned();
     labels.insert(labels::SECRET.to_owned(), purpose);
-    let left = left.chain([Copy::secret(&facts.before.name)]);
+    let retained = retained.chain([Backup::secret(&context.before.name)]);
     Step {
         goal: Goal::TakeOver,
-        title: "Take keys and tokens out of first-boot documents".to_owned(),
-        why: "a machine that has joined needs them no more, and starts without them; the documents \
-              that Cluster API wrote stay whole beside them for the way back, marked, so that they go \
-              with the GuestCluster"
+        title: "Remove keys and tokens from user-data".to_owned(),
+        why: "joined machines no longer need them; Cluster API's bootstrap Secrets are kept for \
+             --undo and labelled to be deleted with the GuestCluster"
             .to_owned(),
-        undo: Some("CAPK writes them anew from Cluster API's".to_owned()),
-        changes: documents
-            .chain(left.map(|secret| mark(secret, labels.clone())))
+        undo: Some("CAPK regenerates the user-data from the bootstrap Secrets".to_owned()),
+        changes: user_data
+            .chain(retained.map(|secret| set_labels(secret, labels.clone())))
             .collect(),
     }
 }
 
-/// The last step.
-fn hand_over(facts: &Facts<'_>) -> Step {
-    let instances = facts.members.iter().filter_map(|one| {
-        let uid = one.instance_uid.as_ref()?;
-        Some(format!("{} {uid}", one.infrastructure))
+fn hand_over(context: &Context<'_>) -> Step {
+    let vmis = context.members.iter().filter_map(|member| {
+        let uid = member.instance_uid.as_ref()?;
+        Some(format!("{} {uid}", member.infrastructure))
     });
-    let instances: Vec<_> = instances.collect();
-    let service = facts.before.endpoint_service();
+    let vmis: Vec<_> = vmis.collect();
+    let service = context.before.endpoint_service();
     let service = service.map(|service| Change::Set {
         object: Object::new(Kind::Service, name(service)),
         field: "spec.selector".to_owned(),
         value: selector(service),
     });
-    let ours = Object::new(Kind::GuestCluster, &facts.before.name);
+    let guest_cluster = Object::new(Kind::GuestCluster, &context.before.name);
     Step {
         goal: Goal::TakeOver,
-        title: "Hand the machines over: un-pause the GuestCluster".to_owned(),
+        title: "Hand the machines over: unpause the GuestCluster".to_owned(),
         why: format!(
-            "this is the last step: from then on the operator cares for the machines, and may \
-             replace one at any time. Instances must have the UIDs that they had: {}",
-            instances.join(", ")
+            "this is the last step: the operator now manages the machines and may replace one at \
+             any time. The VMIs must still have these UIDs: {}",
+            vmis.join(", ")
         ),
         undo: None,
-        changes: service.into_iter().chain(unpause(ours)).collect(),
+        changes: service.into_iter().chain(unpause(guest_cluster)).collect(),
     }
 }
 
-/// The operator takes care of the machines from then on.
-pub(super) fn unpause(ours: Object) -> [Change; 2] {
-    // Whoever pauses it later wants silence, as with any other.
-    let watched = Change::Label {
-        object: ours.clone(),
+pub(super) fn unpause(guest_cluster: Object) -> [Change; 2] {
+    // Without the label, a later pause also stops status updates, as for any guest.
+    let unlabel = Change::Label {
+        object: guest_cluster.clone(),
         labels: [(labels::ADOPTED.to_owned(), None)].into(),
     };
     let paused = Change::Set {
-        object: ours,
+        object: guest_cluster,
         field: "spec.paused".to_owned(),
         value: json!(false),
     };
-    [watched, paused]
+    [unlabel, paused]
 }
 
-/// Machines are taken out of the endpoint by a label of their Pods, as out of a Service of ours. What else
-/// the Service asks for, new machines do not have.
+/// Adds the label that the operator uses to take Pods out of the endpoint, and drops keys that new
+/// machines lack.
 fn selector(service: &Value) -> Value {
     let kept = [capi::CLUSTER_NAME, capi::ROLE];
-    let asked = service["spec"]["selector"].as_object();
-    let keys = asked.into_iter().flat_map(Map::keys);
-    let off = keys.filter(|key| !kept.contains(&key.as_str()));
-    let mut selector: BTreeMap<&str, Value> = off.map(|key| (key.as_str(), Value::Null)).collect();
+    let current = service["spec"]["selector"].as_object();
+    let keys = current.into_iter().flat_map(Map::keys);
+    let removed = keys.filter(|key| !kept.contains(&key.as_str()));
+    let mut selector: BTreeMap<&str, Value> =
+        removed.map(|key| (key.as_str(), Value::Null)).collect();
     selector.insert(labels::ENDPOINT, json!(labels::ENDPOINT_SERVING));
     json!(selector)
 }

@@ -1,4 +1,4 @@
-//! A machine whose instance runs: it boots, joins, and serves.
+//! Reconciles a machine with a running VMI: bootstrap check, provider ID and readiness.
 
 use guestcluster_foreign::kubevirt::VirtualMachineInstance;
 use guestcluster_planner::observed::{GuestNode, Probe};
@@ -8,26 +8,23 @@ use crate::capi;
 use crate::serve::action::{Action, Plan};
 use crate::serve::address;
 use crate::serve::condition::{Severity, Verdict, is_true};
-use crate::serve::eviction::{self, Leaving};
+use crate::serve::eviction::{self, EvictionState};
+use crate::serve::observed::{Machine, Observed};
 use crate::serve::readiness::{fails_only_our_probe, is_ready, was_ready};
-use crate::serve::report::{BOOTSTRAPPED, Report};
-use crate::serve::seen::{Machine, Seen};
+use crate::serve::status::{BOOTSTRAPPED, Report};
 
-/// How soon a guest is looked at again that does not show a Node yet.
-const LOOK: SignedDuration = SignedDuration::from_secs(2);
-/// How soon one is asked again that does not answer, for machines that it knows.
-const SILENCE: SignedDuration = SignedDuration::from_secs(10);
+const NODE_POLL: SignedDuration = SignedDuration::from_secs(2);
+const UNREACHABLE_POLL: SignedDuration = SignedDuration::from_secs(10);
 
-/// Plans for it.
 pub(super) fn plan(
-    seen: &Seen,
-    (machine, instance): (&Machine, &VirtualMachineInstance),
+    observed: &Observed,
+    (machine, vmi): (&Machine, &VirtualMachineInstance),
     now: Timestamp,
     plan: &mut Plan,
 ) -> Report {
     let id = capi::provider_id(machine.name());
-    let node = seen.node(machine);
-    let bootstrapped = bootstrapped(seen, (machine, node), now, plan);
+    let node = observed.node(machine);
+    let bootstrapped = bootstrapped(observed, (machine, node), now, plan);
     let is_up = bootstrapped.fault.is_none();
     if is_up && machine.object.spec.provider_id.is_none() {
         let machine = machine.name().to_owned();
@@ -36,43 +33,45 @@ pub(super) fn plan(
             id: id.clone(),
         });
     }
-    let (is_linked, conflict) = link(seen, (machine, node), &id, (now, plan));
-    let loss = address::plan(seen, machine, now, plan);
-    let stays = loss.as_ref().filter(|loss| !loss.is_replaceable);
-    let leaving = match stays {
-        Some(loss) if eviction::must_leave(seen, machine) => Some(Leaving::Stays(loss.why.clone())),
-        _ => eviction::plan(seen, (machine, instance, node), now, plan),
+    let (is_linked, conflict) = link_node(observed, (machine, node), &id, (now, plan));
+    let loss = address::plan(observed, machine, now, plan);
+    let irreplaceable = loss.as_ref().filter(|loss| !loss.is_replaceable);
+    let eviction = match irreplaceable {
+        Some(loss) if eviction::needs_eviction(observed, machine) => {
+            Some(EvictionState::Blocked(loss.message.clone()))
+        }
+        _ => eviction::plan(observed, (machine, vmi, node), now, plan),
     };
-    let failure = match (&loss, &leaving) {
-        (Some(loss), _) => loss.is_replaceable.then(|| loss.why.clone()),
-        (None, Some(Leaving::Ends(why))) => Some(why.clone()),
+    let failure = match (&loss, &eviction) {
+        (Some(loss), _) => loss.is_replaceable.then(|| loss.message.clone()),
+        (None, Some(EvictionState::NeedsReplacement(reason))) => Some(reason.clone()),
         _ => None,
     };
-    let fault = loss.map(|loss| loss.why).or_else(|| failure.clone());
-    let provisioned = fault.or(conflict).map_or(Verdict::holds(), |why| {
-        Verdict::fails("VMNotReady", Severity::Error, why)
+    let fault = loss.map(|loss| loss.message).or_else(|| failure.clone());
+    let provisioned = fault.or(conflict).map_or(Verdict::holds(), |reason| {
+        Verdict::fails("VMNotReady", Severity::Error, reason)
     });
-    let is_silent = matches!(seen.guest, Probe::Unreachable(_));
-    if is_silent {
-        plan.look_again_at(now + SILENCE);
+    let is_unreachable = matches!(observed.guest, Probe::Unreachable(_));
+    if is_unreachable {
+        plan.requeue_at(now + UNREACHABLE_POLL);
     }
-    // After each start but the first the guest is asked whether we keep Pods off its Node still.
-    let is_heard = !is_silent || was_ready(machine) || !was_linked(machine);
-    let runs = is_ready(instance) || fails_only_our_probe(machine, instance);
+    // After a restart, readiness waits until the guest shows whether the Node is still cordoned.
+    let is_cordon_known = !is_unreachable || was_ready(machine) || !was_linked(machine);
+    let is_vmi_ready = is_ready(vmi) || fails_only_our_probe(machine, vmi);
     Report {
-        is_ready: is_up && is_heard && runs && provisioned.fault.is_none(),
+        is_ready: is_up && is_cordon_known && is_vmi_ready && provisioned.fault.is_none(),
         provisioned,
         bootstrapped: Some(bootstrapped),
         is_linked,
-        leaving,
+        eviction,
         failure,
     }
 }
 
-/// A machine has booted when its guest shows its Node. Where there is no kubeconfig to ask with, or the
-/// user wants no check, running is all that can be told.
+/// A machine is bootstrapped once its Node exists. Without a kubeconfig, or with the check
+/// disabled, running is enough.
 fn bootstrapped(
-    seen: &Seen,
+    observed: &Observed,
     (machine, node): (&Machine, Option<&GuestNode>),
     now: Timestamp,
     plan: &mut Plan,
@@ -88,53 +87,53 @@ fn bootstrapped(
         .status
         .as_ref()
         .map(|s| s.conditions.as_slice());
-    let was = is_true(before.unwrap_or_default(), BOOTSTRAPPED);
+    let was_bootstrapped = is_true(before.unwrap_or_default(), BOOTSTRAPPED);
     // CAPK checks cloud-config only. Talos relies on that: it has no Node until the Machine is ready.
     let content = machine.user_data.as_ref().and_then(|secret| secret.content);
     let is_skipped = check == Some("none") || content.is_some_and(|one| !one.is_cloud_config);
-    if was || node.is_some() || is_skipped {
+    if was_bootstrapped || node.is_some() || is_skipped {
         return Verdict::holds();
     }
-    let why = match &seen.guest {
-        Probe::Known(_) => "the guest shows no Node of that name yet".to_owned(),
-        Probe::Unreachable(why) => format!("the guest does not answer yet: {why}"),
+    let reason = match &observed.guest {
+        Probe::Known(_) => "its Node has not registered".to_owned(),
+        Probe::Unreachable(reason) => format!("the guest API is unreachable: {reason}"),
         Probe::NotAsked => return Verdict::holds(),
     };
-    plan.look_again_at(now + LOOK);
+    plan.requeue_at(now + NODE_POLL);
     Verdict::fails(
         "BootstrapFailed",
         Severity::Info,
-        format!("VM not bootstrapped yet: {why}"),
+        format!("VM not bootstrapped yet: {reason}"),
     )
 }
 
-/// Whether the Node carries the machine's id; and why it never will.
-fn link(
-    seen: &Seen,
+/// Sets the Node's provider ID. Returns whether it is set, and any permanent conflict.
+fn link_node(
+    observed: &Observed,
     (machine, node): (&Machine, Option<&GuestNode>),
     id: &str,
     (now, plan): (Timestamp, &mut Plan),
 ) -> (bool, Option<String>) {
-    let was = was_linked(machine);
+    let is_linked = was_linked(machine);
     let Some(node) = node else {
-        if !was && !matches!(seen.guest, Probe::NotAsked) {
-            plan.look_again_at(now + LOOK);
+        if !is_linked && !matches!(observed.guest, Probe::NotAsked) {
+            plan.requeue_at(now + NODE_POLL);
         }
-        return (was, None);
+        return (is_linked, None);
     };
     match node.provider_id.as_deref() {
-        Some(carried) if carried == id => (true, None),
-        Some(carried) => {
-            let why = format!(
-                "the Node {} carries the provider id {carried} instead of {id}, which cannot be changed: \
-                 keep other cloud providers from setting it",
-                seen.node_name(machine)
+        Some(actual) if actual == id => (true, None),
+        Some(actual) => {
+            let reason = format!(
+                "Node {} has the immutable providerID {actual}, expected {id}: stop other cloud \
+                 providers from setting it",
+                observed.node_name(machine)
             );
-            (false, Some(why))
+            (false, Some(reason))
         }
         None => {
             plan.actions.push(Action::SetNodeProviderId {
-                node: seen.node_name(machine).to_owned(),
+                node: observed.node_name(machine).to_owned(),
                 uid: node.uid.clone(),
                 id: id.to_owned(),
             });
@@ -143,7 +142,7 @@ fn link(
     }
 }
 
-/// Whether its Node was seen to carry its id.
+/// Returns whether the stored status records the Node's provider ID as set.
 fn was_linked(machine: &Machine) -> bool {
     let status = machine.object.status.as_ref();
     status.is_some_and(|status| status.nodeupdated)

@@ -1,11 +1,14 @@
 //! User-data Secrets. Machines that name the same bootstrap Secret see the same one.
 
 use guestcluster_bridge::capi;
-use guestcluster_bridge::serve::{Action, Machine, Seen, UserData};
+use guestcluster_bridge::serve::{Action, Machine, Observed, UserData};
 use kube::ResourceExt;
 
-pub fn apply(seen: &mut Seen, action: &Action) {
-    let machine = seen.machines.get_mut(action.machine().unwrap()).unwrap();
+pub fn apply(observed: &mut Observed, action: &Action) {
+    let machine = observed
+        .machines
+        .get_mut(action.machine().unwrap())
+        .unwrap();
     let name = secret_name(machine);
     let written = UserData {
         name: name.clone().unwrap_or_default(),
@@ -32,7 +35,7 @@ pub fn apply(seen: &mut Seen, action: &Action) {
         }
         _ => None,
     };
-    for machine in seen.machines.values_mut() {
+    for machine in observed.machines.values_mut() {
         if secret_name(machine) == name {
             machine.user_data.clone_from(&secret);
         }

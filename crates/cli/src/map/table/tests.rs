@@ -1,7 +1,7 @@
-//! The table, looked at as a whole.
+//! Snapshot tests of the table.
 
 use guestcluster_foreign::core::HostNode;
-use guestcluster_planner::chain::{Link, State};
+use guestcluster_planner::inventory::{Link, State};
 use serde_json::json;
 
 use super::super::rows::rows;
@@ -29,8 +29,7 @@ fn link(guest: &str, pool: &str, ordinal: u32, host: Option<&str>) -> Link {
     }
 }
 
-/// Two guests of one tenant: the second has two machines of its control plane on one host, and
-/// workers in each state.
+/// Builds two guests. `dev` has co-located control-plane machines and a worker in each state.
 fn links() -> Vec<Link> {
     let mut links = vec![
         link("prod", "general", 10, Some("host-3")),
@@ -71,56 +70,56 @@ fn hosts() -> Vec<HostNode> {
     ]
 }
 
-fn text(links: &[Link], shape: Shape) -> String {
-    table(&rows(links, Some(&hosts()), shape.by), shape)
+fn text(links: &[Link], layout: Layout) -> String {
+    table(&rows(links, Some(&hosts()), layout.by), layout)
 }
 
-const BY_GUEST: Shape = Shape {
-    by: By::Guest,
+const BY_GUEST: Layout = Layout {
+    by: SortBy::Guest,
     wide: false,
     namespaces: false,
 };
 
 #[test]
-fn by_guest_the_control_plane_comes_first_and_ordinals_count_up() {
+fn sorts_by_guest() {
     insta::assert_snapshot!(text(&links(), BY_GUEST));
 }
 
 #[test]
-fn by_host_machines_without_one_come_last() {
-    let shape = Shape {
-        by: By::Host,
+fn sorts_by_host() {
+    let layout = Layout {
+        by: SortBy::Host,
         ..BY_GUEST
     };
-    insta::assert_snapshot!(text(&links(), shape));
+    insta::assert_snapshot!(text(&links(), layout));
 }
 
 #[test]
-fn wide_and_of_all_namespaces_it_shows_all_there_is() {
-    let shape = Shape {
+fn wide_with_all_namespaces() {
+    let layout = Layout {
         wide: true,
         namespaces: true,
         ..BY_GUEST
     };
-    insta::assert_snapshot!(text(&links(), shape));
+    insta::assert_snapshot!(text(&links(), layout));
 }
 
 #[test]
-fn without_the_right_to_list_hosts_zones_are_not_known() {
-    let rows = rows(&links(), None, By::Guest);
+fn zones_unknown_without_node_access() {
+    let rows = rows(&links(), None, SortBy::Guest);
     insta::assert_snapshot!(table(&rows, BY_GUEST));
 }
 
 #[test]
-fn json_tells_none_from_not_known() {
+fn json_distinguishes_none_from_unknown() {
     let two = || {
         vec![
             link("prod", "cp", 1, Some("host-3")),
             link("prod", "cp", 2, None),
         ]
     };
-    let known = serde_json::to_value(rows(&two(), Some(&hosts()), By::Guest)).unwrap();
-    let unknown = serde_json::to_value(rows(&two(), None, By::Guest)).unwrap();
+    let known = serde_json::to_value(rows(&two(), Some(&hosts()), SortBy::Guest)).unwrap();
+    let unknown = serde_json::to_value(rows(&two(), None, SortBy::Guest)).unwrap();
     assert_eq!(
         (&known[0]["zone"], &known[0]["zoneKnown"]),
         (&json!(null), &json!(true))
@@ -130,12 +129,12 @@ fn json_tells_none_from_not_known() {
 }
 
 #[test]
-fn the_order_in_which_objects_are_listed_does_not_matter() {
+fn ignores_input_order() {
     let backwards: Vec<_> = links().into_iter().rev().collect();
     assert_eq!(text(&links(), BY_GUEST), text(&backwards, BY_GUEST));
 }
 
 #[test]
-fn nothing_is_printed_of_no_machines() {
+fn prints_nothing_without_machines() {
     assert_eq!(text(&[], BY_GUEST), "");
 }

@@ -10,72 +10,76 @@ use guestcluster_bootstrap::{
     cluster_configuration_with,
 };
 use guestcluster_planner::action::{FirstBoot, UserData};
-use guestcluster_planner::decide::endpoint::asked_for;
-use guestcluster_planner::wanted::Pool;
-use guestcluster_planner::{Wanted, render};
+use guestcluster_planner::decide::endpoint::requested;
+use guestcluster_planner::desired::Pool;
+use guestcluster_planner::{Desired, render};
 use k8s_openapi::jiff::SignedDuration;
 
-use super::super::Round;
+use super::super::Reconcile;
 use crate::error::Error;
 
-/// kubeadm's own default, which need not be said.
-const A_YEAR: SignedDuration = SignedDuration::from_hours(8760);
+/// kubeadm's default, which is omitted from the configuration.
+const DEFAULT_CERTIFICATE_VALIDITY: SignedDuration = SignedDuration::from_hours(8760);
 
-pub(super) fn unfit(machine: &str, error: &guestcluster_bootstrap::Error) -> Error {
+pub(super) fn render_error(machine: &str, error: &guestcluster_bootstrap::Error) -> Error {
     Error::FirstBoot {
         machine: machine.to_owned(),
         reason: error.to_string(),
     }
 }
 
-/// The inputs of a machine's first boot.
-pub(super) fn machine_config(wanted: &Wanted, recipe: &UserData) -> Result<MachineConfig, Error> {
+/// Builds the inputs for a machine's initial user-data.
+pub(super) fn machine_config(
+    desired: &Desired,
+    request: &UserData,
+) -> Result<MachineConfig, Error> {
     let reason = |reason: String| Error::FirstBoot {
-        machine: recipe.machine.clone(),
+        machine: request.machine.clone(),
         reason,
     };
-    let pool = wanted
-        .pool(&recipe.pool)
-        .ok_or_else(|| reason(format!("there is no pool {}", recipe.pool)))?;
+    let pool = desired
+        .pool(&request.pool)
+        .ok_or_else(|| reason(format!("pool {} does not exist", request.pool)))?;
     let address = |text: &String| {
         text.parse()
             .map_err(|_| reason(format!("{text} is not an IPv4 address")))
     };
     Ok(MachineConfig {
-        cluster: cluster_config(wanted, &recipe.endpoint)
-            .map_err(|error| unfit(&recipe.machine, &error))?,
-        name: recipe.machine.clone(),
-        service_address: recipe.address.as_ref().map(address).transpose()?,
+        cluster: cluster_config(desired, &request.endpoint)
+            .map_err(|error| render_error(&request.machine, &error))?,
+        name: request.machine.clone(),
+        service_address: request.address.as_ref().map(address).transpose()?,
         labels: node_labels(pool),
-        taints: taints(wanted, pool).map_err(|error| unfit(&recipe.machine, &error))?,
-        converged: is_converged(wanted, pool).then(|| pool.size()),
-        role: boot_role(wanted, pool, recipe.boot),
+        taints: taints(desired, pool).map_err(|error| render_error(&request.machine, &error))?,
+        converged: is_converged(desired, pool).then(|| pool.size()),
+        role: boot_role(desired, pool, request.boot),
     })
 }
 
-/// The inputs of the document that follows the first one. A restart needs its role and address.
+/// Builds the inputs for scrubbed user-data. A reboot needs only the role and address.
 pub(super) fn restart_config(
-    round: &Round<'_>,
+    reconcile: &Reconcile<'_>,
     machine: &str,
     role: Role,
 ) -> Result<MachineConfig, Error> {
-    let wanted = round.subject.wanted;
+    let desired = reconcile.scope.desired;
     let reason = |reason: String| Error::FirstBoot {
         machine: machine.to_owned(),
         reason,
     };
-    let endpoint = asked_for(wanted, round.seen)
-        .ok_or_else(|| Error::Gone("the guest has no endpoint any more".to_owned()))?;
+    let endpoint = requested(desired, reconcile.observed)
+        .ok_or_else(|| Error::Gone("the guest no longer has an endpoint".to_owned()))?;
     let service_address = || {
-        let service = round.seen.services.get(machine);
+        let service = reconcile.observed.services.get(machine);
         let address = service.and_then(|service| service.cluster_ip.as_ref());
         address
             .and_then(|address| address.parse().ok())
             .ok_or_else(|| reason("its Service has no IPv4 address".to_owned()))
     };
-    let has_address = wanted.has_service_address(role);
+    let has_address = desired.has_service_address(role);
     Ok(MachineConfig {
-        cluster: cluster_config(wanted, &endpoint).map_err(|error| unfit(machine, &error))?,
+        cluster: cluster_config(desired, &endpoint)
+            .map_err(|error| render_error(machine, &error))?,
         name: machine.to_owned(),
         service_address: has_address.then(service_address).transpose()?,
         labels: BTreeMap::new(),
@@ -89,45 +93,45 @@ pub(super) fn restart_config(
 }
 
 fn cluster_config(
-    wanted: &Wanted,
+    desired: &Desired,
     endpoint: &(String, u16),
 ) -> Result<ClusterConfig, guestcluster_bootstrap::Error> {
     Ok(ClusterConfig {
-        name: wanted.identity.name.clone(),
-        version: wanted.version.parse()?,
+        name: desired.identity.name.clone(),
+        version: desired.version.parse()?,
         endpoint: Endpoint {
             host: endpoint.0.clone(),
             port: endpoint.1,
         },
-        pod_cidr: wanted.network.pod_cidr.clone(),
-        service_cidr: wanted.network.service_cidr.clone(),
-        dns_domain: wanted.network.dns_domain.clone(),
-        binding: match wanted.network.machine.binding {
+        pod_cidr: desired.network.pod_cidr.clone(),
+        service_cidr: desired.network.service_cidr.clone(),
+        dns_domain: desired.network.dns_domain.clone(),
+        binding: match desired.network.machine.binding {
             spec::Binding::Bridge => Binding::Bridge,
             spec::Binding::Masquerade => Binding::Masquerade,
         },
     })
 }
 
-/// kubeadm's configuration as control-plane joins read it.
+/// Renders the ClusterConfiguration that control-plane joins read.
 pub(super) fn configuration(
-    wanted: &Wanted,
+    desired: &Desired,
     endpoint: &(String, u16),
     names: &[String],
 ) -> Result<String, Error> {
-    let unfit = |error| unfit("a control-plane machine", &error);
-    let cluster = cluster_config(wanted, endpoint).map_err(unfit)?;
+    let render_error = |error| render_error("a control-plane machine", &error);
+    let cluster = cluster_config(desired, endpoint).map_err(render_error)?;
     let components = Components {
         cert_sans: names.to_vec(),
-        ..components(wanted)
+        ..components(desired)
     };
-    let pool = wanted.pool(names::CONTROL_PLANE_POOL);
-    let options = pool.map(|pool| render::bootstrap_options(wanted, pool, None));
-    cluster_configuration_with(&cluster, &components, &options.unwrap_or_default()).map_err(unfit)
+    let pool = desired.pool(names::CONTROL_PLANE_POOL);
+    let options = pool.map(|pool| render::bootstrap_options(desired, pool, None));
+    cluster_configuration_with(&cluster, &components, &options.unwrap_or_default())
+        .map_err(render_error)
 }
 
-/// Labels that a kubelet may give its own Node. Those of Kubernetes' own domains, which it may
-/// not, are set once the Node exists.
+/// Returns the labels that a kubelet may set. Reserved labels are added once the Node exists.
 fn node_labels(pool: &Pool) -> BTreeMap<String, String> {
     let reserved = |key: &str| {
         let domain = key.split_once('/').map_or("", |(domain, _)| domain);
@@ -142,13 +146,13 @@ fn node_labels(pool: &Pool) -> BTreeMap<String, String> {
         .collect()
 }
 
-fn is_converged(wanted: &Wanted, pool: &Pool) -> bool {
-    pool.role == Role::ControlPlane && wanted.topology == Topology::Converged
+fn is_converged(desired: &Desired, pool: &Pool) -> bool {
+    pool.role == Role::ControlPlane && desired.topology == Topology::Converged
 }
 
-fn taints(wanted: &Wanted, pool: &Pool) -> Result<Vec<Taint>, guestcluster_bootstrap::Error> {
-    let apart = pool.role == Role::ControlPlane && !is_converged(wanted, pool);
-    let control_plane = apart.then(|| Ok(Taint::control_plane()));
+fn taints(desired: &Desired, pool: &Pool) -> Result<Vec<Taint>, guestcluster_bootstrap::Error> {
+    let is_dedicated = pool.role == Role::ControlPlane && !is_converged(desired, pool);
+    let control_plane = is_dedicated.then(|| Ok(Taint::control_plane()));
     let own = pool.node_taints.iter().map(|taint| {
         Ok(Taint {
             key: taint.key.clone(),
@@ -159,22 +163,22 @@ fn taints(wanted: &Wanted, pool: &Pool) -> Result<Vec<Taint>, guestcluster_boots
     control_plane.into_iter().chain(own).collect()
 }
 
-fn boot_role(wanted: &Wanted, pool: &Pool, boot: FirstBoot) -> BootRole {
+fn boot_role(desired: &Desired, pool: &Pool, boot: FirstBoot) -> BootRole {
     let etcd_disk = pool.machine.etcd_disk.is_some();
     match boot {
         FirstBoot::Init => BootRole::Init {
             etcd_disk,
-            components: components(wanted),
+            components: components(desired),
         },
         FirstBoot::JoinControlPlane => BootRole::JoinControlPlane { etcd_disk },
         FirstBoot::JoinWorker => BootRole::JoinWorker,
     }
 }
 
-fn components(wanted: &Wanted) -> Components {
-    let control_plane = &wanted.control_plane;
+fn components(desired: &Desired) -> Components {
+    let control_plane = &desired.control_plane;
     Components {
-        certificate_validity_period: (wanted.certificate_life != A_YEAR)
+        certificate_validity_period: (desired.certificate_life != DEFAULT_CERTIFICATE_VALIDITY)
             .then(|| control_plane.certificate_validity_period.clone()),
         cert_sans: control_plane.endpoint.cert_sans.clone(),
         api_server: control_plane.api_server.extra_args.clone(),
@@ -187,16 +191,16 @@ fn components(wanted: &Wanted) -> Components {
 #[cfg(test)]
 mod tests {
     use guestcluster_bootstrap::Size;
-    use guestcluster_planner::wanted::Settings;
+    use guestcluster_planner::desired::Settings;
     use serde_json::{Value, json};
 
     use super::*;
 
-    fn first_boot(topology: &str) -> MachineConfig {
-        first_boot_of(&json!({ "topology": topology }))
+    fn config_for(topology: &str) -> MachineConfig {
+        config_with(&json!({ "topology": topology }))
     }
 
-    fn first_boot_of(fields: &Value) -> MachineConfig {
+    fn config_with(fields: &Value) -> MachineConfig {
         let mut spec = json!({
             "version": "v1.36.3",
             "image": { "pvc": { "name": "image" } },
@@ -209,8 +213,8 @@ mod tests {
             "spec": spec,
         }))
         .unwrap();
-        let wanted = Wanted::parse(&cluster, &Settings::default()).unwrap();
-        let recipe = UserData {
+        let desired = Desired::parse(&cluster, &Settings::default()).unwrap();
+        let request = UserData {
             machine: "a-cp-1".to_owned(),
             pool: "cp".to_owned(),
             boot: FirstBoot::Init,
@@ -218,28 +222,34 @@ mod tests {
             address: Some("10.98.0.11".to_owned()),
             metadata: Value::Null,
         };
-        machine_config(&wanted, &recipe).unwrap()
+        machine_config(&desired, &request).unwrap()
     }
 
     #[test]
-    fn a_converged_machine_has_no_taint_and_its_size_is_told() {
-        let converged = first_boot("Converged");
+    fn converged_machine_is_sized_and_untainted() {
+        let converged = config_for("Converged");
         assert_eq!(converged.taints, []);
-        let (cpus, memory) = (4, 8 << 30);
-        assert_eq!(converged.converged, Some(Size { cpus, memory }));
+        let (cpus, state) = (4, 8 << 30);
+        assert_eq!(
+            converged.converged,
+            Some(Size {
+                cpus,
+                memory: state
+            })
+        );
     }
 
     #[test]
-    fn a_machine_boots_for_the_binding_that_it_has() {
+    fn passes_network_binding() {
         let masquerade = json!({ "network": { "machine": { "binding": "Masquerade" } } });
-        let binding = |fields| first_boot_of(&fields).cluster.binding;
+        let binding = |fields| config_with(&fields).cluster.binding;
         assert_eq!(binding(masquerade), Binding::Masquerade);
         assert_eq!(binding(json!({})), Binding::Bridge);
     }
 
     #[test]
-    fn a_dedicated_control_plane_is_tainted() {
-        let dedicated = first_boot("Dedicated");
+    fn taints_dedicated_control_plane() {
+        let dedicated = config_for("Dedicated");
         assert_eq!(dedicated.taints, [Taint::control_plane()]);
         assert_eq!(dedicated.converged, None);
     }

@@ -1,4 +1,4 @@
-//! Objects of the infrastructure cluster, from a planned body to a call.
+//! Creates, applies and deletes objects in the infrastructure cluster.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -9,7 +9,7 @@ use guestcluster_foreign::core::SlimService;
 use guestcluster_foreign::kubevirt::{
     MigrationPolicy, VirtualMachine, VirtualMachineInstance, VirtualMachineInstanceMigration,
 };
-use guestcluster_planner::action::{Kind, Object, Victim};
+use guestcluster_planner::action::{Kind, Object, VersionedRef};
 use guestcluster_shell::apply::{Created, Deleted, Target};
 use guestcluster_shell::clock::monotonic;
 use guestcluster_shell::error::Error as CallError;
@@ -21,14 +21,13 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::super::{Context, Round};
+use super::super::{Context, Reconcile};
 use crate::error::Error;
 use crate::pointer;
 use crate::stores::cluster_of;
 use crate::views::SlimSlice;
 
-/// Runs an expression with the way to objects of a kind, as the type that we know it by: the one of its
-/// store.
+/// Evaluates `$body` with an `Api` for `$kind`, typed like that kind's store.
 macro_rules! with_api {
     (($context:expr, $round:expr), $kind:expr, $api:ident => $body:expr) => {
         match $kind {
@@ -73,27 +72,39 @@ macro_rules! with_api {
 }
 
 impl Context {
-    /// Makes an object that must not exist yet, or finds that it is there and ours.
-    pub(super) async fn create(&self, round: &Round<'_>, object: &Object) -> Result<(), Error> {
-        with_api!((self, round), object.kind, api => {
-            self.create_at(round, &api, &object.body).await.map(drop)
+    /// Creates an object. Succeeds if this cluster already owns it.
+    pub(super) async fn create(
+        &self,
+        reconcile: &Reconcile<'_>,
+        object: &Object,
+    ) -> Result<(), Error> {
+        with_api!((self, reconcile), object.kind, api => {
+            self.create_with(reconcile, &api, &object.body).await.map(drop)
         })
     }
 
-    /// Applies an object. One that we have not seen yet must not be somebody else's.
-    pub(super) async fn apply(&self, round: &Round<'_>, object: &Object) -> Result<(), Error> {
-        with_api!((self, round), object.kind, api => self.apply_at(round, &api, object).await)
-    }
-
-    /// Deletes exactly the object that was seen.
-    pub(super) async fn delete(&self, round: &Round<'_>, victim: &Victim) -> Result<(), Error> {
-        with_api!((self, round), victim.kind, api => self.delete_at(round, &api, victim).await)
-    }
-
-    /// Makes an object; `true` if this call made it.
-    pub(super) async fn create_at<K, P>(
+    /// Applies an object. An uncached object is first checked for another owner.
+    pub(super) async fn apply(
         &self,
-        round: &Round<'_>,
+        reconcile: &Reconcile<'_>,
+        object: &Object,
+    ) -> Result<(), Error> {
+        with_api!((self, reconcile), object.kind, api => self.apply_with(reconcile, &api, object).await)
+    }
+
+    /// Deletes an object, with UID and resourceVersion preconditions.
+    pub(super) async fn delete(
+        &self,
+        reconcile: &Reconcile<'_>,
+        object_ref: &VersionedRef,
+    ) -> Result<(), Error> {
+        with_api!((self, reconcile), object_ref.kind, api => self.delete_with(reconcile, &api, object_ref).await)
+    }
+
+    /// Creates an object. Returns `false` if it already existed.
+    pub(super) async fn create_with<K, P>(
+        &self,
+        reconcile: &Reconcile<'_>,
         api: &Api<K>,
         body: &P,
     ) -> Result<bool, Error>
@@ -103,17 +114,17 @@ impl Context {
     {
         let created = self.writer.strict().create(api, body).await?;
         if let Created::Existing(live) = &created {
-            must_be_ours(round, live)?;
+            check_ownership(reconcile, live)?;
         }
         let is_new = matches!(created, Created::New(_));
         self.ledger
-            .wrote(round.subject.key, &created.into_object(), monotonic());
+            .wrote(reconcile.scope.key, &created.into_object(), monotonic());
         Ok(is_new)
     }
 
-    async fn apply_at<K>(
+    async fn apply_with<K>(
         &self,
-        round: &Round<'_>,
+        reconcile: &Reconcile<'_>,
         api: &Api<K>,
         object: &Object,
     ) -> Result<(), Error>
@@ -121,23 +132,24 @@ impl Context {
         K: Resource<DynamicType = ()> + Clone + DeserializeOwned + Debug,
     {
         let mut body = object.body.clone();
-        let uid = match seen_uid(round, object) {
+        let uid = match observed_uid(reconcile, object) {
             Some(uid) => Some(uid),
-            None => self.own_uid(round, api, object).await?,
+            None => self.live_uid(reconcile, api, object).await?,
         };
         if let Some(uid) = uid {
-            // That object or none: what takes its place meanwhile is left alone.
+            // The UID keeps the apply from changing a recreated object.
             body["metadata"]["uid"] = json!(uid);
         }
         let written = self.writer.apply(api, &body).await?;
-        self.ledger.wrote(round.subject.key, &written, monotonic());
+        self.ledger
+            .wrote(reconcile.scope.key, &written, monotonic());
         Ok(())
     }
 
-    /// The UID of the object of that name, if there is one of ours.
-    async fn own_uid<K>(
+    /// Reads the object's UID from the API server. Fails if it has another owner.
+    async fn live_uid<K>(
         &self,
-        round: &Round<'_>,
+        reconcile: &Reconcile<'_>,
         api: &Api<K>,
         object: &Object,
     ) -> Result<Option<String>, Error>
@@ -147,33 +159,33 @@ impl Context {
         let Some(live) = self.writer.read(api, &object.name).await? else {
             return Ok(None);
         };
-        must_be_ours(round, &live)?;
+        check_ownership(reconcile, &live)?;
         Ok(live.uid())
     }
 
-    async fn delete_at<K>(
+    async fn delete_with<K>(
         &self,
-        round: &Round<'_>,
+        reconcile: &Reconcile<'_>,
         api: &Api<K>,
-        victim: &Victim,
+        object_ref: &VersionedRef,
     ) -> Result<(), Error>
     where
         K: Resource<DynamicType = ()> + Clone + DeserializeOwned + Debug,
     {
         let target = Target {
-            name: &victim.name,
-            uid: &victim.uid,
-            resource_version: Some(&victim.resource_version),
+            name: &object_ref.name,
+            uid: &object_ref.uid,
+            resource_version: Some(&object_ref.resource_version),
             propagation: PropagationPolicy::Background,
         };
-        let (key, time) = (round.subject.key, monotonic());
+        let (key, time) = (reconcile.scope.key, monotonic());
         match self.writer.delete(api, target).await? {
             Deleted::Terminating(object) => self.ledger.wrote(key, object.as_ref(), time),
             Deleted::Gone => {
                 let gone = ObjectMeta {
                     namespace: api.namespace().map(str::to_owned),
-                    name: Some(victim.name.clone()),
-                    uid: Some(victim.uid.clone()),
+                    name: Some(object_ref.name.clone()),
+                    uid: Some(object_ref.uid.clone()),
                     ..ObjectMeta::default()
                 };
                 self.ledger
@@ -183,19 +195,19 @@ impl Context {
         Ok(())
     }
 
-    /// Lets a disk go: its claim loses its owner and tells by labels what it was, and the
-    /// DataVolume that filled it, which owned it, is deleted.
+    /// Retains a disk: orphans and labels its PVC, then deletes the DataVolume.
     pub(super) async fn retain(
         &self,
-        round: &Round<'_>,
-        disk: &Victim,
+        reconcile: &Reconcile<'_>,
+        disk: &VersionedRef,
         labels: &BTreeMap<String, String>,
     ) -> Result<(), Error> {
-        let api = self.api::<PartialObjectMeta<PersistentVolumeClaim>>(round);
-        if let Some(claim) = self.writer.read(&api, &disk.name).await? {
-            let patch = release(&claim, labels);
+        let api = self.api::<PartialObjectMeta<PersistentVolumeClaim>>(reconcile);
+        if let Some(pvc) = self.writer.read(&api, &disk.name).await? {
+            let patch = release_patch(&pvc, labels);
             let written = self.writer.patch(&api, &disk.name, patch).await?;
-            self.ledger.wrote(round.subject.key, &written, monotonic());
+            self.ledger
+                .wrote(reconcile.scope.key, &written, monotonic());
         }
         match disk.kind {
             Kind::Claim => Ok(()),
@@ -206,37 +218,39 @@ impl Context {
             | Kind::DataVolume
             | Kind::Service
             | Kind::EndpointSlice
-            | Kind::Secret => self.delete(round, disk).await,
+            | Kind::Secret => self.delete(reconcile, disk).await,
         }
     }
 
-    pub(super) fn api<K>(&self, round: &Round<'_>) -> Api<K>
+    pub(super) fn api<K>(&self, reconcile: &Reconcile<'_>) -> Api<K>
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
     {
-        Api::namespaced(self.client.clone(), &round.subject.key.namespace)
+        Api::namespaced(self.client.clone(), &reconcile.scope.key.namespace)
     }
 }
 
-/// Refuses an object that has the name of one of ours and is somebody else's. Golden images are the namespace's.
-fn must_be_ours<K: Resource<DynamicType = ()>>(round: &Round<'_>, live: &K) -> Result<(), Error> {
+/// Fails if the object has another owner. Golden images are shared within a namespace.
+fn check_ownership<K: Resource<DynamicType = ()>>(
+    reconcile: &Reconcile<'_>,
+    live: &K,
+) -> Result<(), Error> {
     let disk = live.labels().get(labels::DISK);
     let is_shared = disk.is_some_and(|disk| disk == labels::DISK_GOLDEN);
     let (owner, uid) = owner_of(live);
-    if is_shared || uid.as_ref() == Some(&round.subject.wanted.identity.uid) {
+    if is_shared || uid.as_ref() == Some(&reconcile.scope.desired.identity.uid) {
         return Ok(());
     }
     let call = format!("write {} {}", K::kind(&()), live.name_any());
     Err(CallError::Taken { call, owner }.into())
 }
 
-/// Who controls an object, in words and by UID. What has no owner on purpose, or cannot have one, as it is in no
-/// namespace, tells by our labels whose it is.
+/// Returns the owner's description and UID, from the controller reference or else our labels.
 fn owner_of<K: Resource>(live: &K) -> (String, Option<String>) {
     let mut owners = live.owner_references().iter();
     if let Some(owner) = owners.find(|owner| owner.controller == Some(true)) {
-        let words = format!("{} {}", owner.kind, owner.name);
-        return (words, Some(owner.uid.clone()));
+        let description = format!("{} {}", owner.kind, owner.name);
+        return (description, Some(owner.uid.clone()));
     }
     cluster_of(live).map_or_else(
         || ("nobody".to_owned(), None),
@@ -247,41 +261,43 @@ fn owner_of<K: Resource>(live: &K) -> (String, Option<String>) {
     )
 }
 
-/// The UID of an object that the plan has seen.
-fn seen_uid(round: &Round<'_>, object: &Object) -> Option<String> {
-    let (seen, name) = (round.seen, &object.name);
+fn observed_uid(reconcile: &Reconcile<'_>, object: &Object) -> Option<String> {
+    let (observed, name) = (reconcile.observed, &object.name);
     let meta = match object.kind {
-        Kind::VirtualMachine => seen.vms.get(name).map(|vm| &vm.meta),
-        Kind::Instance => seen.instances.get(name).map(|instance| &instance.meta),
-        Kind::Migration => seen.migrations.get(name).map(|migration| &migration.meta),
+        Kind::VirtualMachine => observed.vms.get(name).map(|vm| &vm.meta),
+        Kind::Instance => observed.instances.get(name).map(|vmi| &vmi.meta),
+        Kind::Migration => observed
+            .migrations
+            .get(name)
+            .map(|migration| &migration.meta),
         Kind::MigrationPolicy => {
-            let policies = seen.migration_policies.as_ref();
+            let policies = observed.migration_policies.as_ref();
             policies.and_then(|all| Some(&all.get(name)?.meta))
         }
-        Kind::DataVolume => seen.disks.get(name).map(|disk| &disk.meta),
-        Kind::Claim => seen.claims.get(name),
-        Kind::Service => seen.services.get(name).map(|service| &service.meta),
-        Kind::EndpointSlice => seen.slices.get(name).map(|slice| &slice.meta),
-        Kind::Secret => seen.secrets.get(name).map(|secret| &secret.meta),
+        Kind::DataVolume => observed.disks.get(name).map(|disk| &disk.meta),
+        Kind::Claim => observed.claims.get(name),
+        Kind::Service => observed.services.get(name).map(|service| &service.meta),
+        Kind::EndpointSlice => observed.slices.get(name).map(|slice| &slice.meta),
+        Kind::Secret => observed.secrets.get(name).map(|secret| &secret.meta),
     };
     meta.map(|meta| meta.uid.clone())
 }
 
-/// The patch that takes a claim's owners off and sets labels, if it is still that claim.
-fn release<K: Resource>(claim: &K, labels: &BTreeMap<String, String>) -> Value {
-    let meta = claim.meta();
-    let mut steps = vec![json!({ "op": "test", "path": "/metadata/uid", "value": meta.uid })];
+/// Builds a patch that removes a PVC's owners and sets labels, with a UID precondition.
+fn release_patch<K: Resource>(pvc: &K, labels: &BTreeMap<String, String>) -> Value {
+    let meta = pvc.meta();
+    let mut ops = vec![json!({ "op": "test", "path": "/metadata/uid", "value": meta.uid })];
     if meta.owner_references.is_some() {
-        steps.push(json!({ "op": "remove", "path": "/metadata/ownerReferences" }));
+        ops.push(json!({ "op": "remove", "path": "/metadata/ownerReferences" }));
     }
     if meta.labels.is_none() {
-        steps.push(json!({ "op": "add", "path": "/metadata/labels", "value": {} }));
+        ops.push(json!({ "op": "add", "path": "/metadata/labels", "value": {} }));
     }
     for (key, value) in labels {
         let path = pointer::label(key);
-        steps.push(json!({ "op": "add", "path": path, "value": value }));
+        ops.push(json!({ "op": "add", "path": path, "value": value }));
     }
-    Value::Array(steps)
+    Value::Array(ops)
 }
 
 #[cfg(test)]
@@ -289,8 +305,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_claim_that_is_kept_has_no_owner_and_says_what_it_was() {
-        let claim: PartialObjectMeta<PersistentVolumeClaim> = serde_json::from_value(json!({
+    fn retained_pvc_is_orphaned_and_labelled() {
+        let pvc: PartialObjectMeta<PersistentVolumeClaim> = serde_json::from_value(json!({
             "metadata": {
                 "name": "a-cp-1-root", "uid": "u", "labels": {},
                 "ownerReferences": [{
@@ -302,7 +318,7 @@ mod tests {
         .unwrap();
         let labels = [("guestcluster.dev/retained".to_owned(), "true".to_owned())].into();
         assert_eq!(
-            release(&claim, &labels),
+            release_patch(&pvc, &labels),
             json!([
                 { "op": "test", "path": "/metadata/uid", "value": "u" },
                 { "op": "remove", "path": "/metadata/ownerReferences" },

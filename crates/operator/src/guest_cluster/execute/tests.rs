@@ -1,13 +1,12 @@
-//! Execution against an API server of a few lines, which answers as it is told to and keeps what
-//! it was asked.
+//! Tests plan execution against a mock API server.
 
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 
 use guestcluster_api::status::GuestClusterStatus;
-use guestcluster_planner::action::{Kind, Object, Victim};
-use guestcluster_planner::wanted::Settings;
-use guestcluster_planner::{Observed, Plan, Wanted};
+use guestcluster_planner::action::{Kind, Object, VersionedRef};
+use guestcluster_planner::desired::Settings;
+use guestcluster_planner::{Desired, Observed, Plan};
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::apply::Writer;
 use guestcluster_shell::events::Events;
@@ -23,34 +22,35 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use super::*;
-use crate::capi::Bridged;
-use crate::doors::Doors;
-use crate::forecast::Forecast;
+use crate::capi::CapiMachines;
+use crate::doors::ClientCache;
+use crate::forecast::Analyzer;
 use crate::keys::KeyPool;
 use crate::leader::Leader;
-use crate::memory::Memories;
+use crate::memory::ClusterStates;
 use crate::secrets::SecretReader;
-use crate::wiring::{Installed, Queues, Wiring};
+use crate::wiring::{Installed, Queues, Watches};
 
-type Asked = Arc<Mutex<Vec<(Method, String)>>>;
+type Requests = Arc<Mutex<Vec<(Method, String)>>>;
 
-/// A client of a server that answers every request as `answer` says.
+/// Returns a mock client and its request log.
 fn client(
-    answer: impl Fn(&Method) -> (StatusCode, Value) + Clone + Send + 'static,
-) -> (Client, Asked) {
-    let asked = Asked::default();
-    let kept = Arc::clone(&asked);
+    respond: impl Fn(&Method) -> (StatusCode, Value) + Clone + Send + 'static,
+) -> (Client, Requests) {
+    let requests = Requests::default();
+    let recorded = Arc::clone(&requests);
     let service = tower::service_fn(move |request: Request<Body>| {
-        kept.lock()
+        recorded
+            .lock()
             .unwrap()
             .push((request.method().clone(), request.uri().path().to_owned()));
-        let (status, body) = answer(request.method());
+        let (status, body) = respond(request.method());
         async move {
             let body = Body::from(serde_json::to_vec(&body).unwrap());
             Ok::<_, Infallible>(Response::builder().status(status).body(body).unwrap())
         }
     });
-    (Client::new(service, "default"), asked)
+    (Client::new(service, "default"), requests)
 }
 
 fn context(client: &Client, leader: Leader) -> Context {
@@ -60,7 +60,7 @@ fn context(client: &Client, leader: Leader) -> Context {
         clusters: Queue::new(Duration::ZERO),
         maintenances: Queue::new(Duration::ZERO),
     };
-    let memories = Memories::default();
+    let states = ClusterStates::default();
     let installed = Installed {
         maintenance: true,
         kubevirt: true,
@@ -68,27 +68,27 @@ fn context(client: &Client, leader: Leader) -> Context {
         cdi: true,
         service_ranges: true,
     };
-    let stores = Wiring::new(
+    let stores = Watches::build(
         client,
         &queues,
-        (&memories, &Forecast::default(), &Bridged::default()),
+        (&states, &Analyzer::default(), &CapiMachines::default()),
         installed,
     )
     .stores;
     Context {
         ledger: stores.ledger(),
         stores,
-        memories,
+        memories: states,
         settings: Settings::default(),
         status_writer: writer.clone(),
         guest_calls: writer.clone(),
         writer,
-        doors: Doors::new(secrets.clone()),
+        doors: ClientCache::new(secrets.clone()),
         secrets,
         keys: KeyPool::new().0,
         leader,
         events: Events::new(client.clone(), "test", "test"),
-        forecast: Forecast::default(),
+        forecast: Analyzer::default(),
         metrics: ReconcileMetrics::default(),
         client: client.clone(),
     }
@@ -128,7 +128,7 @@ fn create() -> Action {
 
 fn delete() -> Action {
     let (uid, resource_version) = ("s".to_owned(), "1".to_owned());
-    let object = Victim {
+    let object = VersionedRef {
         kind: Kind::Service,
         name: "a-cp-1".to_owned(),
         uid,
@@ -148,38 +148,37 @@ fn failure(code: StatusCode, reason: &str) -> (StatusCode, Value) {
     (code, status)
 }
 
-/// What became of a plan of these actions: which took effect, whether a name was taken, and how
-/// the round ended.
+/// Returns the successful actions, the state, and whether there was a name conflict.
 async fn execute(
     context: &Context,
     actions: Vec<Action>,
-) -> (Vec<&'static str>, Memory, Result<bool, Error>) {
+) -> (Vec<&'static str>, ClusterState, Result<bool, Error>) {
     let (cluster, key) = (cluster(), NamespacedName::new("n", "a"));
-    let wanted = Wanted::parse(&cluster, &Settings::default()).unwrap();
-    let subject = super::super::Subject {
+    let desired = Desired::parse(&cluster, &Settings::default()).unwrap();
+    let scope = super::super::Scope {
         key: &key,
         cluster: &cluster,
-        wanted: &wanted,
+        desired: &desired,
     };
-    let (seen, status) = (Observed::default(), GuestClusterStatus::default());
+    let (observed, status) = (Observed::default(), GuestClusterStatus::default());
     let plan = Plan {
         actions,
         ..Plan::default()
     };
-    let round = Round {
-        subject: &subject,
-        seen: &seen,
+    let reconcile = Reconcile {
+        scope: &scope,
+        observed: &observed,
         plan: &plan,
         status: &status,
         now: Timestamp::UNIX_EPOCH,
     };
-    let mut memory = Memory::default();
-    let done = context.execute(&round, &mut memory).await;
+    let mut state = ClusterState::default();
+    let done = context.execute(&reconcile, &mut state).await;
     let kinds = done.actions.iter().map(|action| action.kind()).collect();
-    (kinds, memory, done.outcome.map(|()| done.taken))
+    (kinds, state, done.outcome.map(|()| done.name_conflict))
 }
 
-/// A server on which the object exists already, made by this owner.
+/// Responds as if the object exists with this owner.
 fn existing(owner: &'static str) -> impl Fn(&Method) -> (StatusCode, Value) + Clone + Send {
     move |method| match *method {
         Method::POST => failure(StatusCode::CONFLICT, "AlreadyExists"),
@@ -188,12 +187,12 @@ fn existing(owner: &'static str) -> impl Fn(&Method) -> (StatusCode, Value) + Cl
 }
 
 #[tokio::test]
-async fn an_object_of_ours_that_exists_already_counts_as_made() {
-    let (client, asked) = client(existing("ours"));
-    let (done, memory, outcome) = execute(&context(&client, Leader::Alone), vec![create()]).await;
+async fn create_is_idempotent() {
+    let (client, requests) = client(existing("ours"));
+    let (done, state, outcome) = execute(&context(&client, Leader::Alone), vec![create()]).await;
     assert_eq!((done, outcome.unwrap()), (vec!["Create"], false));
-    assert!(memory.taken.is_empty());
-    let methods: Vec<_> = asked
+    assert!(state.taken.is_empty());
+    let methods: Vec<_> = requests
         .lock()
         .unwrap()
         .iter()
@@ -203,15 +202,15 @@ async fn an_object_of_ours_that_exists_already_counts_as_made() {
 }
 
 #[tokio::test]
-async fn a_name_that_somebody_holds_is_remembered_and_left_alone() {
-    let (client, asked) = client(existing("theirs"));
+async fn records_name_conflict() {
+    let (client, requests) = client(existing("theirs"));
     let actions = vec![create(), delete()];
-    let (done, mut memory, outcome) = execute(&context(&client, Leader::Alone), actions).await;
+    let (done, mut state, outcome) = execute(&context(&client, Leader::Alone), actions).await;
     assert_eq!((done, outcome.unwrap()), (vec![], true));
-    let taken = memory.taken(monotonic());
+    let taken = state.name_conflicts(monotonic());
     assert_eq!(taken, [("a-cp-1".to_owned(), "Keeper k".to_owned())].into());
     assert!(
-        asked
+        requests
             .lock()
             .unwrap()
             .iter()
@@ -220,8 +219,8 @@ async fn a_name_that_somebody_holds_is_remembered_and_left_alone() {
 }
 
 #[tokio::test]
-async fn an_apply_takes_nothing_away_from_others() {
-    let (client, asked) = client(existing("theirs"));
+async fn apply_skips_foreign_object() {
+    let (client, requests) = client(existing("theirs"));
     let Action::Create(object) = create() else {
         panic!("not a create")
     };
@@ -229,7 +228,7 @@ async fn an_apply_takes_nothing_away_from_others() {
     let (done, _, outcome) = execute(&context(&client, Leader::Alone), actions).await;
     assert_eq!((done, outcome.unwrap()), (vec![], true));
     assert!(
-        asked
+        requests
             .lock()
             .unwrap()
             .iter()
@@ -241,11 +240,11 @@ async fn an_apply_takes_nothing_away_from_others() {
 #[case::which_the_rest_may_build_on([delete(), create()], 1)]
 #[case::of_a_service_whose_address_is_taken([create(), delete()], 2)]
 #[tokio::test]
-async fn the_first_failure_ends_the_round(#[case] actions: [Action; 2], #[case] tried: usize) {
-    let (client, asked) = client(|_| failure(StatusCode::FORBIDDEN, "Forbidden"));
+async fn stops_at_first_failed_prerequisite(#[case] actions: [Action; 2], #[case] tried: usize) {
+    let (client, requests) = client(|_| failure(StatusCode::FORBIDDEN, "Forbidden"));
     let (done, _, outcome) = execute(&context(&client, Leader::Alone), actions.into()).await;
     assert!(done.is_empty() && outcome.is_err());
-    assert_eq!(asked.lock().unwrap().len(), tried);
+    assert_eq!(requests.lock().unwrap().len(), tried);
 }
 
 fn drain(since: Option<Timestamp>) -> Action {
@@ -258,43 +257,40 @@ fn delete_node() -> Action {
     Action::DeleteNode { node, uid }
 }
 
-/// A webhook of the guest may refuse it until a machine runs that the rest of the plan makes.
+/// A guest webhook may deny these actions until later ones create a machine.
 #[rstest]
 #[case::a_node_of_a_machine_that_is_gone(delete_node(), &["Create"])]
 #[case::a_drain_that_ends(drain(None), &["Create"])]
 #[case::a_drain_that_begins(drain(Some(Timestamp::UNIX_EPOCH)), &[])]
 #[tokio::test]
-async fn only_what_the_rest_builds_on_ends_the_round(
-    #[case] refused: Action,
-    #[case] done: &[&str],
-) {
+async fn continues_after_independent_failure(#[case] failing: Action, #[case] done: &[&str]) {
     let (client, _) = client(existing("ours"));
-    let actions = vec![refused, create()];
-    let (did, _, outcome) = execute(&context(&client, Leader::Alone), actions).await;
-    assert_eq!(did, done);
-    assert!(outcome.is_err(), "it is told, and tried again");
+    let actions = vec![failing, create()];
+    let (executed, _, outcome) = execute(&context(&client, Leader::Alone), actions).await;
+    assert_eq!(executed, done);
+    assert!(outcome.is_err(), "the error must be returned for a retry");
 }
 
 #[rstest]
 #[case::on_standby(Leadership::Standby { leader: None })]
-#[case::with_too_little_time(Leadership::Leading { until: monotonic() + ACTION / 2 })]
+#[case::with_too_little_time(Leadership::Leading { until: monotonic() + WRITE_TIMEOUT / 2 })]
 #[tokio::test]
-async fn nothing_is_written_without_leading_for_long_enough(#[case] leadership: Leadership) {
-    let (client, asked) = client(existing("ours"));
+async fn writes_require_lease(#[case] leadership: Leadership) {
+    let (client, requests) = client(existing("ours"));
     let (_sender, receiver) = watch::channel(leadership);
     let context = context(&client, Leader::Elected(receiver));
     let (done, _, outcome) = execute(&context, vec![create()]).await;
     assert!(done.is_empty() && matches!(outcome, Err(Error::NotLeading)));
-    assert!(asked.lock().unwrap().is_empty());
+    assert!(requests.lock().unwrap().is_empty());
 }
 
 #[tokio::test]
-async fn a_delete_names_the_object_that_was_seen_and_one_that_is_gone_is_done() {
-    let (client, asked) = client(|_| failure(StatusCode::NOT_FOUND, "NotFound"));
+async fn delete_ignores_not_found() {
+    let (client, requests) = client(|_| failure(StatusCode::NOT_FOUND, "NotFound"));
     let (done, _, outcome) = execute(&context(&client, Leader::Alone), vec![delete()]).await;
     assert_eq!((done, outcome.unwrap()), (vec!["Delete"], false));
     let path = "/api/v1/namespaces/n/services/a-cp-1".to_owned();
-    assert_eq!(*asked.lock().unwrap(), [(Method::DELETE, path)]);
+    assert_eq!(*requests.lock().unwrap(), [(Method::DELETE, path)]);
 }
 
 const POLICY: &str = "/apis/migrations.kubevirt.io/v1alpha1/migrationpolicies/n.a";
@@ -307,41 +303,41 @@ fn policy(labels: &Value) -> Value {
     })
 }
 
-fn made_by(uid: &str) -> Value {
+fn owned_by(uid: &str) -> Value {
     json!({ labels::NAMESPACE: "n", labels::CLUSTER: "a", labels::CLUSTER_UID: uid })
 }
 
-/// What is in no namespace has no owner: labels say whose it is.
+/// Cluster-scoped objects have no owner reference, so labels identify the owner.
 #[rstest]
 #[case::nobodys(json!({}), &[Method::GET])]
-#[case::a_former_clusters(made_by("former"), &[Method::GET])]
-#[case::ours(made_by("ours"), &[Method::GET, Method::PATCH])]
+#[case::a_former_clusters(owned_by("former"), &[Method::GET])]
+#[case::ours(owned_by("ours"), &[Method::GET, Method::PATCH])]
 #[tokio::test]
-async fn a_policy_that_another_made_is_left_alone(#[case] of: Value, #[case] calls: &[Method]) {
-    let there = policy(&of);
-    let (client, asked) = client(move |_| (StatusCode::OK, there.clone()));
+async fn skips_foreign_migration_policy(#[case] owner_labels: Value, #[case] calls: &[Method]) {
+    let live_object = policy(&owner_labels);
+    let (client, requests) = client(move |_| (StatusCode::OK, live_object.clone()));
     let apply = Action::Apply(Object {
         kind: Kind::MigrationPolicy,
         name: "n.a".to_owned(),
-        body: policy(&made_by("ours")),
+        body: policy(&owned_by("ours")),
     });
     let (_, _, outcome) = execute(&context(&client, Leader::Alone), vec![apply]).await;
-    assert_eq!(outcome.unwrap(), calls.len() == 1, "it counts as taken");
+    assert_eq!(outcome.unwrap(), calls.len() == 1, "name conflict");
     let expected: Vec<_> = calls
         .iter()
         .map(|m| (m.clone(), POLICY.to_owned()))
         .collect();
-    assert_eq!(*asked.lock().unwrap(), expected);
+    assert_eq!(*requests.lock().unwrap(), expected);
 }
 
-/// Disks have no owner, so that none goes with the GuestCluster by itself.
+/// Disks have no owner reference, so that they are never garbage-collected.
 #[rstest]
 #[case::nobodys(json!({}), true)]
-#[case::a_former_clusters(made_by("former"), true)]
-#[case::ours(made_by("ours"), false)]
+#[case::a_former_clusters(owned_by("former"), true)]
+#[case::ours(owned_by("ours"), false)]
 #[case::the_namespaces_image(json!({ labels::DISK: labels::DISK_GOLDEN }), false)]
 #[tokio::test]
-async fn a_disk_that_another_made_is_not_booted_from(#[case] of: Value, #[case] taken: bool) {
+async fn rejects_foreign_disk(#[case] owner_labels: Value, #[case] taken: bool) {
     let disk = |labels: &Value| {
         json!({
             "apiVersion": "cdi.kubevirt.io/v1beta1", "kind": "DataVolume",
@@ -349,30 +345,30 @@ async fn a_disk_that_another_made_is_not_booted_from(#[case] of: Value, #[case] 
             "spec": {},
         })
     };
-    let there = disk(&of);
+    let live_object = disk(&owner_labels);
     let (client, _) = client(move |method| match *method {
         Method::POST => failure(StatusCode::CONFLICT, "AlreadyExists"),
-        _ => (StatusCode::OK, there.clone()),
+        _ => (StatusCode::OK, live_object.clone()),
     });
     let create = Action::Create(Object {
         kind: Kind::DataVolume,
         name: "a-cp-1-root".to_owned(),
-        body: disk(&made_by("ours")),
+        body: disk(&owned_by("ours")),
     });
     let (_, _, outcome) = execute(&context(&client, Leader::Alone), vec![create]).await;
     assert_eq!(outcome.unwrap(), taken);
 }
 
-/// The stores may be behind: a maker that the API server still has keeps its policy.
+/// The stores may be stale, so the API server decides whether the owner exists.
 #[rstest]
 #[case::the_maker_is_there("former", false)]
 #[case::another_has_its_name("now", true)]
 #[tokio::test]
-async fn a_stray_policy_goes_once_its_maker_is_certainly_gone(
+async fn deletes_orphan_only_if_owner_is_gone(
     #[case] live: &'static str,
-    #[case] goes: bool,
+    #[case] is_deleted: bool,
 ) {
-    let (client, asked) = client(move |method| {
+    let (client, requests) = client(move |method| {
         let mut now = serde_json::to_value(cluster()).unwrap();
         now["metadata"]["uid"] = json!(live);
         let gone = json!({ "kind": "Status", "apiVersion": "v1", "status": "Success" });
@@ -381,30 +377,33 @@ async fn a_stray_policy_goes_once_its_maker_is_certainly_gone(
             if *method == Method::GET { now } else { gone },
         )
     });
-    let stray = serde_json::from_value(policy(&made_by("former"))).unwrap();
+    let orphan = serde_json::from_value(policy(&owned_by("former"))).unwrap();
     let (context, key) = (
         context(&client, Leader::Alone),
         NamespacedName::new("n", "a"),
     );
-    let deleted = context.delete_policy(&key, &stray, "former").await.unwrap();
-    assert_eq!(deleted, goes);
+    let deleted = context
+        .delete_policy(&key, &orphan, "former")
+        .await
+        .unwrap();
+    assert_eq!(deleted, is_deleted);
     let deletes = (Method::DELETE, POLICY.to_owned());
-    assert_eq!(asked.lock().unwrap().contains(&deletes), goes);
+    assert_eq!(requests.lock().unwrap().contains(&deletes), is_deleted);
 }
 
 #[tokio::test]
-async fn a_rejected_image_is_remembered_and_does_not_stop_the_plan() {
-    let (client, asked) = client(|method| match *method {
+async fn rejected_image_does_not_stop_plan() {
+    let (client, requests) = client(|method| match *method {
         Method::POST => failure(StatusCode::UNPROCESSABLE_ENTITY, "Invalid"),
         _ => failure(StatusCode::NOT_FOUND, "NotFound"),
     });
-    let wanted = Wanted::parse(&cluster(), &Settings::default()).unwrap();
-    let image = Action::Create(guestcluster_planner::render::golden(&wanted));
+    let desired = Desired::parse(&cluster(), &Settings::default()).unwrap();
+    let image = Action::Create(guestcluster_planner::render::golden(&desired));
     let actions = vec![image.clone(), image, delete()];
-    let (_, memory, outcome) = execute(&context(&client, Leader::Alone), actions).await;
+    let (_, state, outcome) = execute(&context(&client, Leader::Alone), actions).await;
     outcome.unwrap();
-    assert!(memory.rejected_images.contains_key("image"));
-    let methods: Vec<_> = asked
+    assert!(state.rejected_images.contains_key("image"));
+    let methods: Vec<_> = requests
         .lock()
         .unwrap()
         .iter()

@@ -1,4 +1,4 @@
-//! The certificates of control-plane machines: when they end, and which names they vouch for.
+//! Reads the expiry and SANs of API server certificates.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,53 +10,53 @@ use guestcluster_planner::observed::Certificate;
 use guestcluster_shell::clock::{Instant, monotonic};
 use k8s_openapi::jiff::Timestamp;
 
-use super::Subject;
-use super::probes::api_doors;
+use super::Scope;
+use super::probes::machine_client_keys;
 use crate::guest_cluster::Context;
-use crate::memory::Memory;
+use crate::memory::ClusterState;
 
-/// How long a certificate is believed.
-const LASTING: Duration = Duration::from_secs(3600);
+/// Certificates are re-read because an administrator may renew them in place.
+const CACHE_TTL: Duration = Duration::from_secs(3600);
 
 impl Context {
-    /// The certificates of control-plane machines: asked for once of each, and then seldom, since a
-    /// person may renew them in place.
+    /// Returns the serving certificate of each control-plane machine.
     pub(super) async fn certificates(
         &self,
-        subject: &Subject<'_>,
-        seen: &Observed,
-        memory: &mut Memory,
+        scope: &Scope<'_>,
+        observed: &Observed,
+        state: &mut ClusterState,
     ) -> BTreeMap<String, Certificate> {
         let time = monotonic();
-        let old = |asked: Instant| time.saturating_duration_since(asked) >= LASTING;
-        memory
-            .certificates
-            .retain(|machine, (asked, _)| seen.vms.contains_key(machine) && !old(*asked));
-        for (machine, door) in api_doors(subject.key, seen) {
-            let is_ready = seen.vms.get(&machine).is_some_and(|vm| vm.ready);
-            if !is_ready || memory.certificates.contains_key(&machine) {
+        let is_expired =
+            |fetched_at: Instant| time.saturating_duration_since(fetched_at) >= CACHE_TTL;
+        state.certificates.retain(|machine, (fetched_at, _)| {
+            observed.vms.contains_key(machine) && !is_expired(*fetched_at)
+        });
+        for (machine, target) in machine_client_keys(scope.key, observed) {
+            let is_ready = observed.vms.get(&machine).is_some_and(|vm| vm.ready);
+            if !is_ready || state.certificates.contains_key(&machine) {
                 continue;
             }
-            if let Ok(shown) = self.doors.certificate(&door).await
-                && let Some(certificate) = read_certificate(&shown)
+            if let Ok(presented) = self.doors.certificate(&target).await
+                && let Some(certificate) = read_certificate(&presented)
             {
-                memory.certificates.insert(machine, (time, certificate));
+                state.certificates.insert(machine, (time, certificate));
             }
         }
-        let known = memory.certificates.iter();
-        known
+        let cached = state.certificates.iter();
+        cached
             .map(|(machine, (_, certificate))| (machine.clone(), certificate.clone()))
             .collect()
     }
 }
 
-fn read_certificate(shown: &guestcluster_pki::Certificate) -> Option<Certificate> {
-    let names = shown.subject_alt_names().iter().map(|name| match name {
+fn read_certificate(presented: &guestcluster_pki::Certificate) -> Option<Certificate> {
+    let names = presented.subject_alt_names().iter().map(|name| match name {
         SubjectAltName::Dns(name) => canonical(name),
         SubjectAltName::Ip(address) => address.to_string(),
     });
     Some(Certificate {
-        ends: Timestamp::from_second(shown.not_after()).ok()?,
+        ends: Timestamp::from_second(presented.not_after()).ok()?,
         names: names.collect(),
     })
 }

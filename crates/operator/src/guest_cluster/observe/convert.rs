@@ -1,4 +1,4 @@
-//! From objects as the API server shows them to what a plan looks at.
+//! Converts API objects to the planner's observed types.
 
 mod data_volume;
 mod migration;
@@ -11,15 +11,13 @@ use guestcluster_api::labels;
 use guestcluster_capacity::{Host, Taint};
 use guestcluster_foreign::core::{HostNode, LauncherPod, SlimService};
 use guestcluster_foreign::kubevirt::{InstanceInterface, VirtualMachine, VirtualMachineInstance};
-use guestcluster_planner::observed::{
-    Holding, Instance, Launcher, Meta, Secret, Service, Slice, Vm,
-};
+use guestcluster_planner::observed::{Allocation, Launcher, Meta, Secret, Service, Slice, Vm, Vmi};
 use guestcluster_planner::render;
 use kube::{Resource, ResourceExt};
 
 pub(super) use data_volume::disk;
 pub(super) use migration::{migration, migration_policy};
-pub(super) use volume::reach;
+pub(super) use volume::node_affinity;
 
 use crate::host_pod::HostPod;
 use crate::views::SlimSlice;
@@ -60,7 +58,7 @@ pub(super) fn service(object: &SlimService) -> Service {
     let node_port = object.spec.ports.first().and_then(|port| port.node_port);
     Service {
         meta: meta(object),
-        cluster_ip: address_of(object).map(str::to_owned),
+        cluster_ip: cluster_ip(object).map(str::to_owned),
         node_port: node_port.and_then(|port| u16::try_from(port).ok()),
         load_balancer: ingress
             .flat_map(|ingress| [&ingress.ip, &ingress.hostname])
@@ -71,8 +69,8 @@ pub(super) fn service(object: &SlimService) -> Service {
     }
 }
 
-/// A Service's own address. `None` is what Kubernetes writes for a headless one.
-pub(super) fn address_of(object: &SlimService) -> Option<&str> {
+/// Returns the ClusterIP, unless the Service is headless.
+pub(super) fn cluster_ip(object: &SlimService) -> Option<&str> {
     let address = object.spec.cluster_ip.as_deref()?;
     (!address.is_empty() && address != "None").then_some(address)
 }
@@ -108,13 +106,10 @@ pub(super) fn vm(object: &VirtualMachine) -> Vm {
     }
 }
 
-/// An instance, and its launcher Pod, which hears first why no host takes it.
-pub(super) fn instance(
-    object: &VirtualMachineInstance,
-    launcher: Option<&LauncherPod>,
-) -> Instance {
+/// Converts a VMI. Scheduling failures appear on its launcher Pod first.
+pub(super) fn instance(object: &VirtualMachineInstance, launcher: Option<&LauncherPod>) -> Vmi {
     let status = object.status.clone().unwrap_or_default();
-    let refused = status
+    let unscheduled = status
         .conditions
         .iter()
         .find(|c| c.type_ == "PodScheduled" && c.status == "False")
@@ -123,7 +118,7 @@ pub(super) fn instance(
     let scheduled = phases.find(|reached| reached.phase == "Scheduled");
     let scheduled = scheduled.and_then(|reached| reached.phase_transition_timestamp.clone());
     let placed = scheduled.or_else(|| object.creation_timestamp());
-    Instance {
+    Vmi {
         meta: meta(object),
         placed: placed
             .filter(|_| status.node_name.is_some())
@@ -132,7 +127,7 @@ pub(super) fn instance(
         unschedulable: if status.node_name.is_some() {
             None
         } else {
-            refused.or_else(|| launcher.and_then(unschedulable))
+            unscheduled.or_else(|| launcher.and_then(unschedulable))
         },
         migratable: migration::migratable(&status.conditions),
         evicted_since: migration::evicted_since(&status.conditions),
@@ -162,17 +157,16 @@ fn pod_network_address(interfaces: &[InstanceInterface]) -> Option<String> {
 
 fn launcher(pod: &LauncherPod) -> Launcher {
     let serving = pod.labels().get(labels::ENDPOINT);
-    let left = pod.annotations().get(labels::LEFT_ENDPOINT);
+    let removed_at = pod.annotations().get(labels::LEFT_ENDPOINT);
     Launcher {
         name: pod.name_any(),
         meta: meta(pod),
         serving: serving.is_some_and(|value| value == labels::ENDPOINT_SERVING),
-        out_since: left.and_then(|time| time.parse().ok()),
+        out_since: removed_at.and_then(|time| time.parse().ok()),
         migration_ruled_out: pod.annotations().contains_key(labels::MIGRATION_RULED_OUT),
     }
 }
 
-/// Addresses to which a slice sends connections.
 pub(super) fn ready_addresses(object: &SlimSlice) -> impl Iterator<Item = String> + '_ {
     let endpoints = object.endpoints.iter().flatten();
     endpoints
@@ -182,11 +176,11 @@ pub(super) fn ready_addresses(object: &SlimSlice) -> impl Iterator<Item = String
 
 fn unschedulable(launcher: &LauncherPod) -> Option<String> {
     let conditions = launcher.status.conditions.iter();
-    let refused = |c: &&guestcluster_foreign::core::PodCondition| {
+    let unscheduled = |c: &&guestcluster_foreign::core::PodCondition| {
         c.type_ == "PodScheduled" && c.status == "False"
     };
     conditions
-        .filter(refused)
+        .filter(unscheduled)
         .find_map(|condition| condition.message.clone())
 }
 
@@ -206,22 +200,21 @@ pub(super) fn host(object: &HostNode) -> Host {
             .status
             .allocatable
             .iter()
-            // A resource whose amount cannot be read is one that cannot be counted on.
+            // An unparsable quantity counts as no capacity.
             .filter_map(|(name, amount)| Some((name.clone(), amount.0.parse().ok()?)))
             .collect(),
     }
 }
 
-/// What a machine's Pod holds; nothing for a Pod of no machine.
-pub(super) fn holding(object: &HostPod) -> Option<Holding> {
-    Some(Holding {
+/// Returns `None` for a Pod that belongs to no machine.
+pub(super) fn machine_request(object: &HostPod) -> Option<Allocation> {
+    Some(Allocation {
         machine: object.labels().get(labels::MACHINE)?.clone(),
         host: object.host.to_string(),
         requests: object.requests.clone(),
     })
 }
 
-/// Objects by name.
 pub(super) fn by_name<K, T>(
     objects: &[std::sync::Arc<K>],
     convert: impl Fn(&K) -> T,
@@ -247,22 +240,22 @@ mod tests {
     }
 
     #[test]
-    fn a_service_has_the_addresses_that_its_load_balancer_gave() {
-        let seen = service(&object(json!({
+    fn reads_load_balancer_addresses() {
+        let observed = service(&object(json!({
             "metadata": { "name": "a-api", "annotations": { "guestcluster.dev/render": "d" } },
             "spec": { "clusterIP": "10.98.0.7", "ports": [{ "port": 6443, "nodePort": 30001 }] },
             "status": { "loadBalancer": { "ingress": [
                 { "ip": "10.79.0.1" }, { "hostname": "api.example.com" },
             ]}},
         })));
-        assert_eq!(seen.cluster_ip.as_deref(), Some("10.98.0.7"));
-        assert_eq!(seen.node_port, Some(30_001));
-        assert_eq!(seen.load_balancer, ["10.79.0.1", "api.example.com"]);
-        assert_eq!(seen.render.as_deref(), Some("d"));
+        assert_eq!(observed.cluster_ip.as_deref(), Some("10.98.0.7"));
+        assert_eq!(observed.node_port, Some(30_001));
+        assert_eq!(observed.load_balancer, ["10.79.0.1", "api.example.com"]);
+        assert_eq!(observed.render.as_deref(), Some("d"));
     }
 
     #[test]
-    fn the_address_is_the_ipv4_address_on_the_pod_network() {
+    fn picks_pod_network_ipv4_address() {
         let address = |addresses: &[&str]| {
             let interfaces = json!([
                 { "ipAddress": "10.200.0.1" },
@@ -276,74 +269,78 @@ mod tests {
     }
 
     #[test]
-    fn a_headless_service_has_no_address() {
-        let seen = service(&object(
+    fn headless_service_has_no_address() {
+        let observed = service(&object(
             json!({ "metadata": {}, "spec": { "clusterIP": "None" } }),
         ));
-        assert_eq!(seen.cluster_ip, None);
+        assert_eq!(observed.cluster_ip, None);
     }
 
     #[test]
-    fn a_slice_without_endpoints_leads_nowhere() {
+    fn empty_slice_has_no_addresses() {
         for endpoints in [json!(null), json!([])] {
-            let seen = slice(&object(json!({ "metadata": {}, "endpoints": endpoints })));
-            assert!(seen.addresses.is_empty());
+            let observed = slice(&object(json!({ "metadata": {}, "endpoints": endpoints })));
+            assert!(observed.addresses.is_empty());
         }
     }
 
     #[test]
-    fn an_instance_without_a_host_says_why() {
-        let refused = json!({ "type": "PodScheduled", "status": "False", "message": "0/4 nodes" });
+    fn reads_unschedulable_reason() {
+        let unscheduled =
+            json!({ "type": "PodScheduled", "status": "False", "message": "0/4 nodes" });
         let waiting = json!({ "metadata": {}, "spec": {}, "status": { "phase": "Scheduling" } });
         let launcher: LauncherPod =
-            object(json!({ "metadata": {}, "status": { "conditions": [refused] } }));
-        let seen = instance(&object(waiting), Some(&launcher));
-        assert_eq!(seen.unschedulable.as_deref(), Some("0/4 nodes"));
+            object(json!({ "metadata": {}, "status": { "conditions": [unscheduled] } }));
+        let observed = instance(&object(waiting), Some(&launcher));
+        assert_eq!(observed.unschedulable.as_deref(), Some("0/4 nodes"));
         let running = json!({ "metadata": {}, "spec": {}, "status": {
             "phase": "Running", "nodeName": "host-1",
             "interfaces": [{ "name": "default", "ipAddress": "10.77.0.9" }],
         }});
-        let seen = instance(&object(running), Some(&launcher));
+        let observed = instance(&object(running), Some(&launcher));
         assert_eq!(
-            (seen.unschedulable, seen.address.as_deref()),
+            (observed.unschedulable, observed.address.as_deref()),
             (None, Some("10.77.0.9"))
         );
-        assert_eq!(seen.host.as_deref(), Some("host-1"));
+        assert_eq!(observed.host.as_deref(), Some("host-1"));
     }
 
     #[test]
-    fn a_pod_holds_for_the_machine_that_it_is_labelled_with() {
+    fn attributes_requests_by_machine_label() {
         let pod = |labels| {
-            holding(&object(json!({
+            machine_request(&object(json!({
                 "metadata": { "labels": labels },
                 "spec": { "nodeName": "host-1", "containers": [
                     { "name": "c", "resources": { "requests": { "cpu": "4" } } },
                 ]},
             })))
         };
-        let held = pod(json!({ labels::MACHINE: "a-cp-1" })).unwrap();
-        assert_eq!((&*held.machine, &*held.host), ("a-cp-1", "host-1"));
-        assert_eq!(held.requests.of("cpu").ceil(), 4);
+        let request = pod(json!({ labels::MACHINE: "a-cp-1" })).unwrap();
+        assert_eq!((&*request.machine, &*request.host), ("a-cp-1", "host-1"));
+        assert_eq!(request.requests.of("cpu").ceil(), 4);
         assert_eq!(pod(json!({ "app": "other" })), None);
     }
 
     #[test]
-    fn a_machine_that_cannot_start_says_why() {
-        let seen = vm(&object(json!({
+    fn reads_vm_failure() {
+        let observed = vm(&object(json!({
             "metadata": { "labels": { "guestcluster.dev/template-hash": "h" } },
             "spec": { "runStrategy": "Always" },
             "status": { "ready": false, "conditions": [
                 { "type": "Failure", "status": "True", "message": "admission webhook denied" },
             ]},
         })));
-        assert_eq!(seen.failure.as_deref(), Some("admission webhook denied"));
-        assert_eq!(seen.template_hash.as_deref(), Some("h"));
-        assert_eq!(seen.run_strategy.as_deref(), Some("Always"));
+        assert_eq!(
+            observed.failure.as_deref(),
+            Some("admission webhook denied")
+        );
+        assert_eq!(observed.template_hash.as_deref(), Some("h"));
+        assert_eq!(observed.run_strategy.as_deref(), Some("Always"));
     }
 
     #[test]
-    fn a_first_boot_secret_tells_its_token_and_whether_it_is_scrubbed() {
-        let seen = secret(&object::<k8s_openapi::api::core::v1::Secret>(json!({
+    fn reads_user_data_annotations() {
+        let observed = secret(&object::<k8s_openapi::api::core::v1::Secret>(json!({
             "metadata": {
                 "name": "a-cp-1-user-data", "uid": "u", "resourceVersion": "7",
                 "labels": { labels::MACHINE: "a-cp-1", labels::POOL: "cp" },
@@ -351,16 +348,16 @@ mod tests {
             },
         })));
         assert_eq!(
-            (seen.token_id.as_deref(), seen.scrubbed),
+            (observed.token_id.as_deref(), observed.scrubbed),
             (Some("abcdef"), true)
         );
-        assert_eq!(seen.meta.machine.as_deref(), Some("a-cp-1"));
-        assert_eq!(seen.meta.resource_version, "7");
+        assert_eq!(observed.meta.machine.as_deref(), Some("a-cp-1"));
+        assert_eq!(observed.meta.resource_version, "7");
     }
 
     #[test]
-    fn a_host_offers_what_can_be_read_of_it() {
-        let seen = host(&object(json!({
+    fn skips_unparsable_allocatable() {
+        let observed = host(&object(json!({
             "metadata": { "name": "host-1", "labels": { "zone": "a" } },
             "spec": { "unschedulable": true, "taints": [{ "key": "k", "effect": "NoSchedule" }] },
             "status": {
@@ -368,11 +365,11 @@ mod tests {
                 "conditions": [{ "type": "Ready", "status": "True" }],
             },
         })));
-        assert!(seen.ready && seen.unschedulable);
+        assert!(observed.ready && observed.unschedulable);
         assert_eq!(
-            seen.allocatable.keys().collect::<Vec<_>>(),
+            observed.allocatable.keys().collect::<Vec<_>>(),
             ["cpu", "memory"]
         );
-        assert_eq!(seen.taints[0].key, "k");
+        assert_eq!(observed.taints[0].key, "k");
     }
 }

@@ -1,33 +1,33 @@
-//! The infrastructure cluster, as one guest's plan sees it.
+//! Collects the infrastructure state that the planner needs.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use guestcluster_api::labels;
+use guestcluster_planner::desired::Settings;
 use guestcluster_planner::maintenance;
 use guestcluster_planner::observed::Infra;
-use guestcluster_planner::wanted::Settings;
 use guestcluster_shell::NamespacedName;
 use kube::{Resource, ResourceExt};
 
-use super::{Subject, holdings, usage};
+use super::{Scope, machine_requests, usage};
 use crate::stores::Stores;
 
-pub(super) fn infra(stores: &Stores, settings: &Settings, subject: &Subject<'_>) -> Infra {
-    let (key, uid) = (subject.key, &*subject.wanted.identity.uid);
-    let ranges = |texts: &mut dyn Iterator<Item = &String>| {
+pub(super) fn infra(stores: &Stores, settings: &Settings, scope: &Scope<'_>) -> Infra {
+    let (key, uid) = (scope.key, &*scope.desired.identity.uid);
+    let parse_cidrs = |texts: &mut dyn Iterator<Item = &String>| {
         texts
             .filter_map(|text| text.parse().ok())
             .collect::<BTreeSet<_>>()
     };
     let hosts = stores.hosts.all();
-    let mut pods = ranges(&mut hosts.iter().flat_map(|host| &host.spec.pod_cidrs));
+    let mut pods = parse_cidrs(&mut hosts.iter().flat_map(|host| &host.spec.pod_cidrs));
     pods.extend(&settings.infra_pod_ranges);
     let mut services = stores
         .service_ranges
-        .fold(BTreeSet::new(), |mut all, range| {
-            all.extend(ranges(&mut range.spec.cidrs.iter()));
+        .fold(BTreeSet::new(), |mut all, service_cidr| {
+            all.extend(parse_cidrs(&mut service_cidr.spec.cidrs.iter()));
             all
         });
     services.extend(&settings.infra_service_ranges);
@@ -36,7 +36,7 @@ pub(super) fn infra(stores: &Stores, settings: &Settings, subject: &Subject<'_>)
         let namespace = stores.namespaces.get(&NamespacedName::new("", namespace));
         namespace.is_some_and(|namespace| is_true(namespace.labels(), label))
     };
-    let image_namespace = subject.wanted.image.namespace().unwrap_or(&key.namespace);
+    let image_namespace = scope.desired.image.namespace().unwrap_or(&key.namespace);
     Infra {
         namespace_for_guests: has_label(&key.namespace, labels::GUESTS_NAMESPACE),
         image_namespace_shared: has_label(image_namespace, labels::SHARED_IMAGES),
@@ -53,8 +53,8 @@ pub(super) fn infra(stores: &Stores, settings: &Settings, subject: &Subject<'_>)
         }),
         hosts: super::hosts(stores),
         usage: usage(stores),
-        emptied: maintenance::emptied(stores.maintenances.all().iter().map(AsRef::as_ref)),
-        holdings: holdings(stores, key, uid),
+        emptied: maintenance::draining_hosts(stores.maintenances.all().iter().map(AsRef::as_ref)),
+        holdings: machine_requests(stores, key, uid),
     }
 }
 

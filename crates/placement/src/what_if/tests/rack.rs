@@ -1,4 +1,4 @@
-//! Hosts and machines for the tests, and answers in words.
+//! Test fixtures for the solver.
 
 use std::collections::BTreeMap;
 
@@ -7,16 +7,16 @@ use guestcluster_capacity::{Host, Launcher, Quantity, Requests, Usage};
 use crate::what_if::{Fleet, Machine, Outcome, WhatIf};
 use crate::{Requirements, reasons};
 
-/// Hosts `host-1`… and machines on them, in words.
+/// Hosts named `host-1`, `host-2`, … and their machines.
 #[derive(Default)]
 pub(super) struct Rack {
     pub(super) hosts: Vec<Host>,
-    pub(super) guests: Vec<Guest>,
+    pub(super) vms: Vec<TestVm>,
     pub(super) caps: BTreeMap<String, usize>,
 }
 
 #[derive(Clone, Default)]
-pub(super) struct Guest {
+pub(super) struct TestVm {
     pub(super) name: &'static str,
     pub(super) hosts: Vec<&'static str>,
     pub(super) requests: Requests,
@@ -25,28 +25,27 @@ pub(super) struct Guest {
     pub(super) tenant: Option<&'static str>,
 }
 
-/// A machine with so many CPUs.
-pub(super) fn guest(name: &'static str, hosts: &[&'static str], cpus: u64) -> Guest {
-    Guest {
+pub(super) fn vm(name: &'static str, hosts: &[&'static str], cpus: u64) -> TestVm {
+    TestVm {
         name,
         hosts: hosts.to_vec(),
         requests: Launcher::new(cpus, Quantity::units(cpus << 31)).requests(),
-        ..Guest::default()
+        ..TestVm::default()
     }
 }
 
-impl Guest {
+impl TestVm {
     pub(super) fn apart(self, group: &'static str) -> Self {
         let apart = Some(group);
         Self { apart, ..self }
     }
 
-    pub(super) fn of(self, tenant: &'static str) -> Self {
+    pub(super) fn tenant(self, tenant: &'static str) -> Self {
         let tenant = Some(tenant);
         Self { tenant, ..self }
     }
 
-    pub(super) fn asking(mut self, resource: &str, amount: u64) -> Self {
+    pub(super) fn requesting(mut self, resource: &str, amount: u64) -> Self {
         self.requests = self.requests.with(resource, Quantity::units(amount));
         self
     }
@@ -58,7 +57,7 @@ impl Guest {
     }
 }
 
-/// Hosts with so many CPUs.
+/// Builds hosts with these CPU counts.
 pub(super) fn rack(cpus: &[u64]) -> Rack {
     let label = |key: &str| (key.to_owned(), "true".to_owned());
     let amount = |name: &str, units| (name.to_owned(), Quantity::units(units));
@@ -82,8 +81,8 @@ pub(super) fn rack(cpus: &[u64]) -> Rack {
 }
 
 impl Rack {
-    pub(super) fn with(mut self, guest: Guest) -> Self {
-        self.guests.push(guest);
+    pub(super) fn with(mut self, vm: TestVm) -> Self {
+        self.vms.push(vm);
         self
     }
 
@@ -105,23 +104,23 @@ impl Rack {
         })
     }
 
-    pub(super) fn ask<T>(&self, ask: impl FnOnce(&WhatIf<'_>) -> T) -> T {
+    pub(super) fn query<T>(&self, query: impl FnOnce(&WhatIf<'_>) -> T) -> T {
         let mut usage = Usage::default();
         let mut machines = Vec::new();
-        for guest in &self.guests {
-            for host in &guest.hosts {
-                usage.hold(host, &guest.requests);
+        for vm in &self.vms {
+            for host in &vm.hosts {
+                usage.allocate(host, &vm.requests);
             }
             machines.push(Machine {
-                name: guest.name,
-                hosts: guest.hosts.clone(),
-                requests: &guest.requests,
-                requirements: &guest.requirements,
-                apart: guest.apart,
-                tenant: guest.tenant,
+                name: vm.name,
+                hosts: vm.hosts.clone(),
+                requests: &vm.requests,
+                requirements: &vm.requirements,
+                apart: vm.apart,
+                tenant: vm.tenant,
             });
         }
-        ask(&WhatIf::new(&Fleet {
+        query(&WhatIf::new(&Fleet {
             hosts: &self.hosts,
             usage: &usage,
             machines: &machines,
@@ -129,17 +128,17 @@ impl Rack {
         }))
     }
 
-    /// The answer in words.
+    /// Describes the outcome of losing `hosts`.
     pub(super) fn without(&self, hosts: &[&str]) -> String {
-        self.ask(|what_if| match what_if.without(hosts) {
-            Ok(outcome) => words(what_if, &outcome),
+        self.query(|what_if| match what_if.without(hosts) {
+            Ok(outcome) => describe(what_if, &outcome),
             Err(no_host) => no_host.to_string(),
         })
     }
 }
 
-/// An answer with all that can be asked about it.
-pub(super) fn words(what_if: &WhatIf<'_>, outcome: &Outcome<'_>) -> String {
+/// Formats an outcome with its reasons and recommendation.
+pub(super) fn describe(what_if: &WhatIf<'_>, outcome: &Outcome<'_>) -> String {
     let short = match outcome {
         Outcome::Fits { moves } => {
             let moves = moves
@@ -150,10 +149,10 @@ pub(super) fn words(what_if: &WhatIf<'_>, outcome: &Outcome<'_>) -> String {
         Outcome::Short(short) => short,
         Outcome::NotKnown(_) => return "not known".to_owned(),
     };
-    let homeless = short.homeless.iter().map(|machine| {
-        let why = reasons(&what_if.why(short, machine));
-        format!("{machine}: {why}")
+    let unplaced = short.homeless.iter().map(|machine| {
+        let reason = reasons(&what_if.explain(short, machine));
+        format!("{machine}: {reason}")
     });
-    let homeless = homeless.collect::<Vec<_>>().join(" | ");
-    format!("{homeless} => {}", what_if.cure(short))
+    let unplaced = unplaced.collect::<Vec<_>>().join(" | ");
+    format!("{unplaced} => {}", what_if.recommend(short))
 }

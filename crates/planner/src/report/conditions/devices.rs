@@ -1,49 +1,48 @@
-//! What the devices that machines hold mean for them.
+//! Reports how host devices affect migration and scheduling.
 
 use guestcluster_api::Reason;
 use guestcluster_capacity::Quantity;
 
-use super::{Facts, Truth, Verdict, no};
+use super::{Facts, Status, Verdict, no};
+use crate::desired::Pool;
 use crate::machines::MachineView;
-use crate::wanted::Pool;
 
-/// The verdict on the other machines' moves, after what devices cost: machines that hold any are shut
-/// down where others move.
-pub(super) fn cost(facts: &Facts<'_>, others: Verdict) -> Verdict {
-    let holds = |pool: &&Pool| pool.has_devices() && pool.replicas > 0;
-    let all = facts.wanted.pools.iter().filter(holds);
-    let pools = all.map(named).collect::<Vec<_>>();
+/// Combines the LiveMigratable result of the other pools with the device pools, which never
+/// migrate.
+pub(super) fn with_device_pools(facts: &Facts<'_>, others: Verdict) -> Verdict {
+    let has_devices = |pool: &&Pool| pool.has_devices() && pool.replicas > 0;
+    let all = facts.desired.pools.iter().filter(has_devices);
+    let pools = all.map(describe_pool).collect::<Vec<_>>();
     if pools.is_empty() {
         return others;
     }
     let rest = match others.0 {
-        Truth::True => ". Other machines can move".to_owned(),
-        Truth::False => format!(". {}", others.2),
-        Truth::Unknown => String::new(),
+        Status::True => ". Other machines can live-migrate".to_owned(),
+        Status::False => format!(". {}", others.2),
+        Status::Unknown => String::new(),
     };
-    let word = if pools.len() == 1 { "pool" } else { "pools" };
+    let noun = if pools.len() == 1 { "pool" } else { "pools" };
     no(
         Reason::NotMigratable,
         format!(
-            "machines of {word} {} hold devices of their hosts and never move while they run: where a \
-             host is emptied, they are shut down and start on another one that has such devices \
-             free{rest}",
+            "Machines in {noun} {} use host devices and cannot live-migrate. A host drain \
+             restarts them on another host with free devices{rest}",
             pools.join(", ")
         ),
     )
 }
 
-/// `gpu (nvidia.com/GA102GL_A10)`.
-fn named(pool: &Pool) -> String {
+/// Formats a pool as `gpu (nvidia.com/GA102GL_A10)`.
+fn describe_pool(pool: &Pool) -> String {
     let devices = pool.devices.iter().map(|device| &*device.device_name);
     let devices = devices.collect::<Vec<_>>();
     format!("{} ({})", pool.name, devices.join(", "))
 }
 
-/// What a machine without host is told if its devices are on no host at all.
-pub(super) fn offered_nowhere(facts: &Facts<'_>, machine: &MachineView<'_>) -> Option<String> {
-    let pool = facts.wanted.pool(&machine.pool)?;
-    let hosts = &facts.seen.infra.hosts;
+/// Returns a hint if no host offers one of the machine's devices.
+pub(super) fn missing_device_hint(facts: &Facts<'_>, machine: &MachineView<'_>) -> Option<String> {
+    let pool = facts.desired.pool(&machine.pool)?;
+    let hosts = &facts.observed.infra.hosts;
     let offers = |name: &String| {
         let offered = hosts.iter().filter_map(|host| host.allocatable.get(name));
         offered

@@ -1,4 +1,4 @@
-//! The loop in paused time.
+//! Tests of the reconcile loop, with paused time.
 
 use std::num::NonZeroUsize;
 use std::sync::{Arc, Mutex};
@@ -7,10 +7,10 @@ use super::*;
 use crate::shutdown::{Cause, Stop, channel};
 
 #[derive(Debug, thiserror::Error)]
-#[error("as the test wants it")]
+#[error("injected failure")]
 struct Failure(Class);
 
-/// A transient failure, with or without something that took effect before it.
+/// A transient failure, with or without prior progress.
 #[derive(Debug, thiserror::Error)]
 #[error("after progress: {0}")]
 struct Interrupted(bool);
@@ -42,7 +42,7 @@ fn limits(concurrency: usize) -> Limits {
     }
 }
 
-/// When each reconcile began, in seconds since the start, and of which name.
+/// The start second and key of each reconcile.
 #[derive(Clone)]
 struct Log {
     start: Instant,
@@ -79,7 +79,7 @@ async fn stop_after(stop: Stop, wait: u64) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_burst_of_changes_becomes_one_reconcile() {
+async fn debounces_bursts() {
     let (queue, log) = (Queue::new(Duration::from_secs(1)), Log::new());
     let (stop, shutdown) = channel();
     let writes = async {
@@ -98,7 +98,7 @@ async fn a_burst_of_changes_becomes_one_reconcile() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_during_a_reconcile_runs_it_again_and_never_beside_itself() {
+async fn change_during_reconcile_requeues() {
     let (queue, log) = (Queue::new(Duration::ZERO), Log::new());
     let (stop, shutdown) = channel();
     let writes = async {
@@ -120,7 +120,7 @@ async fn a_change_during_a_reconcile_runs_it_again_and_never_beside_itself() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_more_run_at_a_time_than_allowed() {
+async fn limits_concurrency() {
     let (queue, log) = (Queue::new(Duration::ZERO), Log::new());
     let (stop, shutdown) = channel();
     for name in ["a", "b", "c"] {
@@ -139,7 +139,7 @@ async fn no_more_run_at_a_time_than_allowed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_requeue_is_kept_but_not_beyond_the_resync() {
+async fn resync_caps_requeue_delay() {
     let (queue, log) = (Queue::new(Duration::ZERO), Log::new());
     let (stop, shutdown) = channel();
     queue.add("a");
@@ -157,7 +157,7 @@ async fn a_requeue_is_kept_but_not_beyond_the_resync() {
     };
     let run = Loop::new(queue.clone(), limits(1), no_jitter()).run(&shutdown, reconcile);
     tokio::join!(run, stop_after(stop, 1000));
-    // Without jitter's draw a resync comes after half of its ten minutes.
+    // With zero jitter the resync takes half of its ten minutes.
     assert_eq!(
         log.lines(),
         [(0, "a"), (7, "a"), (307, "a"), (607, "a"), (907, "a")]
@@ -165,7 +165,7 @@ async fn a_requeue_is_kept_but_not_beyond_the_resync() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn failures_wait_by_their_class_and_a_success_ends_the_series() {
+async fn backs_off_by_class_until_success() {
     let (queue, log) = (Queue::new(Duration::ZERO), Log::new());
     let (stop, shutdown) = channel();
     queue.add("a");
@@ -191,14 +191,14 @@ async fn failures_wait_by_their_class_and_a_success_ends_the_series() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn lost_answers_on_the_way_do_not_add_up_to_minutes() {
+async fn progress_keeps_backoff_short() {
     let (queue, log) = (Queue::new(Duration::ZERO), Log::new());
     let (stop, shutdown) = channel();
     queue.add("a");
-    let rounds = Mutex::new(0..20);
+    let attempts = Mutex::new(0..20);
     let reconcile = |name| {
         log.write(name);
-        let more = rounds.lock().unwrap().next().is_some();
+        let more = attempts.lock().unwrap().next().is_some();
         async move {
             if more {
                 Err(Interrupted(true))
@@ -214,7 +214,7 @@ async fn lost_answers_on_the_way_do_not_add_up_to_minutes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reconcile_that_does_not_end_is_dropped_and_tried_again() {
+async fn retries_timed_out_reconcile() {
     let (queue, log) = (Queue::new(Duration::ZERO), Log::new());
     let (stop, shutdown) = channel();
     queue.add("a");
@@ -223,13 +223,13 @@ async fn a_reconcile_that_does_not_end_is_dropped_and_tried_again() {
         std::future::pending::<Result<Requeue, Failure>>()
     };
     let run = Loop::new(queue.clone(), limits(1), no_jitter()).run(&shutdown, reconcile);
-    let (cut_off, ()) = tokio::join!(run, stop_after(stop, 200));
+    let (cancelled, ()) = tokio::join!(run, stop_after(stop, 200));
     assert_eq!(log.lines(), [(0, "a"), (120, "a")]);
-    assert_eq!(cut_off, ["a"], "at the end of the drain");
+    assert_eq!(cancelled, ["a"], "at the end of the drain");
 }
 
 #[tokio::test(start_paused = true)]
-async fn shutdown_lets_what_runs_finish_and_begins_nothing() {
+async fn shutdown_drains_running_reconciles() {
     let (queue, log) = (Queue::new(Duration::ZERO), Log::new());
     let (stop, shutdown) = channel();
     queue.add("a");
@@ -245,28 +245,24 @@ async fn shutdown_lets_what_runs_finish_and_begins_nothing() {
         }
     };
     let run = Loop::new(queue.clone(), limits(1), no_jitter()).run(&shutdown, reconcile);
-    let (cut_off, ()) = tokio::join!(run, stop_after(stop, 5));
+    let (cancelled, ()) = tokio::join!(run, stop_after(stop, 5));
     assert_eq!(
         (log.lines(), *finished.lock().unwrap()),
         (vec![(0, "a")], 1)
     );
-    assert!(cut_off.is_empty());
-    assert_eq!(
-        queue.len(),
-        1,
-        "the other name waits for whoever leads next"
-    );
+    assert!(cancelled.is_empty());
+    assert_eq!(queue.len(), 1, "the second key must stay queued");
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_idle_loop_keeps_its_pulse() {
+async fn idle_loop_stays_live() {
     let health = crate::health::Health::new();
-    let pulse = health.pulse("reconcile", Duration::from_secs(3));
+    let heartbeat = health.heartbeat("reconcile", Duration::from_secs(3));
     let queue = Queue::<&str>::new(Duration::ZERO);
     let (stop, shutdown) = channel();
     let reconcile = |_| async { Ok::<_, Failure>(Requeue::Gone) };
     let run = Loop::new(queue, limits(1), no_jitter())
-        .pulse(pulse)
+        .heartbeat(heartbeat)
         .run(&shutdown, reconcile);
     let watch = async {
         for _ in 0..60 {

@@ -1,4 +1,4 @@
-//! Watch events in, contents and calls out.
+//! Tests of how watch events update the store and notify the listener.
 
 use k8s_openapi::api::core::v1::ConfigMap;
 use serde_json::{Value, json};
@@ -9,8 +9,8 @@ const CLUSTER: &str = "example.dev/cluster";
 
 type Step = Event<Guarded<ConfigMap>>;
 
-/// A config map of a cluster, as an API server would send it.
-pub(crate) fn map(name: &str, cluster: &str, version: u64) -> Value {
+/// Builds a ConfigMap as the API server would send it.
+pub(crate) fn config_map(name: &str, cluster: &str, version: u64) -> Value {
     json!({
         "metadata": {
             "namespace": "n", "name": name, "uid": format!("uid-of-{name}"),
@@ -27,60 +27,61 @@ fn object(value: Value) -> Guarded<ConfigMap> {
 }
 
 fn broken(name: &str, cluster: &str) -> Value {
-    let mut value = map(name, cluster, 1);
+    let mut value = config_map(name, cluster, 1);
     value["data"] = json!(7);
     value
 }
 
-/// A store that has been given some events, and its intake.
+/// A store and its writer.
 pub(crate) struct Fixture {
     pub(crate) store: Store<ConfigMap>,
-    intake: Intake<ConfigMap>,
+    writer: StoreWriter<ConfigMap>,
 }
 
 impl Fixture {
     pub(crate) fn new() -> Self {
-        let (store, intake) = Intake::new(Some(CLUSTER), |map: &mut ConfigMap| map.data = None);
-        Self { store, intake }
+        let (store, writer) =
+            StoreWriter::new(Some(CLUSTER), |map: &mut ConfigMap| map.data = None);
+        Self { store, writer }
     }
 
-    /// Gives one event; answers the names that the listener heard of, with their cluster.
-    fn give(&self, step: Step) -> Vec<String> {
-        let mut heard = Vec::new();
-        self.intake.take(step, &mut |map: &ConfigMap| {
-            heard.push(format!("{} of {}", map.name_any(), map.labels()[CLUSTER]));
+    /// Handles an event and returns the notifications.
+    fn send(&self, step: Step) -> Vec<String> {
+        let mut notified = Vec::new();
+        self.writer.handle(step, &mut |map: &ConfigMap| {
+            notified.push(format!("{} of {}", map.name_any(), map.labels()[CLUSTER]));
         });
-        heard
+        notified
     }
 
     pub(crate) fn apply(&self, value: Value) -> Vec<String> {
-        self.give(Event::Apply(object(value)))
+        self.send(Event::Apply(object(value)))
     }
 
     pub(crate) fn delete(&self, value: Value) -> Vec<String> {
-        self.give(Event::Delete(object(value)))
+        self.send(Event::Delete(object(value)))
     }
 
-    /// The beginning of a list that goes on.
+    /// Starts a relist without finishing it.
     pub(crate) fn begin_list(&self, value: Value) {
-        self.give(Event::Init);
-        self.give(Event::InitApply(object(value)));
+        self.send(Event::Init);
+        self.send(Event::InitApply(object(value)));
     }
 
     pub(crate) fn end_list(&self) {
-        self.give(Event::InitDone);
+        self.send(Event::InitDone);
     }
 
     fn list(&self, values: Vec<Value>) -> Vec<String> {
-        let mut heard = self.give(Event::Init);
+        let mut notified = self.send(Event::Init);
         for value in values {
-            heard.extend(self.give(Event::InitApply(object(value))));
+            notified.extend(self.send(Event::InitApply(object(value))));
         }
-        heard.extend(self.give(Event::InitDone));
-        heard
+        notified.extend(self.send(Event::InitDone));
+        notified
     }
 
-    fn of(&self, cluster: &str) -> Vec<String> {
+    fn names(&self, cluster: &str) -> Vec<String> {
         self.store
             .labelled(cluster)
             .iter()
@@ -90,79 +91,82 @@ impl Fixture {
 }
 
 #[test]
-fn the_first_list_fills_the_store_and_makes_it_ready() {
+fn initial_list_syncs_store() {
     let fixture = Fixture::new();
     assert!(!fixture.store.is_ready());
-    let heard = fixture.list(vec![map("a", "x", 1), map("b", "y", 2)]);
-    assert_eq!(heard, ["a of x", "b of y"]);
+    let notified = fixture.list(vec![config_map("a", "x", 1), config_map("b", "y", 2)]);
+    assert_eq!(notified, ["a of x", "b of y"]);
     assert!(fixture.store.is_ready());
     assert_eq!(
-        (fixture.of("x"), fixture.of("y")),
+        (fixture.names("x"), fixture.names("y")),
         (vec!["a".to_owned()], vec!["b".to_owned()])
     );
 }
 
 #[test]
-fn what_went_while_nobody_watched_is_told_after_the_new_list() {
+fn relist_reports_missed_deletes() {
     let fixture = Fixture::new();
-    fixture.list(vec![map("a", "x", 1), map("b", "x", 2)]);
-    let heard = fixture.list(vec![map("b", "x", 2)]);
-    assert_eq!(heard, ["b of x", "a of x"]);
-    assert_eq!(fixture.of("x"), ["b"]);
+    fixture.list(vec![config_map("a", "x", 1), config_map("b", "x", 2)]);
+    let notified = fixture.list(vec![config_map("b", "x", 2)]);
+    assert_eq!(notified, ["b of x", "a of x"]);
+    assert_eq!(fixture.names("x"), ["b"]);
 }
 
 #[test]
-fn a_list_that_breaks_off_takes_nothing_away() {
+fn interrupted_list_removes_nothing() {
     let fixture = Fixture::new();
-    fixture.list(vec![map("a", "x", 1), map("b", "x", 2)]);
-    fixture.begin_list(map("b", "x", 2));
-    assert_eq!(fixture.of("x"), ["a", "b"]);
-    assert_eq!(fixture.list(vec![map("a", "x", 1)]), ["a of x", "b of x"]);
+    fixture.list(vec![config_map("a", "x", 1), config_map("b", "x", 2)]);
+    fixture.begin_list(config_map("b", "x", 2));
+    assert_eq!(fixture.names("x"), ["a", "b"]);
+    assert_eq!(
+        fixture.list(vec![config_map("a", "x", 1)]),
+        ["a of x", "b of x"]
+    );
 }
 
 #[test]
-fn a_deletion_is_told_and_taken_out_of_the_index() {
+fn delete_notifies_and_unindexes() {
     let fixture = Fixture::new();
-    fixture.apply(map("a", "x", 1));
-    assert_eq!(fixture.delete(map("a", "x", 5)), ["a of x"]);
-    assert!(fixture.of("x").is_empty() && fixture.store.is_empty());
+    fixture.apply(config_map("a", "x", 1));
+    assert_eq!(fixture.delete(config_map("a", "x", 5)), ["a of x"]);
+    assert!(fixture.names("x").is_empty() && fixture.store.is_empty());
 }
 
 #[test]
-fn an_object_that_changes_its_cluster_is_told_to_both() {
+fn label_change_notifies_both_owners() {
     let fixture = Fixture::new();
-    fixture.apply(map("a", "x", 1));
-    assert_eq!(fixture.apply(map("a", "y", 2)), ["a of x", "a of y"]);
-    assert!(fixture.of("x").is_empty());
-    assert_eq!(fixture.of("y"), ["a"]);
+    fixture.apply(config_map("a", "x", 1));
+    assert_eq!(fixture.apply(config_map("a", "y", 2)), ["a of x", "a of y"]);
+    assert!(fixture.names("x").is_empty());
+    assert_eq!(fixture.names("y"), ["a"]);
 }
 
 #[test]
-fn an_object_that_cannot_be_read_is_neither_there_nor_absent() {
+fn tracks_unreadable_objects() {
     let fixture = Fixture::new();
-    fixture.apply(map("a", "x", 1));
+    fixture.apply(config_map("a", "x", 1));
     assert_eq!(
         fixture.apply(broken("a", "x")),
         ["a of x"],
-        "its cluster must look again"
+        "the owner must be notified"
     );
     let unreadable = fixture.store.unreadable("x");
     assert_eq!(unreadable.len(), 1);
     let name = NamespacedName::of(&unreadable[0].0);
     assert_eq!(name, NamespacedName::new("n", "a"));
-    assert_eq!((fixture.of("x").len(), fixture.store.len()), (0, 0));
+    assert_eq!((fixture.names("x").len(), fixture.store.len()), (0, 0));
     assert_eq!(fixture.store.unreadable_len(), 1);
 
-    fixture.apply(map("a", "x", 3));
+    fixture.apply(config_map("a", "x", 3));
     assert!(fixture.store.unreadable("x").is_empty());
-    assert_eq!(fixture.of("x"), ["a"]);
+    assert_eq!(fixture.names("x"), ["a"]);
     assert_eq!(fixture.store.unreadable_len(), 0);
 }
 
 #[test]
-fn what_nobody_reads_is_not_kept() {
+fn strips_unused_fields() {
     let fixture = Fixture::new();
-    fixture.apply(map("a", "x", 1));
+    fixture.apply(config_map("a", "x", 1));
     let kept = fixture.store.get(&NamespacedName::new("n", "a")).unwrap();
     assert_eq!(kept.metadata.managed_fields, None);
     assert_eq!(kept.metadata.annotations, None);
@@ -170,8 +174,8 @@ fn what_nobody_reads_is_not_kept() {
 }
 
 #[tokio::test]
-async fn a_store_whose_feed_is_gone_does_not_keep_anyone_waiting() {
-    let Fixture { store, intake } = Fixture::new();
-    drop(intake);
+async fn wait_ends_when_feed_is_dropped() {
+    let Fixture { store, writer } = Fixture::new();
+    drop(writer);
     assert!(!store.wait_until_ready().await);
 }

@@ -1,12 +1,12 @@
-//! Stores, the ledger, the lease, events.
+//! Stores, expectations, leader election and events.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::monotonic;
-use guestcluster_shell::events::{Events, Note, Severity};
-use guestcluster_shell::freshness::Ledger;
+use guestcluster_shell::events::{EventRecord, Events, Severity};
+use guestcluster_shell::expectations::Expectations;
 use guestcluster_shell::lease::{
     Candidate, Elector, Leadership, NamedLease, Timing, until_leading,
 };
@@ -18,109 +18,113 @@ use kube::core::PartialObjectMeta;
 use kube::{Api, ResourceExt};
 use serde_json::json;
 
-use super::{Place, writer};
+use super::{Env, writer};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Waits for something that a watch brings.
-async fn eventually(what: &str, mut is_so: impl FnMut() -> bool) {
+async fn eventually(description: &str, mut condition: impl FnMut() -> bool) {
     let wait = async {
-        while !is_so() {
+        while !condition() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
     assert!(
-        tokio::time::timeout(PATIENCE, wait).await.is_ok(),
-        "never: {what}"
+        tokio::time::timeout(TIMEOUT, wait).await.is_ok(),
+        "timed out: {description}"
     );
 }
 
-pub async fn a_store_follows_and_the_ledger_knows_when_it_has_caught_up(place: &Place) {
+pub async fn store_satisfies_expectations(env: &Env) {
     for streaming in [false, true] {
-        let watch = Watch::new(place.maps())
+        let watch = Watch::new(env.maps())
             .labels("example.dev/cluster")
             .indexed_by("example.dev/cluster")
             .streaming_lists(streaming);
         let (store, feed) = watch.split();
-        let ledger = Ledger::new().with(&store);
-        let (heard, owner) = (
+        let expectations = Expectations::new().with(&store);
+        let (notified, owner) = (
             Arc::new(Mutex::new(Vec::new())),
             NamespacedName::new("n", "owner"),
         );
-        place.made("before").await;
+        env.create("before").await;
 
-        let log = Arc::clone(&heard);
+        let log = Arc::clone(&notified);
         let feed = tokio::spawn(feed.run(move |map| log.lock().unwrap().push(map.name_any())));
         assert!(store.wait_until_ready().await);
         assert_eq!(store.labelled("x").len(), 1);
 
-        let made = place.made("after").await;
-        ledger.wrote(&owner, &made, monotonic());
+        let created = env.create("after").await;
+        expectations.wrote(&owner, &created, monotonic());
         eventually("caught up", || {
-            ledger.behind(&owner, monotonic()).is_empty()
+            expectations.pending(&owner, monotonic()).is_empty()
         })
         .await;
-        assert!(store.get(&NamespacedName::of(&made)).is_some());
+        assert!(store.get(&NamespacedName::of(&created)).is_some());
 
         for map in store.labelled("x") {
-            place
-                .maps()
+            env.maps()
                 .delete(&map.name_any(), &kube::api::DeleteParams::default())
                 .await
                 .unwrap();
-            ledger.removed(&owner, &*map, monotonic());
+            expectations.removed(&owner, &*map, monotonic());
         }
-        eventually("gone", || ledger.behind(&owner, monotonic()).is_empty()).await;
+        eventually("gone", || {
+            expectations.pending(&owner, monotonic()).is_empty()
+        })
+        .await;
         assert!(store.labelled("x").is_empty());
-        eventually("heard of all", || heard.lock().unwrap().len() == 4).await;
+        eventually("all notifications arrive", || {
+            notified.lock().unwrap().len() == 4
+        })
+        .await;
         feed.abort();
     }
 }
 
-pub async fn secrets_come_without_content(place: &Place) {
-    let secrets: Api<Secret> = Api::namespaced(place.admin.clone(), &place.namespace);
-    let intent = json!({
+pub async fn caches_only_secret_metadata(env: &Env) {
+    let secrets: Api<Secret> = Api::namespaced(env.admin.clone(), &env.namespace);
+    let manifest = json!({
         "apiVersion": "v1", "kind": "Secret",
-        "metadata": {"namespace": place.namespace, "name": "s"},
+        "metadata": {"namespace": env.namespace, "name": "s"},
         "stringData": {"key": "value"},
     });
-    let made = writer().apply(&secrets, &intent).await.unwrap();
+    let created = writer().apply(&secrets, &manifest).await.unwrap();
     let metadata: Api<PartialObjectMeta<Secret>> =
-        Api::namespaced(place.admin.clone(), &place.namespace);
+        Api::namespaced(env.admin.clone(), &env.namespace);
     let (store, feed) = Watch::new(metadata).split();
-    let ledger = Ledger::new().with(&store);
+    let expectations = Expectations::new().with(&store);
     let feed = tokio::spawn(feed.run(|_| {}));
     assert!(store.wait_until_ready().await);
-    let kept = store.get(&NamespacedName::of(&made)).unwrap();
-    assert_eq!(kept.types.as_ref().unwrap().kind, "PartialObjectMetadata");
+    let cached = store.get(&NamespacedName::of(&created)).unwrap();
+    assert_eq!(cached.types.as_ref().unwrap().kind, "PartialObjectMetadata");
 
-    // A write of the whole kind is looked for in the store of its metadata.
+    // The metadata store satisfies a write made with the full type.
     let owner = NamespacedName::new("n", "owner");
-    let mut changed = intent.clone();
+    let mut changed = manifest.clone();
     changed["stringData"]["key"] = json!("other");
     let changed = writer().apply(&secrets, &changed).await.unwrap();
-    ledger.wrote(&owner, &changed, monotonic());
+    expectations.wrote(&owner, &changed, monotonic());
     eventually("caught up", || {
-        ledger.behind(&owner, monotonic()).is_empty()
+        expectations.pending(&owner, monotonic()).is_empty()
     })
     .await;
-    let kept = store.get(&NamespacedName::of(&made)).unwrap();
+    let cached = store.get(&NamespacedName::of(&created)).unwrap();
     assert_eq!(
-        kept.metadata.resource_version,
+        cached.metadata.resource_version,
         changed.metadata.resource_version
     );
     feed.abort();
 }
 
-pub async fn a_field_selector_keeps_pods_that_run_on_a_host(place: &Place) {
-    // No Pod is made without an account, which nobody else makes here.
-    let accounts: Api<ServiceAccount> = Api::namespaced(place.admin.clone(), &place.namespace);
+pub async fn field_selector_tracks_scheduled_pods(env: &Env) {
+    // Pods need a ServiceAccount, and no controller manager runs here.
+    let accounts: Api<ServiceAccount> = Api::namespaced(env.admin.clone(), &env.namespace);
     let account = serde_json::from_value(json!({"metadata": {"name": "default"}})).unwrap();
     accounts
         .create(&PostParams::default(), &account)
         .await
         .unwrap();
-    let pods: Api<Pod> = Api::namespaced(place.admin.clone(), &place.namespace);
+    let pods: Api<Pod> = Api::namespaced(env.admin.clone(), &env.namespace);
     for (name, host) in [
         ("runs", Some("host-1")),
         ("ends", Some("host-1")),
@@ -133,8 +137,8 @@ pub async fn a_field_selector_keeps_pods_that_run_on_a_host(place: &Place) {
                 "containers": [{"name": "c", "image": "none.example/none"}],
             },
         }));
-        let made = pods.create(&PostParams::default(), &pod.unwrap()).await;
-        made.unwrap();
+        let created = pods.create(&PostParams::default(), &pod.unwrap()).await;
+        created.unwrap();
     }
     let (store, feed) = Watch::new(pods.clone())
         .fields("spec.nodeName!=,status.phase!=Succeeded,status.phase!=Failed")
@@ -148,10 +152,14 @@ pub async fn a_field_selector_keeps_pods_that_run_on_a_host(place: &Place) {
             .map(|pod| pod.name_any())
             .collect::<Vec<_>>()
     };
-    assert_eq!(names(), ["ends", "runs"], "one waits for a host");
+    assert_eq!(
+        names(),
+        ["ends", "runs"],
+        "the unscheduled Pod must be excluded"
+    );
 
-    let over = Patch::Merge(json!({"status": {"phase": "Succeeded"}}));
-    pods.patch_status("ends", &PatchParams::default(), &over)
+    let succeeded = Patch::Merge(json!({"status": {"phase": "Succeeded"}}));
+    pods.patch_status("ends", &PatchParams::default(), &succeeded)
         .await
         .unwrap();
     eventually("gone from the store", || names() == ["runs"]).await;
@@ -164,62 +172,62 @@ pub async fn a_field_selector_keeps_pods_that_run_on_a_host(place: &Place) {
         .await
         .unwrap();
     assert_eq!(bound["status"], "Success");
-    eventually("came with its host", || names() == ["runs", "waits"]).await;
+    eventually("the bound Pod is cached", || names() == ["runs", "waits"]).await;
     feed.abort();
 }
 
-pub async fn of_two_candidates_one_leads_and_the_other_follows(place: &Place) {
+pub async fn elects_one_leader(env: &Env) {
     // The lease cannot expire during the test, so the second leads only if the first releases it.
     let timing = Timing {
-        duration: PATIENCE * 6,
-        deadline: PATIENCE * 4,
+        duration: TIMEOUT * 6,
+        deadline: TIMEOUT * 4,
         retry: Duration::from_millis(500),
-        request: PATIENCE,
+        request: TIMEOUT,
     };
     let elector = |identity: &str| {
-        let api = Api::namespaced(place.admin.clone(), &place.namespace);
+        let api = Api::namespaced(env.admin.clone(), &env.namespace);
         let me = Candidate {
             identity: identity.to_owned(),
             timing,
         };
         Elector::new(NamedLease::new(api, "operator"), me).unwrap()
     };
-    let (leave, left) = tokio::sync::oneshot::channel::<()>();
-    let (first, first_stands) = elector("first");
-    let first = tokio::spawn(first.run(async { drop(left.await) }));
-    assert!(until_leading(&first_stands).await);
+    let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
+    let (first, first_state) = elector("first");
+    let first = tokio::spawn(first.run(async { drop(stopped.await) }));
+    assert!(until_leading(&first_state).await);
 
-    let (second, second_stands) = elector("second");
+    let (second, second_state) = elector("second");
     let second = tokio::spawn(second.run(std::future::pending()));
     let follows = Leadership::Standby {
         leader: Some("first".to_owned()),
     };
     eventually("the second sees the first", || {
-        *second_stands.borrow() == follows
+        *second_state.borrow() == follows
     })
     .await;
-    let before = first_stands.borrow().clone();
-    eventually("the first renews", || *first_stands.borrow() != before).await;
+    let before = first_state.borrow().clone();
+    eventually("the first renews", || *first_state.borrow() != before).await;
     assert!(
-        first_stands
+        first_state
             .borrow()
             .allows(monotonic(), Duration::from_secs(1))
     );
-    assert_eq!(*second_stands.borrow(), follows);
+    assert_eq!(*second_state.borrow(), follows);
 
-    leave.send(()).unwrap();
+    stop.send(()).unwrap();
     first.await.unwrap().unwrap();
     eventually("the second leads", || {
-        second_stands.borrow().allows(monotonic(), Duration::ZERO)
+        second_state.borrow().allows(monotonic(), Duration::ZERO)
     })
     .await;
     second.abort();
 }
 
-pub async fn events_about_different_machines_are_told_apart(place: &Place) {
-    let map = place.made("guest").await;
-    let events = Events::new(place.admin.clone(), "example.dev/operator", "pod-1");
-    let note = |machine: &str| Note {
+pub async fn events_are_merged_per_related_object(env: &Env) {
+    let map = env.create("guest").await;
+    let events = Events::new(env.admin.clone(), "example.dev/operator", "pod-1");
+    let record = |machine: &str| EventRecord {
         severity: Severity::Normal,
         reason: "Created",
         action: "CreateMachine",
@@ -227,21 +235,21 @@ pub async fn events_about_different_machines_are_told_apart(place: &Place) {
         about: Some(ObjectReference {
             kind: Some("VirtualMachine".to_owned()),
             name: Some(machine.to_owned()),
-            namespace: Some(place.namespace.clone()),
+            namespace: Some(env.namespace.clone()),
             ..ObjectReference::default()
         }),
     };
     for machine in ["a", "b", "a"] {
-        events.publish(&map, note(machine)).await;
+        events.publish(&map, record(machine)).await;
     }
-    let api: Api<Event> = Api::namespaced(place.admin.clone(), &place.namespace);
-    let mut told: Vec<_> = api
+    let api: Api<Event> = Api::namespaced(env.admin.clone(), &env.namespace);
+    let mut published: Vec<_> = api
         .list(&kube::api::ListParams::default())
         .await
         .unwrap()
         .items;
-    told.sort_by_key(|event| event.note.clone());
-    let counts: Vec<_> = told
+    published.sort_by_key(|event| event.note.clone());
+    let counts: Vec<_> = published
         .iter()
         .map(|event| {
             let count = event.series.as_ref().map_or(1, |series| series.count);

@@ -12,16 +12,16 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{Place, uid, version, writer};
+use super::{Env, uid, version, writer};
 
-pub async fn an_apply_takes_fields_from_others_and_leaves_the_rest(place: &Place) {
+pub async fn apply_forces_only_own_fields(env: &Env) {
     let other = Writer::new("other", writer().timeout());
-    let mut theirs = place.map("a", "theirs");
+    let mut theirs = env.map("a", "theirs");
     theirs["data"]["more"] = json!("theirs alone");
-    other.apply(&place.maps(), &theirs).await.unwrap();
+    other.apply(&env.maps(), &theirs).await.unwrap();
 
     let live = writer()
-        .apply(&place.maps(), &place.map("a", "ours"))
+        .apply(&env.maps(), &env.map("a", "ours"))
         .await
         .unwrap();
     let data = live.data.unwrap();
@@ -31,35 +31,35 @@ pub async fn an_apply_takes_fields_from_others_and_leaves_the_rest(place: &Place
     );
 }
 
-pub async fn an_apply_with_a_uid_never_makes_an_object(place: &Place) {
-    let mut intent = place.map("a", "x");
-    intent["metadata"]["uid"] = json!("6b6b6a39-0000-4000-8000-000000000000");
-    let error = writer().apply(&place.maps(), &intent).await.unwrap_err();
+pub async fn apply_with_uid_never_creates(env: &Env) {
+    let mut manifest = env.map("a", "x");
+    manifest["metadata"]["uid"] = json!("6b6b6a39-0000-4000-8000-000000000000");
+    let error = writer().apply(&env.maps(), &manifest).await.unwrap_err();
     assert_eq!(error.class(), Class::Conflict, "{error}");
-    assert!(writer().read(&place.maps(), "a").await.unwrap().is_none());
+    assert!(writer().read(&env.maps(), "a").await.unwrap().is_none());
 }
 
-pub async fn a_create_finds_its_own_object_and_refuses_anothers(place: &Place) {
-    let owner = place.made("owner").await;
+pub async fn create_checks_existing_owner(env: &Env) {
+    let owner = env.create("owner").await;
     let owned_by = |uid: &str| {
-        let mut intent = place.map("child", "x");
-        intent["metadata"]["ownerReferences"] = json!([{
+        let mut manifest = env.map("child", "x");
+        manifest["metadata"]["ownerReferences"] = json!([{
             "apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": uid,
             "controller": true,
         }]);
-        intent
+        manifest
     };
-    let intent = owned_by(&uid(&owner));
-    let maps = place.maps();
+    let manifest = owned_by(&uid(&owner));
+    let maps = env.maps();
     let Created::New(first) = writer()
-        .create::<ConfigMap, _>(&maps, &intent)
+        .create::<ConfigMap, _>(&maps, &manifest)
         .await
         .unwrap()
     else {
-        panic!("it was not there");
+        panic!("expected a new object");
     };
-    let Created::Existing(second) = writer().create(&maps, &intent).await.unwrap() else {
-        panic!("it was made twice");
+    let Created::Existing(second) = writer().create(&maps, &manifest).await.unwrap() else {
+        panic!("expected the existing object");
     };
     assert_eq!(
         (uid(&first), version(&first)),
@@ -75,27 +75,27 @@ pub async fn a_create_finds_its_own_object_and_refuses_anothers(place: &Place) {
         "{error}"
     );
     let error = writer()
-        .create(&maps, &place.map("child", "x"))
+        .create(&maps, &env.map("child", "x"))
         .await
         .unwrap_err();
     assert!(matches!(error, Error::Taken { .. }), "{error}");
 }
 
-pub async fn a_delete_hits_the_object_that_was_observed_or_none(place: &Place) {
-    let maps = place.maps();
-    let seen = place.made("a").await;
-    let newer = writer()
-        .apply(&maps, &place.map("a", "newer"))
-        .await
-        .unwrap();
-    let (seen_uid, other) = (uid(&seen), "6b6b6a39-0000-4000-8000-000000000000");
+pub async fn delete_checks_preconditions(env: &Env) {
+    let maps = env.maps();
+    let observed = env.create("a").await;
+    let newer = writer().apply(&maps, &env.map("a", "newer")).await.unwrap();
+    let (observed_uid, other) = (uid(&observed), "6b6b6a39-0000-4000-8000-000000000000");
     let target = |uid, resource_version| Target {
         name: "a",
         uid,
         resource_version,
         propagation: PropagationPolicy::Background,
     };
-    for target in [target(other, None), target(&seen_uid, Some(version(&seen)))] {
+    for target in [
+        target(other, None),
+        target(&observed_uid, Some(version(&observed))),
+    ] {
         let error = writer().delete(&maps, target).await.unwrap_err();
         assert_eq!(error.class(), Class::Conflict, "{error}");
     }
@@ -104,27 +104,27 @@ pub async fn a_delete_hits_the_object_that_was_observed_or_none(place: &Place) {
         .await
         .unwrap()
         .unwrap();
-    let marked = writer()
-        .delete(&maps, target(&seen_uid, Some(version(&kept))))
+    let terminating = writer()
+        .delete(&maps, target(&observed_uid, Some(version(&kept))))
         .await
         .unwrap();
-    let Deleted::Terminating(marked) = marked else {
-        panic!("a finalizer keeps it")
+    let Deleted::Terminating(terminating) = terminating else {
+        panic!("expected the finalizer to delay deletion")
     };
     writer()
-        .remove_finalizer(&maps, &*marked, "example.dev/keep")
+        .remove_finalizer(&maps, &*terminating, "example.dev/keep")
         .await
         .unwrap();
     assert!(writer().read(&maps, "a").await.unwrap().is_none());
     assert_eq!(
         writer()
-            .delete(&maps, target(&seen_uid, None))
+            .delete(&maps, target(&observed_uid, None))
             .await
             .unwrap(),
         Deleted::Gone
     );
 
-    let plain = place.made("a").await;
+    let plain = env.create("a").await;
     let uid = uid(&plain);
     assert_eq!(
         writer().delete(&maps, target(&uid, None)).await.unwrap(),
@@ -132,12 +132,12 @@ pub async fn a_delete_hits_the_object_that_was_observed_or_none(place: &Place) {
     );
 }
 
-pub async fn a_patch_whose_test_fails_is_a_conflict(place: &Place) {
-    let maps = place.maps();
-    place.made("a").await;
-    let steps = |seen: &str| {
+pub async fn failed_patch_test_is_conflict(env: &Env) {
+    let maps = env.maps();
+    env.create("a").await;
+    let steps = |observed: &str| {
         json!([
-            { "op": "test", "path": "/data/key", "value": seen },
+            { "op": "test", "path": "/data/key", "value": observed },
             { "op": "add", "path": "/data/key", "value": "new" },
         ])
     };
@@ -149,15 +149,15 @@ pub async fn a_patch_whose_test_fails_is_a_conflict(place: &Place) {
     let value = maps.get("a").await.unwrap().data.unwrap()["key"].clone();
     let patched = writer().patch(&maps, "a", steps(&value)).await.unwrap();
     assert_eq!(patched.data.unwrap()["key"], "new");
-    // What the server finds wrong in the outcome is no change by others.
+    // A validation error is not a conflict.
     let wrong = json!([{ "op": "add", "path": "/metadata/labels", "value": { "no label": "" } }]);
-    let refused = writer().patch(&maps, "a", wrong).await.unwrap_err();
-    assert_eq!(refused.class(), Class::Rejected, "{refused}");
+    let rejected = writer().patch(&maps, "a", wrong).await.unwrap_err();
+    assert_eq!(rejected.class(), Class::Rejected, "{rejected}");
 }
 
-pub async fn a_finalizer_patch_fits_the_list_that_was_seen_or_fails(place: &Place) {
-    let (maps, ours) = (place.maps(), "example.dev/ours");
-    let bare = place.made("a").await;
+pub async fn stale_finalizer_patch_fails(env: &Env) {
+    let (maps, ours) = (env.maps(), "example.dev/ours");
+    let bare = env.create("a").await;
     let with_ours = writer()
         .add_finalizer(&maps, &bare, ours)
         .await
@@ -172,16 +172,16 @@ pub async fn a_finalizer_patch_fits_the_list_that_was_seen_or_fails(place: &Plac
             .is_none()
     );
 
-    // Somebody who saw the empty list, and somebody who saw another object of that name.
+    // Patch from a stale finalizer list, then from a stale UID.
     let late = writer()
         .add_finalizer(&maps, &bare, "example.dev/late")
         .await
         .unwrap_err();
     assert!(matches!(late, Error::Changed { .. }), "{late}");
-    let mut namesake = with_ours.clone();
-    namesake.metadata.uid = Some("6b6b6a39-0000-4000-8000-000000000000".to_owned());
+    let mut recreated = with_ours.clone();
+    recreated.metadata.uid = Some("6b6b6a39-0000-4000-8000-000000000000".to_owned());
     let wrong = writer()
-        .remove_finalizer(&maps, &namesake, ours)
+        .remove_finalizer(&maps, &recreated, ours)
         .await
         .unwrap_err();
     assert!(matches!(wrong, Error::Changed { .. }), "{wrong}");
@@ -203,15 +203,15 @@ pub async fn a_finalizer_patch_fits_the_list_that_was_seen_or_fails(place: &Plac
         .unwrap_err();
     assert!(
         matches!(gone, Error::Changed { .. }),
-        "its place is taken: {gone}"
+        "another finalizer is at that index: {gone}"
     );
 
-    // What the server finds wrong in the finalizer itself is no change by others.
-    let refused = writer()
+    // An invalid finalizer is not a conflict.
+    let rejected = writer()
         .add_finalizer(&maps, &left, "no finalizer")
         .await
         .unwrap_err();
-    assert_eq!(refused.class(), Class::Rejected, "{refused}");
+    assert_eq!(rejected.class(), Class::Rejected, "{rejected}");
     writer()
         .remove_finalizer(&maps, &left, "example.dev/more")
         .await
@@ -237,28 +237,28 @@ pub struct WidgetStatus {
     last_transition_time: String,
 }
 
-pub async fn a_status_is_written_only_when_it_says_something_new(place: &Place) {
-    let crds: Api<CustomResourceDefinition> = Api::all(place.admin.clone());
+pub async fn unchanged_status_is_not_written(env: &Env) {
+    let crds: Api<CustomResourceDefinition> = Api::all(env.admin.clone());
     let crd = writer().apply(&crds, &Widget::crd()).await.unwrap();
     await_condition(crds, &crd.name_any(), conditions::is_crd_established())
         .await
         .unwrap();
 
-    let widgets: Api<Widget> = Api::namespaced(place.admin.clone(), &place.namespace);
-    let mut intent = Widget::new("a", WidgetSpec { size: 1 });
-    intent.metadata.namespace = Some(place.namespace.clone());
-    let seen = writer().apply(&widgets, &intent).await.unwrap();
+    let widgets: Api<Widget> = Api::namespaced(env.admin.clone(), &env.namespace);
+    let mut manifest = Widget::new("a", WidgetSpec { size: 1 });
+    manifest.metadata.namespace = Some(env.namespace.clone());
+    let observed = writer().apply(&widgets, &manifest).await.unwrap();
     let status = |message: &str, time: &str| WidgetStatus {
         message: message.to_owned(),
         last_transition_time: time.to_owned(),
     };
 
     let first = writer()
-        .apply_status(&widgets, &seen, &status("new", "1"))
+        .apply_status(&widgets, &observed, &status("new", "1"))
         .await
         .unwrap();
     let StatusWrite::Written(first) = first else {
-        panic!("there was no status")
+        panic!("expected a status write")
     };
     assert_eq!(first.status, Some(status("new", "1")));
     let again = writer()
@@ -276,39 +276,39 @@ pub async fn a_status_is_written_only_when_it_says_something_new(place: &Place) 
     assert!(matches!(other, StatusWrite::Written(_)));
 }
 
-pub async fn an_unknown_field_fails_an_apply_and_is_lost_in_a_create(place: &Place) {
-    let widgets: Api<Widget> = Api::namespaced(place.admin.clone(), &place.namespace);
-    let mut intent = serde_json::to_value(Widget::new("a", WidgetSpec { size: 1 })).unwrap();
-    intent["spec"]["unknown"] = json!(true);
-    let error = writer().apply(&widgets, &intent).await.unwrap_err();
+pub async fn unknown_field_fails_apply_but_not_create(env: &Env) {
+    let widgets: Api<Widget> = Api::namespaced(env.admin.clone(), &env.namespace);
+    let mut manifest = serde_json::to_value(Widget::new("a", WidgetSpec { size: 1 })).unwrap();
+    manifest["spec"]["unknown"] = json!(true);
+    let error = writer().apply(&widgets, &manifest).await.unwrap_err();
     assert_eq!(error.class(), Class::Rejected, "{error}");
-    let made = writer()
-        .create::<Widget, _>(&widgets, &intent)
+    let created = writer()
+        .create::<Widget, _>(&widgets, &manifest)
         .await
         .unwrap();
-    assert_eq!(made.into_object().spec.size, 1);
+    assert_eq!(created.into_object().spec.size, 1);
 }
 
-pub async fn who_may_not_is_denied_and_what_is_wrong_is_rejected(place: &Place) {
-    let denied: Api<ConfigMap> = Api::namespaced(place.nobody.clone(), &place.namespace);
+pub async fn classifies_server_errors(env: &Env) {
+    let denied: Api<ConfigMap> = Api::namespaced(env.nobody.clone(), &env.namespace);
     let error = writer()
-        .apply(&denied, &place.map("a", "x"))
+        .apply(&denied, &env.map("a", "x"))
         .await
         .unwrap_err();
     assert_eq!(error.class(), Class::Denied, "{error}");
 
-    let mut intent = place.map("a", "x");
-    intent["unknown"] = json!(true);
-    let error = writer().apply(&place.maps(), &intent).await.unwrap_err();
+    let mut manifest = env.map("a", "x");
+    manifest["unknown"] = json!(true);
+    let error = writer().apply(&env.maps(), &manifest).await.unwrap_err();
     assert_eq!(error.class(), Class::Rejected, "{error}");
 
-    let mut intent = place.map("a", "x");
-    intent["metadata"]["name"] = json!("NotLowerCase");
-    let error = writer().apply(&place.maps(), &intent).await.unwrap_err();
+    let mut manifest = env.map("a", "x");
+    manifest["metadata"]["name"] = json!("NotLowerCase");
+    let error = writer().apply(&env.maps(), &manifest).await.unwrap_err();
     assert_eq!(error.class(), Class::Rejected, "{error}");
 
-    let nowhere: Api<ConfigMap> = Api::namespaced(place.admin.clone(), "no-such-namespace");
-    intent["metadata"] = json!({"name": "a", "namespace": "no-such-namespace"});
-    let error = writer().apply(&nowhere, &intent).await.unwrap_err();
+    let nowhere: Api<ConfigMap> = Api::namespaced(env.admin.clone(), "no-such-namespace");
+    manifest["metadata"] = json!({"name": "a", "namespace": "no-such-namespace"});
+    let error = writer().apply(&nowhere, &manifest).await.unwrap_err();
     assert_eq!(error.class(), Class::Transient, "{error}");
 }

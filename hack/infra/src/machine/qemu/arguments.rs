@@ -11,7 +11,7 @@ use crate::network::tap;
 /// model, which are slow to emulate, so the image needs no kernel flags for tests.
 const EMULATED_CPU: &str = "Nehalem,model=54";
 
-/// QEMU's arguments. Hardware that the back end cannot provide is an error.
+/// Builds QEMU's arguments. Fails on unsupported hardware.
 pub(super) fn build(spec: &MachineSpec, accelerator: Accelerator) -> Result<Vec<String>> {
     let hardware = &spec.hardware;
     let (accelerator, cpu) = match accelerator {
@@ -20,7 +20,7 @@ pub(super) fn build(spec: &MachineSpec, accelerator: Accelerator) -> Result<Vec<
         Accelerator::Kvm => ("kvm", "host"),
     };
     let mut line = CommandLine {
-        words: vec!["-nodefaults".to_owned()],
+        args: vec!["-nodefaults".to_owned()],
         pci_ports: 0,
     };
     line.add("-display", "none");
@@ -49,10 +49,10 @@ pub(super) fn build(spec: &MachineSpec, accelerator: Accelerator) -> Result<Vec<
     if hardware.rng {
         line.add_pci("virtio-rng-pci");
     }
-    Ok(line.words)
+    Ok(line.args)
 }
 
-/// The number of NIC queues.
+/// Returns the number of NIC queues.
 pub(super) fn queues(spec: &MachineSpec) -> u32 {
     if spec.hardware.multiqueue {
         spec.cpus
@@ -63,13 +63,13 @@ pub(super) fn queues(spec: &MachineSpec) -> u32 {
 
 #[derive(Default)]
 struct CommandLine {
-    words: Vec<String>,
+    args: Vec<String>,
     pci_ports: usize,
 }
 
 impl CommandLine {
     fn add(&mut self, flag: &str, value: impl Into<String>) {
-        self.words.extend([flag.to_owned(), value.into()]);
+        self.args.extend([flag.to_owned(), value.into()]);
     }
 
     /// Puts a device behind its own root port, as libvirt does. The first NIC is then named `enp1s0`.
@@ -114,7 +114,7 @@ impl CommandLine {
                 "disks[{index}]: the QEMU back end supports only the virtio bus"
             );
             let (file, format) = match &disk.source {
-                DiskSource::Pvc { folder, .. } => (folder.join(DISK_FILE), "qcow2"),
+                DiskSource::Pvc { dir, .. } => (dir.join(DISK_FILE), "qcow2"),
                 DiskSource::CloudInit => (SEED_ISO.into(), "raw"),
                 DiskSource::Unsupported(name) => {
                     bail!("volume {name}: the QEMU back end supports only PVCs and cloud-init")
@@ -134,7 +134,7 @@ impl CommandLine {
     }
 }
 
-/// `,name=value` with commas escaped, or nothing without a value.
+/// Formats `,name=value` with commas escaped, or an empty string for `None`.
 fn property(name: &str, value: Option<impl ToString>) -> String {
     value.map_or_else(String::new, |value| {
         format!(",{name}={}", value.to_string().replace(',', ",,"))
@@ -148,7 +148,7 @@ mod tests {
     fn disk(serial: &str, boot_order: Option<u64>) -> Disk {
         Disk {
             source: DiskSource::Pvc {
-                folder: "/a,b".into(),
+                dir: "/a,b".into(),
                 bytes: 1 << 30,
             },
             virtio: true,
@@ -160,11 +160,11 @@ mod tests {
     fn render(disks: &[Disk]) -> Result<String> {
         let mut line = CommandLine::default();
         line.add_disks(disks)?;
-        Ok(line.words.join(" "))
+        Ok(line.args.join(" "))
     }
 
     #[test]
-    fn the_first_disk_boots_unless_another_has_a_boot_order() {
+    fn first_disk_boots_by_default() {
         for (order, boots) in [(None, "first"), (Some(1), "second")] {
             let line = render(&[disk("first", None), disk("second", order)]).unwrap();
             assert!(

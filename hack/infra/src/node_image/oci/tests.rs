@@ -8,7 +8,7 @@ fn write(name: &str) -> (String, BTreeMap<String, Vec<u8>>) {
     let mut files = Files::default();
     files.text("etc/motd", "hello");
     files.link("bin", "usr/bin");
-    files.folder("tmp", 0o1777);
+    files.dir("tmp", 0o1777);
     let mut layout = Layout::new(&scratch);
     let layer = layout.layer(&files).unwrap();
     layout
@@ -39,7 +39,7 @@ fn read(archive: &Path) -> BTreeMap<String, Vec<u8>> {
 }
 
 #[test]
-fn every_blob_is_named_by_the_digest_of_its_content() {
+fn blobs_are_content_addressed() {
     let (_, entries) = write("digests");
     let blobs: Vec<_> = entries
         .iter()
@@ -58,7 +58,7 @@ fn every_blob_is_named_by_the_digest_of_its_content() {
 }
 
 #[test]
-fn the_index_leads_to_the_layers_of_each_image() {
+fn index_resolves_to_layers() {
     let (index, entries) = write("index");
     let index: Value = serde_json::from_str(&index).unwrap();
     assert_eq!(
@@ -79,7 +79,7 @@ fn the_index_leads_to_the_layers_of_each_image() {
 }
 
 #[test]
-fn folders_come_before_what_is_in_them_and_keep_their_modes() {
+fn directories_precede_contents_and_keep_modes() {
     let (index, entries) = write("folders");
     let (again, _) = write("again");
     assert_eq!(index, again, "the same content gives the same digests");

@@ -1,7 +1,7 @@
-//! A hundred guests at once, whose machines never start: a quota of their namespace allows no instance.
+//! Creates 100 guests at once. A ResourceQuota keeps their VMs from starting.
 //!
-//! Machines that run and never answer would hold CAPK up: it asks each for its Node, one after another, and waits
-//! for seconds where nobody is.
+//! Running but unreachable VMs would stall CAPK, which looks up each Node sequentially and waits
+//! seconds for a timeout.
 
 use std::time::{Duration, Instant};
 
@@ -9,123 +9,113 @@ use anyhow::Context as _;
 use serde_json::{Value, json};
 
 use super::super::manifests::Template;
-use super::{Contender, number, of_size, vms_after};
+use super::{Stack, to_f64, vm_creation_times, with_replicas};
 use crate::audit::Mark;
-use crate::bench::{Figures, fleet};
+use crate::bench::{Results, fleet};
 use crate::cluster::{Cluster, merge};
-use crate::stage::Stage;
+use crate::env::TestEnv;
 
 const GUESTS: usize = 100;
 
-/// What hundred guests in one namespace do not need a hundred times, or nobody would answer to.
-const LEFT_OUT: [&str; 4] = [
+/// Kinds that the guests share, or that need running machines.
+const EXCLUDED_KINDS: [&str; 4] = [
     "Namespace",
     "ConfigMap",
     "ClusterResourceSet",
     "MachineHealthCheck",
 ];
 
-/// Measures one contender.
-pub async fn run(stage: &Stage, figures: &mut Figures, contender: Contender) -> anyhow::Result<()> {
-    contender.start(stage).await?;
-    let mut tell = |what: &str, value: f64| {
-        figures.add(&format!("{}_{what}", contender.name()), value);
+/// Benchmarks one stack.
+pub async fn run(env: &TestEnv, results: &mut Results, stack: Stack) -> anyhow::Result<()> {
+    stack.start(env).await?;
+    let mut record = |metric: &str, value: f64| {
+        results.add(&format!("{}_{metric}", stack.name()), value);
     };
-    tell("resident_mib_0_guests", contender.resident(stage).await?);
-    Cluster::new(stage, fleet::NAMESPACE, "all")
-        .namespace()
+    record("resident_mib_0_guests", stack.resident_mib(env).await?);
+    Cluster::new(env, fleet::NAMESPACE, "all")
+        .create_namespace()
         .await?;
-    starts_nothing(stage).await?;
-    let mark = apply(stage, contender).await?;
-    println!("  all {GUESTS} are applied");
-    if let Err(error) = fleet::first_vms(stage, GUESTS).await {
-        println!("  {error:#}; what follows is of these");
+    forbid_vmis(env).await?;
+    let mark = apply(env, stack).await?;
+    println!("  applied {GUESTS} guests");
+    if let Err(error) = fleet::wait_for_vms(env, GUESTS).await {
+        println!("  {error:#}; the results cover only these VMs");
     }
-    let vms = vms_after(stage, mark, fleet::NAMESPACE).await?;
-    tell("first_vm_of_100_seconds", *vms.first().context("no VM")?);
+    let vms = vm_creation_times(env, mark, fleet::NAMESPACE).await?;
+    record("first_vm_of_100_seconds", *vms.first().context("no VM")?);
     if let Some(last) = vms.get(GUESTS - 1) {
-        tell("first_vm_of_all_100_seconds", *last);
+        record("first_vm_of_all_100_seconds", *last);
     }
-    contender.rests(stage).await?;
-    tell(
-        "writes_100_guests",
-        number(contender.writes(stage, mark)?.len())?,
-    );
-    tell("resident_mib_100_guests", contender.resident(stage).await?);
-    let mark = Mark::now(stage)?;
+    stack.wait_until_idle(env).await?;
+    record("writes_100_guests", to_f64(stack.writes(env, mark)?.len())?);
+    record("resident_mib_100_guests", stack.resident_mib(env).await?);
+    let mark = Mark::now(env)?;
     tokio::time::sleep(Duration::from_secs(60)).await;
-    tell(
+    record(
         "idle_writes_per_minute",
-        number(contender.writes(stage, mark)?.len())?,
+        to_f64(stack.writes(env, mark)?.len())?,
     );
-    let (begun, mark) = (Instant::now(), Mark::now(stage)?);
-    contender.restart(stage).await?;
-    tell(
+    let (started, mark) = (Instant::now(), Mark::now(env)?);
+    stack.restart(env).await?;
+    record(
         "restart_until_leading_seconds",
-        begun.elapsed().as_secs_f64(),
+        started.elapsed().as_secs_f64(),
     );
-    contender.rests(stage).await?;
-    tell(
-        "restart_writes",
-        number(contender.writes(stage, mark)?.len())?,
-    );
+    stack.wait_until_idle(env).await?;
+    record("restart_writes", to_f64(stack.writes(env, mark)?.len())?);
     Ok(())
 }
 
-/// Lets VMs be made and no instance of them.
-async fn starts_nothing(stage: &Stage) -> anyhow::Result<()> {
+async fn forbid_vmis(env: &TestEnv) -> anyhow::Result<()> {
     let quota = json!({
         "apiVersion": "v1", "kind": "ResourceQuota",
         "metadata": {"namespace": fleet::NAMESPACE, "name": "no-instances"},
         "spec": {"hard": {"count/virtualmachineinstances.kubevirt.io": "0"}},
     });
-    apply_list(stage, vec![quota]).await
+    apply_list(env, vec![quota]).await
 }
 
-/// Applies all guests in one go; what follows the mark counts.
+/// Applies all guests and returns the mark at which the measurement starts.
 ///
-/// Nothing comes of the other objects of Cluster API before there are Clusters, so they are applied first: on two
-/// cores the controllers would take minutes from kubectl, and it is them that are measured.
-async fn apply(stage: &Stage, contender: Contender) -> anyhow::Result<Mark> {
-    if contender == Contender::Native {
-        let mark = Mark::now(stage)?;
-        fleet::apply(stage, 0..GUESTS).await?;
+/// Clusters go last, because nothing is reconciled without them. Otherwise, on two cores, the
+/// controllers would slow kubectl by minutes and distort the result.
+async fn apply(env: &TestEnv, stack: Stack) -> anyhow::Result<Mark> {
+    if stack == Stack::Native {
+        let mark = Mark::now(env)?;
+        fleet::apply(env, 0..GUESTS).await?;
         return Ok(mark);
     }
     let mut objects = Vec::new();
     for guest in 0..GUESTS {
-        objects.extend(guest_of_cluster_api(&format!("guest-{guest}"), contender)?);
+        objects.extend(capi_objects(&format!("guest-{guest}"), stack)?);
     }
     let is_cluster = |object: &Value| object["kind"] == "Cluster";
     let (clusters, others) = objects.into_iter().partition(is_cluster);
-    apply_list(stage, others).await?;
-    println!("  the Clusters follow");
-    let mark = Mark::now(stage)?;
-    apply_list(stage, clusters).await?;
+    apply_list(env, others).await?;
+    println!("  applying the Clusters");
+    let mark = Mark::now(env)?;
+    apply_list(env, clusters).await?;
     Ok(mark)
 }
 
-async fn apply_list(stage: &Stage, objects: Vec<Value>) -> anyhow::Result<()> {
+async fn apply_list(env: &TestEnv, objects: Vec<Value>) -> anyhow::Result<()> {
     let list = json!({"apiVersion": "v1", "kind": "List", "items": objects});
     let apply = ["apply", "--server-side", "-f", "-"];
-    stage
-        .kubectl_with(&apply, &list.to_string())
-        .await
-        .map(drop)
+    env.kubectl_with(&apply, &list.to_string()).await.map(drop)
 }
 
-/// The same guest as [`fleet::apply`] makes.
-fn guest_of_cluster_api(name: &str, contender: Contender) -> anyhow::Result<Vec<Value>> {
+/// Builds the Cluster API equivalent of a guest from [`fleet::apply`].
+fn capi_objects(name: &str, stack: Stack) -> anyhow::Result<Vec<Value>> {
     let image = format!("docker://{}", fleet::image());
     let template = Template {
         namespace: fleet::NAMESPACE,
         name,
         version: "v1.36.3",
         image: &image,
-        is_careful: contender == Contender::Capk,
-        elsewhere: None,
+        explicit_defaults: stack == Stack::Capk,
+        external_namespace: None,
     };
-    let mut objects = of_size(template.objects()?, &LEFT_OUT);
+    let mut objects = with_replicas(template.objects()?, &EXCLUDED_KINDS);
     let machine = "/spec/template/spec/virtualMachineTemplate/spec/template/spec/domain";
     for object in &mut objects {
         if let Some(domain) = object.pointer_mut(machine) {

@@ -1,4 +1,4 @@
-//! One guest of three control-plane machines and three workers, which really boot.
+//! Creates and boots one guest with three control-plane machines and three workers.
 
 use std::time::{Duration, Instant};
 
@@ -7,102 +7,101 @@ use serde_json::json;
 
 use super::super::Provider;
 use super::super::guest::Guest;
-use super::{Contender, SIZE, number, of_size, vms_after};
+use super::{SIZE, Stack, to_f64, vm_creation_times, with_replicas};
 use crate::audit::Mark;
-use crate::bench::Figures;
+use crate::bench::Results;
 use crate::cluster::Cluster;
-use crate::stage::Stage;
+use crate::env::TestEnv;
 
-/// What no machine needs to come to be: the namespace is there, and nothing fails.
-const LEFT_OUT: [&str; 2] = ["Namespace", "MachineHealthCheck"];
+/// The namespace already exists, and no machine fails.
+const EXCLUDED_KINDS: [&str; 2] = ["Namespace", "MachineHealthCheck"];
 
-/// What a birth took.
-struct Birth {
+struct Timings {
     first_vm: f64,
     available: Duration,
     writes: usize,
 }
 
-/// Measures each contender so many times.
-pub async fn run(stage: &Stage, figures: &mut Figures, rounds: usize) -> anyhow::Result<()> {
-    for contender in [Contender::Capk, Contender::Native, Contender::Provider] {
-        contender.start(stage).await?;
+/// Benchmarks each stack `rounds` times.
+pub async fn run(env: &TestEnv, results: &mut Results, rounds: usize) -> anyhow::Result<()> {
+    for stack in [Stack::Capk, Stack::Native, Stack::Provider] {
+        stack.start(env).await?;
         let (mut first, mut available, mut writes) = (Vec::new(), Vec::new(), Vec::new());
         for round in 0..rounds {
-            let name = format!("{}-{round}", contender.name());
-            println!("  {name} is born");
-            let birth = birth(stage, contender, &name).await?;
-            first.push(birth.first_vm);
-            available.push(birth.available.as_secs_f64());
-            writes.push(number(birth.writes)?);
+            let name = format!("{}-{round}", stack.name());
+            println!("  creating {name}");
+            let timings = time_creation(env, stack, &name).await?;
+            first.push(timings.first_vm);
+            available.push(timings.available.as_secs_f64());
+            writes.push(to_f64(timings.writes)?);
         }
-        if contender == Contender::Capk {
-            contender.stop(stage).await?;
+        if stack == Stack::Capk {
+            stack.stop(env).await?;
         }
-        let contender = contender.name();
-        figures.add_median(&format!("{contender}_first_vm_seconds"), &first);
-        figures.add_median(&format!("{contender}_3_3_available_seconds"), &available);
-        figures.add_median(&format!("{contender}_3_3_writes"), &writes);
+        let stack = stack.name();
+        results.add_median(&format!("{stack}_first_vm_seconds"), &first);
+        results.add_median(&format!("{stack}_3_3_available_seconds"), &available);
+        results.add_median(&format!("{stack}_3_3_writes"), &writes);
     }
     Ok(())
 }
 
-/// Makes a guest in a namespace of its name, and takes both away.
-async fn birth(stage: &Stage, contender: Contender, name: &str) -> anyhow::Result<Birth> {
-    let cluster = Cluster::new(stage, name, name);
-    let guest = Guest::new((stage, provider(contender)), name, name);
-    let is_native = contender == Contender::Native;
+/// Creates a guest in its own namespace, then deletes both.
+async fn time_creation(env: &TestEnv, stack: Stack, name: &str) -> anyhow::Result<Timings> {
+    let cluster = Cluster::new(env, name, name);
+    let guest = Guest::new((env, provider(stack)), name, name);
+    let is_native = stack == Stack::Native;
     if is_native {
-        cluster.namespace().await?;
+        cluster.create_namespace().await?;
     } else {
-        stage.kubectl(&["create", "namespace", name]).await?;
+        env.kubectl(&["create", "namespace", name]).await?;
     }
-    let (begun, mark) = (Instant::now(), Mark::now(stage)?);
+    let (started, mark) = (Instant::now(), Mark::now(env)?);
     if is_native {
-        let document = cluster.document(SIZE.1, &like_the_others())?;
+        let document = cluster.manifest(SIZE.1, &native_spec())?;
         let apply = ["apply", "--server-side", "-f", "-"];
-        stage.kubectl_with(&apply, &document).await?;
-        cluster.ready().await?;
+        env.kubectl_with(&apply, &document).await?;
+        cluster.wait_until_ready().await?;
         cluster
-            .nodes_ready(usize::try_from(SIZE.0 + SIZE.1)?)
+            .wait_for_nodes(usize::try_from(SIZE.0 + SIZE.1)?)
             .await?;
     } else {
         guest
-            .apply_all(of_size(guest.objects()?, &LEFT_OUT))
+            .apply_all(with_replicas(guest.objects()?, &EXCLUDED_KINDS))
             .await?;
-        is_available(&guest, name).await?;
+        wait_until_available(&guest, name).await?;
     }
-    let available = begun.elapsed();
-    for (user, writes) in mark.writes_by_user(stage)? {
-        println!("  {writes:5} writes of {user}");
+    let available = started.elapsed();
+    for (user, writes) in mark.writes_by_user(env)? {
+        println!("  {writes:5} writes by {user}");
     }
-    let writes = contender.writes(stage, mark)?.len();
-    let vms = vms_after(stage, mark, name).await?;
+    let writes = stack.writes(env, mark)?.len();
+    let vms = vm_creation_times(env, mark, name).await?;
     if is_native {
         cluster.delete().await?;
     } else {
-        guest.has_machines(SIZE.0, SIZE.1).await?;
+        guest.wait_for_machines(SIZE.0, SIZE.1).await?;
         guest.delete().await?;
     }
-    let gone = ["delete", "namespace", name, "--timeout=120s"];
-    stage.kubectl(&gone).await?;
-    Ok(Birth {
-        first_vm: *vms.first().context("there was no VM")?,
+    let delete = ["delete", "namespace", name, "--timeout=120s"];
+    env.kubectl(&delete).await?;
+    Ok(Timings {
+        first_vm: *vms.first().context("no VM was created")?,
         available,
         writes,
     })
 }
 
-/// Whose machines a guest of Cluster API gets: what its user writes differs in what the provider does unasked.
-const fn provider(contender: Contender) -> Provider {
-    match contender {
-        Contender::Capk => Provider::Capk,
-        Contender::Native | Contender::Provider => Provider::Ours,
+/// Selects the manifests, which differ by the provider's defaults.
+const fn provider(stack: Stack) -> Provider {
+    match stack {
+        Stack::Capk => Provider::Capk,
+        Stack::Native | Stack::Provider => Provider::Operator,
     }
 }
 
-/// Machines of the size that those of Cluster API have.
-fn like_the_others() -> serde_json::Value {
+/// Builds a spec with the same machine sizes as the Cluster API guest.
+fn native_spec() -> serde_json::Value {
     let machine = json!({ "cpu": 2, "memory": "4Gi" });
     json!({
         "controlPlane": { "replicas": SIZE.0, "machine": machine },
@@ -110,8 +109,8 @@ fn like_the_others() -> serde_json::Value {
     })
 }
 
-/// Waits for what Cluster API says, without asking again and again: both cores are needed.
-async fn is_available(guest: &Guest<'_>, name: &str) -> anyhow::Result<()> {
+/// Uses `kubectl wait`, because polling would take CPU time from the guest.
+async fn wait_until_available(guest: &Guest<'_>, name: &str) -> anyhow::Result<()> {
     let replicas = |count: u32| format!("--for=jsonpath={{.status.availableReplicas}}={count}");
     let waits = [
         (format!("kubeadmcontrolplane/{name}"), replicas(SIZE.0)),
@@ -124,9 +123,9 @@ async fn is_available(guest: &Guest<'_>, name: &str) -> anyhow::Result<()> {
             "--for=condition=Available".to_owned(),
         ),
     ];
-    for (object, what) in waits {
+    for (object, condition) in waits {
         guest
-            .kubectl(&["wait", &object, &what, "--timeout=290s"])
+            .kubectl(&["wait", &object, &condition, "--timeout=290s"])
             .await?;
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! Objects without what differs between any two runs.
+//! Removes run-specific values from objects.
 
 use std::collections::BTreeSet;
 
@@ -6,10 +6,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-use super::shapes::NODE_PORT;
+use super::fixtures::NODE_PORT;
 
-/// What the API server and KubeVirt give to each object anew.
-const MADE_ANEW: [&str; 6] = [
+/// Metadata that the API server sets.
+const SERVER_FIELDS: [&str; 6] = [
     "uid",
     "resourceVersion",
     "generation",
@@ -17,46 +17,46 @@ const MADE_ANEW: [&str; 6] = [
     "deletionTimestamp",
     "managedFields",
 ];
-/// Kinds whose status others write.
-const OF_OTHERS: [&str; 2] = ["VirtualMachine", "Service"];
-/// How a key for SSH begins that CAPK makes.
-const KEY_OF_CAPK: &str = "ecdsa-sha2-nistp384 ";
-/// In place of a text that came with the bootstrap Secret, which is random in part.
-const HANDED_ON: &str = "(as in the bootstrap Secret)";
+/// Kinds whose status other controllers write.
+const IGNORE_STATUS: [&str; 2] = ["VirtualMachine", "Service"];
+/// Prefix of the SSH keys that CAPK generates.
+const CAPK_KEY_PREFIX: &str = "ecdsa-sha2-nistp384 ";
+/// Placeholder for text from the bootstrap Secret, which is partly random.
+const FROM_BOOTSTRAP: &str = "(as in the bootstrap Secret)";
 
-/// What goes by other names in another run.
+/// Run-specific values and their placeholders.
 #[derive(Debug, Default)]
 pub(super) struct Names {
-    /// Parts of names, and what stands for them.
+    /// Substrings of names.
     pub parts: Vec<(String, String)>,
-    /// Whole values, such as addresses, and what stands for them.
+    /// Whole values, such as IPs.
     pub whole: Vec<(String, String)>,
 }
 
 impl Names {
-    pub(super) fn common(&self, text: &str) -> String {
-        if text.starts_with(KEY_OF_CAPK) {
+    pub(super) fn normalize(&self, text: &str) -> String {
+        if text.starts_with(CAPK_KEY_PREFIX) {
             return "(a new key)".to_owned();
         }
-        if let Some((_, common)) = self.whole.iter().find(|(own, _)| own == text) {
-            return common.clone();
+        if let Some((_, placeholder)) = self.whole.iter().find(|(actual, _)| actual == text) {
+            return placeholder.clone();
         }
         let parts = self.parts.iter();
-        parts.fold(text.to_owned(), |text, (own, common)| {
-            text.replace(own, common)
+        parts.fold(text.to_owned(), |text, (actual, placeholder)| {
+            text.replace(actual, placeholder)
         })
     }
 }
 
-/// The object as any run would have it. `bootstrap` is the document that a Secret was made from.
+/// Returns the canonical form of an object. `bootstrap` is the source of a user-data Secret.
 pub(super) fn canonical(mut object: Value, names: &Names, bootstrap: Option<&[u8]>) -> Value {
     if let Some(Value::Object(metadata)) = object.get_mut("metadata") {
-        metadata.retain(|key, _| !MADE_ANEW.contains(&key.as_str()));
+        metadata.retain(|key, _| !SERVER_FIELDS.contains(&key.as_str()));
     }
     if object["kind"] == "Secret" {
-        open(&mut object, bootstrap);
+        decode_secret(&mut object, bootstrap);
     }
-    if OF_OTHERS.iter().any(|kind| object["kind"] == *kind)
+    if IGNORE_STATUS.iter().any(|kind| object["kind"] == *kind)
         && let Value::Object(object) = &mut object
     {
         object.remove("status");
@@ -69,7 +69,7 @@ pub(super) fn canonical(mut object: Value, names: &Names, bootstrap: Option<&[u8
             port["nodePort"] = json!("(any)");
         }
     }
-    // Random, unless its user wrote it.
+    // Random unless the user set it.
     if let Some(Value::Object(domain)) = object.pointer_mut("/spec/template/spec/domain") {
         domain.remove("firmware");
     }
@@ -78,67 +78,67 @@ pub(super) fn canonical(mut object: Value, names: &Names, bootstrap: Option<&[u8
 
 fn renamed(value: Value, names: &Names) -> Value {
     match value {
-        Value::String(text) => Value::String(names.common(&text)),
-        Value::Array(all) => all.into_iter().map(|one| renamed(one, names)).collect(),
+        Value::String(text) => Value::String(names.normalize(&text)),
+        Value::Array(all) => all.into_iter().map(|item| renamed(item, names)).collect(),
         Value::Object(all) => {
-            let kept = all.into_iter().filter(|(key, _)| !is_of_the_moment(key));
-            let kept = kept.map(|(key, value)| (names.common(&key), renamed(value, names)));
+            let kept = all.into_iter().filter(|(key, _)| !is_volatile(key));
+            let kept = kept.map(|(key, value)| (names.normalize(&key), renamed(value, names)));
             Value::Object(kept.collect())
         }
         other => other,
     }
 }
 
-/// Times, UIDs of owners, and the words of a condition, whose reason is compared.
-fn is_of_the_moment(key: &str) -> bool {
+/// Timestamps, owner UIDs and condition messages. Reasons are still compared.
+fn is_volatile(key: &str) -> bool {
     ["lastTransitionTime", "uid", "message"].contains(&key)
 }
 
-/// The data of a Secret as text, a document for cloud-init as what it says.
-fn open(secret: &mut Value, bootstrap: Option<&[u8]>) {
+/// Decodes a Secret's data, and parses it if it is cloud-config.
+fn decode_secret(secret: &mut Value, bootstrap: Option<&[u8]>) {
     let Some(Value::Object(data)) = secret.get_mut("data") else {
         return;
     };
-    let handed_on = bootstrap.map(|document| leaves(&read(document)));
+    let original = bootstrap.map(|document| strings(&parse_user_data(document)));
     for value in data.values_mut() {
         let bytes = value.as_str().and_then(|text| STANDARD.decode(text).ok());
-        *value = read(&bytes.unwrap_or_default());
-        if let Some(known) = &handed_on {
-            mark(value, known);
+        *value = parse_user_data(&bytes.unwrap_or_default());
+        if let Some(known) = &original {
+            mask(value, known);
         }
     }
 }
 
-/// A document for cloud-init with the lines at its head, by which it is read; any other as text.
-fn read(document: &[u8]) -> Value {
+/// Parses cloud-config, keeping its header lines. Returns any other format as text.
+fn parse_user_data(document: &[u8]) -> Value {
     let text = String::from_utf8_lossy(document);
     let head: Vec<_> = text.lines().take_while(|l| l.starts_with('#')).collect();
     if !head.iter().any(|line| line.starts_with("#cloud-config")) {
         return json!(text);
     }
     match serde_saphyr::from_str::<Value>(&text) {
-        Ok(Value::Object(mut says)) => {
-            says.insert("#".to_owned(), json!(head));
-            Value::Object(says)
+        Ok(Value::Object(mut config)) => {
+            config.insert("#".to_owned(), json!(head));
+            Value::Object(config)
         }
         _ => json!(text),
     }
 }
 
-fn leaves(value: &Value) -> BTreeSet<String> {
+fn strings(value: &Value) -> BTreeSet<String> {
     match value {
         Value::String(text) => [text.clone()].into(),
-        Value::Array(all) => all.iter().flat_map(leaves).collect(),
-        Value::Object(all) => all.values().flat_map(leaves).collect(),
+        Value::Array(all) => all.iter().flat_map(strings).collect(),
+        Value::Object(all) => all.values().flat_map(strings).collect(),
         _ => BTreeSet::new(),
     }
 }
 
-fn mark(value: &mut Value, known: &BTreeSet<String>) {
+fn mask(value: &mut Value, known: &BTreeSet<String>) {
     match value {
-        Value::String(text) if known.contains(text.as_str()) => HANDED_ON.clone_into(text),
-        Value::Array(all) => all.iter_mut().for_each(|one| mark(one, known)),
-        Value::Object(all) => all.values_mut().for_each(|one| mark(one, known)),
+        Value::String(text) if known.contains(text.as_str()) => FROM_BOOTSTRAP.clone_into(text),
+        Value::Array(all) => all.iter_mut().for_each(|item| mask(item, known)),
+        Value::Object(all) => all.values_mut().for_each(|item| mask(item, known)),
         _ => {}
     }
 }
@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_two_runs_give_differently_is_the_same() {
+    fn removes_run_specific_values() {
         let run = |namespace: &str, machine: &str, address: &str, uid: &str| {
             let names = Names {
                 parts: vec![
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_first_boot_document_only_what_was_added_is_shown() {
+    fn masks_bootstrap_data() {
         let random =
             b"## template: jinja\n#cloud-config\nwrite_files:\n- path: /ca\n  content: 1f3\n";
         let written = b"#cloud-config\nwrite_files:\n- path: /ca\n  content: 1f3\nusers: [capk]\n";
@@ -181,8 +181,8 @@ mod tests {
         });
         let shown = canonical(secret, &Names::default(), Some(random));
         let shown = &shown["data"]["userdata"];
-        assert_eq!(shown["write_files"][0]["content"], HANDED_ON);
+        assert_eq!(shown["write_files"][0]["content"], FROM_BOOTSTRAP);
         assert_eq!(shown["users"], json!(["capk"]));
-        assert_eq!(shown["#"], json!([HANDED_ON]));
+        assert_eq!(shown["#"], json!([FROM_BOOTSTRAP]));
     }
 }

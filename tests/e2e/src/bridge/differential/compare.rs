@@ -1,4 +1,4 @@
-//! Where two objects differ, field by field.
+//! Diffs objects field by field.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,38 +7,42 @@ use serde_json::Value;
 /// Objects of one provider, by kind and name.
 pub(super) type Objects = BTreeMap<(String, String), Value>;
 
-/// A field of a kind in which objects of the two providers differ.
+/// A field that differs between the two providers.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Difference {
-    /// Whose field it is, by name.
+    /// Names of the affected objects.
     pub(super) names: BTreeSet<String>,
-    /// What CAPK's have.
+    /// CAPK's values.
     pub(super) capk: BTreeSet<String>,
-    /// What ours have.
+    /// The operator's values.
     pub(super) ours: BTreeSet<String>,
 }
 
 /// Differences by kind and field; the field is empty where only one provider has the object.
 pub(super) type Differences = BTreeMap<(String, String), Difference>;
 
-/// All fields in which the objects of two providers differ.
+/// Returns every field that differs between the providers.
 pub(super) fn differences(capk: &Objects, ours: &Objects) -> Differences {
     let mut all = Differences::new();
     let keys: BTreeSet<_> = capk.keys().chain(ours.keys()).collect();
     for key in keys {
         let mut found = Vec::new();
         match (capk.get(key), ours.get(key)) {
-            (Some(one), Some(other)) => walk("", (Some(one), Some(other)), &mut found),
-            (one, _) => {
-                let told = |there: bool| if there { "there" } else { "" }.to_owned();
-                found.push((String::new(), told(one.is_some()), told(one.is_none())));
+            (Some(left), Some(right)) => walk("", (Some(left), Some(right)), &mut found),
+            (left, _) => {
+                let presence = |exists: bool| if exists { "there" } else { "" }.to_owned();
+                found.push((
+                    String::new(),
+                    presence(left.is_some()),
+                    presence(left.is_none()),
+                ));
             }
         }
-        for (path, one, other) in found {
+        for (path, left, right) in found {
             let difference = all.entry((key.0.clone(), path)).or_default();
             difference.names.insert(key.1.clone());
-            difference.capk.insert(one);
-            difference.ours.insert(other);
+            difference.capk.insert(left);
+            difference.ours.insert(right);
         }
     }
     all
@@ -46,65 +50,67 @@ pub(super) fn differences(capk: &Objects, ours: &Objects) -> Differences {
 
 fn walk(
     path: &str,
-    (one, other): (Option<&Value>, Option<&Value>),
+    (left, right): (Option<&Value>, Option<&Value>),
     found: &mut Vec<(String, String, String)>,
 ) {
-    if one == other {
+    if left == right {
         return;
     }
-    let parts = match (one, other) {
-        (Some(Value::Object(one)), Some(Value::Object(other))) => {
-            let keys: BTreeSet<_> = one.keys().chain(other.keys()).collect();
-            let part = |key: &String| (key.clone(), one.get(key), other.get(key));
+    let parts = match (left, right) {
+        (Some(Value::Object(left)), Some(Value::Object(right))) => {
+            let keys: BTreeSet<_> = left.keys().chain(right.keys()).collect();
+            let part = |key: &String| (key.clone(), left.get(key), right.get(key));
             keys.into_iter().map(part).collect()
         }
-        (Some(Value::Array(one)), Some(Value::Array(other))) => pairs(one, other),
+        (Some(Value::Array(left)), Some(Value::Array(right))) => pairs(left, right),
         _ => {
             let text = |value: Option<&Value>| value.map(Value::to_string).unwrap_or_default();
-            found.push((path.to_owned(), text(one), text(other)));
+            found.push((path.to_owned(), text(left), text(right)));
             return;
         }
     };
-    for (key, one, other) in parts {
+    for (key, left, right) in parts {
         let dot = if path.is_empty() || key.starts_with('[') {
             ""
         } else {
             "."
         };
-        walk(&format!("{path}{dot}{key}"), (one, other), found);
+        walk(&format!("{path}{dot}{key}"), (left, right), found);
     }
 }
 
-/// Elements of two lists, side by side where they go by the same name.
+/// Pairs the elements of two lists by key.
 fn pairs<'a>(
-    one: &'a [Value],
-    other: &'a [Value],
+    left: &'a [Value],
+    right: &'a [Value],
 ) -> Vec<(String, Option<&'a Value>, Option<&'a Value>)> {
-    let (one, other) = (by_name(one), by_name(other));
-    let keys: BTreeSet<_> = one.keys().chain(other.keys()).collect();
+    let (left, right) = (by_name(left), by_name(right));
+    let keys: BTreeSet<_> = left.keys().chain(right.keys()).collect();
     let pair = |key: &String| {
         (
             format!("[{key}]"),
-            one.get(key).copied(),
-            other.get(key).copied(),
+            left.get(key).copied(),
+            right.get(key).copied(),
         )
     };
     keys.into_iter().map(pair).collect()
 }
 
-/// Elements by name or type if each has one of its own, else by place.
+/// Keys elements by `name` or `type` if unique, otherwise by index.
 fn by_name(all: &[Value]) -> BTreeMap<String, &Value> {
     for key in ["name", "type"] {
         let named = all
             .iter()
-            .map(|one| Some((one[key].as_str()?.to_owned(), one)));
+            .map(|item| Some((item[key].as_str()?.to_owned(), item)));
         let named: Option<BTreeMap<_, _>> = named.collect();
         if let Some(named) = named.filter(|named| named.len() == all.len()) {
             return named;
         }
     }
-    let placed = all.iter().enumerate();
-    placed.map(|(at, one)| (at.to_string(), one)).collect()
+    let indexed = all.iter().enumerate();
+    indexed
+        .map(|(index, item)| (index.to_string(), item))
+        .collect()
 }
 
 #[cfg(test)]
@@ -118,12 +124,12 @@ mod tests {
     }
 
     #[test]
-    fn a_field_is_found_by_the_names_on_its_way() {
-        let one =
+    fn matches_list_items_by_name() {
+        let left =
             json!({ "ports": [{ "name": "a", "port": 1 }, { "name": "b", "port": 2 }], "x": 1 });
-        let other =
+        let right =
             json!({ "ports": [{ "name": "b", "port": 3 }, { "name": "a", "port": 1 }], "x": 1 });
-        let found = differences(&objects("s", one), &objects("s", other));
+        let found = differences(&objects("s", left), &objects("s", right));
         let ((kind, path), difference) = found.first_key_value().unwrap();
         assert_eq!((kind.as_str(), path.as_str()), ("Service", "ports[b].port"));
         assert_eq!(found.len(), 1, "{found:?}");
@@ -132,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn an_object_that_one_has_alone_is_one_difference() {
+    fn missing_object_is_one_difference() {
         let found = differences(&objects("a", json!({ "x": 1 })), &Objects::new());
         let difference = &found[&("Service".to_owned(), String::new())];
         assert_eq!(difference.capk, ["there".to_owned()].into());

@@ -1,17 +1,21 @@
-//! Every field that we write otherwise than CAPK does, with the reason.
+//! Fields that the operator deliberately writes differently from CAPK.
 
-/// A field that differs, and why it is to.
+/// An intended difference.
 pub(super) struct Intended {
     /// Kind of the object.
     pub(super) kind: &'static str,
     /// The field; empty for whole objects.
     pub(super) field: &'static str,
     /// The reason, for users.
-    pub(super) why: &'static str,
+    pub(super) reason: &'static str,
 }
 
-const fn differs(kind: &'static str, field: &'static str, why: &'static str) -> Intended {
-    Intended { kind, field, why }
+const fn differs(kind: &'static str, field: &'static str, reason: &'static str) -> Intended {
+    Intended {
+        kind,
+        field,
+        reason,
+    }
 }
 
 const RULES: &str = "one set of rules for the machines of all guests";
@@ -20,7 +24,7 @@ const KEYS: &str = "nobody logs in unless a Secret is named";
 const STOPPED: &str = "a machine that was stopped does not start by itself";
 const FOUND: &str = "it is found by its machine";
 
-/// All of them. What is not here fails the scenario, and so does what differs no longer.
+/// The scenario fails on an unlisted difference, and on an entry that no longer differs.
 pub(super) const INTENDED: &[Intended] = &[
     differs(
         "KubevirtCluster",

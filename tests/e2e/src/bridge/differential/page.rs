@@ -1,16 +1,15 @@
-//! The page that shows the differences to users. It is written from a run and held to the next.
+//! Renders the differences as a docs page, which later runs are checked against.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use super::compare::Differences;
+use super::fixtures::NAMES;
 use super::intended::INTENDED;
-use super::shapes::NAMES;
 
-/// Where it is, in the project.
+/// Path within the project.
 pub(super) const PAGE: &str = "docs/capk-differences.md";
-/// No value is shown longer.
-const ENOUGH: usize = 120;
+const MAX_VALUE_CHARS: usize = 120;
 
 const HEAD: &str = "# The same manifests, two providers
 
@@ -23,29 +22,36 @@ is alike. What they do rather than write is told in [ADR 0014](adr/0014-cluster-
 |---|---|---|---|---|
 ";
 
-/// The page for these differences.
+/// Renders the page.
 pub(super) fn page(found: &Differences) -> String {
     let mut text = HEAD.to_owned();
     for ((kind, field), difference) in found {
-        let why = INTENDED
+        let reason = INTENDED
             .iter()
-            .find(|one| one.kind == kind && one.field == field);
+            .find(|entry| entry.kind == kind && entry.field == field);
         let field = if field.is_empty() {
-            let names: BTreeSet<_> = difference.names.iter().map(|name| general(name)).collect();
+            let names: BTreeSet<_> = difference
+                .names
+                .iter()
+                .map(|name| with_placeholders(name))
+                .collect();
             names.into_iter().collect::<Vec<_>>().join(", ")
         } else {
             format!("`{field}`")
         };
-        let (capk, ours) = (shown(&difference.capk), shown(&difference.ours));
-        let why = why.map_or("**not intended**", |one| one.why);
-        // A String takes everything.
-        let _ = writeln!(text, "| {kind} | {field} | {capk} | {ours} | {why} |");
+        let (capk, ours) = (
+            format_values(&difference.capk),
+            format_values(&difference.ours),
+        );
+        let reason = reason.map_or("**not intended**", |entry| entry.reason);
+        // Writing to a String cannot fail.
+        let _ = writeln!(text, "| {kind} | {field} | {capk} | {ours} | {reason} |");
     }
     text
 }
 
-/// The same for every Cluster.
-fn general(text: &str) -> String {
+/// Replaces Cluster and Machine names with placeholders.
+fn with_placeholders(text: &str) -> String {
     NAMES.iter().fold(text.to_owned(), |text, name| {
         let names = [
             (format!("{name}-worker"), "MACHINE"),
@@ -58,17 +64,20 @@ fn general(text: &str) -> String {
     })
 }
 
-fn shown(values: &BTreeSet<String>) -> String {
-    let values: BTreeSet<_> = values.iter().map(|value| general(value)).collect();
+fn format_values(values: &BTreeSet<String>) -> String {
+    let values: BTreeSet<_> = values
+        .iter()
+        .map(|value| with_placeholders(value))
+        .collect();
     let values = values.iter().map(|value| {
         if value.is_empty() || value == "there" {
             return if value.is_empty() { "–" } else { "there" }.to_owned();
         }
-        let short: String = value.chars().take(ENOUGH).collect();
+        let short: String = value.chars().take(MAX_VALUE_CHARS).collect();
         let more = if short.len() < value.len() { "…" } else { "" };
         format!("`{}{more}`", short.replace('|', "\\|"))
     });
-    // Cut short, some are alike.
+    // Truncation can create duplicates.
     let values: BTreeSet<_> = values.collect();
     values.into_iter().collect::<Vec<_>>().join(" or ")
 }
@@ -80,19 +89,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_page_shows_each_intended_difference_with_its_reason() {
+    fn page_lists_intended_differences() {
         let project = Path::new(env!("GUESTCLUSTER_CHECKOUT"));
         let text = std::fs::read_to_string(project.join(PAGE)).unwrap();
         let rows = text.lines().filter(|line| line.starts_with("| "));
         let rows: Vec<_> = rows.skip(1).collect();
         assert_eq!(rows.len(), INTENDED.len());
-        for one in INTENDED {
-            let (kind, field) = (format!("| {} | ", one.kind), format!("`{}`", one.field));
+        for entry in INTENDED {
+            let (kind, field) = (format!("| {} | ", entry.kind), format!("`{}`", entry.field));
             let shown = rows.iter().any(|row| {
-                let names_it = one.field.is_empty() || row.contains(&field);
-                names_it && row.starts_with(&kind) && row.ends_with(&format!(" | {} |", one.why))
+                let has_field = entry.field.is_empty() || row.contains(&field);
+                has_field
+                    && row.starts_with(&kind)
+                    && row.ends_with(&format!(" | {} |", entry.reason))
             });
-            assert!(shown, "{} {}", one.kind, one.field);
+            assert!(shown, "{} {}", entry.kind, entry.field);
         }
     }
 }

@@ -2,13 +2,13 @@
 
 use serde_json::json;
 
-use super::{READY, Single, Stage, create, kubectl, until};
+use super::{READY_TIMEOUT, SingleWorker, TestEnv, create, kubectl, until};
 
 const TOKEN: &str = "join-token";
 const SIBLING: &str = "sibling";
 
 /// The Secret is recreated, scrubbed, scrubbed again after CAPK restored it, and kept whole while shared.
-pub(super) async fn lifecycle(stage: &Stage, single: &Single<'_>) -> anyhow::Result<()> {
+pub(super) async fn lifecycle(env: &TestEnv, single: &SingleWorker<'_>) -> anyhow::Result<()> {
     let worker = single.worker();
     let copy = format!("{worker}-userdata");
     let data = |key: &str| {
@@ -20,10 +20,10 @@ pub(super) async fn lifecycle(stage: &Stage, single: &Single<'_>) -> anyhow::Res
         &copy,
         "--template={{.data.userdata | base64decode}}",
     ];
-    kubectl(stage, &["patch", "secret", &worker, "-p", &data("value")]).await?;
-    kubectl(stage, &["delete", "secret", &copy]).await?;
-    shows(stage, &content, TOKEN, true).await?;
-    shows(stage, &content, "unpin-mac", true).await?;
+    kubectl(env, &["patch", "secret", &worker, "-p", &data("value")]).await?;
+    kubectl(env, &["delete", "secret", &copy]).await?;
+    wait_for_output(env, &content, TOKEN, true).await?;
+    wait_for_output(env, &content, "unpin-mac", true).await?;
 
     let machine = format!("machines.cluster.x-k8s.io/{worker}");
     let joined = format!(
@@ -31,7 +31,7 @@ pub(super) async fn lifecycle(stage: &Stage, single: &Single<'_>) -> anyhow::Res
         json!({ "status": { "nodeRef": { "name": worker } } })
     );
     kubectl(
-        stage,
+        env,
         &[
             "patch",
             &machine,
@@ -41,52 +41,52 @@ pub(super) async fn lifecycle(stage: &Stage, single: &Single<'_>) -> anyhow::Res
         ],
     )
     .await?;
-    shows(stage, &content, TOKEN, false).await?;
-    kubectl(stage, &["patch", "secret", &copy, "-p", &data("userdata")]).await?;
-    shows(stage, &content, TOKEN, false).await?;
-    shared(stage, single, &copy, &content).await
+    wait_for_output(env, &content, TOKEN, false).await?;
+    kubectl(env, &["patch", "secret", &copy, "-p", &data("userdata")]).await?;
+    wait_for_output(env, &content, TOKEN, false).await?;
+    shared(env, single, &copy, &content).await
 }
 
 async fn shared(
-    stage: &Stage,
-    single: &Single<'_>,
+    env: &TestEnv,
+    single: &SingleWorker<'_>,
     copy: &str,
     content: &[&str],
 ) -> anyhow::Result<()> {
     let worker = single.worker();
-    add_sibling(stage, single).await?;
-    shows(stage, content, TOKEN, true).await?;
-    shows(
-        stage,
+    add_sibling(env, single).await?;
+    wait_for_output(env, content, TOKEN, true).await?;
+    wait_for_output(
+        env,
         &["kubevirtmachine", &worker, "-oyaml"],
         "joined-instance",
         true,
     )
     .await?;
-    shows(
-        stage,
+    wait_for_output(
+        env,
         &["kubevirtmachine", SIBLING, "-ojson"],
         "DataVolume sibling-root: ",
         true,
     )
     .await?;
     let uid = ["get", "secret", copy, "--template={{.metadata.uid}}"];
-    let before = kubectl(stage, &uid).await?;
+    let before = kubectl(env, &uid).await?;
     kubectl(
-        stage,
+        env,
         &["delete", "kubevirtmachine", SIBLING, "--timeout=240s"],
     )
     .await?;
-    shows(stage, content, TOKEN, false).await?;
+    wait_for_output(env, content, TOKEN, false).await?;
     anyhow::ensure!(
-        kubectl(stage, &uid).await? == before,
+        kubectl(env, &uid).await? == before,
         "the shared Secret was deleted"
     );
     Ok(())
 }
 
 /// A machine with the same bootstrap Secret. Its image does not exist, so it reports CDI's error.
-async fn add_sibling(stage: &Stage, single: &Single<'_>) -> anyhow::Result<()> {
+async fn add_sibling(env: &TestEnv, single: &SingleWorker<'_>) -> anyhow::Result<()> {
     let [.., mut infra, mut machine] = single.objects();
     machine["metadata"]["name"] = json!(SIBLING);
     machine["spec"]["infrastructureRef"]["name"] = json!(SIBLING);
@@ -94,17 +94,22 @@ async fn add_sibling(stage: &Stage, single: &Single<'_>) -> anyhow::Result<()> {
     infra["spec"]["providerID"] = json!("");
     let disk = &mut infra["spec"]["virtualMachineTemplate"]["spec"]["dataVolumeTemplates"][0];
     disk["spec"]["source"]["registry"]["url"] = json!("docker://registry.local/missing:v1");
-    let machine = create(stage, machine, None).await?;
-    create(stage, infra, Some(&machine)).await.map(drop)
+    let machine = create(env, machine, None).await?;
+    create(env, infra, Some(&machine)).await.map(drop)
 }
 
 /// Waits until the output of `kubectl get` contains the text, or no longer does.
-async fn shows(stage: &Stage, object: &[&str], text: &str, expected: bool) -> anyhow::Result<()> {
+async fn wait_for_output(
+    env: &TestEnv,
+    object: &[&str],
+    text: &str,
+    expected: bool,
+) -> anyhow::Result<()> {
     until(
         &format!("{object:?} contains {text:?}: {expected}"),
-        READY,
+        READY_TIMEOUT,
         || async {
-            let output = kubectl(stage, &[&["get"], object].concat()).await?;
+            let output = kubectl(env, &[&["get"], object].concat()).await?;
             anyhow::ensure!(output.contains(text) == expected, "{output}");
             Ok(Some(()))
         },

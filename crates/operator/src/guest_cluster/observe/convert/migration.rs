@@ -1,4 +1,4 @@
-//! Whether an instance can live-migrate, and how far it is.
+//! Converts live migration state.
 
 use guestcluster_foreign::kubevirt::{
     self as kubevirt, VirtualMachineInstanceMigration, VmCondition,
@@ -10,24 +10,23 @@ use kube::ResourceExt;
 
 use super::meta;
 
-/// Whether KubeVirt holds that an instance can move while it runs.
 pub(super) fn migratable(conditions: &[VmCondition]) -> Migratable {
-    let judged = conditions.iter().find(|c| c.type_ == "LiveMigratable");
-    match judged.map(|condition| (condition, &*condition.status)) {
+    let found = conditions.iter().find(|c| c.type_ == "LiveMigratable");
+    match found.map(|condition| (condition, &*condition.status)) {
         Some((_, "True")) => Migratable::Yes,
         Some((condition, "False")) => {
-            let words = condition.message.as_ref().or(condition.reason.as_ref());
-            Migratable::No(words.cloned().unwrap_or_default())
+            let message = condition.message.as_ref().or(condition.reason.as_ref());
+            Migratable::No(message.cloned().unwrap_or_default())
         }
         Some(_) | None => Migratable::Unknown,
     }
 }
 
-/// Since when an instance is marked for eviction. Absent times are written as null.
+/// Returns when the VMI was marked for eviction. KubeVirt may write a null time.
 pub(super) fn evicted_since(conditions: &[VmCondition]) -> Option<Timestamp> {
     let mut all = conditions.iter();
-    let told = all.find(|c| c.type_ == "EvictionRequested" && c.status == "True")?;
-    told.last_transition_time.as_ref().map(|time| time.0)
+    let condition = all.find(|c| c.type_ == "EvictionRequested" && c.status == "True")?;
+    condition.last_transition_time.as_ref().map(|time| time.0)
 }
 
 pub(in super::super) fn migration(object: &VirtualMachineInstanceMigration) -> Migration {
@@ -57,39 +56,39 @@ mod tests {
     use super::super::instance;
     use super::*;
 
-    fn seen(status: &Value) -> guestcluster_planner::observed::Instance {
+    fn observe(status: &Value) -> guestcluster_planner::observed::Vmi {
         let object = json!({ "metadata": {}, "spec": {}, "status": status });
         instance(&serde_json::from_value(object).unwrap(), None)
     }
 
     #[test]
-    fn an_instance_tells_whether_it_can_move_while_it_runs() {
-        let judged = |status| {
+    fn reads_live_migratable_condition() {
+        let with_status = |status| {
             let condition = json!({ "type": "LiveMigratable", "status": status, "message": "m" });
-            seen(&json!({ "phase": "Running", "conditions": [condition] })).migratable
+            observe(&json!({ "phase": "Running", "conditions": [condition] })).migratable
         };
-        assert_eq!(judged("True"), Migratable::Yes);
-        assert_eq!(judged("False"), Migratable::No("m".to_owned()));
-        assert_eq!(judged("Unknown"), Migratable::Unknown);
-        assert_eq!(seen(&json!({})).migratable, Migratable::Unknown);
+        assert_eq!(with_status("True"), Migratable::Yes);
+        assert_eq!(with_status("False"), Migratable::No("m".to_owned()));
+        assert_eq!(with_status("Unknown"), Migratable::Unknown);
+        assert_eq!(observe(&json!({})).migratable, Migratable::Unknown);
     }
 
     #[test]
-    fn an_instance_tells_since_when_it_is_marked_for_eviction() {
+    fn reads_eviction_time() {
         let since = |time: Value| {
             let condition = json!({
                 "type": "EvictionRequested", "status": "True", "lastTransitionTime": time,
             });
-            seen(&json!({ "phase": "Running", "conditions": [condition] })).evicted_since
+            observe(&json!({ "phase": "Running", "conditions": [condition] })).evicted_since
         };
         let time = "2026-05-04T03:02:01Z";
         assert_eq!(since(json!(time)), time.parse().ok());
         assert_eq!(since(Value::Null), None);
-        assert_eq!(seen(&json!({})).evicted_since, None);
+        assert_eq!(observe(&json!({})).evicted_since, None);
     }
 
     #[test]
-    fn a_migration_moves_until_it_has_ended() {
+    fn maps_migration_phases() {
         let progress = |status: Value| {
             let object =
                 json!({ "metadata": {}, "spec": { "vmiName": "a-cp-1" }, "status": status });

@@ -1,43 +1,48 @@
-//! From which hosts a volume can be reached.
+//! Converts a PersistentVolume's node affinity.
 
 use guestcluster_foreign::core::SlimVolume;
-use guestcluster_planner::observed::{Demand, Property, Reach, Test};
+use guestcluster_planner::observed::{
+    SelectorKey, SelectorOperator, SelectorRequirement, VolumeAffinity,
+};
 use k8s_openapi::api::core::v1::{NodeSelectorRequirement, NodeSelectorTerm};
 
-/// What a volume says of it; `None` if it says nothing, or something that we cannot read.
-pub(in super::super) fn reach(volume: &SlimVolume) -> Option<Reach> {
+/// Returns `None` if the affinity is absent or unsupported.
+pub(in super::super) fn node_affinity(volume: &SlimVolume) -> Option<VolumeAffinity> {
     let affinity = volume.spec.node_affinity.as_ref()?;
     let terms = affinity.required.as_ref()?.node_selector_terms.iter();
     let terms = terms.map(term).collect::<Option<Vec<_>>>()?;
-    (!terms.is_empty()).then_some(Reach { terms })
+    (!terms.is_empty()).then_some(VolumeAffinity { terms })
 }
 
-fn term(term: &NodeSelectorTerm) -> Option<Vec<Demand>> {
+fn term(term: &NodeSelectorTerm) -> Option<Vec<SelectorRequirement>> {
     let labels = term.match_expressions.iter().flatten();
     let fields = term.match_fields.iter().flatten();
-    let labels = labels.map(|one| Some((Property::Label(one.key.clone()), one)));
-    // Node selectors know no other field.
-    let fields = fields.map(|one| (one.key == "metadata.name").then_some((Property::Name, one)));
+    let labels =
+        labels.map(|requirement| Some((SelectorKey::Label(requirement.key.clone()), requirement)));
+    // Node selectors support no other field.
+    let fields = fields.map(|requirement| {
+        (requirement.key == "metadata.name").then_some((SelectorKey::Name, requirement))
+    });
     labels
         .chain(fields)
-        .map(|one| {
-            let (of, one) = one?;
-            let test = test(one)?;
-            Some(Demand { of, test })
+        .map(|requirement| {
+            let (of, requirement) = requirement?;
+            let test = operator(requirement)?;
+            Some(SelectorRequirement { of, test })
         })
         .collect()
 }
 
-fn test(one: &NodeSelectorRequirement) -> Option<Test> {
-    let values = one.values.clone().unwrap_or_default();
+fn operator(requirement: &NodeSelectorRequirement) -> Option<SelectorOperator> {
+    let values = requirement.values.clone().unwrap_or_default();
     let limit = || values.first()?.parse::<i64>().ok();
-    Some(match &*one.operator {
-        "In" => Test::In(values),
-        "NotIn" => Test::NotIn(values),
-        "Exists" => Test::Exists,
-        "DoesNotExist" => Test::DoesNotExist,
-        "Gt" => Test::Above(limit()?),
-        "Lt" => Test::Below(limit()?),
+    Some(match &*requirement.operator {
+        "In" => SelectorOperator::In(values),
+        "NotIn" => SelectorOperator::NotIn(values),
+        "Exists" => SelectorOperator::Exists,
+        "DoesNotExist" => SelectorOperator::DoesNotExist,
+        "Gt" => SelectorOperator::Above(limit()?),
+        "Lt" => SelectorOperator::Below(limit()?),
         _ => return None,
     })
 }
@@ -48,48 +53,48 @@ mod tests {
 
     use super::*;
 
-    fn read(terms: &Value) -> Option<Reach> {
+    fn read(terms: &Value) -> Option<VolumeAffinity> {
         let spec = json!({ "nodeAffinity": { "required": { "nodeSelectorTerms": terms } } });
         let volume = json!({ "metadata": {}, "spec": spec });
-        reach(&serde_json::from_value(volume).unwrap())
+        node_affinity(&serde_json::from_value(volume).unwrap())
     }
 
-    fn hostname(values: &[&str]) -> Demand {
-        Demand {
-            of: Property::Label("kubernetes.io/hostname".to_owned()),
-            test: Test::In(values.iter().map(|v| (*v).to_owned()).collect()),
+    fn hostname(values: &[&str]) -> SelectorRequirement {
+        SelectorRequirement {
+            of: SelectorKey::Label("kubernetes.io/hostname".to_owned()),
+            test: SelectorOperator::In(values.iter().map(|v| (*v).to_owned()).collect()),
         }
     }
 
     #[test]
-    fn a_local_volume_is_reached_from_its_host() {
+    fn reads_local_volume_affinity() {
         let on = json!({ "key": "kubernetes.io/hostname", "operator": "In", "values": ["host-1"] });
         let terms = vec![vec![hostname(&["host-1"])]];
         let read = read(&json!([{ "matchExpressions": [on] }]));
-        assert_eq!(read, Some(Reach { terms }));
+        assert_eq!(read, Some(VolumeAffinity { terms }));
     }
 
     #[test]
-    fn fields_numbers_and_several_terms_are_read() {
+    fn reads_fields_numbers_and_multiple_terms() {
         let rack = json!({ "key": "rack", "operator": "Gt", "values": ["6"] });
         let name = json!({ "key": "metadata.name", "operator": "NotIn", "values": ["host-1"] });
         let read = read(&json!([{ "matchExpressions": [rack] }, { "matchFields": [name] }]));
-        let above = Demand {
-            of: Property::Label("rack".to_owned()),
-            test: Test::Above(6),
+        let above = SelectorRequirement {
+            of: SelectorKey::Label("rack".to_owned()),
+            test: SelectorOperator::Above(6),
         };
-        let other = Demand {
-            of: Property::Name,
-            test: Test::NotIn(vec!["host-1".to_owned()]),
+        let other = SelectorRequirement {
+            of: SelectorKey::Name,
+            test: SelectorOperator::NotIn(vec!["host-1".to_owned()]),
         };
         let terms = vec![vec![above], vec![other]];
-        assert_eq!(read, Some(Reach { terms }));
+        assert_eq!(read, Some(VolumeAffinity { terms }));
     }
 
     #[test]
-    fn a_volume_that_says_nothing_readable_says_nothing() {
+    fn ignores_missing_or_unsupported_affinity() {
         let csi = json!({ "metadata": {}, "spec": { "csi": { "volumeHandle": "zone-a/disk-1" } } });
-        assert_eq!(reach(&serde_json::from_value(csi).unwrap()), None);
+        assert_eq!(node_affinity(&serde_json::from_value(csi).unwrap()), None);
         assert_eq!(read(&json!([])), None);
         let odd = json!({ "key": "k", "operator": "Resembles", "values": ["v"] });
         assert_eq!(read(&json!([{ "matchExpressions": [odd] }])), None);

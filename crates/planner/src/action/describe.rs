@@ -1,0 +1,103 @@
+//! Describes actions for events, logs and metrics.
+
+use super::{Action, Kind, Object, VersionedRef};
+
+impl Action {
+    /// Returns the action's name for events, metrics and logs.
+    pub const fn kind(&self) -> &'static str {
+        match self {
+            Self::AddFinalizer => "AddFinalizer",
+            Self::RemoveFinalizer => "RemoveFinalizer",
+            Self::RecordOrdinals(_) => "RecordOrdinals",
+            Self::MintAuthority { .. } => "MintAuthority",
+            Self::MintKubeconfig { .. } => "MintKubeconfig",
+            Self::Create(_) => "Create",
+            Self::Apply(_) => "Apply",
+            Self::WriteUserData(_) => "WriteUserData",
+            Self::ScrubUserData { .. } => "ScrubUserData",
+            Self::ExtendToken { .. } => "ExtendToken",
+            Self::DeleteToken { .. } => "DeleteToken",
+            Self::LabelNode { .. } => "LabelNode",
+            Self::ApplyCni { .. } => "ApplyCni",
+            Self::WriteConfiguration { .. } => "WriteConfiguration",
+            Self::MoveEndpoint { .. } => "MoveEndpoint",
+            Self::UpgradeAddons { .. } => "UpgradeAddons",
+            Self::RecordDeparture { .. } => "RecordDeparture",
+            Self::SetServing { .. } => "SetServing",
+            Self::RuleOutMigration { .. } => "RuleOutMigration",
+            Self::MoveLeader { .. } => "MoveLeader",
+            Self::SetDrain { .. } => "SetDrain",
+            Self::Evict { .. } => "Evict",
+            Self::DeleteNode { .. } => "DeleteNode",
+            Self::RemoveEtcdMember { .. } => "RemoveEtcdMember",
+            Self::Delete { .. } => "Delete",
+            Self::RetainDisk { .. } => "RetainDisk",
+        }
+    }
+
+    /// Returns whether the action can disrupt a running guest.
+    pub const fn disruptive(&self) -> bool {
+        matches!(
+            self,
+            Self::RemoveEtcdMember { .. }
+                | Self::Create(Object {
+                    kind: Kind::Migration,
+                    ..
+                })
+                | Self::Delete {
+                    object: VersionedRef {
+                        kind: Kind::VirtualMachine | Kind::Instance,
+                        ..
+                    },
+                    ..
+                }
+        )
+    }
+
+    /// Returns the target of the action, such as `Secret prod-kubeconfig`.
+    pub fn subject(&self) -> String {
+        match self {
+            Self::AddFinalizer | Self::RemoveFinalizer | Self::RecordOrdinals(_) => {
+                "GuestCluster".to_owned()
+            }
+            Self::MintAuthority { authority: ca, .. } => format!("authority {ca:?}"),
+            Self::MintKubeconfig { .. } => "kubeconfig".to_owned(),
+            Self::Create(object) | Self::Apply(object) => {
+                format!("{} {}", object.kind.name(), object.name)
+            }
+            Self::WriteUserData(data) => format!("user-data of {}", data.machine),
+            Self::ScrubUserData { machine, .. } => format!("user-data of {machine}"),
+            Self::ExtendToken { token } | Self::DeleteToken { token } => {
+                format!("bootstrap token {token}")
+            }
+            Self::LabelNode { node, .. } | Self::DeleteNode { node, .. } => {
+                format!("guest Node {node}")
+            }
+            Self::ApplyCni { .. } => "CNI manifests".to_owned(),
+            Self::WriteConfiguration { .. } => "guest ConfigMap kubeadm-config".to_owned(),
+            Self::MoveEndpoint { server } => format!("endpoint {server}"),
+            Self::UpgradeAddons { version } => format!("kube-proxy and CoreDNS for {version}"),
+            Self::RecordDeparture {
+                machine,
+                why: reason,
+            } => format!("{machine}: {}", reason.as_str()),
+            Self::SetServing {
+                machine, out_since, ..
+            } => match out_since {
+                Some(_) => format!("{machine} (remove from endpoint)"),
+                None => format!("{machine} (add to endpoint)"),
+            },
+            Self::RuleOutMigration { machine, .. } => format!("live migration of {machine}"),
+            Self::MoveLeader { from, to } => format!("etcd leadership from {from} to {to:x}"),
+            Self::SetDrain { node, since, .. } => match since {
+                Some(_) => format!("guest Node {node} (cordon)"),
+                None => format!("guest Node {node} (uncordon)"),
+            },
+            Self::Evict { node, pods } => format!("{} Pods on guest Node {node}", pods.len()),
+            Self::RemoveEtcdMember { id, machine } => format!("etcd member {id:x} of {machine}"),
+            Self::Delete { object, .. } | Self::RetainDisk { object, .. } => {
+                format!("{} {}", object.kind.name(), object.name)
+            }
+        }
+    }
+}

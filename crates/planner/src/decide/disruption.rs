@@ -1,0 +1,199 @@
+//! Evicts, remediates, replaces and scales down machines that have joined.
+//!
+//! Invariants:
+//! 1. At most one control-plane machine and one worker are selected, and only one of them is taken
+//!    down at a time.
+//! 2. Status records a removal before it starts. It can be cancelled until the etcd member is
+//!    removed or the VM is deleted.
+//! 3. A control-plane machine is disrupted only if the guest and etcd are reachable and quorum
+//!    holds without it. The order is: drain, leave the endpoint, transfer leadership, remove the
+//!    member (if permanent), delete the VMI or VM.
+//! 4. Stopped and unmanaged machines are never selected. A single control-plane machine is never
+//!    remediated.
+//! 5. A VM on an unreachable host may still be running, so workers wait for fencing. Control-plane
+//!    machines are replaced if another host fits, since a removed etcd member is harmless.
+//! 6. A machine that only changes hosts is live-migrated if possible.
+//! 7. Adopted machines are replaced instead of moved.
+//! 8. A HostMaintenance evicts a machine that fits nowhere else only if its policy allows it.
+
+mod adopted;
+mod colocation;
+mod drain;
+mod eviction;
+mod live_migration;
+mod quorum;
+mod selection;
+mod sequence;
+
+use std::collections::BTreeMap;
+
+use guestcluster_api::Reason;
+use guestcluster_api::labels::Role;
+
+use super::{Context, Flow, PlanBuilder};
+use crate::action::Action;
+use crate::disruption::DisruptionReason;
+use crate::machines::{MachineView, Phase};
+use crate::observed::Launcher;
+
+pub(super) use adopted::{is_displaced, report_lost_member};
+pub(crate) use live_migration::TIMEOUT as MIGRATION_LIMIT;
+pub(super) use quorum::holds_without;
+pub(super) use selection::backoff_elapsed;
+pub(crate) use selection::{REMEDIATION_RESET_AFTER, remediations};
+pub(crate) use sequence::WAIT_SEPARATOR;
+
+/// Taint that marks a host as fenced (Kubernetes non-graceful node shutdown).
+const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
+
+/// A machine selected for disruption.
+#[derive(Clone, Copy, Debug)]
+struct Disruption<'c, 'a> {
+    machine: &'c MachineView<'a>,
+    reason: DisruptionReason,
+}
+
+pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    let mut removals = BTreeMap::new();
+    for machine in context.machines.values().filter(|m| m.is_leaving()) {
+        removals.extend(
+            machine
+                .removal_reason()
+                .map(|reason| (machine.name.clone(), reason)),
+        );
+    }
+    let mut disruptions = Vec::new();
+    for role in [Role::ControlPlane, Role::Worker] {
+        if let Some(disruption) = selection::next_disruption(context, plan, role) {
+            if !disruption.reason.is_temporary() {
+                removals.insert(disruption.machine.name.clone(), disruption.reason);
+            }
+            sequence::advance(context, plan, disruption);
+            disruptions.push(disruption);
+        }
+    }
+    plan.inner.departures = Some(removals);
+    report_lost_quorum(context, plan);
+    report_unreachable_hosts(context, plan);
+    eviction::report_blocked_evictions(context, plan);
+    report_unmanaged(context, plan);
+    for machine in context.machines.values() {
+        let is_selected = disruptions
+            .iter()
+            .any(|disruption| disruption.machine.name == machine.name);
+        let is_removed = machine.is_leaving() || machine.phase() == Phase::Failed;
+        if !is_selected && !is_removed && !machine.is_unmanaged() {
+            return_to_service(context, plan, machine);
+        }
+    }
+    Flow::Next
+}
+
+/// Removes a failed machine from the endpoint and from etcd leadership. Returns whether it has
+/// stopped serving. The last serving machine is kept.
+pub(super) fn ensure_withdrawn(
+    context: &Context<'_>,
+    plan: &mut PlanBuilder,
+    machine: &MachineView<'_>,
+) -> bool {
+    let launcher = machine.instance.and_then(|i| i.launcher.as_ref());
+    let is_out = |pod: &Launcher| !pod.serving || machine.vm.is_none_or(|vm| !vm.ready);
+    sequence::withdraw(context, plan, machine).is_ok() && launcher.is_none_or(is_out)
+}
+
+/// Plans the drain of a machine being removed. Returns whether the drain is complete.
+pub(super) fn ensure_drained(
+    context: &Context<'_>,
+    plan: &mut PlanBuilder,
+    machine: &MachineView<'_>,
+) -> bool {
+    let reason = machine.removal_reason().unwrap_or(DisruptionReason::Lost);
+    !machine.joined_before() || drain::step(context, plan, (machine, reason)).is_ok()
+}
+
+/// Returns whether a machine without a VM is replaced rather than recreated on its disks.
+pub(super) fn will_replace(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
+    let is_allowed = !context.observed.quorum_lost
+        && super::preflight_error(context.desired, context.observed, context.previous).is_none();
+    is_allowed && selection::is_replaceable_loss(context, machine)
+}
+
+/// Reverts the preparations for a disruption that was cancelled or has finished.
+fn return_to_service(context: &Context<'_>, plan: &mut PlanBuilder, machine: &MachineView<'_>) {
+    live_migration::cancel(context, plan, machine);
+    sequence::add_to_endpoint(plan, machine);
+    let is_evicting = eviction::must_leave_host(context, machine);
+    let guest = context.observed.guest.known();
+    if let (Some(node), Some(_), false) = (machine.node, guest, is_evicting)
+        && node.drained_since.is_some()
+        && machine.phase() == Phase::Ready
+    {
+        plan.push(Action::SetDrain {
+            node: machine.name.clone(),
+            uid: node.uid.clone(),
+            since: None,
+        });
+    }
+}
+
+fn report_lost_quorum(context: &Context<'_>, plan: &mut PlanBuilder) {
+    if context.observed.quorum_lost {
+        plan.block_on_user(
+            Reason::QuorumLost,
+            "etcd has lost quorum, so no machine is changed. Recover the hosts of the missing \
+             members. If their disks are lost, restore etcd from a snapshot",
+        );
+    }
+}
+
+/// Reports machines on unreachable hosts, and how to fence those hosts.
+fn report_unreachable_hosts(context: &Context<'_>, plan: &mut PlanBuilder) {
+    let mut hosts: BTreeMap<&str, Vec<&MachineView<'_>>> = BTreeMap::new();
+    for machine in context.machines.values().filter(|m| m.host_is_dead) {
+        let host = machine.host().unwrap_or_default();
+        hosts.entry(host).or_default().push(machine);
+    }
+    for (host, machines) in hosts {
+        let mut all = context.observed.infra.hosts.iter();
+        let is_fenced =
+            all.any(|h| h.name == host && h.taints.iter().any(|taint| taint.key == OUT_OF_SERVICE));
+        let advice = if is_fenced {
+            "The host is fenced, and its VMs restart elsewhere once Kubernetes releases them"
+                .to_owned()
+        } else {
+            format!(
+                "Its VMs may still be running. Recover the host or, if it is certainly powered \
+                 off, fence it: `kubectl taint node {host} \
+                 {OUT_OF_SERVICE}=nodeshutdown:NoExecute`"
+            )
+        };
+        let names: Vec<&str> = machines.iter().map(|m| m.name.as_str()).collect();
+        let waiting = machines.iter().filter(|m| m.waits_for_host);
+        let waiting: Vec<&str> = waiting.map(|m| m.name.as_str()).collect();
+        let unplaceable = if waiting.is_empty() {
+            String::new()
+        } else {
+            let waiting = waiting.join(", ");
+            format!(". No other host fits {waiting}: recover this host or add one")
+        };
+        let names = names.join(", ");
+        let message =
+            format!("Host {host} is unreachable, which affects {names}. {advice}{unplaceable}");
+        plan.block(Reason::AwaitingFence, message);
+    }
+}
+
+fn report_unmanaged(context: &Context<'_>, plan: &mut PlanBuilder) {
+    for machine in context.machines.values().filter(|m| m.is_unmanaged()) {
+        plan.block(
+            Reason::HandedOver,
+            format!(
+                "{0} is unmanaged. To let the operator manage it again, run `kubectl annotate vm \
+                 {0} -n {1} {2}-`",
+                machine.name,
+                context.desired.identity.namespace,
+                guestcluster_api::labels::UNMANAGED
+            ),
+        );
+    }
+}

@@ -1,0 +1,158 @@
+//! Keeps bootstrap tokens valid during a join, then labels the Node and scrubs the user-data.
+
+use std::collections::BTreeMap;
+
+use guestcluster_api::labels::{self, Role};
+use guestcluster_api::spec::Topology;
+use k8s_openapi::jiff::SignedDuration;
+
+use super::{Context, Flow, PlanBuilder};
+use crate::action::{Action, Kind, VersionedRef};
+use crate::desired::Pool;
+use crate::machines::{MachineView, Phase};
+use crate::observed::{Guest, GuestNode};
+use crate::time::after;
+
+const CONTROL_PLANE_ROLE: &str = "node-role.kubernetes.io/control-plane";
+const WORKER_ROLE: &str = "node-role.kubernetes.io/worker";
+
+/// Remaining lifetime at which a joining machine's token is extended.
+const EXTEND_BEFORE: SignedDuration = SignedDuration::from_mins(5);
+
+pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    let Some(guest) = context
+        .observed
+        .guest
+        .known()
+        .filter(|_| context.initialised())
+    else {
+        return Flow::Next;
+    };
+    for machine in context.machines.values().filter(|m| !m.is_unmanaged()) {
+        if machine.has_joined() {
+            finish_join(context, plan, (machine, guest));
+        } else {
+            maintain_token(context, plan, (machine, guest));
+        }
+    }
+    Flow::Next
+}
+
+fn finish_join(
+    context: &Context<'_>,
+    plan: &mut PlanBuilder,
+    (machine, guest): (&MachineView<'_>, &Guest),
+) {
+    if let (Some(pool), Some(node)) = (context.desired.pool(&machine.pool), machine.node)
+        && !machine.is_leaving()
+    {
+        let topology = context.desired.topology;
+        let zone = zone(context, machine);
+        let labels = label_changes(machine, pool, (node, topology, zone));
+        // kubeadm labels and taints a control-plane Node last, so an interrupted join lacks both.
+        // Converged Nodes stay untainted.
+        let taint_control_plane = machine.role == Role::ControlPlane
+            && topology == Topology::Dedicated
+            && !node.labels.contains_key(CONTROL_PLANE_ROLE)
+            && !node.taints.contains(CONTROL_PLANE_ROLE);
+        if !labels.is_empty() {
+            let node = machine.name.clone();
+            plan.push(Action::LabelNode {
+                node,
+                labels,
+                taint_control_plane,
+            });
+        }
+    }
+    // A control-plane machine can restart without kubeadm only once its API server has been ready.
+    let can_restart = machine.role == Role::Worker || machine.vm.is_some_and(|vm| vm.ready);
+    if let (Some(secret), false, true) = (machine.user_data, machine.is_bootstrapped(), can_restart)
+    {
+        if let Some(token) = secret
+            .token_id
+            .clone()
+            .filter(|id| guest.tokens.contains_key(id))
+        {
+            plan.push(Action::DeleteToken { token });
+        }
+        let secret = VersionedRef {
+            kind: Kind::Secret,
+            name: guestcluster_api::names::user_data_secret(&machine.name),
+            uid: secret.meta.uid.clone(),
+            resource_version: secret.meta.resource_version.clone(),
+        };
+        let (machine, role) = (machine.name.clone(), machine.role);
+        plan.push(Action::ScrubUserData {
+            machine,
+            role,
+            secret,
+        });
+    }
+}
+
+/// Returns the zone of the machine's host.
+fn zone<'a>(context: &Context<'a>, machine: &MachineView<'_>) -> Option<&'a str> {
+    let host = machine.host()?;
+    let mut hosts = context.observed.infra.hosts.iter();
+    let labels = &hosts.find(|known| known.name == host)?.labels;
+    labels.get(labels::ZONE).map(String::as_str)
+}
+
+/// Returns the changes to a Node's labels. Host and zone labels are removed while the machine is
+/// stopped.
+fn label_changes(
+    machine: &MachineView<'_>,
+    pool: &Pool,
+    (node, topology, zone): (&GuestNode, Topology, Option<&str>),
+) -> BTreeMap<String, Option<String>> {
+    let roles: &[&str] = match (machine.role, topology) {
+        (Role::ControlPlane, Topology::Dedicated) => &[CONTROL_PLANE_ROLE],
+        (Role::ControlPlane, Topology::Converged) => &[CONTROL_PLANE_ROLE, WORKER_ROLE],
+        (Role::Worker, _) => &[WORKER_ROLE],
+    };
+    let mut desired = BTreeMap::new();
+    // A zone label set by the spec or by someone else takes precedence over the host's.
+    let current = node.labels.get(labels::ZONE);
+    if current.is_none_or(|current| node.labels.get(labels::NODE_ZONE) == Some(current)) {
+        desired.insert(labels::ZONE, zone);
+    }
+    let pool_labels = pool.node_labels.iter();
+    desired.extend(pool_labels.map(|(key, value)| (&**key, Some(&**value))));
+    desired.extend(roles.iter().map(|role| (*role, Some(""))));
+    desired.insert(labels::NODE_POOL, Some(&pool.name));
+    desired.insert(labels::NODE_HOST, machine.host());
+    desired.insert(labels::NODE_ZONE, zone);
+    desired.insert(labels::NODE_VM, machine.vm.map(|_| &*machine.name));
+    // Identifies the Node as adopted after the machine's other objects are gone.
+    desired.insert(labels::ADOPTED, machine.adopted.then_some("true"));
+    desired.retain(|key, value| node.labels.get(*key).map(String::as_str) != *value);
+    desired
+        .into_iter()
+        .map(|(key, value)| (key.to_owned(), value.map(str::to_owned)))
+        .collect()
+}
+
+fn maintain_token(
+    context: &Context<'_>,
+    plan: &mut PlanBuilder,
+    (machine, guest): (&MachineView<'_>, &Guest),
+) {
+    let id = machine
+        .user_data
+        .and_then(|secret| secret.token_id.as_ref());
+    let Some((id, Some(expiry))) = id.and_then(|id| guest.tokens.get_key_value(id)) else {
+        return;
+    };
+    let token = id.clone();
+    let extend_at = after(*expiry, -EXTEND_BEFORE);
+    match machine.phase() {
+        // The kubelet can still register while the token is valid.
+        Phase::Failed if machine.votes() => {}
+        Phase::Failed | Phase::Leaving => plan.push(Action::DeleteToken { token }),
+        Phase::Creating | Phase::Booting if context.now >= extend_at => {
+            plan.push(Action::ExtendToken { token });
+        }
+        Phase::Creating | Phase::Booting => plan.requeue_at(extend_at, "bootstrap token"),
+        Phase::Wanted | Phase::Joined | Phase::Ready | Phase::Unhealthy | Phase::Stopped => {}
+    }
+}

@@ -1,0 +1,39 @@
+//! Maintains the KubeVirt MigrationPolicy of clusters that can live-migrate.
+
+use guestcluster_api::names;
+
+use super::cleanup::delete;
+use super::prerequisites::check_name_conflict;
+use super::{Context, Flow, PlanBuilder};
+use crate::action::{Action, Kind};
+use crate::render;
+
+/// Never stops the plan: without a policy, KubeVirt's cluster-wide limits apply.
+pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    let (desired, observed) = (context.desired, context.observed);
+    let Some(policies) = &observed.migration_policies else {
+        return Flow::Next;
+    };
+    if !desired
+        .pools
+        .iter()
+        .any(|pool| render::can_migrate(desired, pool))
+    {
+        for (name, policy) in policies {
+            let reason = "no pool is live-migratable";
+            delete(plan, (Kind::MigrationPolicy, name, &policy.meta), reason);
+        }
+        return Flow::Next;
+    }
+    let identity = &desired.identity;
+    let name = names::migration_policy(&identity.namespace, &identity.name);
+    if check_name_conflict(context, plan, &name) {
+        return Flow::Next;
+    }
+    let policy = policies.get(&name);
+    let digest = render::migration_policy_digest(desired);
+    if policy.and_then(|policy| policy.render.as_ref()) != Some(&digest) {
+        plan.push(Action::Apply(render::migration_policy(desired)));
+    }
+    Flow::Next
+}

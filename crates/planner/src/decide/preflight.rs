@@ -1,0 +1,262 @@
+//! Checks that the infrastructure cluster can run the spec, before anything is created.
+
+use std::ops::RangeInclusive;
+
+use guestcluster_api::labels;
+use guestcluster_api::{GuestClusterStatus, Reason};
+use guestcluster_placement::{Refusal, refusal};
+
+use super::{Context, Flow, PlanBuilder};
+use crate::cidr::Cidr;
+use crate::desired::{Desired, Pool};
+use crate::observed::Observed;
+use crate::render;
+
+/// A preflight error or warning.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PreflightIssue {
+    /// Condition reason.
+    pub reason: Reason,
+    /// Condition message.
+    pub message: String,
+}
+
+/// KubeVirt releases that the project is tested with.
+pub const TESTED_KUBEVIRT: RangeInclusive<(u32, u32)> = (1, 8)..=(1, 9);
+
+pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    match preflight_error(context.desired, context.observed, context.previous) {
+        None => Flow::Next,
+        Some(error) => {
+            plan.block_on_user(error.reason, error.message);
+            plan.requeue_at(context.in_seconds(60), "preflight");
+            Flow::Stop
+        }
+    }
+}
+
+/// Returns the first failed preflight check.
+pub fn preflight_error(
+    desired: &Desired,
+    observed: &Observed,
+    status: &GuestClusterStatus,
+) -> Option<PreflightIssue> {
+    namespace(desired, observed)
+        .or_else(|| kubevirt(observed))
+        .or_else(|| version_skew(desired, status))
+        .or_else(|| cidr_overlap(desired, observed))
+        .or_else(|| storage_classes(desired, observed))
+        .or_else(|| image_namespace(desired, observed))
+}
+
+/// Returns the first warning that does not block reconciliation.
+pub(crate) fn preflight_warning(desired: &Desired, observed: &Observed) -> Option<PreflightIssue> {
+    older_image(desired, observed).or_else(|| untested_kubevirt(observed))
+}
+
+fn untested_kubevirt(observed: &Observed) -> Option<PreflightIssue> {
+    let release = observed.infra.kubevirt.as_deref()?;
+    let is_tested = minor_release(release).is_some_and(|minor| TESTED_KUBEVIRT.contains(&minor));
+    (!is_tested).then(|| PreflightIssue {
+        reason: Reason::KubeVirtUntested,
+        message: format!(
+            "KubeVirt {release} is untested with this operator; reconciliation continues"
+        ),
+    })
+}
+
+/// An older kubelet joins and works. A newer one fails its bootstrap.
+fn older_image(desired: &Desired, observed: &Observed) -> Option<PreflightIssue> {
+    observed
+        .guest
+        .known()?
+        .nodes
+        .iter()
+        .find_map(|(name, node)| {
+            if minor_release(&node.kubelet_version)? >= minor_release(&desired.version)? {
+                return None;
+            }
+            let vm = observed.vms.get(name)?;
+            let current = render::template_hash(desired, desired.pool(vm.meta.pool.as_ref()?)?);
+            (vm.template_hash == Some(current)).then(|| PreflightIssue {
+                reason: Reason::ImageVersionMismatch,
+                message: version_mismatch(desired, name, &node.kubelet_version),
+            })
+        })
+}
+
+pub(super) fn version_mismatch(desired: &Desired, machine: &str, installed: &str) -> String {
+    format!(
+        "The image of {machine} contains Kubernetes {installed}, but spec.version is {}: change \
+         spec.image or spec.version",
+        desired.version
+    )
+}
+
+/// Returns the major and minor version of a release such as `v1.9.0-rc.2`.
+pub fn minor_release(release: &str) -> Option<(u32, u32)> {
+    let mut numbers = release.trim_start_matches('v').split('.').map(str::parse);
+    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
+}
+
+/// Returns whether this CDI release is known to ignore checksums of HTTP sources.
+pub fn cdi_ignores_checksums(release: &str) -> bool {
+    minor_release(release).is_some_and(|minor| minor < (1, 65))
+}
+
+/// The operator may clone any PVC, so it must check on the tenant's behalf. A DataSource can point into
+/// any namespace, so it needs the label even in the guest's own.
+fn image_namespace(desired: &Desired, observed: &Observed) -> Option<PreflightIssue> {
+    let own = &desired.identity.namespace;
+    let namespace = desired.image.namespace().unwrap_or(own);
+    let needs_label = namespace != own || desired.image.data_source.is_some();
+    (needs_label && !observed.infra.image_namespace_shared).then(|| PreflightIssue {
+        reason: Reason::ImageNotShared,
+        message: format!(
+            "Namespace {namespace} does not share its images: an administrator must run \
+             `kubectl label namespace {namespace} {}=true`",
+            labels::SHARED_IMAGES
+        ),
+    })
+}
+
+fn namespace(desired: &Desired, observed: &Observed) -> Option<PreflightIssue> {
+    if observed.infra.namespace_for_guests {
+        return None;
+    }
+    let namespace = &desired.identity.namespace;
+    Some(PreflightIssue {
+        reason: Reason::NamespaceNotForGuests,
+        message: format!(
+            "Namespace {namespace} is not enabled for guest clusters, which need a dedicated \
+             namespace: run `kubectl label namespace {namespace} {}=true`",
+            labels::GUESTS_NAMESPACE
+        ),
+    })
+}
+
+/// Kubernetes supports no downgrades, and upgrades only by one minor version at a time.
+fn version_skew(desired: &Desired, status: &GuestClusterStatus) -> Option<PreflightIssue> {
+    let machines = status.control_plane.machines.iter();
+    let versions = machines.filter_map(|m| m.version.as_deref());
+    let parsed = versions.filter_map(|text| Some((parse_version(text)?, text)));
+    let (highest, lowest) = (parsed.clone().max()?, parsed.min()?);
+    let target = parse_version(&desired.version)?;
+    let message = if target < highest.0 {
+        format!(
+            "spec.version {} is older than the control plane ({}), and downgrades are not \
+             supported: set it to {} or later",
+            desired.version, highest.1, highest.1
+        )
+    } else if target.1 > lowest.0.1 + 1 {
+        format!(
+            "spec.version {} is more than one minor version ahead of the control plane ({}): \
+             upgrade to v{}.{} first",
+            desired.version,
+            lowest.1,
+            lowest.0.0,
+            lowest.0.1 + 1
+        )
+    } else {
+        return None;
+    };
+    Some(PreflightIssue {
+        reason: Reason::VersionSkew,
+        message,
+    })
+}
+
+/// Major, minor and patch of a version such as `v1.36.3`.
+pub(crate) fn parse_version(version: &str) -> Option<(u32, u32, u32)> {
+    let mut numbers = version.strip_prefix('v')?.splitn(3, '.').map(str::parse);
+    let mut next = || numbers.next()?.ok();
+    Some((next()?, next()?, next()?))
+}
+
+fn kubevirt(observed: &Observed) -> Option<PreflightIssue> {
+    let message = match observed.infra.kubevirt.as_deref() {
+        None => "KubeVirt is not installed: install KubeVirt v1.8 or v1.9".to_owned(),
+        Some(release) if minor_release(release)? >= *TESTED_KUBEVIRT.start() => return None,
+        Some(release) => format!("KubeVirt {release} is not supported: install v1.8 or v1.9"),
+    };
+    Some(PreflightIssue {
+        reason: Reason::KubeVirtUnsupported,
+        message,
+    })
+}
+
+/// Guest traffic to a CIDR that the infrastructure cluster also uses would be misrouted.
+fn cidr_overlap(desired: &Desired, observed: &Observed) -> Option<PreflightIssue> {
+    let settings = &desired.settings;
+    let pods = observed
+        .infra
+        .pod_ranges
+        .iter()
+        .chain(&settings.infra_pod_ranges);
+    let services = observed
+        .infra
+        .service_ranges
+        .iter()
+        .chain(&settings.infra_service_ranges);
+    let infra = pods
+        .map(|cidr| ("Pod", *cidr))
+        .chain(services.map(|cidr| ("Service", *cidr)))
+        .collect::<Vec<_>>();
+    let guest = [
+        ("podCIDR", desired.pod_range),
+        ("serviceCIDR", desired.service_range),
+    ];
+    let overlap = |(path, cidr): (&str, Cidr)| {
+        let (kind, other) = infra.iter().find(|(_, other)| cidr.overlaps(*other))?;
+        Some(PreflightIssue {
+            reason: Reason::RangeOverlap,
+            message: format!(
+                "spec.network.{path} {cidr} overlaps the infrastructure cluster's {kind} CIDR \
+                 {other}: recreate the cluster with another CIDR"
+            ),
+        })
+    };
+    guest.into_iter().find_map(overlap)
+}
+
+fn storage_classes(desired: &Desired, observed: &Observed) -> Option<PreflightIssue> {
+    let infra = &observed.infra;
+    let available = || match infra
+        .storage_classes
+        .iter()
+        .map(String::as_str)
+        .collect::<Vec<_>>()
+    {
+        names if names.is_empty() => "none available".to_owned(),
+        names => format!("available: {}", names.join(", ")),
+    };
+    let missing = |pool: &Pool| {
+        pool.machine.disks().find_map(|disk| match &disk.storage_class_name {
+            Some(class) if !infra.storage_classes.contains(class) => Some(format!(
+                "StorageClass {class} of pool {} does not exist ({})",
+                pool.name,
+                available()
+            )),
+            None if infra.default_storage_class.is_none() => Some(format!(
+                "Pool {} sets no StorageClass and there is no default ({}): set storageClassName \
+                 on its disks",
+                pool.name,
+                available()
+            )),
+            _ => None,
+        })
+    };
+    let message = desired.pools.iter().find_map(missing)?;
+    Some(PreflightIssue {
+        reason: Reason::StorageClassNotFound,
+        message,
+    })
+}
+
+/// Returns the hosts that cannot run a machine of `pool`, each with the reason.
+pub fn host_refusals<'a>(pool: &Pool, observed: &'a Observed) -> Vec<(&'a str, Refusal)> {
+    let refused = |host: &'a guestcluster_capacity::Host| {
+        Some((host.name.as_str(), refusal(host, &pool.requirements)?))
+    };
+    observed.infra.hosts.iter().filter_map(refused).collect()
+}

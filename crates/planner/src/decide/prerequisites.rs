@@ -1,0 +1,239 @@
+//! Creates the cluster-wide objects: CAs, endpoint Service, kubeconfig and CNI.
+
+use std::borrow::Cow;
+
+use guestcluster_api::Reason;
+use guestcluster_api::labels::secret_purpose;
+use guestcluster_api::names;
+use guestcluster_api::spec::{Cni, EndpointType};
+
+use super::{Context, Flow, PlanBuilder, storage};
+use crate::action::{Action, Blocker, CaKind, Kind, VersionedRef};
+use crate::cidr::Cidr;
+use crate::desired::{Desired, Pool};
+use crate::render;
+
+/// Returns why a new machine could not join. Checked before a machine is removed ahead of its
+/// replacement.
+pub(super) fn replacement_blocker(context: &Context<'_>, pool: &str) -> Option<String> {
+    let observed = context.observed;
+    let mut cas =
+        CaKind::required(context.desired).map(|ca| ca.secret(&context.desired.identity.name));
+    let is_valid = |name: &String| {
+        observed.secrets.contains_key(name) && !observed.damaged_secrets.contains_key(name)
+    };
+    if let Some(name) = cas.find(|name| !is_valid(name)) {
+        return Some(format!("Secret {name} is gone or damaged"));
+    }
+    if context.endpoint().is_none() {
+        return Some("the endpoint has no address".to_owned());
+    }
+    // Without workers, there is no telling whether only the operator's route is broken.
+    if observed.is_endpoint_down() && observed.has_workers() {
+        return Some("the endpoint is unreachable".to_owned());
+    }
+    let blocker = creation_blocker(context, context.desired.pool(pool)?);
+    blocker.map(|found| found.message)
+}
+
+/// Returns why no machine can be created in the pool.
+pub(super) fn creation_blocker(context: &Context<'_>, pool: &Pool) -> Option<Blocker> {
+    user_data_blocker(context, pool).or_else(|| storage::image_blocker(context, pool))
+}
+
+fn user_data_blocker(context: &Context<'_>, pool: &Pool) -> Option<Blocker> {
+    let error = context.observed.user_data_errors.get(&pool.name)?;
+    Some(Blocker {
+        reason: Reason::UserDataInvalid,
+        message: format!("Cannot render user-data for pool {}: {error}", pool.name),
+        needs_person: true,
+    })
+}
+
+/// Generates missing CAs, but only before any machine exists. A new CA would not match existing
+/// certificates, so a lost one must be restored by hand.
+pub(super) fn certificate_authorities(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    let cluster = &context.desired.identity.name;
+    if let Some((name, error)) = context.observed.damaged_secrets.iter().next() {
+        plan.block_on_user(
+            Reason::CertificateDamaged,
+            format!("Secret {name} is invalid ({error}): restore it from a backup"),
+        );
+        return Flow::Stop;
+    }
+    let missing = CaKind::required(context.desired)
+        .filter(|ca| !context.observed.secrets.contains_key(&ca.secret(cluster)))
+        .collect::<Vec<_>>();
+    let in_use = context
+        .machines
+        .values()
+        .any(|machine| machine.vm.is_some() || machine.user_data.is_some());
+    if let (Some(ca), true) = (missing.first(), in_use) {
+        plan.block_on_user(
+            Reason::CertificateDamaged,
+            format!(
+                "Secret {} is missing and existing machines depend on it: restore it from a backup",
+                ca.secret(cluster)
+            ),
+        );
+        return Flow::Stop;
+    }
+    for ca in missing {
+        let name = ca.secret(cluster);
+        if check_name_conflict(context, plan, &name) {
+            return Flow::Stop;
+        }
+        let metadata = render::secret_metadata(context.desired, &name, secret_purpose::AUTHORITY);
+        plan.push(Action::MintAuthority {
+            authority: ca,
+            metadata,
+        });
+    }
+    Flow::Next
+}
+
+/// The spec with the machines' own addresses added to `sourceRanges`: kubelets and flannel use the
+/// endpoint too. This exposes nothing new, because Pods can reach the Service's ClusterIP anyway.
+fn with_machine_source_ranges<'a>(context: &Context<'a>) -> Cow<'a, Desired> {
+    let (desired, observed) = (context.desired, context.observed);
+    if desired
+        .endpoint()
+        .source_ranges
+        .as_ref()
+        .is_none_or(Vec::is_empty)
+    {
+        return Cow::Borrowed(desired);
+    }
+    let pods = observed
+        .infra
+        .pod_ranges
+        .iter()
+        .chain(&desired.settings.infra_pod_ranges);
+    // A CNI with its own IPAM may assign addresses outside the known CIDRs.
+    let addresses = observed
+        .instances
+        .values()
+        .filter_map(|vmi| vmi.address.as_ref());
+    let machines = addresses.filter_map(|address| format!("{address}/32").parse().ok());
+    let mut desired = desired.clone();
+    let ranges = desired
+        .control_plane
+        .endpoint
+        .source_ranges
+        .get_or_insert_default();
+    for cidr in Cidr::aggregate(pods.copied().chain(machines))
+        .iter()
+        .map(Cidr::to_string)
+    {
+        if !ranges.contains(&cidr) {
+            ranges.push(cidr);
+        }
+    }
+    Cow::Owned(desired)
+}
+
+pub(super) fn endpoint(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    let name = names::endpoint_service(&context.desired.identity.name);
+    if check_name_conflict(context, plan, &name) {
+        return Flow::Stop;
+    }
+    let service = context.observed.services.get(&name);
+    let desired = with_machine_source_ranges(context);
+    let digest = render::endpoint_digest(&desired);
+    if let Some(address) = previous_cluster_ip(context).filter(|_| service.is_none()) {
+        let service = render::former_endpoint_service(context.desired, &address);
+        plan.push(Action::Create(service));
+    } else if service.and_then(|service| service.render.as_ref()) != Some(&digest) {
+        plan.push(Action::Apply(render::endpoint_service(&desired)));
+    }
+    if context.endpoint().is_some() {
+        return Flow::Next;
+    }
+    plan.block(
+        Reason::EndpointPending,
+        format!(
+            "Service {name} has no address yet: the infrastructure cluster's load balancer must \
+             give it one, or choose another spec.controlPlane.endpoint.type"
+        ),
+    );
+    Flow::Stop
+}
+
+/// Returns the ClusterIP that the endpoint Service must keep, if machines and certificates refer to
+/// it.
+fn previous_cluster_ip(context: &Context<'_>) -> Option<String> {
+    let desired = context.desired;
+    let endpoint = desired.endpoint();
+    let uses_cluster_ip = endpoint.type_ == EndpointType::ClusterIp && endpoint.host.is_none();
+    let (host, _) = super::endpoint::in_kubeconfig(desired, context.observed)?;
+    uses_cluster_ip.then_some(host)
+}
+
+pub(super) fn kubeconfig(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    let cluster = &context.desired.identity.name;
+    let name = names::secrets::kubeconfig(cluster);
+    let ca = CaKind::Kubernetes.secret(cluster);
+    let ready = context.observed.secrets.contains_key(&ca);
+    let endpoint = context.endpoint().filter(|_| ready);
+    let existing = context.observed.secrets.get(&name);
+    let is_current = |server: &str| {
+        existing.is_some_and(|existing| {
+            let is_fresh = existing.renew_at.is_none_or(|at| context.now < at);
+            is_fresh && existing.server.as_deref() == Some(server)
+        })
+    };
+    let endpoint = endpoint.filter(|endpoint| !is_current(&super::endpoint::server(endpoint)));
+    if let Some(endpoint) = endpoint {
+        if check_name_conflict(context, plan, &name) {
+            return Flow::Stop;
+        }
+        let metadata = render::secret_metadata(context.desired, &name, secret_purpose::KUBECONFIG);
+        let existing = existing.map(|existing| VersionedRef {
+            kind: Kind::Secret,
+            name: name.clone(),
+            uid: existing.meta.uid.clone(),
+            resource_version: existing.meta.resource_version.clone(),
+        });
+        plan.push(Action::MintKubeconfig {
+            endpoint,
+            metadata,
+            former: existing,
+        });
+    }
+    Flow::Next
+}
+
+pub(super) fn cni(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    let guest = context.observed.guest.known();
+    let managed = guest.filter(|_| context.desired.cni == Cni::Flannel);
+    let (Some(guest), Some((host, port))) = (managed, context.endpoint()) else {
+        return Flow::Next;
+    };
+    let digest = render::cni_digest(context.desired, (&host, port));
+    if guest.cni.as_ref() != Some(&digest) {
+        plan.push(Action::ApplyCni {
+            digest,
+            objects: render::flannel(context.desired, (&host, port)),
+        });
+    }
+    Flow::Next
+}
+
+/// Returns whether an object of another owner has this name, and reports the conflict.
+pub(super) fn check_name_conflict(
+    context: &Context<'_>,
+    plan: &mut PlanBuilder,
+    name: &str,
+) -> bool {
+    let Some(owner) = context.observed.taken.get(name) else {
+        return false;
+    };
+    plan.block_on_user(
+        Reason::NameTaken,
+        format!(
+            "The name {name} is taken by {owner}, which does not belong to this cluster: delete \
+             or rename it"
+        ),
+    );
+    true
+}

@@ -1,0 +1,414 @@
+//! Creates missing machines.
+//!
+//! The first control-plane machine runs `kubeadm init`. Workers then join in parallel, and each
+//! further control-plane machine once the previous one votes in etcd (ADR 0005).
+
+use std::collections::BTreeMap;
+
+use guestcluster_api::Reason;
+use guestcluster_api::labels::Role;
+use guestcluster_api::names;
+use guestcluster_api::spec::DataDisk;
+use k8s_openapi::jiff::SignedDuration;
+
+use super::prerequisites::{check_name_conflict, creation_blocker};
+use super::{
+    Context, Flow, PlanBuilder, addresses, capacity, disruption, host_refusals, kubeadm, rollout,
+    storage,
+};
+use crate::action::{Action, FirstBoot, UserData};
+use crate::desired::Pool;
+use crate::machines::{MachineView, Phase};
+use crate::observed::Probe;
+use crate::render;
+
+pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    let pools = context
+        .desired
+        .pools
+        .iter()
+        .map(|pool| (pool, machine_names(context, plan, pool)))
+        .collect::<Vec<_>>();
+    report_stopped(context, plan);
+    let unrecorded = pools
+        .iter()
+        .filter_map(|(pool, names)| Some((pool.name.clone(), names.record?)))
+        .collect::<BTreeMap<_, _>>();
+    if !unrecorded.is_empty() {
+        plan.push(Action::RecordOrdinals(unrecorded));
+        return Flow::Stop;
+    }
+    let machines = pools
+        .iter()
+        .flat_map(|(pool, names)| names.all.iter().map(|name| (*pool, name)))
+        .collect::<Vec<_>>();
+    match init_machine(context, &machines) {
+        Some(machine) => create_machine(context, plan, machine),
+        None => machines
+            .into_iter()
+            .for_each(|machine| create_machine(context, plan, machine)),
+    }
+    let has_new = pools.iter().any(|(_, names)| names.has_new);
+    plan.requeue_at(context.now + poll_interval(context, has_new), "machines");
+    Flow::Next
+}
+
+/// Returns the machine that will run `kubeadm init`, while no VM exists. It is created alone so
+/// that, when many guests are created at once, its disk does not queue behind disks that are not
+/// needed yet.
+fn init_machine<'a>(
+    context: &Context<'_>,
+    machines: &[(&'a Pool, &'a String)],
+) -> Option<(&'a Pool, &'a String)> {
+    if context.initialised() || context.machines.values().any(has_vm_or_vmi) {
+        return None;
+    }
+    let initialises = |(pool, name): &(&Pool, &String)| {
+        pool.role == Role::ControlPlane && runs_init(context, pool, name)
+    };
+    machines.iter().copied().find(initialises)
+}
+
+/// Returns how soon to probe the guest again. Each provisioning phase waits half of this on
+/// average.
+fn poll_interval(context: &Context<'_>, has_new: bool) -> SignedDuration {
+    let phases = || context.machines.values().map(MachineView::phase);
+    let is_transitional = |phase| {
+        matches!(
+            phase,
+            Phase::Wanted
+                | Phase::Creating
+                | Phase::Booting
+                | Phase::Joined
+                | Phase::Failed
+                | Phase::Leaving
+        )
+    };
+    let is_unreachable = matches!(context.observed.guest, Probe::Unreachable(_))
+        || matches!(context.observed.endpoint, Probe::Unreachable(_));
+    if has_new || phases().any(is_transitional) {
+        SignedDuration::from_millis(500)
+    } else if is_unreachable || phases().any(|phase| phase == Phase::Unhealthy) {
+        SignedDuration::from_secs(5)
+    } else {
+        SignedDuration::from_mins(1)
+    }
+}
+
+/// Machines of a pool that should exist.
+struct PoolNames {
+    /// Existing and reserved names.
+    all: Vec<String>,
+    /// Whether some have no objects yet.
+    has_new: bool,
+    /// The highest ordinal to record before more machines can be created.
+    record: Option<u32>,
+}
+
+fn machine_names(context: &Context<'_>, plan: &mut PlanBuilder, pool: &Pool) -> PoolNames {
+    // A failed machine counts until it is removed. It may still recover, which would make its
+    // replacement surplus.
+    let is_kept = |m: &&MachineView<'_>| m.phase() != Phase::Leaving;
+    let mut all = context
+        .machines
+        .values()
+        .filter(|m| m.pool == pool.name)
+        .filter(is_kept)
+        .map(|m| m.name.clone())
+        .collect::<Vec<_>>();
+    let existing = count(all.len());
+    let size = target_size(context, plan, (pool, existing));
+    plan.size(&pool.name, size);
+    let missing = size.saturating_sub(existing);
+    let reserved = context.ordinals().reserved(&pool.name);
+    let unrecorded = missing.saturating_sub(count(reserved.len()));
+    all.extend(
+        reserved
+            .into_iter()
+            .take(usize::try_from(missing).unwrap_or(usize::MAX)),
+    );
+    PoolNames {
+        has_new: missing > 0,
+        record: (unrecorded > 0).then(|| context.ordinals().last(&pool.name) + unrecorded),
+        all,
+    }
+}
+
+pub(super) fn count(number: usize) -> u32 {
+    u32::try_from(number).unwrap_or(u32::MAX)
+}
+
+/// Returns the number of machines that the pool should have now, including surge.
+fn target_size(
+    context: &Context<'_>,
+    plan: &mut PlanBuilder,
+    (pool, existing): (&Pool, u32),
+) -> u32 {
+    let target = rollout::target(context, pool);
+    if let Some(note) = &target.message {
+        if target.is_stuck {
+            plan.block_on_user(Reason::Outdated, note);
+        } else {
+            plan.block(Reason::Outdated, note);
+        }
+    }
+    if existing < pool.replicas && waits_for_control_plane(context, plan, pool) {
+        return existing;
+    }
+    let mut size = schedulable_size(context, plan, (pool, existing));
+    if size >= pool.replicas {
+        size = size.saturating_add(count(target.surge));
+    }
+    capacity::admitted_size(context, plan, (pool, existing, size))
+}
+
+/// A kubelet must not be newer than any API server, so new workers wait for the control-plane
+/// upgrade.
+fn waits_for_control_plane(context: &Context<'_>, plan: &mut PlanBuilder, pool: &Pool) -> bool {
+    let version = rollout::old_control_plane_version(context).filter(|_| pool.role == Role::Worker);
+    let Some(version) = version else {
+        return false;
+    };
+    plan.block(
+        Reason::Outdated,
+        format!(
+            "New machines in pool {} are waiting for the control plane to reach {} (now {version})",
+            pool.name, context.desired.version
+        ),
+    );
+    true
+}
+
+/// Returns how many replicas the hosts can run, and reports any shortfall.
+fn schedulable_size(
+    context: &Context<'_>,
+    plan: &mut PlanBuilder,
+    (pool, existing): (&Pool, u32),
+) -> u32 {
+    let existing = usize::try_from(existing).unwrap_or(usize::MAX);
+    let size = count(rollout::attainable_size(context, pool, existing));
+    if size >= pool.replicas {
+        return size;
+    }
+    let refusals = host_refusals(pool, context.observed);
+    let hosts = context.observed.infra.hosts.len();
+    let eligible = hosts - refusals.len();
+    let reasons = refusals
+        .iter()
+        .map(|(host, reason)| format!("{host} {reason}"))
+        .collect::<Vec<_>>();
+    let detail = if reasons.is_empty() {
+        String::new()
+    } else {
+        format!(": {}", reasons.join("; "))
+    };
+    let (need, mut advice) = match pool.replicas {
+        1 => (
+            "The control-plane machine needs a host".to_owned(),
+            "Add a host".to_owned(),
+        ),
+        many => (
+            format!("{many} control-plane machines need one host each"),
+            format!(
+                "The control plane is limited to {size}: add hosts or lower spec.controlPlane.replicas"
+            ),
+        ),
+    };
+    if refusals
+        .iter()
+        .any(|(_, reason)| reason.is_missing_cpu_manager())
+    {
+        advice.push_str(". For hosts without the CPU manager, set machine.dedicatedCPU: false");
+    }
+    plan.block(
+        Reason::TooFewHosts,
+        format!("{need}, but {eligible} of {hosts} hosts are eligible{detail}. {advice}"),
+    );
+    size
+}
+
+/// Reports machines that a user stopped. The operator never restarts them.
+fn report_stopped(context: &Context<'_>, plan: &mut PlanBuilder) {
+    let stopped = |m: &&MachineView<'_>| m.phase() == Phase::Stopped;
+    for machine in context.machines.values().filter(stopped) {
+        let name = &machine.name;
+        plan.block_on_user(
+            Reason::StoppedByUser,
+            format!(
+                "{name} was stopped by a user: start it with `virtctl start {name} -n {}`",
+                context.desired.identity.namespace
+            ),
+        );
+    }
+}
+
+/// Creates a machine's missing objects. Disks and the address Service come first, so that they are
+/// ready when the machine may boot.
+fn create_machine(context: &Context<'_>, plan: &mut PlanBuilder, (pool, name): (&Pool, &String)) {
+    let machine = context.machines.get(name);
+    if let Some(adopted) = machine.filter(|machine| machine.adopted) {
+        disruption::report_lost_member(context, plan, adopted);
+        return;
+    }
+    let must_skip = |m: &MachineView<'_>| {
+        has_vm_or_vmi(m)
+            || is_abandoned(context, m)
+            || addresses::is_service_missing(m)
+            || disruption::will_replace(context, m)
+    };
+    if machine.is_some_and(|machine| must_skip(machine) || !check_root_disk(plan, machine)) {
+        return;
+    }
+    let desired = context.desired;
+    if check_name_conflict(context, plan, name)
+        || check_name_conflict(context, plan, &names::root_disk(name))
+    {
+        return;
+    }
+    let has_user_data = machine.is_some_and(|machine| machine.user_data.is_some());
+    if !has_user_data && let Some(blocker) = creation_blocker(context, pool) {
+        plan.block_once(blocker);
+        return;
+    }
+    let service = machine.and_then(|machine| machine.service);
+    let has_service_address = desired.has_service_address(pool.role);
+    if has_service_address && service.is_none() {
+        plan.push(Action::Create(render::address_service(desired, pool, name)));
+    }
+    storage::create_disks(context, plan, pool, name);
+    if machine.is_some_and(|machine| storage::delete_outdated_disks(context, plan, pool, machine)) {
+        return;
+    }
+    // Recreate a deleted VM even if the guest is unreachable, which may be because of this VM.
+    let is_recreated = has_user_data && context.initialised();
+    if !is_recreated {
+        let address = service.and_then(|service| service.cluster_ip.clone());
+        let has_address = !has_service_address || address.is_some();
+        let boot = first_boot(context, plan, (pool, name));
+        let (Some(boot), true, Some(endpoint)) = (boot, has_address, context.endpoint()) else {
+            return;
+        };
+        if !has_user_data {
+            plan.push(Action::WriteUserData(Box::new(UserData {
+                machine: name.clone(),
+                pool: pool.name.clone(),
+                boot,
+                endpoint,
+                address,
+                metadata: render::user_data_metadata(desired, pool, name),
+            })));
+        }
+    }
+    let disk = machine.and_then(|machine| machine.root_disk);
+    let template_hash = disk.and_then(|disk| disk.template_hash.as_deref());
+    let vm = render::virtual_machine(
+        desired,
+        &with_existing_disks(context, pool, name),
+        (name, template_hash),
+    );
+    plan.push(Action::Create(vm));
+}
+
+/// Returns the pool extended by the disks that the machine already has. It needs them to start,
+/// even if the spec has dropped them.
+fn with_existing_disks(context: &Context<'_>, pool: &Pool, name: &str) -> Pool {
+    let mut pool = pool.clone();
+    let machine = &mut pool.machine;
+    let has_etcd_disk = context.observed.disks.contains_key(&names::etcd_disk(name));
+    if machine.etcd_disk.is_none() && has_etcd_disk {
+        // The disk exists, so its size and class do not matter.
+        machine.etcd_disk = Some(machine.root_disk.clone());
+    }
+    let prefix = names::data_disk(name, "");
+    let disks = context
+        .machines
+        .get(name)
+        .into_iter()
+        .flat_map(|view| &view.disks);
+    for disk in disks.filter_map(|(disk, _)| disk.strip_prefix(&prefix)) {
+        if machine.data_disks.iter().all(|data| data.name != disk) {
+            machine.data_disks.push(DataDisk {
+                name: disk.to_owned(),
+                ..DataDisk::default()
+            });
+        }
+    }
+    pool
+}
+
+/// Returns whether a machine that failed to bootstrap can stay down. While etcd is unreachable, a
+/// control-plane machine may be a voter that quorum needs.
+fn is_abandoned(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
+    let may_be_needed =
+        machine.role == Role::ControlPlane && context.observed.etcd.known().is_none();
+    machine.phase() == Phase::Failed && !(may_be_needed && context.initialised())
+}
+
+/// Returns whether the root disk still exists. On an empty disk, etcd would start a new member
+/// under the old name.
+fn check_root_disk(plan: &mut PlanBuilder, machine: &MachineView<'_>) -> bool {
+    if !machine.has_lost_disk() {
+        return true;
+    }
+    plan.block_on_user(
+        Reason::Degraded,
+        format!(
+            "{} cannot start because its root disk was deleted: restore DataVolume {}, or delete \
+             the cluster",
+            machine.name,
+            names::root_disk(&machine.name)
+        ),
+    );
+    false
+}
+
+/// Returns the kubeadm command for the machine, or `None` if it must wait.
+fn first_boot(
+    context: &Context<'_>,
+    plan: &mut PlanBuilder,
+    (pool, name): (&Pool, &str),
+) -> Option<FirstBoot> {
+    if !context.initialised() {
+        let is_first = pool.role == Role::ControlPlane && runs_init(context, pool, name);
+        return is_first.then_some(FirstBoot::Init);
+    }
+    context.observed.guest.known()?;
+    if pool.role == Role::Worker {
+        let is_early = waits_for_control_plane(context, plan, pool);
+        return (!is_early).then_some(FirstBoot::JoinWorker);
+    }
+    // etcd allows one learner at a time, and the kubelet of a second joiner would back off while it
+    // waits. A new voter also enlarges the quorum, so all members must be healthy. A machine counts
+    // as started once its user-data exists.
+    let is_started = |m: &&MachineView<'_>| {
+        let is_other = m.pool == pool.name && m.name != name;
+        is_other && (m.vm.is_some() || m.user_data.is_some())
+    };
+    let control_plane = context.machines.values().filter(is_started);
+    let mut others = control_plane.filter(|m| m.phase() != Phase::Leaving);
+    let no_join_in_progress =
+        others.all(|m| m.has_joined() || m.votes()) && !plan.starts_join(&pool.name);
+    let members = &context.observed.etcd.known()?.members;
+    let is_etcd_healthy = members.iter().all(|m| m.healthy && !m.learner);
+    let ready = no_join_in_progress && is_etcd_healthy && kubeadm::ensure_config(context, plan);
+    ready.then_some(FirstBoot::JoinControlPlane)
+}
+
+fn has_vm_or_vmi(machine: &MachineView<'_>) -> bool {
+    machine.vm.is_some() || machine.instance.is_some()
+}
+
+/// Returns whether this machine runs `kubeadm init`: it has started to, or has the lowest ordinal.
+/// A failed predecessor must be off first, or kubeadm could write to the old API server through the
+/// endpoint.
+fn runs_init(context: &Context<'_>, pool: &Pool, name: &str) -> bool {
+    let of_pool = || context.machines.values().filter(|m| m.pool == pool.name);
+    if of_pool().any(|m| m.name != name && has_vm_or_vmi(m)) {
+        return false;
+    }
+    let is_kept = |m: &&MachineView<'_>| !matches!(m.phase(), Phase::Leaving | Phase::Failed);
+    let first = of_pool()
+        .filter(is_kept)
+        .min_by_key(|m| (m.user_data.is_none(), m.ordinal));
+    first.is_none_or(|first| first.name == name)
+}

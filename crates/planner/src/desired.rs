@@ -1,0 +1,253 @@
+//! The desired state: a parsed and validated GuestCluster spec.
+
+mod pool;
+mod validation;
+
+use guestcluster_api::GuestCluster;
+use guestcluster_api::labels::{self, Role};
+use guestcluster_api::names;
+use guestcluster_api::spec::{
+    Binding, CapacityPolicy, CapacityScope, Cni, CoLocation, ControlPlane, DiskPolicy, Endpoint,
+    GuestNetwork, Image, Profile, Topology,
+};
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+
+use crate::cidr::Cidr;
+
+pub use pool::{Pool, placement_requirements};
+
+/// Settings of the operator that a plan depends on.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Settings {
+    /// Infrastructure Pod CIDRs, in addition to those on its Nodes.
+    pub infra_pod_ranges: Vec<Cidr>,
+    /// Infrastructure Service CIDRs, in addition to its ServiceCIDR objects.
+    pub infra_service_ranges: Vec<Cidr>,
+    /// How long a machine may be unhealthy before it is replaced; `None` means
+    /// [`Settings::UNHEALTHY_AFTER`].
+    pub unhealthy_after: Option<SignedDuration>,
+}
+
+impl Settings {
+    /// Long enough for a restart, an etcd election and the node controller's grace period.
+    pub const UNHEALTHY_AFTER: SignedDuration = SignedDuration::from_mins(5);
+
+    /// Returns how long a machine may be unhealthy before it is replaced.
+    pub fn unhealthy_after(&self) -> SignedDuration {
+        self.unhealthy_after.unwrap_or(Self::UNHEALTHY_AFTER)
+    }
+}
+
+/// The desired state of a guest cluster.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Desired {
+    /// Object metadata.
+    pub identity: Identity,
+    /// Value of the tenant label.
+    pub tenant: String,
+    /// Kubernetes version, such as `v1.36.3`.
+    pub version: String,
+    /// Source of the root disks.
+    pub image: Image,
+    /// kubeadm's `imageRepository`.
+    pub image_repository: Option<String>,
+    /// Replaces flannel's default image.
+    pub flannel_image: Option<String>,
+    /// Machines created before this time are replaced once it has passed.
+    pub rollout_after: Option<Timestamp>,
+    /// Where workloads run.
+    pub topology: Topology,
+    /// Production or Lab.
+    pub profile: Profile,
+    /// The control plane's settings.
+    pub control_plane: ControlPlane,
+    /// All pools, the control plane's first.
+    pub pools: Vec<Pool>,
+    /// `spec.network`, unparsed.
+    pub network: GuestNetwork,
+    /// Pod CIDR.
+    pub pod_range: Cidr,
+    /// Service CIDR.
+    pub service_range: Cidr,
+    /// The CNI to install.
+    pub cni: Cni,
+    /// Validity period of machine certificates.
+    pub certificate_life: SignedDuration,
+    /// Deletion protection.
+    pub protected: bool,
+    /// Whether disks are retained on deletion.
+    pub disks: DiskPolicy,
+    /// How a failed N+1 check is handled.
+    pub capacity_policy: CapacityPolicy,
+    /// Failure domain of the N+1 check.
+    pub capacity_scope: CapacityScope,
+    /// How control-plane machines that share a host are handled.
+    pub co_location: CoLocation,
+    /// Bandwidth limit per migration in bytes per second, unparsed.
+    pub migration_bandwidth: Option<String>,
+    /// Reconciliation is paused.
+    pub paused: bool,
+    /// Operator settings.
+    pub settings: Settings,
+}
+
+/// Metadata of a GuestCluster.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Identity {
+    /// Name.
+    pub name: String,
+    /// Namespace.
+    pub namespace: String,
+    /// UID.
+    pub uid: String,
+    /// `metadata.generation`.
+    pub generation: i64,
+    /// Being deleted.
+    pub deleting: bool,
+    /// Has the operator's finalizer.
+    pub finalizer: bool,
+    /// Creation time.
+    pub created: Option<Timestamp>,
+}
+
+/// Validation errors of a spec.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", .0.join("; "))]
+pub struct SpecErrors(pub Vec<String>);
+
+impl Desired {
+    /// Parses and validates a spec. Admission catches most errors, but an object may predate the
+    /// current rules.
+    pub fn parse(cluster: &GuestCluster, settings: &Settings) -> Result<Self, SpecErrors> {
+        let (desired, errors) = Self::read(cluster, settings);
+        // An invalid spec must not block deletion.
+        if errors.is_empty() || desired.identity.deleting {
+            Ok(desired)
+        } else {
+            Err(SpecErrors(errors))
+        }
+    }
+
+    /// A specification as far as it can be read, and what is wrong with it.
+    pub fn read(cluster: &GuestCluster, settings: &Settings) -> (Self, Vec<String>) {
+        let spec = &cluster.spec;
+        let mut errors = Vec::new();
+        let mut parse_cidr = |path: &str, text: &str| match text.parse::<Cidr>() {
+            Ok(cidr) => Some(cidr),
+            Err(error) => {
+                errors.push(format!("{path}: {error}"));
+                None
+            }
+        };
+        let pod_range = parse_cidr("spec.network.podCIDR", &spec.network.pod_cidr);
+        let service_range = parse_cidr("spec.network.serviceCIDR", &spec.network.service_cidr);
+        let period = &spec.control_plane.certificate_validity_period;
+        let validity = period.parse().unwrap_or_else(|_| {
+            errors.push(format!(
+                "spec.controlPlane.certificateValidityPeriod: {period:?} is not a duration such as 8760h"
+            ));
+            SignedDuration::ZERO
+        });
+        validation::check(spec, &mut errors);
+        let pools = pool::pools(spec, &mut errors);
+        let identity = identity(cluster);
+        if identity.name.len() > names::MAX_CLUSTER || identity.name.contains('.') {
+            errors.push(format!(
+                "metadata.name: {:?} cannot be used in hostnames: use at most {} characters and no dots",
+                identity.name,
+                names::MAX_CLUSTER
+            ));
+        }
+        let desired = Self {
+            tenant: spec
+                .tenant
+                .clone()
+                .unwrap_or_else(|| identity.namespace.clone()),
+            identity,
+            version: spec.version.clone(),
+            image: spec.image.clone(),
+            image_repository: spec.image_repository.clone(),
+            flannel_image: spec.addons.flannel_image.clone(),
+            rollout_after: spec.rollout_after.as_ref().map(|time| time.0),
+            topology: spec.topology,
+            profile: spec.profile,
+            control_plane: spec.control_plane.clone(),
+            pools,
+            network: spec.network.clone(),
+            pod_range: pod_range.unwrap_or_default(),
+            service_range: service_range.unwrap_or_default(),
+            cni: spec.addons.cni,
+            certificate_life: validity,
+            protected: spec.deletion.protected,
+            disks: spec.deletion.disks,
+            capacity_policy: spec.capacity_policy,
+            capacity_scope: spec.capacity_scope,
+            co_location: spec.repair.co_location,
+            migration_bandwidth: spec.maintenance.migration.bandwidth_per_migration.clone(),
+            paused: spec.paused,
+            settings: settings.clone(),
+        };
+        (desired, errors)
+    }
+
+    /// Returns the named pool.
+    pub fn pool(&self, name: &str) -> Option<&Pool> {
+        self.pools.iter().find(|pool| pool.name == name)
+    }
+
+    /// Returns whether machines of this role have an address Service. Workers need one only with
+    /// masquerade, where all machines have the same interface IP.
+    pub fn has_service_address(&self, role: Role) -> bool {
+        role == Role::ControlPlane || self.is_masqueraded()
+    }
+
+    /// Returns whether machines use the masquerade binding.
+    pub fn is_masqueraded(&self) -> bool {
+        self.network.machine.binding == Binding::Masquerade
+    }
+
+    /// Returns the endpoint settings.
+    pub const fn endpoint(&self) -> &Endpoint {
+        &self.control_plane.endpoint
+    }
+
+    /// Identifies the images that kube-proxy and CoreDNS should run: `[repository:]version`.
+    pub fn addons_revision(&self) -> String {
+        match &self.image_repository {
+            Some(repository) => format!("{repository}:{}", self.version),
+            None => self.version.clone(),
+        }
+    }
+
+    /// Returns the desired number of control-plane machines.
+    pub fn control_plane_size(&self) -> u32 {
+        self.pool(names::CONTROL_PLANE_POOL)
+            .map_or(0, |pool| pool.replicas)
+    }
+
+    /// Returns the desired number of workers in all pools.
+    pub fn worker_count(&self) -> u32 {
+        self.pools
+            .iter()
+            .filter(|pool| pool.role == Role::Worker)
+            .map(|pool| pool.replicas)
+            .sum()
+    }
+}
+
+fn identity(cluster: &GuestCluster) -> Identity {
+    let meta = &cluster.metadata;
+    Identity {
+        name: meta.name.clone().unwrap_or_default(),
+        namespace: meta.namespace.clone().unwrap_or_default(),
+        uid: meta.uid.clone().unwrap_or_default(),
+        generation: meta.generation.unwrap_or_default(),
+        deleting: meta.deletion_timestamp.is_some(),
+        finalizer: meta
+            .finalizers
+            .iter()
+            .flatten()
+            .any(|f| f == labels::FINALIZER),
+        created: meta.creation_timestamp.as_ref().map(|time| time.0),
+    }
+}

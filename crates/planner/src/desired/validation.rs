@@ -1,0 +1,239 @@
+//! Spec validation that the CRD cannot do, or did not do when the object was stored.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use guestcluster_api::spec::{
+    ControlPlane, Endpoint, Kubelet, Machine, NodeConfig, Profile, Topology,
+};
+use guestcluster_api::{GuestClusterSpec, labels};
+use guestcluster_bootstrap::{argument, is_domain, node_label};
+use guestcluster_capacity::Quantity;
+use guestcluster_pki::Certificate;
+
+/// Label and annotation domains that steer the operator, KubeVirt or the infrastructure's network, or
+/// that run code in the launcher Pod.
+const RESERVED_DOMAINS: [&str; 10] = [
+    labels::GROUP,
+    "kubevirt.io",
+    "cluster.x-k8s.io",
+    "cni.cncf.io",
+    "multus-cni.io",
+    "cni.projectcalico.org",
+    "k8s.ovn.org",
+    "security.beta.kubernetes.io",
+    "hook.backup.velero.io",
+    "hook.restore.velero.io",
+];
+
+/// Kubelet flags on which a machine's identity depends.
+const RESERVED_KUBELET_ARGS: [&str; 8] = [
+    "bootstrap-kubeconfig",
+    "config",
+    "hostname-override",
+    "kubeconfig",
+    "node-ip",
+    "node-labels",
+    "provider-id",
+    "register-with-taints",
+];
+
+const RESERVABLE: [&str; 4] = ["cpu", "memory", "ephemeral-storage", "pid"];
+const EVICTION_SIGNALS: [&str; 6] = [
+    "memory.available",
+    "nodefs.available",
+    "nodefs.inodesFree",
+    "imagefs.available",
+    "imagefs.inodesFree",
+    "pid.available",
+];
+
+pub(super) fn check(spec: &GuestClusterSpec, errors: &mut Vec<String>) {
+    let control_plane = &spec.control_plane;
+    check_sans(&control_plane.endpoint, errors);
+    check_topology(spec, errors);
+    check_arguments(control_plane, errors);
+    check_api_server(control_plane, errors);
+    check_node("spec", &spec.node, errors);
+    check_node("spec.controlPlane", &control_plane.node, errors);
+    check_metadata("spec.controlPlane", &control_plane.machine, errors);
+    for pool in &spec.workers {
+        let path = format!("spec.workers[{}]", pool.name);
+        check_node(&path, &pool.node, errors);
+        check_metadata(&path, &pool.machine, errors);
+    }
+}
+
+fn check_api_server(control_plane: &ControlPlane, errors: &mut Vec<String>) {
+    let oidc = control_plane.oidc.as_ref();
+    for (is_set, field, flag) in [
+        (
+            control_plane.encryption_at_rest,
+            "encryptionAtRest",
+            "encryption-provider-config",
+        ),
+        (control_plane.audit.is_some(), "audit", "audit-policy-file"),
+        (oidc.is_some(), "oidc", "authentication-config"),
+    ] {
+        if is_set && control_plane.api_server.extra_args.contains_key(flag) {
+            errors.push(format!(
+                "spec.controlPlane.apiServer.extraArgs: {flag} conflicts with spec.controlPlane.{field}: \
+                 remove the flag"
+            ));
+        }
+    }
+    if let Some(Err(error)) = oidc
+        .and_then(|oidc| oidc.ca.as_deref())
+        .map(Certificate::from_pem_bundle)
+    {
+        errors.push(format!("spec.controlPlane.oidc.ca: {error}"));
+    }
+}
+
+fn check_metadata(path: &str, machine: &Machine, errors: &mut Vec<String>) {
+    let labels = machine
+        .labels
+        .iter()
+        .map(|(key, value)| ("labels", key, &**value));
+    let annotations = machine
+        .annotations
+        .keys()
+        .map(|key| ("annotations", key, ""));
+    for (field, key, value) in labels.chain(annotations) {
+        let domain = format!(".{}", key.split('/').next().unwrap_or_default());
+        let is_within = |reserved: &&str| domain.ends_with(&format!(".{reserved}"));
+        if let Err(error) = node_label(key, value) {
+            errors.push(format!("{path}.machine.{field}: {error}"));
+        } else if key == labels::MANAGED_BY || RESERVED_DOMAINS.iter().any(is_within) {
+            errors.push(format!(
+                "{path}.machine.{field}: the key {key} is reserved: remove it"
+            ));
+        }
+    }
+}
+
+fn check_node(path: &str, node: &NodeConfig, errors: &mut Vec<String>) {
+    for (index, pem) in node.trusted_cas.iter().enumerate() {
+        if let Err(error) = Certificate::from_pem_bundle(pem) {
+            errors.push(format!("{path}.node.trustedCAs[{index}]: {error}"));
+        }
+    }
+    let files = node.files.iter().map(|file| ("files", &file.path));
+    let mirrors = node
+        .registry_mirrors
+        .iter()
+        .map(|mirror| ("registryMirrors", &mirror.registry));
+    let mut listed = BTreeSet::new();
+    for (field, key) in files.chain(mirrors).filter(|entry| !listed.insert(*entry)) {
+        errors.push(format!("{path}.node.{field}: {key} is listed twice"));
+    }
+    check_kubelet(&format!("{path}.node.kubelet"), &node.kubelet, errors);
+}
+
+fn check_kubelet(path: &str, kubelet: &Kubelet, errors: &mut Vec<String>) {
+    for (name, value) in &kubelet.extra_args {
+        if let Err(error) = argument(name, value) {
+            errors.push(format!("{path}.extraArgs: {error}"));
+        } else if RESERVED_KUBELET_ARGS.contains(&name.as_str()) {
+            errors.push(format!(
+                "{path}.extraArgs: the operator sets {name}: remove it"
+            ));
+        }
+    }
+    for (field, amounts, keys) in [
+        ("kubeReserved", &kubelet.kube_reserved, &RESERVABLE[..]),
+        ("systemReserved", &kubelet.system_reserved, &RESERVABLE),
+        ("evictionHard", &kubelet.eviction_hard, &EVICTION_SIGNALS),
+    ] {
+        for (key, value) in amounts {
+            let is_valid = match value.strip_suffix('%').filter(|_| field == "evictionHard") {
+                Some(percent) => percent
+                    .parse()
+                    .is_ok_and(|p: f32| (0.0..=100.0).contains(&p)),
+                None => value
+                    .parse()
+                    .is_ok_and(|amount: Quantity| amount.milli() >= 0),
+            };
+            if !keys.contains(&key.as_str()) {
+                errors.push(format!(
+                    "{path}.{field}: unknown key {key:?}: use one of {}",
+                    keys.join(", ")
+                ));
+            } else if !is_valid {
+                errors.push(format!(
+                    "{path}.{field}.{key}: {value:?} is not a quantity such as 500Mi"
+                ));
+            }
+        }
+    }
+}
+
+/// kubeadm drops invalid SANs, which would cause an endless rollout.
+fn check_sans(endpoint: &Endpoint, errors: &mut Vec<String>) {
+    let names = endpoint.cert_sans.iter().map(|name| ("certSANs", name));
+    let host = endpoint.host.iter().map(|name| ("host", name));
+    for (field, name) in host.chain(names) {
+        let rest = name.strip_prefix("*.").unwrap_or(name);
+        let is_name = is_domain(rest) && rest.contains(|c: char| c.is_ascii_lowercase());
+        if !is_name && name.parse::<IpAddr>().is_err() {
+            errors.push(format!(
+                "spec.controlPlane.endpoint.{field}: {name:?} is neither an IP address nor a DNS name"
+            ));
+        }
+    }
+}
+
+/// One invalid argument would block the creation of every machine.
+fn check_arguments(control_plane: &ControlPlane, errors: &mut Vec<String>) {
+    let components = [
+        ("apiServer", &control_plane.api_server),
+        ("controllerManager", &control_plane.controller_manager),
+        ("scheduler", &control_plane.scheduler),
+        ("etcd", &control_plane.etcd),
+    ];
+    for (component, settings) in components {
+        let checked = settings
+            .extra_args
+            .iter()
+            .map(|(name, value)| argument(name, value));
+        let path = format!("spec.controlPlane.{component}.extraArgs");
+        errors.extend(checked.filter_map(|result| Some(format!("{path}: {}", result.err()?))));
+    }
+}
+
+/// Checks replicas, pools and devices.
+fn check_topology(spec: &GuestClusterSpec, errors: &mut Vec<String>) {
+    let mut reject = |is_invalid: bool, message: &str| {
+        if is_invalid {
+            errors.push(message.to_owned());
+        }
+    };
+    let replicas = spec.control_plane.replicas;
+    reject(
+        ![1, 3, 5].contains(&replicas),
+        "spec.controlPlane.replicas: must be 1, 3 or 5",
+    );
+    reject(
+        spec.profile == Profile::Lab && replicas != 1,
+        "spec.controlPlane.replicas: must be 1 for profile Lab",
+    );
+    reject(
+        spec.topology == Topology::Converged && !spec.workers.is_empty(),
+        "spec.workers: topology Converged has no worker pools: remove them",
+    );
+    for pool in &spec.workers {
+        let names = pool.devices.iter().map(|device| &device.device_name);
+        let names: BTreeSet<_> = names.collect();
+        let counts_valid = pool
+            .devices
+            .iter()
+            .all(|device| (1..=16).contains(&device.count));
+        reject(
+            names.len() < pool.devices.len() || !counts_valid,
+            &format!(
+                "spec.workers[{}].devices: list each device once, with a count from 1 to 16",
+                pool.name
+            ),
+        );
+    }
+}

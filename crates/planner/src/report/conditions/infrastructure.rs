@@ -1,0 +1,267 @@
+//! The Accepted, PlacementHealthy, LiveMigratable, CertificatesReady and EndpointReady conditions.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use guestcluster_api::Reason;
+use guestcluster_api::labels::{self, Role};
+use guestcluster_api::names;
+use guestcluster_api::spec::Profile;
+
+use super::{Facts, Status, Verdict, blocked_by, capacity, devices, no, yes};
+use crate::action::CaKind;
+use crate::decide::{MIGRATION_LIMIT, endpoint, host_refusals, preflight_error, preflight_warning};
+use crate::desired::Pool;
+use crate::machines::MachineView;
+use crate::observed::{Migratable, Probe};
+use crate::render;
+
+pub(super) fn accepted(facts: &Facts<'_>) -> Verdict {
+    if let Some(error) = preflight_error(facts.desired, facts.observed, facts.status) {
+        return no(error.reason, error.message);
+    }
+    if let Some(warning) = preflight_warning(facts.desired, facts.observed) {
+        return yes(warning.reason, warning.message);
+    }
+    let infra = &facts.observed.infra;
+    let settings = &facts.desired.settings;
+    let pods_known = !infra.pod_ranges.is_empty() || !settings.infra_pod_ranges.is_empty();
+    let services_known =
+        !infra.service_ranges.is_empty() || !settings.infra_service_ranges.is_empty();
+    if !(pods_known && services_known) {
+        return yes(
+            Reason::InfraRangesUnknown,
+            "CIDR overlaps are not fully checked because the infrastructure cluster's CIDRs could \
+             not be detected: set the chart values infra.podCIDRs and infra.serviceCIDRs",
+        );
+    }
+    yes(Reason::Settled, "Preflight checks passed")
+}
+
+pub(super) fn placement(facts: &Facts<'_>) -> Verdict {
+    if let Some(verdict) = blocked_by(facts, &[Reason::TooFewHosts]) {
+        return verdict;
+    }
+    let mut hosts: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for machine in facts
+        .machines
+        .values()
+        .filter(|m| m.role == Role::ControlPlane)
+    {
+        if let Some(host) = machine.host() {
+            hosts.entry(host).or_default().push(&machine.name);
+        }
+    }
+    let lab = facts.desired.profile == Profile::Lab;
+    let shared = hosts.iter().find(|(_, names)| names.len() > 1 && !lab);
+    if let Some((host, names)) = shared {
+        return blocked_by(facts, &[Reason::HostShared]).unwrap_or_else(|| {
+            let machines = names.join(" and ");
+            let message = format!(
+                "Control-plane machines {machines} share host {host} and would fail together"
+            );
+            no(Reason::HostShared, message)
+        });
+    }
+    if let Some(verdict) = capacity::tenant_cap_exceeded(facts) {
+        return verdict;
+    }
+    let unschedulable = facts.machines.values().find_map(|m| {
+        let reason = m.instance.and_then(|vmi| vmi.unschedulable.as_ref())?;
+        let device_hint = devices::missing_device_hint(facts, m);
+        let device_hint = device_hint.map(|hint| format!("; {hint}"));
+        let device_hint = device_hint.unwrap_or_default();
+        let hint = cpu_manager_hint(facts, m).unwrap_or_default();
+        Some(format!(
+            "{} is unschedulable: {reason}{device_hint}{hint}",
+            m.name
+        ))
+    });
+    if let Some(message) = unschedulable {
+        return no(Reason::Unschedulable, message);
+    }
+    if hosts.is_empty() {
+        return (
+            Status::Unknown,
+            Reason::Pending,
+            "No control-plane VM is scheduled yet".to_owned(),
+        );
+    }
+    if lab {
+        return yes(
+            Reason::LabProfile,
+            lab_message(facts, hosts.keys().copied()),
+        );
+    }
+    let zones = zones(facts, hosts.keys().copied());
+    yes(
+        Reason::Spread,
+        format!(
+            "{} on {}{zones}",
+            pluralize(hosts.values().map(Vec::len).sum(), "control-plane machine"),
+            pluralize(hosts.len(), "host")
+        ),
+    )
+}
+
+/// The scheduler reports only that a node selector does not match.
+fn cpu_manager_hint(facts: &Facts<'_>, machine: &MachineView<'_>) -> Option<&'static str> {
+    let refusals = host_refusals(facts.desired.pool(&machine.pool)?, facts.observed);
+    let is_missing = refusals
+        .iter()
+        .any(|(_, reason)| reason.is_missing_cpu_manager());
+    is_missing.then_some("; for hosts without the CPU manager, set machine.dedicatedCPU: false")
+}
+
+/// Evaluates machines without devices. The message has no counts, which would change on every boot.
+pub(super) fn live_migratable(facts: &Facts<'_>) -> Verdict {
+    let reported = || {
+        let has_devices =
+            |m: &MachineView<'_>| facts.desired.pool(&m.pool).is_some_and(Pool::has_devices);
+        let machines = facts.machines.values().filter(move |m| !has_devices(m));
+        machines.filter_map(|machine| Some((machine, &machine.instance?.migratable)))
+    };
+    let pinned = reported().find_map(|(machine, migratable)| match migratable {
+        Migratable::No(reason) => Some((&machine.name, reason)),
+        Migratable::Yes | Migratable::Unknown => None,
+    });
+    if let Some((name, reason)) = pinned {
+        return no(
+            Reason::NotMigratable,
+            format!(
+                "{name} cannot live-migrate ({reason}), so a host drain restarts it. Live \
+                 migration needs binding Masquerade, and accessMode ReadWriteMany on every disk"
+            ),
+        );
+    }
+    if reported().any(|(_, migratable)| *migratable == Migratable::Yes) {
+        return bandwidth_too_low(facts)
+            .unwrap_or_else(|| yes(Reason::Migratable, migratable_message(facts)));
+    }
+    let message = "No VMI has reported whether it can live-migrate yet";
+    (Status::Unknown, Reason::Pending, message.to_owned())
+}
+
+/// Reports a pool whose migrations would time out at the configured bandwidth.
+fn bandwidth_too_low(facts: &Facts<'_>) -> Option<Verdict> {
+    let bandwidth = facts.desired.migration_bandwidth.as_ref()?;
+    let mut pools = facts.desired.pools.iter();
+    let is_slow = |pool: &&Pool| !render::migrates_within(facts.desired, pool, MIGRATION_LIMIT);
+    let pool = pools.find(is_slow)?;
+    Some(no(
+        Reason::NotMigratable,
+        format!(
+            "At {bandwidth}/s, live-migrating {} of memory in pool {} takes more than {} minutes, \
+             so a host drain restarts its machines: raise \
+             spec.maintenance.migration.bandwidthPerMigration",
+            pool.machine.memory,
+            pool.name,
+            MIGRATION_LIMIT.as_mins()
+        ),
+    ))
+}
+
+fn migratable_message(facts: &Facts<'_>) -> String {
+    let mut message = "Machines can live-migrate".to_owned();
+    let is_limited = facts.desired.migration_bandwidth.is_some();
+    if is_limited && facts.observed.migration_policies.is_none() {
+        message.push_str(
+            "; spec.maintenance.migration.bandwidthPerMigration has no effect until KubeVirt's \
+             MigrationPolicy CRD is installed",
+        );
+    }
+    message
+}
+
+/// Warns that a Lab guest is not highly available.
+fn lab_message<'a>(facts: &Facts<'_>, control_plane: impl Iterator<Item = &'a str>) -> String {
+    let machines = facts.machines.values().filter_map(MachineView::host);
+    let count = machines.clone().count();
+    let hosts: BTreeSet<&str> = machines.collect();
+    format!(
+        "Profile Lab is not highly available: the control plane goes down if {} fails; {} on {}",
+        control_plane.collect::<Vec<_>>().join(" or "),
+        pluralize(count, "machine"),
+        hosts.into_iter().collect::<Vec<_>>().join(", ")
+    )
+}
+
+fn zones<'a>(facts: &Facts<'_>, hosts: impl Iterator<Item = &'a str>) -> String {
+    let named: BTreeSet<&str> = hosts.collect();
+    let zones: BTreeSet<&String> = facts
+        .observed
+        .infra
+        .hosts
+        .iter()
+        .filter(|host| named.contains(host.name.as_str()))
+        .filter_map(|host| host.labels.get(labels::ZONE))
+        .collect();
+    if zones.is_empty() {
+        String::new()
+    } else {
+        format!(" in {}", pluralize(zones.len(), "zone"))
+    }
+}
+
+pub(super) fn pluralize(number: usize, noun: &str) -> String {
+    let suffix = if number == 1 { "" } else { "s" };
+    format!("{number} {noun}{suffix}")
+}
+
+pub(super) fn certificates(facts: &Facts<'_>) -> Verdict {
+    if let Some(verdict) = blocked_by(facts, &[Reason::CertificateDamaged]) {
+        return verdict;
+    }
+    let cluster = &facts.desired.identity.name;
+    let mut names: Vec<String> = CaKind::required(facts.desired)
+        .map(|a| a.secret(cluster))
+        .collect();
+    names.push(names::secrets::kubeconfig(cluster));
+    match names
+        .iter()
+        .find(|name| !facts.observed.secrets.contains_key(*name))
+    {
+        None => yes(Reason::Settled, "All CA Secrets and the kubeconfig exist"),
+        Some(name) => no(
+            Reason::CertificatesPending,
+            format!("Secret {name} has not been created yet"),
+        ),
+    }
+}
+
+pub(super) fn endpoint_ready(facts: &Facts<'_>) -> Verdict {
+    let (Some(new), Some(current)) = (
+        endpoint::requested(facts.desired, facts.observed),
+        facts.status.endpoint.as_deref(),
+    ) else {
+        return blocked_by(facts, &[Reason::EndpointPending]).unwrap_or_else(|| {
+            no(
+                Reason::EndpointPending,
+                "The endpoint Service has not been created yet",
+            )
+        });
+    };
+    if let Probe::Unreachable(reason) = &facts.observed.endpoint {
+        return (
+            Status::Unknown,
+            Reason::EndpointUnreachable,
+            format!(
+                "The guest API is up, but the operator cannot reach its endpoint {current} \
+                 ({reason}): check the load balancer and firewall rules"
+            ),
+        );
+    }
+    let next = endpoint::server(&new);
+    if next == current {
+        return yes(Reason::Settled, format!("The API endpoint is {current}"));
+    }
+    let pending = endpoint::machines_missing_san(facts.observed, facts.machines, &new.0);
+    yes(
+        Reason::Outdated,
+        format!(
+            "The API endpoint is {current}. It changes to {next} once all API server certificates \
+             have the SAN {}: waiting for {}",
+            new.0,
+            pending.join(", ")
+        ),
+    )
+}

@@ -1,0 +1,369 @@
+//! Regression tests for bugs found by simulation.
+
+use guestcluster_planner::machines::recorded;
+use guestcluster_testkit::build::ClusterBuilder;
+use guestcluster_testkit::model::RECONCILE;
+use guestcluster_testkit::{ReconcileFault, Step, Transition, World, cluster, guest_infra};
+
+const MAX_TICKS: u32 = 2400;
+
+fn prod() -> ClusterBuilder {
+    cluster("prod").control_plane(3).workers("general", 1)
+}
+
+fn settled(cluster: ClusterBuilder) -> World {
+    let mut world = World::new(11, cluster.build());
+    settle(&mut world);
+    world
+}
+
+fn settle(world: &mut World) {
+    assert!(
+        world.run_until_settled(MAX_TICKS),
+        "{:#?}\n{}",
+        world.status(),
+        world.log()
+    );
+    assert!(
+        world.violations().is_empty(),
+        "{:#?}\n{}",
+        world.violations(),
+        world.log()
+    );
+}
+
+fn run_until(world: &mut World, done: impl Fn(&World) -> bool) {
+    assert!(
+        world.run_until(MAX_TICKS, |world, _| done(world)),
+        "{}",
+        world.log()
+    );
+}
+
+/// The API server responds before `kubeadm init` finishes. Until it does, no machine can join, so
+/// the guest must not count as initialized.
+#[test]
+fn retries_init_interrupted_after_api_is_up() {
+    let mut world = World::new(11, prod().build());
+    run_until(&mut world, |world| world.has_node("prod-cp-1"));
+    world.power_cycle("prod-cp-1");
+    settle(&mut world);
+    assert_eq!(
+        world.running(),
+        ["prod-cp-2", "prod-cp-3", "prod-cp-4", "prod-general-1"]
+    );
+}
+
+#[test]
+fn recreated_pool_does_not_reuse_names() {
+    let mut world = settled(cluster("prod").workers("general", 0));
+    world.edit(|cluster| cluster.spec.workers[0].replicas = 2);
+    let recorded_two = |world: &World| world.status().workers[0].last_ordinal == 2;
+    run_until(&mut world, recorded_two);
+    let pool = world
+        .cluster()
+        .map(|cluster| cluster.spec.workers.clone())
+        .unwrap_or_default();
+    world.edit(|cluster| cluster.spec.workers.clear());
+    world.reconcile(ReconcileFault::None);
+    world.edit(|cluster| cluster.spec.workers = pool);
+    settle(&mut world);
+    assert_eq!(
+        world.running(),
+        ["prod-cp-1", "prod-general-3", "prod-general-4"]
+    );
+}
+
+/// An old name was reused when more machines were missing than had last been recorded.
+#[test]
+fn scale_up_does_not_reuse_failed_names() {
+    let mut world = settled(cluster("prod").workers("general", 0));
+    world.edit(|cluster| cluster.spec.workers[0].replicas = 2);
+    run_until(&mut world, |world| {
+        world.log().contains("prod-general-2 reaches Started")
+    });
+    world.power_cycle("prod-general-1");
+    world.power_cycle("prod-general-2");
+    world.advance(5);
+    world.edit(|cluster| cluster.spec.workers[0].replicas = 4);
+    settle(&mut world);
+}
+
+#[test]
+fn joined_machine_survives_user_data_deletion() {
+    let mut world = settled(prod());
+    let before = world.object_names();
+    world.delete_secret("prod-cp-3-user-data");
+    for _ in 0..30 {
+        world.advance(1);
+        world.reconcile(ReconcileFault::None);
+    }
+    let lost = |name: &String| name != "Secret prod-cp-3-user-data";
+    assert_eq!(
+        world.object_names(),
+        before.into_iter().filter(lost).collect::<Vec<_>>()
+    );
+    assert!(
+        world.is_ready() && world.violations().is_empty(),
+        "{}",
+        world.log()
+    );
+}
+
+/// A guest without a control plane cannot be probed, so its VMs are recreated without a probe.
+#[test]
+fn recreates_all_deleted_vms_on_their_disks() {
+    let mut world = settled(prod());
+    let machines = world.running();
+    world.step(Step::DisconnectGuest);
+    for _ in 0..5 {
+        world.reconcile(ReconcileFault::None);
+    }
+    for machine in &machines {
+        world.delete_vm(machine);
+    }
+    for _ in 0..60 {
+        world.advance(1);
+        world.reconcile(ReconcileFault::None);
+    }
+    assert_eq!(world.running(), machines, "{}", world.log());
+    world.step(Step::ReconnectGuest);
+    settle(&mut world);
+}
+
+#[test]
+fn removes_failed_learner_before_next_join() {
+    let mut world = World::new(11, prod().build());
+    run_until(&mut world, |world| world.learner() == Some("prod-cp-2"));
+    world.power_cycle("prod-cp-2");
+    settle(&mut world);
+    assert_eq!(world.learner(), None);
+    assert!(!world.running().contains(&"prod-cp-2".to_owned()));
+}
+
+/// An orphaned learner would never start, and would block every later join.
+#[test]
+fn removes_orphaned_learner() {
+    let mut world = World::new(11, prod().build());
+    run_until(&mut world, |world| world.learner() == Some("prod-cp-2"));
+    world.erase("prod-cp-2");
+    settle(&mut world);
+    assert_eq!(
+        world.running(),
+        ["prod-cp-1", "prod-cp-3", "prod-cp-4", "prod-general-1"]
+    );
+}
+
+/// Its kubelet may still register, and a replacement would then be surplus.
+#[test]
+fn interrupted_voter_recovers_without_replacement() {
+    let mut world = World::new(11, prod().build());
+    let voter = |world: &World| world.is_voter("prod-cp-2") && !world.has_node("prod-cp-2");
+    run_until(&mut world, voter);
+    world.power_cycle("prod-cp-2");
+    settle(&mut world);
+    assert_eq!(
+        world.running(),
+        ["prod-cp-1", "prod-cp-2", "prod-cp-3", "prod-general-1"]
+    );
+}
+
+#[test]
+fn settles_with_too_few_hosts() {
+    let mut world = World::new(11, cluster("prod").control_plane(5).build());
+    for _ in 0..300 {
+        world.advance(1);
+        world.reconcile(ReconcileFault::None);
+    }
+    let ready = recorded(&world.status())
+        .filter(|machine| machine.phase == "Ready")
+        .count();
+    assert_eq!(ready, 3, "{}", world.log());
+    assert!(world.is_idle());
+    let (plan, _) = world.dry_run();
+    assert!(
+        matches!(plan.requeue, guestcluster_planner::Requeue::At(at, _)
+        if at.duration_since(world.now()).as_secs() >= 60)
+    );
+}
+
+#[test]
+fn brief_host_outage_replaces_no_machine() {
+    let mut world = settled(prod());
+    let before = world.object_names();
+    for host in 0..4 {
+        world.step(Step::KillHost(host));
+    }
+    for _ in 0..50 {
+        world.reconcile(ReconcileFault::None);
+        world.advance(1);
+    }
+    let is_not_vmi = |name: &String| !name.starts_with("VirtualMachineInstance");
+    let kept = |names: Vec<String>| names.into_iter().filter(is_not_vmi).collect::<Vec<_>>();
+    assert_eq!(kept(world.object_names()), kept(before));
+    world.heal_hosts();
+    settle(&mut world);
+}
+
+/// Returns a settled control plane without a CNI, in single-step mode.
+fn single_stepped(machines: i32, hosts: u32) -> World {
+    let cluster = cluster("prod").control_plane(machines).without_cni();
+    let mut world = World::new(11, cluster.build());
+    world.infra_mut().hosts = guest_infra(hosts).hosts;
+    settle(&mut world);
+    world.single_step()
+}
+
+fn reconcile(world: &mut World, times: usize) {
+    for _ in 0..times {
+        world.transition(&RECONCILE);
+    }
+}
+
+/// After a crash between writing user-data and creating the VM, the next machine started to join
+/// too and waited with its kubelet running.
+#[test]
+fn machine_with_user_data_joins_first() {
+    let mut world = single_stepped(1, 4);
+    world.step(Step::Scale(3));
+    reconcile(&mut world, 2);
+    world.transition(&Transition::Reconcile(ReconcileFault::Crash(1)));
+    reconcile(&mut world, 2);
+    let vms = world
+        .object_names()
+        .into_iter()
+        .filter(|name| name.starts_with("VirtualMachine "));
+    assert_eq!(
+        vms.collect::<Vec<_>>(),
+        ["VirtualMachine prod-cp-1", "VirtualMachine prod-cp-2"],
+        "{}",
+        world.log()
+    );
+    settle(&mut world);
+}
+
+/// Upgrades a single machine until its replacement is a voter without a Node, because the token
+/// expired while the operator was down.
+fn with_interrupted_voter() -> World {
+    let mut world = single_stepped(1, 2);
+    world.step(Step::Upgrade(4));
+    reconcile(&mut world, 3);
+    let joining = "prod-cp-2".to_owned();
+    world.transition(&Transition::StartVmi(joining.clone()));
+    world.transition(&Transition::Boot(joining.clone()));
+    world.transition(&Transition::BootTimeout);
+    reconcile(&mut world, 1);
+    world.transition(&Transition::Boot(joining));
+    assert!(world.is_voter("prod-cp-2") && !world.has_node("prod-cp-2"));
+    world
+}
+
+/// The planner waited for the voter to recover, which it could not do without a VM. etcd lost
+/// quorum and status asked for intervention, although the disk was intact.
+#[test]
+fn recreates_failed_voter_to_restore_quorum() {
+    let mut world = with_interrupted_voter();
+    reconcile(&mut world, 1);
+    world.delete_vm("prod-cp-2");
+    world.transition(&Transition::StopVmi("prod-cp-2".to_owned()));
+    settle(&mut world);
+    assert_eq!(world.running().len(), 1, "{}", world.log());
+}
+
+/// A host is briefly free during a delete-first replacement. The planner surged a fourth machine
+/// for it, which became unschedulable and blocked the rollout.
+#[test]
+fn vacated_host_is_not_used_for_surge() {
+    let mut world = single_stepped(3, 3);
+    world.step(Step::Upgrade(4));
+    settle(&mut world);
+    assert_eq!(world.running(), ["prod-cp-4", "prod-cp-5", "prod-cp-6"]);
+}
+
+/// The drain and the replacement used to wait for each other.
+#[test]
+fn replaces_lost_machine_during_drain() {
+    let mut world = single_stepped(3, 4);
+    world.step(Step::Drain(0));
+    world.delete_vm("prod-cp-2");
+    settle(&mut world);
+    assert_eq!(world.running(), ["prod-cp-1", "prod-cp-3", "prod-cp-4"]);
+}
+
+/// A machine already removed from etcd and a lost machine used to wait for each other.
+#[test]
+fn finishes_removal_once_member_is_removed() {
+    let mut world = single_stepped(5, 6);
+    world.step(Step::Scale(3));
+    run_until(&mut world, |world| !world.is_voter("prod-cp-1"));
+    world.delete_vm("prod-cp-2");
+    world.transition(&Transition::StopVmi("prod-cp-2".to_owned()));
+    settle(&mut world);
+    assert_eq!(world.running(), ["prod-cp-3", "prod-cp-4", "prod-cp-5"]);
+}
+
+/// With two members, neither could be removed if the replacement counted as unhealthy.
+#[test]
+fn replaces_stuck_voter_in_two_member_cluster() {
+    let mut world = with_interrupted_voter();
+    settle(&mut world);
+    assert_eq!(world.running(), ["prod-cp-3"]);
+}
+
+/// The kubeconfig, joins and kube-proxy switch once every API server has the new name as a SAN.
+#[test]
+fn endpoint_rename_replaces_each_machine_once() {
+    let mut world = settled(prod());
+    world.step(Step::Rename(1));
+    settle(&mut world);
+    let observed = world.observe();
+    let server = observed
+        .guest
+        .known()
+        .and_then(|guest| guest.server.clone());
+    assert_eq!(server.as_deref(), Some("api-1.example.com:6443"));
+    assert_eq!(
+        world.running(),
+        ["prod-cp-4", "prod-cp-5", "prod-cp-6", "prod-general-2"]
+    );
+    assert_eq!(world.log().matches("MintKubeconfig").count(), 2);
+    assert_eq!(world.log().matches("MoveEndpoint").count(), 1);
+}
+
+#[test]
+fn reverted_rename_keeps_endpoint() {
+    let mut world = settled(prod());
+    let before = world
+        .observe()
+        .guest
+        .known()
+        .and_then(|guest| guest.server.clone());
+    world.step(Step::Rename(1));
+    run_until(&mut world, |world| world.is_voter("prod-cp-4"));
+    world.edit(|cluster| cluster.spec.control_plane.endpoint.host = None);
+    settle(&mut world);
+    let after = world
+        .observe()
+        .guest
+        .known()
+        .and_then(|guest| guest.server.clone());
+    assert_eq!(after, before);
+    assert!(!world.log().contains("MoveEndpoint"), "{}", world.log());
+}
+
+/// Before it joins, only its VM distinguishes the init machine from the others.
+#[test]
+fn scale_down_keeps_init_machine() {
+    let mut world = World::new(11, cluster("prod").control_plane(3).build());
+    run_until(&mut world, |world| !world.observe().instances.is_empty());
+    world.step(Step::Scale(1));
+    for _ in 0..40 {
+        let (plan, _) = world.dry_run();
+        let is_removed = |left: &std::collections::BTreeMap<_, _>| left.contains_key("prod-cp-1");
+        assert!(!plan.departures.iter().any(is_removed), "{}", world.log());
+        world.advance(1);
+        world.reconcile(ReconcileFault::None);
+    }
+    settle(&mut world);
+    assert_eq!(world.running(), ["prod-cp-1"]);
+}

@@ -1,0 +1,195 @@
+//! Parses the kubeadm configuration out of a machine's user-data.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
+use anyhow::Context as _;
+use guestcluster_pki::Certificate;
+use serde_json::Value;
+
+const KUBEADM_CONFIG_PATH: &str = "/run/kubeadm/kubeadm.yaml";
+const CA_CERT_PATH: &str = "/etc/kubernetes/pki/ca.crt";
+
+/// Parsed user-data.
+#[derive(Clone, Debug, PartialEq)]
+pub enum UserData {
+    /// Runs kubeadm.
+    FirstBoot(Box<FirstBoot>),
+    /// Scrubbed user-data of a machine that has already joined.
+    Restart,
+}
+
+/// The kubeadm configuration.
+#[derive(Clone, Debug, PartialEq)]
+pub struct FirstBoot {
+    /// Name of the Node.
+    pub name: String,
+    /// The kubeadm subcommand.
+    pub command: Command,
+    /// Advertise address of a control-plane machine.
+    pub advertise: Option<Ipv4Addr>,
+    /// Labels that the kubelet registers with.
+    pub labels: BTreeMap<String, String>,
+    /// Taints that the kubelet registers with.
+    pub taints: Value,
+    /// Whether the `mark-control-plane` phase runs.
+    pub mark_control_plane: bool,
+    /// The token, `<id>.<secret>`.
+    pub token: String,
+    /// Hash of the CA's public key, `sha256:…`.
+    pub ca_hash: String,
+    /// `host:port` of the guest's API.
+    pub endpoint: String,
+}
+
+/// `kubeadm init`, or `kubeadm join`.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Command {
+    /// Creates a guest.
+    Init {
+        /// kubeadm's ClusterConfiguration.
+        cluster: Value,
+    },
+    /// Joins a guest.
+    Join {
+        /// Whether to join the control plane.
+        control_plane: bool,
+    },
+}
+
+impl FirstBoot {
+    /// Returns whether the machine runs an API server and etcd.
+    pub fn is_control_plane(&self) -> bool {
+        !matches!(
+            self.command,
+            Command::Join {
+                control_plane: false,
+                ..
+            }
+        )
+    }
+}
+
+impl UserData {
+    /// Reads a `#cloud-config` document.
+    pub fn parse(text: &str) -> anyhow::Result<Self> {
+        let json = text
+            .strip_prefix("#cloud-config")
+            .context("no #cloud-config")?;
+        let config: Value = serde_json::from_str(json)?;
+        let file = |path: &str| {
+            let mut files = config["write_files"].as_array()?.iter();
+            files.find(|file| file["path"] == path)?["content"].as_str()
+        };
+        let Some(text) = file(KUBEADM_CONFIG_PATH) else {
+            return Ok(Self::Restart);
+        };
+        let documents: Vec<Value> = text
+            .split("\n---\n")
+            .map(serde_json::from_str)
+            .collect::<Result<_, _>>()?;
+        first_boot(&documents, file(CA_CERT_PATH)).map(|boot| Self::FirstBoot(Box::new(boot)))
+    }
+}
+
+fn first_boot(documents: &[Value], ca: Option<&str>) -> anyhow::Result<FirstBoot> {
+    let of_kind = |kind: &str| documents.iter().find(|document| document["kind"] == kind);
+    let text = |value: &Value| value.as_str().map(str::to_owned);
+    let (document, command) = match (of_kind("InitConfiguration"), of_kind("JoinConfiguration")) {
+        (Some(init), _) => {
+            let cluster = of_kind("ClusterConfiguration").context("no ClusterConfiguration")?;
+            let cluster = cluster.clone();
+            (init, Command::Init { cluster })
+        }
+        (None, Some(join)) => {
+            let control_plane = join["controlPlane"].is_object();
+            (join, Command::Join { control_plane })
+        }
+        (None, None) => anyhow::bail!("neither init nor join"),
+    };
+    let advertise = ["/localAPIEndpoint", "/controlPlane/localAPIEndpoint"];
+    let advertise = advertise.iter().find_map(|path| {
+        document.pointer(path)?["advertiseAddress"]
+            .as_str()?
+            .parse()
+            .ok()
+    });
+    let registration = &document["nodeRegistration"];
+    let discovery = &document["discovery"]["bootstrapToken"];
+    let (token, endpoint, ca) = match &command {
+        Command::Init { cluster } => {
+            let ca = Certificate::from_pem(ca.context("no CA certificate")?)?;
+            (
+                text(&document["bootstrapTokens"][0]["token"]),
+                text(&cluster["controlPlaneEndpoint"]),
+                Some(ca.public_key_hash().to_string()),
+            )
+        }
+        Command::Join { .. } => (
+            text(&discovery["token"]),
+            text(&discovery["apiServerEndpoint"]),
+            text(&discovery["caCertHashes"][0]),
+        ),
+    };
+    Ok(FirstBoot {
+        name: text(&registration["name"]).context("no Node name")?,
+        command,
+        advertise,
+        labels: labels(&registration["kubeletExtraArgs"]),
+        taints: registration["taints"].clone(),
+        mark_control_plane: document["skipPhases"].is_null(),
+        token: token.context("no token")?,
+        ca_hash: ca.context("no CA hash")?,
+        endpoint: endpoint.context("no endpoint")?,
+    })
+}
+
+fn labels(arguments: &Value) -> BTreeMap<String, String> {
+    let mut arguments = arguments.as_array().into_iter().flatten();
+    let labels = arguments.find(|argument| argument["name"] == "node-labels");
+    let labels = labels.and_then(|argument| argument["value"].as_str());
+    let pairs = labels.unwrap_or_default().split(',');
+    pairs
+        .filter_map(|pair| pair.split_once('='))
+        .map(|(key, value)| (key.to_owned(), value.to_owned()))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::{Command, UserData};
+
+    #[test]
+    fn parses_join_configuration() {
+        let join = json!({
+            "kind": "JoinConfiguration",
+            "discovery": { "bootstrapToken": {
+                "token": "abcdef.0123456789abcdef", "caCertHashes": ["sha256:1"],
+                "apiServerEndpoint": "10.79.0.1:6443",
+            }},
+            "nodeRegistration": { "name": "a-w-1", "taints": [], "kubeletExtraArgs": [
+                { "name": "node-labels", "value": "l=v" },
+            ]},
+        });
+        let files = [json!({ "path": super::KUBEADM_CONFIG_PATH, "content": join.to_string() })];
+        let text = format!("#cloud-config\n{}\n", json!({ "write_files": files }));
+        let UserData::FirstBoot(boot) = UserData::parse(&text).unwrap() else {
+            panic!("expected a first boot");
+        };
+        assert_eq!((&*boot.name, &*boot.labels["l"]), ("a-w-1", "v"));
+        let control_plane = false;
+        assert_eq!(boot.command, Command::Join { control_plane });
+        assert_eq!(
+            (&*boot.ca_hash, &*boot.endpoint),
+            ("sha256:1", "10.79.0.1:6443")
+        );
+    }
+
+    #[test]
+    fn missing_kubeadm_config_means_restart() {
+        let text = "#cloud-config\n{\"write_files\": []}\n";
+        assert_eq!(UserData::parse(text).unwrap(), UserData::Restart);
+    }
+}
