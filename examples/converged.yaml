@@ -1,5 +1,5 @@
-# Three machines that are control plane and workers at once; etcd writes to a disk of its own, which
-# no image pull and no log of a tenant delays.
+# Three control-plane machines that also run workloads. A dedicated disk isolates etcd from image
+# pulls and workload logs.
 apiVersion: guestcluster.dev/v1alpha1
 kind: GuestCluster
 metadata:

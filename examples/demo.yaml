@@ -1,5 +1,5 @@
-# What `cargo xtask demo` applies: the smallest guest with a worker. IMAGE stands for the node image
-# that the demo has built.
+# The smallest guest with a worker. `cargo xtask demo` applies it, replacing IMAGE with the node image
+# that it built.
 apiVersion: guestcluster.dev/v1alpha1
 kind: GuestCluster
 metadata:

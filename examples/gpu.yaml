@@ -1,4 +1,4 @@
-# A pool whose machines hold a GPU of their host each, beside one without.
+# A general worker pool, and a pool with one passthrough GPU per machine.
 apiVersion: guestcluster.dev/v1alpha1
 kind: GuestCluster
 metadata:

@@ -1,4 +1,4 @@
-# Empties host-3 of guests and keeps it empty until this object is deleted:
+# Drains guest machines from host-3 and keeps them off until this object is deleted:
 #   kubectl apply -f examples/hostmaintenance.yaml
 #   kubectl wait hm/host-3-firmware --for=condition=Ready --timeout=30m
 #   kubectl delete hm host-3-firmware
@@ -9,7 +9,7 @@ metadata:
 spec:
   nodeName: host-3
   reason: firmware update
-  # Told in the condition Overdue when it passes; nothing is forced.
+  # Sets the Overdue condition once passed. Nothing is evicted by force.
   deadline: "2027-01-15T06:00:00Z"
-  # Enforce: begin only when all machines find another host. Warn, Ignore: begin all the same.
+  # Enforce starts only if all machines fit on other hosts. Warn and Ignore start regardless.
   capacityPolicy: Enforce

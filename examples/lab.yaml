@@ -1,4 +1,4 @@
-# A cluster of one machine that runs workloads, for trying things out: it goes with its host.
+# A single-node cluster for experiments. It does not tolerate a host failure.
 apiVersion: guestcluster.dev/v1alpha1
 kind: GuestCluster
 metadata:

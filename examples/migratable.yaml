@@ -1,5 +1,4 @@
-# Machines that KubeVirt can move to another host while they run: behind masquerade, on disks that
-# several hosts can have attached.
+# Live-migratable machines, which need masquerade binding and ReadWriteMany disks.
 apiVersion: guestcluster.dev/v1alpha1
 kind: GuestCluster
 metadata:

@@ -1,4 +1,4 @@
-# A namespace given to guest clusters; it holds nothing else.
+# A namespace dedicated to guest clusters.
 apiVersion: v1
 kind: Namespace
 metadata:

@@ -1,4 +1,4 @@
-# The fields that a production guest most often sets, beyond the defaults.
+# Common settings for a production guest.
 apiVersion: guestcluster.dev/v1alpha1
 kind: GuestCluster
 metadata:
@@ -19,7 +19,7 @@ spec:
       rootDisk:
         size: 40Gi
         storageClassName: fast
-      # etcd on a disk of its own, so that no image pull delays its writes.
+      # A dedicated disk, so that image pulls do not delay etcd's writes.
       etcdDisk:
         size: 10Gi
         storageClassName: fastest
@@ -32,11 +32,11 @@ spec:
           effect: NoSchedule
     endpoint:
       type: LoadBalancer
-      # Let this name lead to the address of Service payments-api within ten minutes after the apply:
-      # machines join under it.
+      # Machines join through this DNS name. Point it at Service payments-api within ten minutes of
+      # applying.
       host: payments.k8s.example.com
       certSANs: [payments.internal]
-      # Outside clients. The guest's own machines are always admitted.
+      # Allowed client CIDRs. The guest's own machines are always allowed.
       sourceRanges: [203.0.113.0/24]
     # Immutable, so decide before you create the cluster.
     # encryptionAtRest: true

@@ -1,6 +1,6 @@
 apiVersion: v2
 name: guestcluster-operator
-description: Kubernetes clusters made of KubeVirt virtual machines, placed with both layers in view.
+description: Runs Kubernetes clusters on KubeVirt VMs, with host-aware placement and maintenance.
 type: application
 version: 0.1.0
 appVersion: 0.1.0

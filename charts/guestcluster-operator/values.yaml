@@ -1,12 +1,12 @@
-# Number of operator Pods. One leads, the others stand by with warm caches.
+# Number of operator Pods. One is elected leader; the others stand by with warm caches.
 replicas: 2
 
 image:
-  # Build it with `cargo xtask dist` or the Dockerfile, and push it where your hosts can pull from.
+  # Build the image with `cargo xtask dist` or the Dockerfile, and push it to your registry.
   repository: registry.local/guestcluster/operator
   # Default: the chart's appVersion.
   tag: ""
-  # sha256:…; goes before the tag.
+  # Image digest (sha256:…). Takes precedence over the tag.
   digest: ""
   pullPolicy: IfNotPresent
   pullSecrets: []
@@ -17,34 +17,34 @@ logLevel: info
 # How long a machine may be unhealthy before it is replaced, such as 90s, 5m or 1h.
 unhealthyAfter: 5m
 
-# Address ranges of this infrastructure cluster, so that a guest whose ranges overlap is refused. The
-# operator reads ServiceCIDR objects and the podCIDRs of Nodes by itself; name here what these do
-# not show, for example the pod range of a CNI with its own address management.
+# Additional CIDRs of the infrastructure cluster. Guests with overlapping CIDRs are rejected.
+# ServiceCIDR objects and Node podCIDRs are detected automatically; list any others here, such as the
+# Pod CIDR of a CNI with its own IPAM.
 infra:
   podCIDRs: []
   serviceCIDRs: []
 
 capkProvider:
-  # Serves Cluster API as its infrastructure provider for KubeVirt, on the kinds of CAPK, whose
-  # CustomResourceDefinitions must be installed and whose own controller manager must not run.
+  # Act as the Cluster API infrastructure provider for KubeVirt. CAPK's CRDs must be installed, and
+  # its controller manager must not run.
   enabled: false
 
 crds:
-  # The definitions stay when the chart is uninstalled: with them would go every guest cluster.
+  # Install the CRDs. They are kept on uninstall, because deleting them deletes every guest cluster.
   install: true
 
 admission:
-  # Refuses to delete a GuestCluster whose spec.deletion.protected is true, and the namespace around
-  # it, and holds the machines of guests to the rules of guests below.
+  # Install the ValidatingAdmissionPolicies: deletion protection for GuestClusters with
+  # spec.deletion.protected and their namespaces, and the VM policy below.
   enabled: true
-  # What becomes of VirtualMachines, whoever makes them, that break the rules of namespaces labelled
-  # guestcluster.dev/guests=true: labels of tenant, cluster and role on each, and control planes with
-  # a host, CPUs, memory, disks and an address of their own. Enforce refuses them, Audit warns and
-  # notes it in the audit log, Off takes no look.
+  # Policy for all VMs in namespaces labelled guestcluster.dev/guests=true. Every VM needs tenant,
+  # cluster and role labels. Control-plane VMs also need host anti-affinity, dedicated CPUs,
+  # Guaranteed resources, persistent disks and a reachable IP. Enforce rejects violations, Audit warns
+  # and records them in the audit log, and Off disables the policy.
   guests: Enforce
 
 rbac:
-  # Also make the ClusterRole guestcluster-tenant, to be bound in the namespaces of tenants.
+  # Create the ClusterRole guestcluster-tenant, for RoleBindings in tenant namespaces.
   tenantRole: true
 
 serviceAccount:
@@ -57,12 +57,12 @@ resources:
   limits:
     memory: 256Mi
 
-# Where the operator's own Pods run: on management nodes, away from the machines of guests.
+# Scheduling of the operator Pods. Prefer management nodes that run no guest VMs.
 nodeSelector: {}
 tolerations: []
-# Extra affinity. Its podAntiAffinity, when given, replaces the rule of podAntiAffinity below.
+# Additional affinity. A podAntiAffinity set here overrides the podAntiAffinity value below.
 affinity: {}
-# How strictly the Pods keep to different hosts: required, preferred or none.
+# Host anti-affinity between the operator Pods: required, preferred or none.
 podAntiAffinity: required
 priorityClassName: system-cluster-critical
 
@@ -74,19 +74,18 @@ podDisruptionBudget:
 
 networkPolicy:
   enabled: true
-  # Who may read metrics: NetworkPolicy peers; empty means everybody.
+  # NetworkPolicy peers that may scrape metrics. Empty allows all.
   metricsFrom: []
 
 serviceMonitor:
-  # Needs the Prometheus operator's ServiceMonitor kind.
+  # Requires the Prometheus Operator's ServiceMonitor CRD.
   enabled: false
   interval: 30s
   labels: {}
 
 prometheusRule:
-  # The alerts of files/alerts.yaml: hosts whose CPUs, memory or disks are sold twice, and what the
-  # operator sees of guests. Needs the Prometheus operator's PrometheusRule kind; without it, give
-  # the file to Prometheus as it is.
+  # Install the alerts in files/alerts.yaml, on CPU, memory and disk contention and on guest health.
+  # Requires the Prometheus Operator's PrometheusRule CRD; without it, add the file to rule_files.
   enabled: false
-  # What your Prometheus selects rules by, such as release: prometheus.
+  # Labels that match your Prometheus ruleSelector, such as release: prometheus.
   labels: {}

@@ -1,4 +1,4 @@
--- Health of a GuestCluster or a HostMaintenance for Argo CD, from the conditions that the operator writes (kstatus).
+-- Argo CD health check for GuestCluster and HostMaintenance, based on their kstatus conditions.
 local function condition(conditions, type)
   for _, candidate in ipairs(conditions) do
     if candidate.type == type then
@@ -8,16 +8,16 @@ local function condition(conditions, type)
   return nil
 end
 
-local function message(one)
-  if one == nil then
+local function message(cond)
+  if cond == nil then
     return ""
   end
-  return one.message or one.reason or ""
+  return cond.message or cond.reason or ""
 end
 
 local status = obj.status
 if status == nil or status.conditions == nil then
-  return { status = "Progressing", message = "the operator has not seen this " .. obj.kind .. " yet" }
+  return { status = "Progressing", message = "Waiting for the operator to reconcile this " .. obj.kind }
 end
 
 local paused = condition(status.conditions, "Paused")
@@ -28,9 +28,9 @@ if status.phase == "Paused" then
   return { status = "Suspended", message = message(condition(status.conditions, "Ready")) }
 end
 
--- What the status says of an older specification is no news of this one.
+-- Ignore status from an older generation.
 if status.observedGeneration ~= nil and status.observedGeneration < obj.metadata.generation then
-  return { status = "Progressing", message = "the operator has not seen this specification yet" }
+  return { status = "Progressing", message = "Waiting for the operator to observe the latest spec" }
 end
 
 local stalled = condition(status.conditions, "Stalled")
@@ -43,7 +43,7 @@ if ready ~= nil and ready.status == "True" then
   return { status = "Healthy", message = message(ready) }
 end
 
--- What once was whole and is not now is degraded; what is being made is under way.
+-- Ready=False is Degraded unless the operator is still reconciling.
 local reconciling = condition(status.conditions, "Reconciling")
 if ready ~= nil and ready.status == "False" and (reconciling == nil or reconciling.status ~= "True") then
   return { status = "Degraded", message = message(ready) }

@@ -1,5 +1,5 @@
-# A guest cluster kept by Argo CD. The health check of config/argocd makes the Application Healthy
-# only when the guest serves.
+# Guest clusters managed by Argo CD. With the health check in config/argocd, the Application is
+# Healthy only once the guest is Ready.
 apiVersion: argoproj.io/v1alpha1
 kind: Application
 metadata:
@@ -16,7 +16,7 @@ spec:
     namespace: tenant-a
   syncPolicy:
     automated:
-      # A cluster that vanishes from git is deleted by a person, not by a merge.
+      # Removing a manifest from Git must not delete its cluster.
       prune: false
       selfHeal: true
     managedNamespaceMetadata:
@@ -24,5 +24,5 @@ spec:
         guestcluster.dev/guests: "true"
     syncOptions:
       - CreateNamespace=true
-      # The operator and Argo CD each own their fields; defaults of the schema are no drift.
+      # Tracks field ownership, so that CRD defaults do not show up as drift.
       - ServerSideApply=true

@@ -1,8 +1,8 @@
-# CPUs that are sold twice. How to read and run this: docs/alerts.md.
+# promtool tests for CPU contention alerts; see docs/alerts.md.
 rule_files: [../../charts/guestcluster-operator/files/alerts.yaml]
 evaluation_interval: 1m
 tests:
-  - name: one vCPU of a control plane that waits for its own CPU is told of, through a restart of its counter
+  - name: fires for one delayed control-plane vCPU, across a counter reset
     interval: 1m
     input_series:
       - series: 'kubevirt_vmi_vcpu_delay_seconds_total{namespace="tenant-a", name="prod-cp-1", node="host-1", id="0", kubernetes_vmi_label_guestcluster_dev_role="control-plane"}'
@@ -16,21 +16,21 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, namespace: tenant-a, name: prod-cp-1, node: host-1 }
             exp_annotations:
-              summary: 'Control-plane machine tenant-a/prod-cp-1 shares its CPUs on host host-1.'
+              summary: 'Control-plane machine tenant-a/prod-cp-1 has CPU contention on host host-1.'
               description: >-
-                A vCPU of tenant-a/prod-cp-1 was ready to run but not running for 30% of the time, though its
-                CPUs are pinned. Something else runs on them: on host host-1 check that the kubelet's
-                cpuManagerPolicy is static and that daemons and interrupts keep to its reservedSystemCPUs. Until
-                that is mended, a HostMaintenance or kubectl drain moves the guests to other hosts.
+                A vCPU of tenant-a/prod-cp-1 waited for a host CPU 30% of the time. Other processes are using its
+                CPUs. On host host-1, check that the kubelet's cpuManagerPolicy is static and that daemons and
+                interrupts are confined to reservedSystemCPUs. Until then, drain the host with a HostMaintenance or
+                kubectl drain.
       - { eval_time: 20m, alertname: VirtualMachineCPUDelayed, exp_alerts: [] }
-  - name: a control plane that hardly queues is quiet
+  - name: ignores low control-plane vCPU delay
     interval: 1m
     input_series:
       - series: 'kubevirt_vmi_vcpu_delay_seconds_total{namespace="tenant-a", name="prod-cp-1", node="host-1", id="0", kubernetes_vmi_label_guestcluster_dev_role="control-plane"}'
         values: '0+2x30'
     alert_rule_test:
       - { eval_time: 20m, alertname: GuestControlPlaneCPUDelayed, exp_alerts: [] }
-  - name: a burst shorter than ten minutes is quiet
+  - name: ignores a burst shorter than ten minutes
     interval: 1m
     input_series:
       - series: 'kubevirt_vmi_vcpu_delay_seconds_total{namespace="tenant-a", name="prod-cp-1", node="host-1", id="0", kubernetes_vmi_label_guestcluster_dev_role="control-plane"}'
@@ -39,7 +39,7 @@ tests:
       - { eval_time: 14m, alertname: GuestControlPlaneCPUDelayed, exp_alerts: [] }
       - { eval_time: 22m, alertname: GuestControlPlaneCPUDelayed, exp_alerts: [] }
       - { eval_time: 30m, alertname: GuestControlPlaneCPUDelayed, exp_alerts: [] }
-  - name: a counter of delay that begins anew is no jump
+  - name: ignores a counter reset
     interval: 1m
     input_series:
       - series: 'kubevirt_vmi_vcpu_delay_seconds_total{namespace="tenant-a", name="prod-cp-1", node="host-1", id="0", kubernetes_vmi_label_guestcluster_dev_role="control-plane"}'
@@ -47,7 +47,7 @@ tests:
     alert_rule_test:
       - { eval_time: 22m, alertname: GuestControlPlaneCPUDelayed, exp_alerts: [] }
       - { eval_time: 34m, alertname: GuestControlPlaneCPUDelayed, exp_alerts: [] }
-  - name: a control plane that migrates is told of on the host where it waited, and not on the next
+  - name: fires only for the source host of a migrated control-plane VM
     interval: 1m
     input_series:
       - series: 'kubevirt_vmi_vcpu_delay_seconds_total{namespace="tenant-a", name="prod-cp-1", node="host-1", id="0", kubernetes_vmi_label_guestcluster_dev_role="control-plane"}'
@@ -60,15 +60,15 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, namespace: tenant-a, name: prod-cp-1, node: host-1 }
             exp_annotations:
-              summary: 'Control-plane machine tenant-a/prod-cp-1 shares its CPUs on host host-1.'
+              summary: 'Control-plane machine tenant-a/prod-cp-1 has CPU contention on host host-1.'
               description: >-
-                A vCPU of tenant-a/prod-cp-1 was ready to run but not running for 10% of the time, though its
-                CPUs are pinned. Something else runs on them: on host host-1 check that the kubelet's
-                cpuManagerPolicy is static and that daemons and interrupts keep to its reservedSystemCPUs. Until
-                that is mended, a HostMaintenance or kubectl drain moves the guests to other hosts.
+                A vCPU of tenant-a/prod-cp-1 waited for a host CPU 10% of the time. Other processes are using its
+                CPUs. On host host-1, check that the kubelet's cpuManagerPolicy is static and that daemons and
+                interrupts are confined to reservedSystemCPUs. Until then, drain the host with a HostMaintenance or
+                kubectl drain.
       - { eval_time: 32m, alertname: GuestControlPlaneCPUDelayed, exp_alerts: [] }
       - { eval_time: 45m, alertname: GuestControlPlaneCPUDelayed, exp_alerts: [] }
-  - name: a control plane that waits on its new host as well is told of there
+  - name: fires for the target host if the delay continues there
     interval: 1m
     input_series:
       - series: 'kubevirt_vmi_vcpu_delay_seconds_total{namespace="tenant-a", name="prod-cp-1", node="host-1", id="0", kubernetes_vmi_label_guestcluster_dev_role="control-plane"}'
@@ -81,13 +81,13 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, namespace: tenant-a, name: prod-cp-1, node: host-2 }
             exp_annotations:
-              summary: 'Control-plane machine tenant-a/prod-cp-1 shares its CPUs on host host-2.'
+              summary: 'Control-plane machine tenant-a/prod-cp-1 has CPU contention on host host-2.'
               description: >-
-                A vCPU of tenant-a/prod-cp-1 was ready to run but not running for 10% of the time, though its
-                CPUs are pinned. Something else runs on them: on host host-2 check that the kubelet's
-                cpuManagerPolicy is static and that daemons and interrupts keep to its reservedSystemCPUs. Until
-                that is mended, a HostMaintenance or kubectl drain moves the guests to other hosts.
-  - name: a worker that waits for CPUs of its host is told of
+                A vCPU of tenant-a/prod-cp-1 waited for a host CPU 10% of the time. Other processes are using its
+                CPUs. On host host-2, check that the kubelet's cpuManagerPolicy is static and that daemons and
+                interrupts are confined to reservedSystemCPUs. Until then, drain the host with a HostMaintenance or
+                kubectl drain.
+  - name: fires for a worker with CPU steal
     interval: 1m
     input_series:
       - series: 'kubevirt_vmi_vcpu_delay_seconds_total{namespace="tenant-a", name="prod-general-1", node="host-1", id="0", kubernetes_vmi_label_guestcluster_dev_role="worker"}'
@@ -99,14 +99,13 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, namespace: tenant-a, name: prod-general-1, node: host-1 }
             exp_annotations:
-              summary: 'VM tenant-a/prod-general-1 waits for CPUs of host host-1.'
+              summary: 'VM tenant-a/prod-general-1 has high CPU steal on host host-1.'
               description: >-
-                A vCPU of tenant-a/prod-general-1 was ready to run but not running for 30% of the time; the
-                guest sees that as steal. Host host-1 has more vCPUs than CPUs for them, or the VM has a CPU
-                limit below its vCPUs. Move VMs off the host, lower KubeVirt's cpuAllocationRatio, or pin the
-                CPUs of those that must not wait.
+                A vCPU of tenant-a/prod-general-1 waited for a host CPU 30% of the time. Host host-1 is
+                overcommitted, or the VM's CPU limit is below its vCPU count. Move VMs off the host, lower
+                KubeVirt's cpuAllocationRatio, or give latency-sensitive VMs dedicated CPUs.
       - { eval_time: 30m, alertname: GuestControlPlaneCPUDelayed, exp_alerts: [] }
-  - name: a VM that is no machine of a guest is told of as well
+  - name: fires for a VM outside any guest
     interval: 1m
     input_series:
       - series: 'kubevirt_vmi_vcpu_delay_seconds_total{namespace="office", name="mail", node="host-1", id="0"}'
@@ -117,13 +116,12 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, namespace: office, name: mail, node: host-1 }
             exp_annotations:
-              summary: 'VM office/mail waits for CPUs of host host-1.'
+              summary: 'VM office/mail has high CPU steal on host host-1.'
               description: >-
-                A vCPU of office/mail was ready to run but not running for 30% of the time; the guest sees that
-                as steal. Host host-1 has more vCPUs than CPUs for them, or the VM has a CPU limit below its
-                vCPUs. Move VMs off the host, lower KubeVirt's cpuAllocationRatio, or pin the CPUs of those that
-                must not wait.
-  - name: a worker may wait a little, and its counter may begin anew
+                A vCPU of office/mail waited for a host CPU 30% of the time. Host host-1 is overcommitted, or the
+                VM's CPU limit is below its vCPU count. Move VMs off the host, lower KubeVirt's cpuAllocationRatio,
+                or give latency-sensitive VMs dedicated CPUs.
+  - name: ignores low worker delay and counter resets
     interval: 1m
     input_series:
       - series: 'kubevirt_vmi_vcpu_delay_seconds_total{namespace="tenant-a", name="prod-general-1", node="host-1", id="0", kubernetes_vmi_label_guestcluster_dev_role="worker"}'
@@ -131,7 +129,7 @@ tests:
     alert_rule_test:
       - { eval_time: 22m, alertname: VirtualMachineCPUDelayed, exp_alerts: [] }
       - { eval_time: 40m, alertname: VirtualMachineCPUDelayed, exp_alerts: [] }
-  - name: a host whose CPUs are sold twice is named
+  - name: fires for a host under CPU pressure
     interval: 1m
     input_series:
       - series: 'container_pressure_cpu_waiting_seconds_total{id="/", node="host-1", instance="192.0.2.1:10250"}'
@@ -143,12 +141,12 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, node: host-1, instance: '192.0.2.1:10250' }
             exp_annotations:
-              summary: 'Host host-1 has too few CPUs for what runs on it.'
+              summary: 'Host host-1 is under CPU pressure.'
               description: >-
-                On host host-1 something was waiting for a CPU for 75% of the time. What Pods request there does
-                not hold what they use: look for VMs without requests of their own size (KubeVirt's
-                cpuAllocationRatio) and for Pods without limits, and move some of them to another host.
-  - name: a host that only instance names is named by that
+                Tasks on host host-1 waited for a CPU 75% of the time. Pods there use more CPU than they request.
+                Look for overcommitted VMs (KubeVirt's cpuAllocationRatio) and Pods without limits, and move some to
+                another host.
+  - name: falls back to the instance label
     interval: 1m
     input_series:
       - series: 'container_pressure_cpu_waiting_seconds_total{id="/", instance="host-1"}'
@@ -159,12 +157,12 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: host-1 }
             exp_annotations:
-              summary: 'Host host-1 has too few CPUs for what runs on it.'
+              summary: 'Host host-1 is under CPU pressure.'
               description: >-
-                On host host-1 something was waiting for a CPU for 75% of the time. What Pods request there does
-                not hold what they use: look for VMs without requests of their own size (KubeVirt's
-                cpuAllocationRatio) and for Pods without limits, and move some of them to another host.
-  - name: a busy host is quiet, whatever one of its slices waits
+                Tasks on host host-1 waited for a CPU 75% of the time. Pods there use more CPU than they request.
+                Look for overcommitted VMs (KubeVirt's cpuAllocationRatio) and Pods without limits, and move some to
+                another host.
+  - name: ignores a busy host and pressure in child cgroups
     interval: 1m
     input_series:
       - series: 'container_pressure_cpu_waiting_seconds_total{id="/", node="host-1", instance="192.0.2.1:10250"}'
@@ -174,7 +172,7 @@ tests:
     alert_rule_test:
       - { eval_time: 22m, alertname: HostCPUPressure, exp_alerts: [] }
       - { eval_time: 38m, alertname: HostCPUPressure, exp_alerts: [] }
-  - name: a launcher Pod that waits for CPUs is named with its host
+  - name: fires for a launcher Pod under CPU pressure
     interval: 1m
     input_series:
       - series: 'container_pressure_cpu_waiting_seconds_total{container="compute", namespace="tenant-a", pod="virt-launcher-prod-cp-1-abcde", node="host-1", instance="192.0.2.1:10250"}'
@@ -186,12 +184,11 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, namespace: tenant-a, pod: virt-launcher-prod-cp-1-abcde, node: host-1, instance: '192.0.2.1:10250' }
             exp_annotations:
-              summary: 'The VM in Pod tenant-a/virt-launcher-prod-cp-1-abcde waits for CPUs of host host-1.'
+              summary: 'The VM in Pod tenant-a/virt-launcher-prod-cp-1-abcde is under CPU pressure on host host-1.'
               description: >-
-                For 40% of the time a thread of this VM, of its vCPUs or of its emulator, was waiting for a CPU.
-                If the vCPUs are not delayed, its emulator is: give it a CPU of its own (isolateEmulatorThread).
-                Otherwise host host-1 sells CPUs twice: move VMs off it.
-  - name: other containers, a little waiting and a new counter are quiet
+                A vCPU or emulator thread of this VM waited for a CPU 40% of the time. If the vCPUs are not delayed,
+                set isolateEmulatorThread. Otherwise host host-1 is overcommitted: move VMs off it.
+  - name: ignores other containers, low pressure and counter resets
     interval: 1m
     input_series:
       - series: 'container_pressure_cpu_waiting_seconds_total{container="compute", namespace="tenant-a", pod="virt-launcher-prod-cp-1-abcde", node="host-1", instance="192.0.2.1:10250"}'
@@ -203,7 +200,7 @@ tests:
     alert_rule_test:
       - { eval_time: 22m, alertname: VirtualMachineCPUPressure, exp_alerts: [] }
       - { eval_time: 38m, alertname: VirtualMachineCPUPressure, exp_alerts: [] }
-  - name: a VM that migrates leaves its waiting behind with its launcher Pod
+  - name: resolves after the VM migrates
     interval: 1m
     input_series:
       - series: 'container_pressure_cpu_waiting_seconds_total{container="compute", namespace="tenant-a", pod="virt-launcher-prod-cp-1-abcde", node="host-1", instance="192.0.2.1:10250"}'
@@ -216,10 +213,9 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, namespace: tenant-a, pod: virt-launcher-prod-cp-1-abcde, node: host-1, instance: '192.0.2.1:10250' }
             exp_annotations:
-              summary: 'The VM in Pod tenant-a/virt-launcher-prod-cp-1-abcde waits for CPUs of host host-1.'
+              summary: 'The VM in Pod tenant-a/virt-launcher-prod-cp-1-abcde is under CPU pressure on host host-1.'
               description: >-
-                For 40% of the time a thread of this VM, of its vCPUs or of its emulator, was waiting for a CPU.
-                If the vCPUs are not delayed, its emulator is: give it a CPU of its own (isolateEmulatorThread).
-                Otherwise host host-1 sells CPUs twice: move VMs off it.
+                A vCPU or emulator thread of this VM waited for a CPU 40% of the time. If the vCPUs are not delayed,
+                set isolateEmulatorThread. Otherwise host host-1 is overcommitted: move VMs off it.
       - { eval_time: 32m, alertname: VirtualMachineCPUPressure, exp_alerts: [] }
       - { eval_time: 45m, alertname: VirtualMachineCPUPressure, exp_alerts: [] }

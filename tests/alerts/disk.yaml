@@ -1,8 +1,8 @@
-# Disks that are sold twice. How to read and run this: docs/alerts.md.
+# promtool tests for disk latency alerts; see docs/alerts.md.
 rule_files: [../../charts/guestcluster-operator/files/alerts.yaml]
 evaluation_interval: 1m
 tests:
-  - name: a host whose disks are sold twice is named
+  - name: fires for a host under I/O pressure
     interval: 1m
     input_series:
       - series: 'container_pressure_io_stalled_seconds_total{id="/", node="host-1", instance="192.0.2.1:10250"}'
@@ -14,12 +14,12 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, node: host-1, instance: '192.0.2.1:10250' }
             exp_annotations:
-              summary: 'Disks of host host-1 are too slow for what runs on it.'
+              summary: 'Host host-1 is under I/O pressure.'
               description: >-
-                For 30% of the time all that had work on host host-1 stood still for its disks. Find who writes
-                most (container_fs_writes_bytes_total, kubevirt_vmi_storage_write_traffic_bytes_total), move it,
-                or give disks of etcd a StorageClass that is not shared with it.
-  - name: a host that waits for disks but gets on, or whose counter begins anew, is quiet
+                All non-idle tasks on host host-1 stalled on I/O 30% of the time. Find the heaviest writer
+                (container_fs_writes_bytes_total, kubevirt_vmi_storage_write_traffic_bytes_total) and move it, or
+                put etcd disks on a separate StorageClass.
+  - name: ignores partial stalls and counter resets
     interval: 1m
     input_series:
       - series: 'container_pressure_io_stalled_seconds_total{id="/", node="host-1", instance="192.0.2.1:10250"}'
@@ -31,7 +31,7 @@ tests:
     alert_rule_test:
       - { eval_time: 22m, alertname: HostDiskPressure, exp_alerts: [] }
       - { eval_time: 38m, alertname: HostDiskPressure, exp_alerts: [] }
-  - name: a VM that stands still for its disks is named with its host
+  - name: fires for a VM stalled on I/O
     interval: 1m
     input_series:
       - series: 'container_pressure_io_stalled_seconds_total{container="compute", namespace="tenant-a", pod="virt-launcher-prod-cp-1-abcde", node="host-1", instance="192.0.2.1:10250"}'
@@ -43,12 +43,12 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, namespace: tenant-a, pod: virt-launcher-prod-cp-1-abcde, node: host-1, instance: '192.0.2.1:10250' }
             exp_annotations:
-              summary: 'The VM in Pod tenant-a/virt-launcher-prod-cp-1-abcde stands still for its disks on host host-1.'
+              summary: 'The VM in Pod tenant-a/virt-launcher-prod-cp-1-abcde is under I/O pressure on host host-1.'
               description: >-
-                For 66.67% of the time all of this VM that had work waited for its disks. If other VMs of the
-                same host or StorageClass do too, the storage is sold twice: move some to another. If it is
-                alone, it may simply have much to write; give it a faster StorageClass.
-  - name: a VM that writes much for a while, and containers that are no VM, are quiet
+                All non-idle threads of this VM stalled on I/O 66.67% of the time. If other VMs on the same host or
+                StorageClass also stall, the storage is overloaded: move some of them. Otherwise give this VM a
+                faster StorageClass.
+  - name: ignores short write bursts and other containers
     interval: 1m
     input_series:
       - series: 'container_pressure_io_stalled_seconds_total{container="compute", namespace="tenant-a", pod="virt-launcher-prod-cp-1-abcde", node="host-1", instance="192.0.2.1:10250"}'
@@ -61,7 +61,7 @@ tests:
       - { eval_time: 30m, alertname: VirtualMachineDiskPressure, exp_alerts: [] }
       - { eval_time: 50m, alertname: VirtualMachineDiskPressure, exp_alerts: [] }
       - { eval_time: 80m, alertname: VirtualMachineDiskPressure, exp_alerts: [] }
-  - name: a VM that migrates leaves its stalls behind
+  - name: resolves after the VM migrates
     interval: 1m
     input_series:
       - series: 'container_pressure_io_stalled_seconds_total{container="compute", namespace="tenant-a", pod="virt-launcher-prod-cp-1-abcde", node="host-1", instance="192.0.2.1:10250"}'
@@ -74,14 +74,14 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, namespace: tenant-a, pod: virt-launcher-prod-cp-1-abcde, node: host-1, instance: '192.0.2.1:10250' }
             exp_annotations:
-              summary: 'The VM in Pod tenant-a/virt-launcher-prod-cp-1-abcde stands still for its disks on host host-1.'
+              summary: 'The VM in Pod tenant-a/virt-launcher-prod-cp-1-abcde is under I/O pressure on host host-1.'
               description: >-
-                For 66.67% of the time all of this VM that had work waited for its disks. If other VMs of the
-                same host or StorageClass do too, the storage is sold twice: move some to another. If it is
-                alone, it may simply have much to write; give it a faster StorageClass.
+                All non-idle threads of this VM stalled on I/O 66.67% of the time. If other VMs on the same host or
+                StorageClass also stall, the storage is overloaded: move some of them. Otherwise give this VM a
+                faster StorageClass.
       - { eval_time: 52m, alertname: VirtualMachineDiskPressure, exp_alerts: [] }
       - { eval_time: 90m, alertname: VirtualMachineDiskPressure, exp_alerts: [] }
-  - name: an etcd member whose log waits for its disk is named with its guest
+  - name: fires for slow WAL fsyncs
     interval: 1m
     input_series:
       - series: 'etcd_disk_wal_fsync_duration_seconds_bucket{namespace="tenant-a", cluster="prod", job="etcd", instance="prod-cp-1", le="0.064"}'
@@ -99,12 +99,12 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, namespace: tenant-a, cluster: prod, job: etcd, instance: prod-cp-1 }
             exp_annotations:
-              summary: 'etcd member prod-cp-1 of prod waits for its disk.'
+              summary: 'etcd member prod-cp-1 of prod has slow WAL fsyncs.'
               description: >-
-                One in a hundred writes to the log of etcd member prod-cp-1 of prod takes 230.4ms or longer;
-                10ms are good, and from about a second on leaders fall. Give the control plane an etcdDisk on a
-                StorageClass of its own, and see whether the disks of its host are under pressure.
-  - name: an etcd member that only job and instance name is named by them
+                The 99th percentile WAL fsync latency of etcd member prod-cp-1 of prod is 230.4ms. The target is
+                10ms; about 1s causes leader elections. Give the control plane an etcdDisk on a dedicated
+                StorageClass, and check its host for I/O pressure.
+  - name: falls back to the job and instance labels
     interval: 1m
     input_series:
       - series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="kube-etcd", instance="192.0.2.1:2381", le="0.064"}'
@@ -121,12 +121,12 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: kube-etcd, instance: '192.0.2.1:2381' }
             exp_annotations:
-              summary: 'etcd member 192.0.2.1:2381 of kube-etcd waits for its disk.'
+              summary: 'etcd member 192.0.2.1:2381 of kube-etcd has slow WAL fsyncs.'
               description: >-
-                One in a hundred writes to the log of etcd member 192.0.2.1:2381 of kube-etcd takes 230.4ms or
-                longer; 10ms are good, and from about a second on leaders fall. Give the control plane an
-                etcdDisk on a StorageClass of its own, and see whether the disks of its host are under pressure.
-  - name: a log on a disk that is good enough, through a restart of its member, is quiet
+                The 99th percentile WAL fsync latency of etcd member 192.0.2.1:2381 of kube-etcd is 230.4ms. The
+                target is 10ms; about 1s causes leader elections. Give the control plane an etcdDisk on a dedicated
+                StorageClass, and check its host for I/O pressure.
+  - name: ignores fast fsyncs, across a member restart
     interval: 1m
     input_series:
       - series: 'etcd_disk_wal_fsync_duration_seconds_bucket{namespace="tenant-a", cluster="prod", job="etcd", instance="prod-cp-1", le="0.032"}'
@@ -140,7 +140,7 @@ tests:
     alert_rule_test:
       - { eval_time: 22m, alertname: EtcdSyncSlow, exp_alerts: [] }
       - { eval_time: 38m, alertname: EtcdSyncSlow, exp_alerts: [] }
-  - name: a member that writes nothing is quiet
+  - name: ignores an idle member
     interval: 1m
     input_series:
       - series: 'etcd_disk_wal_fsync_duration_seconds_bucket{namespace="tenant-a", cluster="prod", job="etcd", instance="prod-cp-1", le="0.064"}'
@@ -151,7 +151,7 @@ tests:
         values: '9x40'
     alert_rule_test:
       - { eval_time: 20m, alertname: EtcdSyncSlow, exp_alerts: [] }
-  - name: an etcd member that commits slowly is named with its guest
+  - name: fires for slow commits
     interval: 1m
     input_series:
       - series: 'etcd_disk_backend_commit_duration_seconds_bucket{namespace="tenant-a", cluster="prod", job="etcd", instance="prod-cp-1", le="0.128"}'
@@ -169,12 +169,11 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, namespace: tenant-a, cluster: prod, job: etcd, instance: prod-cp-1 }
             exp_annotations:
-              summary: 'etcd member prod-cp-1 of prod commits slowly.'
+              summary: 'etcd member prod-cp-1 of prod has slow commits.'
               description: >-
-                One in a hundred commits of etcd member prod-cp-1 of prod takes 460.8ms or longer; 25ms are
-                good. Either its disk is sold twice (see whether its host is under disk pressure) or its CPUs
-                are (see whether its machine is delayed).
-  - name: commits on a disk that is good enough, through a restart of the member, are quiet
+                The 99th percentile commit latency of etcd member prod-cp-1 of prod is 460.8ms. The target is 25ms.
+                Check its host for I/O pressure and its VM for CPU steal.
+  - name: ignores fast commits, across a member restart
     interval: 1m
     input_series:
       - series: 'etcd_disk_backend_commit_duration_seconds_bucket{namespace="tenant-a", cluster="prod", job="etcd", instance="prod-cp-1", le="0.064"}'

@@ -1,8 +1,8 @@
-# What etcd of guests says of itself. How to read and run this: docs/alerts.md.
+# promtool tests for etcd leader alerts; see docs/alerts.md.
 rule_files: [../../charts/guestcluster-operator/files/alerts.yaml]
 evaluation_interval: 1m
 tests:
-  - name: an etcd that keeps losing its leader is told of with its guest, through restarts of its members
+  - name: fires for frequent leader changes, across member restarts
     interval: 1m
     input_series:
       - series: 'etcd_server_leader_changes_seen_total{namespace="tenant-a", cluster="prod", job="etcd", instance="prod-cp-1"}'
@@ -16,12 +16,11 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, namespace: tenant-a, cluster: prod, job: etcd }
             exp_annotations:
-              summary: 'etcd of prod keeps losing its leader.'
+              summary: 'The etcd cluster of prod has frequent leader changes.'
               description: >-
-                A member of etcd of prod saw 5 changes of leader in half an hour. A leader that gets no CPU, no
-                disk or no network in time is deposed: look for alerts on the CPUs and disks of its
-                control-plane machines and their hosts, then at the network between them.
-  - name: the replacement of three control-plane machines and a restarted member are quiet
+                The etcd cluster of prod had 5 leader changes in 30 minutes. Check for CPU and disk alerts on its
+                control-plane machines and their hosts, then check the network between them.
+  - name: ignores a control-plane rollout and a member restart
     interval: 1m
     input_series:
       - series: 'etcd_server_leader_changes_seen_total{namespace="tenant-a", cluster="prod", job="etcd", instance="prod-cp-1"}'
@@ -34,7 +33,7 @@ tests:
       - { eval_time: 20m, alertname: EtcdLeaderChanges, exp_alerts: [] }
       - { eval_time: 30m, alertname: EtcdLeaderChanges, exp_alerts: [] }
       - { eval_time: 45m, alertname: EtcdLeaderChanges, exp_alerts: [] }
-  - name: a member that knows no leader is named with its guest
+  - name: fires for a member without a leader
     interval: 1m
     input_series:
       - series: 'etcd_server_has_leader{namespace="tenant-a", cluster="prod", job="etcd", instance="prod-cp-1"}'
@@ -49,11 +48,10 @@ tests:
             exp_annotations:
               summary: 'etcd member prod-cp-2 of prod has no leader.'
               description: >-
-                etcd member prod-cp-2 of prod knows no leader, so that nothing is written through it. If all
-                members say so, the quorum is lost: bring the hosts of its control-plane machines back (kubectl
-                guestcluster map shows them) and delete no machine. If one says so, it is cut off: look at the
-                network of its host.
-  - name: an election, and a member that was taken out, are quiet
+                etcd member prod-cp-2 of prod has no leader and cannot serve writes. If all members report this,
+                quorum is lost: restore the control-plane hosts (see kubectl guestcluster map) and do not delete any
+                machine. If only this member does, it is partitioned: check its host's network.
+  - name: ignores an election and a removed member
     interval: 1m
     input_series:
       - series: 'etcd_server_has_leader{namespace="tenant-a", cluster="prod", job="etcd", instance="prod-cp-1"}'

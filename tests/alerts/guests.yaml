@@ -1,8 +1,8 @@
-# What the operator sees of guests. How to read and run this: docs/alerts.md.
+# promtool tests for guest health alerts; see docs/alerts.md.
 rule_files: [../../charts/guestcluster-operator/files/alerts.yaml]
 evaluation_interval: 1m
 tests:
-  - name: a control plane of which two of three machines have no host has lost its quorum
+  - name: fires when two of three control-plane machines are unscheduled
     interval: 1m
     input_series:
       - series: 'guestcluster_operator_machine_info{tenant="a", namespace="tenant-a", cluster="prod", machine="prod-cp-1", role="control-plane", host="host-1", instance="operator-1"}'
@@ -20,12 +20,12 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, namespace: tenant-a, cluster: prod }
             exp_annotations:
-              summary: 'Half or more of the control plane of guest tenant-a/prod is down.'
+              summary: 'At least half of the control plane of guest tenant-a/prod is down.'
               description: >-
-                Half or more of the control-plane machines of guest tenant-a/prod have no host, or one that is
-                not Ready: etcd has lost its quorum. Bring their hosts back, or make room for the machines;
-                delete none, their disks hold etcd. Which and where: kubectl guestcluster map -n tenant-a.
-  - name: a machine on a host that is not Ready is down
+                At least half of the control-plane machines of guest tenant-a/prod are unscheduled or on a NotReady
+                host, so etcd has lost quorum. Restore the hosts or free capacity. Do not delete the machines: their
+                disks hold the etcd data. To locate them, run kubectl guestcluster map -n tenant-a.
+  - name: counts a machine on a NotReady host as down
     interval: 1m
     input_series:
       - series: 'guestcluster_operator_machine_info{tenant="a", namespace="tenant-a", cluster="prod", machine="prod-cp-1", role="control-plane", host="host-1", instance="operator-1"}'
@@ -46,12 +46,12 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, namespace: tenant-a, cluster: prod }
             exp_annotations:
-              summary: 'Half or more of the control plane of guest tenant-a/prod is down.'
+              summary: 'At least half of the control plane of guest tenant-a/prod is down.'
               description: >-
-                Half or more of the control-plane machines of guest tenant-a/prod have no host, or one that is
-                not Ready: etcd has lost its quorum. Bring their hosts back, or make room for the machines;
-                delete none, their disks hold etcd. Which and where: kubectl guestcluster map -n tenant-a.
-  - name: one of three machines without a host leaves the quorum, as both replicas of the operator see it
+                At least half of the control-plane machines of guest tenant-a/prod are unscheduled or on a NotReady
+                host, so etcd has lost quorum. Restore the hosts or free capacity. Do not delete the machines: their
+                disks hold the etcd data. To locate them, run kubectl guestcluster map -n tenant-a.
+  - name: ignores one of three machines down, reported by two operator replicas
     interval: 1m
     input_series:
       - series: 'guestcluster_operator_machine_info{tenant="a", namespace="tenant-a", cluster="prod", machine="prod-cp-1", role="control-plane", host="host-1", instance="operator-1"}'
@@ -78,7 +78,7 @@ tests:
         values: '0x30'
     alert_rule_test:
       - { eval_time: 20m, alertname: GuestControlPlaneDown, exp_alerts: [] }
-  - name: without kube-state-metrics a control plane with its hosts is quiet
+  - name: ignores scheduled machines without kube-state-metrics
     interval: 1m
     input_series:
       - series: 'guestcluster_operator_machine_info{tenant="a", namespace="tenant-a", cluster="prod", machine="prod-cp-1", role="control-plane", host="host-1", instance="operator-1"}'
@@ -90,7 +90,7 @@ tests:
     alert_rule_test:
       - { eval_time: 20m, alertname: GuestControlPlaneDown, exp_alerts: [] }
       - { eval_time: 20m, alertname: GuestMachineDown, exp_alerts: [] }
-  - name: a machine that runs on no host is named
+  - name: fires for an unscheduled machine
     interval: 1m
     input_series:
       - series: 'guestcluster_operator_machine_info{tenant="a", namespace="tenant-a", cluster="prod", machine="prod-general-1", role="worker", host="", instance="operator-1"}'
@@ -106,10 +106,9 @@ tests:
             exp_annotations:
               summary: 'Machine prod-general-1 of guest tenant-a/prod is down.'
               description: >-
-                Machine prod-general-1 of guest tenant-a/prod runs on no host. kubectl -n tenant-a describe vmi
-                prod-general-1 and the conditions of the GuestCluster say what it waits for; most often no host
-                has room for it.
-  - name: a machine on a dead host is named with it
+                Machine prod-general-1 of guest tenant-a/prod is not running on any host, usually for lack of
+                capacity. Check the GuestCluster's conditions and kubectl -n tenant-a describe vmi prod-general-1.
+  - name: fires for a machine on a dead host
     interval: 1m
     input_series:
       - series: 'guestcluster_operator_machine_info{tenant="a", namespace="tenant-a", cluster="prod", machine="prod-general-2", role="worker", host="host-1", instance="operator-1"}'
@@ -124,10 +123,10 @@ tests:
             exp_annotations:
               summary: 'Machine prod-general-2 of guest tenant-a/prod is down.'
               description: >-
-                Machine prod-general-2 of guest tenant-a/prod is on host host-1, which is not Ready. Bring the
-                host back; or, once it is off for sure, declare it so: kubectl taint node host-1
+                Machine prod-general-2 of guest tenant-a/prod is on host host-1, which is NotReady. Restore the
+                host, or confirm that it is powered off and mark it as fenced: kubectl taint node host-1
                 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute.
-  - name: a machine that moves to another host is quiet
+  - name: ignores a machine that moves to another host
     interval: 1m
     input_series:
       - series: 'guestcluster_operator_machine_info{tenant="a", namespace="tenant-a", cluster="prod", machine="prod-general-1", role="worker", host="host-1", instance="operator-1"}'
@@ -148,7 +147,7 @@ tests:
       - { eval_time: 8m, alertname: GuestMachineDown, exp_alerts: [] }
       - { eval_time: 25m, alertname: GuestMachineDown, exp_alerts: [] }
       - { eval_time: 40m, alertname: GuestMachineDown, exp_alerts: [] }
-  - name: control-plane machines that stay on one host are told of once, whatever the number of replicas
+  - name: fires once for colocated control-plane machines across operator replicas
     interval: 1m
     input_series:
       - series: 'guestcluster_operator_colocated_control_planes{namespace="tenant-a", name="prod", instance="operator-1"}'
@@ -164,10 +163,10 @@ tests:
             exp_annotations:
               summary: 'Control-plane machines of guest tenant-a/prod share a host.'
               description: >-
-                2 control-plane machines of guest tenant-a/prod share their host with another, so that one host
-                can take etcd's quorum with it. The operator moves them apart where another host takes one: the
-                condition PlacementHealthy says what is in the way.
-  - name: control-plane machines that are moved apart in time are quiet
+                2 control-plane machines of guest tenant-a/prod are colocated, so a single host failure can break
+                etcd quorum. The operator separates them once another host is feasible. See the PlacementHealthy
+                condition for the blocker.
+  - name: ignores brief colocation
     interval: 1m
     input_series:
       - series: 'guestcluster_operator_colocated_control_planes{namespace="tenant-a", name="prod", instance="operator-1"}'
@@ -177,7 +176,7 @@ tests:
     alert_rule_test:
       - { eval_time: 8m, alertname: GuestControlPlanesShareHost, exp_alerts: [] }
       - { eval_time: 20m, alertname: GuestControlPlanesShareHost, exp_alerts: [] }
-  - name: etcd disks that share storage are told of once, and a guest of which that is not known is quiet
+  - name: fires once for shared etcd storage, and not when unknown
     interval: 1m
     input_series:
       - series: 'guestcluster_operator_etcd_disks_sharing_storage{namespace="tenant-a", name="prod", instance="operator-1"}'
@@ -193,12 +192,12 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, namespace: tenant-a, name: prod }
             exp_annotations:
-              summary: 'Disks of the etcd of guest tenant-a/prod are lost together.'
+              summary: 'etcd disks of guest tenant-a/prod share a failure domain.'
               description: >-
-                2 disks of the etcd of guest tenant-a/prod lie on the same storage host, or in a zone that takes
-                the quorum with it. Nothing is moved by itself: the condition StorageSpread names disks, volumes
-                and what helps; delete no disk by hand.
-  - name: a guest that would not survive the loss of a host is named
+                2 etcd disks of guest tenant-a/prod are on the same storage host, or in a zone whose loss breaks
+                quorum. Disks are not moved automatically. See the StorageSpread condition for the volumes and the
+                fix. Do not delete disks manually.
+  - name: fires when the N+1 check fails
     interval: 1m
     input_series:
       - series: 'guestcluster_operator_survives_host_loss{namespace="tenant-a", name="prod"}'
@@ -212,12 +211,12 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, namespace: tenant-a, name: prod }
             exp_annotations:
-              summary: 'Guest tenant-a/prod would not survive the loss of a host whole.'
+              summary: 'Guest tenant-a/prod fails the N+1 capacity check.'
               description: >-
-                If one of the hosts died, machines of guest tenant-a/prod would find no other: the room that
-                they need is sold. Which hosts, which machines and what would help stand in the condition
-                CapacityAvailable: kubectl -n tenant-a describe guestcluster prod.
-  - name: a guest that survives, or of which that is not known, is quiet
+                If a host fails, some machines of guest tenant-a/prod would not fit on the remaining hosts. See the
+                CapacityAvailable condition for the hosts, machines and fix: kubectl -n tenant-a describe
+                guestcluster prod.
+  - name: ignores a passing or unknown N+1 check
     interval: 1m
     input_series:
       - series: 'guestcluster_operator_survives_host_loss{namespace="tenant-a", name="prod"}'
@@ -226,7 +225,7 @@ tests:
         values: '0x10 _x50'
     alert_rule_test:
       - { eval_time: 45m, alertname: GuestClusterHostLossNotSurvived, exp_alerts: [] }
-  - name: guests that are not Ready for half an hour are counted once, whatever the number of replicas
+  - name: counts NotReady guests once across operator replicas
     interval: 1m
     input_series:
       - series: 'guestcluster_operator_clusters{ready="True", instance="operator-1"}'
@@ -250,9 +249,9 @@ tests:
             exp_annotations:
               summary: '3 guest clusters are not Ready.'
               description: >-
-                For half an hour there was always a guest cluster whose condition Ready was not True. Which, and
-                why: kubectl get guestclusters -A, then the conditions of those that are not Ready.
-  - name: guests that come up in time are quiet
+                At least one GuestCluster was not Ready throughout the last 30 minutes. Run kubectl get
+                guestclusters -A and check the conditions of the affected clusters.
+  - name: ignores guests that become Ready in time
     interval: 1m
     input_series:
       - series: 'guestcluster_operator_clusters{ready="True", instance="operator-1"}'
@@ -264,7 +263,7 @@ tests:
     alert_rule_test:
       - { eval_time: 12m, alertname: GuestClustersNotReady, exp_alerts: [] }
       - { eval_time: 45m, alertname: GuestClustersNotReady, exp_alerts: [] }
-  - name: a certificate that ends in two days and has not been renewed is told of
+  - name: fires for an unrenewed certificate that expires within two days
     interval: 1m
     input_series:
       - series: 'guestcluster_operator_certificates_expire_seconds{namespace="tenant-a", name="prod"}'
@@ -276,12 +275,12 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, namespace: tenant-a, name: prod }
             exp_annotations:
-              summary: 'Certificates of guest tenant-a/prod end and are not renewed.'
+              summary: 'Certificates of guest tenant-a/prod are not being renewed.'
               description: >-
-                The first certificate of the control plane of guest tenant-a/prod ends in 1d 12h 0m 0s. Machines
-                are replaced in time for that, so something holds it back: the condition UpToDate says what. A
-                guest that is paused (spec.paused) or a machine in a person's hands is not renewed.
-  - name: a certificate that has ended is told of, however short it lived
+                A control-plane certificate of guest tenant-a/prod expires in 1d 12h 0m 0s. The rollout that renews
+                it is blocked: see the UpToDate condition. Paused guests (spec.paused) and machines under manual
+                control are not renewed.
+  - name: fires for an expired short-lived certificate
     interval: 1m
     input_series:
       - series: 'guestcluster_operator_certificates_expire_seconds{namespace="tenant-a", name="prod"}'
@@ -294,12 +293,12 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, namespace: tenant-a, name: prod }
             exp_annotations:
-              summary: 'Certificates of guest tenant-a/prod end and are not renewed.'
+              summary: 'Certificates of guest tenant-a/prod are not being renewed.'
               description: >-
-                The first certificate of the control plane of guest tenant-a/prod has ended. Machines are
-                replaced in time for that, so something holds it back: the condition UpToDate says what. A guest
-                that is paused (spec.paused) or a machine in a person's hands is not renewed.
-  - name: certificates with months left, and ones that live for a day and are renewed, are quiet
+                A control-plane certificate of guest tenant-a/prod has expired. The rollout that renews it is
+                blocked: see the UpToDate condition. Paused guests (spec.paused) and machines under manual control
+                are not renewed.
+  - name: ignores distant expiry and renewed short-lived certificates
     interval: 1m
     input_series:
       - series: 'guestcluster_operator_certificates_expire_seconds{namespace="tenant-a", name="prod"}'

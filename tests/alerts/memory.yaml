@@ -1,8 +1,8 @@
-# Memory that is sold twice. How to read and run this: docs/alerts.md.
+# promtool tests for memory pressure alerts; see docs/alerts.md.
 rule_files: [../../charts/guestcluster-operator/files/alerts.yaml]
 evaluation_interval: 1m
 tests:
-  - name: a host that sells memory twice is named
+  - name: fires for a host under memory pressure
     interval: 1m
     input_series:
       - series: 'container_pressure_memory_waiting_seconds_total{id="/", node="host-1", instance="192.0.2.1:10250"}'
@@ -14,13 +14,12 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, node: host-1, instance: '192.0.2.1:10250' }
             exp_annotations:
-              summary: 'Host host-1 has too little memory for what runs on it.'
+              summary: 'Host host-1 is under memory pressure.'
               description: >-
-                On host host-1 something was waiting for memory for 15% of the time: it reclaims or swaps, and
-                will kill or evict next. Look for VMs that request less than their guest has (KubeVirt's
-                memoryOvercommit, overcommitGuestOverhead), move VMs off the host, and keep more for the system
-                (systemReserved).
-  - name: a host with a little pressure, or whose counter begins anew, is quiet, whatever one of its slices waits
+                Tasks on host host-1 waited for memory reclaim or swap 15% of the time. OOM kills or evictions may
+                follow. Look for overcommitted VMs (KubeVirt's memoryOvercommit, overcommitGuestOverhead), move VMs
+                off the host, and raise systemReserved.
+  - name: ignores low pressure, counter resets and child cgroups
     interval: 1m
     input_series:
       - series: 'container_pressure_memory_waiting_seconds_total{id="/", node="host-1", instance="192.0.2.1:10250"}'
@@ -30,7 +29,7 @@ tests:
     alert_rule_test:
       - { eval_time: 22m, alertname: HostMemoryPressure, exp_alerts: [] }
       - { eval_time: 38m, alertname: HostMemoryPressure, exp_alerts: [] }
-  - name: a launcher Pod that waits for memory is named with its host
+  - name: fires for a launcher Pod under memory pressure
     interval: 1m
     input_series:
       - series: 'container_pressure_memory_waiting_seconds_total{container="compute", namespace="tenant-a", pod="virt-launcher-prod-cp-1-abcde", node="host-1", instance="192.0.2.1:10250"}'
@@ -42,13 +41,13 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, namespace: tenant-a, pod: virt-launcher-prod-cp-1-abcde, node: host-1, instance: '192.0.2.1:10250' }
             exp_annotations:
-              summary: 'The VM in Pod tenant-a/virt-launcher-prod-cp-1-abcde waits for memory on host host-1.'
+              summary: 'The VM in Pod tenant-a/virt-launcher-prod-cp-1-abcde is under memory pressure on host host-1.'
               description: >-
-                For 15% of the time a thread of this VM was waiting for memory. If the host is under memory
-                pressure as well, move VMs off host-1. If it is not, the Pod stands at its own limit and is
-                killed next: raise KubeVirt's additionalGuestMemoryOverheadRatio.
+                A thread of this VM waited for memory 15% of the time. If host host-1 is also under memory pressure,
+                move VMs off it. Otherwise the Pod is at its memory limit and may be OOM-killed: raise KubeVirt's
+                additionalGuestMemoryOverheadRatio.
       - { eval_time: 20m, alertname: HostMemoryPressure, exp_alerts: [] }
-  - name: a VM that migrates leaves its waiting for memory behind
+  - name: resolves after the VM migrates
     interval: 1m
     input_series:
       - series: 'container_pressure_memory_waiting_seconds_total{container="compute", namespace="tenant-a", pod="virt-launcher-prod-cp-1-abcde", node="host-1", instance="192.0.2.1:10250"}'
@@ -61,14 +60,14 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, namespace: tenant-a, pod: virt-launcher-prod-cp-1-abcde, node: host-1, instance: '192.0.2.1:10250' }
             exp_annotations:
-              summary: 'The VM in Pod tenant-a/virt-launcher-prod-cp-1-abcde waits for memory on host host-1.'
+              summary: 'The VM in Pod tenant-a/virt-launcher-prod-cp-1-abcde is under memory pressure on host host-1.'
               description: >-
-                For 15% of the time a thread of this VM was waiting for memory. If the host is under memory
-                pressure as well, move VMs off host-1. If it is not, the Pod stands at its own limit and is
-                killed next: raise KubeVirt's additionalGuestMemoryOverheadRatio.
+                A thread of this VM waited for memory 15% of the time. If host host-1 is also under memory pressure,
+                move VMs off it. Otherwise the Pod is at its memory limit and may be OOM-killed: raise KubeVirt's
+                additionalGuestMemoryOverheadRatio.
       - { eval_time: 32m, alertname: VirtualMachineMemoryPressure, exp_alerts: [] }
       - { eval_time: 45m, alertname: VirtualMachineMemoryPressure, exp_alerts: [] }
-  - name: other containers, a little pressure and a new counter are quiet
+  - name: ignores other containers, low pressure and counter resets
     interval: 1m
     input_series:
       - series: 'container_pressure_memory_waiting_seconds_total{container="compute", namespace="tenant-a", pod="virt-launcher-prod-cp-1-abcde", node="host-1", instance="192.0.2.1:10250"}'

@@ -1,8 +1,8 @@
-# The operator and its maintenances. How to read and run this: docs/alerts.md.
+# promtool tests for operator and HostMaintenance alerts; see docs/alerts.md.
 rule_files: [../../charts/guestcluster-operator/files/alerts.yaml]
 evaluation_interval: 1m
 tests:
-  - name: a maintenance that does not get on is named with its host
+  - name: fires for a stuck HostMaintenance
     interval: 1m
     input_series:
       - series: 'guestcluster_operator_maintenance_machines_left{host="host-3", name="host-3-firmware", instance="operator-1"}'
@@ -15,11 +15,11 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, host: host-3, name: host-3-firmware }
             exp_annotations:
-              summary: 'Maintenance host-3-firmware does not get on with emptying host host-3.'
+              summary: 'HostMaintenance host-3-firmware is stuck draining host host-3.'
               description: >-
-                3 machines of guests are on host host-3 and none has left for an hour. What each waits for:
-                kubectl get hostmaintenance host-3-firmware -o yaml, in status.machines.
-  - name: the same maintenance is told of when another replica of the operator tells of it
+                3 guest machines remain on host host-3, with no progress for an hour. For each machine's blocker,
+                see status.machines in kubectl get hostmaintenance host-3-firmware -o yaml.
+  - name: fires across an operator failover
     interval: 1m
     input_series:
       - series: 'guestcluster_operator_maintenance_machines_left{host="host-3", name="host-3-firmware", instance="operator-1"}'
@@ -32,11 +32,11 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, host: host-3, name: host-3-firmware }
             exp_annotations:
-              summary: 'Maintenance host-3-firmware does not get on with emptying host host-3.'
+              summary: 'HostMaintenance host-3-firmware is stuck draining host host-3.'
               description: >-
-                3 machines of guests are on host host-3 and none has left for an hour. What each waits for:
-                kubectl get hostmaintenance host-3-firmware -o yaml, in status.machines.
-  - name: a maintenance that gets on, and one that is done, are quiet
+                3 guest machines remain on host host-3, with no progress for an hour. For each machine's blocker,
+                see status.machines in kubectl get hostmaintenance host-3-firmware -o yaml.
+  - name: ignores progressing and completed maintenance
     interval: 1m
     input_series:
       - series: 'guestcluster_operator_maintenance_machines_left{host="host-3", name="host-3-firmware", instance="operator-1"}'
@@ -45,7 +45,7 @@ tests:
       - { eval_time: 90m, alertname: HostMaintenanceStuck, exp_alerts: [] }
       - { eval_time: 150m, alertname: HostMaintenanceStuck, exp_alerts: [] }
       - { eval_time: 245m, alertname: HostMaintenanceStuck, exp_alerts: [] }
-  - name: an operator that tells nothing any more is missed
+  - name: fires when operator metrics disappear
     interval: 1m
     input_series:
       - series: 'guestcluster_operator_clusters{ready="True", instance="operator-1"}'
@@ -59,12 +59,12 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical }
             exp_annotations:
-              summary: 'The operator of guest clusters tells nothing any more.'
+              summary: 'The GuestCluster operator has stopped reporting metrics.'
               description: >-
-                Guests keep serving, but nothing is repaired, moved or renewed, and no alert on guests can fire.
-                See whether its Pods run and whether Prometheus reaches them: kubectl get pods -A -l
-                app.kubernetes.io/name=guestcluster-operator.
-  - name: an operator of which one replica is left is not missed
+                Guest alerts cannot fire. If the operator is down, guests keep serving, but remediation, host drains
+                and certificate renewal have stopped. Check that its Pods are running and that Prometheus can scrape
+                them: kubectl get pods -A -l app.kubernetes.io/name=guestcluster-operator.
+  - name: ignores the loss of one replica
     interval: 1m
     input_series:
       - series: 'guestcluster_operator_clusters{ready="True", instance="operator-1"}'
@@ -73,7 +73,7 @@ tests:
         values: '3x80'
     alert_rule_test:
       - { eval_time: 45m, alertname: GuestClusterOperatorGone, exp_alerts: [] }
-  - name: visits that keep failing as denied are told of
+  - name: fires for persistent denied errors
     interval: 1m
     input_series:
       - series: 'guestcluster_operator_reconcile_failures_total{class="denied", instance="operator-1"}'
@@ -85,11 +85,11 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, class: denied }
             exp_annotations:
-              summary: 'Visits of the operator to guest clusters keep failing (denied).'
+              summary: 'GuestCluster reconciles keep failing (denied).'
               description: >-
-                A role, a quota or a policy forbids what the operator has to do; a person must allow it. Its log
-                names the guest and what failed.
-  - name: visits that keep failing as rejected are told of
+                RBAC, a quota or an admission policy denies the operator's requests. An administrator must allow
+                them. See the operator log for the guest and the error.
+  - name: fires for persistent rejected errors
     interval: 1m
     input_series:
       - series: 'guestcluster_operator_reconcile_failures_total{class="rejected", instance="operator-1"}'
@@ -101,11 +101,11 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, class: rejected }
             exp_annotations:
-              summary: 'Visits of the operator to guest clusters keep failing (rejected).'
+              summary: 'GuestCluster reconciles keep failing (rejected).'
               description: >-
-                A server refuses what the operator sends; another version of it or a webhook may be the cause.
-                Its log names the guest and what failed.
-  - name: visits that keep failing as bug are told of
+                An API server rejects the operator's requests. Check for version skew and admission webhooks. See
+                the operator log for the guest and the error.
+  - name: fires for persistent internal errors
     interval: 1m
     input_series:
       - series: 'guestcluster_operator_reconcile_failures_total{class="bug", instance="operator-1"}'
@@ -117,11 +117,11 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, class: bug }
             exp_annotations:
-              summary: 'Visits of the operator to guest clusters keep failing (bug).'
+              summary: 'GuestCluster reconciles keep failing (bug).'
               description: >-
-                The operator met what should not be possible; report it with its log. Its log names the guest
-                and what failed.
-  - name: failures that pass, one refusal, and a restart of the operator are quiet
+                The operator hit an internal error. Report it as a bug and attach the log. See the operator log for
+                the guest and the error.
+  - name: ignores transient errors, a single failure and an operator restart
     interval: 1m
     input_series:
       - series: 'guestcluster_operator_reconcile_failures_total{class="transient", instance="operator-1"}'

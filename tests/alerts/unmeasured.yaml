@@ -1,8 +1,8 @@
-# A Prometheus that scrapes none of what the rules look at. How to read and run this: docs/alerts.md.
+# promtool tests for all alerts without input metrics; see docs/alerts.md.
 rule_files: [../../charts/guestcluster-operator/files/alerts.yaml]
 evaluation_interval: 1m
 tests:
-  - name: where nothing is measured nothing is said
+  - name: no alert fires without metrics
     interval: 1m
     input_series:
       - series: 'up{job="other"}'

@@ -1,11 +1,11 @@
-# Alerts on hosts that are sold twice, and on what the operator sees of guests: docs/alerts.md.
-# Prometheus reads this file as it is (rule_files); the chart puts it into a PrometheusRule.
+# Alerts on host resource contention and guest health; see docs/alerts.md. The chart wraps this file
+# in a PrometheusRule. It also works directly in Prometheus rule_files.
 groups:
-  # A rate of a counter of seconds is a share of time: 0.05 is 5% of it. It is taken of each series
-  # alone, so that neither a restart nor a migration, which begins another series, looks like a jump.
+  # The rate of a seconds counter is a fraction of time: 0.05 means 5%. Rates are taken per series, so
+  # counter resets and live migrations cause no spikes.
   - name: guestcluster-cpu
     rules:
-      # Pinned CPUs are the machine's alone, so that its vCPUs should hardly ever queue.
+      # vCPUs on dedicated CPUs should almost never wait.
       - alert: GuestControlPlaneCPUDelayed
         expr: |
           max by (namespace, name, node) (
@@ -15,13 +15,12 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'Control-plane machine {{ $labels.namespace }}/{{ $labels.name }} shares its CPUs on host {{ $labels.node }}.'
+          summary: 'Control-plane machine {{ $labels.namespace }}/{{ $labels.name }} has CPU contention on host {{ $labels.node }}.'
           description: >-
-            A vCPU of {{ $labels.namespace }}/{{ $labels.name }} was ready to run but not running for
-            {{ $value | humanizePercentage }} of the time, though its CPUs are pinned. Something else runs on them:
-            on host {{ $labels.node }} check that the kubelet's cpuManagerPolicy is static and that daemons and
-            interrupts keep to its reservedSystemCPUs. Until that is mended, a HostMaintenance or
-            kubectl drain moves the guests to other hosts.
+            A vCPU of {{ $labels.namespace }}/{{ $labels.name }} waited for a host CPU
+            {{ $value | humanizePercentage }} of the time. Other processes are using its CPUs. On host
+            {{ $labels.node }}, check that the kubelet's cpuManagerPolicy is static and that daemons and interrupts
+            are confined to reservedSystemCPUs. Until then, drain the host with a HostMaintenance or kubectl drain.
       - alert: VirtualMachineCPUDelayed
         expr: |
           max by (namespace, name, node) (
@@ -31,12 +30,12 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'VM {{ $labels.namespace }}/{{ $labels.name }} waits for CPUs of host {{ $labels.node }}.'
+          summary: 'VM {{ $labels.namespace }}/{{ $labels.name }} has high CPU steal on host {{ $labels.node }}.'
           description: >-
-            A vCPU of {{ $labels.namespace }}/{{ $labels.name }} was ready to run but not running for
-            {{ $value | humanizePercentage }} of the time; the guest sees that as steal. Host {{ $labels.node }} has
-            more vCPUs than CPUs for them, or the VM has a CPU limit below its vCPUs. Move VMs off the host, lower
-            KubeVirt's cpuAllocationRatio, or pin the CPUs of those that must not wait.
+            A vCPU of {{ $labels.namespace }}/{{ $labels.name }} waited for a host CPU
+            {{ $value | humanizePercentage }} of the time. Host {{ $labels.node }} is overcommitted, or the VM's CPU
+            limit is below its vCPU count. Move VMs off the host, lower KubeVirt's cpuAllocationRatio, or give
+            latency-sensitive VMs dedicated CPUs.
       - alert: HostCPUPressure
         expr: |
           max by (node, instance) (
@@ -46,12 +45,11 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'Host {{ or $labels.node $labels.instance }} has too few CPUs for what runs on it.'
+          summary: 'Host {{ or $labels.node $labels.instance }} is under CPU pressure.'
           description: >-
-            On host {{ or $labels.node $labels.instance }} something was waiting for a CPU for
-            {{ $value | humanizePercentage }} of the time. What Pods request there does not hold what they use:
-            look for VMs without requests of their own size (KubeVirt's cpuAllocationRatio) and for Pods
-            without limits, and move some of them to another host.
+            Tasks on host {{ or $labels.node $labels.instance }} waited for a CPU {{ $value | humanizePercentage }}
+            of the time. Pods there use more CPU than they request. Look for overcommitted VMs (KubeVirt's
+            cpuAllocationRatio) and Pods without limits, and move some to another host.
       - alert: VirtualMachineCPUPressure
         expr: |
           max by (namespace, pod, node, instance) (
@@ -61,11 +59,11 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'The VM in Pod {{ $labels.namespace }}/{{ $labels.pod }} waits for CPUs of host {{ or $labels.node $labels.instance }}.'
+          summary: 'The VM in Pod {{ $labels.namespace }}/{{ $labels.pod }} is under CPU pressure on host {{ or $labels.node $labels.instance }}.'
           description: >-
-            For {{ $value | humanizePercentage }} of the time a thread of this VM, of its vCPUs or of its emulator, was
-            waiting for a CPU. If the vCPUs are not delayed, its emulator is: give it a CPU of its own
-            (isolateEmulatorThread). Otherwise host {{ or $labels.node $labels.instance }} sells CPUs twice: move VMs off it.
+            A vCPU or emulator thread of this VM waited for a CPU {{ $value | humanizePercentage }} of the time. If
+            the vCPUs are not delayed, set isolateEmulatorThread. Otherwise host
+            {{ or $labels.node $labels.instance }} is overcommitted: move VMs off it.
 
   - name: guestcluster-memory
     rules:
@@ -78,12 +76,12 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'Host {{ or $labels.node $labels.instance }} has too little memory for what runs on it.'
+          summary: 'Host {{ or $labels.node $labels.instance }} is under memory pressure.'
           description: >-
-            On host {{ or $labels.node $labels.instance }} something was waiting for memory for
-            {{ $value | humanizePercentage }} of the time: it reclaims or swaps, and will kill or evict next. Look for VMs
-            that request less than their guest has (KubeVirt's memoryOvercommit, overcommitGuestOverhead), move
-            VMs off the host, and keep more for the system (systemReserved).
+            Tasks on host {{ or $labels.node $labels.instance }} waited for memory reclaim or swap
+            {{ $value | humanizePercentage }} of the time. OOM kills or evictions may follow. Look for overcommitted
+            VMs (KubeVirt's memoryOvercommit, overcommitGuestOverhead), move VMs off the host, and raise
+            systemReserved.
       - alert: VirtualMachineMemoryPressure
         expr: |
           max by (namespace, pod, node, instance) (
@@ -93,11 +91,11 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'The VM in Pod {{ $labels.namespace }}/{{ $labels.pod }} waits for memory on host {{ or $labels.node $labels.instance }}.'
+          summary: 'The VM in Pod {{ $labels.namespace }}/{{ $labels.pod }} is under memory pressure on host {{ or $labels.node $labels.instance }}.'
           description: >-
-            For {{ $value | humanizePercentage }} of the time a thread of this VM was waiting for memory. If the host is under
-            memory pressure as well, move VMs off {{ or $labels.node $labels.instance }}. If it is not, the Pod stands at
-            its own limit and is killed next: raise KubeVirt's additionalGuestMemoryOverheadRatio.
+            A thread of this VM waited for memory {{ $value | humanizePercentage }} of the time. If host
+            {{ or $labels.node $labels.instance }} is also under memory pressure, move VMs off it. Otherwise the Pod
+            is at its memory limit and may be OOM-killed: raise KubeVirt's additionalGuestMemoryOverheadRatio.
 
   - name: guestcluster-disk
     rules:
@@ -110,12 +108,12 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'Disks of host {{ or $labels.node $labels.instance }} are too slow for what runs on it.'
+          summary: 'Host {{ or $labels.node $labels.instance }} is under I/O pressure.'
           description: >-
-            For {{ $value | humanizePercentage }} of the time all that had work on host {{ or $labels.node $labels.instance }}
-            stood still for its disks. Find who writes most (container_fs_writes_bytes_total,
-            kubevirt_vmi_storage_write_traffic_bytes_total), move it, or give disks of etcd a StorageClass that is not
-            shared with it.
+            All non-idle tasks on host {{ or $labels.node $labels.instance }} stalled on I/O
+            {{ $value | humanizePercentage }} of the time. Find the heaviest writer
+            (container_fs_writes_bytes_total, kubevirt_vmi_storage_write_traffic_bytes_total) and move it, or put
+            etcd disks on a separate StorageClass.
       - alert: VirtualMachineDiskPressure
         expr: |
           max by (namespace, pod, node, instance) (
@@ -125,11 +123,11 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'The VM in Pod {{ $labels.namespace }}/{{ $labels.pod }} stands still for its disks on host {{ or $labels.node $labels.instance }}.'
+          summary: 'The VM in Pod {{ $labels.namespace }}/{{ $labels.pod }} is under I/O pressure on host {{ or $labels.node $labels.instance }}.'
           description: >-
-            For {{ $value | humanizePercentage }} of the time all of this VM that had work waited for its disks. If other
-            VMs of the same host or StorageClass do too, the storage is sold twice: move some to another.
-            If it is alone, it may simply have much to write; give it a faster StorageClass.
+            All non-idle threads of this VM stalled on I/O {{ $value | humanizePercentage }} of the time. If other
+            VMs on the same host or StorageClass also stall, the storage is overloaded: move some of them. Otherwise
+            give this VM a faster StorageClass.
       - alert: EtcdSyncSlow
         expr: |
           histogram_quantile(0.99,
@@ -139,12 +137,12 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'etcd member {{ $labels.instance }} of {{ or $labels.cluster $labels.job }} waits for its disk.'
+          summary: 'etcd member {{ $labels.instance }} of {{ or $labels.cluster $labels.job }} has slow WAL fsyncs.'
           description: >-
-            One in a hundred writes to the log of etcd member {{ $labels.instance }} of
-            {{ or $labels.cluster $labels.job }} takes {{ $value | humanizeDuration }} or longer; 10ms are good, and from
-            about a second on leaders fall. Give the control plane an etcdDisk on a StorageClass of its own, and
-            see whether the disks of its host are under pressure.
+            The 99th percentile WAL fsync latency of etcd member {{ $labels.instance }} of
+            {{ or $labels.cluster $labels.job }} is {{ $value | humanizeDuration }}. The target is 10ms; about 1s
+            causes leader elections. Give the control plane an etcdDisk on a dedicated StorageClass, and check its
+            host for I/O pressure.
       - alert: EtcdCommitSlow
         expr: |
           histogram_quantile(0.99,
@@ -154,15 +152,15 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'etcd member {{ $labels.instance }} of {{ or $labels.cluster $labels.job }} commits slowly.'
+          summary: 'etcd member {{ $labels.instance }} of {{ or $labels.cluster $labels.job }} has slow commits.'
           description: >-
-            One in a hundred commits of etcd member {{ $labels.instance }} of {{ or $labels.cluster $labels.job }} takes
-            {{ $value | humanizeDuration }} or longer; 25ms are good. Either its disk is sold twice (see whether its host
-            is under disk pressure) or its CPUs are (see whether its machine is delayed).
+            The 99th percentile commit latency of etcd member {{ $labels.instance }} of
+            {{ or $labels.cluster $labels.job }} is {{ $value | humanizeDuration }}. The target is 25ms. Check its
+            host for I/O pressure and its VM for CPU steal.
 
   - name: guestcluster-etcd
     rules:
-      # More than the replacement of a whole control plane of three takes.
+      # Rolling a three-member control plane causes fewer changes than this.
       - alert: EtcdLeaderChanges
         expr: |
           max by (namespace, cluster, job) (
@@ -172,11 +170,11 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'etcd of {{ or $labels.cluster $labels.job }} keeps losing its leader.'
+          summary: 'The etcd cluster of {{ or $labels.cluster $labels.job }} has frequent leader changes.'
           description: >-
-            A member of etcd of {{ or $labels.cluster $labels.job }} saw {{ $value | humanize }} changes of leader in half
-            an hour. A leader that gets no CPU, no disk or no network in time is deposed: look for alerts on the
-            CPUs and disks of its control-plane machines and their hosts, then at the network between them.
+            The etcd cluster of {{ or $labels.cluster $labels.job }} had {{ $value | humanize }} leader changes in
+            30 minutes. Check for CPU and disk alerts on its control-plane machines and their hosts, then check the
+            network between them.
       - alert: EtcdWithoutLeader
         expr: |
           min by (namespace, cluster, job, instance) (etcd_server_has_leader) == 0
@@ -186,14 +184,14 @@ groups:
         annotations:
           summary: 'etcd member {{ $labels.instance }} of {{ or $labels.cluster $labels.job }} has no leader.'
           description: >-
-            etcd member {{ $labels.instance }} of {{ or $labels.cluster $labels.job }} knows no leader, so that nothing is
-            written through it. If all members say so, the quorum is lost: bring the hosts of its control-plane
-            machines back (kubectl guestcluster map shows them) and delete no machine. If one says so, it is cut off:
-            look at the network of its host.
+            etcd member {{ $labels.instance }} of {{ or $labels.cluster $labels.job }} has no leader and cannot
+            serve writes. If all members report this, quorum is lost: restore the control-plane hosts (see kubectl
+            guestcluster map) and do not delete any machine. If only this member does, it is partitioned: check its
+            host's network.
 
   - name: guestcluster-guests
     rules:
-      # The hosts' readiness is kube-state-metrics'; without it a machine on a dead host counts as running.
+      # Host readiness comes from kube-state-metrics. Without it, machines on a dead host count as up.
       - alert: GuestControlPlaneDown
         expr: |
           2 * count by (namespace, cluster) (
@@ -212,12 +210,12 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: 'Half or more of the control plane of guest {{ $labels.namespace }}/{{ $labels.cluster }} is down.'
+          summary: 'At least half of the control plane of guest {{ $labels.namespace }}/{{ $labels.cluster }} is down.'
           description: >-
-            Half or more of the control-plane machines of guest {{ $labels.namespace }}/{{ $labels.cluster }} have no
-            host, or one that is not Ready: etcd has lost its quorum. Bring their hosts back, or
-            make room for the machines; delete none, their disks hold etcd. Which and where:
-            kubectl guestcluster map -n {{ $labels.namespace }}.
+            At least half of the control-plane machines of guest {{ $labels.namespace }}/{{ $labels.cluster }} are
+            unscheduled or on a NotReady host, so etcd has lost quorum. Restore the hosts or free capacity. Do not
+            delete the machines: their disks hold the etcd data. To locate them, run kubectl guestcluster map -n
+            {{ $labels.namespace }}.
       - alert: GuestMachineDown
         expr: |
           max by (namespace, cluster, machine, host) (
@@ -233,13 +231,14 @@ groups:
           summary: 'Machine {{ $labels.machine }} of guest {{ $labels.namespace }}/{{ $labels.cluster }} is down.'
           description: >-
             {{ if $labels.host -}}
-            Machine {{ $labels.machine }} of guest {{ $labels.namespace }}/{{ $labels.cluster }} is on host {{ $labels.host }},
-            which is not Ready. Bring the host back; or, once it is off for sure, declare it so:
-            kubectl taint node {{ $labels.host }} node.kubernetes.io/out-of-service=nodeshutdown:NoExecute.
+            Machine {{ $labels.machine }} of guest {{ $labels.namespace }}/{{ $labels.cluster }} is on host
+            {{ $labels.host }}, which is NotReady. Restore the host, or confirm that it is powered off and mark it
+            as fenced: kubectl taint node {{ $labels.host }}
+            node.kubernetes.io/out-of-service=nodeshutdown:NoExecute.
             {{- else -}}
-            Machine {{ $labels.machine }} of guest {{ $labels.namespace }}/{{ $labels.cluster }} runs on no host.
-            kubectl -n {{ $labels.namespace }} describe vmi {{ $labels.machine }} and the conditions of the GuestCluster
-            say what it waits for; most often no host has room for it.
+            Machine {{ $labels.machine }} of guest {{ $labels.namespace }}/{{ $labels.cluster }} is not running on
+            any host, usually for lack of capacity. Check the GuestCluster's conditions and kubectl -n
+            {{ $labels.namespace }} describe vmi {{ $labels.machine }}.
             {{- end }}
       - alert: GuestControlPlanesShareHost
         expr: |
@@ -250,9 +249,9 @@ groups:
         annotations:
           summary: 'Control-plane machines of guest {{ $labels.namespace }}/{{ $labels.name }} share a host.'
           description: >-
-            {{ $value }} control-plane machines of guest {{ $labels.namespace }}/{{ $labels.name }} share their host
-            with another, so that one host can take etcd's quorum with it. The operator moves them apart where
-            another host takes one: the condition PlacementHealthy says what is in the way.
+            {{ $value }} control-plane machines of guest {{ $labels.namespace }}/{{ $labels.name }} are colocated,
+            so a single host failure can break etcd quorum. The operator separates them once another host is
+            feasible. See the PlacementHealthy condition for the blocker.
       - alert: GuestEtcdDisksShareStorage
         expr: |
           max by (namespace, name) (guestcluster_operator_etcd_disks_sharing_storage) > 0
@@ -260,11 +259,11 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'Disks of the etcd of guest {{ $labels.namespace }}/{{ $labels.name }} are lost together.'
+          summary: 'etcd disks of guest {{ $labels.namespace }}/{{ $labels.name }} share a failure domain.'
           description: >-
-            {{ $value }} disks of the etcd of guest {{ $labels.namespace }}/{{ $labels.name }} lie on the same
-            storage host, or in a zone that takes the quorum with it. Nothing is moved by itself: the condition
-            StorageSpread names disks, volumes and what helps; delete no disk by hand.
+            {{ $value }} etcd disks of guest {{ $labels.namespace }}/{{ $labels.name }} are on the same storage
+            host, or in a zone whose loss breaks quorum. Disks are not moved automatically. See the StorageSpread
+            condition for the volumes and the fix. Do not delete disks manually.
       - alert: GuestClusterHostLossNotSurvived
         expr: |
           min by (namespace, name) (guestcluster_operator_survives_host_loss) == 0
@@ -272,11 +271,11 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'Guest {{ $labels.namespace }}/{{ $labels.name }} would not survive the loss of a host whole.'
+          summary: 'Guest {{ $labels.namespace }}/{{ $labels.name }} fails the N+1 capacity check.'
           description: >-
-            If one of the hosts died, machines of guest {{ $labels.namespace }}/{{ $labels.name }} would find no other:
-            the room that they need is sold. Which hosts, which machines and what would help stand in the condition
-            CapacityAvailable: kubectl -n {{ $labels.namespace }} describe guestcluster {{ $labels.name }}.
+            If a host fails, some machines of guest {{ $labels.namespace }}/{{ $labels.name }} would not fit on the
+            remaining hosts. See the CapacityAvailable condition for the hosts, machines and fix: kubectl -n
+            {{ $labels.namespace }} describe guestcluster {{ $labels.name }}.
       - alert: GuestClustersNotReady
         expr: |
           sum(max by (ready) (guestcluster_operator_clusters{ready!="True"})) > 0
@@ -286,10 +285,10 @@ groups:
         annotations:
           summary: '{{ $value }} guest clusters are not Ready.'
           description: >-
-            For half an hour there was always a guest cluster whose condition Ready was not True. Which, and why:
-            kubectl get guestclusters -A, then the conditions of those that are not Ready.
-      # Certificates are renewed with a third of their life left. Those that live for days only have
-      # another end by then, so that they are told of once they are over.
+            At least one GuestCluster was not Ready throughout the last 30 minutes. Run kubectl get guestclusters -A
+            and check the conditions of the affected clusters.
+      # Certificates are renewed with a third of their lifetime left. The offset comparison skips
+      # short-lived certificates that are being renewed; those alert only once expired.
       - alert: GuestCertificatesNotRenewed
         expr: |
           min by (namespace, name) (guestcluster_operator_certificates_expire_seconds) - time() < 2 * 86400
@@ -302,12 +301,12 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: 'Certificates of guest {{ $labels.namespace }}/{{ $labels.name }} end and are not renewed.'
+          summary: 'Certificates of guest {{ $labels.namespace }}/{{ $labels.name }} are not being renewed.'
           description: >-
-            The first certificate of the control plane of guest {{ $labels.namespace }}/{{ $labels.name }}
-            {{ if lt $value 0.0 }}has ended{{ else }}ends in {{ $value | humanizeDuration }}{{ end }}. Machines are replaced in
-            time for that, so something holds it back: the condition UpToDate says what. A guest that is paused
-            (spec.paused) or a machine in a person's hands is not renewed.
+            A control-plane certificate of guest {{ $labels.namespace }}/{{ $labels.name }}
+            {{ if lt $value 0.0 }}has expired{{ else }}expires in {{ $value | humanizeDuration }}{{ end }}. The
+            rollout that renews it is blocked: see the UpToDate condition. Paused guests (spec.paused) and machines
+            under manual control are not renewed.
 
   - name: guestcluster-operator
     rules:
@@ -321,11 +320,11 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'Maintenance {{ $labels.name }} does not get on with emptying host {{ $labels.host }}.'
+          summary: 'HostMaintenance {{ $labels.name }} is stuck draining host {{ $labels.host }}.'
           description: >-
-            {{ $value }} machines of guests are on host {{ $labels.host }} and none has left for an hour. What each
-            waits for: kubectl get hostmaintenance {{ $labels.name }} -o yaml, in status.machines.
-      # Quiet where the operator was never watched, which an absent() would not be.
+            {{ $value }} guest machines remain on host {{ $labels.host }}, with no progress for an hour. For each
+            machine's blocker, see status.machines in kubectl get hostmaintenance {{ $labels.name }} -o yaml.
+      # Unlike absent(), this does not fire if the operator was never scraped.
       - alert: GuestClusterOperatorGone
         expr: |
           group(last_over_time(guestcluster_operator_clusters[1d])) unless group(guestcluster_operator_clusters)
@@ -333,12 +332,12 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: 'The operator of guest clusters tells nothing any more.'
+          summary: 'The GuestCluster operator has stopped reporting metrics.'
           description: >-
-            Guests keep serving, but nothing is repaired, moved or renewed, and no alert on guests can
-            fire. See whether its Pods run and whether Prometheus reaches them: kubectl get pods -A
-            -l app.kubernetes.io/name=guestcluster-operator.
-      # What another try mends is not counted.
+            Guest alerts cannot fire. If the operator is down, guests keep serving, but remediation, host drains and
+            certificate renewal have stopped. Check that its Pods are running and that Prometheus can scrape them:
+            kubectl get pods -A -l app.kubernetes.io/name=guestcluster-operator.
+      # Transient errors are excluded.
       - alert: GuestClusterOperatorFails
         expr: |
           sum by (class) (
@@ -348,13 +347,13 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'Visits of the operator to guest clusters keep failing ({{ $labels.class }}).'
+          summary: 'GuestCluster reconciles keep failing ({{ $labels.class }}).'
           description: >-
             {{ if eq $labels.class "denied" -}}
-            A role, a quota or a policy forbids what the operator has to do; a person must allow it.
+            RBAC, a quota or an admission policy denies the operator's requests. An administrator must allow them.
             {{- else if eq $labels.class "rejected" -}}
-            A server refuses what the operator sends; another version of it or a webhook may be the cause.
+            An API server rejects the operator's requests. Check for version skew and admission webhooks.
             {{- else -}}
-            The operator met what should not be possible; report it with its log.
+            The operator hit an internal error. Report it as a bug and attach the log.
             {{- end }}
-            Its log names the guest and what failed.
+            See the operator log for the guest and the error.

@@ -1,6 +1,6 @@
 {{/*
-Rules of the machines of guests. Called with a dict: `kind` of the objects, `spec` and `labels`, the
-CEL paths of the machine and of the labels that its Pod gets.
+Admission rules shared by VMs and VMIs. Takes a dict with `kind`, the CEL paths of the VMI spec (`spec`) and the
+launcher Pod labels (`labels`), and the label fields to name in messages (`labelFields`).
 */}}
 {{- define "operator.guests.variables" }}
     - name: labels
@@ -14,7 +14,7 @@ CEL paths of the machine and of the labels that its Pod gets.
         variables.labels[?'guestcluster.dev/role'].orValue('') == 'control-plane' ||
         variables.podLabels[?'guestcluster.dev/role'].orValue('') == 'control-plane'
     - name: name
-      # Not yet known where the name is generated.
+      # The name is not set yet when generateName is used.
       expression: "'{{ .kind }} ' + object.metadata.?name.orValue(object.metadata.?generateName.orValue(''))"
     - name: unlabelled
       expression: >-
@@ -24,7 +24,7 @@ CEL paths of the machine and of the labels that its Pod gets.
       expression: {{ .spec }}.domain.?resources.?requests.orValue({})
     - name: limits
       expression: {{ .spec }}.domain.?resources.?limits.orValue({})
-    # Keys that all control-plane machines of a cluster share: any other would select fewer of them.
+    # Labels common to all control-plane VMs of a cluster. Any other key would narrow the selector.
     - name: shared
       expression: "variables.keys + ['guestcluster.dev/cluster-uid']"
 {{- end }}
@@ -32,11 +32,12 @@ CEL paths of the machine and of the labels that its Pod gets.
 {{- define "operator.guests.validations" }}
     - expression: size(variables.unlabelled) == 0
       messageExpression: >-
-        variables.name + " belongs to no guest: write " + variables.unlabelled.join(", ") + " in {{ .write }}"
+        variables.name + " has missing or mismatched guest labels: set " + variables.unlabelled.join(", ") + " in
+        {{ .labelFields }}"
     - expression: >-
         variables.labels[?'guestcluster.dev/role'].orValue('worker') in ['control-plane', 'worker']
       messageExpression: >-
-        variables.name + " has an unknown role: write guestcluster.dev/role: control-plane, or worker"
+        variables.name + " has an unknown role: set guestcluster.dev/role to control-plane or worker"
     - expression: >-
         !variables.controlPlane || variables.podLabels[?'guestcluster.dev/profile'].orValue('') == 'lab' ||
         {{ .spec }}.?affinity.?podAntiAffinity.?requiredDuringSchedulingIgnoredDuringExecution.orValue([]).exists(term,
@@ -50,40 +51,39 @@ CEL paths of the machine and of the labels that its Pod gets.
         key == 'kubevirt.io' ? term.labelSelector.matchLabels[key] == 'virt-launcher' : (key in variables.shared &&
         term.labelSelector.matchLabels[key] == variables.podLabels[?key].orValue(''))))
       messageExpression: >-
-        variables.name + " may share a host with another control-plane machine of its cluster: write a required
-        podAntiAffinity with topologyKey kubernetes.io/hostname and the matchLabels guestcluster.dev/cluster and
-        guestcluster.dev/role of its own; or label it guestcluster.dev/profile: lab"
+        variables.name + " is a control-plane VM without host anti-affinity: add a required podAntiAffinity with
+        topologyKey kubernetes.io/hostname and matchLabels for its guestcluster.dev/cluster and
+        guestcluster.dev/role, or label it guestcluster.dev/profile: lab"
     - expression: >-
         !variables.controlPlane || {{ .spec }}.domain.?cpu.?dedicatedCpuPlacement.orValue(false) ||
         variables.podLabels[?'guestcluster.dev/cpu'].orValue('') == 'shared'
       messageExpression: >-
-        variables.name + " is a control plane without CPUs of its own: write domain.cpu.dedicatedCpuPlacement: true,
+        variables.name + " is a control-plane VM without dedicated CPUs: set domain.cpu.dedicatedCpuPlacement: true,
         or label it guestcluster.dev/cpu: shared"
     - expression: >-
         !variables.controlPlane || ['cpu', 'memory'].all(key, key in variables.requests && key in variables.limits &&
         quantity(string(variables.requests[key])).compareTo(quantity(string(variables.limits[key]))) == 0)
       messageExpression: >-
-        variables.name + " is a control plane without Guaranteed resources: write the same cpu and memory in
-        domain.resources.requests and in domain.resources.limits"
+        variables.name + " is a control-plane VM without Guaranteed resources: set the same cpu and memory in
+        domain.resources.requests and domain.resources.limits"
     - expression: >-
         !variables.controlPlane || !has({{ .spec }}.domain.memory) || !has({{ .spec }}.domain.memory.guest) ||
         !('memory' in variables.requests) || quantity(string(variables.requests['memory'])).compareTo(
         quantity(string({{ .spec }}.domain.memory.guest))) >= 0
       messageExpression: >-
-        variables.name + " is a control plane that asks for less memory than its guest has: write at least
-        domain.memory.guest in domain.resources.requests.memory and in domain.resources.limits.memory"
+        variables.name + " is a control-plane VM with overcommitted memory: set domain.resources.requests.memory and
+        domain.resources.limits.memory to at least domain.memory.guest"
     - expression: >-
         !variables.controlPlane || !{{ .spec }}.?volumes.orValue([]).exists(volume,
         has(volume.containerDisk) || has(volume.ephemeral))
       messageExpression: >-
-        variables.name + " is a control plane on a disk that forgets: write a dataVolume or persistentVolumeClaim in
-        place of containerDisk and ephemeral"
+        variables.name + " is a control-plane VM with an ephemeral disk: use a dataVolume or persistentVolumeClaim
+        instead of containerDisk or ephemeral"
     - expression: >-
         !variables.controlPlane || variables.podLabels[?'guestcluster.dev/stable-address'].orValue(
         variables.labels[?'guestcluster.dev/stable-address'].orValue('')) == 'service' ||
         !{{ .spec }}.domain.?devices.?interfaces.orValue([]).exists(interface, has(interface.masquerade))
       messageExpression: >-
-        variables.name + " is a control plane whose address inside the guest no other machine reaches: write bridge
-        in place of masquerade, or label it guestcluster.dev/stable-address: service if its address inside is that
-        of its Service"
+        variables.name + " is a control-plane VM whose masquerade IP is unreachable from other machines: use bridge
+        binding, or label it guestcluster.dev/stable-address: service if it advertises its Service IP"
 {{- end }}

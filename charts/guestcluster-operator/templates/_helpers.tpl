@@ -7,7 +7,7 @@
 {{- end -}}
 {{- end -}}
 
-{{/* Labels that select the Pods; they never change between releases. */}}
+{{/* Pod selector labels. They must not change between releases. */}}
 {{- define "operator.selector" -}}
 app.kubernetes.io/name: {{ .Chart.Name }}
 app.kubernetes.io/instance: {{ .Release.Name }}
@@ -29,7 +29,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- end -}}
 {{- end -}}
 
-{{/* Affinity of the Pods: what the user gives, and the rule that keeps them apart. */}}
+{{/* Pod affinity: .Values.affinity plus the default host anti-affinity. */}}
 {{- define "operator.affinity" -}}
 {{- $affinity := deepCopy .Values.affinity -}}
 {{- if and (ne .Values.podAntiAffinity "none") (not (hasKey $affinity "podAntiAffinity")) -}}

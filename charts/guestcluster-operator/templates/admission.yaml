@@ -17,7 +17,7 @@ spec:
     - expression: "!(oldObject.?spec.?deletion.?protected.orValue(false))"
       reason: Forbidden
       messageExpression: >-
-        "GuestCluster " + oldObject.metadata.name + " is protected from deletion; to lift that: kubectl -n "
+        "GuestCluster " + oldObject.metadata.name + " is protected from deletion; to unprotect it, run: kubectl -n "
         + oldObject.metadata.namespace + " patch guestcluster " + oldObject.metadata.name
         + " --type=merge -p '{\"spec\":{\"deletion\":{\"protected\":false}}}'"
 ---
@@ -31,7 +31,7 @@ spec:
   policyName: {{ include "operator.name" . }}-deletion
   validationActions: [Deny]
 ---
-# The namespace controller would delete the machines and their disks around a GuestCluster that refuses.
+# Deleting the namespace would otherwise delete the VMs and disks of a protected GuestCluster.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -39,7 +39,7 @@ metadata:
   labels:
     {{- include "operator.labels" . | nindent 4 }}
 spec:
-  # Namespaces without guests must be deletable whatever becomes of the operator's definitions.
+  # Namespaces without guests must stay deletable even if the CRDs are missing.
   failurePolicy: Ignore
   paramKind:
     apiVersion: guestcluster.dev/v1alpha1
@@ -54,7 +54,7 @@ spec:
     - expression: "!(params.?spec.?deletion.?protected.orValue(false))"
       reason: Forbidden
       messageExpression: >-
-        "GuestCluster " + params.metadata.name + " in this namespace is protected from deletion; to lift that: kubectl -n "
+        "GuestCluster " + params.metadata.name + " in this namespace is protected from deletion; to unprotect it, run: kubectl -n "
         + params.metadata.namespace + " patch guestcluster " + params.metadata.name
         + " --type=merge -p '{\"spec\":{\"deletion\":{\"protected\":false}}}'"
 ---
@@ -67,7 +67,7 @@ metadata:
 spec:
   policyName: {{ include "operator.name" . }}-namespace-deletion
   validationActions: [Deny]
-  # Without a namespace of its own the reference leads to the GuestClusters of the one that is deleted.
+  # With no namespace set, this selects the GuestClusters in the namespace being deleted.
   paramRef:
     selector: {}
     parameterNotFoundAction: Allow
@@ -93,17 +93,17 @@ spec:
         resources: [virtualmachines]
         operations: [CREATE, UPDATE]
   matchConditions:
-    # Finalizers must come off whatever the machine looks like.
-    - name: stays
+    # Never block finalizer removal.
+    - name: not-deleting
       expression: "!has(object.metadata.deletionTimestamp)"
-    # A machine from before these rules is judged when what they look at changes.
+    # VMs that predate this policy are validated only when a relevant field changes.
     - name: changes
       expression: >-
         request.operation == 'CREATE' || object.spec.template != oldObject.spec.template ||
         ['tenant', 'cluster', 'role', 'profile', 'stable-address'].exists(key,
         object.metadata.?labels[?'guestcluster.dev/' + key] != oldObject.metadata.?labels[?'guestcluster.dev/' + key])
-    # An adopted machine has the template that Cluster API gave it until one of the operator's making takes its
-    # place: it gets and loses labels and volumes as it is, and is judged when anything else changes.
+    # An adopted VM keeps its Cluster API template until it is replaced. Changes to its own labels and
+    # its volumes are exempt; the fields below are not.
     - name: is-not-adopted
       expression: >-
         request.operation == 'CREATE' ||
@@ -119,7 +119,7 @@ spec:
   variables:
     {{- $rules := dict "kind" "VirtualMachine" "spec" "object.spec.template.spec" }}
     {{- $_ := set $rules "labels" "object.spec.template.?metadata.?labels.orValue({})" }}
-    {{- $_ := set $rules "write" "metadata.labels and with the same values in spec.template.metadata.labels" }}
+    {{- $_ := set $rules "labelFields" "both metadata.labels and spec.template.metadata.labels" }}
     {{- include "operator.guests.variables" $rules }}
   validations:
     {{- include "operator.guests.validations" $rules }}
@@ -142,8 +142,8 @@ spec:
         resources: [virtualmachineinstances]
         operations: [CREATE]
   matchConditions:
-    # What virt-controller makes of a VirtualMachine was judged there, and one from before these
-    # rules must be able to start again.
+    # Skip VMIs that virt-controller creates from a VM. The VM was already validated, and VMs that
+    # predate this policy must be able to restart.
     - name: stands-alone
       expression: >-
         !(request.userInfo.username.matches('^system:serviceaccount:[^:]+:kubevirt-controller$') &&
@@ -152,7 +152,7 @@ spec:
   variables:
     {{- $rules := dict "kind" "VirtualMachineInstance" "spec" "object.spec" }}
     {{- $_ := set $rules "labels" "object.metadata.?labels.orValue({})" }}
-    {{- $_ := set $rules "write" "metadata.labels" }}
+    {{- $_ := set $rules "labelFields" "metadata.labels" }}
     {{- include "operator.guests.variables" $rules }}
   validations:
     {{- include "operator.guests.validations" $rules }}

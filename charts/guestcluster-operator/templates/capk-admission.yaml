@@ -1,7 +1,6 @@
 {{- if .Values.capkProvider.enabled }}
 {{- $name := printf "%s-capk-templates" (include "operator.name" .) }}
-# Machines are made from templates long after these were written: what can be told to be wrong is told
-# to whom writes it.
+# Rejects invalid templates at apply time, rather than when a machine is later created from them.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -17,8 +16,8 @@ spec:
         resources: [kubevirtmachinetemplates, kubevirtmachines]
         operations: [CREATE, UPDATE]
   matchConditions:
-    # Finalizers must come off whatever the object looks like.
-    - name: stays
+    # Never block finalizer removal.
+    - name: not-deleting
       expression: "!has(object.metadata.deletionTimestamp)"
     - name: changes
       expression: request.operation == 'CREATE' || object.spec != oldObject.spec
@@ -32,39 +31,37 @@ spec:
     - name: guest
       expression: "string(variables.spec.domain.?memory.?guest.orValue('1'))"
   validations:
-    # Cluster API tries a changed template by a dry run, which it must be able to.
+    # Allow dry runs, which Cluster API uses to detect template changes.
     - expression: >-
         object.kind != 'KubevirtMachineTemplate' || request.operation == 'CREATE' ||
         request.?dryRun.orValue(false) || object.spec == oldObject.spec
       messageExpression: >-
-        variables.name + " cannot be changed, since machines were made from it: make a template of another name, and
-        refer to that one"
-    # A virtual machine is written once. One that was refused is made from what is written next.
+        variables.name + " is immutable: create a new template and reference it instead"
+    # The VM is never updated. Until it is provisioned, an invalid template can still be corrected.
     - expression: >-
         object.kind != 'KubevirtMachine' || request.operation == 'CREATE' || oldObject.spec.?providerID.orValue('') == '' ||
         object.spec.virtualMachineTemplate == oldObject.spec.virtualMachineTemplate
       messageExpression: >-
-        variables.name + " runs, and a change would have no effect on it: make a KubevirtMachineTemplate of another name,
-        and refer to that one"
+        variables.name + " is already provisioned, so spec.virtualMachineTemplate is immutable: create a new
+        KubevirtMachineTemplate and reference it instead"
     - expression: >-
         isQuantity(variables.guest) && quantity(variables.guest).isGreaterThan(quantity('0'))
       messageExpression: >-
-        variables.name + " has the memory " + variables.guest + " in domain.memory.guest: write a positive quantity,
-        such as 4Gi"
+        variables.name + " has invalid domain.memory.guest " + variables.guest + ": use a positive quantity, such as
+        4Gi"
     - expression: >-
         ['cores', 'sockets', 'threads'].all(key, variables.spec.domain.?cpu[?key].orValue(1) != 0)
       messageExpression: >-
-        variables.name + " has no processor: write cores, sockets and threads of domain.cpu as 1 or more, or leave them
-        out"
+        variables.name + " has no vCPUs: set cores, sockets and threads in domain.cpu to at least 1, or omit them"
     - expression: >-
         variables.spec.?volumes.orValue([]).all(volume, volume.?containerDisk.?image.orValue('x') != '')
       messageExpression: >-
-        variables.name + " has a containerDisk without an image: write one"
+        variables.name + " has a containerDisk without an image: set containerDisk.image"
     - expression: >-
         variables.spec.?volumes.orValue([]).all(volume, volume.name != 'cloudinitvolume')
       messageExpression: >-
-        variables.name + " has a volume cloudinitvolume, which is the name of the one with the first-boot document: choose
-        another name"
+        variables.name + " has a volume cloudinitvolume, a name reserved for the cloud-init disk: choose another
+        name"
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -1,7 +1,7 @@
 {{- if .Values.capkProvider.enabled }}
 {{- $name := printf "%s-capk-clusters" (include "operator.name" .) }}
-# What Cluster API's own kinds ask for is found out when a machine boots, or never: what cannot come
-# about on KubeVirt is told to whom writes it. Objects of other providers are not judged.
+# Rejects Cluster API objects that cannot work on KubeVirt, which would otherwise fail at boot or
+# silently. Objects of other providers are ignored.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -21,7 +21,7 @@ spec:
         resources: [kubeadmcontrolplanes]
         operations: [CREATE, UPDATE]
   matchConditions:
-    - name: stays
+    - name: not-deleting
       expression: "!has(object.metadata.deletionTimestamp)"
     - name: runs-on-kubevirt
       expression: >-
@@ -40,19 +40,18 @@ spec:
         request.operation == 'CREATE' || object.kind == 'Cluster' ? '' : object.kind == 'MachineDeployment' ?
         oldObject.spec.template.spec.?version.orValue('') : oldObject.spec.version
   validations:
-    # Its Service is NAME-lb, and a Service's name has at most 63 characters.
+    # The API Service is named NAME-lb, and Service names are limited to 63 characters.
     - expression: >-
         object.kind != 'Cluster' || request.operation != 'CREATE' || size(variables.name) <= 60
       messageExpression: >-
-        "the name " + variables.name + " is too long for the Service of the Cluster's API: choose one of at most 60
-        characters"
-    # Kubernetes has three minors a year, so that these last until 2030. A machine asked for another would
-    # boot, and kubeadm would refuse to begin.
+        "Cluster name " + variables.name + " is too long for its API Service: use at most 60 characters"
+    # At three minor releases a year, 1.50 is enough until 2030. With a nonexistent version, the VM
+    # would boot and kubeadm would then fail.
     - expression: >-
         variables.version == '' || variables.version == variables.before || variables.version.matches('^v?1\\.([1-4]?[0-9]|50)\\.')
       messageExpression: >-
-        object.kind + " " + variables.name + " asks for Kubernetes " + variables.version + ", which there is not: write
-        the version that its machines' image has, such as v1.36.3"
+        object.kind + " " + variables.name + " has unknown Kubernetes version " + variables.version + ": use the
+        version of its node image, such as v1.36.3"
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

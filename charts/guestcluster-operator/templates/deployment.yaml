@@ -7,7 +7,7 @@ metadata:
     {{- include "operator.labels" . | nindent 4 }}
 spec:
   replicas: {{ .Values.replicas }}
-  # A Pod goes before its successor comes: with as many hosts as Pods there is no room for another.
+  # No surge: with one Pod per host, anti-affinity may leave no host for an extra Pod.
   strategy:
     type: RollingUpdate
     rollingUpdate:
@@ -45,7 +45,7 @@ spec:
         seccompProfile:
           type: RuntimeDefault
       containers:
-        # The name by which clusterctl knows a controller.
+        # clusterctl finds the controller by this container name.
         - name: manager
           image: {{ include "operator.image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}

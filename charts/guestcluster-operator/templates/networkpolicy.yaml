@@ -21,13 +21,13 @@ spec:
         {{- toYaml . | nindent 8 }}
       {{- end }}
   egress:
-    # The API server of this cluster and the API servers and etcd members of guests, whose addresses
-    # and ports are not known beforehand.
+    # The infrastructure API server, and guest API servers and etcd members, whose addresses and ports
+    # are not known in advance.
     - ports:
         - protocol: TCP
           port: 1
           endPort: 65535
-    # DNS, for endpoints that are names.
+    # DNS, to resolve endpoint host names.
     - ports:
         - protocol: UDP
           port: 53

@@ -7,7 +7,7 @@ metadata:
   labels:
     {{- include "operator.labels" . | nindent 4 }}
 spec:
-  # At most one Pod leaves at a time; a single Pod may always leave, or no host could be drained.
+  # Unlike minAvailable, this does not block node drains when there is a single replica.
   maxUnavailable: 1
   selector:
     matchLabels:

@@ -47,9 +47,8 @@ subjects:
     namespace: {{ .Release.Namespace }}
 {{- if .Values.rbac.tenantRole }}
 ---
-# What a tenant may do: write GuestClusters and read what became of them. Nothing on Secrets, Pods or
-# virtual machines. It aggregates to no other role, so nobody gets it unasked: bind it in the
-# tenant's namespace.
+# Lets tenants manage GuestClusters and read their status, with no access to Secrets, Pods or VMs. It
+# is not aggregated into other roles: bind it in the tenant's namespace.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

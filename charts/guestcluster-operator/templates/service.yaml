@@ -6,7 +6,7 @@ metadata:
   labels:
     {{- include "operator.labels" . | nindent 4 }}
 spec:
-  # One address per Pod: the figures of leader and standby are not to be mixed.
+  # Headless, so that leader and standby are scraped separately.
   clusterIP: None
   selector:
     {{- include "operator.selector" . | nindent 4 }}

@@ -9,5 +9,5 @@ metadata:
   annotations:
     {{- toYaml . | nindent 4 }}
   {{- end }}
-# The Pod asks for its token itself.
+# The operator Pod opts in to the token explicitly.
 automountServiceAccountToken: false

@@ -16,7 +16,7 @@ spec:
   endpoints:
     - port: http
       path: /metrics
-      # namespace and pod of our metrics are those of guests and machines, not of our own Pods.
+      # The namespace and pod labels of these metrics refer to guests, not to the operator's Pods.
       honorLabels: true
       interval: {{ .Values.serviceMonitor.interval }}
 {{- end }}
