@@ -81,7 +81,8 @@ impl InfraContext {
         run: RunDir,
         options: RunnerOptions,
         clients: Clients,
-        (network, vms): (Arc<Network>, Vms),
+        network: Arc<Network>,
+        vms: Vms,
     ) -> Arc<Self> {
         let vmis = Api::all_with(clients.handler.clone(), &vmi_resource());
         let mut images = Images::default();

@@ -235,7 +235,7 @@ fn node_status(host: &Host, booted: Timestamp) -> Value {
         "daemonEndpoints": {"kubeletEndpoint": {"Port": KUBELET_PORT}},
         "nodeInfo": {
             "kubeletVersion": KUBERNETES_VERSION, "operatingSystem": "linux", "architecture": "amd64",
-            "osImage": "local infrastructure", "containerRuntimeVersion": "stand-in://1",
+            "osImage": "local infrastructure", "containerRuntimeVersion": "fake://1",
             "kernelVersion": "", "kubeProxyVersion": "",
             "machineID": host.name, "systemUUID": host.name, "bootID": booted.to_string(),
         },

@@ -40,9 +40,9 @@ impl Kubectl {
             .await
     }
 
-    /// Applies a document, YAML or JSON, server-side.
-    pub async fn apply_text(&self, document: String) -> anyhow::Result<()> {
-        self.run(&[&APPLY[..], &["-f", "-"]].concat(), document)
+    /// Applies a YAML or JSON manifest server-side.
+    pub async fn apply_text(&self, manifest: String) -> anyhow::Result<()> {
+        self.run(&[&APPLY[..], &["-f", "-"]].concat(), manifest)
             .await
     }
 

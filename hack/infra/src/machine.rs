@@ -323,8 +323,9 @@ async fn attach(spec: &MachineSpec, resources: &HostResources) -> Result<()> {
     match &spec.binding {
         Binding::Bridge => network.attach(netns, spec.address, Some(&spec.mac)).await,
         Binding::Masquerade(forwarded) => {
-            let pod = (spec.address, &forwarded[..]);
-            network.attach_masqueraded(netns, pod, &spec.mac).await
+            network
+                .attach_masqueraded(netns, spec.address, forwarded, &spec.mac)
+                .await
         }
     }
 }

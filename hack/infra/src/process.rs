@@ -111,7 +111,7 @@ impl Supervisor {
             if let Some(running) = &mut child {
                 tokio::select! {
                     status = running.wait() => {
-                        tracing::warn!(program = spec.name, status = describe(&status), "process exited");
+                        tracing::warn!(process = spec.name, status = describe(&status), "process exited");
                     }
                     () = wait_for_held(&mut held_rx, true) => kill(running).await,
                 }
@@ -139,7 +139,7 @@ impl Supervisor {
                     });
                     child = Some(new);
                 }
-                Err(error) => tracing::warn!(program = spec.name, %error, "restart failed"),
+                Err(error) => tracing::warn!(process = spec.name, %error, "restart failed"),
             }
         }
     }

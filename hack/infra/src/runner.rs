@@ -240,6 +240,6 @@ impl SetUp {
         };
         let vms = Vms::new(machine_host, network.clone());
         let (run, options) = (self.run.clone(), self.options.clone());
-        Ok(InfraContext::new(run, options, clients, (network, vms)))
+        Ok(InfraContext::new(run, options, clients, network, vms))
     }
 }

@@ -114,7 +114,7 @@ impl StatusReport {
     }
 
     fn process_lines(&self) -> Vec<Vec<String>> {
-        let mut lines = vec![header(["PROGRAM", "STATE", "RESTARTS"])];
+        let mut lines = vec![header(["PROCESS", "STATE", "RESTARTS"])];
         lines.extend(self.programs.iter().map(|process| {
             let state = match (process.held, process.pid) {
                 (true, _) => "stopped",
@@ -224,7 +224,7 @@ MACHINE           HOST    ADDRESS      STATE    CONSOLE
 guests/prod-cp-1  host-1  10.244.0.12  running  /run/console.log
 guests/prod-w-1   host-1  10.244.0.12  frozen   /run/console.log
 
-PROGRAM  STATE    RESTARTS
+PROCESS  STATE    RESTARTS
 etcd     running  0
 
 node image  registry.local/guest/node:v1.36.3@sha256:abc

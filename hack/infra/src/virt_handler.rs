@@ -125,7 +125,7 @@ impl VmiWorker {
             match self.start_machine(&pod).await {
                 Ok(()) => break,
                 Err(error) => {
-                    tracing::warn!(instance = self.vmi().name_any(), "boot failed: {error:#}");
+                    tracing::warn!(vmi = self.vmi().name_any(), "boot failed: {error:#}");
                     let message = format!("{error:#}");
                     self.write(|vmi| status::set_sync_failed(vmi, &message, &now()))
                         .await;

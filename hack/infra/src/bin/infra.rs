@@ -30,7 +30,7 @@ enum Role {
     /// Enter a Pod's namespaces and exec a container's command.
     Container {
         /// Path to the container configuration.
-        document: PathBuf,
+        config: PathBuf,
     },
 }
 
@@ -57,6 +57,6 @@ fn run(role: Role) -> anyhow::Result<ExitCode> {
     match role {
         Role::Init { name } => runner::init(&name),
         Role::Run { name } => runner::run(&name).map(|()| ExitCode::SUCCESS),
-        Role::Container { document } => match kubelet::container::exec(&document)? {},
+        Role::Container { config } => match kubelet::container::exec(&config)? {},
     }
 }

@@ -1,4 +1,4 @@
-//! The machine host's helper program; see [`guestcluster_infra::machine::helper`].
+//! The machine host's helper binary; see [`guestcluster_infra::machine::helper`].
 
 use std::process::ExitCode;
 

@@ -71,7 +71,7 @@ impl ContainerJob {
             let start_time = Instant::now();
             let started = now();
             let exit = match self.start() {
-                Ok(child) => self.monitor(child, (&mut view, &reports), &mut stop).await,
+                Ok(child) => self.monitor(child, &mut view, &reports, &mut stop).await,
                 Err(error) => {
                     tracing::warn!(
                         container = self.spec.name,
@@ -114,7 +114,8 @@ impl ContainerJob {
     async fn monitor(
         &self,
         mut child: Child,
-        (view, reports): (&mut ContainerView, &StatusSender),
+        view: &mut ContainerView,
+        reports: &StatusSender,
         stop: &mut watch::Receiver<bool>,
     ) -> Exit {
         let (results_tx, mut results_rx) = mpsc::unbounded_channel();
@@ -214,11 +215,12 @@ impl ContainerJob {
                 ProbeKind::Liveness => &self.spec.liveness_probe,
             };
             if let Some(probe) = probe {
-                let plan = ProbeConfig::new(probe, &self.spec);
+                let config = ProbeConfig::new(probe, &self.spec);
                 probes.spawn(prober::run(
-                    plan,
+                    config,
                     self.address,
-                    (self.index, kind),
+                    self.index,
+                    kind,
                     results_tx.clone(),
                 ));
             }

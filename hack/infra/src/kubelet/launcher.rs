@@ -198,17 +198,17 @@ fn start_probes(
         .flat_map(|spec| &spec.containers)
         .enumerate();
     for (index, container) in containers {
-        for (kind, mut plan) in plans(container) {
+        for (kind, mut config) in probe_configs(container) {
             if skip_delay {
-                plan.initial_delay = Duration::ZERO;
+                config.initial_delay = Duration::ZERO;
             }
-            probes.spawn(prober::run(plan, address, (index, kind), out.clone()));
+            probes.spawn(prober::run(config, address, index, kind, out.clone()));
         }
     }
 }
 
 /// KubeVirt gives launchers readiness and liveness probes only.
-fn plans(container: &Container) -> Vec<(ProbeKind, ProbeConfig)> {
+fn probe_configs(container: &Container) -> Vec<(ProbeKind, ProbeConfig)> {
     let read = |kind, probe: &Option<_>| {
         probe
             .as_ref()
@@ -329,13 +329,13 @@ mod tests {
     use serde_json::{Value, json};
 
     #[rstest]
-    #[case::the_guest_left("old", json!({"completed": true}), Some(PowerState::PowerOff))]
-    #[case::the_guest_came("new", json!({"completed": true}), None)]
-    #[case::the_guest_stayed("old", json!({"completed": true, "failed": true}), None)]
-    #[case::the_guest_never_came(
+    #[case::source_after_success("old", json!({"completed": true}), Some(PowerState::PowerOff))]
+    #[case::target_after_success("new", json!({"completed": true}), None)]
+    #[case::source_after_failure("old", json!({"completed": true, "failed": true}), None)]
+    #[case::target_after_failure(
         "new", json!({"completed": true, "failed": true}), Some(PowerState::Killed))]
-    #[case::not_over("new", json!({}), None)]
-    #[case::a_migration_of_others("older", json!({"completed": true}), None)]
+    #[case::in_progress("new", json!({}), None)]
+    #[case::unrelated_pod("older", json!({"completed": true}), None)]
     fn pod_without_vm_exits_after_migration(
         #[case] pod: &str,
         #[case] mut state: Value,

@@ -233,9 +233,7 @@ fn statuses(containers: &[Container], views: &[ContainerView]) -> Vec<ContainerS
                 } else {
                     String::new()
                 },
-                container_id: view
-                    .has_run()
-                    .then(|| format!("stand-in://{}", container.name)),
+                container_id: view.has_run().then(|| format!("fake://{}", container.name)),
                 image,
                 ready: view.ready,
                 started: Some(view.started && matches!(view.state, RunState::Running(_))),

@@ -166,7 +166,7 @@ impl Sandbox {
 
     async fn remove(&self, state: &PodState) {
         if let Err(error) = state.ctx.network.detach(&self.netns).await {
-            tracing::warn!(member = self.netns, "failed to detach network: {error:#}");
+            tracing::warn!(netns = self.netns, "failed to detach network: {error:#}");
         }
         for dir in ["volumes", "roots"] {
             remove_dir(&self.dir.join(dir));
@@ -177,7 +177,8 @@ impl Sandbox {
         &self,
         state: &PodState,
         resources: &PodResources,
-        (index, container): (usize, &Container),
+        index: usize,
+        container: &Container,
     ) -> anyhow::Result<ContainerJob> {
         let pod = state.pod();
         let spec = pod.spec.clone().unwrap_or_default();
@@ -243,13 +244,13 @@ async fn run_containers(state: &mut PodState, sandbox: &Sandbox, resources: PodR
     let mut containers = JoinSet::new();
     let pod = state.pod();
     let spec = pod.spec.clone().unwrap_or_default();
-    for at in spec.containers.iter().enumerate() {
-        match sandbox.job(state, &resources, at) {
+    for (index, container) in spec.containers.iter().enumerate() {
+        match sandbox.job(state, &resources, index, container) {
             Ok(job) => drop(containers.spawn(job.run(reports.clone(), stopped.clone()))),
             Err(error) => {
                 let view =
                     ContainerView::waiting("CreateContainerConfigError", format!("{error:#}"));
-                if let Some(container) = state.view.containers.get_mut(at.0) {
+                if let Some(container) = state.view.containers.get_mut(index) {
                     *container = view;
                 }
             }
@@ -341,7 +342,7 @@ mod tests {
     use crate::kubelet::pod_status::{ContainerView, Phase, RunState};
     use k8s_openapi::jiff::Timestamp;
 
-    fn ended(code: i32) -> ContainerView {
+    fn terminated(code: i32) -> ContainerView {
         let at = Timestamp::UNIX_EPOCH;
         ContainerView {
             state: RunState::Terminated {
@@ -355,14 +356,17 @@ mod tests {
 
     #[test]
     fn pod_fails_if_any_container_failed() {
-        assert_eq!(final_phase(&[ended(0), ended(0)]), Phase::Succeeded);
-        assert_eq!(final_phase(&[ended(0), ended(1)]), Phase::Failed);
+        assert_eq!(
+            final_phase(&[terminated(0), terminated(0)]),
+            Phase::Succeeded
+        );
+        assert_eq!(final_phase(&[terminated(0), terminated(1)]), Phase::Failed);
     }
 
     #[test]
     fn power_loss_counts_as_restart() {
         let pod = serde_json::from_value(serde_json::json!({"status": {"containerStatuses": [
-            {"name": "ran", "containerID": "stand-in://ran", "restartCount": 2,
+            {"name": "ran", "containerID": "fake://ran", "restartCount": 2,
              "image": "", "imageID": "", "ready": true},
             {"name": "waited", "restartCount": 0, "image": "", "imageID": "", "ready": false},
         ]}}))

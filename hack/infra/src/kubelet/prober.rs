@@ -45,7 +45,8 @@ pub struct ProbeUpdate {
 pub async fn run(
     config: ProbeConfig,
     address: Ipv4Addr,
-    (container, kind): (usize, ProbeKind),
+    container: usize,
+    kind: ProbeKind,
     updates: mpsc::UnboundedSender<ProbeUpdate>,
 ) {
     // Liveness starts as passing; readiness and startup start as failing.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::os::unix::fs::{PermissionsExt, chown};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -90,11 +90,11 @@ impl VolumeManager<'_> {
             fs::set_permissions(dir, fs::Permissions::from_mode(0o777))?;
         } else if let Some(map) = &volume.config_map {
             let data = self.references.config_map(&map.name);
-            write_data(data, map.optional, (&map.name, map.items.as_deref()), dir)?;
+            write_data(data, map.optional, &map.name, map.items.as_deref(), dir)?;
         } else if let Some(secret) = &volume.secret {
             let name = secret.secret_name.clone().unwrap_or_default();
             let data = self.references.secret(&name);
-            write_data(data, secret.optional, (&name, secret.items.as_deref()), dir)?;
+            write_data(data, secret.optional, &name, secret.items.as_deref(), dir)?;
         } else if let Some(projected) = &volume.projected {
             self.project(projected, dir).await?;
         } else {
@@ -110,14 +110,15 @@ impl VolumeManager<'_> {
             }
             if let Some(map) = &source.config_map {
                 let data = self.references.config_map(&map.name);
-                write_data(data, map.optional, (&map.name, map.items.as_deref()), dir)?;
+                write_data(data, map.optional, &map.name, map.items.as_deref(), dir)?;
             }
             if let Some(secret) = &source.secret {
                 let data = self.references.secret(&secret.name);
                 write_data(
                     data,
                     secret.optional,
-                    (&secret.name, secret.items.as_deref()),
+                    &secret.name,
+                    secret.items.as_deref(),
                     dir,
                 )?;
             }
@@ -177,7 +178,8 @@ impl VolumeManager<'_> {
 fn write_data(
     data: Option<BTreeMap<String, String>>,
     optional: Option<bool>,
-    (name, items): (&str, Option<&[KeyToPath]>),
+    name: &str,
+    items: Option<&[KeyToPath]>,
     dir: &Path,
 ) -> anyhow::Result<()> {
     let data = match (data, optional) {
@@ -205,8 +207,6 @@ fn write(path: &Path, content: &str) -> anyhow::Result<()> {
     let partial = path.with_extension("partial");
     fs::write(&partial, content)?;
     fs::set_permissions(&partial, fs::Permissions::from_mode(0o644))?;
-    // The kubelet's files are owned by root and readable by the Pod's group.
-    chown(&partial, Some(0), None)?;
     fs::rename(&partial, path).with_context(|| format!("write {}", path.display()))
 }
 
@@ -227,13 +227,13 @@ mod tests {
             path: "certs/ca".into(),
             ..KeyToPath::default()
         }];
-        write_data(Some(data.into()), None, ("map", Some(&items)), &dir).unwrap();
+        write_data(Some(data.into()), None, "map", Some(&items), &dir).unwrap();
         assert_eq!(
             std::fs::read_to_string(dir.join("certs/ca")).unwrap(),
             "pem"
         );
         assert!(!dir.join("x").exists());
-        assert!(write_data(None, None, ("map", None), &dir).is_err());
+        assert!(write_data(None, None, "map", None, &dir).is_err());
         std::fs::remove_dir_all(&dir).unwrap();
     }
 }

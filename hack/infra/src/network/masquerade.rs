@@ -47,12 +47,13 @@ impl Network {
     pub async fn attach_masqueraded(
         &self,
         netns: &str,
-        (address, ports): (Ipv4Addr, &[Port]),
+        address: Ipv4Addr,
+        ports: &[Port],
         mac: &str,
     ) -> Result<()> {
         ip(&["netns", "add", netns]).await?;
         self.masqueraded().insert(netns.to_owned(), address);
-        let result = self.connect_masqueraded(netns, (address, ports), mac).await;
+        let result = self.connect_masqueraded(netns, address, ports, mac).await;
         if result.is_err() {
             // Report the original error.
             let _ = self.detach(netns).await;
@@ -63,10 +64,11 @@ impl Network {
     async fn connect_masqueraded(
         &self,
         netns: &str,
-        pod: (Ipv4Addr, &[Port]),
+        address: Ipv4Addr,
+        ports: &[Port],
         mac: &str,
     ) -> Result<()> {
-        let pod_netns = self.create_pod(pod).await?;
+        let pod_netns = self.create_pod(address, ports).await?;
         let veth = format!("link add {INNER_LINK} type veth peer name eth0 netns {netns}\n");
         batch(&pod_netns, &veth).await?;
         batch(&pod_netns, &gateway_script()).await?;
@@ -79,10 +81,10 @@ impl Network {
     /// # Errors
     /// Fails if the machine is not masqueraded, or `ip` or `iptables` fails. Until the veth has
     /// moved, it stays in the source Pod.
-    pub async fn migrate(&self, netns: &str, to: (Ipv4Addr, &[Port])) -> Result<()> {
+    pub async fn migrate(&self, netns: &str, to: Ipv4Addr, ports: &[Port]) -> Result<()> {
         let from = self.masqueraded().get(netns).copied();
         let from = from.with_context(|| format!("{netns} does not use masquerade binding"))?;
-        let created = self.create_pod(to).await;
+        let created = self.create_pod(to, ports).await;
         let moved = match &created {
             Ok(pod_netns) => {
                 let source = self.pod_namespace(from);
@@ -95,16 +97,16 @@ impl Network {
             Err(error) => Err(anyhow::anyhow!("{error:#}")),
         };
         if let Err(error) = moved {
-            let _ = self.remove_netns(&self.pod_namespace(to.0)).await;
-            return Err(error.context(format!("cannot move {netns} behind {}", to.0)));
+            let _ = self.remove_netns(&self.pod_namespace(to)).await;
+            return Err(error.context(format!("cannot move {netns} behind {to}")));
         }
-        self.masqueraded().insert(netns.to_owned(), to.0);
-        batch(&self.pod_namespace(to.0), &gateway_script()).await?;
+        self.masqueraded().insert(netns.to_owned(), to);
+        batch(&self.pod_namespace(to), &gateway_script()).await?;
         self.remove_netns(&self.pod_namespace(from)).await
     }
 
     /// Creates a Pod's namespace and NAT rules, without the veth to the machine.
-    async fn create_pod(&self, (address, ports): (Ipv4Addr, &[Port])) -> Result<String> {
+    async fn create_pod(&self, address: Ipv4Addr, ports: &[Port]) -> Result<String> {
         let pod_netns = self.pod_namespace(address);
         self.attach(&pod_netns, address, None).await?;
         for setting in [

@@ -35,7 +35,7 @@ pub async fn provision(storage: &Storage) {
             continue;
         }
         while let Err(error) = create_volume(&storage.ctx, &pvc, &class).await {
-            tracing::warn!(claim = pvc.name_any(), "provisioning failed: {error:#}");
+            tracing::warn!(pvc = pvc.name_any(), "provisioning failed: {error:#}");
             tokio::time::sleep(REQUEUE_AFTER).await;
         }
     }

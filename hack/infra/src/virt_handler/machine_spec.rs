@@ -39,7 +39,7 @@ pub fn from_vmi(vmi: &Value, inputs: &MachineInputs<'_>) -> anyhow::Result<Machi
     let hostname = string_at(vmi, "/spec/hostname").unwrap_or(name);
     let hardware = hardware(vmi, inputs)?;
     let mut disks = hardware.disks.iter().filter_map(|disk| match &disk.source {
-        DiskSource::Pvc { dir: folder, .. } => Some((folder.clone(), disk.serial.as_deref())),
+        DiskSource::Pvc { dir, .. } => Some((dir.clone(), disk.serial.as_deref())),
         DiskSource::CloudInit | DiskSource::Unsupported(_) => None,
     });
     let (disk, _) = disks.next().context("the VMI has no PVC to boot from")?;
@@ -54,7 +54,7 @@ pub fn from_vmi(vmi: &Value, inputs: &MachineInputs<'_>) -> anyhow::Result<Machi
             .map_or_else(|| mac_of(inputs.address), str::to_owned),
         image: (inputs.image)(&disk)?,
         disk,
-        etcd_disk: disks.find_map(|(folder, serial)| (serial == Some("etcd")).then_some(folder)),
+        etcd_disk: disks.find_map(|(dir, serial)| (serial == Some("etcd")).then_some(dir)),
         hardware,
         seed: seed(vmi, hostname, inputs)?,
         run: inputs.run.clone(),
@@ -167,7 +167,7 @@ mod tests {
         })
     }
 
-    fn plan(vmi: &Value, bound: bool) -> anyhow::Result<crate::machine::MachineSpec> {
+    fn translate(vmi: &Value, bound: bool) -> anyhow::Result<crate::machine::MachineSpec> {
         from_vmi(
             vmi,
             &MachineInputs {
@@ -188,7 +188,7 @@ mod tests {
 
     #[test]
     fn translates_vmi() {
-        let machine = plan(&vmi(), true).unwrap();
+        let machine = translate(&vmi(), true).unwrap();
         assert_eq!((machine.id.as_str(), machine.cpus), ("guests.prod-cp-1", 2));
         assert_eq!(machine.memory_bytes, 4 << 30);
         assert_eq!(machine.disk, PathBuf::from("prod-cp-1"));
@@ -206,7 +206,7 @@ mod tests {
     fn data_disk_is_not_used_for_etcd() {
         let mut vmi = vmi();
         vmi["spec"]["domain"]["devices"]["disks"][2]["serial"] = json!("data");
-        let machine = plan(&vmi, true).unwrap();
+        let machine = translate(&vmi, true).unwrap();
         assert_eq!(machine.etcd_disk, None);
         assert_eq!(machine.hardware.disks[1].source, DiskSource::CloudInit);
         assert_eq!(machine.hardware.disks[2].serial.as_deref(), Some("data"));
@@ -219,7 +219,7 @@ mod tests {
     fn efi_defaults_to_secure_boot(#[case] bootloader: Value, #[case] expected: Firmware) {
         let mut vmi = vmi();
         vmi["spec"]["domain"]["firmware"]["bootloader"] = bootloader;
-        assert_eq!(plan(&vmi, true).unwrap().hardware.firmware, expected);
+        assert_eq!(translate(&vmi, true).unwrap().hardware.firmware, expected);
     }
 
     #[test]
@@ -227,7 +227,7 @@ mod tests {
         let mut vmi = vmi();
         vmi["spec"]["volumes"][0] =
             json!({"name": "seed", "cloudInitConfigDrive": {"secretRef": {"name": "s"}}});
-        let seed = plan(&vmi, true).unwrap().seed;
+        let seed = translate(&vmi, true).unwrap().seed;
         assert_eq!(seed.format, crate::machine::SeedFormat::ConfigDrive);
         let expected = json!({
             "hostname": "prod-cp-1",
@@ -240,7 +240,7 @@ mod tests {
 
     #[test]
     fn error_names_unbound_pvc() {
-        let error = plan(&vmi(), false).unwrap_err();
+        let error = translate(&vmi(), false).unwrap_err();
         assert_eq!(error.to_string(), "PVC prod-cp-1 is not bound");
     }
 
@@ -253,14 +253,14 @@ mod tests {
             Port { udp: false, number: 6443 },
             Port { udp: true, number: 53 },
         ])))]
-    #[case::not_played(json!({"sriov": {}}), None)]
+    #[case::unsupported(json!({"sriov": {}}), None)]
     fn uses_binding_of_first_interface(
         #[case] interface: Value,
         #[case] expected: Option<Binding>,
     ) {
         let mut vmi = vmi();
         vmi["spec"]["domain"]["devices"]["interfaces"] = json!([interface]);
-        let binding = plan(&vmi, true).map(|machine| machine.binding);
+        let binding = translate(&vmi, true).map(|machine| machine.binding);
         assert_eq!(binding.ok(), expected);
     }
 

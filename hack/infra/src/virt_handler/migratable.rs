@@ -158,7 +158,7 @@ mod tests {
     #[case::masquerade("masquerade", false, "ReadWriteMany", json!({}), &[])]
     #[case::masquerade_on_a_local_disk(
         "masquerade", false, "ReadWriteOnce", json!({}), &["DisksNotLiveMigratable"])]
-    #[case::the_default_guest(
+    #[case::bridge_on_a_local_disk(
         "bridge", false, "ReadWriteOnce", json!({}),
         &["DisksNotLiveMigratable", "InterfaceNotLiveMigratable"])]
     #[case::with_a_gpu(

@@ -49,10 +49,7 @@ impl MigrationWorker {
                 None => Ok(()),
             };
             if let Err(error) = &result {
-                tracing::warn!(
-                    instance = vmi.name_any(),
-                    "migration step failed: {error:#}"
-                );
+                tracing::warn!(vmi = vmi.name_any(), "migration step failed: {error:#}");
             }
             tokio::select! {
                 changed = self.updates.changed() => if changed.is_err() { return },

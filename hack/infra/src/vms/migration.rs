@@ -45,7 +45,7 @@ impl Vms {
                 anyhow::bail!("only VMs with masquerade binding can be migrated");
             };
             let netns = self.network.netns_for(&spec.id);
-            let rewire = self.network.migrate(&netns, (to, ports));
+            let rewire = self.network.migrate(&netns, to, ports);
             if frozen {
                 rewire.await?;
             } else {
