@@ -163,7 +163,7 @@ async fn stop_capk(env: &TestEnv) -> anyhow::Result<()> {
 /// Creates a guest, scales it from 1 + 0 to 3 + 3, deletes it and checks for leftovers.
 async fn create_scale_delete(env: &TestEnv, provider: Provider) -> anyhow::Result<()> {
     provider.activate(env).await?;
-    let guest = Guest::new((env, provider), "bridge", "peer");
+    let guest = Guest::new(env, provider, "bridge", "peer");
     let (started, mark) = (Instant::now(), Mark::now(env)?);
     guest.apply().await?;
     guest.wait_for_machines(1, 0).await?;

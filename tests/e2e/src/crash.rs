@@ -73,7 +73,7 @@ pub async fn run(
     let started = Instant::now();
     let fault_free = Schedule::fault_free(Operation::SHORT);
     harness
-        .execute("calm", &fault_free, (&mut baseline, &mut table))
+        .execute("calm", &fault_free, &mut baseline, &mut table)
         .await?;
     let mut schedules = if env.full {
         schedule::exhaustive(&table)
@@ -91,7 +91,7 @@ pub async fn run(
     for (number, schedule) in schedules.iter().enumerate() {
         let name = format!("c{number}");
         harness
-            .execute(&name, schedule, (&mut baseline, &mut table))
+            .execute(&name, schedule, &mut baseline, &mut table)
             .await?;
     }
     println!(
@@ -156,7 +156,8 @@ impl<'a> Harness<'a> {
         &self,
         name: &str,
         schedule: &Schedule,
-        (baseline, table): (&mut BTreeMap<Operation, Snapshot>, &mut Table),
+        baseline: &mut BTreeMap<Operation, Snapshot>,
+        table: &mut Table,
     ) -> anyhow::Result<()> {
         let _process = Process::start(&self.operator, schedule.replicas(), &self.injector).await?;
         let cluster = Cluster::new(self.env, NAMESPACE, name);
@@ -173,7 +174,7 @@ impl<'a> Harness<'a> {
                 operation.name(),
                 if outcome.is_ok() { "ok" } else { "FAILED" },
             );
-            table.record(operation, injection, (writes, faults), outcome.is_ok());
+            table.record(operation, injection, writes, faults, outcome.is_ok());
             if let Err(error) = outcome {
                 let message = format!("{name} {injection}: {}: {error:#}", operation.name());
                 println!("failed: {}", summarize(&message));

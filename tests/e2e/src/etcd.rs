@@ -71,7 +71,7 @@ impl Cluster<'_> {
     pub async fn add_orphan_member(&self, address: &str, learner: bool) -> anyhow::Result<u64> {
         let machine = self.control_plane().await?.pop().context("no machine")?;
         let url = format!("--peer-urls=https://{address}:2380");
-        let mut arguments = vec!["member", "add", "stranger", &url, "-w", "json"];
+        let mut arguments = vec!["member", "add", "orphan", &url, "-w", "json"];
         arguments.extend(learner.then_some("--learner"));
         let text = self.etcdctl(&machine, &arguments).await?;
         Ok(serde_json::from_str::<Added>(&text)?.member.id)

@@ -78,11 +78,12 @@ impl RealGuest {
         let etcd = load_ca(cluster, &names::secrets::etcd(NAME)).await?;
         let api = format!("https://{address}:6443");
         Ok(Self {
-            api: client(&api, (&kubernetes, Some(ClientProfile::Operator)))?,
-            anonymous: client(&api, (&kubernetes, None))?,
+            api: client(&api, &kubernetes, Some(ClientProfile::Operator))?,
+            anonymous: client(&api, &kubernetes, None)?,
             etcd: client(
                 &format!("https://{address}:2379"),
-                (&etcd, Some(ClientProfile::Etcd)),
+                &etcd,
+                Some(ClientProfile::Etcd),
             )?,
         })
     }
@@ -148,7 +149,8 @@ async fn load_ca(cluster: &Cluster<'_>, name: &str) -> anyhow::Result<Certificat
 
 fn client(
     url: &str,
-    (ca, profile): (&CertificateAuthority, Option<ClientProfile>),
+    ca: &CertificateAuthority,
+    profile: Option<ClientProfile>,
 ) -> anyhow::Result<Client> {
     let mut config = Config::new(url.parse()?);
     let pem = ca.certificate().pem();

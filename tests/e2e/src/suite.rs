@@ -92,7 +92,7 @@ macro_rules! scenario {
     ($function:path $(, $trait:ident)*) => {
         $crate::suite::Scenario::new(
             $crate::suite::last_segment(stringify!($function)),
-            |stage| Box::pin($function(stage)),
+            |env| Box::pin($function(env)),
         )$(.$trait())*
     };
 }

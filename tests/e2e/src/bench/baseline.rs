@@ -28,11 +28,11 @@ use crate::cluster::{Cluster, is_ready};
 use crate::env::TestEnv;
 use crate::wait::until;
 
-const NAMESPACE: &str = "by-hand";
+const NAMESPACE: &str = "baseline";
 
 struct Baseline<'a> {
     env: &'a TestEnv,
-    wanted: Desired,
+    desired: Desired,
     pki: ClusterPki,
     token: BootstrapToken,
     endpoint: Endpoint,
@@ -43,16 +43,17 @@ struct Baseline<'a> {
 pub(super) async fn time_baseline(
     env: &TestEnv,
     name: &str,
-    (control_plane, workers): (u32, u32),
+    control_plane: u32,
+    workers: u32,
 ) -> anyhow::Result<Duration> {
     Cluster::new(env, NAMESPACE, name)
         .create_namespace()
         .await?;
     let started = Instant::now();
-    let baseline = Baseline::prepare(env, name, (control_plane, workers)).await?;
+    let baseline = Baseline::prepare(env, name, control_plane, workers).await?;
     let pool = |role| {
         baseline
-            .wanted
+            .desired
             .pools
             .iter()
             .find(move |pool| pool.role == role)
@@ -86,10 +87,10 @@ pub(super) async fn time_joins(env: &TestEnv, name: &str) -> anyhow::Result<(Dur
     Cluster::new(env, NAMESPACE, name)
         .create_namespace()
         .await?;
-    let baseline = Baseline::prepare(env, name, (3, 3)).await?;
+    let baseline = Baseline::prepare(env, name, 3, 3).await?;
     let pool = |role| {
         baseline
-            .wanted
+            .desired
             .pools
             .iter()
             .find(move |pool| pool.role == role)
@@ -137,7 +138,7 @@ impl<'a> Baseline<'a> {
 
     async fn install_cni(&self) -> anyhow::Result<()> {
         let endpoint = (&*self.endpoint.host, self.endpoint.port);
-        for object in render::flannel(&self.wanted, endpoint) {
+        for object in render::flannel(&self.desired, endpoint) {
             self.apply(&self.guest, &object).await?;
         }
         Ok(())
@@ -146,7 +147,8 @@ impl<'a> Baseline<'a> {
     async fn prepare(
         env: &'a TestEnv,
         name: &str,
-        (control_plane, workers): (u32, u32),
+        control_plane: u32,
+        workers: u32,
     ) -> anyhow::Result<Self> {
         let cluster = Cluster::new(env, NAMESPACE, name);
         let spec = json!({ "controlPlane": { "replicas": control_plane } });
@@ -181,7 +183,7 @@ impl<'a> Baseline<'a> {
         let guest = guest_client(&pki, &endpoint, now)?;
         Ok(Self {
             env,
-            wanted: desired,
+            desired,
             pki,
             token,
             endpoint,
@@ -193,7 +195,7 @@ impl<'a> Baseline<'a> {
         let client = self.env.client();
         let mut address = None;
         if pool.role == Role::ControlPlane {
-            let service = render::address_service(&self.wanted, pool, machine);
+            let service = render::address_service(&self.desired, pool, machine);
             apply_to(&client, &without_owner(service.body)).await?;
             let services = Api::<SlimService>::namespaced(client.clone(), NAMESPACE);
             let cluster_ip = services
@@ -204,9 +206,9 @@ impl<'a> Baseline<'a> {
                 .context("no ClusterIP")?;
             address = Some(cluster_ip.parse()?);
         }
-        let disk = render::root_disk(&self.wanted, pool, machine);
+        let disk = render::root_disk(&self.desired, pool, machine);
         apply_to(&client, &without_owner(disk.body)).await?;
-        let config = self.config(pool, (machine, address), first)?;
+        let config = self.config(pool, machine, address, first)?;
         let secrets = match pool.role {
             Role::ControlPlane => Secrets::ControlPlane {
                 pki: &self.pki,
@@ -224,12 +226,12 @@ impl<'a> Baseline<'a> {
             "metadata": {
                 "name": guestcluster_api::names::user_data_secret(machine),
                 "namespace": NAMESPACE,
-                "labels": { "guestcluster.dev/cluster": self.wanted.identity.name },
+                "labels": { "guestcluster.dev/cluster": self.desired.identity.name },
             },
             "stringData": { guestcluster_bootstrap::USER_DATA_KEY: document.expose() },
         });
         apply_to(&client, &secret).await?;
-        let vm = render::virtual_machine(&self.wanted, pool, (machine, None));
+        let vm = render::virtual_machine(&self.desired, pool, (machine, None));
         apply_to(&client, &without_owner(vm.body)).await?;
         if pool.role == Role::ControlPlane {
             self.publish_address(pool, machine).await?;
@@ -240,7 +242,8 @@ impl<'a> Baseline<'a> {
     fn config(
         &self,
         pool: &Pool,
-        (machine, address): (&str, Option<std::net::Ipv4Addr>),
+        machine: &str,
+        address: Option<std::net::Ipv4Addr>,
         first: bool,
     ) -> anyhow::Result<MachineConfig> {
         let role = match (pool.role, first) {
@@ -254,12 +257,12 @@ impl<'a> Baseline<'a> {
         let is_control_plane = pool.role == Role::ControlPlane;
         Ok(MachineConfig {
             cluster: ClusterConfig {
-                name: self.wanted.identity.name.clone(),
-                version: self.wanted.version.parse()?,
+                name: self.desired.identity.name.clone(),
+                version: self.desired.version.parse()?,
                 endpoint: self.endpoint.clone(),
-                pod_cidr: self.wanted.network.pod_cidr.clone(),
-                service_cidr: self.wanted.network.service_cidr.clone(),
-                dns_domain: self.wanted.network.dns_domain.clone(),
+                pod_cidr: self.desired.network.pod_cidr.clone(),
+                service_cidr: self.desired.network.service_cidr.clone(),
+                dns_domain: self.desired.network.dns_domain.clone(),
                 binding: Binding::Bridge,
             },
             name: machine.to_owned(),
@@ -290,7 +293,7 @@ impl<'a> Baseline<'a> {
             },
         )
         .await?;
-        let slice = render::address_slice(&self.wanted, pool, machine, Some(&address));
+        let slice = render::address_slice(&self.desired, pool, machine, Some(&address));
         apply_to(&self.env.client(), &without_owner(slice.body)).await
     }
 

@@ -27,12 +27,12 @@ pub async fn run(env: &TestEnv, results: &mut Results, rounds: usize) -> anyhow:
         for round in 0..rounds {
             let name = format!("hand-{control_plane}-{round}");
             baseline.push(
-                time_baseline(env, &name, (control_plane, workers))
+                time_baseline(env, &name, control_plane, workers)
                     .await?
                     .as_secs_f64(),
             );
             let name = format!("bench-{control_plane}-{round}");
-            let timings = time_with_operator(env, &name, (control_plane, workers)).await?;
+            let timings = time_with_operator(env, &name, control_plane, workers).await?;
             operator.push(timings.ready.as_secs_f64());
             writes.push(f64::from(u32::try_from(timings.writes)?));
             first.push(timings.first_vm.as_secs_f64());
@@ -58,7 +58,8 @@ struct Timings {
 async fn time_with_operator(
     env: &TestEnv,
     name: &str,
-    (control_plane, workers): (u32, u32),
+    control_plane: u32,
+    workers: u32,
 ) -> anyhow::Result<Timings> {
     let cluster = Cluster::new(env, "bench", name);
     cluster.create_namespace().await?;

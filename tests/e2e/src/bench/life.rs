@@ -62,7 +62,7 @@ impl Samples {
         let (version, image) = cluster.env.next_image()?;
         let prober = Prober::start(cluster.guest_config().await?);
         let spec = json!({ "version": version, "image": { "registry": image } });
-        let (elapsed, writes) = measure_change(cluster, &spec, (3, 3)).await?;
+        let (elapsed, writes) = measure_change(cluster, &spec, 3, 3).await?;
         let (_, lost) = prober.stop().await?.since(Duration::ZERO);
         self.upgrades.push(elapsed);
         self.upgrade_writes.push(writes);
@@ -94,10 +94,10 @@ impl Samples {
     /// Scales the control plane from three to five and back.
     async fn scale(&mut self, cluster: &Cluster<'_>) -> anyhow::Result<()> {
         let to = |replicas: u32| json!({ "controlPlane": { "replicas": replicas } });
-        let (elapsed, writes) = measure_change(cluster, &to(5), (5, 3)).await?;
+        let (elapsed, writes) = measure_change(cluster, &to(5), 5, 3).await?;
         self.scale_ups.push(elapsed);
         self.scale_up_writes.push(writes);
-        let (elapsed, writes) = measure_change(cluster, &to(3), (3, 3)).await?;
+        let (elapsed, writes) = measure_change(cluster, &to(3), 3, 3).await?;
         self.scale_downs.push(elapsed);
         self.scale_down_writes.push(writes);
         Ok(())
@@ -123,7 +123,8 @@ impl Samples {
 async fn measure_change(
     cluster: &Cluster<'_>,
     spec: &Value,
-    (control_plane, workers): (usize, usize),
+    control_plane: usize,
+    workers: usize,
 ) -> anyhow::Result<(f64, f64)> {
     let (started, mark) = (Instant::now(), Mark::now(cluster.env)?);
     cluster.edit(spec).await?;

@@ -160,7 +160,7 @@ async fn enter(arguments: &Arguments, group: Group) -> anyhow::Result<Results> {
         ..UpOptions::default()
     };
     let infra = up(options, &Progress::detect()).await?;
-    let results = infra.run_dir().root().join("figures.json");
+    let results = infra.run_dir().root().join("results.json");
     let status = infra
         .command(std::env::current_exe()?)
         .args(std::env::args_os().skip(1))
@@ -176,7 +176,7 @@ async fn enter(arguments: &Arguments, group: Group) -> anyhow::Result<Results> {
 
 async fn measure(arguments: &Arguments, group: Group) -> anyhow::Result<()> {
     let infra = Infra::open(&group.infra()).await?;
-    let file = infra.run_dir().root().join("figures.json");
+    let file = infra.run_dir().root().join("results.json");
     let env = TestEnv::connect(Backend::Local(Box::new(infra)), &arguments.project, false).await?;
     let rounds = arguments.rounds.unwrap_or(group.rounds());
     let mut results = Results::default();

@@ -70,7 +70,7 @@ impl Snapshot {
 /// After `--undo` of a shadow adoption or a takeover, Cluster API manages the guest again.
 pub async fn undo_adoption(env: &TestEnv) -> anyhow::Result<()> {
     Provider::Capk.activate(env).await?;
-    let guest = Guest::new((env, Provider::Capk), "adopt-back", "back");
+    let guest = Guest::new(env, Provider::Capk, "adopt-back", "back");
     guest.apply().await?;
     guest.wait_for_machines(1, 0).await?;
     guest.scale(3, 1).await?;
@@ -99,10 +99,10 @@ pub async fn undo_adoption(env: &TestEnv) -> anyhow::Result<()> {
 
 /// CAPK's machines keep running through a takeover, and are deleted with the GuestCluster.
 pub async fn adopt_guest(env: &TestEnv) -> anyhow::Result<()> {
-    let cluster = create_and_adopt(env, ("adopt-over", "over"), (1, 1)).await?;
+    let cluster = create_and_adopt(env, "adopt-over", "over", 1, 1).await?;
     cluster.ensure_settled().await?;
     cluster.delete().await?;
-    let guest = Guest::new((env, Provider::Capk), cluster.namespace, cluster.name);
+    let guest = Guest::new(env, Provider::Capk, cluster.namespace, cluster.name);
     // The guest may still use the Cluster's extra resources, so the user must delete them.
     let extra = ["delete", "configmap", "-l", EXTRA];
     guest.kubectl(&extra).await?;
@@ -112,11 +112,13 @@ pub async fn adopt_guest(env: &TestEnv) -> anyhow::Result<()> {
 /// Creates a guest with CAPK, takes it over while probing its API, and waits for Ready.
 pub(super) async fn create_and_adopt<'a>(
     env: &'a TestEnv,
-    (namespace, name): (&'a str, &'a str),
-    (control_plane, workers): (u32, u32),
+    namespace: &'a str,
+    name: &'a str,
+    control_plane: u32,
+    workers: u32,
 ) -> anyhow::Result<Cluster<'a>> {
     Provider::Capk.activate(env).await?;
-    let guest = Guest::new((env, Provider::Capk), namespace, name);
+    let guest = Guest::new(env, Provider::Capk, namespace, name);
     guest.apply().await?;
     guest.wait_for_machines(1, 0).await?;
     guest.scale(control_plane, workers).await?;

@@ -33,7 +33,7 @@ pub async fn known_capk_bugs(env: &TestEnv) -> anyhow::Result<()> {
     }
     rejects_invalid_objects(env).await?;
     rejects_immutable_changes(env).await?;
-    let healthy = worker(NAMESPACE, "calm", &json!({}));
+    let healthy = worker(NAMESPACE, "healthy", &json!({}));
     apply(env, &healthy.objects()).await?;
     wait_for_vm(env, &healthy).await?;
     recreates_service_unless_paused(env).await?;
@@ -85,8 +85,10 @@ async fn wait_for_vm(env: &TestEnv, single: &SingleWorker<'_>) -> anyhow::Result
 /// Waits until a condition is False and its message contains `expected`.
 async fn wait_for_failure(
     env: &TestEnv,
-    (namespace, object): (&str, &str),
-    (condition, expected): (&str, &str),
+    namespace: &str,
+    object: &str,
+    condition: &str,
+    expected: &str,
 ) -> anyhow::Result<()> {
     until(
         &format!("{object} reports {expected:?}"),
@@ -132,7 +134,7 @@ async fn rejects_invalid_objects(env: &TestEnv) -> anyhow::Result<()> {
         ),
         (
             machine(&json!({ "domain": { "cpu": { "cores": 0 } } })),
-            "has no processor",
+            "has no vCPUs",
         ),
         (machine(&image("root", "")), "without an image"),
         (
@@ -145,11 +147,11 @@ async fn rejects_invalid_objects(env: &TestEnv) -> anyhow::Result<()> {
         ),
         (
             with_future_version("KubeadmControlPlane")?,
-            "which there is not",
+            "has unknown Kubernetes version",
         ),
         (
             with_future_version("MachineDeployment")?,
-            "which there is not",
+            "has unknown Kubernetes version",
         ),
     ];
     for (object, expected) in cases {
@@ -183,11 +185,11 @@ async fn rejects_immutable_changes(env: &TestEnv) -> anyhow::Result<()> {
     apply(env, &[machine.clone(), template.clone()]).await?;
     let cores = "/virtualMachineTemplate/spec/template/spec/domain/cpu/cores";
     let cases = [
-        (machine, format!("/spec{cores}"), "no effect"),
+        (machine, format!("/spec{cores}"), "is already provisioned"),
         (
             template,
             format!("/spec/template/spec{cores}"),
-            "cannot be changed",
+            "is immutable",
         ),
     ];
     for (object, path, expected) in cases {
@@ -208,7 +210,7 @@ async fn recreates_service_unless_paused(env: &TestEnv) -> anyhow::Result<()> {
     let pause = |paused: bool| {
         let patch = json!({ "spec": { "paused": paused } }).to_string();
         async move {
-            let cluster = format!("{CLUSTER}/calm");
+            let cluster = format!("{CLUSTER}/healthy");
             let patch = [
                 "-n",
                 NAMESPACE,
@@ -221,18 +223,18 @@ async fn recreates_service_unless_paused(env: &TestEnv) -> anyhow::Result<()> {
             env.kubectl(&patch).await
         }
     };
-    let address = get(env, NAMESPACE, "service/calm-lb").await?["spec"]["clusterIP"].clone();
+    let address = get(env, NAMESPACE, "service/healthy-lb").await?["spec"]["clusterIP"].clone();
     pause(true).await?;
     tokio::time::sleep(Duration::from_secs(1)).await;
     let mark = Mark::now(env)?;
-    env.kubectl(&["-n", NAMESPACE, "delete", "service/calm-lb"])
+    env.kubectl(&["-n", NAMESPACE, "delete", "service/healthy-lb"])
         .await?;
     tokio::time::sleep(QUIET_PERIOD).await;
     let writes: Vec<_> = mark.requests(env)?.iter().map(Write::line).collect();
     anyhow::ensure!(writes.is_empty(), "writes while paused: {writes:?}");
     pause(false).await?;
     until("the Service is recreated", TIMEOUT, || async {
-        let found = get(env, NAMESPACE, "service/calm-lb").await?["spec"]["clusterIP"].clone();
+        let found = get(env, NAMESPACE, "service/healthy-lb").await?["spec"]["clusterIP"].clone();
         anyhow::ensure!(found == address, "expected IP {address}, found {found}");
         Ok(Some(()))
     })
@@ -242,24 +244,30 @@ async fn recreates_service_unless_paused(env: &TestEnv) -> anyhow::Result<()> {
 /// A second Cluster that needs the same Service reports the conflict, and deleting it keeps the
 /// Service.
 async fn reports_service_conflict(env: &TestEnv) -> anyhow::Result<()> {
-    let mut duplicate = worker(OTHER_NAMESPACE, "calm", &json!({}));
+    let mut duplicate = worker(OTHER_NAMESPACE, "healthy", &json!({}));
     duplicate.cluster = json!({ "controlPlaneServiceTemplate": {
         "metadata": { "namespace": NAMESPACE }, "spec": { "type": "ClusterIP" },
     }});
-    let before = get(env, NAMESPACE, "service/calm-lb").await?["metadata"]["uid"].clone();
+    let before = get(env, NAMESPACE, "service/healthy-lb").await?["metadata"]["uid"].clone();
     apply(env, &duplicate.objects()).await?;
-    let refused = ("LoadBalancerAvailable", "give this Cluster another name");
-    wait_for_failure(env, (OTHER_NAMESPACE, "kubevirtcluster/calm"), refused).await?;
-    let first = get(env, NAMESPACE, "kubevirtcluster/calm").await?;
+    wait_for_failure(
+        env,
+        OTHER_NAMESPACE,
+        "kubevirtcluster/healthy",
+        "LoadBalancerAvailable",
+        "use another Cluster name",
+    )
+    .await?;
+    let first = get(env, NAMESPACE, "kubevirtcluster/healthy").await?;
     anyhow::ensure!(
         super::guest::has_condition(&first, "LoadBalancerAvailable"),
         "{}",
         first["status"]
     );
-    let cluster = format!("{CLUSTER}/calm");
+    let cluster = format!("{CLUSTER}/healthy");
     let delete = ["-n", OTHER_NAMESPACE, "delete", &cluster, "--timeout=60s"];
     env.kubectl(&delete).await?;
-    let after = get(env, NAMESPACE, "service/calm-lb").await?["metadata"]["uid"].clone();
+    let after = get(env, NAMESPACE, "service/healthy-lb").await?["metadata"]["uid"].clone();
     anyhow::ensure!(before == after, "the first Cluster's Service was deleted");
     Ok(())
 }
@@ -295,8 +303,8 @@ async fn backs_off_on_rejected_vm(env: &TestEnv) -> anyhow::Result<()> {
         &json!({ "domain": { "devices": { "disks": disks } } }),
     );
     apply(env, &bad.objects()).await?;
-    let machine = (NAMESPACE, "kubevirtmachine/refused-worker");
-    wait_for_failure(env, machine, ("VMProvisioned", "nope")).await?;
+    let machine = "kubevirtmachine/refused-worker";
+    wait_for_failure(env, NAMESPACE, machine, "VMProvisioned", "nope").await?;
     let selector = "app.kubernetes.io/name=guestcluster-operator";
     let logs = ["-n", SYSTEM, "logs", "-l", selector, "--tail=-1"];
     let (mark, before) = (Mark::now(env)?, env.kubectl(&logs).await?);

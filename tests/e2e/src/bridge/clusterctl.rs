@@ -38,7 +38,7 @@ pub async fn clusterctl_init_and_move(env: &TestEnv) -> anyhow::Result<()> {
         "  provider installed after {:.0} s",
         started.elapsed().as_secs_f32()
     );
-    let guest = Guest::new((env, Provider::Operator), NAMESPACE, NAME);
+    let guest = Guest::new(env, Provider::Operator, NAMESPACE, NAME);
     clusterctl.create_guest().await?;
     wait_for_node_ref(&guest).await?;
     println!(
@@ -206,10 +206,10 @@ impl<'a> Clusterctl<'a> {
             ),
         ];
         let mut providers = Vec::new();
-        for (binary, prefix, name, kind, release) in others {
+        for (binary, prefix, name, kind, (contract, version)) in others {
             let objects = std::fs::read(built.objects.join(format!("{binary}.json")))?;
             let objects = without_certificates(serde_json::from_slice(&objects)?);
-            let url = self.repository(&format!("{prefix}{name}"), release, &objects)?;
+            let url = self.repository(&format!("{prefix}{name}"), contract, version, &objects)?;
             providers.push(json!({"name": name, "type": kind, "url": url}));
         }
         let ours = self.env.file("config/clusterctl").canonicalize()?;
@@ -217,7 +217,7 @@ impl<'a> Clusterctl<'a> {
         let kind = "InfrastructureProvider";
         providers.push(json!({"name": "guestcluster", "type": kind, "url": ours}));
         let (_, image) = version_and_url(self.env.infra()?.options().image.as_ref())?;
-        let certificates = self.repository("cert-manager", core, &cert_manager_crds())?;
+        let certificates = self.repository("cert-manager", core.0, core.1, &cert_manager_crds())?;
         let configuration = json!({
             "providers": providers,
             "cert-manager": {"url": certificates, "version": CLUSTER_API_VERSION},
@@ -235,7 +235,8 @@ impl<'a> Clusterctl<'a> {
     fn repository(
         &self,
         provider: &str,
-        (contract, version): (&str, &str),
+        contract: &str,
+        version: &str,
         objects: &[Value],
     ) -> anyhow::Result<PathBuf> {
         let directory = self.directory.join(provider).join(version);

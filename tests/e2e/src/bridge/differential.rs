@@ -69,7 +69,7 @@ fn check_intended(found: &Differences) -> Vec<String> {
 async fn written_by(env: &TestEnv, provider: Provider, namespace: &str) -> anyhow::Result<Objects> {
     provider.activate(env).await?;
     let (version, image) = version_and_url(env.infra()?.options().image.as_ref())?;
-    let manifests = fixtures::manifests(namespace, (&version, &image))?;
+    let manifests = fixtures::manifests(namespace, &version, &image)?;
     let list = serde_json::json!({ "apiVersion": "v1", "kind": "List", "items": manifests });
     let mark = Mark::now(env)?;
     let apply = ["apply", "--server-side", "-f", "-"];

@@ -17,7 +17,7 @@ use crate::env::TestEnv;
 pub async fn export_guest(env: &TestEnv) -> anyhow::Result<()> {
     Provider::Capk.activate(env).await?;
     let (namespace, name) = ("bridge-out", "out");
-    let guest = Guest::new((env, Provider::Capk), namespace, name);
+    let guest = Guest::new(env, Provider::Capk, namespace, name);
     let source = Cluster::new(env, "bridge-leaves", name);
     let machine = json!({ "cpu": 2, "memory": "4Gi" });
     let pool = json!({ "name": "workers", "replicas": 1, "machine": machine });

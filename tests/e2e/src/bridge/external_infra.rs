@@ -24,8 +24,8 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(60);
 /// missing Secret or permission is only reported.
 pub async fn external_infra_cluster(env: &TestEnv) -> anyhow::Result<()> {
     Provider::Operator.activate(env).await?;
-    let guest = Guest::new((env, Provider::Operator), OBJECTS, "far").with_external_infra(MACHINES);
-    let external = Guest::new((env, Provider::Operator), MACHINES, "far");
+    let guest = Guest::new(env, Provider::Operator, OBJECTS, "far").with_external_infra(MACHINES);
+    let external = Guest::new(env, Provider::Operator, MACHINES, "far");
     let mark = Mark::now(env)?;
     create_rbac(env).await?;
     guest.apply().await?;
@@ -33,7 +33,7 @@ pub async fn external_infra_cluster(env: &TestEnv) -> anyhow::Result<()> {
     let kubeconfig = kubeconfig(env).await?;
     let secret = json!({
         "apiVersion": "v1", "kind": "Secret",
-        "metadata": {"namespace": OBJECTS, "name": "elsewhere"},
+        "metadata": {"namespace": OBJECTS, "name": "infra-kubeconfig"},
         "stringData": {"kubeconfig": kubeconfig, "namespace": MACHINES},
     });
     let apply = ["apply", "-f", "-"];
@@ -41,7 +41,7 @@ pub async fn external_infra_cluster(env: &TestEnv) -> anyhow::Result<()> {
     guest.wait_for_machines(1, 0).await?;
     guest.scale(1, 1).await?;
     guest.wait_for_machines(1, 1).await?;
-    check_revoked_access(env, (&guest, &external)).await?;
+    check_revoked_access(env, &guest, &external).await?;
     drain_worker_host(env, &external).await?;
     guest.wait_for_machines(1, 1).await?;
     guest.delete().await?;
@@ -54,7 +54,7 @@ pub async fn external_infra_cluster(env: &TestEnv) -> anyhow::Result<()> {
         unexpected.is_empty(),
         "the operator itself wrote {unexpected:?}"
     );
-    env.kubectl(&["-n", OBJECTS, "delete", "secret", "elsewhere"])
+    env.kubectl(&["-n", OBJECTS, "delete", "secret", "infra-kubeconfig"])
         .await?;
     guest.ensure_no_leftovers().await?;
     external.ensure_no_leftovers().await
@@ -155,7 +155,8 @@ async fn wait_for_message(guest: &Guest<'_>, object: &str, text: &str) -> anyhow
 /// Without permissions the operator cannot see the VMs, and must not treat them as lost.
 async fn check_revoked_access(
     env: &TestEnv,
-    (guest, external): (&Guest<'_>, &Guest<'_>),
+    guest: &Guest<'_>,
+    external: &Guest<'_>,
 ) -> anyhow::Result<()> {
     let machines = external.machines("").await?;
     let machine = machines.first().context("no machine")?;

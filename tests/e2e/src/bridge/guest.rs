@@ -34,7 +34,8 @@ pub(super) struct Guest<'a> {
 
 impl<'a> Guest<'a> {
     pub(super) const fn new(
-        (env, provider): (&'a TestEnv, Provider),
+        env: &'a TestEnv,
+        provider: Provider,
         namespace: &'a str,
         name: &'a str,
     ) -> Self {

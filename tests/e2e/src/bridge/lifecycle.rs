@@ -19,7 +19,7 @@ const ROLLOUT_TIMEOUT: Duration = Duration::from_secs(540);
 /// a drained host. An upgrade reaches every machine, and the control plane stays spread.
 pub async fn remediate_drain_upgrade(env: &TestEnv) -> anyhow::Result<()> {
     Provider::Operator.activate(env).await?;
-    let guest = Guest::new((env, Provider::Operator), "bridge-life", "life");
+    let guest = Guest::new(env, Provider::Operator, "bridge-life", "life");
     guest.apply().await?;
     guest.wait_for_machines(1, 0).await?;
     guest.scale(3, 2).await?;
@@ -27,7 +27,7 @@ pub async fn remediate_drain_upgrade(env: &TestEnv) -> anyhow::Result<()> {
     ensure_spread(&guest).await?;
     replaces_terminal_vm(&guest).await?;
     replaces_restarted_member(&guest).await?;
-    drain_worker_host(env, &guest, (3, 2)).await?;
+    drain_worker_host(env, &guest, 3, 2).await?;
     let started = Instant::now();
     let version = guest.upgrade().await?;
     until(
@@ -83,7 +83,7 @@ async fn replaces_terminal_vm(guest: &Guest<'_>) -> anyhow::Result<()> {
         Ok(Some(()))
     })
     .await?;
-    wait_until_replaced(guest, (WORKERS, victim)).await?;
+    wait_until_replaced(guest, WORKERS, victim).await?;
     println!(
         "  {victim} was remediated in {:.0} s",
         started.elapsed().as_secs_f32()
@@ -108,13 +108,13 @@ async fn replaces_restarted_member(guest: &Guest<'_>) -> anyhow::Result<()> {
                 .as_str()
                 .is_some_and(|m| m.contains(text))
         };
-        anyhow::ensure!(contains("while etcd knows it at"), "{reported}");
+        anyhow::ensure!(contains("but etcd expects"), "{reported}");
         anyhow::ensure!(contains("delete its Machine"), "{reported}");
         Ok(Some(()))
     })
     .await?;
     let reported = started.elapsed().as_secs_f32();
-    wait_until_replaced(guest, (CONTROL_PLANE, victim)).await?;
+    wait_until_replaced(guest, CONTROL_PLANE, victim).await?;
     println!(
         "  {victim}: IP change reported after {reported:.0} s, replaced after {:.0} s",
         started.elapsed().as_secs_f32()
@@ -123,10 +123,7 @@ async fn replaces_restarted_member(guest: &Guest<'_>) -> anyhow::Result<()> {
 }
 
 /// Waits until a machine is gone and the guest is healthy again.
-async fn wait_until_replaced(
-    guest: &Guest<'_>,
-    (role, victim): (&str, &String),
-) -> anyhow::Result<()> {
+async fn wait_until_replaced(guest: &Guest<'_>, role: &str, victim: &String) -> anyhow::Result<()> {
     until(&format!("{victim} is gone"), STEP_TIMEOUT, || async {
         let left = guest.machines(role).await?;
         Ok((!left.contains(victim)).then_some(()))
@@ -140,7 +137,8 @@ async fn wait_until_replaced(
 pub(super) async fn drain_worker_host(
     env: &TestEnv,
     guest: &Guest<'_>,
-    (control_plane, workers): (u32, u32),
+    control_plane: u32,
+    workers: u32,
 ) -> anyhow::Result<()> {
     let machines = guest.machines(WORKERS).await?;
     let worker = machines.first().context("no worker")?;

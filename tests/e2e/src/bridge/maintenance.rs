@@ -15,7 +15,7 @@ use crate::wait::until;
 /// both.
 pub async fn host_maintenance(env: &TestEnv) -> anyhow::Result<()> {
     Provider::Operator.activate(env).await?;
-    let guest = Guest::new((env, Provider::Operator), "bridge-hosts", "hosts");
+    let guest = Guest::new(env, Provider::Operator, "bridge-hosts", "hosts");
     guest.apply().await?;
     guest.wait_for_machines(1, 0).await?;
     guest.scale(3, 1).await?;

@@ -99,7 +99,7 @@ impl Template<'_> {
                 ],
             },
         });
-        self.object((CORE, "v1beta2"), "MachineHealthCheck", self.name, &spec)
+        self.object(CORE, "v1beta2", "MachineHealthCheck", self.name, &spec)
     }
 
     /// Builds an object that must be deleted with the Cluster.
@@ -115,13 +115,7 @@ impl Template<'_> {
         format!("{}-workers", self.name)
     }
 
-    fn object(
-        &self,
-        (group, version): (&str, &str),
-        kind: &str,
-        name: &str,
-        spec: &Value,
-    ) -> Value {
+    fn object(&self, group: &str, version: &str, kind: &str, name: &str, spec: &Value) -> Value {
         json!({
             "apiVersion": format!("{group}/{version}"), "kind": kind,
             "metadata": {"namespace": self.namespace, "name": name},
@@ -141,7 +135,7 @@ impl Template<'_> {
             "controlPlaneRef":
                 {"apiGroup": CONTROL_PLANE, "kind": "KubeadmControlPlane", "name": self.name},
         });
-        let mut cluster = self.object((CORE, "v1beta2"), "Cluster", self.name, &spec);
+        let mut cluster = self.object(CORE, "v1beta2", "Cluster", self.name, &spec);
         cluster["metadata"]["labels"] = json!({"pod-network": self.name});
         cluster
     }
@@ -151,12 +145,13 @@ impl Template<'_> {
         if self.external_namespace.is_some() {
             let secret = json!({
                 "apiVersion": "v1", "kind": "Secret",
-                "namespace": self.namespace, "name": "elsewhere",
+                "namespace": self.namespace, "name": "infra-kubeconfig",
             });
             spec["infraClusterSecretRef"] = secret;
         }
         self.object(
-            (INFRASTRUCTURE, "v1alpha1"),
+            INFRASTRUCTURE,
+            "v1alpha1",
             "KubevirtCluster",
             self.name,
             &spec,
@@ -175,7 +170,8 @@ impl Template<'_> {
             },
         });
         self.object(
-            (CONTROL_PLANE, "v1beta2"),
+            CONTROL_PLANE,
+            "v1beta2",
             "KubeadmControlPlane",
             self.name,
             &spec,
@@ -185,12 +181,7 @@ impl Template<'_> {
     fn bootstrap_template(&self) -> Value {
         let spec = json!({"template": {"spec": {"joinConfiguration": node_registration()}}});
         let name = self.workers();
-        self.object(
-            (BOOTSTRAP, "v1beta2"),
-            "KubeadmConfigTemplate",
-            &name,
-            &spec,
-        )
+        self.object(BOOTSTRAP, "v1beta2", "KubeadmConfigTemplate", &name, &spec)
     }
 
     fn worker_deployment(&self) -> Value {
@@ -210,7 +201,7 @@ impl Template<'_> {
                 "infrastructureRef": machines,
             }},
         });
-        self.object((CORE, "v1beta2"), "MachineDeployment", &name, &spec)
+        self.object(CORE, "v1beta2", "MachineDeployment", &name, &spec)
     }
 
     /// Adds host anti-affinity and an API server readiness probe. Without the probe, the Service
@@ -275,7 +266,8 @@ impl Template<'_> {
             },
         }}});
         self.object(
-            (INFRASTRUCTURE, "v1alpha1"),
+            INFRASTRUCTURE,
+            "v1alpha1",
             "KubevirtMachineTemplate",
             name,
             &spec,
@@ -313,7 +305,8 @@ impl Template<'_> {
             "resources": [{"kind": "ConfigMap", "name": "pod-network"}],
         });
         self.object(
-            ("addons.cluster.x-k8s.io", "v1beta2"),
+            "addons.cluster.x-k8s.io",
+            "v1beta2",
             "ClusterResourceSet",
             "pod-network",
             &spec,

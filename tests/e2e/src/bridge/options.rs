@@ -21,14 +21,14 @@ const KEY: &str = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIKeyOfNobody somebody@exa
 /// installed.
 pub async fn template_options(env: &TestEnv) -> anyhow::Result<()> {
     Provider::Operator.activate(env).await?;
-    let guest = Guest::new((env, Provider::Operator), NAMESPACE, NAME);
+    let guest = Guest::new(env, Provider::Operator, NAMESPACE, NAME);
     guest.apply_all(objects(&guest)?).await?;
     guest.wait_for_machines(1, 0).await?;
     guest.scale(1, 1).await?;
     guest.wait_for_machines(1, 1).await?;
     check_cluster_ip_endpoint(&guest).await?;
     check_ssh_key(env, &guest).await?;
-    drain_worker_host(env, &guest, (1, 1)).await?;
+    drain_worker_host(env, &guest, 1, 1).await?;
     let names = guest.node_names().await?;
     anyhow::ensure!(names.iter().all(|name| name.ends_with(DOMAIN)), "{names:?}");
     guest.delete().await?;

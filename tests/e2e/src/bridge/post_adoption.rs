@@ -18,7 +18,7 @@ use crate::prober::Prober;
 
 /// An adopted control plane scales from one to three, and an upgrade replaces all adopted machines.
 pub async fn upgrade_adopted_guest(env: &TestEnv) -> anyhow::Result<()> {
-    let cluster = create_and_adopt(env, ("adopt-on", "on"), (1, 1)).await?;
+    let cluster = create_and_adopt(env, "adopt-on", "on", 1, 1).await?;
     scale_up(&cluster).await?;
     upgrade(&cluster).await?;
     cluster.delete().await
@@ -26,7 +26,7 @@ pub async fn upgrade_adopted_guest(env: &TestEnv) -> anyhow::Result<()> {
 
 /// Adopted etcd members are replaced after a host drain, a VM deletion and a VMI restart.
 pub async fn replace_adopted_machines(env: &TestEnv) -> anyhow::Result<()> {
-    let cluster = create_and_adopt(env, ("adopt-fix", "fix"), (3, 1)).await?;
+    let cluster = create_and_adopt(env, "adopt-fix", "fix", 3, 1).await?;
     drain_member_host(&cluster).await?;
     operator::set_flags(env, &[FAST_REMEDIATION]).await?;
     for (kind, what) in [("vm", "was deleted"), ("vmi", "was restarted")] {

@@ -11,7 +11,7 @@ use crate::prober::Prober;
 /// other's machines.
 pub async fn switch_provider(env: &TestEnv) -> anyhow::Result<()> {
     Provider::Capk.activate(env).await?;
-    let guest = Guest::new((env, Provider::Capk), "bridge-turns", "turns");
+    let guest = Guest::new(env, Provider::Capk, "bridge-turns", "turns");
     guest.apply().await?;
     guest.wait_for_machines(1, 0).await?;
     guest.scale(1, 1).await?;
@@ -43,7 +43,7 @@ pub async fn switch_provider_with_clusterctl(env: &TestEnv) -> anyhow::Result<()
     let init = |provider| ["init", "--wait-providers", "--infrastructure", provider];
     let delete = |provider| ["delete", "--infrastructure", provider];
     clusterctl.run(&init("kubevirt")).await?;
-    let guest = Guest::new((env, Provider::Capk), "bridge-exchange", "exchange");
+    let guest = Guest::new(env, Provider::Capk, "bridge-exchange", "exchange");
     guest.apply().await?;
     guest.wait_for_machines(1, 0).await?;
     let mut workers = 0;

@@ -32,7 +32,7 @@ pub async fn capk_main_branch_crds(env: &TestEnv) -> anyhow::Result<()> {
 async fn create_guest(env: &TestEnv, released: &[Value]) -> anyhow::Result<()> {
     let mut main: Vec<_> = released.iter().cloned().map(capk_main_crd).collect();
     replace_crds(env, &main).await?;
-    let guest = Guest::new((env, Provider::Operator), "bridge-main", "main");
+    let guest = Guest::new(env, Provider::Operator, "bridge-main", "main");
     guest.apply().await?;
     guest.wait_for_machines(1, 0).await?;
     for object in ["kubevirtcluster/main", "kubevirtmachines"] {

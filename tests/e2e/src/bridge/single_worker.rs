@@ -25,7 +25,7 @@ impl SingleWorker<'_> {
     /// Builds the manifests, in apply order.
     pub(super) fn objects(&self) -> [Value; 5] {
         let worker = self.worker();
-        let object = |(version, kind): (&str, &str), name: &str, spec: &Value| {
+        let object = |version: &str, kind: &str, name: &str, spec: &Value| {
             let mut object = json!({
                 "apiVersion": version, "kind": kind,
                 "metadata": { "namespace": self.namespace, "name": name },
@@ -56,10 +56,10 @@ impl SingleWorker<'_> {
                 },
                 "stringData": { "value": self.user_data },
             }),
-            object((core, "Cluster"), self.name, &cluster),
-            object((provider, "KubevirtCluster"), self.name, &self.cluster),
-            object((provider, "KubevirtMachine"), &worker, &self.machine),
-            object((core, "Machine"), &worker, &machine),
+            object(core, "Cluster", self.name, &cluster),
+            object(provider, "KubevirtCluster", self.name, &self.cluster),
+            object(provider, "KubevirtMachine", &worker, &self.machine),
+            object(core, "Machine", &worker, &machine),
         ]
     }
 }

@@ -56,7 +56,7 @@ pub async fn snapshot(cluster: &Cluster<'_>, world: &GuestState) -> anyhow::Resu
         let objects = api.list(&ListParams::default()).await?.items;
         let lines = objects
             .iter()
-            .filter_map(|object| line(cluster.name, kind, (object, fields)));
+            .filter_map(|object| line(cluster.name, kind, object, fields));
         raw.extend(lines);
     }
     raw.extend(policy(cluster).await?);
@@ -81,7 +81,7 @@ pub async fn snapshot(cluster: &Cluster<'_>, world: &GuestState) -> anyhow::Resu
 }
 
 /// Describes an object of the cluster. Matches by name, because an orphan may have lost its label.
-fn line(cluster: &str, kind: &str, (object, fields): (&DynamicObject, &[&str])) -> Option<String> {
+fn line(cluster: &str, kind: &str, object: &DynamicObject, fields: &[&str]) -> Option<String> {
     let name = object.name_any();
     let is_slice_of_controller =
         kind == "EndpointSlice" && !object.labels().contains_key(labels::MACHINE);

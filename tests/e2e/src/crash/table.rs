@@ -44,7 +44,8 @@ impl Table {
         &mut self,
         operation: Operation,
         injection: Injection,
-        (writes, faults): (usize, usize),
+        writes: usize,
+        faults: usize,
         converged: bool,
     ) {
         if injection.trigger == Trigger::None && converged {
@@ -129,14 +130,14 @@ mod tests {
             trigger: Trigger::Only(9),
             fault: Fault::Crash,
         };
-        table.record(Operation::Create, Injection::NONE, (8, 0), true);
-        table.record(Operation::Create, injection, (8, 0), true);
+        table.record(Operation::Create, Injection::NONE, 8, 0, true);
+        table.record(Operation::Create, injection, 8, 0, true);
         assert_eq!(table.tally(), (1, 0));
         assert_eq!(
             table.untried([NO_FAULT, "death"].into_iter()),
             ["death"].into()
         );
-        table.record(Operation::Create, injection, (9, 1), false);
+        table.record(Operation::Create, injection, 9, 1, false);
         assert_eq!(table.tally(), (1, 1));
         assert_eq!(table.max_writes(&Operation::ALL), 8);
         assert!(table.render().contains("0/1 (1)"), "{}", table.render());

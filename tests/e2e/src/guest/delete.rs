@@ -41,7 +41,7 @@ pub async fn deletion_protection(env: &TestEnv) -> anyhow::Result<()> {
     for error in errors {
         let error = error.context("the deletion was accepted")?.to_string();
         anyhow::ensure!(
-            error.contains("protected from deletion; to lift that"),
+            error.contains("protected from deletion; to unprotect it"),
             "the error lacks the next step: {error}"
         );
     }

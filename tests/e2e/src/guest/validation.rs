@@ -206,7 +206,7 @@ fn valid_specs() -> Vec<(&'static str, Value)> {
 
 /// The API server rejects each invalid spec with a helpful message.
 pub async fn rejects_invalid_specs(env: &TestEnv) -> anyhow::Result<()> {
-    let cluster = Cluster::new(env, "refusals", "wrong");
+    let cluster = Cluster::new(env, "validation", "wrong");
     cluster.create_namespace().await?;
     let mut failures = Vec::new();
     for case in invalid_specs() {
@@ -295,7 +295,7 @@ async fn check_not_accepted(
     reason: &str,
     expected: &str,
 ) -> anyhow::Result<()> {
-    let cluster = Cluster::new(env, "refusals", name);
+    let cluster = Cluster::new(env, "validation", name);
     cluster.apply(1, &spec).await?;
     cluster
         .wait_for_message("Accepted", "False", reason, &[expected])
@@ -339,10 +339,10 @@ async fn unlabelled_namespace(env: &TestEnv) -> anyhow::Result<()> {
 
 /// An unrelated Secret has a name that the cluster needs. It is reported and left untouched.
 async fn name_conflict(env: &TestEnv) -> anyhow::Result<()> {
-    let cluster = Cluster::new(env, "refusals", "taken");
+    let cluster = Cluster::new(env, "validation", "taken");
     let secret = json!({
         "apiVersion": "v1", "kind": "Secret",
-        "metadata": { "name": "taken-ca", "namespace": "refusals" },
+        "metadata": { "name": "taken-ca", "namespace": "validation" },
         "stringData": { "theirs": "stays" },
     });
     let secret = secret.to_string();
@@ -355,12 +355,12 @@ async fn name_conflict(env: &TestEnv) -> anyhow::Result<()> {
     ensure_no_vms(&cluster).await?;
     delete(&cluster).await?;
     let value = "jsonpath={.data.theirs}";
-    let get = ["-n", "refusals", "get", "secret", "taken-ca", "-o", value];
+    let get = ["-n", "validation", "get", "secret", "taken-ca", "-o", value];
     anyhow::ensure!(
         env.kubectl(&get).await? == "c3RheXM=",
         "the Secret was modified"
     );
-    let arguments = ["-n", "refusals", "delete", "secret", "taken-ca"];
+    let arguments = ["-n", "validation", "delete", "secret", "taken-ca"];
     env.kubectl(&arguments).await.map(drop)
 }
 
@@ -370,7 +370,7 @@ async fn too_few_hosts(env: &TestEnv) -> anyhow::Result<()> {
     if env.infra().is_err() {
         return Ok(());
     }
-    let cluster = Cluster::new(env, "refusals", "five");
+    let cluster = Cluster::new(env, "validation", "five");
     env.kubectl(&["cordon", "host-4", "host-5"]).await?;
     let applied = cluster
         .apply(0, &json!({ "controlPlane": { "replicas": 5 } }))
@@ -391,8 +391,8 @@ async fn pending_load_balancer(env: &TestEnv) -> anyhow::Result<()> {
     if env.infra().is_err() {
         return Ok(());
     }
-    let cluster = Cluster::new(env, "refusals", "mute");
-    env.fault(Fault::MuteLoadBalancer("refusals".to_owned()))
+    let cluster = Cluster::new(env, "validation", "mute");
+    env.fault(Fault::MuteLoadBalancer("validation".to_owned()))
         .await?;
     let applied = cluster.apply(0, &json!({})).await;
     let reported = cluster
@@ -403,7 +403,7 @@ async fn pending_load_balancer(env: &TestEnv) -> anyhow::Result<()> {
             &["load balancer"],
         )
         .await;
-    env.fault(Fault::UnmuteLoadBalancer("refusals".to_owned()))
+    env.fault(Fault::UnmuteLoadBalancer("validation".to_owned()))
         .await?;
     applied?;
     reported?;

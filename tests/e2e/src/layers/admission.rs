@@ -19,9 +19,9 @@ const POLICIES: [&str; 3] = ["deletion", "guests", "guests-instances"];
 /// Policies take a few seconds to become active.
 const POLICY_TIMEOUT: Duration = Duration::from_secs(30);
 /// A guest namespace.
-const NAMESPACE: &str = "judged";
+const NAMESPACE: &str = "admission";
 /// A namespace that is labelled for guests after it has a VM.
-const LEGACY_NAMESPACE: &str = "judged-later";
+const LEGACY_NAMESPACE: &str = "admission-later";
 /// The user that creates a VirtualMachine's VMI.
 const VIRT_CONTROLLER: &str = "system:serviceaccount:kubevirt:kubevirt-controller";
 
@@ -96,7 +96,10 @@ async fn check_vmi_exemption(env: &TestEnv) -> anyhow::Result<()> {
     let error = error
         .context("a VMI from another user was accepted")?
         .to_string();
-    anyhow::ensure!(error.contains("belongs to no guest"), "{error}");
+    anyhow::ensure!(
+        error.contains("has missing or mismatched guest labels"),
+        "{error}"
+    );
     Ok(())
 }
 
@@ -155,8 +158,8 @@ pub async fn admission_exempts_existing_vms(env: &TestEnv) -> anyhow::Result<()>
         json!({ "spec": { "template": { "spec": { "terminationGracePeriodSeconds": 9 } } } });
     let new_tenant = json!({ "metadata": { "labels": { labels::TENANT: "other" } } });
     for (change, expected) in [
-        (new_template, "may share a host"),
-        (new_tenant, "belongs to no guest"),
+        (new_template, "without host anti-affinity"),
+        (new_tenant, "has missing or mismatched guest labels"),
     ] {
         until("the change is rejected", POLICY_TIMEOUT, || async {
             let error = patch(env, &change, true).await.err();
@@ -173,7 +176,12 @@ pub async fn admission_exempts_existing_vms(env: &TestEnv) -> anyhow::Result<()>
     json_patch::merge(&mut both, &shared);
     let error = patch(env, &both, true).await.err();
     let error = error.context("a change to an adopted VM's template was accepted")?;
-    anyhow::ensure!(error.to_string().contains("belongs to no guest"), "{error}");
+    anyhow::ensure!(
+        error
+            .to_string()
+            .contains("has missing or mismatched guest labels"),
+        "{error}"
+    );
     let finalizer =
         json!({ "metadata": { "finalizers": ["example.com/wait"], "labels": { "a": "b" } } });
     patch(env, &finalizer, false).await?;

@@ -112,7 +112,7 @@ pub async fn maintenance_cancelled_or_blocked(env: &TestEnv) -> anyhow::Result<(
     for other in &others {
         env.kubectl(&["cordon", other]).await?;
     }
-    let outcome = check_blocked(env, (&guest, &machine, &host)).await;
+    let outcome = check_blocked(env, &guest, &machine, &host).await;
     for other in &others {
         env.kubectl(&["uncordon", other]).await?;
     }
@@ -127,7 +127,9 @@ pub async fn maintenance_cancelled_or_blocked(env: &TestEnv) -> anyhow::Result<(
 /// A blocked maintenance names the machine and leaves the host untouched.
 async fn check_blocked(
     env: &TestEnv,
-    (guest, machine, host): (&Cluster<'_>, &str, &str),
+    guest: &Cluster<'_>,
+    machine: &str,
+    host: &str,
 ) -> anyhow::Result<()> {
     start_maintenance(env, "nowhere", host).await?;
     wait_for_status(
@@ -176,7 +178,7 @@ async fn wait_for_status(
     what: &str,
     predicate: impl Fn(&HostMaintenanceStatus) -> bool,
 ) -> anyhow::Result<HostMaintenanceStatus> {
-    poll_status(env, (name, what, STATUS_TIMEOUT), predicate).await
+    poll_status(env, name, what, STATUS_TIMEOUT, predicate).await
 }
 
 /// Waits for the phase Done.
@@ -184,17 +186,17 @@ pub(super) async fn wait_until_drained(
     env: &TestEnv,
     name: &str,
 ) -> anyhow::Result<HostMaintenanceStatus> {
-    poll_status(
-        env,
-        (name, "the host is drained", DRAIN_TIMEOUT),
-        |status| status.phase == Some(MaintenancePhase::Done),
-    )
+    poll_status(env, name, "the host is drained", DRAIN_TIMEOUT, |status| {
+        status.phase == Some(MaintenancePhase::Done)
+    })
     .await
 }
 
 async fn poll_status(
     env: &TestEnv,
-    (name, what, timeout): (&str, &str, Duration),
+    name: &str,
+    what: &str,
+    timeout: Duration,
     predicate: impl Fn(&HostMaintenanceStatus) -> bool,
 ) -> anyhow::Result<HostMaintenanceStatus> {
     let api = Api::<HostMaintenance>::all(env.client());
@@ -217,7 +219,7 @@ async fn shared_host(guests: &[Cluster<'_>]) -> anyhow::Result<String> {
         if !guest.control_plane_hosts().await?.contains(&host) {
             let machine = guest.control_plane().await?.pop().context("no machine")?;
             let from = guest.host_of(&machine).await?;
-            move_machine(guest, (&machine, &from), &host).await?;
+            move_machine(guest, &machine, &from, &host).await?;
         }
     }
     Ok(host)
@@ -226,7 +228,8 @@ async fn shared_host(guests: &[Cluster<'_>]) -> anyhow::Result<String> {
 /// Moves a machine to a host by cordoning all others.
 async fn move_machine(
     guest: &Cluster<'_>,
-    (machine, from): (&str, &str),
+    machine: &str,
+    from: &str,
     to: &str,
 ) -> anyhow::Result<()> {
     let env = guest.env;

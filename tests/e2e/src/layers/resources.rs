@@ -14,7 +14,7 @@ use guestcluster_capacity::{
 use guestcluster_planner::Desired;
 use guestcluster_planner::desired::Settings;
 use k8s_openapi::api::core::v1::{Container, Node, Pod};
-use k8s_openapi::apimachinery::pkg::api::resource::Quantity as Stated;
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity as K8sQuantity;
 use kube::api::ListParams;
 use kube::{Api, ResourceExt};
 use serde_json::json;
@@ -143,7 +143,7 @@ fn nonzero(requests: &Requests) -> Requests {
         .collect()
 }
 
-type Amounts = BTreeMap<String, Stated>;
+type Amounts = BTreeMap<String, K8sQuantity>;
 
 fn read(amounts: Option<&Amounts>) -> anyhow::Result<Requests> {
     let amounts = amounts.into_iter().flatten();
@@ -235,7 +235,7 @@ async fn check_nodes(cluster: &Cluster<'_>, is_converged: bool) -> anyhow::Resul
         } else {
             Kubelet::default()
         };
-        failures.extend(check_node(&name, &node, &kubelet, (cpus, memory))?);
+        failures.extend(check_node(&name, &node, &kubelet, cpus, memory)?);
     }
     Ok(failures)
 }
@@ -259,7 +259,8 @@ fn check_node(
     name: &str,
     node: &Node,
     kubelet: &Kubelet,
-    (cpus, memory): (u32, Quantity),
+    cpus: u32,
+    memory: Quantity,
 ) -> anyhow::Result<Vec<String>> {
     let status = node.status.as_ref().context("no status")?;
     let amounts = |amounts: Option<&Amounts>| -> anyhow::Result<BTreeMap<String, Quantity>> {

@@ -90,8 +90,8 @@ pub async fn failed_migration(env: &TestEnv) -> anyhow::Result<()> {
     ensure_not_moved(env, &before).await?;
 
     env.fault(Fault::MendMigration(target())).await?;
-    migrate(env, FAKE_NAMESPACE, "mended").await?;
-    wait_for_phase(env, FAKE_NAMESPACE, "mended", "Succeeded").await?;
+    migrate(env, FAKE_NAMESPACE, "retried").await?;
+    wait_for_phase(env, FAKE_NAMESPACE, "retried", "Succeeded").await?;
     let after = locate(env, FAKE_NAMESPACE).await?;
     anyhow::ensure!(
         after.host != before.host,

@@ -35,7 +35,7 @@ pub async fn host_loss_during_upgrade(env: &TestEnv) -> anyhow::Result<()> {
     cluster
         .edit(&json!({ "version": version, "image": { "registry": image } }))
         .await?;
-    wait_for_new_voter(&cluster, (&last, &old)).await?;
+    wait_for_new_voter(&cluster, &last, &old).await?;
     let host = cluster.host_of(&last).await?;
     env.fault(Fault::KillHost(host.clone())).await?;
     println!(
@@ -43,8 +43,8 @@ pub async fn host_loss_during_upgrade(env: &TestEnv) -> anyhow::Result<()> {
         started.elapsed().as_secs_f32()
     );
     let upgraded = async {
-        check_awaiting_fence(&cluster, (&last, &host)).await?;
-        fence(&cluster, (&last, &host)).await?;
+        check_awaiting_fence(&cluster, &last, &host).await?;
+        fence(&cluster, &last, &host).await?;
         cluster.wait_until_healthy(3, 1).await
     }
     .await;
@@ -65,7 +65,7 @@ pub async fn host_loss_during_upgrade(env: &TestEnv) -> anyhow::Result<()> {
         outage < MAX_OUTAGE,
         "the API was unavailable for {outage:?}"
     );
-    check_upgraded(&cluster, (&version, &old)).await?;
+    check_upgraded(&cluster, &version, &old).await?;
     until("the host is back", Duration::from_secs(60), || async {
         let is_ready = "jsonpath={.status.conditions[?(@.type=='Ready')].status}";
         let arguments = ["get", "node", &host, "-o", is_ready];
@@ -79,7 +79,8 @@ pub async fn host_loss_during_upgrade(env: &TestEnv) -> anyhow::Result<()> {
 /// Waits until `witness` sees a new control-plane machine as a voter.
 async fn wait_for_new_voter(
     cluster: &Cluster<'_>,
-    (witness, old): (&str, &BTreeSet<String>),
+    witness: &str,
+    old: &BTreeSet<String>,
 ) -> anyhow::Result<()> {
     until("a replacement is a voter", CHANGE_TIMEOUT, || async {
         let members = cluster.etcd_members(witness).await?;
@@ -93,7 +94,8 @@ async fn wait_for_new_voter(
 /// The condition shows the fencing command, and the machine's objects stay untouched.
 async fn check_awaiting_fence(
     cluster: &Cluster<'_>,
-    (machine, host): (&str, &str),
+    machine: &str,
+    host: &str,
 ) -> anyhow::Result<()> {
     let before = object_states(cluster, machine).await?;
     let command = format!("kubectl taint node {host} {OUT_OF_SERVICE}=nodeshutdown:NoExecute");
@@ -128,7 +130,7 @@ async fn object_states(
 }
 
 /// Taints the host as the condition advises, and waits for the machine to move.
-async fn fence(cluster: &Cluster<'_>, (machine, host): (&str, &str)) -> anyhow::Result<()> {
+async fn fence(cluster: &Cluster<'_>, machine: &str, host: &str) -> anyhow::Result<()> {
     let uid = || async { anyhow::Ok(cluster.vms().await?.remove(machine).and_then(|vm| vm.uid())) };
     let before = uid().await?;
     let taint = format!("{OUT_OF_SERVICE}=nodeshutdown:NoExecute");
@@ -155,7 +157,8 @@ async fn fence(cluster: &Cluster<'_>, (machine, host): (&str, &str)) -> anyhow::
 /// Checks that every machine was replaced and runs the new version.
 async fn check_upgraded(
     cluster: &Cluster<'_>,
-    (version, old): (&str, &BTreeSet<String>),
+    version: &str,
+    old: &BTreeSet<String>,
 ) -> anyhow::Result<()> {
     for (name, node) in cluster.nodes().await? {
         anyhow::ensure!(!old.contains(&name), "{name} is one of the old machines");

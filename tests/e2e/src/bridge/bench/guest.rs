@@ -49,7 +49,7 @@ pub async fn run(env: &TestEnv, results: &mut Results, rounds: usize) -> anyhow:
 /// Creates a guest in its own namespace, then deletes both.
 async fn time_creation(env: &TestEnv, stack: Stack, name: &str) -> anyhow::Result<Timings> {
     let cluster = Cluster::new(env, name, name);
-    let guest = Guest::new((env, provider(stack)), name, name);
+    let guest = Guest::new(env, provider(stack), name, name);
     let is_native = stack == Stack::Native;
     if is_native {
         cluster.create_namespace().await?;

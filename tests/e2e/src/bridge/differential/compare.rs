@@ -28,9 +28,9 @@ pub(super) fn differences(capk: &Objects, ours: &Objects) -> Differences {
     for key in keys {
         let mut found = Vec::new();
         match (capk.get(key), ours.get(key)) {
-            (Some(left), Some(right)) => walk("", (Some(left), Some(right)), &mut found),
+            (Some(left), Some(right)) => walk("", Some(left), Some(right), &mut found),
             (left, _) => {
-                let presence = |exists: bool| if exists { "there" } else { "" }.to_owned();
+                let presence = |exists: bool| if exists { "present" } else { "" }.to_owned();
                 found.push((
                     String::new(),
                     presence(left.is_some()),
@@ -50,7 +50,8 @@ pub(super) fn differences(capk: &Objects, ours: &Objects) -> Differences {
 
 fn walk(
     path: &str,
-    (left, right): (Option<&Value>, Option<&Value>),
+    left: Option<&Value>,
+    right: Option<&Value>,
     found: &mut Vec<(String, String, String)>,
 ) {
     if left == right {
@@ -75,7 +76,7 @@ fn walk(
         } else {
             "."
         };
-        walk(&format!("{path}{dot}{key}"), (left, right), found);
+        walk(&format!("{path}{dot}{key}"), left, right, found);
     }
 }
 
@@ -141,7 +142,7 @@ mod tests {
     fn missing_object_is_one_difference() {
         let found = differences(&objects("a", json!({ "x": 1 })), &Objects::new());
         let difference = &found[&("Service".to_owned(), String::new())];
-        assert_eq!(difference.capk, ["there".to_owned()].into());
+        assert_eq!(difference.capk, ["present".to_owned()].into());
         assert_eq!(difference.ours, [String::new()].into());
     }
 }

@@ -24,10 +24,7 @@ const WITH_USERS: &str = "#cloud-config\nusers:\n- default\n- name: ops\n  shell
 const IGNITION: &str = r#"{"ignition":{"version":"3.4.0"},"passwd":{"users":[{"name":"core"}]}}"#;
 
 /// Builds all manifests for this Kubernetes version and image.
-pub(super) fn manifests(
-    namespace: &str,
-    (version, image): (&str, &str),
-) -> anyhow::Result<Vec<Value>> {
+pub(super) fn manifests(namespace: &str, version: &str, image: &str) -> anyhow::Result<Vec<Value>> {
     let template = Template {
         namespace,
         name: KUBEADM,

@@ -18,34 +18,34 @@ const fn differs(kind: &'static str, field: &'static str, reason: &'static str) 
     }
 }
 
-const RULES: &str = "one set of rules for the machines of all guests";
-const CLOUD_INIT: &str = "a volume for cloud-init that its user wrote is the one that is used";
-const KEYS: &str = "nobody logs in unless a Secret is named";
-const STOPPED: &str = "a machine that was stopped does not start by itself";
-const FOUND: &str = "it is found by its machine";
+const RULES: &str = "the same admission policies cover all guest VMs";
+const CLOUD_INIT: &str = "a user-defined cloud-init volume is reused";
+const KEYS: &str = "no SSH key is installed unless a Secret is named";
+const STOPPED: &str = "a stopped VM needs manual intervention";
+const OWNER: &str = "maps the Secret to its KubevirtMachine";
 
 /// The scenario fails on an unlisted difference, and on an entry that no longer differs.
 pub(super) const INTENDED: &[Intended] = &[
     differs(
         "KubevirtCluster",
         "metadata.annotations",
-        "a lost Service is made again at its address",
+        "a deleted Service is recreated with the same IP",
     ),
     differs(
         "KubevirtCluster",
         "spec.controlPlaneEndpoint.port",
-        "a port that its user wrote stays, where the host is left to the Service",
+        "a user-specified port is kept when the host is empty",
     ),
     differs(
         "KubevirtCluster",
         "spec.controlPlaneServiceTemplate.metadata.labels.cluster.x-k8s.io/cluster-name",
-        "what its user wrote of the Service is not written to",
+        "the user's Service template is not modified",
     ),
     differs("KubevirtCluster", "spec.sshKeys", KEYS),
     differs(
         "KubevirtCluster",
         "status.conditions[PlacementHealthy]",
-        "says whether one host takes several members of etcd with it",
+        "reports etcd members that share a host",
     ),
     differs(
         "KubevirtCluster",
@@ -71,32 +71,32 @@ pub(super) const INTENDED: &[Intended] = &[
     differs(
         "Secret",
         "data.userdata.users",
-        "nobody logs in unless a Secret is named, and the image's own user stays",
+        "no SSH user is added by default, which keeps the image's default user",
     ),
     differs(
         "Secret",
         "metadata.labels.capk.cluster.x-k8s.io/kubevirt-machine-name",
-        FOUND,
+        OWNER,
     ),
     differs(
         "Secret",
         "metadata.labels.capk.cluster.x-k8s.io/kubevirt-machine-namespace",
-        FOUND,
+        OWNER,
     ),
     differs(
         "Service",
         "metadata.labels.guestcluster.dev/namespace",
-        "Clusters of one name do not share it",
+        "Clusters with the same name cannot share a Service",
     ),
     differs(
         "Service",
         "spec.ports[0].nodePort",
-        "it is the port of the endpoint that its user wrote",
+        "matches the user-specified endpoint port",
     ),
     differs(
         "Service",
         "spec.selector.capk.cluster.x-k8s.io/kubevirt-machine-namespace",
-        "it leads to no machine of another Cluster of that name",
+        "excludes VMs of another Cluster with the same name",
     ),
     differs(
         "VirtualMachine",
@@ -121,7 +121,7 @@ pub(super) const INTENDED: &[Intended] = &[
     differs(
         "VirtualMachine",
         "spec.template.spec.affinity",
-        "control-plane machines stand on hosts of their own, in the zone that Cluster API chose",
+        "control-plane VMs run on separate hosts, in the zone that Cluster API chose",
     ),
     differs(
         "VirtualMachine",
@@ -136,7 +136,7 @@ pub(super) const INTENDED: &[Intended] = &[
     differs(
         "VirtualMachine",
         "spec.template.spec.readinessProbe",
-        "a control-plane machine is behind the endpoint once its API listens",
+        "a control-plane VM gets traffic only once its API server listens",
     ),
     differs(
         "VirtualMachine",

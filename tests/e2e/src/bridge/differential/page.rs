@@ -11,14 +11,14 @@ use super::intended::INTENDED;
 pub(super) const PAGE: &str = "docs/capk-differences.md";
 const MAX_VALUE_CHARS: usize = 120;
 
-const HEAD: &str = "# The same manifests, two providers
+const HEAD: &str = "# Differences from CAPK
 
-What [CAPK](https://github.com/kubernetes-sigs/cluster-api-provider-kubevirt) v0.11.2 and the operator make of the \
-same manifests, where it is not the same. `cargo xtask e2e bridge/same_manifests_same_machines` gives both six Clusters \
-of different shapes, compares every object that either writes, and writes this page if it is not there; what is not on it \
-is alike. What they do rather than write is told in [ADR 0014](adr/0014-cluster-api-provider.md#where-it-differs-from-capk).
+The table lists every field that [CAPK](https://github.com/kubernetes-sigs/cluster-api-provider-kubevirt) v0.11.2 and \
+the operator write differently for the same six Clusters. `cargo xtask e2e bridge/compare_with_capk` checks this page, \
+and generates it if it is missing. [ADR 0014](adr/0014-cluster-api-provider.md#where-it-differs-from-capk) covers \
+differences in behaviour.
 
-| object | field | CAPK | here | why |
+| Kind | Field | CAPK | Operator | Reason |
 |---|---|---|---|---|
 ";
 
@@ -70,8 +70,8 @@ fn format_values(values: &BTreeSet<String>) -> String {
         .map(|value| with_placeholders(value))
         .collect();
     let values = values.iter().map(|value| {
-        if value.is_empty() || value == "there" {
-            return if value.is_empty() { "–" } else { "there" }.to_owned();
+        if value.is_empty() || value == "present" {
+            return if value.is_empty() { "–" } else { "present" }.to_owned();
         }
         let short: String = value.chars().take(MAX_VALUE_CHARS).collect();
         let more = if short.len() < value.len() { "…" } else { "" };

@@ -18,22 +18,18 @@ pub struct Rejected {
     pub expected: String,
 }
 
-const NO_ANTI_AFFINITY: &str = "may share a host with another control-plane machine of its cluster: write a required \
-    podAntiAffinity with topologyKey kubernetes.io/hostname and the matchLabels guestcluster.dev/cluster and \
-    guestcluster.dev/role of its own; or label it guestcluster.dev/profile: lab";
+const NO_ANTI_AFFINITY: &str =
+    "is a control-plane VM without host anti-affinity: add a required podAntiAffinity";
 const SHARED_CPUS: &str =
-    "is a control plane without CPUs of its own: write domain.cpu.dedicatedCpuPlacement: true";
-const NOT_GUARANTEED: &str = "is a control plane without Guaranteed resources: write the same cpu and memory in \
-    domain.resources.requests and in domain.resources.limits";
-const LOW_MEMORY: &str = "is a control plane that asks for less memory than its guest has: write at least \
-    domain.memory.guest in domain.resources.requests.memory and in domain.resources.limits.memory";
-const EPHEMERAL_DISK: &str = "is a control plane on a disk that forgets: write a dataVolume or persistentVolumeClaim in \
-    place of containerDisk and ephemeral";
-const MASQUERADE: &str = "is a control plane whose address inside the guest no other machine reaches: write bridge \
-    in place of masquerade, or label it guestcluster.dev/stable-address: service if its address inside is that \
-    of its Service";
+    "is a control-plane VM without dedicated CPUs: set domain.cpu.dedicatedCpuPlacement: true";
+const NOT_GUARANTEED: &str =
+    "is a control-plane VM without Guaranteed resources: set the same cpu and memory";
+const LOW_MEMORY: &str =
+    "is a control-plane VM with overcommitted memory: set domain.resources.requests.memory";
+const EPHEMERAL_DISK: &str = "is a control-plane VM with an ephemeral disk: use a dataVolume";
+const MASQUERADE: &str = "is a control-plane VM whose masquerade IP is unreachable from other machines: use bridge binding";
 const UNKNOWN_ROLE: &str =
-    "has an unknown role: write guestcluster.dev/role: control-plane, or worker";
+    "has an unknown role: set guestcluster.dev/role to control-plane or worker";
 
 /// Parses a guest with this spec.
 pub fn desired(spec: &Value) -> anyhow::Result<Desired> {
@@ -129,7 +125,7 @@ fn masquerade() -> Value {
 
 fn unlabelled(keys: &str) -> String {
     format!(
-        "belongs to no guest: write {keys} in metadata.labels and with the same values in \
+        "has missing or mismatched guest labels: set {keys} in both metadata.labels and \
          spec.template.metadata.labels"
     )
 }
