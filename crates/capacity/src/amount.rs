@@ -12,8 +12,6 @@ pub enum Rounding {
     Up,
 }
 
-const BINARY_SUFFIXES: [&str; 7] = ["", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei"];
-
 /// Formats an amount of `resource` for a message: CPUs as a decimal (`4.015`), bytes in the largest
 /// unit with at most two decimals (`4.35Gi`), anything else in Kubernetes notation.
 ///
@@ -32,15 +30,12 @@ pub fn amount(resource: &str, quantity: Quantity, rounding: Rounding) -> String 
 }
 
 fn bytes(milli: i128, rounding: Rounding) -> String {
-    let mut unit = 1000;
-    let mut suffixes = BINARY_SUFFIXES.iter().peekable();
-    let mut suffix = "";
-    while let Some(candidate) = suffixes.next() {
-        suffix = candidate;
-        if milli.abs() < unit * 1024 || suffixes.peek().is_none() {
+    let (mut unit, mut suffix) = (1000, "");
+    for larger in ["Ki", "Mi", "Gi", "Ti", "Pi", "Ei"] {
+        if milli.abs() < unit * 1024 {
             break;
         }
-        unit *= 1024;
+        (unit, suffix) = (unit * 1024, larger);
     }
     let hundredths = milli * 100;
     let hundredths = match rounding {

@@ -58,9 +58,9 @@ pub enum Rollout {
 /// Pending machines of other pools and clusters are not considered, and the scheduler may give them
 /// the capacity first.
 pub fn rollout(replacement: &Replacement<'_>) -> Rollout {
-    let refusals = match find_host(replacement) {
+    let why = match find_host(replacement) {
         Ok(host) => return Rollout::Surge { host },
-        Err(refusals) => refusals,
+        Err(why) => why,
     };
     let is_old = |machine: &str| machine == replacement.leaving;
     let mut usage = replacement.usage.clone();
@@ -81,10 +81,7 @@ pub fn rollout(replacement: &Replacement<'_>) -> Rollout {
         ..*replacement
     };
     match find_host(&without) {
-        Ok(host) => Rollout::DeleteFirst {
-            host,
-            why: refusals,
-        },
+        Ok(host) => Rollout::DeleteFirst { host, why },
         Err(why) => Rollout::Neither { why },
     }
 }

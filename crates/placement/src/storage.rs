@@ -126,8 +126,10 @@ pub enum Spread<'a> {
 /// matches no host has no known location; one that matches an unlabelled host has no zone.
 pub fn disk_spread<'a>(
     disks: &[EtcdDisk<'a>],
-    (members, zones): (usize, &BTreeSet<&str>),
-    (hosts, zone_key): (&'a [Host], &str),
+    members: usize,
+    zones: &BTreeSet<&str>,
+    hosts: &'a [Host],
+    zone_key: &str,
 ) -> Spread<'a> {
     let mut on_host = BTreeMap::<Domain<'a>, Vec<EtcdDisk<'a>>>::new();
     let mut in_zone = on_host.clone();

@@ -55,7 +55,7 @@ fn summary(zones: &[&str], members: usize, affinities: &[Option<VolumeAffinity>]
         .copied()
         .filter(|zone| !zone.is_empty())
         .collect();
-    match disk_spread(&disks, (members, &eligible), (&hosts, ZONE)) {
+    match disk_spread(&disks, members, &eligible, &hosts, ZONE) {
         Spread::Apart => "apart".to_owned(),
         Spread::Unknown => "unknown".to_owned(),
         Spread::Shared(found) => {
@@ -125,10 +125,7 @@ fn replicated_volume_survives_host_loss() {
         reach: reach.as_ref(),
     });
     let zones = BTreeSet::new();
-    assert_eq!(
-        disk_spread(&disks, (3, &zones), (&hosts, ZONE)),
-        Spread::Apart
-    );
+    assert_eq!(disk_spread(&disks, 3, &zones, &hosts, ZONE), Spread::Apart);
 }
 
 #[test]

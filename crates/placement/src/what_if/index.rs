@@ -253,10 +253,10 @@ impl<'a> FleetIndex<'a> {
             for host in kind.group.iter().flat_map(|group| &group_hosts[*group]) {
                 hosts.remove(*host);
             }
-            if let Some(tenant) = kind.tenant {
+            if let Some((tenant, cap)) = kind.tenant {
                 let full = full
                     .entry(tenant)
-                    .or_insert_with(|| self.hosts_at_cap(tenant));
+                    .or_insert_with(|| self.hosts_at_cap(tenant, cap));
                 hosts.remove_all(full);
             }
             found.push(hosts);
@@ -267,7 +267,7 @@ impl<'a> FleetIndex<'a> {
     }
 
     /// Returns the hosts on which the tenant has reached its cap.
-    fn hosts_at_cap(&self, (tenant, cap): (usize, usize)) -> BitSet {
+    fn hosts_at_cap(&self, tenant: usize, cap: usize) -> BitSet {
         if cap == 0 {
             return self.hosts_where(|_| true);
         }

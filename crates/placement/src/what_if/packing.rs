@@ -1,11 +1,20 @@
 //! Tracks a partial placement, and implements first-fit and best-fit.
 
+use std::iter::repeat_n;
+
 use guestcluster_capacity::Quantity;
 
 use super::index::{Block, FleetIndex, fits};
 
 /// The host of each displaced machine, in block order.
 pub(super) type Assignment = Vec<Option<usize>>;
+
+/// Returns the kind of each machine, in [`Assignment`] order.
+pub(super) fn kinds(blocks: &[Block]) -> impl Iterator<Item = usize> {
+    blocks
+        .iter()
+        .flat_map(|b| repeat_n(b.kind, b.machines.len()))
+}
 
 /// A partial placement. Host state is copied on first write, because most queries touch few hosts.
 #[derive(Debug)]
@@ -116,10 +125,7 @@ pub(super) fn complete<'w>(
     heuristic: Heuristic,
 ) -> Assignment {
     let mut packing = Packing::new(index);
-    let kinds = blocks
-        .iter()
-        .flat_map(|b| b.machines.iter().map(|_| b.kind));
-    for (kind, assigned) in kinds.zip(&assignment) {
+    for (kind, assigned) in kinds(blocks).zip(&assignment) {
         if let Some(host) = assigned {
             packing.place(kind, *host);
         }

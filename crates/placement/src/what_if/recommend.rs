@@ -7,7 +7,7 @@ use guestcluster_capacity::{Requests, Rounding, amount, resource};
 
 use super::bound::Bound;
 use super::index::{Block, FleetIndex};
-use super::packing::{Assignment, Heuristic, complete, greedy};
+use super::packing::{Assignment, Heuristic, complete, greedy, kinds};
 use super::search::{Limit, SearchResult, search};
 use super::solve::{moves, unplaced, unplaced_count};
 use super::{Machine, Shortfall, WhatIf};
@@ -65,10 +65,7 @@ impl<'a> WhatIf<'a> {
             }
         }
         Recommendation {
-            hosts: hosts
-                .into_iter()
-                .map(|planned: Planned<'_>| planned.host)
-                .collect(),
+            hosts: hosts.into_iter().map(|planned| planned.host).collect(),
             moves: moves(index, &blocks, &assignment),
             capped,
             least,
@@ -105,7 +102,7 @@ fn improve(
         };
         match search(index, blocks, &bound, limit, &mut budget) {
             SearchResult::Solved(found) => {
-                *assignment = complete(index, blocks, found, Heuristic::FirstFit)
+                *assignment = complete(index, blocks, found, Heuristic::FirstFit);
             }
             SearchResult::Infeasible => return true,
             SearchResult::Aborted => return false,
@@ -115,12 +112,9 @@ fn improve(
 }
 
 fn size(index: &FleetIndex<'_>, blocks: &[Block], assignment: &Assignment) -> u128 {
-    let kinds = blocks
-        .iter()
-        .flat_map(|b| b.machines.iter().map(|_| b.kind));
-    let unplaced = kinds
+    let unplaced = kinds(blocks)
         .zip(assignment)
-        .filter(|(_, assigned)| assigned.is_none());
+        .filter(|(_, host)| host.is_none());
     unplaced.fold(0, |sum, (kind, _)| {
         sum.saturating_add(index.kinds[kind].size)
     })
@@ -137,8 +131,8 @@ struct Planned<'a> {
 /// Places a machine on the first new host that accepts it.
 fn add<'a>(index: &FleetIndex<'a>, hosts: &mut Vec<Planned<'a>>, number: usize) {
     let machine = index.machine(number);
-    let takes = |planned: &Planned<'a>| planned.accepts(machine, index.cap(machine));
-    let at = hosts.iter().position(takes).unwrap_or_else(|| {
+    let accepts = |planned: &Planned<'a>| planned.accepts(machine, index.cap(machine));
+    let at = hosts.iter().position(accepts).unwrap_or_else(|| {
         hosts.push(Planned::default());
         hosts.len() - 1
     });
@@ -174,7 +168,7 @@ impl<'a> Planned<'a> {
 }
 
 impl FleetIndex<'_> {
-    fn cap(&self, machine: &Machine<'_>) -> Option<usize> {
+    pub(super) fn cap(&self, machine: &Machine<'_>) -> Option<usize> {
         self.fleet.caps.get(machine.tenant?).copied()
     }
 }
@@ -193,11 +187,8 @@ impl fmt::Display for NewHost<'_> {
                 .labels
                 .iter()
                 .map(|(key, value)| format!("{key}={value}"));
-            write!(
-                f,
-                " and the labels {}",
-                labels.collect::<Vec<_>>().join(", ")
-            )?;
+            let labels = labels.collect::<Vec<_>>().join(", ");
+            write!(f, " and the labels {labels}")?;
         }
         write!(f, " for {}", self.takes.join(", "))
     }
@@ -213,7 +204,7 @@ impl fmt::Display for Recommendation<'_> {
             .then(|| format!("a higher maxPerHost for {}", self.capped.join(", ")));
         let all = hosts.chain(capped).collect::<Vec<_>>();
         if all.is_empty() {
-            return f.write_str("no additional capacity is needed");
+            return f.write_str("no additional capacity");
         }
         f.write_str(&all.join("; "))?;
         if self.least {

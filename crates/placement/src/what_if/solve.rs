@@ -58,7 +58,7 @@ pub(super) fn solve<'a>(index: &FleetIndex<'a>, failed: &BitSet, mut budget: u64
             };
             match search(index, &blocks, &bound, limit, &mut budget) {
                 SearchResult::Solved(found) => {
-                    assignment = complete(index, &blocks, found, Heuristic::FirstFit)
+                    assignment = complete(index, &blocks, found, Heuristic::FirstFit);
                 }
                 SearchResult::Infeasible => at_least += 1,
                 SearchResult::Aborted => break,
@@ -87,10 +87,7 @@ pub(super) fn solve<'a>(index: &FleetIndex<'a>, failed: &BitSet, mut budget: u64
 }
 
 pub(super) fn unplaced_count(assignment: &Assignment) -> usize {
-    assignment
-        .iter()
-        .filter(|assigned| assigned.is_none())
-        .count()
+    assignment.iter().filter(|host| host.is_none()).count()
 }
 
 fn machines(blocks: &[Block]) -> impl Iterator<Item = usize> {
@@ -188,8 +185,7 @@ impl FleetIndex<'_> {
         if let Err(refusal) = fit(host, &needs, &self.fleet.usage.free(host)) {
             return Some(refusal);
         }
-        let tenant = candidate.tenant?;
-        let cap = *self.fleet.caps.get(tenant)?;
+        let (tenant, cap) = (candidate.tenant?, self.cap(candidate)?);
         let count = others
             .iter()
             .filter(|other| other.tenant == candidate.tenant)

@@ -285,7 +285,7 @@ fn exhausted_budget_yields_unknown() {
         );
         assert_eq!(
             what_if.recommend(&short).to_string(),
-            "no additional capacity is needed"
+            "no additional capacity"
         );
     });
 }

@@ -120,9 +120,9 @@ proptest! {
 
     #[test]
     fn matches_brute_force(case in cases()) {
-        with_solver(&case, false, |what_if, dead| {
+        with_solver(&case, false, |what_if, failed| {
             let fewest = case.oracle();
-            match what_if.without(dead).unwrap() {
+            match what_if.without(failed).unwrap() {
                 Outcome::Fits { moves } => {
                     prop_assert_eq!(fewest, 0);
                     check_moves(&case, &moves, &[])?;
@@ -146,8 +146,8 @@ proptest! {
 
     #[test]
     fn recommendation_is_sufficient_and_minimal(case in cases()) {
-        with_solver(&case, false, |what_if, dead| {
-            match what_if.without(dead).unwrap() {
+        with_solver(&case, false, |what_if, failed| {
+            match what_if.without(failed).unwrap() {
                 Outcome::Short(short) => check_recommendation(&case, what_if, &short),
                 Outcome::Fits { .. } | Outcome::NotKnown(_) => Ok(()),
             }
@@ -156,11 +156,11 @@ proptest! {
 
     #[test]
     fn small_budget_is_sound(case in cases(), effort in 0..60_u64) {
-        with_solver(&case, false, |what_if, dead| {
-            let exact = what_if.without(dead).unwrap();
+        with_solver(&case, false, |what_if, failed| {
+            let exact = what_if.without(failed).unwrap();
             let fewest = case.oracle();
             let limited = what_if.clone().with_effort(effort);
-            match limited.without(dead).unwrap() {
+            match limited.without(failed).unwrap() {
                 Outcome::Fits { .. } => prop_assert_eq!(fewest, 0),
                 Outcome::Short(short) | Outcome::NotKnown(short) => {
                     prop_assert!(short.at_least <= fewest && fewest <= short.homeless.len());
@@ -174,8 +174,8 @@ proptest! {
 
     #[test]
     fn ignores_input_order(case in cases()) {
-        let query = |what_if: &WhatIf<'_>, dead: &[&str]| {
-            let outcome = what_if.without(dead).unwrap();
+        let query = |what_if: &WhatIf<'_>, failed: &[&str]| {
+            let outcome = what_if.without(failed).unwrap();
             let advice = match &outcome {
                 Outcome::Short(short) => what_if.recommend(short).to_string(),
                 Outcome::Fits { .. } | Outcome::NotKnown(_) => String::new(),
@@ -197,14 +197,14 @@ fn generator_covers_all_outcomes() {
         let Ok(case) = cases().new_tree(&mut runner).map(|tree| tree.current()) else {
             continue;
         };
-        with_solver(&case, false, |what_if, dead| {
-            let exact = what_if.without(dead).unwrap();
+        with_solver(&case, false, |what_if, failed| {
+            let exact = what_if.without(failed).unwrap();
             match &exact {
                 Outcome::Fits { moves } => fits += usize::from(moves.len() > 1),
                 Outcome::Short(_) => short += 1,
                 Outcome::NotKnown(_) => {}
             }
-            let limited = what_if.clone().with_effort(0).without(dead).unwrap();
+            let limited = what_if.clone().with_effort(0).without(failed).unwrap();
             searched += usize::from(limited != exact);
         });
     }

@@ -31,12 +31,12 @@ pub(super) fn enumerate(world: &World, lag: usize) -> Vec<Vec<Transition>> {
     );
     let mut observed = world.clone();
     observed.transition(&Transition::Observe);
-    add_stale(&observed, (lag, &[Transition::Observe]), &mut all);
+    add_stale(&observed, lag, &[Transition::Observe], &mut all);
     all
 }
 
 /// Adds reconciles that use an observation up to `lag` transitions old.
-fn add_stale(world: &World, (lag, path): (usize, &[Transition]), all: &mut Vec<Vec<Transition>>) {
+fn add_stale(world: &World, lag: usize, path: &[Transition], all: &mut Vec<Vec<Transition>>) {
     if lag == 0 {
         return;
     }
@@ -60,6 +60,6 @@ fn add_stale(world: &World, (lag, path): (usize, &[Transition]), all: &mut Vec<V
             let reconcile = Transition::Reconcile(fault);
             all.push(path.iter().cloned().chain([reconcile]).collect());
         }
-        add_stale(&world, (lag - 1, &path), all);
+        add_stale(&world, lag - 1, &path, all);
     }
 }

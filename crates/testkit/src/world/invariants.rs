@@ -74,7 +74,7 @@ impl World {
         if disruptive > 1 && !desired.identity.deleting {
             self.violate(format!("{disruptive} disruptive actions in one plan"));
         }
-        self.check_reachable((desired, observed), actual);
+        self.check_reachable(desired, observed, actual);
         self.retire_names();
     }
 
@@ -86,11 +86,7 @@ impl World {
     }
 
     /// Checks an action just before it is executed.
-    pub(super) fn check_action(
-        &mut self,
-        (desired, observed): (&Desired, &Observed),
-        action: &Action,
-    ) {
+    pub(super) fn check_action(&mut self, desired: &Desired, observed: &Observed, action: &Action) {
         if !desired.identity.deleting {
             self.check_disruption(observed, action);
         }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use guestcluster_api::names;
+use guestcluster_api::{GuestClusterStatus, names};
 use guestcluster_planner::action::{Action, FirstBoot, Kind, VersionedRef};
 use guestcluster_planner::decide::endpoint::server;
 use guestcluster_planner::desired::Settings;
@@ -36,7 +36,7 @@ impl World {
         self.check_plan(&desired, &observed, &plan);
         let mut status = report::status(&desired, &observed, &plan, &previous, now);
         keep_times(&mut status, &previous);
-        self.execute((&desired, &observed), &plan, (&status, fault));
+        self.execute(&desired, &observed, &plan, &status, fault);
         let crashed = matches!(fault, ReconcileFault::Crash(_) | ReconcileFault::StatusLost);
         if let (Some(cluster), false) = (&mut self.cluster, crashed) {
             cluster.status = Some(status);
@@ -49,9 +49,11 @@ impl World {
 
     fn execute(
         &mut self,
-        (desired, observed): (&Desired, &Observed),
+        desired: &Desired,
+        observed: &Observed,
         plan: &Plan,
-        (status, fault): (&guestcluster_api::GuestClusterStatus, ReconcileFault),
+        status: &GuestClusterStatus,
+        fault: ReconcileFault,
     ) {
         for (number, action) in plan.actions.iter().enumerate() {
             let (stops, takes_effect) = match fault {
@@ -66,7 +68,7 @@ impl World {
                 | ReconcileFault::StatusLost => (false, true),
             };
             let outcome = if takes_effect {
-                self.check_action((desired, observed), action);
+                self.check_action(desired, observed, action);
                 let before = self.has_quorum();
                 let outcome = self.act(action, status);
                 self.check_quorum(before, action);
@@ -86,11 +88,7 @@ impl World {
         }
     }
 
-    fn act(
-        &mut self,
-        action: &Action,
-        status: &guestcluster_api::GuestClusterStatus,
-    ) -> Result<(), String> {
+    fn act(&mut self, action: &Action, status: &GuestClusterStatus) -> Result<(), String> {
         match action {
             Action::AddFinalizer
             | Action::RemoveFinalizer
@@ -105,7 +103,7 @@ impl World {
                 metadata,
                 endpoint,
                 former: previous,
-            } => return self.issue_kubeconfig((metadata, previous.as_ref()), endpoint),
+            } => return self.issue_kubeconfig(metadata, previous.as_ref(), endpoint),
             Action::Create(object) => self.create(object),
             Action::Apply(object) => self.apply(object),
             Action::WriteUserData(config) => return self.write_user_data(config),
@@ -149,7 +147,7 @@ impl World {
         Ok(())
     }
 
-    fn act_on_cluster(&mut self, action: &Action, status: &guestcluster_api::GuestClusterStatus) {
+    fn act_on_cluster(&mut self, action: &Action, status: &GuestClusterStatus) {
         let Some(cluster) = &mut self.cluster else {
             return;
         };
@@ -272,7 +270,8 @@ impl World {
 
     fn issue_kubeconfig(
         &mut self,
-        (metadata, previous): (&Value, Option<&VersionedRef>),
+        metadata: &Value,
+        previous: Option<&VersionedRef>,
         endpoint: &(String, u16),
     ) -> Result<(), String> {
         let server = Some(server(endpoint));
@@ -349,10 +348,7 @@ fn with_probes(objects: Observed, probes: &Observed) -> Observed {
 }
 
 /// Preserves transition times, because a status that differs only in those is not written.
-fn keep_times(
-    status: &mut guestcluster_api::GuestClusterStatus,
-    previous: &guestcluster_api::GuestClusterStatus,
-) {
+fn keep_times(status: &mut GuestClusterStatus, previous: &GuestClusterStatus) {
     for condition in &mut status.conditions {
         let before = previous
             .conditions

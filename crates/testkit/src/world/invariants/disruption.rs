@@ -22,11 +22,7 @@ impl Hash for Invariants {
 
 impl World {
     /// A disruption requires a reachable guest and, for the control plane, reachable etcd.
-    pub(super) fn check_reachable(
-        &mut self,
-        (desired, observed): (&Desired, &Observed),
-        plan: &Plan,
-    ) {
+    pub(super) fn check_reachable(&mut self, desired: &Desired, observed: &Observed, plan: &Plan) {
         if desired.identity.deleting || !self.status().initialised {
             return;
         }
