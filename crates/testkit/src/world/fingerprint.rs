@@ -102,7 +102,7 @@ impl World {
             write_vm(name, vm, hasher);
         }
         for (name, vmi) in &objects.vmis {
-            self.write_instance(name, vmi, hasher);
+            self.write_vmi(name, vmi, hasher);
         }
         for (name, state) in &objects.migrations {
             let (migration, target) = (&state.migration, &state.target);
@@ -119,7 +119,7 @@ impl World {
         self.images.hash(hasher);
     }
 
-    fn write_instance(&self, name: &str, vmi: &Vmi, hasher: &mut impl Hasher) {
+    fn write_vmi(&self, name: &str, vmi: &Vmi, hasher: &mut impl Hasher) {
         let (host, evicted) = (&vmi.host, &vmi.evicted_from);
         (name, &vmi.phase, host, evicted).hash(hasher);
         (vmi.meta.deleting, &vmi.unschedulable).hash(hasher);

@@ -47,7 +47,7 @@ impl World {
             claims: objects.pvcs.clone(),
             volumes: self.volumes(),
             vms: objects.vms.clone(),
-            instances: self.labelled_instances(),
+            instances: self.labelled_vmis(),
             migrations: objects
                 .migrations
                 .iter()
@@ -80,7 +80,7 @@ impl World {
     }
 
     /// VMIs are selected by label, and an adopted VMI loses its labels when it restarts.
-    fn labelled_instances(&self) -> BTreeMap<String, Vmi> {
+    fn labelled_vmis(&self) -> BTreeMap<String, Vmi> {
         let mut vmis = self.objects.vmis.clone();
         vmis.retain(|_, vmi| vmi.meta.machine.is_some());
         vmis
