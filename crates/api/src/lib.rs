@@ -4,6 +4,7 @@ pub mod conditions;
 pub mod host_maintenance;
 pub mod labels;
 pub mod names;
+pub mod reserved_args;
 pub mod spec;
 pub mod status;
 

@@ -44,7 +44,7 @@ pub use kubeadm::{
 pub use options::{MAX_OPTIONS_BYTES, NodeFile, Options, PROXY_ENV, SSH_USER};
 pub use patches::{DIRECTORY as PATCHES, KubeletOptions};
 pub use reservation::{Amount, Reservation, Size};
-pub use validation::{argument, is_domain, is_kubelet_label, node_label, node_taint};
+pub use validation::{argument, is_domain, is_kubelet_label, node_label, node_taint, validate_arg};
 pub use version::Version;
 
 /// NoCloud network-data. Without it cloud-init binds DHCP to the first MAC address, and KubeVirt

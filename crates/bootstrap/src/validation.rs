@@ -1,40 +1,12 @@
 //! Validates a [`MachineConfig`] before it is rendered.
 
-use std::{
-    collections::BTreeMap,
-    net::{IpAddr, Ipv4Addr},
-};
+use std::net::{IpAddr, Ipv4Addr};
+use std::ops::RangeInclusive;
+
+use guestcluster_api::reserved_args::{self, ReservedArgs};
+use ipnet::Ipv4Net;
 
 use crate::{Binding, Components, Error, MachineConfig, Role};
-
-/// Arguments that the rendering sets or relies on, by component.
-const RESERVED_API_SERVER: &[&str] = &[
-    "advertise-address",
-    "bind-address",
-    "etcd-servers",
-    "secure-port",
-    "service-cluster-ip-range",
-];
-const RESERVED_CONTROLLER_MANAGER: &[&str] = &[
-    "allocate-node-cidrs",
-    "cluster-cidr",
-    "service-cluster-ip-range",
-];
-const RESERVED_ETCD: &[&str] = &[
-    "advertise-client-urls",
-    "client-cert-auth",
-    "data-dir",
-    "initial-advertise-peer-urls",
-    "initial-cluster",
-    "initial-cluster-state",
-    "listen-client-urls",
-    "listen-peer-urls",
-    "name",
-    "peer-client-cert-auth",
-    "peer-client-cert-file",
-    "peer-client-key-file",
-    "peer-skip-client-san-verification",
-];
 
 /// Label keys of the `kubernetes.io` domain that the kubelet accepts for its own Node, besides
 /// the prefixes below (k8s.io/kubernetes, pkg/kubelet/apis/well_known_labels.go).
@@ -56,8 +28,8 @@ const KUBELET_LABELS: &[&str] = &[
 const KUBELET_LABEL_PREFIXES: &[&str] = &["kubelet.kubernetes.io", "node.kubernetes.io"];
 
 pub(crate) fn validate(config: &MachineConfig) -> Result<(), Error> {
-    name("machine name", &config.name)?;
-    name("cluster name", &config.cluster.name)?;
+    validate_name("machine name", &config.name)?;
+    validate_name("cluster name", &config.cluster.name)?;
     validate_endpoint(config)?;
     validate_cidrs(config)?;
     validate_service_address(config)?;
@@ -99,7 +71,7 @@ pub fn is_domain(text: &str) -> bool {
     text.len() <= 253 && text.split('.').all(is_dns_label)
 }
 
-fn name(what: &'static str, name: &str) -> Result<(), Error> {
+fn validate_name(what: &'static str, name: &str) -> Result<(), Error> {
     if is_dns_label(name) {
         Ok(())
     } else {
@@ -143,47 +115,25 @@ fn validate_endpoint(config: &MachineConfig) -> Result<(), Error> {
     }
 }
 
-/// First address and prefix length, if the text is a range written by its first address.
-fn range(text: &str) -> Option<(u32, u8)> {
-    let (address, prefix) = text.split_once('/')?;
-    let address = u32::from(address.parse::<Ipv4Addr>().ok()?);
-    let length: u8 = prefix
-        .parse()
-        .ok()
-        .filter(|length| (1..=32).contains(length))?;
-    let canonical = length.to_string() == prefix && address & !mask(length) == 0;
-    canonical.then_some((address, length))
-}
-
-/// Of 1 to 32 bits.
-const fn mask(length: u8) -> u32 {
-    u32::MAX << (32 - length)
+/// Parses a canonical CIDR. `ipnet` alone would accept host bits and leading zeros.
+fn parse_cidr(text: &str, prefixes: RangeInclusive<u8>) -> Option<Ipv4Net> {
+    let net: Ipv4Net = text.parse().ok()?;
+    (net.trunc().to_string() == text && prefixes.contains(&net.prefix_len())).then_some(net)
 }
 
 /// Enforces kubeadm's limits: each Node gets a /24 of the pod CIDR, for at most 2^16 Nodes. The
 /// service CIDR has at most 20 host bits and at least 10 addresses.
 fn validate_cidrs(config: &MachineConfig) -> Result<(), Error> {
     let (pods, services) = (&config.cluster.pod_cidr, &config.cluster.service_cidr);
-    let (pod_base, pod_length) = range(pods)
-        .filter(|(_, length)| (8..=24).contains(length))
-        .ok_or_else(|| {
-            invalid(
-                "pod CIDR",
-                pods,
-                "an IPv4 CIDR from /8 to /24 with no host bits set",
-            )
-        })?;
-    let (service_base, service_length) = range(services)
-        .filter(|(_, length)| (12..=28).contains(length))
-        .ok_or_else(|| {
-            invalid(
-                "service CIDR",
-                services,
-                "an IPv4 CIDR from /12 to /28 with no host bits set",
-            )
-        })?;
-    let common = mask(pod_length.min(service_length));
-    if pod_base & common == service_base & common {
+    let Some(pod_net) = parse_cidr(pods, 8..=24) else {
+        let expected = "an IPv4 CIDR from /8 to /24 with no host bits set";
+        return Err(invalid("pod CIDR", pods, expected));
+    };
+    let Some(service_net) = parse_cidr(services, 12..=28) else {
+        let expected = "an IPv4 CIDR from /12 to /28 with no host bits set";
+        return Err(invalid("service CIDR", services, expected));
+    };
+    if pod_net.contains(&service_net) || service_net.contains(&pod_net) {
         return Err(Error::OverlappingRanges {
             pods: pods.clone(),
             services: services.clone(),
@@ -282,8 +232,8 @@ fn validate_label_value(what: &'static str, value: &str) -> Result<(), Error> {
 
 fn validate_components(components: &Components) -> Result<(), Error> {
     for san in &components.cert_sans {
-        let wildcard = san.strip_prefix("*.").unwrap_or(san);
-        if san.parse::<IpAddr>().is_err() && !is_domain(wildcard) {
+        let domain = san.strip_prefix("*.").unwrap_or(san);
+        if san.parse::<IpAddr>().is_err() && !is_domain(domain) {
             return Err(invalid(
                 "certificate SAN",
                 san,
@@ -291,33 +241,30 @@ fn validate_components(components: &Components) -> Result<(), Error> {
             ));
         }
     }
-    validate_args(
-        "kube-apiserver",
-        &components.api_server,
-        RESERVED_API_SERVER,
-    )?;
-    validate_args(
-        "kube-controller-manager",
-        &components.controller_manager,
-        RESERVED_CONTROLLER_MANAGER,
-    )?;
-    validate_args("kube-scheduler", &components.scheduler, &[])?;
-    validate_args("etcd", &components.etcd, RESERVED_ETCD)
+    for (reserved, args) in [
+        (reserved_args::API_SERVER, &components.api_server),
+        (
+            reserved_args::CONTROLLER_MANAGER,
+            &components.controller_manager,
+        ),
+        (reserved_args::SCHEDULER, &components.scheduler),
+        (reserved_args::ETCD, &components.etcd),
+    ] {
+        for (name, value) in args {
+            validate_arg(&reserved, name, value)?;
+        }
+    }
+    Ok(())
 }
 
-fn validate_args(
-    component: &'static str,
-    args: &BTreeMap<String, String>,
-    reserved: &[&str],
-) -> Result<(), Error> {
-    for (name, value) in args {
-        argument(name, value)?;
-        if reserved.contains(&name.as_str()) {
-            return Err(Error::ReservedArgument {
-                component,
-                argument: name.clone(),
-            });
-        }
+/// Rejects an `extraArgs` entry that is malformed or overrides a reserved flag.
+pub fn validate_arg(reserved: &ReservedArgs, name: &str, value: &str) -> Result<(), Error> {
+    argument(name, value)?;
+    if reserved.names.contains(&name) {
+        return Err(Error::ReservedArgument {
+            component: reserved.component,
+            argument: name.to_owned(),
+        });
     }
     Ok(())
 }

@@ -44,18 +44,14 @@ impl FromStr for Version {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let unsupported = || Error::UnsupportedVersion(text.to_owned());
-        let rest = text.strip_prefix("v1.").ok_or_else(unsupported)?;
-        let (minor, patch) = rest.split_once('.').ok_or_else(unsupported)?;
-        let number = |digits: &str| {
-            let canonical = digits == "0" || !digits.starts_with(['0', '+']);
-            digits.parse().ok().filter(|_| canonical)
+        let parse = || {
+            let version = semver::Version::parse(text.strip_prefix('v')?).ok()?;
+            let minor = version.minor.try_into().ok()?;
+            let patch = version.patch.try_into().ok()?;
+            let is_release = version.pre.is_empty() && version.build.is_empty();
+            (is_release && version.major == 1 && Self::SUPPORTED_MINORS.contains(&minor))
+                .then_some(Self { minor, patch })
         };
-        match (number(minor), number(patch)) {
-            (Some(minor), Some(patch)) if Self::SUPPORTED_MINORS.contains(&minor) => {
-                Ok(Self { minor, patch })
-            }
-            _ => Err(unsupported()),
-        }
+        parse().ok_or_else(|| Error::UnsupportedVersion(text.to_owned()))
     }
 }

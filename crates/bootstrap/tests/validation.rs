@@ -99,6 +99,20 @@ fn worker_needs_service_address_only_with_masquerade() {
 }
 
 #[test]
+fn rejects_non_canonical_and_enclosed_pod_cidrs() {
+    for (cidr, expected) in [
+        ("010.200.0.0/16", "is not an IPv4 CIDR"),
+        ("11.0.0.0/08", "is not an IPv4 CIDR"),
+        ("fd00::/16", "is not an IPv4 CIDR"),
+        ("10.201.5.0/24", "overlaps"),
+    ] {
+        let mut config = init();
+        config.cluster.pod_cidr = cidr.to_owned();
+        assert!(render_error(&config).contains(expected), "{cidr}");
+    }
+}
+
+#[test]
 fn rejects_converged_worker() {
     let mut config = worker(Binding::Bridge);
     config.converged = guest::converged(init().role).converged;
@@ -168,6 +182,9 @@ fn parses_only_supported_versions() {
         "v1.36",
         "v1.36.03",
         "v1.36.3-rc.0",
+        "v1.36.3+k3s1",
+        "v1.36.65536",
+        "v1.36.3 ",
         "v2.36.1",
         "",
     ] {

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::schema::is_default;
 use super::{Endpoint, Machine, NodeConfig, Placement};
+use crate::reserved_args;
 
 /// The machines that run the guest's API servers and etcd.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
@@ -66,21 +67,18 @@ pub struct ControlPlane {
 
     /// Extra arguments of kube-apiserver.
     #[serde(default)]
-    #[x_kube(validation = Rule::new("!has(self.extraArgs) || !self.extraArgs.exists(k, k in ['advertise-address', 'bind-address', 'etcd-servers', 'secure-port', 'service-cluster-ip-range'])")
-        .message("the operator sets addresses, port and ranges of the API server: leave these arguments out"))]
+    #[x_kube(validation = reserved_args::API_SERVER.rule())]
     pub api_server: Component,
     /// Extra arguments of kube-controller-manager.
     #[serde(default)]
-    #[x_kube(validation = Rule::new("!has(self.extraArgs) || !self.extraArgs.exists(k, k in ['allocate-node-cidrs', 'cluster-cidr', 'service-cluster-ip-range'])")
-        .message("the controller manager has its ranges from spec.network: leave these arguments out"))]
+    #[x_kube(validation = reserved_args::CONTROLLER_MANAGER.rule())]
     pub controller_manager: Component,
     /// Extra arguments of kube-scheduler.
     #[serde(default)]
     pub scheduler: Component,
     /// Extra arguments of etcd.
     #[serde(default)]
-    #[x_kube(validation = Rule::new("!has(self.extraArgs) || !self.extraArgs.exists(k, k in ['client-cert-auth', 'peer-client-cert-auth', 'listen-client-urls', 'listen-peer-urls', 'advertise-client-urls', 'initial-advertise-peer-urls', 'initial-cluster', 'initial-cluster-state', 'name', 'data-dir', 'peer-skip-client-san-verification', 'peer-client-cert-file', 'peer-client-key-file'])")
-        .message("the operator sets etcd's addresses, name, data folder and how peers know each other so that members survive a restart: leave these arguments out"))]
+    #[x_kube(validation = reserved_args::ETCD.rule())]
     pub etcd: Component,
 
     /// Maximum time to wait for a guest Node to drain, in seconds. With 0, PodDisruptionBudgets can
