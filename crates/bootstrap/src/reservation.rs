@@ -1,20 +1,19 @@
 //! Resources kept free of the tenant's Pods. Workers get the system reservation and the eviction
 //! threshold; converged machines also get requests for the API server and etcd.
 //!
-//! kubeadm gives every static Pod of the control plane the priority `system-node-critical`: the
-//! kubelet evicts none of them, makes room for them when they start, and lets the kernel kill them
-//! last. It asks for next to nothing in their names, though: no memory for the API server, 100 MiB
-//! for etcd, and CPU shares that a busy tenant outweighs ten times over. So more is asked for here.
+//! kubeadm makes its static Pods `system-node-critical`, so they are never evicted, preempt other
+//! Pods and are OOM-killed last. But their requests are tiny: no memory for the API server, 100 MiB
+//! for etcd, and CPU shares that a busy tenant outweighs tenfold. This module raises them.
 //!
 //! | for | CPU | memory |
 //! |---|---|---|
 //! | kubelet, containerd, operating system | 100m + 10m for each CPU | 256 MiB + 1/32, to 4 GiB |
 //! | API server | 1/8, from 250m to 4 CPUs | 1/8, from 256 MiB to 16 GiB |
 //! | etcd | 1/16, from 200m to 2 CPUs | 1/16, from 128 MiB to 8 GiB |
-//! | eviction of tenants begins at | | 1/32 free, from 100 MiB to 1 GiB |
+//! | eviction threshold | | 1/32 free, from 100 MiB to 1 GiB |
 //!
-//! The API server's and etcd's part is what their Pods request. As a part of the kubelet's own
-//! reservation it would do harm: that is taken off the cgroup of all Pods, theirs included.
+//! The API server's and etcd's amounts are Pod requests. Adding them to `kubeReserved` instead would
+//! shrink the cgroup that those Pods run in.
 
 /// Size of a machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]

@@ -13,7 +13,6 @@ use clap::{Parser, Subcommand};
 
 use connection::Connection;
 
-/// Inspect, export and adopt guest clusters on KubeVirt.
 #[derive(Parser)]
 #[command(
     name = "kubectl-guestcluster",
@@ -25,7 +24,7 @@ struct Arguments {
     #[command(flatten)]
     connection: Connection,
     #[command(subcommand)]
-    verb: Command,
+    command: Command,
 }
 
 #[derive(Subcommand)]
@@ -53,7 +52,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
         .enable_all()
         .build()?;
     runtime.block_on(async {
-        match &arguments.verb {
+        match &arguments.command {
             Command::Adopt(options) => adopt::run(&arguments.connection, options).await,
             Command::Check(options) => check::run(&arguments.connection, options).await,
             Command::Export(options) => export::run(&arguments.connection, options).await,

@@ -177,18 +177,18 @@ mod tests {
     #[case::expired(reason::EXPIRED, 410, Class::Transient)]
     #[case::busy(reason::TOO_MANY_REQUESTS, 429, Class::Transient)]
     #[case::internal(reason::INTERNAL_ERROR, 500, Class::Transient)]
-    #[case::an_apply_of_an_unknown_field("", 500, Class::Rejected)]
+    #[case::unknown_field("", 500, Class::Rejected)]
     #[case::unavailable(reason::SERVICE_UNAVAILABLE, 503, Class::Transient)]
-    #[case::a_proxy_without_reason("", 502, Class::Transient)]
+    #[case::bad_gateway("", 502, Class::Transient)]
     fn classifies_status(#[case] reason: &str, #[case] code: u16, #[case] class: Class) {
         let status = Status::failure("ignored", reason).with_code(code);
         assert_eq!(Class::of_status(&status), class);
     }
 
     #[rstest]
-    #[case::an_object(reason::NOT_FOUND, 404, true)]
-    #[case::a_group("Failed to parse error data", 404, true)]
-    #[case::a_failure("Failed to parse error data", 502, false)]
+    #[case::missing_object(reason::NOT_FOUND, 404, true)]
+    #[case::missing_group("Failed to parse error data", 404, true)]
+    #[case::bad_gateway("Failed to parse error data", 502, false)]
     fn any_404_is_absent(#[case] reason: &str, #[case] code: u16, #[case] absent: bool) {
         let status = Status::failure("404 page not found", reason).with_code(code);
         assert_eq!(is_absent(&kube::Error::Api(status.boxed())), absent);

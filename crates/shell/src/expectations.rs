@@ -1,4 +1,4 @@
-//! Tracks whether the caches reflect our own writes, like client-go's controller expectations.
+//! Tracks whether the caches reflect our own writes, like Kubernetes controller expectations.
 //!
 //! Planning on a stale cache would repeat a write or take the next step too early. Each write is
 //! recorded under its owner, which is not planned again until [`Expectations::pending`] is empty.

@@ -172,7 +172,7 @@ fn cloud_inits_copy_of_the_user_data_is_removed() {
 }
 
 #[test]
-fn the_kubelet_does_not_get_the_infrastructures_search_domains() {
+fn strips_infra_search_domains() {
     let machine = FakeMachine::new("resolv");
     assert!(machine.boot(&worker(|_| {})));
     let lease = "nameserver 10.96.0.10\nsearch a.svc.cluster.local svc.cluster.local cluster.local example.com\n";
@@ -201,7 +201,7 @@ fn one_eviction_threshold_does_not_disable_the_others() {
 }
 
 #[test]
-fn a_control_plane_is_not_rendered_without_its_encryption_key() {
+fn control_plane_requires_encryption_key() {
     let mut options = Options::default();
     options.api_server.encryption_at_rest = true;
     let rendered = render(Role::JoinControlPlane { etcd_disk: false }, &options);

@@ -123,7 +123,7 @@ impl Executor<'_> {
         };
         if goal == Goal::Shadow && current_phase(observed) == Phase::Paused {
             while let Some(step) =
-                next(&self.read().await?, Goal::Undo).map_err(|reason| anyhow!(reason))?
+                next(&self.read().await?, Goal::Undo).map_err(anyhow::Error::msg)?
             {
                 println!("{}", step.title);
                 self.run_step(&step, observed).await?;
@@ -150,10 +150,7 @@ impl Executor<'_> {
         let name = &change.object().name;
         loop {
             let live = get(&api, name).await?;
-            let waiting_for = match change
-                .next(live.as_ref())
-                .map_err(|reason| anyhow!(reason))?
-            {
+            let waiting_for = match change.next(live.as_ref()).map_err(anyhow::Error::msg)? {
                 Next::Done => break,
                 Next::Wait(message) => message,
                 // On a conflict, read the object again.
@@ -169,7 +166,7 @@ impl Executor<'_> {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         match change.preserved_object() {
-            Some(spared) => self.ensure_not_deleted(&spared).await,
+            Some(preserved) => self.ensure_not_deleted(&preserved).await,
             None => Ok(()),
         }
     }
@@ -342,7 +339,7 @@ mod tests {
             .await
             .unwrap_err();
         let error = error.to_string();
-        assert!(error.contains("holds Cluster dev"), "{error}");
+        assert!(error.contains("contains Cluster dev"), "{error}");
         assert!(requests.lock().unwrap().is_empty(), "unexpected request");
     }
 }

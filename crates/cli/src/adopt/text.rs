@@ -43,11 +43,11 @@ pub fn report(observed: &Observed, adoption: &Adoption) -> String {
     let mut text = align(&lines);
     let verdict = &adoption.verdict;
     let (namespace, name) = (&observed.namespace, &observed.name);
-    let has_begun = current_phase(observed) != Phase::Untouched;
+    let in_progress = current_phase(observed) != Phase::Untouched;
     let summary = match verdict.reasons.len() {
-        0 if has_begun => state(observed),
+        0 if in_progress => state(observed),
         0 => format!("Cluster {namespace}/{name} can be adopted."),
-        count if has_begun => format!(
+        count if in_progress => format!(
             "{}\nBlockers ({count}). Cluster API is paused, so run --undo first if it must fix \
              them:",
             state(observed)
@@ -119,7 +119,7 @@ pub fn outcome(observed: &Observed, goal: Goal, has_acted: bool) -> String {
                 let _ = write!(
                     text,
                     "\nCluster API cannot create machines in namespace {namespace} while it has \
-                     the label {}. If an adoption added the label, undoing the last GuestCluster \
+                     the label {}. If an adoption added the label, undoing the last adoption \
                      removes it; otherwise remove it yourself.",
                     labels::GUESTS_NAMESPACE
                 );
@@ -142,11 +142,11 @@ pub fn outcome(observed: &Observed, goal: Goal, has_acted: bool) -> String {
 /// Returns a prompt if reserving the namespace for guests affects others in it.
 pub fn shared_namespace_prompt(adoption: &Adoption) -> Option<String> {
     let mut warnings = adoption.verdict.warnings.iter();
-    let shares = warnings.find(|warning| warning.reason == Reason::SharesNamespace)?;
+    let shared = warnings.find(|warning| warning.reason == Reason::SharesNamespace)?;
     Some(format!(
         "{}: {}. Until --undo, their VMs cannot be created or changed, even to replace a failed \
          one.",
-        shares.object, shares.what
+        shared.object, shared.what
     ))
 }
 

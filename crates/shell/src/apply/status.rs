@@ -97,22 +97,22 @@ mod tests {
     use super::*;
 
     #[rstest]
-    #[case::a_later_transition_time(
+    #[case::changed_timestamp(
         json!({"conditions": [{"type": "Ready", "lastTransitionTime": "2026-01-01T00:00:00Z"}]}),
         json!({"conditions": [{"type": "Ready", "lastTransitionTime": "2026-01-02T00:00:00Z"}]}),
         true
     )]
-    #[case::a_transition_time_that_was_absent(
+    #[case::added_timestamp(
         json!({"conditions": [{"type": "Ready"}]}),
         json!({"conditions": [{"type": "Ready", "lastTransitionTime": "2026-01-02T00:00:00Z"}]}),
         true
     )]
-    #[case::another_message(json!({"message": "a"}), json!({"message": "b"}), false)]
-    #[case::a_field_that_went_away(json!({"a": 1, "b": 2}), json!({"a": 1}), false)]
-    #[case::a_field_that_came(json!({"a": 1}), json!({"a": 1, "b": 2}), false)]
+    #[case::changed_message(json!({"message": "a"}), json!({"message": "b"}), false)]
+    #[case::removed_field(json!({"a": 1, "b": 2}), json!({"a": 1}), false)]
+    #[case::added_field(json!({"a": 1}), json!({"a": 1, "b": 2}), false)]
     #[case::null_and_absent(json!({"a": null}), json!({}), true)]
-    #[case::another_order(json!([1, 2]), json!([2, 1]), false)]
-    #[case::a_longer_list(json!([1]), json!([1, 2]), false)]
+    #[case::reordered(json!([1, 2]), json!([2, 1]), false)]
+    #[case::appended(json!([1]), json!([1, 2]), false)]
     fn comparison_ignores_timestamps(
         #[case] before: Value,
         #[case] after: Value,

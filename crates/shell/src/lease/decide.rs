@@ -200,17 +200,17 @@ mod tests {
     /// The Lease is observed at second 0 and lasts 15 s. We decide at second `at` and poll every 4
     /// s.
     #[rstest]
-    #[case::there_is_none(None, 0, false, Expected::Create)]
-    #[case::it_was_released(Some(""), 0, false, Expected::Take)]
-    #[case::another_holds_it(Some("other"), 0, false, Expected::WaitUntilSecond(4))]
-    #[case::its_time_is_nearly_over(Some("other"), 13, false, Expected::WaitUntilSecond(15))]
-    #[case::its_time_is_over(Some("other"), 15, false, Expected::Take)]
+    #[case::missing(None, 0, false, Expected::Create)]
+    #[case::released(Some(""), 0, false, Expected::Take)]
+    #[case::held(Some("other"), 0, false, Expected::WaitUntilSecond(4))]
+    #[case::nearly_expired(Some("other"), 13, false, Expected::WaitUntilSecond(15))]
+    #[case::expired(Some("other"), 15, false, Expected::Take)]
     #[case::mine_and_fresh(Some("me"), 1, false, Expected::WaitUntilSecond(4))]
     #[case::mine_and_due(Some("me"), 4, false, Expected::Renew)]
     #[case::mine_and_late(Some("me"), 60, false, Expected::Renew)]
-    #[case::mine_and_i_leave(Some("me"), 1, true, Expected::Release)]
-    #[case::another_holds_it_and_i_leave(Some("other"), 60, true, Expected::WaitUntilSecond(64))]
-    #[case::there_is_none_and_i_leave(None, 0, true, Expected::WaitUntilSecond(4))]
+    #[case::mine_on_shutdown(Some("me"), 1, true, Expected::Release)]
+    #[case::held_on_shutdown(Some("other"), 60, true, Expected::WaitUntilSecond(64))]
+    #[case::missing_on_shutdown(None, 0, true, Expected::WaitUntilSecond(4))]
     fn action_depends_on_holder_and_time(
         #[case] holder: Option<&str>,
         #[case] at: u64,

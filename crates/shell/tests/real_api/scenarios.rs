@@ -14,7 +14,7 @@ use guestcluster_shell::apply::Writer;
 /// A scenario's clients and namespace.
 pub struct Env {
     pub admin: Client,
-    pub nobody: Client,
+    pub unprivileged: Client,
     pub namespace: String,
 }
 
@@ -29,7 +29,7 @@ impl Env {
             .unwrap();
         Self {
             admin: server.admin(),
-            nobody: server.unprivileged(),
+            unprivileged: server.unprivileged(),
             namespace,
         }
     }

@@ -290,7 +290,7 @@ pub async fn unknown_field_fails_apply_but_not_create(env: &Env) {
 }
 
 pub async fn classifies_server_errors(env: &Env) {
-    let denied: Api<ConfigMap> = Api::namespaced(env.nobody.clone(), &env.namespace);
+    let denied: Api<ConfigMap> = Api::namespaced(env.unprivileged.clone(), &env.namespace);
     let error = writer()
         .apply(&denied, &env.map("a", "x"))
         .await
