@@ -1,25 +1,15 @@
 //! Controllers for GuestCluster, HostMaintenance and Cluster API.
+//!
+//! Imports point one way: [`startup`] → [`controllers`] → [`n_plus_one`] → [`cache`] and [`guest`].
 
-pub mod args;
-pub mod capi;
-pub mod doors;
+pub mod cache;
+mod capk_detection;
+pub mod controllers;
 pub mod error;
-pub mod etcd;
-pub mod forecast;
-pub mod gauges;
-pub mod guest_api;
-pub mod guest_cluster;
-pub mod host_maintenance;
-pub mod host_pod;
-pub mod keys;
-pub mod leader;
-pub mod memory;
-pub mod pointer;
-pub mod run;
-pub mod secret_body;
+pub mod guest;
+pub mod json_pointer;
+pub mod n_plus_one;
 pub mod secrets;
-pub mod stores;
-pub mod views;
-pub mod wiring;
+pub mod startup;
 
 pub use error::Error;

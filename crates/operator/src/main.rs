@@ -3,8 +3,8 @@
 use std::process::{ExitCode, Termination};
 
 use clap::Parser;
-use guestcluster_operator::args::{Args, LogFormat};
-use guestcluster_operator::run::run;
+use guestcluster_operator::startup::args::{Args, LogFormat};
+use guestcluster_operator::startup::run;
 use guestcluster_shell::telemetry::{self, Format};
 use tracing::error;
 

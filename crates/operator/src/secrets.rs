@@ -1,5 +1,8 @@
 //! Reads Secrets on demand. Their data is never cached.
 
+pub mod body;
+pub mod key_pool;
+
 use guestcluster_pki::SecretData;
 use guestcluster_shell::apply::Writer;
 use k8s_openapi::api::core::v1::Secret;

@@ -1,0 +1,9 @@
+//! Cached objects of the infrastructure cluster.
+
+pub(crate) mod capacity;
+pub mod capi_machines;
+pub(crate) mod capi_stores;
+pub mod host_pod;
+pub mod stores;
+pub mod sync;
+pub mod views;

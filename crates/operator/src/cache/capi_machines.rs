@@ -1,0 +1,220 @@
+//! Exposes Cluster API machines to host maintenance and the N+1 analysis.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, PoisonError, RwLock};
+
+use guestcluster_bridge::capi as names;
+use guestcluster_bridge::serve::{self, Machine};
+use guestcluster_capacity::Requests;
+use guestcluster_foreign::core::LauncherPod;
+use guestcluster_foreign::kubevirt::{VirtualMachine, VirtualMachineInstance};
+use guestcluster_planner::desired::placement_requirements;
+use guestcluster_planner::inventory;
+use guestcluster_planner::maintenance::EvictionStatus;
+use guestcluster_planner::n_plus_one::FleetMachine;
+use guestcluster_shell::NamespacedName;
+use guestcluster_shell::queue::Queue;
+use guestcluster_shell::store::Store;
+use kube::ResourceExt;
+
+use crate::cache::capi_stores::{Stores, cluster_of, owner};
+use crate::capk_detection::CapkDetector;
+
+/// A shared handle to the cached Cluster API machines.
+#[derive(Clone, Debug, Default)]
+pub struct CapiMachines(Arc<RwLock<State>>);
+
+#[derive(Clone, Debug, Default)]
+enum State {
+    /// The provider is disabled, or its CRDs are not installed.
+    #[default]
+    Absent,
+    Syncing,
+    Synced(Caches),
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Caches {
+    pub stores: Stores,
+    pub vms: Store<VirtualMachine>,
+    pub vmis: Store<VirtualMachineInstance>,
+    pub launchers: Store<LauncherPod>,
+    pub queue: Queue<NamespacedName>,
+    pub capk: CapkDetector,
+}
+
+/// A machine as host maintenance sees it.
+#[derive(Debug, Default)]
+pub struct MachineView {
+    /// The VirtualMachine.
+    pub vm: Option<Arc<VirtualMachine>>,
+    /// The VMI.
+    pub instance: Option<Arc<VirtualMachineInstance>>,
+    /// `control-plane` or `worker`.
+    pub role: String,
+    /// Eviction progress, from the machine's status.
+    pub word: EvictionStatus,
+}
+
+impl CapiMachines {
+    /// Creates an empty handle, which is syncing if the provider is enabled.
+    pub fn new(provider_enabled: bool) -> Self {
+        let machines = Self::default();
+        machines.set_expected(provider_enabled);
+        machines
+    }
+
+    /// Records whether Cluster API machines can exist.
+    pub(crate) fn set_expected(&self, expected: bool) {
+        self.set(if expected {
+            State::Syncing
+        } else {
+            State::Absent
+        });
+    }
+
+    pub(crate) fn set_synced(&self, caches: Caches) {
+        self.set(State::Synced(caches));
+    }
+
+    /// Returns whether the stores are still syncing.
+    pub fn is_syncing(&self) -> bool {
+        matches!(self.state(), State::Syncing)
+    }
+
+    /// Returns whether the stores have synced.
+    pub fn is_synced(&self) -> bool {
+        matches!(self.state(), State::Synced(_))
+    }
+
+    /// Maps the active launcher Pods on a host to their Cluster and machine.
+    pub fn launchers_on(&self, host: &str) -> BTreeMap<NamespacedName, (NamespacedName, String)> {
+        let State::Synced(caches) = self.state() else {
+            return BTreeMap::new();
+        };
+        caches.launchers.fold(BTreeMap::new(), |mut found, pod| {
+            if pod.spec.node_name.as_deref() == Some(host)
+                && !inventory::is_terminated(pod)
+                && let Some(machine) = machine_of(pod)
+            {
+                found.insert(NamespacedName::of(pod.as_ref()), machine);
+            }
+            found
+        })
+    }
+
+    /// Looks up a machine by the name of its KubevirtMachine.
+    pub fn get(&self, cluster: &NamespacedName, name: &str) -> Option<MachineView> {
+        let State::Synced(caches) = self.state() else {
+            return None;
+        };
+        let (machine, cluster) = caches.machine(cluster, name)?;
+        let key = NamespacedName::new(machine.vm_namespace(), name);
+        let is_paused = cluster.is_some_and(|cluster| cluster.spec.paused)
+            || machine.object.annotations().contains_key(names::PAUSED);
+        let drain_status = if let Some(reason) = caches.capk.blocker() {
+            EvictionStatus::Stays(reason)
+        } else if is_paused {
+            EvictionStatus::Stays("its Cluster or its KubevirtMachine is paused".to_owned())
+        } else {
+            let status = machine.object.status.as_ref();
+            status.map(serve::eviction_status).unwrap_or_default()
+        };
+        Some(MachineView {
+            vm: caches.vms.get(&key),
+            instance: caches.vmis.get(&key),
+            role: machine.role().as_str().to_owned(),
+            word: drain_status,
+        })
+    }
+
+    /// Lists scheduled machines for the N+1 analysis. `requests` looks up a Pod's requests.
+    pub fn fleet(
+        &self,
+        requests: impl Fn(&NamespacedName) -> Option<Requests>,
+    ) -> Vec<FleetMachine> {
+        let State::Synced(caches) = self.state() else {
+            return Vec::new();
+        };
+        let mut fleet = BTreeMap::<_, FleetMachine>::new();
+        for pod in caches.launchers.all() {
+            let (Some(host), false) = (&pod.spec.node_name, inventory::is_terminated(&pod)) else {
+                continue;
+            };
+            let Some((cluster, name)) = machine_of(&pod) else {
+                continue;
+            };
+            let Some(requests) = requests(&NamespacedName::of(pod.as_ref())) else {
+                continue;
+            };
+            let Some((mut machine, _)) = caches.machine(&cluster, &name) else {
+                continue;
+            };
+            let vmi = caches
+                .vmis
+                .get(&NamespacedName::new(machine.vm_namespace(), &name));
+            machine.instance = vmi.map(Arc::unwrap_or_clone);
+            let mut requirements = placement_requirements(&serve::placement(&machine));
+            requirements.shared_cpu = serve::shares_cpus(&machine);
+            let guest = cluster.to_string();
+            let entry = fleet.entry((cluster, name.clone()));
+            let entry = entry.or_insert_with(|| FleetMachine {
+                name: format!("{}/{name}", machine.vm_namespace()),
+                hosts: Vec::new(),
+                requests,
+                requirements,
+                apart: serve::requires_anti_affinity(&machine).then(|| guest.clone()),
+                tenant: machine.object.namespace().unwrap_or_default(),
+                guest,
+            });
+            entry.hosts.push(host.clone());
+        }
+        fleet.into_values().collect()
+    }
+
+    /// Enqueues the Clusters that have machines on a host.
+    pub fn enqueue_clusters_on(&self, host: &str) {
+        if let State::Synced(caches) = self.state() {
+            for (cluster, _) in self.launchers_on(host).into_values() {
+                caches.queue.add(cluster);
+            }
+        }
+    }
+
+    fn set(&self, state: State) {
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = state;
+    }
+
+    fn state(&self) -> State {
+        self.0
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+}
+
+impl Caches {
+    fn machine(
+        &self,
+        cluster: &NamespacedName,
+        name: &str,
+    ) -> Option<(Machine, Option<Arc<guestcluster_foreign::capi::Cluster>>)> {
+        let name = NamespacedName::new(&cluster.namespace, name);
+        let object = self.stores.infra_machines.get(&name)?;
+        let in_cluster = cluster_of(object.as_ref()).as_ref() == Some(cluster);
+        let owner = owner(object.as_ref(), "Machine");
+        let owner = owner.map(|owner| NamespacedName::new(&cluster.namespace, owner));
+        let owner = owner.and_then(|owner| self.stores.machines.get(&owner));
+        let machine = Machine {
+            object: (*object).clone(),
+            owner: owner.map(|owner| (*owner).clone()),
+            ..Machine::default()
+        };
+        in_cluster.then(|| (machine, self.stores.clusters.get(cluster)))
+    }
+}
+
+fn machine_of(pod: &LauncherPod) -> Option<(NamespacedName, String)> {
+    let machine = pod.labels().get(names::MACHINE_NAME)?;
+    Some((cluster_of(pod)?, machine.clone()))
+}

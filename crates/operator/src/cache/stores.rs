@@ -1,0 +1,199 @@
+//! Stores for all watched objects in the infrastructure cluster.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use guestcluster_api::{GuestCluster, HostMaintenance, labels};
+use guestcluster_foreign::cdi::{Cdi, DataVolume, StorageProfile};
+use guestcluster_foreign::core::{HostNode, LauncherPod, SlimService, SlimVolume};
+use guestcluster_foreign::kubevirt::{
+    KubeVirt, MigrationPolicy, VirtualMachine, VirtualMachineInstance,
+    VirtualMachineInstanceMigration,
+};
+use guestcluster_shell::NamespacedName;
+use guestcluster_shell::clock::monotonic;
+use guestcluster_shell::expectations::Expectations;
+use guestcluster_shell::store::{Store, Unreadable};
+use k8s_openapi::api::core::v1::{Namespace, PersistentVolumeClaim, Secret};
+use k8s_openapi::api::storage::v1::StorageClass;
+use kube::core::PartialObjectMeta;
+use kube::{Resource, ResourceExt};
+use tracing::warn;
+
+use crate::cache::host_pod::HostPod;
+use crate::cache::views::{SlimServiceCidr, SlimSlice};
+
+/// The stores. Owned objects are indexed by cluster UID, because names can be reused.
+#[derive(Clone, Debug)]
+pub struct Stores {
+    /// Guest clusters.
+    pub clusters: Store<GuestCluster>,
+    /// HostMaintenances.
+    pub maintenances: Store<HostMaintenance>,
+    /// VirtualMachines.
+    pub vms: Store<VirtualMachine>,
+    /// VMIs.
+    pub instances: Store<VirtualMachineInstance>,
+    /// Live migrations that the operator started.
+    pub migrations: Store<VirtualMachineInstanceMigration>,
+    /// MigrationPolicies. Not ready while the CRD is missing.
+    pub migration_policies: Store<MigrationPolicy>,
+    /// Disks, and golden images, which belong to no cluster.
+    pub disks: Store<DataVolume>,
+    /// PVCs.
+    pub claims: Store<PartialObjectMeta<PersistentVolumeClaim>>,
+    /// All PVs. Empty if RBAC forbids listing them.
+    pub volumes: Store<SlimVolume>,
+    /// Secret metadata.
+    pub secrets: Store<PartialObjectMeta<Secret>>,
+    /// Endpoint and address Services.
+    pub services: Store<SlimService>,
+    /// EndpointSlices of those Services.
+    pub slices: Store<SlimSlice>,
+    /// Launcher Pods, including pending and terminated ones.
+    pub launchers: Store<LauncherPod>,
+    /// All scheduled Pods that have not terminated.
+    pub host_pods: Store<HostPod>,
+    /// Hosts.
+    pub hosts: Store<HostNode>,
+    /// Storage classes.
+    pub storage_classes: Store<PartialObjectMeta<StorageClass>>,
+    /// ServiceCIDRs (Kubernetes 1.33 and later).
+    pub service_ranges: Store<SlimServiceCidr>,
+    /// Namespaces.
+    pub namespaces: Store<PartialObjectMeta<Namespace>>,
+    /// The KubeVirt installation.
+    pub kubevirts: Store<KubeVirt>,
+    /// The CDI installation.
+    pub cdis: Store<Cdi>,
+    /// CDI's defaults for each StorageClass.
+    pub storage_profiles: Store<StorageProfile>,
+}
+
+impl Stores {
+    /// Creates a ledger that tracks GuestCluster writes until the stores reflect them.
+    pub fn ledger(&self) -> Expectations {
+        Expectations::new()
+            .with(&self.clusters)
+            .with(&self.vms)
+            .with(&self.instances)
+            .with(&self.migrations)
+            .with(&self.migration_policies)
+            .with(&self.launchers)
+            .with(&self.disks)
+            .with(&self.claims)
+            .with(&self.secrets)
+            .with(&self.services)
+            .with(&self.slices)
+    }
+
+    /// Creates a ledger for HostMaintenance writes.
+    pub fn maintenance_ledger(&self) -> Expectations {
+        Expectations::new()
+            .with(&self.maintenances)
+            .with(&self.hosts)
+    }
+
+    /// Describes the first object of a cluster that failed to deserialize. Planning without it
+    /// would be unsafe.
+    pub fn unreadable(&self, uid: &str) -> Option<String> {
+        first_unreadable(&self.vms, uid)
+            .or_else(|| first_unreadable(&self.instances, uid))
+            .or_else(|| first_unreadable(&self.migrations, uid))
+            .or_else(|| first_unreadable(&self.migration_policies, uid))
+            .or_else(|| first_unreadable(&self.disks, uid))
+            .or_else(|| first_unreadable(&self.services, uid))
+            .or_else(|| first_unreadable(&self.slices, uid))
+            .or_else(|| first_unreadable(&self.launchers, uid))
+            .or_else(|| first_unreadable(&self.host_pods, uid))
+    }
+}
+
+/// Requeue delay while the stores lag behind our writes. The watch event usually comes first.
+pub const STALE_CACHE_RETRY: Duration = Duration::from_secs(1);
+
+/// Returns whether the stores lag behind our writes. Expiring a write is safe: creates are
+/// idempotent, and deletes and patches have preconditions.
+pub fn is_behind(ledger: &Expectations, key: &NamespacedName) -> bool {
+    let behind = ledger.pending(key, monotonic());
+    for write in behind.iter().filter(|behind| behind.expired()) {
+        warn!(kind = %write.kind, object = %write.name, age = ?write.age, "write never appeared in the cache");
+        ledger.settle(key, write);
+    }
+    behind.iter().any(|behind| !behind.expired())
+}
+
+/// Describes the first object with this index value that failed to deserialize.
+pub fn first_unreadable<K: Resource<DynamicType = ()>>(
+    store: &Store<K>,
+    value: &str,
+) -> Option<String> {
+    store.unreadable(value).first().map(describe_unreadable)
+}
+
+/// Formats an entry of [`Store::unreadable`].
+pub fn describe_unreadable<K: Resource<DynamicType = ()>>(
+    (object, reason): &(PartialObjectMeta<K>, Unreadable),
+) -> String {
+    let name = NamespacedName::of(object);
+    format!("{} {name} cannot be read: {reason}", K::kind(&()))
+}
+
+/// Returns a cluster's objects, except retained disks. Also checks the namespace, because anyone
+/// can set the label in another one.
+pub fn of_cluster<K: Resource>(
+    store: &Store<K>,
+    cluster: &NamespacedName,
+    uid: &str,
+) -> Vec<Arc<K>> {
+    let mut objects = store.labelled(uid);
+    objects.retain(|object| {
+        object.meta().namespace.as_deref() == Some(&*cluster.namespace)
+            && !object.labels().contains_key(labels::RETAINED)
+    });
+    objects
+}
+
+/// Returns a cluster's MigrationPolicies, which are cluster-scoped and matched by label.
+pub fn policies_of(
+    store: &Store<MigrationPolicy>,
+    cluster: &NamespacedName,
+    uid: &str,
+) -> Vec<Arc<MigrationPolicy>> {
+    let mut policies = store.labelled(uid);
+    policies.retain(|policy| cluster_of(policy.as_ref()).as_ref() == Some(cluster));
+    policies
+}
+
+/// Returns the cluster named in an object's labels.
+pub fn cluster_of<K: Resource>(object: &K) -> Option<NamespacedName> {
+    let labels = object.labels();
+    let namespace = object.meta().namespace.as_ref();
+    let namespace = namespace.or_else(|| labels.get(labels::NAMESPACE))?;
+    Some(NamespacedName::new(namespace, labels.get(labels::CLUSTER)?))
+}
+
+/// Strips metadata to our own keys and the delete preconditions, to save memory.
+pub fn slim<K: Resource>(object: &mut K) {
+    let ours = |key: &String, _: &mut String| key.starts_with(labels::GROUP);
+    let meta = object.meta_mut();
+    meta.owner_references = None;
+    meta.finalizers = None;
+    meta.generate_name = None;
+    for map in [&mut meta.labels, &mut meta.annotations]
+        .into_iter()
+        .flatten()
+    {
+        map.retain(ours);
+    }
+}
+
+/// Strips a PV's metadata further, because every PV in the cluster is cached.
+pub fn slim_volume(volume: &mut SlimVolume) {
+    slim(volume);
+    let meta = &mut volume.metadata;
+    meta.uid = None;
+    meta.labels = None;
+    meta.annotations = None;
+    meta.creation_timestamp = None;
+}

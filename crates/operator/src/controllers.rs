@@ -1,0 +1,13 @@
+//! The controllers. Each reconcile observes, plans, executes and reports.
+
+pub mod capi;
+pub mod guest_cluster;
+pub mod host_maintenance;
+pub mod leader;
+
+use std::time::Duration;
+
+/// Merges a burst of changes into one reconcile.
+pub(crate) const DEBOUNCE: Duration = Duration::from_millis(15);
+/// A reconcile loop without a heartbeat for this long is stuck.
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(30);

@@ -1,0 +1,367 @@
+//! Executes the actions of a provider plan.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use guestcluster_bridge::capi as names;
+use guestcluster_bridge::serve::{Action, Observed, Owner, Plan};
+use guestcluster_foreign::capk::{KubevirtCluster, KubevirtMachine};
+use guestcluster_foreign::core::SlimService;
+use guestcluster_foreign::kubevirt::{VirtualMachine, VirtualMachineInstance};
+use guestcluster_shell::NamespacedName;
+use guestcluster_shell::clock::{Instant, monotonic};
+use guestcluster_shell::error::{Class, Classify};
+use k8s_openapi::api::core::v1::Secret;
+use kube::ResourceExt;
+use kube::core::PartialObjectMeta;
+use serde_json::{Value, json};
+
+use super::infra_cluster::{InfraCluster, Namespaced};
+use super::observe::{machine_location, service_location};
+use super::state::ClusterState;
+use super::{Context, WRITE_TIMEOUT};
+use crate::error::Error;
+use crate::guest::api::{Connection, GuestApi};
+
+impl Context {
+    /// Executes a plan. A failure blocks only its own machine and is returned at the end.
+    pub(super) async fn execute(
+        &self,
+        key: &NamespacedName,
+        (observed, plan): (&Observed, &Plan),
+        state: &mut ClusterState,
+    ) -> Result<Vec<&'static str>, Error> {
+        let (mut done, mut failed, mut failure) = (Vec::new(), BTreeSet::new(), None);
+        for action in &plan.actions {
+            if failed.contains(&action.machine()) {
+                continue;
+            }
+            if !self.leader.allows(monotonic(), WRITE_TIMEOUT) {
+                return Err(Error::NotLeading.after(done.len()));
+            }
+            match Box::pin(self.execute_action(key, (observed, action), state)).await {
+                Ok(()) => done.push(action.kind()),
+                Err(error) => {
+                    // Upkeep of an existing VM's Secret must not block its eviction.
+                    let is_upkeep = is_secret_upkeep(observed, action);
+                    if !is_upkeep {
+                        failed.insert(action.machine());
+                    }
+                    let refused = if is_upkeep {
+                        &mut state.restore_refused
+                    } else {
+                        &mut state.refused
+                    };
+                    if !record_rejection(action, &error, refused) {
+                        failure.get_or_insert(error);
+                    }
+                }
+            }
+        }
+        match failure {
+            Some(error) => Err(error.after(done.len())),
+            None => Ok(done),
+        }
+    }
+
+    #[allow(clippy::too_many_lines, reason = "one arm for each action")]
+    async fn execute_action(
+        &self,
+        key: &NamespacedName,
+        (observed, action): (&Observed, &Action),
+        state: &mut ClusterState,
+    ) -> Result<(), Error> {
+        match action {
+            Action::AddFinalizer(owner) => {
+                self.set_owner_finalizer(key, (observed, owner), true).await
+            }
+            Action::RemoveFinalizer(owner) => {
+                self.set_owner_finalizer(key, (observed, owner), false)
+                    .await
+            }
+            Action::SetInfraSecret { machine, secret } => {
+                let object = machine_of(observed, machine)?;
+                let value = json!(secret);
+                self.set_spec_field(key, object, ("infraClusterSecretRef", value))
+                    .await
+            }
+            Action::ApplyService(body) => {
+                let infra_cluster = self.infra_cluster_for(key, (observed, action))?;
+                let placed = (namespace_of(body), body);
+                infra_cluster.apply::<SlimService, _>(key, placed).await?;
+                state.refused.remove("");
+                Ok(())
+            }
+            Action::DeleteService(target) => {
+                let infra_cluster = self.infra_cluster_for(key, (observed, action))?;
+                infra_cluster.delete::<SlimService>(key, target).await
+            }
+            Action::DeleteExtra { kind, target } => self.delete_extra(key, (*kind, target)).await,
+            Action::SetEndpoint(endpoint) => {
+                let infra = infra_of(key, observed)?;
+                let value = json!({ "host": endpoint.host, "port": endpoint.port });
+                self.set_spec_field(key, infra, ("controlPlaneEndpoint", value))
+                    .await
+            }
+            Action::KeepAddress(address) => {
+                let infra = infra_of(key, observed)?;
+                self.annotate(key, infra, (names::SERVICE_ADDRESS, address))
+                    .await
+            }
+            Action::KeepNodePort(port) => {
+                let infra = infra_of(key, observed)?;
+                self.annotate(key, infra, (names::SERVICE_NODE_PORT, &port.to_string()))
+                    .await
+            }
+            Action::ForgetZones => {
+                let infra = infra_of(key, observed)?;
+                self.clear_status_fields(key, infra, &["failureDomains"])
+                    .await
+            }
+            Action::ForgetFailure { machine } => {
+                let machine = machine_of(observed, machine)?;
+                let fields = ["failureReason", "failureMessage"];
+                self.clear_status_fields(key, machine, &fields).await
+            }
+            Action::SetProviderId { machine, id } => {
+                let object = machine_of(observed, machine)?;
+                self.set_spec_field(key, object, ("providerID", json!(id)))
+                    .await
+            }
+            Action::WriteUserData { machine, .. } | Action::ScrubUserData { machine, .. } => {
+                let infra_cluster = self.infra_cluster_for(key, (observed, action))?;
+                self.write_user_data(key, (&infra_cluster, action)).await?;
+                state.restore_refused.remove(machine);
+                Ok(())
+            }
+            Action::RecordJoin {
+                machine,
+                joined,
+                address,
+            } => {
+                let record = json!({ names::JOINED: joined, names::KNOWN_ADDRESS: address });
+                let patch = json!({ "metadata": { "annotations": record } });
+                self.merge_patch(key, machine_of(observed, machine)?, (names::JOINED, patch))
+                    .await
+            }
+            Action::DeleteUserData { secret, .. } => {
+                let infra_cluster = self.infra_cluster_for(key, (observed, action))?;
+                infra_cluster
+                    .delete::<PartialObjectMeta<Secret>>(key, secret)
+                    .await
+            }
+            Action::CreateVm { machine, body } => {
+                let infra_cluster = self.infra_cluster_for(key, (observed, action))?;
+                let placed = (namespace_of(body), body);
+                infra_cluster
+                    .create::<VirtualMachine, _>(key, placed)
+                    .await?;
+                state.refused.remove(machine);
+                Ok(())
+            }
+            Action::DeleteVm(target) => {
+                let infra_cluster = self.infra_cluster_for(key, (observed, action))?;
+                infra_cluster.delete::<VirtualMachine>(key, target).await?;
+                state.refused.remove(&target.name);
+                Ok(())
+            }
+            Action::DeleteInstance(target) => {
+                let infra_cluster = self.infra_cluster_for(key, (observed, action))?;
+                infra_cluster
+                    .delete::<VirtualMachineInstance>(key, target)
+                    .await?;
+                state.refused.remove(&target.name);
+                Ok(())
+            }
+            Action::SetNodeProviderId { .. } | Action::SetDrain { .. } | Action::Evict { .. } => {
+                // These actions invalidate the cached probe.
+                state.guest = None;
+                self.execute_in_guest(key, action, state).await
+            }
+        }
+    }
+
+    /// Returns the cluster that holds the action's VM or Service.
+    fn infra_cluster_for(
+        &self,
+        key: &NamespacedName,
+        (observed, action): (&Observed, &Action),
+    ) -> Result<Arc<InfraCluster>, Error> {
+        let infra = observed.infra.as_ref();
+        let location = match action.machine() {
+            Some(name) => machine_location(key, infra, machine_of(observed, name)?),
+            None => infra.and_then(|infra| service_location(key, infra)),
+        };
+        self.infra_cluster(key, location.as_ref())
+            .map_err(Error::Gone)
+    }
+
+    async fn set_owner_finalizer(
+        &self,
+        key: &NamespacedName,
+        (observed, owner): (&Observed, &Owner),
+        add: bool,
+    ) -> Result<(), Error> {
+        match owner {
+            Owner::Cluster => {
+                let infra = infra_of(key, observed)?;
+                self.set_finalizer(key, infra, (names::CLUSTER_FINALIZER, add))
+                    .await
+            }
+            Owner::Machine(name) => {
+                let machine = machine_of(observed, name)?;
+                self.set_finalizer(key, machine, (names::MACHINE_FINALIZER, add))
+                    .await
+            }
+        }
+    }
+
+    async fn set_finalizer<K: Namespaced>(
+        &self,
+        key: &NamespacedName,
+        object: &K,
+        (set_owner_finalizer, add): (&str, bool),
+    ) -> Result<(), Error> {
+        let api = self.local.api::<K>(&key.namespace);
+        let written = if add {
+            self.writer
+                .add_finalizer(&api, object, set_owner_finalizer)
+                .await?
+        } else {
+            self.writer
+                .remove_finalizer(&api, object, set_owner_finalizer)
+                .await?
+        };
+        let Some(written) = written else {
+            return Ok(());
+        };
+        // Removing the last finalizer deletes the object.
+        if !add && written.finalizers().is_empty() && written.meta().deletion_timestamp.is_some() {
+            self.ledger.removed(key, &written, monotonic());
+        } else {
+            self.ledger.wrote(key, &written, monotonic());
+        }
+        Ok(())
+    }
+
+    async fn execute_in_guest(
+        &self,
+        key: &NamespacedName,
+        action: &Action,
+        state: &mut ClusterState,
+    ) -> Result<(), Error> {
+        let name = names::kubeconfig_secret(&key.name);
+        let secret = self
+            .stores
+            .secrets
+            .get(&NamespacedName::new(&key.namespace, &name));
+        let version = secret
+            .and_then(|secret| secret.resource_version())
+            .unwrap_or_default();
+        let client = self.guests.client(key, (&name, &version)).await?;
+        let guest = GuestApi {
+            way: Connection::Client(client),
+            calls: &self.guest_calls,
+        };
+        match action {
+            Action::SetNodeProviderId { node, uid, id } => {
+                guest.set_provider_id(node, uid, id).await
+            }
+            Action::SetDrain { node, uid, since } => guest.set_drain(node, uid, *since).await,
+            Action::Evict { pods, .. } => {
+                for pod in pods {
+                    let refused = guest.evict(pod).await?;
+                    match refused {
+                        Some(reason) => state
+                            .refusals
+                            .insert(pod.uid.clone(), (monotonic(), reason)),
+                        None => state.refusals.remove(&pod.uid),
+                    };
+                }
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+fn namespace_of(body: &Value) -> &str {
+    let namespace = body.pointer("/metadata/namespace").and_then(Value::as_str);
+    namespace.unwrap_or_default()
+}
+
+fn infra_of<'a>(
+    key: &NamespacedName,
+    observed: &'a Observed,
+) -> Result<&'a KubevirtCluster, Error> {
+    let infra = observed.infra.as_ref();
+    infra.ok_or_else(|| not_found("KubevirtCluster", &key.name))
+}
+
+fn machine_of<'a>(observed: &'a Observed, name: &str) -> Result<&'a KubevirtMachine, Error> {
+    let machine = observed.machines.get(name).map(|machine| &machine.object);
+    machine.ok_or_else(|| not_found("KubevirtMachine", name))
+}
+
+fn is_secret_upkeep(observed: &Observed, action: &Action) -> bool {
+    let machine = action
+        .machine()
+        .and_then(|name| observed.machines.get(name));
+    matches!(
+        action,
+        Action::WriteUserData { .. } | Action::ScrubUserData { .. }
+    ) && machine.is_some_and(|machine| machine.vm.is_some())
+}
+
+/// Records an error that belongs in status. Returns `false` for any other error.
+fn record_rejection(
+    action: &Action,
+    error: &Error,
+    refused: &mut BTreeMap<String, (Instant, String)>,
+) -> bool {
+    let is_rejection = matches!(error.class(), Class::Rejected | Class::Denied);
+    let is_reported = match action {
+        Action::CreateVm { .. }
+        | Action::DeleteVm(_)
+        | Action::DeleteInstance(_)
+        | Action::ApplyService(_) => is_rejection,
+        // A missing Secret or key needs manual intervention.
+        Action::WriteUserData { .. } => {
+            is_rejection || matches!(error, Error::NoSecret(_) | Error::Gone(_))
+        }
+        _ => false,
+    };
+    if is_reported {
+        let machine = action.machine().unwrap_or_default().to_owned();
+        refused.insert(machine, (monotonic(), error.explain()));
+    }
+    is_reported
+}
+
+fn not_found(kind: &str, name: &str) -> Error {
+    Error::Gone(format!("{kind} {name} no longer exists"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_user_data_failure_for_machine() {
+        let write = Action::WriteUserData {
+            machine: "w".to_owned(),
+            namespace: "ns".to_owned(),
+            bootstrap: "w-boot".to_owned(),
+            ssh_keys: Some("keys".to_owned()),
+        };
+        let mut state = ClusterState::default();
+        assert!(!record_rejection(
+            &write,
+            &Error::NotLeading,
+            &mut state.refused
+        ));
+        let missing = Error::NoSecret("keys".to_owned());
+        assert!(record_rejection(&write, &missing, &mut state.refused));
+        assert!(state.refused["w"].1.contains("keys"));
+    }
+}

@@ -1,0 +1,194 @@
+//! Caches and writes for a cluster that runs VMs: the local cluster or an external one.
+
+use guestcluster_bridge::capi as names;
+use guestcluster_bridge::serve::Target;
+use guestcluster_foreign::core::{LauncherPod, SlimService};
+use guestcluster_foreign::kubevirt::{VirtualMachine, VirtualMachineInstance};
+use guestcluster_shell::NamespacedName;
+use guestcluster_shell::apply::{self, Deleted, Writer};
+use guestcluster_shell::clock::monotonic;
+use guestcluster_shell::expectations::Expectations;
+use guestcluster_shell::store::Store;
+use k8s_openapi::api::core::v1::Secret;
+use kube::api::{ListParams, PropagationPolicy};
+use kube::core::{NamespaceResourceScope, PartialObjectMeta};
+use kube::{Api, Client, Resource};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::cache::capi_stores::{Stores, Watches, unreadable};
+use crate::cache::stores::is_behind;
+use crate::error::Error;
+use crate::secrets::SecretReader;
+
+/// A namespaced resource type.
+pub trait Namespaced:
+    Resource<DynamicType = (), Scope = NamespaceResourceScope>
+    + Clone
+    + DeserializeOwned
+    + std::fmt::Debug
+{
+}
+
+impl<K> Namespaced for K where
+    K: Resource<DynamicType = (), Scope = NamespaceResourceScope>
+        + Clone
+        + DeserializeOwned
+        + std::fmt::Debug
+{
+}
+
+/// An infrastructure cluster. Clones share the stores.
+#[derive(Clone)]
+pub struct InfraCluster {
+    client: Client,
+    writer: Writer,
+    ledger: Expectations,
+    /// Default namespace for VMs. `None` means the KubevirtMachine's namespace.
+    pub namespace: Option<String>,
+    pub vms: Store<VirtualMachine>,
+    pub instances: Store<VirtualMachineInstance>,
+    /// Empty for external clusters.
+    pub launchers: Store<LauncherPod>,
+    pub services: Store<SlimService>,
+    pub secrets: Store<PartialObjectMeta<Secret>>,
+    pub reader: SecretReader,
+}
+
+impl std::fmt::Debug for InfraCluster {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("InfraCluster")
+            .field("namespace", &self.namespace)
+            .finish_non_exhaustive()
+    }
+}
+
+impl InfraCluster {
+    /// Watches the management cluster.
+    pub fn local(
+        client: &Client,
+        stores: &Stores,
+        (watches, writer): (&mut Watches, &Writer),
+    ) -> Self {
+        let launchers = watches.owned(|w| w.labels(names::MACHINE_NAME));
+        let shared = (launchers, stores.secrets.clone());
+        Self::new(client, (watches, writer), None, shared)
+    }
+
+    /// Watches one namespace of an external cluster, where RBAC may not allow listing Pods.
+    pub fn external(
+        client: &Client,
+        namespace: &str,
+        (watches, writer): (&mut Watches, &Writer),
+    ) -> Self {
+        let secrets = watches.owned(|w| w.labels(names::CLUSTER_NAME));
+        let observed = (watches.empty_store(), secrets);
+        Self::new(
+            client,
+            (watches, writer),
+            Some(namespace.to_owned()),
+            observed,
+        )
+    }
+
+    fn new(
+        client: &Client,
+        (watches, writer): (&mut Watches, &Writer),
+        namespace: Option<String>,
+        (launchers, secrets): (Store<LauncherPod>, Store<PartialObjectMeta<Secret>>),
+    ) -> Self {
+        let vms = watches.owned(|w| w.labels(names::MACHINE_NAME));
+        let vmis = watches.owned(|w| w.labels(names::MACHINE_NAME));
+        let services = watches.owned(|w| w.labels(names::CLUSTER_NAME));
+        let ledger = Expectations::new()
+            .with(&vms)
+            .with(&vmis)
+            .with(&services)
+            .with(&secrets);
+        Self {
+            client: client.clone(),
+            writer: writer.clone(),
+            ledger,
+            namespace,
+            vms,
+            instances: vmis,
+            launchers,
+            services,
+            secrets,
+            reader: SecretReader::new(client.clone(), writer.clone()),
+        }
+    }
+
+    /// Describes the first object of a Cluster that failed to deserialize.
+    pub fn unreadable(&self, cluster: &NamespacedName) -> Option<String> {
+        unreadable(&self.vms, cluster)
+            .or_else(|| unreadable(&self.instances, cluster))
+            .or_else(|| unreadable(&self.launchers, cluster))
+            .or_else(|| unreadable(&self.services, cluster))
+    }
+
+    /// Returns whether the stores lag behind our writes for a Cluster.
+    pub fn is_behind(&self, key: &NamespacedName) -> bool {
+        is_behind(&self.ledger, key)
+    }
+
+    pub fn forget(&self, key: &NamespacedName) {
+        self.ledger.forget(key);
+    }
+
+    /// Checks that the cluster is reachable and allows listing VirtualMachines.
+    pub async fn probe(&self) -> Result<(), Error> {
+        let api: Api<VirtualMachine> = self.api(self.namespace.as_deref().unwrap_or_default());
+        let params = ListParams::default().limit(1);
+        let call = "list virtualmachines".to_owned();
+        let result = self.writer.with_timeout(call, api.list(&params)).await;
+        result.map(drop).map_err(Error::from)
+    }
+
+    pub async fn apply<K: Namespaced, P: Serialize>(
+        &self,
+        key: &NamespacedName,
+        (namespace, body): (&str, &P),
+    ) -> Result<(), Error> {
+        let written = self.writer.apply(&self.api::<K>(namespace), body).await?;
+        self.ledger.wrote(key, &written, monotonic());
+        Ok(())
+    }
+
+    /// Creates an object unless it exists. Fails if the existing object has another owner.
+    pub async fn create<K: Namespaced, P: Serialize>(
+        &self,
+        key: &NamespacedName,
+        (namespace, body): (&str, &P),
+    ) -> Result<(), Error> {
+        let created = self.writer.create(&self.api::<K>(namespace), body).await?;
+        self.ledger.wrote(key, &created.into_object(), monotonic());
+        Ok(())
+    }
+
+    /// Deletes an object, with UID and resourceVersion preconditions.
+    pub async fn delete<K: Namespaced>(
+        &self,
+        key: &NamespacedName,
+        target: &Target,
+    ) -> Result<(), Error> {
+        let api = self.api::<K>(&target.namespace);
+        let preconditions = apply::Target {
+            name: &target.name,
+            uid: &target.uid,
+            resource_version: Some(&target.resource_version),
+            propagation: PropagationPolicy::Foreground,
+        };
+        if let Deleted::Terminating(object) = self.writer.delete(&api, preconditions).await? {
+            self.ledger.wrote(key, object.as_ref(), monotonic());
+        }
+        Ok(())
+    }
+
+    pub fn api<K>(&self, namespace: &str) -> Api<K>
+    where
+        K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
+    {
+        Api::namespaced(self.client.clone(), namespace)
+    }
+}

@@ -1,0 +1,179 @@
+//! Starts the provider's watches, reconcile loops and health checks.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use guestcluster_api::HostMaintenance;
+use guestcluster_bridge::serve::Schema;
+use guestcluster_foreign::core::HostNode;
+use guestcluster_shell::NamespacedName;
+use guestcluster_shell::apply::Writer;
+use guestcluster_shell::backoff::Jitter;
+use guestcluster_shell::health::Health;
+use guestcluster_shell::queue::{Limits, Loop};
+use guestcluster_shell::shutdown::Shutdown;
+use guestcluster_shell::store::Store;
+use kube::Client;
+use tracing::{info, warn};
+
+use super::templates::dialects;
+use super::{
+    CapkDetector, ClusterStates, Context, ExternalClusters, GuestClients, InfraCluster, Queues,
+    Stores,
+};
+use crate::cache::capi_machines::{Caches, CapiMachines};
+use crate::cache::capi_stores::Watches;
+use crate::cache::sync::wait_for_sync;
+use crate::controllers::leader::Leader;
+use crate::controllers::{DEBOUNCE, STALL_TIMEOUT};
+use crate::n_plus_one::Analyzer;
+use crate::secrets::SecretReader;
+
+const CRD_POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// The provider's dependencies.
+pub struct ProviderConfig {
+    /// Client for the management cluster.
+    pub client: Client,
+    /// Hosts.
+    pub hosts: Store<HostNode>,
+    /// HostMaintenances.
+    pub maintenances: Store<HostMaintenance>,
+    /// Shares the provider's machines with the other controllers.
+    pub bridged: CapiMachines,
+    /// The N+1 analyzer.
+    pub forecast: Analyzer,
+    /// Reads Secrets.
+    pub secrets: SecretReader,
+    /// Writers for objects, status and guests, in that order.
+    pub writers: [Writer; 3],
+    /// Leader election state.
+    pub leader: Leader,
+}
+
+impl std::fmt::Debug for ProviderConfig {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ProviderConfig").finish_non_exhaustive()
+    }
+}
+
+/// Shared with the readiness check.
+#[derive(Clone, Debug, Default)]
+struct NotReadyReason(Arc<Mutex<Option<String>>>);
+
+impl NotReadyReason {
+    fn set(&self, reason: Option<&str>) {
+        let mut current = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if current.as_deref() == reason {
+            return;
+        }
+        if let Some(reason) = reason {
+            info!(reason, "Cluster API provider is not ready");
+        }
+        *current = reason.map(str::to_owned);
+    }
+
+    fn get(&self) -> Option<String> {
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+}
+
+/// Runs the Cluster API provider until shutdown.
+pub async fn serve(config: ProviderConfig, health: &Health, shutdown: &Shutdown) {
+    let (not_ready, capk) = (NotReadyReason::default(), CapkDetector::default());
+    let (startup, detector) = (not_ready.clone(), capk.clone());
+    health.check("capk-provider", move || {
+        startup
+            .get()
+            .or_else(|| detector.blocker())
+            .map_or(Ok(()), Err)
+    });
+    let (dialect, contract) = tokio::select! {
+        found = wait_for_crds(&config, &not_ready) => found,
+        _ = shutdown.requested() => return,
+    };
+    info!(schema = ?dialect, ?contract, "serving Cluster API");
+    let watch = capk.clone().watch(config.client.clone());
+    let queues = Queues::new(DEBOUNCE);
+    let [writer, status_writer, guest_calls] = config.writers;
+    let mut watches = Watches::new(&config.client, None, &queues);
+    let stores = Stores::new(&mut watches);
+    let local = InfraCluster::local(&config.client, &stores, (&mut watches, &writer));
+    let context = Context {
+        dialect,
+        contract,
+        queue: queues.clusters.clone(),
+        ledger: stores.ledger(),
+        stores,
+        local: Arc::new(local),
+        external: ExternalClusters::new(config.secrets.clone(), writer.clone(), queues.clone()),
+        hosts: config.hosts,
+        maintenances: config.maintenances,
+        analyzer: config.forecast,
+        states: ClusterStates::default(),
+        writer,
+        status_writer,
+        guest_calls,
+        guests: GuestClients::new(config.secrets.clone()),
+        secrets: config.secrets,
+        capk,
+        leader: config.leader,
+    };
+    let feeds = futures::future::join_all(watches.feeds);
+    let gates = watches.gates;
+    let work = async {
+        not_ready.set(Some("waiting for Cluster API caches to sync"));
+        wait_for_sync(&gates).await;
+        not_ready.set(None);
+        config.bridged.set_synced(Caches {
+            stores: context.stores.clone(),
+            vms: context.local.vms.clone(),
+            vmis: context.local.instances.clone(),
+            launchers: context.local.launchers.clone(),
+            queue: queues.clusters.clone(),
+            capk: context.capk.clone(),
+        });
+        run_controllers(&context, queues, health, shutdown).await;
+    };
+    tokio::select! {
+        // Only `work` completes, on shutdown.
+        _ = feeds => {}
+        () = watch => {}
+        () = work => {}
+    }
+}
+
+/// Waits for the CAPK CRDs and returns their schema and contract versions.
+async fn wait_for_crds(config: &ProviderConfig, not_ready: &NotReadyReason) -> (Schema, Schema) {
+    loop {
+        let found = dialects(&config.client).await;
+        if let Ok(found) = &found {
+            config.bridged.set_expected(found.is_ok());
+        }
+        match found {
+            Ok(Ok(found)) => return found,
+            Ok(Err(missing)) => not_ready.set(Some(missing)),
+            Err(error) => {
+                warn!(%error, "cannot read the Cluster API CRDs");
+                not_ready.set(Some("cannot read the Cluster API CRDs"));
+            }
+        }
+        tokio::time::sleep(CRD_POLL_INTERVAL).await;
+    }
+}
+
+async fn run_controllers(context: &Context, queues: Queues, health: &Health, shutdown: &Shutdown) {
+    let jitter = || Jitter::from_seed(rand::random());
+    let clusters = Loop::new(queues.clusters, Limits::default(), jitter())
+        .heartbeat(health.heartbeat("capk-provider", STALL_TIMEOUT));
+    let templates = Loop::new(queues.templates, Limits::default(), jitter());
+    let reconcile_cluster = |key: NamespacedName| async move { context.reconcile(&key).await };
+    let reconcile_template =
+        |key: NamespacedName| async move { context.reconcile_template(&key).await };
+    tokio::join!(
+        clusters.run(shutdown, reconcile_cluster),
+        templates.run(shutdown, reconcile_template)
+    );
+}

@@ -1,0 +1,253 @@
+//! Detects the CAPK CRD schema and reports the capacity of KubevirtMachineTemplates.
+
+use guestcluster_bridge::capi as names;
+use guestcluster_bridge::serve::{Schema, capacity};
+use guestcluster_foreign::capk::{KubevirtMachineTemplate, KubevirtMachineTemplateStatus};
+use guestcluster_shell::NamespacedName;
+use guestcluster_shell::clock::monotonic;
+use guestcluster_shell::queue::Requeue;
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use kube::{Api, Client, ResourceExt};
+
+use super::{CAPK_RETRY, Context, WRITE_TIMEOUT};
+use crate::error::Error;
+
+/// The Cluster API version that the operator reads.
+const CORE_VERSION: &str = "v1beta2";
+
+/// The schema and the declared contract of the KubevirtMachine CRD.
+type Dialects = (Schema, Schema);
+
+/// Reads the CRDs. The inner error names what must be installed first.
+pub(super) async fn dialects(
+    client: &Client,
+) -> Result<Result<Dialects, &'static str>, kube::Error> {
+    let crds = Api::<CustomResourceDefinition>::all(client.clone());
+    let machines = format!("kubevirtmachines.{}", names::INFRASTRUCTURE);
+    let clusters = format!("clusters.{}", names::CORE);
+    let machines = crds.get_opt(&machines).await?;
+    let clusters = crds.get_opt(&clusters).await?;
+    Ok(check_crds(machines.as_ref(), clusters.as_ref()))
+}
+
+/// Cluster API uses the newest contract label on a CRD.
+fn contract(crd: &CustomResourceDefinition) -> Schema {
+    if crd.labels().contains_key(names::NEW_CONTRACT) {
+        Schema::V1Beta2
+    } else {
+        Schema::V1Beta1
+    }
+}
+
+fn check_crds(
+    machines: Option<&CustomResourceDefinition>,
+    clusters: Option<&CustomResourceDefinition>,
+) -> Result<Dialects, &'static str> {
+    let clusters = clusters.ok_or("Cluster API is not installed: install release 1.11 or later")?;
+    let mut versions = clusters.spec.versions.iter();
+    if !versions.any(|version| version.served && version.name == CORE_VERSION) {
+        return Err("this Cluster API does not serve v1beta2: upgrade it to release 1.11 or later");
+    }
+    let machines = machines.map(|machines| (schema(machines), contract(machines)));
+    machines.ok_or(
+        "the Cluster API Provider KubeVirt CustomResourceDefinitions are not installed: apply \
+         them, or remove --capk-provider",
+    )
+}
+
+fn schema(crd: &CustomResourceDefinition) -> Schema {
+    let versions = crd.spec.versions.iter();
+    let mut schemas = versions.filter_map(|version| {
+        version
+            .schema
+            .as_ref()?
+            .open_api_v3_schema
+            .as_ref()?
+            .properties
+            .as_ref()?
+            .get("status")
+    });
+    let has_initialization = schemas.any(|status| {
+        status
+            .properties
+            .as_ref()
+            .is_some_and(|fields| fields.contains_key("initialization"))
+    });
+    if has_initialization {
+        Schema::V1Beta2
+    } else {
+        Schema::V1Beta1
+    }
+}
+
+impl Context {
+    /// Writes `status.capacity`, which the autoscaler needs to scale from zero.
+    pub(super) async fn reconcile_template(&self, key: &NamespacedName) -> Result<Requeue, Error> {
+        let Some(template) = self.stores.templates.get(key) else {
+            return Ok(Requeue::Gone);
+        };
+        // The v1beta1 schema has no capacity field.
+        if self.dialect == Schema::V1Beta1 {
+            return Ok(Requeue::OnChange);
+        }
+        if self.capk.blocker().is_some() {
+            return Ok(Requeue::After(CAPK_RETRY));
+        }
+        if !self.leader.allows(monotonic(), WRITE_TIMEOUT) {
+            return Err(Error::NotLeading);
+        }
+        let machine = &template.spec.template.spec.virtual_machine_template.spec;
+        let status = KubevirtMachineTemplateStatus {
+            capacity: capacity::of_machine(machine),
+        };
+        let api = self.local.api::<KubevirtMachineTemplate>(&key.namespace);
+        self.status_writer
+            .apply_status(&api, &template, &status)
+            .await?;
+        Ok(Requeue::OnChange)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+    use std::time::Duration;
+
+    use guestcluster_shell::apply::Writer;
+    use guestcluster_shell::health::Health;
+    use guestcluster_shell::shutdown;
+    use guestcluster_shell::store::Watch;
+    use http::{Method, Request, Response};
+    use kube::client::Body;
+    use serde_json::{Value, json};
+    use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+
+    use super::*;
+    use crate::cache::capi_machines::CapiMachines;
+    use crate::controllers::capi::{ProviderConfig, serve};
+    use crate::controllers::leader::Leader;
+    use crate::n_plus_one::Analyzer;
+    use crate::secrets::SecretReader;
+
+    /// Fakes an API server with CAPK's main-branch CRDs and one template. Sends patches to
+    /// `written`.
+    async fn respond(request: Request<Body>, written: UnboundedSender<(String, Value)>) -> Value {
+        let path = request.uri().path().to_owned();
+        let kind = path.rsplit('/').next().unwrap_or_default();
+        let domain = json!({ "cpu": { "cores": 2 }, "memory": { "guest": "4Gi" } });
+        let machine = json!({ "template": { "spec": { "domain": domain } } });
+        let template = json!({
+            "metadata": { "name": "workers", "namespace": "ns" },
+            "spec": { "template": { "spec": { "virtualMachineTemplate": { "spec": machine } } } },
+        });
+        if request.method() == Method::PATCH {
+            let body = request.into_body().collect_bytes().await.unwrap();
+            let body = serde_json::from_slice(&body).unwrap();
+            written.send((path, body)).unwrap();
+            return template;
+        }
+        if request
+            .uri()
+            .query()
+            .is_some_and(|query| query.contains("watch="))
+        {
+            return std::future::pending().await;
+        }
+        let list = |items: Value| json!({ "metadata": { "resourceVersion": "1" }, "items": items });
+        match kind {
+            "kubevirtmachines.infrastructure.cluster.x-k8s.io" => {
+                let fields = json!({ "initialization": { "type": "object" } });
+                json!(crd(
+                    "v1alpha1",
+                    &json!({ "type": "object", "properties": fields })
+                ))
+            }
+            "clusters.cluster.x-k8s.io" => json!(crd("v1beta2", &json!({}))),
+            "kubevirtmachinetemplates" => list(json!([template])),
+            _ => list(json!([])),
+        }
+    }
+
+    fn config(client: &Client) -> ProviderConfig {
+        let writer = Writer::new("test", Duration::from_secs(1));
+        ProviderConfig {
+            client: client.clone(),
+            hosts: Watch::new(Api::all(client.clone())).split().0,
+            maintenances: Watch::new(Api::all(client.clone())).split().0,
+            bridged: CapiMachines::new(true),
+            forecast: Analyzer::default(),
+            secrets: SecretReader::new(client.clone(), writer.clone()),
+            writers: [writer.clone(), writer.clone(), writer],
+            leader: Leader::Alone,
+        }
+    }
+
+    #[tokio::test]
+    async fn reports_template_capacity() {
+        let (written, mut patches) = unbounded_channel();
+        let server = tower::service_fn(move |request: Request<Body>| {
+            let response = respond(request, written.clone());
+            async {
+                Ok::<_, Infallible>(Response::new(Body::from(
+                    response.await.to_string().into_bytes(),
+                )))
+            }
+        });
+        let (_stop, shutdown) = shutdown::channel();
+        let health = Health::new();
+        let (path, body) = tokio::select! {
+            () = serve(config(&Client::new(server, "default")), &health, &shutdown) => {
+                panic!("the provider exited")
+            }
+            () = tokio::time::sleep(Duration::from_secs(30)) => panic!("no status was written"),
+            first = patches.recv() => first.unwrap(),
+        };
+        assert!(
+            path.ends_with("/ns/kubevirtmachinetemplates/workers/status"),
+            "{path}"
+        );
+        assert_eq!(
+            body["status"]["capacity"],
+            json!({ "cpu": "2", "memory": "4Gi" })
+        );
+    }
+
+    fn crd(version: &str, status: &serde_json::Value) -> CustomResourceDefinition {
+        let schema =
+            json!({ "openAPIV3Schema": { "type": "object", "properties": { "status": status } } });
+        serde_json::from_value(json!({
+            "metadata": { "name": "x" },
+            "spec": {
+                "group": "x", "scope": "Namespaced", "names": { "kind": "X", "plural": "xs" },
+                "versions": [{ "name": version, "served": true, "storage": true, "schema": schema }],
+            },
+        }))
+        .unwrap()
+    }
+
+    #[test]
+    fn reports_missing_or_outdated_crds() {
+        let plain = json!({ "type": "object" });
+        let (old, new) = (crd("v1beta1", &plain), crd("v1beta2", &plain));
+        let machines = crd("v1alpha1", &plain);
+        let error = |clusters| check_crds(Some(&machines), clusters).unwrap_err();
+        assert!(error(None).contains("not installed"));
+        assert!(error(Some(&old)).contains("upgrade it"));
+        assert!(
+            check_crds(None, Some(&new))
+                .unwrap_err()
+                .contains("CustomResourceDefinitions")
+        );
+        assert_eq!(
+            check_crds(Some(&machines), Some(&new)),
+            Ok((Schema::V1Beta1, Schema::V1Beta1))
+        );
+        let main =
+            json!({ "type": "object", "properties": { "initialization": { "type": "object" } } });
+        let main = crd("v1alpha1", &main);
+        assert_eq!(
+            check_crds(Some(&main), Some(&new)),
+            Ok((Schema::V1Beta2, Schema::V1Beta1))
+        );
+    }
+}

@@ -1,0 +1,344 @@
+//! The GuestCluster controller: observe, plan, execute, report.
+//!
+//! # Guarantees
+//! - Planning waits until the stores reflect our own writes.
+//! - An action starts only if the leader Lease outlasts its timeout.
+//! - A failed action that others may depend on ends the reconcile. Nothing is rolled back.
+//! - An unchanged cluster causes no writes.
+//! - Cluster-scoped objects orphaned by a deleted cluster are removed.
+
+mod events;
+mod execute;
+mod node_files;
+mod observe;
+mod orphans;
+pub mod state;
+mod status;
+
+use std::time::Duration;
+
+use guestcluster_api::{GuestCluster, GuestClusterStatus};
+use guestcluster_planner::desired::Settings;
+use guestcluster_planner::{Desired, Observed, Plan, plan, plan_for_invalid_spec};
+use guestcluster_shell::NamespacedName;
+use guestcluster_shell::apply::Writer;
+use guestcluster_shell::clock::{monotonic, now};
+use guestcluster_shell::events::Events;
+use guestcluster_shell::expectations::Expectations;
+use guestcluster_shell::metrics::ReconcileMetrics;
+use guestcluster_shell::queue::Requeue;
+use k8s_openapi::jiff::Timestamp;
+use kube::Client;
+use tracing::{debug, info};
+
+use crate::cache::stores::{STALE_CACHE_RETRY, Stores, is_behind};
+use crate::controllers::leader::Leader;
+use crate::error::Error;
+use crate::guest::api::{Connection, GuestApi};
+use crate::guest::client_cache::{ClientCache, ClientKey};
+use crate::n_plus_one::Analyzer;
+use crate::secrets::SecretReader;
+use crate::secrets::key_pool::KeyPool;
+use observe::Scope;
+use state::{ClusterState, ClusterStates};
+
+const NAME_CONFLICT_RETRY: Duration = Duration::from_secs(10);
+const PROBE_RETRY: Duration = Duration::from_secs(1);
+/// Requeue delay while a service account key is being generated.
+const KEY_RETRY: Duration = Duration::from_millis(300);
+/// A requeue delay this long means that no work is in progress.
+const SETTLED_REQUEUE: Duration = Duration::from_secs(30);
+
+/// State shared by all GuestCluster reconciles.
+pub struct Context {
+    /// Client for the infrastructure cluster.
+    pub client: Client,
+    /// Cached infrastructure objects.
+    pub stores: Stores,
+    /// Our writes that the stores may not reflect yet.
+    pub ledger: Expectations,
+    /// In-memory state of each cluster.
+    pub memories: ClusterStates,
+    /// Planner settings.
+    pub settings: Settings,
+    /// Writes objects.
+    pub writer: Writer,
+    /// Writes the status.
+    pub status_writer: Writer,
+    /// Applies a timeout to guest API calls.
+    pub guest_calls: Writer,
+    /// Reads Secrets.
+    pub secrets: SecretReader,
+    /// The guest client cache.
+    pub doors: ClientCache,
+    /// Pre-generated service account keys.
+    pub keys: KeyPool,
+    /// Leader election state.
+    pub leader: Leader,
+    /// Publishes events.
+    pub events: Events,
+    /// The N+1 analyzer.
+    pub forecast: Analyzer,
+    /// Reconcile metrics.
+    pub metrics: ReconcileMetrics,
+}
+
+impl std::fmt::Debug for Context {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Context")
+            .field("stores", &self.stores)
+            .finish_non_exhaustive()
+    }
+}
+
+/// The inputs and plan of one reconcile.
+struct Reconcile<'a> {
+    scope: &'a Scope<'a>,
+    observed: &'a Observed,
+    plan: &'a Plan,
+    status: &'a GuestClusterStatus,
+    now: Timestamp,
+}
+
+impl Context {
+    /// Reconciles a GuestCluster.
+    pub async fn reconcile(&self, key: &NamespacedName) -> Result<Requeue, Error> {
+        let Some(cluster) = self.stores.clusters.get(key) else {
+            self.forget(key);
+            self.delete_orphans(key, None).await?;
+            return Ok(Requeue::Gone);
+        };
+        if is_behind(&self.ledger, key) {
+            return Ok(Requeue::After(STALE_CACHE_RETRY));
+        }
+        if let Some(reason) = self
+            .stores
+            .unreadable(cluster.metadata.uid.as_deref().unwrap_or_default())
+        {
+            return Err(Error::Unreadable(reason));
+        }
+        if self
+            .delete_orphans(key, cluster.metadata.uid.as_deref())
+            .await?
+        {
+            return Ok(Requeue::After(STALE_CACHE_RETRY));
+        }
+        let mut state = self.memories.take(key);
+        // Boxed because the future is large and long-lived.
+        let outcome = Box::pin(self.plan_and_execute(key, &cluster, &mut state)).await;
+        self.memories.put(key, state);
+        outcome
+    }
+
+    async fn plan_and_execute(
+        &self,
+        key: &NamespacedName,
+        cluster: &GuestCluster,
+        state: &mut ClusterState,
+    ) -> Result<Requeue, Error> {
+        let previous = cluster.status.clone().unwrap_or_default();
+        let desired = match Desired::parse(cluster, &self.settings) {
+            Ok(desired) => desired,
+            Err(errors) => {
+                let status =
+                    guestcluster_planner::report::invalid(cluster, &errors, &previous, now());
+                let wait = self.report_invalid(key, cluster, &status, state).await?;
+                self.memories.set_settled(key, true);
+                if status.initialised {
+                    self.keep_up(key, (cluster, &status), state).await?;
+                }
+                return Ok(wait.map_or(Requeue::OnChange, Requeue::After));
+            }
+        };
+        let scope = Scope {
+            key,
+            cluster,
+            desired: &desired,
+        };
+        let observed = Box::pin(self.observe(&scope, state)).await;
+        let now = now();
+        let started = monotonic();
+        let plan = plan(&desired, &observed, &previous, now);
+        self.metrics
+            .planned(monotonic().saturating_duration_since(started));
+        for blocker in &plan.holds {
+            self.metrics.held(blocker.reason.as_str());
+        }
+        let status =
+            guestcluster_planner::report::status(&desired, &observed, &plan, &previous, now);
+        let reconcile = Reconcile {
+            scope: &scope,
+            observed: &observed,
+            plan: &plan,
+            status: &status,
+            now,
+        };
+        let execution = self.execute(&reconcile, state).await;
+        let postponed = self.report(&reconcile, &execution, state).await;
+        let requeue = requeue(&reconcile, &execution);
+        log(&reconcile, &execution, requeue);
+        self.memories.set_settled(key, is_settled(&plan, requeue));
+        let completed = execution.actions.len();
+        execution.outcome.map_err(|error| error.after(completed))?;
+        let postponed = postponed.map_err(|error| error.after(completed))?;
+        let probes = &state.probes;
+        let is_unconfirmed = probes.is_unconfirmed();
+        let delays = [postponed, is_unconfirmed.then_some(PROBE_RETRY)];
+        Ok(delays.into_iter().flatten().fold(requeue, sooner))
+    }
+
+    /// Maintains a running guest whose spec is invalid.
+    async fn keep_up(
+        &self,
+        key: &NamespacedName,
+        (cluster, status): (&GuestCluster, &GuestClusterStatus),
+        state: &mut ClusterState,
+    ) -> Result<(), Error> {
+        let (desired, _) = Desired::read(cluster, &self.settings);
+        let scope = Scope {
+            key,
+            cluster,
+            desired: &desired,
+        };
+        let observed = Box::pin(self.observe(&scope, state)).await;
+        let now = now();
+        let plan = plan_for_invalid_spec(&desired, &observed, status, now);
+        let reconcile = Reconcile {
+            scope: &scope,
+            observed: &observed,
+            plan: &plan,
+            status,
+            now,
+        };
+        let execution = self.execute(&reconcile, state).await;
+        log(&reconcile, &execution, Requeue::OnChange);
+        let completed = execution.actions.len();
+        execution.outcome.map_err(|error| error.after(completed))
+    }
+
+    const fn guest_api<'a>(&'a self, target: &'a ClientKey) -> GuestApi<'a> {
+        GuestApi {
+            way: Connection::Door(&self.doors, target),
+            calls: &self.guest_calls,
+        }
+    }
+
+    fn forget(&self, key: &NamespacedName) {
+        self.memories.forget(key);
+        self.ledger.forget(key);
+        self.doors.forget(key);
+    }
+}
+
+fn requeue(reconcile: &Reconcile<'_>, execution: &execute::Execution) -> Requeue {
+    if execution.name_conflict {
+        return Requeue::After(NAME_CONFLICT_RETRY);
+    }
+    if execution.waits_for_key {
+        return Requeue::After(KEY_RETRY);
+    }
+    if !execution.actions.is_empty() {
+        return Requeue::After(Duration::ZERO);
+    }
+    match &reconcile.plan.requeue {
+        guestcluster_planner::Requeue::OnChange => Requeue::OnChange,
+        guestcluster_planner::Requeue::At(at, _) => {
+            let wait = Duration::try_from(*at - reconcile.now).unwrap_or(Duration::ZERO);
+            Requeue::After(jitter(wait, &reconcile.scope.desired.identity.uid))
+        }
+    }
+}
+
+fn sooner(requeue: Requeue, wait: Duration) -> Requeue {
+    match requeue {
+        Requeue::After(other) => Requeue::After(wait.min(other)),
+        Requeue::OnChange => Requeue::After(wait),
+        Requeue::Gone => Requeue::Gone,
+    }
+}
+
+/// Varies long delays by cluster, so that requeues do not synchronize.
+fn jitter(wait: Duration, uid: &str) -> Duration {
+    if wait < SETTLED_REQUEUE {
+        return wait;
+    }
+    // FNV-1a; any stable hash would do.
+    let hash = uid.bytes().fold(0x811c_9dc5_u32, |hash, byte| {
+        (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)
+    });
+    wait.mul_f64(0.8 + 0.4 * f64::from(hash) / f64::from(u32::MAX))
+}
+
+fn is_settled(plan: &Plan, requeue: Requeue) -> bool {
+    let is_idle = match requeue {
+        Requeue::OnChange | Requeue::Gone => true,
+        Requeue::After(wait) => wait >= SETTLED_REQUEUE.mul_f64(0.8),
+    };
+    plan.actions.is_empty() && plan.holds.is_empty() && is_idle
+}
+
+fn log(reconcile: &Reconcile<'_>, execution: &execute::Execution, requeue: Requeue) {
+    let cluster = reconcile.scope.key;
+    let actions: Vec<_> = execution
+        .actions
+        .iter()
+        .map(|action| action.kind())
+        .collect();
+    let actions = actions.join(" ");
+    let holds: Vec<_> = reconcile
+        .plan
+        .holds
+        .iter()
+        .map(|h| h.reason.as_str())
+        .collect();
+    let holds = holds.join(" ");
+    let requeue = match requeue {
+        Requeue::OnChange => "on change".to_owned(),
+        Requeue::After(wait) => format!("after {wait:.1?}"),
+        Requeue::Gone => "never".to_owned(),
+    };
+    if actions.is_empty() {
+        debug!(%cluster, holds, requeue, "nothing to do");
+    } else {
+        let planned = reconcile.plan.actions.len();
+        info!(%cluster, actions, planned, holds, requeue, "reconciled GuestCluster");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn jitters_only_long_delays() {
+        let minute = Duration::from_secs(60);
+        let waits: Vec<_> = ["u-1", "u-2", "u-3"].map(|uid| jitter(minute, uid)).into();
+        assert!(
+            waits
+                .iter()
+                .all(|w| (48.0..=72.0).contains(&w.as_secs_f64())),
+            "{waits:?}"
+        );
+        assert!(waits[0] != waits[1] && waits[1] != waits[2], "{waits:?}");
+        assert_eq!(
+            jitter(Duration::from_secs(1), "u-1"),
+            Duration::from_secs(1)
+        );
+    }
+
+    #[test]
+    fn settled_unless_work_is_due_soon() {
+        let plan = Plan::default();
+        assert!(is_settled(&plan, Requeue::OnChange));
+        assert!(is_settled(
+            &plan,
+            Requeue::After(jitter(Duration::from_secs(60), "u-1"))
+        ));
+        assert!(!is_settled(&plan, Requeue::After(Duration::from_secs(1))));
+        let busy = Plan {
+            actions: vec![guestcluster_planner::Action::AddFinalizer],
+            ..Plan::default()
+        };
+        assert!(!is_settled(&busy, Requeue::OnChange));
+    }
+}

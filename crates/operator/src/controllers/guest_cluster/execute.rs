@@ -1,0 +1,401 @@
+//! Executes the actions of a plan in order.
+
+mod credentials;
+mod disruption;
+mod machine_config;
+mod objects;
+#[cfg(test)]
+mod tests;
+mod user_data;
+
+use std::time::Duration;
+
+use guestcluster_api::{GuestCluster, labels, names};
+use guestcluster_pki::ServiceAccountKeys;
+use guestcluster_planner::action::{Action, CaKind, Kind};
+use guestcluster_planner::observed::GuestPod;
+use guestcluster_shell::clock::monotonic;
+use guestcluster_shell::error::{Class, Classify, Error as CallError};
+use guestcluster_shell::metrics::ActionOutcome;
+use kube::{Api, ResourceExt};
+use tracing::warn;
+
+use super::observe::api_client_key;
+use super::{Context, Reconcile};
+use crate::controllers::guest_cluster::state::ClusterState;
+use crate::error::Error;
+use crate::guest::api::GuestApi;
+use machine_config::configuration;
+
+/// Timeout for all calls of one action. A healthy leader always has more time left on its Lease.
+pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// How long to wait for a service account key before yielding to other clusters.
+const KEY_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// How long to wait before retrying a golden image that the API server rejected.
+const IMAGE_RETRY: Duration = Duration::from_secs(15);
+
+/// The result of executing a plan.
+pub(super) struct Execution<'a> {
+    /// The actions that succeeded.
+    pub(super) actions: Vec<&'a Action>,
+    /// An object's name is in use by another owner.
+    pub(super) name_conflict: bool,
+    /// A service account key is still being generated.
+    pub(super) waits_for_key: bool,
+    /// The last error.
+    pub(super) outcome: Result<(), Error>,
+}
+
+enum Step {
+    Done,
+    WaitsForKey,
+}
+
+impl Context {
+    /// Executes a plan, stopping at the first failed prerequisite.
+    pub(super) async fn execute<'a>(
+        &self,
+        reconcile: &Reconcile<'a>,
+        state: &mut ClusterState,
+    ) -> Execution<'a> {
+        let mut execution = Execution {
+            actions: Vec::new(),
+            name_conflict: false,
+            waits_for_key: false,
+            outcome: Ok(()),
+        };
+        let images = || reconcile.plan.actions.iter().filter_map(created_image);
+        state
+            .rejected_images
+            .retain(|name, _| images().any(|image| image == name));
+        for action in &reconcile.plan.actions {
+            let image = created_image(action);
+            let rejected = image.and_then(|name| state.rejected_images.get(name));
+            if rejected
+                .is_some_and(|(_, at)| monotonic().saturating_duration_since(*at) < IMAGE_RETRY)
+            {
+                continue;
+            }
+            let result = self.execute_with_timeout(reconcile, action, state).await;
+            // Only new machines need the image, and the next plan reports why they wait.
+            if let (Some(name), Err(error)) = (image, &result)
+                && matches!(error.class(), Class::Denied | Class::Rejected)
+            {
+                state
+                    .rejected_images
+                    .insert(name.clone(), (error.explain(), monotonic()));
+                continue;
+            }
+            match result {
+                Ok(Step::Done) => execution.actions.push(action),
+                Ok(Step::WaitsForKey) => {
+                    execution.waits_for_key = true;
+                    break;
+                }
+                Err(Error::Infra(CallError::Taken { call, owner })) => {
+                    warn!(cluster = %reconcile.scope.key, %call, %owner, "name is already in use");
+                    let time = monotonic();
+                    for name in conflict_names(action, &reconcile.scope.desired.identity.name) {
+                        state.taken.insert(name, (owner.clone(), time));
+                    }
+                    execution.name_conflict = true;
+                    break;
+                }
+                Err(error) => {
+                    execution.outcome = Err(error);
+                    if is_prerequisite(action) {
+                        break;
+                    }
+                }
+            }
+        }
+        execution
+    }
+
+    async fn execute_with_timeout(
+        &self,
+        reconcile: &Reconcile<'_>,
+        action: &Action,
+        state: &mut ClusterState,
+    ) -> Result<Step, Error> {
+        let key = if needs_key(action) {
+            match tokio::time::timeout(KEY_TIMEOUT, self.keys.take()).await {
+                Ok(key) => Some(key.ok_or(Error::NotLeading)?.map_err(Error::Minting)?),
+                Err(_elapsed) => return Ok(Step::WaitsForKey),
+            }
+        } else {
+            None
+        };
+        let started = monotonic();
+        let result = if self.leader.allows(started, WRITE_TIMEOUT) {
+            let future = Box::pin(self.execute_action(reconcile, action, (key, state)));
+            match tokio::time::timeout(WRITE_TIMEOUT, future).await {
+                Ok(result) => result,
+                Err(_elapsed) => {
+                    let call = format!("{} {}", action.kind(), action.subject());
+                    Err(CallError::Timeout {
+                        call,
+                        limit: WRITE_TIMEOUT,
+                    }
+                    .into())
+                }
+            }
+        } else {
+            Err(Error::NotLeading)
+        };
+        let outcome = match &result {
+            Ok(()) => ActionOutcome::Done,
+            Err(Error::NotLeading) => ActionOutcome::NotLeading,
+            Err(error) => ActionOutcome::Failed(error.class()),
+        };
+        let elapsed = monotonic().saturating_duration_since(started);
+        self.metrics.acted(action.kind(), elapsed, outcome);
+        result.map(|()| Step::Done)
+    }
+
+    async fn execute_action(
+        &self,
+        reconcile: &Reconcile<'_>,
+        action: &Action,
+        (key, state): (Option<ServiceAccountKeys>, &mut ClusterState),
+    ) -> Result<(), Error> {
+        match action {
+            Action::AddFinalizer => self.add_finalizer(reconcile).await,
+            Action::RemoveFinalizer => self.remove_finalizer(reconcile).await,
+            Action::RecordOrdinals(_) | Action::RecordDeparture { .. } => {
+                self.write_status(reconcile.scope, reconcile.status, state)
+                    .await
+            }
+            Action::SetServing { pod, out_since, .. } => {
+                self.set_serving(reconcile, pod, *out_since).await
+            }
+            Action::RuleOutMigration { pod, .. } => self.rule_out_migration(reconcile, pod).await,
+            Action::MoveLeader { from, to } => self.move_leader(reconcile, from, *to).await,
+            Action::MintAuthority {
+                authority: ca,
+                metadata,
+            } => self.create_ca(reconcile, (*ca, key), metadata).await,
+            Action::MintKubeconfig {
+                endpoint,
+                metadata,
+                former: previous,
+            } => {
+                self.issue_kubeconfig(reconcile, (endpoint, previous.as_ref()), metadata)
+                    .await
+            }
+            Action::Create(object) => self.create(reconcile, object).await,
+            Action::Apply(object) => self.apply(reconcile, object).await,
+            Action::WriteUserData(request) => self.write_user_data(reconcile, request).await,
+            Action::ScrubUserData {
+                machine,
+                role,
+                secret,
+            } => {
+                self.scrub_user_data(reconcile, (machine, *role), secret)
+                    .await
+            }
+            Action::Delete { object, why: _ } => self.delete(reconcile, object).await,
+            Action::RetainDisk { object, labels } => self.retain(reconcile, object, labels).await,
+            Action::RemoveEtcdMember { id, machine } => {
+                self.remove_etcd_member(reconcile, *id, machine).await
+            }
+            Action::ExtendToken { .. }
+            | Action::DeleteToken { .. }
+            | Action::LabelNode { .. }
+            | Action::SetDrain { .. }
+            | Action::Evict { .. }
+            | Action::DeleteNode { .. }
+            | Action::WriteConfiguration { .. }
+            | Action::MoveEndpoint { .. }
+            | Action::UpgradeAddons { .. }
+            | Action::ApplyCni { .. } => self.execute_in_guest(reconcile, action, state).await,
+        }
+    }
+
+    async fn execute_in_guest(
+        &self,
+        reconcile: &Reconcile<'_>,
+        action: &Action,
+        state: &mut ClusterState,
+    ) -> Result<(), Error> {
+        // Even a failed write may have changed the guest.
+        self.memories.invalidate(reconcile.scope.key);
+        let target = api_client_key(reconcile.scope, reconcile.observed)
+            .ok_or_else(|| Error::Gone("the guest no longer has an endpoint".to_owned()))?;
+        let guest = self.guest_api(&target);
+        match action {
+            Action::ExtendToken { token } => {
+                let expires = reconcile.now.as_second() + guestcluster_bootstrap::TOKEN_LIFETIME;
+                guest.extend_token(token, expires).await
+            }
+            Action::DeleteToken { token } => guest.delete_token(token).await,
+            Action::LabelNode {
+                node,
+                labels,
+                taint_control_plane,
+            } => guest.label_node(node, labels, *taint_control_plane).await,
+            Action::ApplyCni { digest: _, objects } => guest.apply(objects).await,
+            Action::WriteConfiguration {
+                digest,
+                endpoint,
+                names,
+            } => {
+                let text = configuration(reconcile.scope.desired, endpoint, names)?;
+                guest.write_configuration(digest, &text).await
+            }
+            Action::MoveEndpoint { server } => guest.move_endpoint(server).await,
+            Action::UpgradeAddons { .. } => guest.sync_addons(reconcile.scope.desired).await,
+            Action::SetDrain { node, uid, since } => guest.set_drain(node, uid, *since).await,
+            Action::DeleteNode { node, uid } => guest.delete_node(node, uid).await,
+            Action::Evict { pods, .. } => evict(&guest, pods, state).await,
+            Action::AddFinalizer
+            | Action::RemoveFinalizer
+            | Action::RecordOrdinals(_)
+            | Action::MintAuthority { .. }
+            | Action::MintKubeconfig { .. }
+            | Action::Create(_)
+            | Action::Apply(_)
+            | Action::WriteUserData(_)
+            | Action::ScrubUserData { .. }
+            | Action::Delete { .. }
+            | Action::RetainDisk { .. }
+            | Action::RecordDeparture { .. }
+            | Action::SetServing { .. }
+            | Action::RuleOutMigration { .. }
+            | Action::MoveLeader { .. }
+            | Action::RemoveEtcdMember { .. } => Err(Error::Malformed(format!(
+                "{} is not a guest action",
+                action.kind()
+            ))),
+        }
+    }
+
+    async fn add_finalizer(&self, reconcile: &Reconcile<'_>) -> Result<(), Error> {
+        let (api, cluster) = (self.clusters(reconcile), reconcile.scope.cluster);
+        if let Some(written) = self
+            .writer
+            .add_finalizer(&api, cluster, labels::FINALIZER)
+            .await?
+        {
+            self.ledger
+                .wrote(reconcile.scope.key, &written, monotonic());
+        }
+        Ok(())
+    }
+
+    async fn remove_finalizer(&self, reconcile: &Reconcile<'_>) -> Result<(), Error> {
+        let (api, cluster) = (self.clusters(reconcile), reconcile.scope.cluster);
+        let removed = self
+            .writer
+            .remove_finalizer(&api, cluster, labels::FINALIZER)
+            .await?;
+        match removed {
+            // Removing the last finalizer deletes the object.
+            Some(written) if written.finalizers().is_empty() => {
+                self.ledger
+                    .removed(reconcile.scope.key, &written, monotonic());
+            }
+            Some(written) => self
+                .ledger
+                .wrote(reconcile.scope.key, &written, monotonic()),
+            None => {}
+        }
+        Ok(())
+    }
+
+    fn clusters(&self, reconcile: &Reconcile<'_>) -> Api<GuestCluster> {
+        Api::namespaced(self.client.clone(), &reconcile.scope.key.namespace)
+    }
+}
+
+/// The name of the golden image that the action creates.
+fn created_image(action: &Action) -> Option<&String> {
+    let Action::Create(object) = action else {
+        return None;
+    };
+    (object.body["metadata"]["labels"][labels::DISK] == labels::DISK_GOLDEN).then_some(&object.name)
+}
+
+/// Evicts Pods and records denials.
+async fn evict(
+    guest: &GuestApi<'_>,
+    pods: &[GuestPod],
+    state: &mut ClusterState,
+) -> Result<(), Error> {
+    for pod in pods {
+        let denial = guest.evict(pod).await?;
+        state.record_eviction(pod, denial, monotonic());
+    }
+    Ok(())
+}
+
+/// Returns whether later actions may depend on this action.
+///
+/// A guest webhook may deny labelling, uncordoning or deleting a Node until later actions create a
+/// machine. A new Service's IP is first used by the next plan, and a recreated Service may be
+/// denied its old IP.
+fn is_prerequisite(action: &Action) -> bool {
+    match action {
+        Action::LabelNode { .. }
+        | Action::DeleteNode { .. }
+        | Action::SetDrain { since: None, .. } => false,
+        Action::Create(object) => object.kind != Kind::Service,
+        _ => true,
+    }
+}
+
+/// Key generation is slow, so the key is fetched before the action's timeout starts.
+fn needs_key(action: &Action) -> bool {
+    matches!(
+        action,
+        Action::MintAuthority {
+            authority: CaKind::ServiceAccount,
+            ..
+        }
+    )
+}
+
+/// Returns the names under which the planner looks up a conflict: the object's and its machine's.
+fn conflict_names(action: &Action, cluster: &str) -> Vec<String> {
+    match action {
+        Action::MintAuthority { authority: ca, .. } => vec![ca.secret(cluster)],
+        Action::MintKubeconfig { .. } => vec![names::secrets::kubeconfig(cluster)],
+        Action::WriteUserData(request) => {
+            vec![
+                names::user_data_secret(&request.machine),
+                request.machine.clone(),
+            ]
+        }
+        Action::Create(object) | Action::Apply(object) => {
+            let label = object.body.get("metadata").and_then(|m| m.get("labels"));
+            let machine = label.and_then(|labels| labels.get(labels::MACHINE)?.as_str());
+            [Some(object.name.clone()), machine.map(str::to_owned)]
+                .into_iter()
+                .flatten()
+                .collect()
+        }
+        Action::AddFinalizer
+        | Action::RemoveFinalizer
+        | Action::RecordOrdinals(_)
+        | Action::ScrubUserData { .. }
+        | Action::ExtendToken { .. }
+        | Action::DeleteToken { .. }
+        | Action::LabelNode { .. }
+        | Action::ApplyCni { .. }
+        | Action::RecordDeparture { .. }
+        | Action::SetServing { .. }
+        | Action::RuleOutMigration { .. }
+        | Action::MoveLeader { .. }
+        | Action::SetDrain { .. }
+        | Action::Evict { .. }
+        | Action::DeleteNode { .. }
+        | Action::WriteConfiguration { .. }
+        | Action::MoveEndpoint { .. }
+        | Action::UpgradeAddons { .. }
+        | Action::RemoveEtcdMember { .. }
+        | Action::Delete { .. }
+        | Action::RetainDisk { .. } => Vec::new(),
+    }
+}

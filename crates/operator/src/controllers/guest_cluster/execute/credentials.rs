@@ -1,0 +1,178 @@
+//! Creates a cluster's CA Secrets and admin kubeconfig.
+
+use guestcluster_api::labels;
+use guestcluster_pki::{
+    ADMIN_LIFETIME, CA_LIFETIME, CLUSTER_SECRET_TYPE, CaKind as Signer, CertificateAuthority,
+    ClientProfile, EncryptionKey, Kubeconfig, SecretData, ServiceAccountKeys, Validity,
+};
+use guestcluster_planner::action::{CaKind, VersionedRef};
+use guestcluster_planner::decide::endpoint::server;
+use guestcluster_shell::clock::monotonic;
+use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::api::rbac::v1::Role;
+use k8s_openapi::jiff::SignedDuration;
+use kube::core::PartialObjectMeta;
+use rand::RngCore;
+use serde_json::{Value, json};
+use zeroize::Zeroizing;
+
+use super::super::{Context, Reconcile};
+use crate::error::Error;
+use crate::secrets::body::secret_body;
+
+const MAX_KUBECONFIG_LIFETIME: SignedDuration = SignedDuration::from_secs(ADMIN_LIFETIME);
+
+impl Context {
+    /// Creates a CA or key Secret. An existing Secret is never overwritten.
+    pub(super) async fn create_ca(
+        &self,
+        reconcile: &Reconcile<'_>,
+        (ca, key): (CaKind, Option<ServiceAccountKeys>),
+        metadata: &Value,
+    ) -> Result<(), Error> {
+        let validity = Validity::starting(reconcile.now.as_second(), CA_LIFETIME);
+        let generate = |signer| {
+            CertificateAuthority::generate(signer, validity)
+                .map(|ca| ca.to_secret())
+                .map_err(Error::Minting)
+        };
+        let data = match ca {
+            CaKind::Kubernetes => generate(Signer::Kubernetes)?,
+            CaKind::Etcd => generate(Signer::Etcd)?,
+            CaKind::FrontProxy => generate(Signer::FrontProxy)?,
+            CaKind::EncryptionKey => {
+                let mut bytes = Zeroizing::new([0; EncryptionKey::LENGTH]);
+                rand::rngs::OsRng.fill_bytes(bytes.as_mut());
+                EncryptionKey::from_entropy(bytes).to_secret()
+            }
+            CaKind::ServiceAccount => {
+                let missing = || Error::Malformed("no service-account key was prepared".to_owned());
+                key.ok_or_else(missing)?.to_secret()
+            }
+        };
+        self.create_secret(reconcile, (metadata, CLUSTER_SECRET_TYPE), &data)
+            .await
+            .map(drop)
+    }
+
+    /// Writes the admin kubeconfig. Its reader Role is created first, so the Secret never lacks it.
+    pub(super) async fn issue_kubeconfig(
+        &self,
+        reconcile: &Reconcile<'_>,
+        (endpoint, previous): (&(String, u16), Option<&VersionedRef>),
+        metadata: &Value,
+    ) -> Result<(), Error> {
+        let cluster = &reconcile.scope.desired.identity.name;
+        let ca = self.read_ca(reconcile, CaKind::Kubernetes).await?;
+        let lifetime = reconcile.scope.desired.certificate_life.as_secs();
+        let validity = Validity::starting(reconcile.now.as_second(), lifetime.min(ADMIN_LIFETIME));
+        let credentials = ca
+            .issue_client(ClientProfile::Admin, validity)
+            .map_err(Error::Minting)?;
+        let address = server(endpoint);
+        let server = format!("https://{address}");
+        let kubeconfig = Kubeconfig {
+            cluster,
+            server: &server,
+            authority: ca.certificate(),
+            credentials: &credentials,
+        };
+        let data = kubeconfig.render().map_err(Error::Minting)?.to_secret();
+        let mut metadata = metadata.clone();
+        let renew_at = reconcile.now
+            + reconcile
+                .scope
+                .desired
+                .certificate_life
+                .min(MAX_KUBECONFIG_LIFETIME)
+                * 2
+                / 3;
+        metadata["annotations"][labels::RENEW_AT] = json!(renew_at.to_string());
+        metadata["annotations"][labels::SERVER] = json!(address);
+        // A kubeconfig adopted from Cluster API has no Role yet.
+        self.create_reader_role(reconcile, &metadata).await?;
+        if let Some(previous) = previous {
+            return self
+                .replace_kubeconfig(reconcile, (metadata, previous), &data)
+                .await;
+        }
+        self.create_secret(reconcile, (&metadata, CLUSTER_SECRET_TYPE), &data)
+            .await
+            .map(drop)
+    }
+
+    /// Overwrites the kubeconfig, with UID and resourceVersion preconditions.
+    async fn replace_kubeconfig(
+        &self,
+        reconcile: &Reconcile<'_>,
+        (mut metadata, previous): (Value, &VersionedRef),
+        data: &SecretData,
+    ) -> Result<(), Error> {
+        metadata["uid"] = json!(previous.uid);
+        metadata["resourceVersion"] = json!(previous.resource_version);
+        let body = secret_body(metadata, CLUSTER_SECRET_TYPE, data);
+        let api = self.api::<PartialObjectMeta<Secret>>(reconcile);
+        let written = self.writer.apply(&api, &body).await?;
+        self.ledger
+            .wrote(reconcile.scope.key, &written, monotonic());
+        Ok(())
+    }
+
+    /// Creates a Role that can read only this Secret. It is unwatched and garbage-collected.
+    async fn create_reader_role(
+        &self,
+        reconcile: &Reconcile<'_>,
+        secret: &Value,
+    ) -> Result<(), Error> {
+        let body = json!({
+            "apiVersion": "rbac.authorization.k8s.io/v1",
+            "kind": "Role",
+            "metadata": secret,
+            "rules": [{
+                "apiGroups": [""],
+                "resources": ["secrets"],
+                "resourceNames": [secret["name"]],
+                "verbs": ["get"],
+            }],
+        });
+        let api = self.api::<PartialObjectMeta<Role>>(reconcile);
+        self.writer.create(&api, &body).await?;
+        Ok(())
+    }
+
+    /// Creates a Secret. Returns `false` if it already existed.
+    pub(super) async fn create_secret(
+        &self,
+        reconcile: &Reconcile<'_>,
+        (metadata, type_): (&Value, &'static str),
+        data: &SecretData,
+    ) -> Result<bool, Error> {
+        let body = secret_body(metadata.clone(), type_, data);
+        let api = self.api::<PartialObjectMeta<Secret>>(reconcile);
+        self.create_with(reconcile, &api, &body).await
+    }
+
+    pub(super) async fn read_ca(
+        &self,
+        reconcile: &Reconcile<'_>,
+        ca: CaKind,
+    ) -> Result<CertificateAuthority, Error> {
+        let (secret, data) = self.read_ca_secret(reconcile, ca).await?;
+        CertificateAuthority::from_secret(&data)
+            .map_err(|source| Error::DamagedSecret { secret, source })
+    }
+
+    /// Returns the name and data of a CA or key Secret.
+    pub(super) async fn read_ca_secret(
+        &self,
+        reconcile: &Reconcile<'_>,
+        ca: CaKind,
+    ) -> Result<(String, SecretData), Error> {
+        let name = ca.secret(&reconcile.scope.desired.identity.name);
+        let data = self
+            .secrets
+            .read(&reconcile.scope.key.namespace, &name)
+            .await?;
+        Ok((name, data))
+    }
+}

@@ -1,0 +1,197 @@
+//! Writes user-data Secrets, and scrubs their keys and token after bootstrap.
+
+use guestcluster_api::labels::{self, Role};
+use guestcluster_api::names;
+use guestcluster_bootstrap::{Options, Secrets, TOKEN_LIFETIME, render_with, scrubbed};
+use guestcluster_pki::{BootstrapToken, ClusterPki, EncryptionKey, ServiceAccountKeys};
+use guestcluster_planner::action::{CaKind, FirstBoot, UserData, VersionedRef};
+use guestcluster_planner::decide::endpoint::server;
+use guestcluster_shell::clock::monotonic;
+use k8s_openapi::api::core::v1::Secret;
+use kube::Api;
+use kube::core::PartialObjectMeta;
+use rand::RngCore;
+use serde_json::{Value, json};
+use tracing::debug;
+use zeroize::Zeroizing;
+
+use super::super::observe::api_client_key;
+use super::super::{Context, Reconcile};
+use super::machine_config::{machine_config, render_error, restart_config};
+use crate::error::Error;
+use crate::secrets::body::secret_body;
+
+const OPAQUE: &str = "Opaque";
+
+enum MachinePki {
+    ControlPlane(Box<ClusterPki>),
+    Worker(Box<guestcluster_pki::CertificateAuthority>),
+}
+
+impl Context {
+    /// Creates a machine's user-data Secret. The join token is created first, so that no machine
+    /// boots with an invalid token. If the Secret fails, the token expires.
+    pub(super) async fn write_user_data(
+        &self,
+        reconcile: &Reconcile<'_>,
+        request: &UserData,
+    ) -> Result<(), Error> {
+        let config = machine_config(reconcile.scope.desired, request)?;
+        let token = generate_token()?;
+        let machine_pki = self.read_machine_pki(reconcile, request.boot).await?;
+        let secrets = match &machine_pki {
+            MachinePki::ControlPlane(pki) => Secrets::ControlPlane { pki, token: &token },
+            MachinePki::Worker(ca) => Secrets::Worker {
+                authority: ca.certificate(),
+                token: &token,
+            },
+        };
+        let options = self.machine_options(reconcile, request).await?;
+        let user_data = render_with(&config, &options, &secrets)
+            .map_err(|error| render_error(&request.machine, &error))?;
+        let joins = request.boot != FirstBoot::Init;
+        if joins {
+            self.create_token(reconcile, &token, &request.machine)
+                .await?;
+        }
+        let metadata = secret_metadata(request, token.id());
+        let created = self
+            .create_secret(reconcile, (&metadata, OPAQUE), &user_data.to_secret())
+            .await?;
+        if !created && joins {
+            self.delete_unused_token(reconcile, token.id()).await;
+        }
+        Ok(())
+    }
+
+    /// Replaces a machine's user-data with a version without secrets.
+    pub(super) async fn scrub_user_data(
+        &self,
+        reconcile: &Reconcile<'_>,
+        (machine, role): (&str, Role),
+        secret: &VersionedRef,
+    ) -> Result<(), Error> {
+        let config = restart_config(reconcile, machine, role)?;
+        let user_data = scrubbed(&config).map_err(|error| render_error(machine, &error))?;
+        let mut metadata = json!({
+            "name": secret.name,
+            "uid": secret.uid,
+            "resourceVersion": secret.resource_version,
+            "annotations": { labels::SCRUBBED: "true" },
+        });
+        // Server-side apply drops omitted fields.
+        let previous = reconcile.observed.secrets.get(&secret.name);
+        if let Some(server) = previous.and_then(|secret| secret.server.as_ref()) {
+            metadata["annotations"][labels::SERVER] = json!(server);
+        }
+        let data = user_data.to_secret();
+        let body = secret_body(metadata, OPAQUE, &data);
+        let api = Api::<PartialObjectMeta<Secret>>::namespaced(
+            self.client.clone(),
+            &reconcile.scope.key.namespace,
+        );
+        let written = self.writer.apply(&api, &body).await?;
+        self.ledger
+            .wrote(reconcile.scope.key, &written, monotonic());
+        Ok(())
+    }
+
+    async fn machine_options(
+        &self,
+        reconcile: &Reconcile<'_>,
+        request: &UserData,
+    ) -> Result<Options, Error> {
+        let desired = reconcile.scope.desired;
+        let pool = desired
+            .pool(&request.pool)
+            .ok_or_else(|| Error::Gone(format!("pool {} does not exist", request.pool)))?;
+        // If a source has changed since the plan, the next check reports it.
+        let options = self
+            .bootstrap_options(desired, pool, Some(&request.endpoint.0))
+            .await?;
+        let mut options = options.map_err(Error::Gone)?;
+        if options.api_server.encryption_at_rest {
+            let (secret, data) = self
+                .read_ca_secret(reconcile, CaKind::EncryptionKey)
+                .await?;
+            let key = EncryptionKey::from_secret(&data)
+                .map_err(|source| Error::DamagedSecret { secret, source })?;
+            options.api_server.encryption_key = Some(key);
+        }
+        if request.boot != FirstBoot::Init {
+            let service = reconcile
+                .observed
+                .services
+                .get(&names::endpoint_service(&desired.identity.name));
+            let ip = service.and_then(|service| service.cluster_ip.as_ref());
+            options.cluster_ip_probe =
+                ip.and_then(|ip| format!("{ip}:{}", desired.endpoint().port).parse().ok());
+        }
+        Ok(options)
+    }
+
+    async fn read_machine_pki(
+        &self,
+        reconcile: &Reconcile<'_>,
+        boot: FirstBoot,
+    ) -> Result<MachinePki, Error> {
+        let read = |ca| self.read_ca(reconcile, ca);
+        if boot == FirstBoot::JoinWorker {
+            return Ok(MachinePki::Worker(Box::new(
+                read(CaKind::Kubernetes).await?,
+            )));
+        }
+        let (kubernetes, etcd, front_proxy, (secret, keys)) = futures::try_join!(
+            read(CaKind::Kubernetes),
+            read(CaKind::Etcd),
+            read(CaKind::FrontProxy),
+            self.read_ca_secret(reconcile, CaKind::ServiceAccount),
+        )?;
+        let service_account = ServiceAccountKeys::from_secret(&keys)
+            .map_err(|source| Error::DamagedSecret { secret, source })?;
+        Ok(MachinePki::ControlPlane(Box::new(ClusterPki {
+            kubernetes,
+            etcd,
+            front_proxy,
+            service_account,
+        })))
+    }
+
+    async fn create_token(
+        &self,
+        reconcile: &Reconcile<'_>,
+        token: &BootstrapToken,
+        machine: &str,
+    ) -> Result<(), Error> {
+        self.memories.invalidate(reconcile.scope.key);
+        let target = api_client_key(reconcile.scope, reconcile.observed)
+            .ok_or_else(|| Error::Gone("the guest no longer has an endpoint".to_owned()))?;
+        self.guest_api(&target)
+            .create_token(token, machine, reconcile.now.as_second() + TOKEN_LIFETIME)
+            .await
+    }
+
+    /// Best effort: the token expires anyway.
+    async fn delete_unused_token(&self, reconcile: &Reconcile<'_>, id: &str) {
+        let Some(target) = api_client_key(reconcile.scope, reconcile.observed) else {
+            return;
+        };
+        if let Err(error) = self.guest_api(&target).delete_token(id).await {
+            debug!(%error, "cannot delete unused bootstrap token");
+        }
+    }
+}
+
+fn generate_token() -> Result<BootstrapToken, Error> {
+    let mut entropy = Zeroizing::new([0_u8; BootstrapToken::ENTROPY]);
+    rand::rngs::OsRng.fill_bytes(entropy.as_mut());
+    BootstrapToken::from_entropy(entropy.as_ref()).map_err(Error::Minting)
+}
+
+fn secret_metadata(request: &UserData, token: &str) -> Value {
+    let mut metadata = request.metadata.clone();
+    metadata["annotations"][labels::SERVER] = json!(server(&request.endpoint));
+    metadata["annotations"][labels::TOKEN_ID] = json!(token);
+    metadata["annotations"][labels::SCRUBBED] = json!("false");
+    metadata
+}

@@ -1,0 +1,155 @@
+//! Reads node files from labelled Secrets and ConfigMaps.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use guestcluster_api::labels;
+use guestcluster_api::spec::{KeyRef, NodeFile};
+use guestcluster_bootstrap::Options;
+use guestcluster_planner::desired::Pool;
+use guestcluster_planner::{Desired, render};
+use guestcluster_shell::clock::monotonic;
+use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+use kube::{Api, Resource, ResourceExt};
+use tracing::debug;
+
+use super::Context;
+use crate::controllers::guest_cluster::state::ClusterState;
+use crate::error::Error;
+
+/// The sources are not watched, so they are read again after this long.
+const RECHECK_AFTER: Duration = Duration::from_secs(10);
+
+/// A value, or what the user must fix.
+type Checked<T> = Result<T, String>;
+
+impl Context {
+    /// Why user-data cannot be rendered, by pool. A pool keeps its last result if a read fails.
+    pub(super) async fn check_user_data(
+        &self,
+        desired: &Desired,
+        state: &mut ClusterState,
+    ) -> BTreeMap<String, String> {
+        let (generation, now) = (desired.identity.generation, monotonic());
+        let is_fresh = state.user_data_checked.is_some_and(|(checked, at)| {
+            checked == generation && now.saturating_duration_since(at) < RECHECK_AFTER
+        });
+        if !is_fresh {
+            state.user_data_checked = Some((generation, now));
+            for pool in &desired.pools {
+                match self.bootstrap_options(desired, pool, None).await {
+                    Ok(Ok(_)) => drop(state.user_data_errors.remove(&pool.name)),
+                    Ok(Err(reason)) => {
+                        drop(state.user_data_errors.insert(pool.name.clone(), reason))
+                    }
+                    Err(error) => debug!(%error, pool = pool.name, "cannot read node files"),
+                }
+            }
+        }
+        state.user_data_errors.clone()
+    }
+
+    /// A pool's bootstrap options, with the content of all its files.
+    pub(super) async fn bootstrap_options(
+        &self,
+        desired: &Desired,
+        pool: &Pool,
+        endpoint_host: Option<&str>,
+    ) -> Result<Checked<Options>, Error> {
+        let mut options = render::bootstrap_options(desired, pool, endpoint_host);
+        for file in pool.node.files.iter().filter(|file| file.content.is_none()) {
+            match self.read_file(&desired.identity.namespace, file).await? {
+                Ok(content) => options.files.push(render::node_file(file, content)),
+                Err(reason) => return Ok(Err(format!("file {}: {reason}", file.path))),
+            }
+        }
+        Ok(options
+            .check_size()
+            .map(|()| options)
+            .map_err(|error| error.to_string()))
+    }
+
+    async fn read_file(&self, namespace: &str, file: &NodeFile) -> Result<Checked<Vec<u8>>, Error> {
+        let client = self.client.clone();
+        Ok(if let Some(source) = &file.secret_key_ref {
+            let secret = self
+                .writer
+                .read(&Api::namespaced(client, namespace), &source.name)
+                .await?;
+            content(secret, source, secret_value)
+        } else if let Some(source) = &file.config_map_key_ref {
+            let map = self
+                .writer
+                .read(&Api::namespaced(client, namespace), &source.name)
+                .await?;
+            content(map, source, config_map_value)
+        } else {
+            Err("set content, secretKeyRef or configMapKeyRef".to_owned())
+        })
+    }
+}
+
+fn secret_value(secret: Secret, key: &str) -> Option<Vec<u8>> {
+    Some(secret.data?.remove(key)?.0)
+}
+
+fn config_map_value(map: ConfigMap, key: &str) -> Option<Vec<u8>> {
+    let text = map.data.and_then(|mut data| data.remove(key));
+    text.map(String::into_bytes)
+        .or_else(|| Some(map.binary_data?.remove(key)?.0))
+}
+
+/// Without the label check, a tenant could copy any Secret of the namespace to a node. A missing and
+/// an unlabelled object get the same message, so that status reveals no names.
+fn content<K: Resource<DynamicType = ()>>(
+    object: Option<K>,
+    source: &KeyRef,
+    value: fn(K, &str) -> Option<Vec<u8>>,
+) -> Checked<Vec<u8>> {
+    let (kind, KeyRef { name, key }, label) = (K::kind(&()), source, labels::NODE_FILES);
+    let object = object
+        .filter(|object| {
+            object
+                .labels()
+                .get(label)
+                .is_some_and(|value| value == "true")
+        })
+        .ok_or_else(|| format!("{kind} {name} does not exist or lacks the label {label}=true"))?;
+    value(object, key).ok_or_else(|| format!("{kind} {name} has no key {key}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    fn source(key: &str) -> KeyRef {
+        KeyRef {
+            name: "a".to_owned(),
+            key: key.to_owned(),
+        }
+    }
+
+    #[test]
+    fn an_unlabelled_secret_is_treated_like_a_missing_one() {
+        let secret = from_value(json!({ "metadata": {}, "data": { "k": "AP8=" } })).unwrap();
+        let unlabelled = content(Some(secret), &source("k"), secret_value).unwrap_err();
+        assert!(unlabelled.contains("guestcluster.dev/node-files=true"));
+        assert_eq!(content(None, &source("k"), secret_value), Err(unlabelled));
+    }
+
+    #[test]
+    fn a_config_map_provides_text_and_binary_keys() {
+        let map: ConfigMap = from_value(json!({
+            "metadata": { "labels": { labels::NODE_FILES: "true" } },
+            "data": { "text": "a\r\n" },
+            "binaryData": { "binary": "AP8=" },
+        }))
+        .unwrap();
+        let read = |key| content(Some(map.clone()), &source(key), config_map_value);
+        assert_eq!(read("text").unwrap(), b"a\r\n");
+        assert_eq!(read("binary").unwrap(), [0, 255]);
+        assert_eq!(read("other").unwrap_err(), "ConfigMap a has no key other");
+    }
+}

@@ -1,0 +1,239 @@
+//! Builds a GuestCluster's observed state from the stores and guest probes.
+
+mod ca_secrets;
+mod certificates;
+mod consoles;
+mod convert;
+mod infra;
+mod probes;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use guestcluster_api::{GuestCluster, labels};
+use guestcluster_foreign::core::{ClaimRef, LauncherPod, SlimVolume};
+use guestcluster_foreign::kubevirt::VirtualMachineInstance;
+use guestcluster_planner::desired::Settings;
+use guestcluster_planner::inventory;
+use guestcluster_planner::observed::{Disk, Meta, Observed, Volume};
+use guestcluster_planner::{Desired, render};
+use guestcluster_shell::NamespacedName;
+use guestcluster_shell::clock::monotonic;
+use kube::api::ObjectMeta;
+use kube::core::PartialObjectMeta;
+use kube::{Resource, ResourceExt};
+
+use super::Context;
+use crate::cache::stores::{Stores, cluster_of, of_cluster, policies_of};
+use crate::controllers::guest_cluster::state::ClusterState;
+
+pub(super) use probes::{api_client_key, etcd_endpoints};
+
+/// The cluster being reconciled.
+pub(super) struct Scope<'a> {
+    pub(super) key: &'a NamespacedName,
+    pub(super) cluster: &'a GuestCluster,
+    pub(super) desired: &'a Desired,
+}
+
+impl Context {
+    /// Observes a cluster. Never fails: unreadable state is reported as unknown.
+    pub(super) async fn observe(&self, scope: &Scope<'_>, state: &mut ClusterState) -> Observed {
+        let mut observed = from_stores(&self.stores, scope);
+        observed.infra = infra::infra(&self.stores, &self.settings, scope);
+        observed.fleet = self.forecast.view(scope.key);
+        observed.taken = state.name_conflicts(monotonic());
+        let rejected = state.rejected_images.iter();
+        observed.rejected_images = rejected
+            .map(|(name, (reason, _))| (name.clone(), reason.clone()))
+            .collect();
+        observed.user_data_errors = self.check_user_data(scope.desired, state).await;
+        observed.damaged_secrets = self.validate_ca_secrets(scope, &observed, state).await;
+        Box::pin(self.probe(scope, &mut observed, state)).await;
+        observed.consoles = self.read_consoles(scope, &observed, state).await;
+        observed
+    }
+}
+
+fn from_stores(stores: &Stores, scope: &Scope<'_>) -> Observed {
+    let (key, uid) = (scope.key, &*scope.desired.identity.uid);
+    let launchers = launchers(stores, key, uid);
+    let vmi = |vmi: &VirtualMachineInstance| {
+        let pods = launchers.get(&vmi.name_any());
+        convert::instance(vmi, pods.and_then(|pods| launcher_of(vmi, pods)))
+    };
+    let mut disks = convert::by_name(&of_cluster(&stores.disks, key, uid), convert::disk);
+    for name in render::golden_names(scope.desired) {
+        let image = stores
+            .disks
+            .get(&NamespacedName::new(&key.namespace, &name));
+        disks.extend(image.map(|image| (name, convert::disk(&image))));
+    }
+    let slices = of_cluster(&stores.slices, key, uid);
+    // Kubernetes creates the endpoint Service's slices and copies the Service's labels to them.
+    let (own, endpoint): (Vec<_>, Vec<_>) = slices
+        .into_iter()
+        .partition(|slice| slice.labels().contains_key(labels::MACHINE));
+    let serving = endpoint
+        .iter()
+        .flat_map(|slice| convert::ready_addresses(slice));
+    Observed {
+        secrets: convert::by_name(&of_cluster(&stores.secrets, key, uid), convert::secret),
+        services: convert::by_name(&of_cluster(&stores.services, key, uid), convert::service),
+        slices: convert::by_name(&own, convert::slice),
+        serving: serving.collect(),
+        claims: convert::by_name(&of_cluster(&stores.claims, key, uid), convert::meta),
+        retained: retained(stores, key),
+        volumes: volumes(stores, key, &disks),
+        vms: convert::by_name(&of_cluster(&stores.vms, key, uid), convert::vm),
+        instances: convert::by_name(&of_cluster(&stores.instances, key, uid), vmi),
+        migrations: convert::by_name(
+            &of_cluster(&stores.migrations, key, uid),
+            convert::migration,
+        ),
+        migration_policies: stores.migration_policies.is_ready().then(|| {
+            let policies = policies_of(&stores.migration_policies, key, uid);
+            convert::by_name(&policies, convert::migration_policy)
+        }),
+        image_shared: scope.desired.identity.deleting && image_shared(stores, scope),
+        stale_images: stale_images(stores, &key.namespace),
+        disks,
+        ..Observed::default()
+    }
+}
+
+/// Returns the machines whose disks were retained from earlier clusters with this name.
+fn retained(stores: &Stores, key: &NamespacedName) -> BTreeSet<String> {
+    let collect = |mut machines: BTreeSet<String>, pvc: &Arc<PartialObjectMeta<_>>| {
+        let is_retained = pvc.labels().contains_key(labels::RETAINED);
+        if is_retained && cluster_of(pvc.as_ref()).as_ref() == Some(key) {
+            machines.extend(pvc.labels().get(labels::MACHINE).cloned());
+        }
+        machines
+    };
+    stores.claims.fold(BTreeSet::new(), collect)
+}
+
+/// Returns the cluster's PVs by PVC name. Matches on `claimRef`, as a PVC may lack our labels.
+fn volumes(
+    stores: &Stores,
+    key: &NamespacedName,
+    disks: &BTreeMap<String, Disk>,
+) -> Option<BTreeMap<String, Volume>> {
+    let collect = |mut found: BTreeMap<String, Volume>, volume: &Arc<SlimVolume>| {
+        let pvc = volume.spec.claim_ref.as_ref();
+        let ours =
+            |pvc: &&ClaimRef| *pvc.namespace == *key.namespace && disks.contains_key(&pvc.name);
+        if let Some(pvc) = pvc.filter(ours) {
+            let (name, reach) = (volume.name_any(), convert::node_affinity(volume));
+            found.insert(pvc.name.clone(), Volume { name, reach });
+        }
+        found
+    };
+    let is_listed = stores.volumes.is_ready();
+    is_listed.then(|| stores.volumes.fold(BTreeMap::new(), collect))
+}
+
+fn launcher_of<'a>(
+    vmi: &VirtualMachineInstance,
+    pods: &'a [Arc<LauncherPod>],
+) -> Option<&'a LauncherPod> {
+    let status = vmi.status.as_ref();
+    let host = status.and_then(|status| status.node_name.as_deref());
+    let pods: Vec<_> = pods.iter().map(AsRef::as_ref).collect();
+    inventory::launcher(&pods, host)
+}
+
+/// Returns launcher Pods by machine, oldest first.
+fn launchers(
+    stores: &Stores,
+    key: &NamespacedName,
+    uid: &str,
+) -> BTreeMap<String, Vec<Arc<LauncherPod>>> {
+    let mut launchers = of_cluster(&stores.launchers, key, uid);
+    launchers.sort_by_key(|pod| pod.meta().creation_timestamp.as_ref().map(|time| time.0));
+    let mut by_machine: BTreeMap<String, Vec<_>> = BTreeMap::new();
+    for pod in launchers {
+        if let Some(machine) = convert::meta(pod.as_ref()).machine {
+            by_machine.entry(machine).or_default().push(pod);
+        }
+    }
+    by_machine
+}
+
+/// Returns whether another live cluster in the namespace uses the same golden image.
+fn image_shared(stores: &Stores, scope: &Scope<'_>) -> bool {
+    let golden = render::golden_names(scope.desired);
+    stores.clusters.fold(false, |shared, other| {
+        let meta = other.meta();
+        let neighbour = meta.namespace.as_deref() == Some(&*scope.key.namespace)
+            && meta.uid != scope.cluster.metadata.uid
+            && meta.deletion_timestamp.is_none();
+        shared
+            || neighbour
+                && Desired::parse(other, &Settings::default())
+                    .is_ok_and(|other| !render::golden_names(&other).is_disjoint(&golden))
+    })
+}
+
+/// Returns the namespace's golden images that no spec references.
+fn stale_images(stores: &Stores, namespace: &str) -> BTreeMap<String, Meta> {
+    let in_namespace = |meta: &ObjectMeta| meta.namespace.as_deref() == Some(namespace);
+    let images = stores.disks.fold(BTreeMap::new(), |mut images, disk| {
+        let purpose = disk.labels().get(labels::DISK);
+        if in_namespace(disk.meta())
+            && purpose.is_some_and(|purpose| purpose == labels::DISK_GOLDEN)
+        {
+            images.insert(disk.name_any(), convert::meta(disk.as_ref()));
+        }
+        images
+    });
+    if images.len() < 2 {
+        return BTreeMap::new();
+    }
+    stores.clusters.fold(images, |mut stale, cluster| {
+        let desired = Desired::parse(cluster, &Settings::default());
+        match desired.map(|desired| render::golden_names(&desired)) {
+            Ok(used) if in_namespace(cluster.meta()) => {
+                stale.retain(|name, _| !used.contains(name));
+            }
+            // An invalid spec may reference any image.
+            Err(_) if in_namespace(cluster.meta()) => stale.clear(),
+            _ => {}
+        }
+        stale
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn picks_active_launcher_during_migration() {
+        let pod = |name: &str, host: &str| -> Arc<LauncherPod> {
+            let pod = json!({ "metadata": { "name": name }, "spec": { "nodeName": host } });
+            Arc::new(serde_json::from_value(pod).unwrap())
+        };
+        let pods = [
+            pod("first", "host-1"),
+            pod("again", "host-1"),
+            pod("target", "host-2"),
+        ];
+        let chosen = |host: Option<&str>| {
+            let status = json!({ "nodeName": host });
+            let vmi = json!({ "metadata": {}, "spec": {}, "status": status });
+            let vmi = serde_json::from_value(vmi).unwrap();
+            launcher_of(&vmi, &pods).unwrap().name_any()
+        };
+        assert_eq!(chosen(Some("host-1")), "again");
+        assert_eq!(chosen(Some("host-2")), "target");
+        assert_eq!(
+            chosen(None),
+            "target",
+            "an unscheduled VMI uses the newest Pod"
+        );
+    }
+}

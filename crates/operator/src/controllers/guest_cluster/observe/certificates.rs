@@ -1,0 +1,62 @@
+//! Reads the expiry and SANs of API server certificates.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use guestcluster_pki::SubjectAltName;
+use guestcluster_planner::Observed;
+use guestcluster_planner::decide::endpoint::canonical;
+use guestcluster_planner::observed::Certificate;
+use guestcluster_shell::clock::{Instant, monotonic};
+use k8s_openapi::jiff::Timestamp;
+
+use super::Scope;
+use super::probes::machine_client_keys;
+use crate::controllers::guest_cluster::Context;
+use crate::controllers::guest_cluster::state::ClusterState;
+
+/// Certificates are re-read because an administrator may renew them in place.
+const CACHE_TTL: Duration = Duration::from_secs(3600);
+
+impl Context {
+    /// Returns the serving certificate of each control-plane machine.
+    pub(super) async fn certificates(
+        &self,
+        scope: &Scope<'_>,
+        observed: &Observed,
+        state: &mut ClusterState,
+    ) -> BTreeMap<String, Certificate> {
+        let time = monotonic();
+        let is_expired =
+            |fetched_at: Instant| time.saturating_duration_since(fetched_at) >= CACHE_TTL;
+        state.certificates.retain(|machine, (fetched_at, _)| {
+            observed.vms.contains_key(machine) && !is_expired(*fetched_at)
+        });
+        for (machine, target) in machine_client_keys(scope.key, observed) {
+            let is_ready = observed.vms.get(&machine).is_some_and(|vm| vm.ready);
+            if !is_ready || state.certificates.contains_key(&machine) {
+                continue;
+            }
+            if let Ok(presented) = self.doors.certificate(&target).await
+                && let Some(certificate) = read_certificate(&presented)
+            {
+                state.certificates.insert(machine, (time, certificate));
+            }
+        }
+        let cached = state.certificates.iter();
+        cached
+            .map(|(machine, (_, certificate))| (machine.clone(), certificate.clone()))
+            .collect()
+    }
+}
+
+fn read_certificate(presented: &guestcluster_pki::Certificate) -> Option<Certificate> {
+    let names = presented.subject_alt_names().iter().map(|name| match name {
+        SubjectAltName::Dns(name) => canonical(name),
+        SubjectAltName::Ip(address) => address.to_string(),
+    });
+    Some(Certificate {
+        ends: Timestamp::from_second(presented.not_after()).ok()?,
+        names: names.collect(),
+    })
+}

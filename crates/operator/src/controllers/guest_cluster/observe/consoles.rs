@@ -1,0 +1,144 @@
+//! Reads the serial console of booting machines, the only diagnostics if one never joins.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use guestcluster_api::names;
+use guestcluster_bootstrap::console;
+use guestcluster_planner::Observed;
+use guestcluster_planner::observed::Vmi;
+use guestcluster_shell::clock::{Instant, monotonic};
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::LogParams;
+use kube::{Api, ResourceExt};
+use tracing::debug;
+
+use super::{Scope, launchers};
+use crate::controllers::guest_cluster::Context;
+use crate::controllers::guest_cluster::state::{ClusterState, Console};
+
+/// Container of a launcher Pod that writes the serial console to its log.
+const CONTAINER: &str = "guest-console-log";
+/// cloud-init and systemd log dozens of lines after bootstrap ends.
+const TAIL_LINES: i64 = 500;
+const INITIAL_DELAY: Duration = Duration::from_secs(15);
+const READ_INTERVAL: Duration = Duration::from_secs(10);
+
+impl Context {
+    /// Returns console lines by machine. A failed read keeps the previous lines.
+    pub(super) async fn read_consoles(
+        &self,
+        scope: &Scope<'_>,
+        observed: &Observed,
+        state: &mut ClusterState,
+    ) -> BTreeMap<String, Vec<String>> {
+        let time = monotonic();
+        let booting: BTreeMap<&String, &Vmi> = observed
+            .instances
+            .iter()
+            .filter(|(name, i)| is_booting(observed, name, i))
+            .collect();
+        state.consoles.retain(|machine, console| {
+            booting
+                .get(machine)
+                .is_some_and(|vmi| vmi.meta.uid == console.instance)
+        });
+        for (machine, vmi) in &booting {
+            state
+                .consoles
+                .entry((*machine).clone())
+                .or_insert_with(|| Console {
+                    instance: vmi.meta.uid.clone(),
+                    running_since: time,
+                    read: None,
+                    lines: Vec::new(),
+                });
+        }
+        if state.consoles.is_empty() {
+            return BTreeMap::new();
+        }
+        let pods = launchers(&self.stores, scope.key, &scope.desired.identity.uid);
+        let due = state.consoles.iter_mut().filter_map(|(machine, console)| {
+            Some((pods.get(machine)?.last()?.name_any(), console)).filter(|(_, c)| c.is_due(time))
+        });
+        // Read concurrently, because each read from a failed host times out.
+        let reads = due.map(|(pod, console)| async move {
+            console.read = Some(time);
+            if let Some(lines) = self.read_console(&scope.key.namespace, &pod).await {
+                console.lines = lines;
+            }
+        });
+        futures::future::join_all(reads).await;
+        let lines =
+            |(machine, console): (&String, &Console)| (machine.clone(), console.lines.clone());
+        state.consoles.iter().map(lines).collect()
+    }
+
+    async fn read_console(&self, namespace: &str, pod: &str) -> Option<Vec<String>> {
+        let api = Api::<Pod>::namespaced(self.client.clone(), namespace);
+        let params = LogParams {
+            container: Some(CONTAINER.to_owned()),
+            tail_lines: Some(TAIL_LINES),
+            ..LogParams::default()
+        };
+        let call = format!("read the console of {pod}");
+        match self
+            .guest_calls
+            .with_timeout(call, api.logs(pod, &params))
+            .await
+        {
+            Ok(log) => Some(console::excerpt(&log)),
+            Err(error) => {
+                debug!(%error, "cannot read console");
+                None
+            }
+        }
+    }
+}
+
+impl Console {
+    fn is_due(&self, time: Instant) -> bool {
+        let since = |then: Instant| time.saturating_duration_since(then);
+        since(self.running_since) >= INITIAL_DELAY
+            && self.read.is_none_or(|read| since(read) >= READ_INTERVAL)
+    }
+}
+
+fn is_booting(observed: &Observed, machine: &str, vmi: &Vmi) -> bool {
+    let user_data = observed.secrets.get(&names::user_data_secret(machine));
+    vmi.phase == "Running" && user_data.is_some_and(|secret| !secret.scrubbed)
+}
+
+#[cfg(test)]
+mod tests {
+    use guestcluster_planner::observed::Secret;
+
+    use super::*;
+
+    #[test]
+    fn boot_ends_when_user_data_is_scrubbed() {
+        let running = Vmi {
+            phase: "Running".to_owned(),
+            ..Vmi::default()
+        };
+        let mut observed = Observed::default();
+        assert!(!is_booting(&observed, "a-cp-1", &running), "no user-data");
+        observed
+            .secrets
+            .insert("a-cp-1-user-data".to_owned(), Secret::default());
+        assert!(is_booting(&observed, "a-cp-1", &running));
+        let scheduling = Vmi {
+            phase: "Scheduling".to_owned(),
+            ..Vmi::default()
+        };
+        assert!(!is_booting(&observed, "a-cp-1", &scheduling));
+        let scrubbed = Secret {
+            scrubbed: true,
+            ..Secret::default()
+        };
+        observed
+            .secrets
+            .insert("a-cp-1-user-data".to_owned(), scrubbed);
+        assert!(!is_booting(&observed, "a-cp-1", &running));
+    }
+}

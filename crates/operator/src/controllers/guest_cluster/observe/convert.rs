@@ -1,0 +1,308 @@
+//! Converts API objects to the planner's observed types.
+
+mod data_volume;
+mod migration;
+mod volume;
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
+use guestcluster_api::labels;
+use guestcluster_foreign::core::{LauncherPod, SlimService};
+use guestcluster_foreign::kubevirt::{InstanceInterface, VirtualMachine, VirtualMachineInstance};
+use guestcluster_planner::observed::{Launcher, Meta, Secret, Service, Slice, Vm, Vmi};
+use guestcluster_planner::render;
+use kube::{Resource, ResourceExt};
+
+pub(super) use data_volume::disk;
+pub(super) use migration::{migration, migration_policy};
+pub(super) use volume::node_affinity;
+
+use crate::cache::views::SlimSlice;
+
+pub(super) fn meta<K: Resource>(object: &K) -> Meta {
+    let meta = object.meta();
+    Meta {
+        uid: meta.uid.clone().unwrap_or_default(),
+        resource_version: meta.resource_version.clone().unwrap_or_default(),
+        deleting: meta.deletion_timestamp.is_some(),
+        created: meta.creation_timestamp.as_ref().map(|time| time.0),
+        machine: object.labels().get(labels::MACHINE).cloned(),
+        pool: object.labels().get(labels::POOL).cloned(),
+        adopted: object
+            .labels()
+            .get(labels::ADOPTED)
+            .is_some_and(|value| value == "true"),
+    }
+}
+
+pub(super) fn secret<K: Resource>(object: &K) -> Secret {
+    let annotations = object.annotations();
+    Secret {
+        meta: meta(object),
+        token_id: annotations.get(labels::TOKEN_ID).cloned(),
+        scrubbed: annotations
+            .get(labels::SCRUBBED)
+            .is_some_and(|value| value == "true"),
+        renew_at: annotations
+            .get(labels::RENEW_AT)
+            .and_then(|time| time.parse().ok()),
+        server: annotations.get(labels::SERVER).cloned(),
+    }
+}
+
+pub(super) fn service(object: &SlimService) -> Service {
+    let ingress = object.status.load_balancer.ingress.iter();
+    let node_port = object.spec.ports.first().and_then(|port| port.node_port);
+    Service {
+        meta: meta(object),
+        cluster_ip: cluster_ip(object).map(str::to_owned),
+        node_port: node_port.and_then(|port| u16::try_from(port).ok()),
+        load_balancer: ingress
+            .flat_map(|ingress| [&ingress.ip, &ingress.hostname])
+            .flatten()
+            .cloned()
+            .collect(),
+        render: object.annotations().get(render::RENDER).cloned(),
+    }
+}
+
+/// Returns the ClusterIP, unless the Service is headless.
+pub(super) fn cluster_ip(object: &SlimService) -> Option<&str> {
+    let address = object.spec.cluster_ip.as_deref()?;
+    (!address.is_empty() && address != "None").then_some(address)
+}
+
+pub(super) fn slice(object: &SlimSlice) -> Slice {
+    let endpoints = object.endpoints.iter().flatten();
+    let addresses = endpoints
+        .flat_map(|endpoint| endpoint.addresses.iter().cloned())
+        .collect();
+    Slice {
+        meta: meta(object),
+        addresses,
+    }
+}
+
+pub(super) fn vm(object: &VirtualMachine) -> Vm {
+    let status = object.status.as_ref();
+    let conditions = status.map_or(&[][..], |status| &status.conditions);
+    let failure = conditions
+        .iter()
+        .find(|c| c.type_ == "Failure" && c.status == "True");
+    Vm {
+        meta: meta(object),
+        template_hash: object.labels().get(labels::TEMPLATE_HASH).cloned(),
+        run_strategy: object.spec.run_strategy.clone(),
+        printable_status: status.and_then(|status| status.printable_status.clone()),
+        ready: status.is_some_and(|status| status.ready),
+        failure: failure.and_then(|condition| condition.message.clone()),
+        unmanaged: object
+            .annotations()
+            .get(labels::UNMANAGED)
+            .is_some_and(|value| value == "true"),
+    }
+}
+
+/// Converts a VMI. Scheduling failures appear on its launcher Pod first.
+pub(super) fn instance(object: &VirtualMachineInstance, launcher: Option<&LauncherPod>) -> Vmi {
+    let status = object.status.clone().unwrap_or_default();
+    let unscheduled = status
+        .conditions
+        .iter()
+        .find(|c| c.type_ == "PodScheduled" && c.status == "False")
+        .and_then(|condition| condition.message.clone());
+    let mut phases = status.phase_transition_timestamps.iter();
+    let scheduled = phases.find(|reached| reached.phase == "Scheduled");
+    let scheduled = scheduled.and_then(|reached| reached.phase_transition_timestamp.clone());
+    let placed = scheduled.or_else(|| object.creation_timestamp());
+    Vmi {
+        meta: meta(object),
+        placed: placed
+            .filter(|_| status.node_name.is_some())
+            .map(|time| time.0),
+        address: pod_network_address(&status.interfaces),
+        unschedulable: if status.node_name.is_some() {
+            None
+        } else {
+            unscheduled.or_else(|| launcher.and_then(unschedulable))
+        },
+        migratable: migration::migratable(&status.conditions),
+        evicted_since: migration::evicted_since(&status.conditions),
+        phase: status.phase.unwrap_or_default(),
+        host: status.node_name,
+        evicted_from: status.evacuation_node_name.filter(|host| !host.is_empty()),
+        launcher: launcher.map(self::launcher),
+    }
+}
+
+/// A guest agent also reports IPv6 addresses, and unnamed interfaces inside the guest such as `cni0`.
+fn pod_network_address(interfaces: &[InstanceInterface]) -> Option<String> {
+    // The network of an adopted VM may have another name.
+    let named = interfaces
+        .iter()
+        .filter(|i| i.name.as_ref().is_some_and(|name| !name.is_empty()));
+    let interface = named.min_by_key(|i| i.name.as_deref() != Some("default"))?;
+    let mut addresses = interface.ip_address.iter().chain(&interface.ip_addresses);
+    addresses
+        .find(|address| {
+            address
+                .parse()
+                .is_ok_and(|ip: Ipv4Addr| !ip.is_link_local())
+        })
+        .cloned()
+}
+
+fn launcher(pod: &LauncherPod) -> Launcher {
+    let serving = pod.labels().get(labels::ENDPOINT);
+    let removed_at = pod.annotations().get(labels::LEFT_ENDPOINT);
+    Launcher {
+        name: pod.name_any(),
+        meta: meta(pod),
+        serving: serving.is_some_and(|value| value == labels::ENDPOINT_SERVING),
+        out_since: removed_at.and_then(|time| time.parse().ok()),
+        migration_ruled_out: pod.annotations().contains_key(labels::MIGRATION_RULED_OUT),
+    }
+}
+
+pub(super) fn ready_addresses(object: &SlimSlice) -> impl Iterator<Item = String> + '_ {
+    let endpoints = object.endpoints.iter().flatten();
+    endpoints
+        .filter(|endpoint| endpoint.conditions.ready != Some(false))
+        .flat_map(|endpoint| endpoint.addresses.iter().cloned())
+}
+
+fn unschedulable(launcher: &LauncherPod) -> Option<String> {
+    let conditions = launcher.status.conditions.iter();
+    let unscheduled = |c: &&guestcluster_foreign::core::PodCondition| {
+        c.type_ == "PodScheduled" && c.status == "False"
+    };
+    conditions
+        .filter(unscheduled)
+        .find_map(|condition| condition.message.clone())
+}
+
+pub(super) fn by_name<K, T>(
+    objects: &[std::sync::Arc<K>],
+    convert: impl Fn(&K) -> T,
+) -> BTreeMap<String, T>
+where
+    K: Resource,
+{
+    objects
+        .iter()
+        .map(|object| (object.name_any(), convert(object)))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde::de::DeserializeOwned;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn object<K: DeserializeOwned>(value: Value) -> K {
+        serde_json::from_value(value).unwrap()
+    }
+
+    #[test]
+    fn reads_load_balancer_addresses() {
+        let observed = service(&object(json!({
+            "metadata": { "name": "a-api", "annotations": { "guestcluster.dev/render": "d" } },
+            "spec": { "clusterIP": "10.98.0.7", "ports": [{ "port": 6443, "nodePort": 30001 }] },
+            "status": { "loadBalancer": { "ingress": [
+                { "ip": "10.79.0.1" }, { "hostname": "api.example.com" },
+            ]}},
+        })));
+        assert_eq!(observed.cluster_ip.as_deref(), Some("10.98.0.7"));
+        assert_eq!(observed.node_port, Some(30_001));
+        assert_eq!(observed.load_balancer, ["10.79.0.1", "api.example.com"]);
+        assert_eq!(observed.render.as_deref(), Some("d"));
+    }
+
+    #[test]
+    fn picks_pod_network_ipv4_address() {
+        let address = |addresses: &[&str]| {
+            let interfaces = json!([
+                { "ipAddress": "10.200.0.1" },
+                { "name": "default", "ipAddress": addresses[0], "ipAddresses": addresses },
+            ]);
+            let vmi = json!({ "metadata": {}, "spec": {}, "status": { "interfaces": interfaces } });
+            instance(&object(vmi), None).address
+        };
+        assert_eq!(address(&["fe80::1", "10.77.0.9"]).unwrap(), "10.77.0.9");
+        assert_eq!(address(&["fe80::1"]), None);
+    }
+
+    #[test]
+    fn headless_service_has_no_address() {
+        let observed = service(&object(
+            json!({ "metadata": {}, "spec": { "clusterIP": "None" } }),
+        ));
+        assert_eq!(observed.cluster_ip, None);
+    }
+
+    #[test]
+    fn empty_slice_has_no_addresses() {
+        for endpoints in [json!(null), json!([])] {
+            let observed = slice(&object(json!({ "metadata": {}, "endpoints": endpoints })));
+            assert!(observed.addresses.is_empty());
+        }
+    }
+
+    #[test]
+    fn reads_unschedulable_reason() {
+        let unscheduled =
+            json!({ "type": "PodScheduled", "status": "False", "message": "0/4 nodes" });
+        let waiting = json!({ "metadata": {}, "spec": {}, "status": { "phase": "Scheduling" } });
+        let launcher: LauncherPod =
+            object(json!({ "metadata": {}, "status": { "conditions": [unscheduled] } }));
+        let observed = instance(&object(waiting), Some(&launcher));
+        assert_eq!(observed.unschedulable.as_deref(), Some("0/4 nodes"));
+        let running = json!({ "metadata": {}, "spec": {}, "status": {
+            "phase": "Running", "nodeName": "host-1",
+            "interfaces": [{ "name": "default", "ipAddress": "10.77.0.9" }],
+        }});
+        let observed = instance(&object(running), Some(&launcher));
+        assert_eq!(
+            (observed.unschedulable, observed.address.as_deref()),
+            (None, Some("10.77.0.9"))
+        );
+        assert_eq!(observed.host.as_deref(), Some("host-1"));
+    }
+
+    #[test]
+    fn reads_vm_failure() {
+        let observed = vm(&object(json!({
+            "metadata": { "labels": { "guestcluster.dev/template-hash": "h" } },
+            "spec": { "runStrategy": "Always" },
+            "status": { "ready": false, "conditions": [
+                { "type": "Failure", "status": "True", "message": "admission webhook denied" },
+            ]},
+        })));
+        assert_eq!(
+            observed.failure.as_deref(),
+            Some("admission webhook denied")
+        );
+        assert_eq!(observed.template_hash.as_deref(), Some("h"));
+        assert_eq!(observed.run_strategy.as_deref(), Some("Always"));
+    }
+
+    #[test]
+    fn reads_user_data_annotations() {
+        let observed = secret(&object::<k8s_openapi::api::core::v1::Secret>(json!({
+            "metadata": {
+                "name": "a-cp-1-user-data", "uid": "u", "resourceVersion": "7",
+                "labels": { labels::MACHINE: "a-cp-1", labels::POOL: "cp" },
+                "annotations": { labels::TOKEN_ID: "abcdef", labels::SCRUBBED: "true" },
+            },
+        })));
+        assert_eq!(
+            (observed.token_id.as_deref(), observed.scrubbed),
+            (Some("abcdef"), true)
+        );
+        assert_eq!(observed.meta.machine.as_deref(), Some("a-cp-1"));
+        assert_eq!(observed.meta.resource_version, "7");
+    }
+}

@@ -1,0 +1,126 @@
+//! Collects the infrastructure state that the planner needs.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use guestcluster_api::labels;
+use guestcluster_planner::desired::Settings;
+use guestcluster_planner::maintenance;
+use guestcluster_planner::observed::Infra;
+use guestcluster_shell::NamespacedName;
+use kube::{Resource, ResourceExt};
+
+use super::Scope;
+use crate::cache::capacity::{self, allocations, usage};
+use crate::cache::stores::Stores;
+
+pub(super) fn infra(stores: &Stores, settings: &Settings, scope: &Scope<'_>) -> Infra {
+    let (key, uid) = (scope.key, &*scope.desired.identity.uid);
+    let parse_cidrs = |texts: &mut dyn Iterator<Item = &String>| {
+        texts
+            .filter_map(|text| text.parse().ok())
+            .collect::<BTreeSet<_>>()
+    };
+    let hosts = stores.hosts.all();
+    let mut pods = parse_cidrs(&mut hosts.iter().flat_map(|host| &host.spec.pod_cidrs));
+    pods.extend(&settings.infra_pod_ranges);
+    let mut services = stores
+        .service_ranges
+        .fold(BTreeSet::new(), |mut all, service_cidr| {
+            all.extend(parse_cidrs(&mut service_cidr.spec.cidrs.iter()));
+            all
+        });
+    services.extend(&settings.infra_service_ranges);
+    let classes = stores.storage_classes.all();
+    let has_label = |namespace: &str, label: &str| {
+        let namespace = stores.namespaces.get(&NamespacedName::new("", namespace));
+        namespace.is_some_and(|namespace| is_true(namespace.labels(), label))
+    };
+    let image_namespace = scope.desired.image.namespace().unwrap_or(&key.namespace);
+    Infra {
+        namespace_for_guests: has_label(&key.namespace, labels::GUESTS_NAMESPACE),
+        image_namespace_shared: has_label(image_namespace, labels::SHARED_IMAGES),
+        pod_ranges: pods.into_iter().collect(),
+        service_ranges: services.into_iter().collect(),
+        kubevirt: stores.kubevirts.fold(None, |found, kubevirt| {
+            found.or_else(|| kubevirt.status.as_ref()?.observed_kube_virt_version.clone())
+        }),
+        storage_classes: classes.iter().map(|class| class.name_any()).collect(),
+        default_storage_class: default_class(&classes),
+        storage_profiles: storage_profiles(stores),
+        cdi: stores.cdis.fold(None, |found, cdi| {
+            found.or_else(|| cdi.status.as_ref()?.observed_version.clone())
+        }),
+        hosts: capacity::hosts(stores),
+        usage: usage(stores),
+        emptied: maintenance::draining_hosts(stores.maintenances.all().iter().map(AsRef::as_ref)),
+        holdings: allocations(stores, key, uid),
+    }
+}
+
+fn is_true(map: &BTreeMap<String, String>, key: &str) -> bool {
+    map.get(key).is_some_and(|value| value == "true")
+}
+
+/// CDI prefers the default class for VMs, and the newest of several defaults.
+fn default_class<K: Resource>(classes: &[Arc<K>]) -> Option<String> {
+    let annotations = [
+        "storageclass.kubevirt.io/is-default-virt-class",
+        "storageclass.kubernetes.io/is-default-class",
+    ];
+    annotations.into_iter().find_map(|annotation| {
+        let defaults = classes
+            .iter()
+            .filter(|class| is_true(class.annotations(), annotation));
+        Some(
+            defaults
+                .min_by_key(|class| (Reverse(class.creation_timestamp()), class.name_any()))?
+                .name_any(),
+        )
+    })
+}
+
+fn storage_profiles(stores: &Stores) -> BTreeMap<String, BTreeSet<String>> {
+    stores
+        .storage_profiles
+        .fold(BTreeMap::new(), |mut all, profile| {
+            let sets = profile
+                .status
+                .iter()
+                .flat_map(|status| &status.claim_property_sets);
+            let usable = sets.filter(|set| !set.access_modes.is_empty());
+            all.insert(
+                profile.name_any(),
+                usable
+                    .map(|set| set.volume_mode.clone().unwrap_or_default())
+                    .collect(),
+            );
+            all
+        })
+}
+
+#[cfg(test)]
+mod tests {
+    use k8s_openapi::api::storage::v1::StorageClass;
+
+    use super::*;
+
+    #[test]
+    fn the_default_class_for_vms_wins() {
+        let class = |name: &str, annotation: &str| {
+            let mut class = StorageClass::default();
+            class.metadata.name = Some(name.to_owned());
+            class
+                .annotations_mut()
+                .insert(annotation.to_owned(), "true".to_owned());
+            Arc::new(class)
+        };
+        let classes = [
+            class("pods", "storageclass.kubernetes.io/is-default-class"),
+            class("vms", "storageclass.kubevirt.io/is-default-virt-class"),
+        ];
+        assert_eq!(default_class(&classes).unwrap(), "vms");
+        assert_eq!(default_class(&classes[..1]).unwrap(), "pods");
+    }
+}

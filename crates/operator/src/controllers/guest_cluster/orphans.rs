@@ -1,0 +1,108 @@
+//! Deletes cluster-scoped objects orphaned by force-removing a GuestCluster's finalizer. They
+//! cannot have an owner reference.
+
+use guestcluster_api::{GuestCluster, labels, names};
+use guestcluster_foreign::kubevirt::MigrationPolicy;
+use guestcluster_shell::NamespacedName;
+use guestcluster_shell::apply::Target;
+use guestcluster_shell::clock::monotonic;
+use kube::api::PropagationPolicy;
+use kube::{Api, ResourceExt};
+use tracing::info;
+
+use super::Context;
+use super::execute::WRITE_TIMEOUT;
+use crate::cache::stores::cluster_of;
+use crate::error::Error;
+
+impl Context {
+    /// Deletes the MigrationPolicy of an earlier cluster with this name, and returns whether it
+    /// did. `uid` identifies the current cluster.
+    pub(super) async fn delete_orphans(
+        &self,
+        key: &NamespacedName,
+        uid: Option<&str>,
+    ) -> Result<bool, Error> {
+        let name = names::migration_policy(&key.namespace, &key.name);
+        let store = &self.stores.migration_policies;
+        let policy = store.get(&NamespacedName::new("", &name));
+        let Some(policy) = policy else {
+            return Ok(false);
+        };
+        match previous_owner(&policy, key, uid) {
+            Some(owner_uid) => self.delete_policy(key, &policy, owner_uid).await,
+            None => Ok(false),
+        }
+    }
+
+    /// Confirms with the API server that the owner is gone, because the stores may be stale.
+    pub(super) async fn delete_policy(
+        &self,
+        key: &NamespacedName,
+        policy: &MigrationPolicy,
+        owner_uid: &str,
+    ) -> Result<bool, Error> {
+        let clusters = Api::<GuestCluster>::namespaced(self.client.clone(), &key.namespace);
+        let live = self.writer.read(&clusters, &key.name).await?;
+        if live.is_some_and(|live| live.metadata.uid.as_deref() == Some(owner_uid)) {
+            return Ok(false);
+        }
+        if !self.leader.allows(monotonic(), WRITE_TIMEOUT) {
+            return Err(Error::NotLeading);
+        }
+        let name = policy.name_any();
+        let target = Target {
+            name: &name,
+            uid: policy.metadata.uid.as_deref().unwrap_or_default(),
+            resource_version: policy.metadata.resource_version.as_deref(),
+            propagation: PropagationPolicy::Background,
+        };
+        let policies = Api::<MigrationPolicy>::all(self.client.clone());
+        self.writer.delete(&policies, target).await?;
+        info!(cluster = %key, policy = name, owner_uid, "deleted orphaned MigrationPolicy");
+        Ok(true)
+    }
+}
+
+/// Returns the UID of the policy's owner, if that is an earlier cluster with this name.
+fn previous_owner<'a>(
+    policy: &'a MigrationPolicy,
+    key: &NamespacedName,
+    uid: Option<&str>,
+) -> Option<&'a str> {
+    if cluster_of(policy).as_ref() != Some(key) {
+        return None;
+    }
+    let owner_uid = policy.labels().get(labels::CLUSTER_UID)?;
+    (Some(owner_uid.as_str()) != uid).then_some(owner_uid)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn detects_policy_of_previous_cluster() {
+        let policy = |labels: serde_json::Value| -> MigrationPolicy {
+            let meta = json!({ "name": "n.a", "uid": "p", "labels": labels });
+            serde_json::from_value(json!({ "metadata": meta, "spec": {} })).unwrap()
+        };
+        let ours = policy(json!({
+            labels::NAMESPACE: "n", labels::CLUSTER: "a", labels::CLUSTER_UID: "former",
+        }));
+        let key = NamespacedName::new("n", "a");
+        assert_eq!(previous_owner(&ours, &key, None), Some("former"));
+        assert_eq!(previous_owner(&ours, &key, Some("now")), Some("former"));
+        assert_eq!(previous_owner(&ours, &key, Some("former")), None);
+        let incomplete = policy(json!({ labels::CLUSTER: "a", labels::CLUSTER_UID: "former" }));
+        assert_eq!(
+            previous_owner(&incomplete, &key, None),
+            None,
+            "no namespace label"
+        );
+        let other = NamespacedName::new("m", "a");
+        assert_eq!(previous_owner(&ours, &other, None), None);
+    }
+}

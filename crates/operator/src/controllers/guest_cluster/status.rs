@@ -1,0 +1,351 @@
+//! Writes GuestCluster status.
+//!
+//! # Guarantees
+//! - An unchanged status is not written.
+//! - Changes that clients wait for are written immediately. Counters and machine phases, which
+//!   change often, are written at most once per [`MIN_WRITE_INTERVAL`].
+
+use std::time::Duration;
+
+use guestcluster_api::{ConditionType, GuestCluster, GuestClusterStatus, labels};
+use guestcluster_planner::Action;
+use guestcluster_shell::NamespacedName;
+use guestcluster_shell::apply::{StatusWrite, TIMESTAMP_FIELDS, equal_ignoring};
+use guestcluster_shell::clock::monotonic;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use kube::{Api, ResourceExt};
+
+use super::execute::{Execution, WRITE_TIMEOUT};
+use super::observe::Scope;
+use super::{Context, Reconcile};
+use crate::controllers::guest_cluster::state::ClusterState;
+use crate::error::Error;
+
+const MIN_WRITE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Conditions that clients may wait for.
+const URGENT_CONDITIONS: [ConditionType; 6] = [
+    ConditionType::Ready,
+    ConditionType::Accepted,
+    ConditionType::CapacityAvailable,
+    ConditionType::PlacementHealthy,
+    ConditionType::Paused,
+    ConditionType::Deleting,
+];
+
+/// Whether to write a status.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Decision {
+    Skip,
+    Write,
+    Postpone(Duration),
+}
+
+impl Context {
+    /// Publishes events and status. Returns the time until a postponed write is due.
+    pub(super) async fn report(
+        &self,
+        reconcile: &Reconcile<'_>,
+        execution: &Execution<'_>,
+        state: &mut ClusterState,
+    ) -> Result<Option<Duration>, Error> {
+        let executed =
+            |kind: fn(&Action) -> bool| execution.actions.iter().any(|action| kind(action));
+        // The object is gone, or about to be.
+        if executed(|action| matches!(action, Action::RemoveFinalizer)) {
+            return Ok(None);
+        }
+        self.publish_actions(reconcile, execution).await;
+        // These actions have already written this status.
+        if executed(|action| {
+            matches!(
+                action,
+                Action::RecordOrdinals(_) | Action::RecordDeparture { .. }
+            )
+        }) {
+            self.publish_transitions(reconcile.scope.cluster, reconcile.status)
+                .await;
+            return Ok(None);
+        }
+        // Successful actions requeue immediately, and that reconcile has a newer status.
+        let before = reconcile.scope.cluster.status.as_ref();
+        let must_persist =
+            before.is_some_and(|before| counts_remediation(before, reconcile.status));
+        let requeues_now =
+            !execution.actions.is_empty() && execution.outcome.is_ok() && !must_persist;
+        self.report_status(reconcile.scope, reconcile.status, (state, requeues_now))
+            .await
+    }
+
+    /// Writes the status of a cluster with an invalid spec.
+    pub(super) async fn report_invalid(
+        &self,
+        key: &NamespacedName,
+        cluster: &GuestCluster,
+        status: &GuestClusterStatus,
+        state: &mut ClusterState,
+    ) -> Result<Option<Duration>, Error> {
+        if decide(cluster, status, None)? == Decision::Skip {
+            return Ok(None);
+        }
+        self.write(key, cluster, (status, state)).await?;
+        self.publish_transitions(cluster, status).await;
+        Ok(None)
+    }
+
+    async fn report_status(
+        &self,
+        scope: &Scope<'_>,
+        status: &GuestClusterStatus,
+        (state, requeues_now): (&mut ClusterState, bool),
+    ) -> Result<Option<Duration>, Error> {
+        let age = state
+            .status_written
+            .map(|at| monotonic().saturating_duration_since(at));
+        match decide(scope.cluster, status, age)? {
+            Decision::Skip => Ok(None),
+            Decision::Write if requeues_now && age.is_some_and(|age| age < MIN_WRITE_INTERVAL) => {
+                Ok(None)
+            }
+            Decision::Postpone(wait) => Ok(Some(wait)),
+            Decision::Write => {
+                self.write_status(scope, status, state).await?;
+                self.publish_transitions(scope.cluster, status).await;
+                Ok(None)
+            }
+        }
+    }
+
+    /// Writes a status immediately.
+    pub(super) async fn write_status(
+        &self,
+        scope: &Scope<'_>,
+        status: &GuestClusterStatus,
+        state: &mut ClusterState,
+    ) -> Result<(), Error> {
+        self.write(scope.key, scope.cluster, (status, state)).await
+    }
+
+    async fn write(
+        &self,
+        key: &NamespacedName,
+        cluster: &GuestCluster,
+        (status, state): (&GuestClusterStatus, &mut ClusterState),
+    ) -> Result<(), Error> {
+        let time = monotonic();
+        if !self.leader.allows(time, WRITE_TIMEOUT) {
+            return Err(Error::NotLeading);
+        }
+        let api = Api::<GuestCluster>::namespaced(self.client.clone(), &key.namespace);
+        if let StatusWrite::Written(written) = self
+            .status_writer
+            .apply_status(&api, cluster, status)
+            .await?
+        {
+            state.status_written = Some(time);
+            self.ledger.wrote(key, written.as_ref(), time);
+        }
+        Ok(())
+    }
+}
+
+/// Once reported, a pause stops status writes too. The exception is adoption, which reads the
+/// status of a paused cluster.
+fn stays_paused(cluster: &GuestCluster, after: &GuestClusterStatus) -> bool {
+    let Some(before) = &cluster.status else {
+        return false;
+    };
+    let paused = |status: &GuestClusterStatus| {
+        let paused =
+            |c: &Condition| c.type_ == ConditionType::Paused.as_str() && c.status == "True";
+        status.conditions.iter().any(paused)
+    };
+    let is_adopting = cluster.labels().contains_key(labels::ADOPTED);
+    let same_generation = before.observed_generation == after.observed_generation;
+    !is_adopting && same_generation && paused(before) && paused(after)
+}
+
+/// Decides whether to write `after`. `age` is the time since the last write.
+fn decide(
+    cluster: &GuestCluster,
+    after: &GuestClusterStatus,
+    age: Option<Duration>,
+) -> Result<Decision, Error> {
+    let Some(before) = &cluster.status else {
+        return Ok(Decision::Write);
+    };
+    if stays_paused(cluster, after) {
+        return Ok(Decision::Skip);
+    }
+    let value =
+        |status| serde_json::to_value(status).map_err(|error| Error::Malformed(error.to_string()));
+    if equal_ignoring(&value(before)?, &value(after)?, TIMESTAMP_FIELDS) {
+        return Ok(Decision::Skip);
+    }
+    Ok(
+        match age.and_then(|age| MIN_WRITE_INTERVAL.checked_sub(age)) {
+            Some(wait) if !wait.is_zero() && !is_urgent(before, after) => Decision::Postpone(wait),
+            _ => Decision::Write,
+        },
+    )
+}
+
+/// A remediation is counted only by the reconcile that starts it. If that status were dropped, failed
+/// machines would be replaced without backoff.
+fn counts_remediation(before: &GuestClusterStatus, after: &GuestClusterStatus) -> bool {
+    let latest = |status: &GuestClusterStatus| {
+        let workers = status.workers.iter().map(|pool| &pool.last_repair);
+        workers
+            .chain([&status.control_plane.last_repair])
+            .flatten()
+            .max()
+            .cloned()
+    };
+    latest(before) != latest(after)
+}
+
+fn is_urgent(before: &GuestClusterStatus, after: &GuestClusterStatus) -> bool {
+    let condition_status = |status: &GuestClusterStatus, type_: ConditionType| {
+        let condition = status.conditions.iter().find(|c| c.type_ == type_.as_str());
+        condition.map(|condition| condition.status.clone())
+    };
+    let ordinals = |status: &GuestClusterStatus| {
+        let pools = status
+            .workers
+            .iter()
+            .map(|pool| (pool.name.clone(), pool.last_ordinal));
+        (status.control_plane.last_ordinal, pools.collect::<Vec<_>>())
+    };
+    before.initialised != after.initialised
+        || before.observed_generation != after.observed_generation
+        || counts_remediation(before, after)
+        || ordinals(before) != ordinals(after)
+        || URGENT_CONDITIONS
+            .iter()
+            .any(|type_| condition_status(before, *type_) != condition_status(after, *type_))
+}
+
+#[cfg(test)]
+mod tests {
+    use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+    use k8s_openapi::jiff::Timestamp;
+    use rstest::rstest;
+    use serde_json::json;
+
+    use super::*;
+
+    fn status(ready: &str, second: i64) -> GuestClusterStatus {
+        let condition = Condition {
+            type_: "Ready".to_owned(),
+            status: ready.to_owned(),
+            reason: "Provisioning".to_owned(),
+            message: String::new(),
+            last_transition_time: Time(Timestamp::from_second(second).unwrap()),
+            observed_generation: Some(1),
+        };
+        GuestClusterStatus {
+            conditions: vec![condition],
+            ..GuestClusterStatus::default()
+        }
+    }
+
+    fn cluster() -> GuestCluster {
+        serde_json::from_value(json!({
+            "apiVersion": "guestcluster.dev/v1alpha1", "kind": "GuestCluster",
+            "metadata": { "name": "a" },
+            "spec": { "version": "v1.36.3", "image": { "pvc": { "name": "image" } } },
+        }))
+        .unwrap()
+    }
+
+    fn cluster_with(status: GuestClusterStatus) -> GuestCluster {
+        GuestCluster {
+            status: Some(status),
+            ..cluster()
+        }
+    }
+
+    fn with(change: impl FnOnce(&mut GuestClusterStatus)) -> GuestClusterStatus {
+        let mut status = status("False", 0);
+        change(&mut status);
+        status
+    }
+
+    #[rstest]
+    #[case::a_remediation(
+        with(|s| s.control_plane.last_repair = Some(Time(Timestamp::UNIX_EPOCH))),
+        Decision::Write
+    )]
+    #[case::the_same_at_another_time(status("False", 99), Decision::Skip)]
+    #[case::the_guest_is_ready(status("True", 0), Decision::Write)]
+    #[case::the_guest_has_answered(with(|s| s.initialised = true), Decision::Write)]
+    #[case::an_ordinal_was_given(with(|s| s.control_plane.last_ordinal = 1), Decision::Write)]
+    #[case::another_count(
+        with(|s| s.control_plane.ready = 1),
+        Decision::Postpone(Duration::from_secs(9))
+    )]
+    fn writes_only_urgent_changes_immediately(
+        #[case] after: GuestClusterStatus,
+        #[case] decision: Decision,
+    ) {
+        let age = Some(Duration::from_secs(1));
+        assert_eq!(
+            decide(&cluster_with(status("False", 0)), &after, age).unwrap(),
+            decision
+        );
+    }
+
+    fn paused(generation: i64, ready: i32) -> GuestClusterStatus {
+        let mut status = with(|s| s.control_plane.ready = ready);
+        "Paused".clone_into(&mut status.conditions[0].type_);
+        "True".clone_into(&mut status.conditions[0].status);
+        status.observed_generation = Some(generation);
+        status
+    }
+
+    #[rstest]
+    #[case::it_goes_on(paused(2, 1), paused(2, 0), Decision::Skip)]
+    #[case::it_begins(with(|s| s.observed_generation = Some(1)), paused(2, 1), Decision::Write)]
+    #[case::the_specification_changes(paused(2, 1), paused(3, 1), Decision::Write)]
+    #[case::it_ends(paused(2, 1), with(|s| s.observed_generation = Some(3)), Decision::Write)]
+    fn skips_writes_while_paused(
+        #[case] before: GuestClusterStatus,
+        #[case] after: GuestClusterStatus,
+        #[case] decision: Decision,
+    ) {
+        assert_eq!(
+            decide(&cluster_with(before), &after, None).unwrap(),
+            decision
+        );
+    }
+
+    #[test]
+    fn writes_while_paused_for_adoption() {
+        let mut cluster = cluster_with(paused(2, 1));
+        cluster
+            .labels_mut()
+            .insert(labels::ADOPTED.to_owned(), "true".to_owned());
+        let decision = decide(&cluster, &paused(2, 0), None).unwrap();
+        assert_eq!(decision, Decision::Write);
+    }
+
+    #[rstest]
+    #[case::after_a_while(Some(MIN_WRITE_INTERVAL))]
+    #[case::after_a_restart(None)]
+    fn writes_postponed_changes(#[case] age: Option<Duration>) {
+        let after = with(|s| s.control_plane.ready = 1);
+        assert_eq!(
+            decide(&cluster_with(status("False", 0)), &after, age).unwrap(),
+            Decision::Write
+        );
+    }
+
+    #[test]
+    fn writes_first_status_immediately() {
+        let age = Some(Duration::ZERO);
+        assert_eq!(
+            decide(&cluster(), &status("Unknown", 0), age).unwrap(),
+            Decision::Write
+        );
+    }
+}

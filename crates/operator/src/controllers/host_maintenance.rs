@@ -1,0 +1,326 @@
+//! The HostMaintenance controller: observe, plan, execute, report.
+//!
+//! # Guarantees
+//! - Planning waits until the stores reflect our own writes.
+//! - The capacity check is newer than the maintenance, so it counts a host cordoned just before.
+//! - A write starts only if the leader Lease outlasts its timeout.
+//! - Status reflects only actions that succeeded.
+//! - An unchanged maintenance causes no writes.
+
+mod observe;
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use guestcluster_api::host_maintenance::{HostMaintenanceStatus, MaintenanceCondition};
+use guestcluster_api::{HostMaintenance, labels};
+use guestcluster_foreign::core::HostNode;
+use guestcluster_planner::maintenance::{self, Action, Plan, Request};
+use guestcluster_shell::NamespacedName;
+use guestcluster_shell::apply::{StatusWrite, Writer};
+use guestcluster_shell::clock::{monotonic, now};
+use guestcluster_shell::events::{EventRecord, Events, Severity};
+use guestcluster_shell::expectations::Expectations;
+use guestcluster_shell::queue::Requeue;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use k8s_openapi::jiff::Timestamp;
+use kube::{Api, Client, ResourceExt};
+use serde_json::{Value, json};
+use tokio::time::Instant;
+use tracing::info;
+
+use crate::cache::capi_machines::CapiMachines;
+use crate::cache::stores::{STALE_CACHE_RETRY, Stores, is_behind};
+use crate::controllers::leader::Leader;
+use crate::error::Error;
+use crate::json_pointer;
+use crate::n_plus_one::Analyzer;
+
+const WRITE_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// State shared by all HostMaintenance reconciles.
+pub struct Context {
+    /// Client for the infrastructure cluster.
+    pub client: Client,
+    /// Cached infrastructure objects.
+    pub stores: Stores,
+    /// Our writes that the stores may not reflect yet.
+    pub ledger: Expectations,
+    /// Writes objects.
+    pub writer: Writer,
+    /// Writes the status.
+    pub status_writer: Writer,
+    /// The N+1 analyzer.
+    pub forecast: Analyzer,
+    /// Cluster API machines.
+    pub bridged: CapiMachines,
+    /// When each maintenance was first seen.
+    pub asked: FirstSeen,
+    /// Leader election state.
+    pub leader: Leader,
+    /// Publishes events.
+    pub events: Events,
+}
+
+/// When each maintenance was first seen.
+#[derive(Debug, Default)]
+pub struct FirstSeen {
+    times: Mutex<BTreeMap<NamespacedName, Instant>>,
+}
+
+impl FirstSeen {
+    fn since(&self, key: &NamespacedName) -> Instant {
+        *self.times().entry(key.clone()).or_insert_with(monotonic)
+    }
+
+    fn forget(&self, key: &NamespacedName) {
+        self.times().remove(key);
+    }
+
+    /// Ignores poisoning: no update can be left half done.
+    fn times(&self) -> MutexGuard<'_, BTreeMap<NamespacedName, Instant>> {
+        self.times.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl std::fmt::Debug for Context {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Context")
+            .field("stores", &self.stores)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Context {
+    /// Reconciles a HostMaintenance.
+    ///
+    /// # Errors
+    /// If a write fails or the leader Lease is about to expire.
+    pub async fn reconcile(&self, key: &NamespacedName) -> Result<Requeue, Error> {
+        let Some(object) = self.stores.maintenances.get(key) else {
+            self.ledger.forget(key);
+            self.asked.forget(key);
+            return Ok(Requeue::Gone);
+        };
+        if is_behind(&self.ledger, key) {
+            return Ok(Requeue::After(STALE_CACHE_RETRY));
+        }
+        let request = Request::from(object.as_ref());
+        // Until the stores sync, Cluster API machines would look like unmanaged VMs.
+        if self.bridged.is_syncing() && !request.deleting {
+            return Ok(Requeue::After(STALE_CACHE_RETRY));
+        }
+        let first_seen = self.asked.since(key);
+        let analysis = self.forecast.result_since(&request.host, first_seen);
+        let observed =
+            observe::observe((&self.stores, &self.bridged), analysis, (&object, &request));
+        let previous = object.status.clone().unwrap_or_default();
+        let now = now();
+        let plan = maintenance::plan(&request, &observed, &previous, now);
+        for action in &plan.actions {
+            self.execute_action(&object, &request, action).await?;
+            info!(maintenance = %key, action = action.kind(), host = request.host, "executed action");
+        }
+        if let Some(status) = &plan.status {
+            self.report(&object, status).await?;
+        }
+        Ok(requeue(&plan, now))
+    }
+
+    async fn execute_action(
+        &self,
+        object: &HostMaintenance,
+        request: &Request,
+        action: &Action,
+    ) -> Result<(), Error> {
+        self.may_write()?;
+        let (key, time) = (NamespacedName::of(object), monotonic());
+        let (api, finalizer) = (self.maintenances(), labels::FINALIZER);
+        match action {
+            Action::AddFinalizer => {
+                let written = self.writer.add_finalizer(&api, object, finalizer).await?;
+                if let Some(written) = written {
+                    self.ledger.wrote(&key, &written, time);
+                }
+            }
+            Action::RemoveFinalizer => {
+                let removed = self
+                    .writer
+                    .remove_finalizer(&api, object, finalizer)
+                    .await?;
+                match removed {
+                    // Removing the last finalizer deletes the object.
+                    Some(written) if written.finalizers().is_empty() => {
+                        self.ledger.removed(&key, &written, time);
+                    }
+                    Some(written) => self.ledger.wrote(&key, &written, time),
+                    None => {}
+                }
+            }
+            Action::Cordon { uid } | Action::Uncordon { uid } => {
+                let api = Api::<HostNode>::all(self.client.clone());
+                let node = self
+                    .stores
+                    .hosts
+                    .get(&NamespacedName::new("", &request.host));
+                let gone = || Error::Gone(format!("Node {} no longer exists", request.host));
+                let node = node.ok_or_else(gone)?;
+                let patch = match action {
+                    Action::Cordon { .. } => cordon_patch(&node, uid, &request.name),
+                    _ => uncordon_patch(&node, uid, &request.name),
+                };
+                let written = self.writer.patch(&api, &request.host, patch).await?;
+                self.ledger.wrote(&key, &written, time);
+            }
+        }
+        Ok(())
+    }
+
+    async fn report(
+        &self,
+        object: &HostMaintenance,
+        status: &HostMaintenanceStatus,
+    ) -> Result<(), Error> {
+        self.may_write()?;
+        let written = self
+            .status_writer
+            .apply_status(&self.maintenances(), object, status)
+            .await?;
+        let StatusWrite::Written(written) = written else {
+            return Ok(());
+        };
+        let key = NamespacedName::of(object);
+        self.ledger.wrote(&key, written.as_ref(), monotonic());
+        if let Some(event) = transition_event(object.status.as_ref(), status) {
+            self.events.publish(object, event).await;
+        }
+        Ok(())
+    }
+
+    fn may_write(&self) -> Result<(), Error> {
+        let leads = self.leader.allows(monotonic(), WRITE_TIMEOUT);
+        leads.then_some(()).ok_or(Error::NotLeading)
+    }
+
+    fn maintenances(&self) -> Api<HostMaintenance> {
+        Api::all(self.client.clone())
+    }
+}
+
+fn requeue(plan: &Plan, now: Timestamp) -> Requeue {
+    let wait = |at: Timestamp| Duration::try_from(at - now).unwrap_or_default();
+    match (plan.actions.is_empty(), plan.look_again) {
+        (false, _) => Requeue::After(Duration::ZERO),
+        (true, Some(at)) => Requeue::After(wait(at)),
+        (true, None) => Requeue::OnChange,
+    }
+}
+
+/// Returns an event if the Ready condition's reason changed.
+fn transition_event(
+    before: Option<&HostMaintenanceStatus>,
+    after: &HostMaintenanceStatus,
+) -> Option<EventRecord> {
+    let ready = |status: &HostMaintenanceStatus| -> Option<Condition> {
+        let mut all = status.conditions.iter();
+        let ready = MaintenanceCondition::Ready.as_str();
+        all.find(|condition| condition.type_ == ready).cloned()
+    };
+    let current = ready(after)?;
+    let previous = before.and_then(ready);
+    let is_unchanged = previous.is_some_and(|previous| previous.reason == current.reason);
+    let stalled = MaintenanceCondition::Stalled.as_str();
+    let mut all = after.conditions.iter();
+    let is_stalled = all.any(|c| c.type_ == stalled && c.status == "True");
+    let (severity, reason) = if is_stalled {
+        (Severity::Warning, "MaintenanceStalled")
+    } else if current.status == "True" {
+        (Severity::Normal, "HostEmptied")
+    } else {
+        (Severity::Normal, "MaintenanceProgressed")
+    };
+    (!is_unchanged).then_some(EventRecord {
+        severity,
+        reason,
+        action: "EmptyHost",
+        text: current.message,
+        about: None,
+    })
+}
+
+/// Tests the UID instead of resourceVersion, which changes with every heartbeat.
+fn cordon_patch(node: &HostNode, uid: &str, name: &str) -> Value {
+    let mut ops = vec![json!({ "op": "test", "path": "/metadata/uid", "value": uid })];
+    if node.metadata.annotations.is_none() {
+        ops.push(json!({ "op": "add", "path": "/metadata/annotations", "value": {} }));
+    }
+    let annotation = json_pointer::annotation(labels::CORDONED_BY);
+    ops.push(json!({ "op": "add", "path": annotation, "value": name }));
+    ops.push(json!({ "op": "add", "path": "/spec/unschedulable", "value": true }));
+    Value::Array(ops)
+}
+
+/// The patch fails unless the maintenance `name` owns the cordon.
+fn uncordon_patch(node: &HostNode, uid: &str, name: &str) -> Value {
+    let annotation = json_pointer::annotation(labels::CORDONED_BY);
+    let mut ops = vec![
+        json!({ "op": "test", "path": "/metadata/uid", "value": uid }),
+        json!({ "op": "test", "path": annotation, "value": name }),
+        json!({ "op": "remove", "path": annotation }),
+    ];
+    if node.spec.unschedulable {
+        ops.push(json!({ "op": "remove", "path": "/spec/unschedulable" }));
+    }
+    Value::Array(ops)
+}
+
+fn cordoned_by(node: &HostNode) -> Option<String> {
+    node.annotations().get(labels::CORDONED_BY).cloned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn node(annotations: &Value, unschedulable: bool) -> HostNode {
+        serde_json::from_value(json!({
+            "metadata": { "name": "host-1", "uid": "u", "annotations": annotations },
+            "spec": { "unschedulable": unschedulable },
+        }))
+        .unwrap()
+    }
+
+    #[test]
+    fn cordon_records_maintenance_name() {
+        let ops = json!([
+            { "op": "test", "path": "/metadata/uid", "value": "u" },
+            { "op": "add", "path": "/metadata/annotations", "value": {} },
+            {
+                "op": "add", "path": "/metadata/annotations/guestcluster.dev~1cordoned-by",
+                "value": "firmware",
+            },
+            { "op": "add", "path": "/spec/unschedulable", "value": true },
+        ]);
+        assert_eq!(
+            cordon_patch(&node(&Value::Null, false), "u", "firmware"),
+            ops
+        );
+    }
+
+    #[test]
+    fn uncordons_only_own_cordon() {
+        let by = json!({ labels::CORDONED_BY: "firmware" });
+        let node = node(&by, true);
+        assert_eq!(cordoned_by(&node).as_deref(), Some("firmware"));
+        let ops = uncordon_patch(&node, "u", "firmware");
+        assert_eq!(
+            ops[1],
+            json!({
+                "op": "test", "path": "/metadata/annotations/guestcluster.dev~1cordoned-by",
+                "value": "firmware",
+            })
+        );
+        assert_eq!(ops[3]["path"], "/spec/unschedulable");
+    }
+}

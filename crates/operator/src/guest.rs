@@ -1,0 +1,5 @@
+//! Clients for the API servers and etcd members of guests.
+
+pub mod api;
+pub mod client_cache;
+pub mod etcd;

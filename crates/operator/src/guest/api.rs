@@ -1,0 +1,301 @@
+//! Reads from and writes to a guest's API server.
+//!
+//! # Guarantees
+//! - A probe that fails in part reports the whole guest as unreachable.
+//! - Bootstrap tokens created by users are ignored.
+//! - Every call ends within the writer's timeout.
+
+mod drain;
+mod endpoint;
+mod kubeadm;
+mod nodes;
+mod slim;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use guestcluster_api::labels;
+use guestcluster_pki::{BOOTSTRAP_TOKEN_NAMESPACE, BOOTSTRAP_TOKEN_SECRET_TYPE, BootstrapToken};
+use guestcluster_planner::observed::{Guest, GuestNode, GuestPod, Probe};
+use guestcluster_planner::render;
+use guestcluster_shell::apply::Writer;
+use http::Request;
+use k8s_openapi::ByteString;
+use k8s_openapi::api::apps::v1::DaemonSet;
+use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::jiff::Timestamp;
+use kube::api::{
+    ApiResource, DeleteParams, DynamicObject, GroupVersionKind, ListParams, Patch, PatchParams,
+};
+use kube::core::PartialObjectMeta;
+use kube::{Api, Client, ResourceExt};
+use serde_json::{Value, json};
+
+use crate::error::Error;
+use crate::guest::client_cache::{ClientCache, ClientKey};
+use crate::secrets::body::secret_body;
+use slim::{SlimNode, SlimToken, TOKEN_PREFIX, node_patch, own_token};
+
+/// An annotation on this DaemonSet records the applied CNI manifests.
+const CNI_DAEMON_SET: (&str, &str) = ("kube-flannel", "kube-flannel");
+
+/// Namespace and name of the add-on that `kubeadm init` applies last.
+const LAST_INIT_ADDON: (&str, &str) = ("kube-system", "kube-proxy");
+
+/// A client for one guest's API server.
+#[derive(Debug)]
+pub struct GuestApi<'a> {
+    /// How to connect.
+    pub way: Connection<'a>,
+    /// Applies a timeout to each call.
+    pub calls: &'a Writer,
+}
+
+/// Retry interval for denied evictions, as in kubectl.
+pub const EVICTION_RETRY: Duration = Duration::from_secs(5);
+
+/// The source of a guest client.
+pub enum Connection<'a> {
+    /// The client cache, which uses a GuestCluster's CA.
+    Door(&'a ClientCache, &'a ClientKey),
+    /// An existing client.
+    Client(Client),
+}
+
+impl std::fmt::Debug for Connection<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Door(_, target) => target.fmt(f),
+            Self::Client(_) => f.write_str("Client"),
+        }
+    }
+}
+
+/// The guest's Nodes, the Pods to evict by Node, and the addresses of ready API servers.
+pub type Drains = (
+    BTreeMap<String, GuestNode>,
+    BTreeMap<String, Vec<GuestPod>>,
+    BTreeSet<String>,
+);
+
+impl GuestApi<'_> {
+    /// Probes the guest. `known_tokens` lists our token IDs that kubeadm created without a label.
+    pub async fn observe(&self, known_tokens: &BTreeSet<String>) -> Probe<Guest> {
+        // Boxed because the future is large.
+        match Box::pin(self.read_state(known_tokens)).await {
+            Ok(guest) => Probe::Known(guest),
+            Err(error) => Probe::Unreachable(error.explain()),
+        }
+    }
+
+    /// Reads the state needed to drain Nodes.
+    pub async fn drains(&self) -> Result<Drains, Error> {
+        let client = self.client().await?;
+        let (nodes, servers) = futures::try_join!(self.nodes(&client), self.servers(&client))?;
+        let pods = self.pods_to_evict(&client, &nodes).await?;
+        Ok((nodes, pods, servers))
+    }
+
+    /// Sets a Node's `spec.providerID`, which is immutable once set.
+    pub async fn set_provider_id(&self, name: &str, uid: &str, id: &str) -> Result<(), Error> {
+        let api = Api::<SlimNode>::all(self.client().await?);
+        let patch = json!([
+            { "op": "test", "path": "/metadata/uid", "value": uid },
+            { "op": "add", "path": "/spec/providerID", "value": id },
+        ]);
+        let patched = self.calls.patch(&api, name, patch).await;
+        patched.map_err(Error::Guest).map(drop)
+    }
+
+    /// Returns whether `kubeadm init` has finished, or `false` if the guest is unreachable.
+    pub async fn has_finished_init(&self) -> bool {
+        let Ok(client) = self.client().await else {
+            return false;
+        };
+        matches!(self.daemon_set(&client, LAST_INIT_ADDON).await, Ok(Some(_)))
+    }
+
+    async fn read_state(&self, known_tokens: &BTreeSet<String>) -> Result<Guest, Error> {
+        let client = self.client().await?;
+        let ((), nodes, tokens, cni, (configuration, addons), server) = futures::try_join!(
+            self.ready(&client),
+            self.nodes(&client),
+            self.tokens(&client, known_tokens),
+            self.cni(&client),
+            self.configuration(&client),
+            self.server(&client),
+        )?;
+        let pods = self.pods_to_evict(&client, &nodes).await?;
+        Ok(Guest {
+            nodes,
+            tokens,
+            cni,
+            configuration,
+            server,
+            addons,
+            pods,
+        })
+    }
+
+    async fn ready(&self, client: &Client) -> Result<(), Error> {
+        let request = Request::get("/readyz")
+            .body(Vec::new())
+            .map_err(|error| Error::Malformed(error.to_string()))?;
+        let response = client.request_text(request);
+        self.calls
+            .with_timeout("GET /readyz".to_owned(), response)
+            .await
+            .map_err(Error::Guest)
+            .map(drop)
+    }
+
+    async fn tokens(
+        &self,
+        client: &Client,
+        known: &BTreeSet<String>,
+    ) -> Result<BTreeMap<String, Option<Timestamp>>, Error> {
+        let api = Api::<SlimToken>::namespaced(client.clone(), BOOTSTRAP_TOKEN_NAMESPACE);
+        let params = ListParams::default().fields(&format!("type={BOOTSTRAP_TOKEN_SECRET_TYPE}"));
+        let tokens = self
+            .calls
+            .with_timeout("list bootstrap tokens".to_owned(), api.list(&params));
+        let tokens = tokens.await.map_err(Error::Guest)?;
+        Ok(tokens
+            .into_iter()
+            .filter_map(|token| own_token(&token, known))
+            .collect())
+    }
+
+    async fn cni(&self, client: &Client) -> Result<Option<String>, Error> {
+        let daemon_set = self.daemon_set(client, CNI_DAEMON_SET).await?;
+        Ok(daemon_set.and_then(|found| found.annotations().get(render::RENDER).cloned()))
+    }
+
+    async fn daemon_set(
+        &self,
+        client: &Client,
+        (namespace, name): (&str, &str),
+    ) -> Result<Option<PartialObjectMeta<DaemonSet>>, Error> {
+        let api = Api::namespaced(client.clone(), namespace);
+        self.calls.read(&api, name).await.map_err(Error::Guest)
+    }
+
+    /// Creates a machine's bootstrap token, valid until `expires` (Unix seconds).
+    pub async fn create_token(
+        &self,
+        token: &BootstrapToken,
+        machine: &str,
+        expires: i64,
+    ) -> Result<(), Error> {
+        let name = token.secret_name();
+        let description = format!("lets machine {machine} join");
+        let data = token
+            .to_secret(expires, &description)
+            .map_err(Error::Minting)?;
+        let metadata = json!({
+            "name": name,
+            "namespace": BOOTSTRAP_TOKEN_NAMESPACE,
+            "labels": { labels::MACHINE: machine, labels::MANAGED_BY: labels::OPERATOR },
+        });
+        let body = secret_body(metadata, BOOTSTRAP_TOKEN_SECRET_TYPE, &data);
+        self.calls
+            .create(&self.token_api().await?, &body)
+            .await
+            .map_err(Error::Guest)
+            .map(drop)
+    }
+
+    /// Extends a token until `expires` (Unix seconds).
+    pub async fn extend_token(&self, id: &str, expires: i64) -> Result<(), Error> {
+        let expiration = BootstrapToken::expiration(expires).map_err(Error::Minting)?;
+        let expiration = json!(ByteString(expiration.into_bytes()));
+        let patch = json!([{ "op": "replace", "path": "/data/expiration", "value": expiration }]);
+        let api = self.token_api().await?;
+        let name = format!("{TOKEN_PREFIX}{id}");
+        let patched = self.calls.patch(&api, &name, patch).await;
+        patched.map_err(Error::Guest).map(drop)
+    }
+
+    /// Deletes a token. Succeeds if it does not exist.
+    pub async fn delete_token(&self, id: &str) -> Result<(), Error> {
+        let name = format!("{TOKEN_PREFIX}{id}");
+        let api = self.token_api().await?;
+        // Token names are random and never reused, so no precondition is needed.
+        let params = DeleteParams::default();
+        let deletion = api.delete(&name, &params);
+        match self
+            .calls
+            .with_timeout(format!("delete Secret {name}"), deletion)
+            .await
+        {
+            Ok(_) => Ok(()),
+            Err(error) if error.is_not_found() => Ok(()),
+            Err(error) => Err(Error::Guest(error)),
+        }
+    }
+
+    /// Sets or removes Node labels, and optionally adds the control-plane taint.
+    pub async fn label_node(
+        &self,
+        name: &str,
+        labels: &BTreeMap<String, Option<String>>,
+        taint_control_plane: bool,
+    ) -> Result<(), Error> {
+        let api = Api::<SlimNode>::all(self.client().await?);
+        let node = self.calls.read(&api, name).await.map_err(Error::Guest)?;
+        let node = node.ok_or_else(|| Error::Gone(format!("the guest has no Node {name}")))?;
+        let patch = node_patch(&node, labels, taint_control_plane);
+        let patched = self.calls.patch(&api, name, patch).await;
+        patched.map_err(Error::Guest).map(drop)
+    }
+
+    /// Applies objects of any kind, in order.
+    pub async fn apply(&self, objects: &[Value]) -> Result<(), Error> {
+        let client = self.client().await?;
+        let params = PatchParams::apply(labels::managers::GUEST).force();
+        for object in objects {
+            let (api, name) = dynamic(&client, object)?;
+            let call = format!("apply {name}");
+            let patch = Patch::Apply(object);
+            let applied = api.patch(&name, &params, &patch);
+            self.calls
+                .with_timeout(call, applied)
+                .await
+                .map_err(Error::Guest)?;
+        }
+        Ok(())
+    }
+
+    async fn token_api(&self) -> Result<Api<PartialObjectMeta<Secret>>, Error> {
+        Ok(Api::namespaced(
+            self.client().await?,
+            BOOTSTRAP_TOKEN_NAMESPACE,
+        ))
+    }
+
+    async fn client(&self) -> Result<Client, Error> {
+        match &self.way {
+            Connection::Door(clients, target) => clients.get(target).await,
+            Connection::Client(client) => Ok(client.clone()),
+        }
+    }
+}
+
+/// Returns the dynamic API for an object, and the object's name.
+fn dynamic(client: &Client, object: &Value) -> Result<(Api<DynamicObject>, String), Error> {
+    let text = |path: &str| object.pointer(path).and_then(Value::as_str);
+    let (Some(version), Some(kind), Some(name)) =
+        (text("/apiVersion"), text("/kind"), text("/metadata/name"))
+    else {
+        return Err(Error::Malformed(
+            "missing apiVersion, kind or name".to_owned(),
+        ));
+    };
+    let (group, version) = version.split_once('/').unwrap_or(("", version));
+    let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind));
+    let api = match text("/metadata/namespace") {
+        Some(namespace) => Api::namespaced_with(client.clone(), namespace, &resource),
+        None => Api::all_with(client.clone(), &resource),
+    };
+    Ok((api, name.to_owned()))
+}

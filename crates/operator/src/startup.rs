@@ -1,0 +1,288 @@
+//! Starts the watches, leader election and controllers, and runs them until shutdown.
+
+pub mod args;
+mod election;
+pub mod gauges;
+mod tasks;
+pub mod watches;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use anyhow::Context as _;
+use guestcluster_api::labels::managers;
+use guestcluster_planner::desired::Settings;
+use guestcluster_shell::NamespacedName;
+use guestcluster_shell::apply::Writer;
+use guestcluster_shell::backoff::Jitter;
+use guestcluster_shell::events::Events;
+use guestcluster_shell::health::Health;
+use guestcluster_shell::metrics::Metrics;
+use guestcluster_shell::queue::{Limits, Loop, Queue};
+use guestcluster_shell::shutdown::{self, Cause, Shutdown};
+use kube::{Client, Config};
+use tracing::{info, warn};
+
+use crate::cache::capi_machines::CapiMachines;
+use crate::cache::sync::{SyncGate, wait_for_sync};
+use crate::controllers::guest_cluster::Context;
+use crate::controllers::guest_cluster::state::ClusterStates;
+use crate::controllers::leader::Leader;
+use crate::controllers::{DEBOUNCE, STALL_TIMEOUT, capi, host_maintenance};
+use crate::guest::client_cache::ClientCache;
+use crate::n_plus_one::Analyzer;
+use crate::secrets::SecretReader;
+use args::Args;
+use election::Election;
+use tasks::Tasks;
+use watches::{Installed, Queues, Watches};
+
+/// Used as the Lease name and the event source.
+const NAME: &str = "guestcluster-operator";
+const API_TIMEOUT: Duration = Duration::from_secs(5);
+const GUEST_API_TIMEOUT: Duration = Duration::from_millis(2500);
+
+/// Runs the operator until a signal, a lost Lease or a task failure.
+///
+/// # Errors
+/// If startup fails.
+pub async fn run(args: Args) -> anyhow::Result<Cause> {
+    let client = client().await?;
+    let (stop, shutdown) = shutdown::channel();
+    let mut tasks = Tasks::new(&stop);
+    let diagnostics = Diagnostics {
+        health: Health::new(),
+        metrics: Metrics::new("guestcluster_operator"),
+    };
+    let watching = diagnostics.register_discovery_check();
+    tasks.serve(&args, &diagnostics, &shutdown).await?;
+
+    let installed = tokio::select! {
+        installed = Installed::discover(&client) => installed,
+        cause = shutdown.requested() => return Ok(cause),
+    };
+    let (queues, states) = (queues(), ClusterStates::default());
+    let analyzer = Analyzer::default();
+    let capi_machines = CapiMachines::new(args.capk_provider);
+    let woken = (&states, &analyzer, &capi_machines);
+    let watches = Watches::build(&client, &queues, woken, installed);
+    diagnostics.register_stores(&watches, &queues.clusters, &analyzer);
+    watching.store(true, Ordering::Relaxed);
+    let keys = tasks.keys();
+    let identity = identity(&args);
+    let election = Election::start(&args, &client, (&identity, &stop))?;
+    let writer = Writer::new(managers::OPERATOR, API_TIMEOUT);
+    let secrets = SecretReader::new(client.clone(), writer.clone());
+    let known = (&analyzer, &capi_machines);
+    let maintenance = maintenance(&watches, &client, (&election.leader, known, &identity));
+    tasks.watch(watches.feeds);
+    let context = Arc::new(Context {
+        ledger: watches.stores.ledger(),
+        stores: watches.stores,
+        memories: states,
+        settings: settings(&args),
+        writer,
+        status_writer: Writer::new(managers::STATUS, API_TIMEOUT),
+        guest_calls: Writer::new(managers::GUEST, GUEST_API_TIMEOUT),
+        doors: ClientCache::new(secrets.clone()),
+        secrets,
+        keys,
+        leader: election.leader.clone(),
+        events: Events::new(client.clone(), NAME, &identity),
+        forecast: analyzer,
+        metrics: diagnostics.metrics.reconcile(),
+        client,
+    });
+    if wait_until_ready(&context.leader, &watches.gates, &shutdown).await {
+        tasks.analyze(&context, (&queues.clusters, &capi_machines));
+        let whole = (&args, &diagnostics);
+        run_controllers(whole, queues, (&context, &maintenance), &shutdown).await;
+    }
+    let cause = shutdown.requested().await;
+    election.release().await;
+    Ok(cause)
+}
+
+fn queues() -> Queues {
+    Queues {
+        clusters: Queue::new(DEBOUNCE),
+        maintenances: Queue::new(DEBOUNCE),
+    }
+}
+
+async fn client() -> anyhow::Result<Client> {
+    let mut config = Config::infer()
+        .await
+        .context("cannot load a kubeconfig or the in-cluster configuration")?;
+    let agent = concat!("guestcluster-operator/", env!("CARGO_PKG_VERSION"));
+    config.headers.push((
+        http::header::USER_AGENT,
+        http::HeaderValue::from_static(agent),
+    ));
+    Client::try_from(config).context("cannot create the Kubernetes client")
+}
+
+fn settings(args: &Args) -> Settings {
+    Settings {
+        infra_pod_ranges: args.infra_pod_cidrs.clone(),
+        infra_service_ranges: args.infra_service_cidrs.clone(),
+        unhealthy_after: Some(args.unhealthy_after),
+    }
+}
+
+fn maintenance(
+    watches: &Watches,
+    client: &Client,
+    (leader, (analyzer, capi_machines), identity): (&Leader, (&Analyzer, &CapiMachines), &str),
+) -> host_maintenance::Context {
+    host_maintenance::Context {
+        client: client.clone(),
+        ledger: watches.stores.maintenance_ledger(),
+        stores: watches.stores.clone(),
+        writer: Writer::new(managers::OPERATOR, API_TIMEOUT),
+        status_writer: Writer::new(managers::STATUS, API_TIMEOUT),
+        forecast: analyzer.clone(),
+        bridged: capi_machines.clone(),
+        asked: host_maintenance::FirstSeen::default(),
+        leader: leader.clone(),
+        events: Events::new(client.clone(), NAME, identity),
+    }
+}
+
+async fn run_controllers(
+    (args, diagnostics): (&Args, &Diagnostics),
+    queues: Queues,
+    (context, maintenance): (&Arc<Context>, &host_maintenance::Context),
+    shutdown: &Shutdown,
+) {
+    let limits = Limits {
+        concurrency: args.concurrency,
+        ..Limits::default()
+    };
+    let controller = Loop::new(queues.clusters, limits, Jitter::from_seed(rand::random()))
+        .heartbeat(diagnostics.health.heartbeat("reconcile", STALL_TIMEOUT))
+        .metrics(context.metrics.clone());
+    let jitter = Jitter::from_seed(rand::random());
+    let hosts = Loop::new(queues.maintenances, Limits::default(), jitter)
+        .heartbeat(diagnostics.health.heartbeat("maintenance", STALL_TIMEOUT));
+    tokio::join!(
+        work(controller, context, shutdown),
+        maintain(hosts, maintenance, shutdown),
+        async {
+            if args.capk_provider {
+                let config = provider_config(context, &maintenance.bridged);
+                capi::serve(config, &diagnostics.health, shutdown).await;
+            }
+        },
+    );
+}
+
+fn provider_config(context: &Context, capi_machines: &CapiMachines) -> capi::ProviderConfig {
+    capi::ProviderConfig {
+        client: context.client.clone(),
+        hosts: context.stores.hosts.clone(),
+        maintenances: context.stores.maintenances.clone(),
+        bridged: capi_machines.clone(),
+        forecast: context.forecast.clone(),
+        secrets: context.secrets.clone(),
+        writers: [
+            Writer::new(managers::PROVIDER, API_TIMEOUT),
+            Writer::new(managers::PROVIDER_STATUS, API_TIMEOUT),
+            context.guest_calls.clone(),
+        ],
+        leader: context.leader.clone(),
+    }
+}
+
+async fn maintain(
+    controller: Loop<NamespacedName>,
+    context: &host_maintenance::Context,
+    shutdown: &Shutdown,
+) {
+    let reconcile = |key: NamespacedName| async move { context.reconcile(&key).await };
+    let cancelled = controller.run(shutdown, reconcile).await;
+    if !cancelled.is_empty() {
+        warn!(
+            maintenances = cancelled.len(),
+            "reconciles cancelled by shutdown"
+        );
+    }
+}
+
+async fn work(controller: Loop<NamespacedName>, context: &Arc<Context>, shutdown: &Shutdown) {
+    info!("starting controllers");
+    let reconcile = |key: NamespacedName| {
+        let context = Arc::clone(context);
+        async move { context.reconcile(&key).await }
+    };
+    let cancelled = controller.run(shutdown, reconcile).await;
+    if !cancelled.is_empty() {
+        warn!(
+            clusters = cancelled.len(),
+            "reconciles cancelled by shutdown"
+        );
+    }
+}
+
+/// Health checks and metrics.
+struct Diagnostics {
+    health: Health,
+    metrics: Metrics,
+}
+
+impl Diagnostics {
+    /// Fails readiness until the returned flag is set.
+    fn register_discovery_check(&self) -> Arc<AtomicBool> {
+        let watching = Arc::new(AtomicBool::new(false));
+        let flag = Arc::clone(&watching);
+        let check = move || {
+            let missing = || "waiting for API discovery".to_owned();
+            flag.load(Ordering::Relaxed)
+                .then_some(())
+                .ok_or_else(missing)
+        };
+        self.health.check("watches", check);
+        watching
+    }
+
+    /// Registers the gauges and a readiness check for each store.
+    fn register_stores(
+        &self,
+        watches: &Watches,
+        queue: &Queue<NamespacedName>,
+        analyzer: &Analyzer,
+    ) {
+        gauges::register_gauges(&self.metrics, &watches.stores, (queue, analyzer));
+        for gate in watches.gates.clone() {
+            let check = move || {
+                let not_synced = || format!("waiting for the {} cache to sync", gate.kind);
+                gate.store.is_ready().then_some(()).ok_or_else(not_synced)
+            };
+            self.health.check("stores", check);
+        }
+    }
+}
+
+/// Waits for leadership and synced stores. Returns `false` on shutdown.
+async fn wait_until_ready(leader: &Leader, gates: &[SyncGate], shutdown: &Shutdown) -> bool {
+    let ready = async {
+        let is_leader = leader.elected().await;
+        wait_for_sync(gates).await;
+        is_leader
+    };
+    tokio::select! {
+        is_leader = ready => is_leader,
+        _ = shutdown.requested() => false,
+    }
+}
+
+/// Returns a unique identity, even if replicas share a name.
+fn identity(args: &Args) -> String {
+    let host = || std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    let name = args
+        .identity
+        .clone()
+        .unwrap_or_else(|| host().trim().to_owned());
+    format!("{name}_{:016x}", rand::random::<u64>())
+}

@@ -1,0 +1,99 @@
+//! Background tasks.
+
+use anyhow::Context as _;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use guestcluster_shell::NamespacedName;
+use guestcluster_shell::queue::Queue;
+use guestcluster_shell::server::Server;
+use guestcluster_shell::shutdown::{Cause, Shutdown, Stop};
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
+use tracing::error;
+
+use super::Diagnostics;
+use crate::cache::capi_machines::CapiMachines;
+use crate::controllers::guest_cluster::Context;
+use crate::secrets::key_pool::KeyPool;
+use crate::startup::args::Args;
+
+/// A set of tasks. The operator shuts down when any of them ends.
+pub(super) struct Tasks {
+    set: JoinSet<()>,
+    stop: Stop,
+}
+
+impl Tasks {
+    pub fn new(stop: &Stop) -> Self {
+        Self {
+            set: JoinSet::new(),
+            stop: stop.clone(),
+        }
+    }
+
+    /// Serves health probes and metrics, and handles signals.
+    pub async fn serve(
+        &mut self,
+        args: &Args,
+        diagnostics: &Diagnostics,
+        shutdown: &Shutdown,
+    ) -> anyhow::Result<()> {
+        let listener = TcpListener::bind(args.http_address)
+            .await
+            .with_context(|| format!("cannot listen on {}", args.http_address))?;
+        let server = Server {
+            health: diagnostics.health.clone(),
+            metrics: diagnostics.metrics.clone(),
+        };
+        let until = shutdown.clone();
+        self.spawn("probe server", async move {
+            server.serve(listener, &until).await
+        });
+        let signals = self.stop.clone();
+        self.spawn("signals", async move { signals.on_signals().await });
+        Ok(())
+    }
+
+    /// Starts the key pool.
+    pub fn keys(&mut self) -> KeyPool {
+        let (keys, fill) = KeyPool::new();
+        self.spawn("keys", fill.map(Ok));
+        keys
+    }
+
+    /// Starts the watches.
+    pub fn watch(&mut self, feeds: Vec<BoxFuture<'static, ()>>) {
+        for feed in feeds {
+            self.spawn("watch", feed.map(Ok));
+        }
+    }
+
+    /// Starts the N+1 analysis.
+    pub fn analyze(
+        &mut self,
+        context: &Context,
+        (queue, capi_machines): (&Queue<NamespacedName>, &CapiMachines),
+    ) {
+        let machines = (context.stores.clone(), capi_machines.clone());
+        let settings = context.settings.clone();
+        let work = context
+            .forecast
+            .clone()
+            .run_forever(machines, settings, queue.clone());
+        self.spawn("N+1 analysis", work.map(Ok));
+    }
+
+    fn spawn<F>(&mut self, name: &'static str, task: F)
+    where
+        F: Future<Output = std::io::Result<()>> + Send + 'static,
+    {
+        let stop = self.stop.clone();
+        self.set.spawn(async move {
+            match task.await {
+                Ok(()) => {}
+                Err(error) => error!(part = name, %error, "background task failed"),
+            }
+            stop.request(Cause::Failure);
+        });
+    }
+}

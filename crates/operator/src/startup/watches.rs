@@ -1,0 +1,339 @@
+//! Builds the watches on the infrastructure cluster.
+//!
+//! | Kind | Cached | Enqueues |
+//! |---|---|---|
+//! | GuestCluster | full | itself, maintenances |
+//! | HostMaintenance | full | maintenances, GuestClusters and Clusters with machines on the host |
+//! | VirtualMachine, VMI | partial, owned | owner (invalidating its probes), maintenances |
+//! | Service, EndpointSlice, migration, MigrationPolicy | partial, owned | owner |
+//! | DataVolume | partial, owned | owner, or the whole namespace for a golden image |
+//! | PV | `claimRef` and node affinity | owner of the PVC |
+//! | PVC, Secret | metadata, owned | owner |
+//! | launcher Pod | partial, owned | owner, maintenances |
+//! | scheduled Pod | requests | N+1 analysis |
+//! | Node | partial | all clusters, maintenances, N+1 analysis |
+//! | StorageClass, StorageProfile, ServiceCIDR, KubeVirt, CDI | partial | all clusters |
+//! | Namespace | metadata | clusters in it or using its images |
+
+mod triggers;
+
+use std::fmt::Debug;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use guestcluster_api::{GuestCluster, HostMaintenance, labels};
+use guestcluster_foreign::cdi::DataVolume;
+use guestcluster_foreign::core::{HostNode, LauncherPod, SlimVolume};
+use guestcluster_foreign::kubevirt::KubeVirt;
+use guestcluster_shell::NamespacedName;
+use guestcluster_shell::error::is_absent;
+use guestcluster_shell::queue::Queue;
+use guestcluster_shell::store::{Store, Watch};
+use kube::{Api, Client, Resource};
+use serde::de::DeserializeOwned;
+use tracing::warn;
+
+use crate::cache::capi_machines::CapiMachines;
+use crate::cache::host_pod::{self, HostPod};
+use crate::cache::stores::{Stores, slim, slim_volume};
+use crate::cache::sync::SyncGate;
+use crate::controllers::guest_cluster::state::ClusterStates;
+use crate::n_plus_one::Analyzer;
+use triggers::{HostChanges, Triggers};
+
+const DISCOVERY_RETRY: Duration = Duration::from_secs(2);
+
+/// All watches on the infrastructure cluster.
+pub struct Watches {
+    /// The stores that the watches fill.
+    pub stores: Stores,
+    /// Futures that the caller must poll.
+    pub feeds: Vec<BoxFuture<'static, ()>>,
+    /// Stores that must sync before reconciling.
+    pub gates: Vec<SyncGate>,
+}
+
+impl Debug for Watches {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Watches")
+            .field("feeds", &self.feeds.len())
+            .finish_non_exhaustive()
+    }
+}
+
+/// The controllers' work queues.
+#[derive(Clone, Debug)]
+pub struct Queues {
+    /// Guest clusters.
+    pub clusters: Queue<NamespacedName>,
+    /// Maintenances.
+    pub maintenances: Queue<NamespacedName>,
+}
+
+/// The optional APIs that are installed. Startup does not wait for a missing API, and its watch
+/// picks it up later.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(clippy::struct_excessive_bools, reason = "independent flags")]
+pub struct Installed {
+    /// HostMaintenance, whose CRD may be installed separately.
+    pub maintenance: bool,
+    /// KubeVirt.
+    pub kubevirt: bool,
+    /// KubeVirt's MigrationPolicy.
+    pub migration_policies: bool,
+    /// CDI.
+    pub cdi: bool,
+    /// ServiceCIDR, which came with Kubernetes 1.33.
+    pub service_ranges: bool,
+}
+
+impl Installed {
+    /// Runs API discovery, retrying until it succeeds.
+    pub async fn discover(client: &Client) -> Self {
+        Self {
+            maintenance: serves_resource(client, "guestcluster.dev/v1alpha1", "hostmaintenances")
+                .await,
+            kubevirt: serves_resource(client, "kubevirt.io/v1", "virtualmachines").await,
+            migration_policies: serves_resource(
+                client,
+                "migrations.kubevirt.io/v1alpha1",
+                "migrationpolicies",
+            )
+            .await,
+            cdi: serves_resource(client, "cdi.kubevirt.io/v1beta1", "datavolumes").await,
+            service_ranges: serves_resource(client, "networking.k8s.io/v1", "servicecidrs").await,
+        }
+    }
+}
+
+async fn serves_resource(client: &Client, group_version: &str, plural: &str) -> bool {
+    loop {
+        match client.list_api_group_resources(group_version).await {
+            Ok(list) => {
+                return list
+                    .resources
+                    .iter()
+                    .any(|resource| resource.name == plural);
+            }
+            Err(error) if is_absent(&error) => return false,
+            Err(error) => warn!(%error, group_version, "API discovery failed"),
+        }
+        tokio::time::sleep(DISCOVERY_RETRY).await;
+    }
+}
+
+impl Watches {
+    /// Builds all watches. Changes enqueue reconciles in `queues`.
+    pub fn build(
+        client: &Client,
+        queues: &Queues,
+        (states, analyzer, capi_machines): (&ClusterStates, &Analyzer, &CapiMachines),
+        installed: Installed,
+    ) -> Self {
+        let clusters = Watch::new(Api::<GuestCluster>::all(client.clone()));
+        let (clusters, clusters_feed) = clusters.split();
+        let maintenances = Watch::new(Api::<HostMaintenance>::all(client.clone()));
+        let (maintenances, maintenances_feed) = maintenances.split();
+        let triggers = Triggers {
+            queues: queues.clone(),
+            maintenances: maintenances.clone(),
+            states: states.clone(),
+            analyzer: analyzer.clone(),
+            capi_machines: capi_machines.clone(),
+            clusters: clusters.clone(),
+        };
+        let mut builder = Builder {
+            client,
+            triggers: triggers.clone(),
+            feeds: Vec::new(),
+            gates: Vec::new(),
+        };
+        builder.gate("GuestCluster", &clusters);
+        builder.feeds.push(
+            clusters_feed
+                .run(move |c: &GuestCluster| triggers.cluster(c))
+                .boxed(),
+        );
+        if installed.maintenance {
+            builder.gate("HostMaintenance", &maintenances);
+        }
+        let triggers = builder.triggers.clone();
+        builder.feeds.push(
+            maintenances_feed
+                .run(move |m: &HostMaintenance| triggers.maintenance(m))
+                .boxed(),
+        );
+        let stores = builder.stores((clusters, maintenances), installed);
+        Self {
+            stores,
+            feeds: builder.feeds,
+            gates: builder.gates,
+        }
+    }
+}
+
+struct Builder<'a> {
+    client: &'a Client,
+    triggers: Triggers,
+    feeds: Vec<BoxFuture<'static, ()>>,
+    gates: Vec<SyncGate>,
+}
+
+impl Builder<'_> {
+    fn stores(
+        &mut self,
+        (clusters, maintenances): (Store<GuestCluster>, Store<HostMaintenance>),
+        installed: Installed,
+    ) -> Stores {
+        let disks = self.disks(installed.cdi);
+        Stores {
+            clusters,
+            maintenances,
+            vms: self.owned(Triggers::machine, installed.kubevirt),
+            instances: self.owned(Triggers::machine, installed.kubevirt),
+            migrations: self.owned(Triggers::child, installed.kubevirt),
+            migration_policies: self.owned(Triggers::child, installed.migration_policies),
+            volumes: self.volumes(&disks),
+            disks,
+            claims: self.owned(Triggers::child, true),
+            secrets: self.owned(Triggers::child, true),
+            services: self.owned(Triggers::child, true),
+            slices: self.owned(Triggers::child, true),
+            launchers: self.launchers(),
+            host_pods: self.host_pods(),
+            hosts: self.hosts(),
+            storage_classes: self.global(true),
+            service_ranges: self.global(installed.service_ranges),
+            namespaces: self.add(Watch::new(self.all()), true, |triggers, namespace| {
+                triggers.namespace(namespace);
+            }),
+            kubevirts: self.global::<KubeVirt>(installed.kubevirt),
+            cdis: self.global(false),
+            storage_profiles: self.global(installed.cdi),
+        }
+    }
+
+    /// Watches a kind that clusters own.
+    fn owned<K>(&mut self, on_change: fn(&Triggers, &K), must_sync: bool) -> Store<K>
+    where
+        K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
+    {
+        let watch = Watch::new(self.all())
+            .labels(labels::CLUSTER)
+            .indexed_by(labels::CLUSTER_UID)
+            .slim(slim);
+        self.add(watch, must_sync, on_change)
+    }
+
+    fn launchers(&mut self) -> Store<LauncherPod> {
+        let selector = format!(
+            "{},{}={}",
+            labels::CLUSTER,
+            labels::KUBEVIRT_APP,
+            labels::KUBEVIRT_LAUNCHER
+        );
+        let watch = Watch::new(self.all())
+            .labels(&selector)
+            .indexed_by(labels::CLUSTER_UID)
+            .slim(slim);
+        self.add(watch, true, Triggers::launcher)
+    }
+
+    /// Disks, and golden images, which belong to no cluster.
+    fn disks(&mut self, must_sync: bool) -> Store<DataVolume> {
+        let watch = Watch::new(self.all())
+            .labels(labels::DISK)
+            .indexed_by(labels::CLUSTER_UID)
+            .slim(slim);
+        self.add(watch, must_sync, Triggers::disk)
+    }
+
+    /// Startup does not wait for PVs: they are optional, and RBAC may forbid listing them.
+    fn volumes(&mut self, disks: &Store<DataVolume>) -> Store<SlimVolume> {
+        let watch = Watch::new(self.all::<SlimVolume>()).slim(slim_volume);
+        let (store, feed) = watch.split();
+        let (triggers, disks) = (self.triggers.clone(), disks.clone());
+        // If the DataVolume is not cached yet, its own event enqueues the cluster.
+        let on_change = move |volume: &SlimVolume| {
+            let pvc = volume.spec.claim_ref.as_ref();
+            let pvc = pvc.map(|pvc| NamespacedName::new(&pvc.namespace, &pvc.name));
+            if let Some(disk) = pvc.and_then(|pvc| disks.get(&pvc)) {
+                triggers.disk(&disk);
+            }
+        };
+        self.feeds.push(feed.run(on_change).boxed());
+        store
+    }
+
+    /// Watches a kind that affects all clusters.
+    fn global<K>(&mut self, must_sync: bool) -> Store<K>
+    where
+        K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
+    {
+        self.add(Watch::new(self.all()), must_sync, |triggers, _: &K| {
+            triggers.all_clusters();
+        })
+    }
+
+    /// Watches Nodes, ignoring kubelet heartbeats.
+    fn hosts(&mut self) -> Store<HostNode> {
+        let (store, feed) = Watch::new(self.all::<HostNode>()).split();
+        self.gate("Node", &store);
+        let (triggers, cached, mut changes) =
+            (self.triggers.clone(), store.clone(), HostChanges::default());
+        let on_change = move |host: &HostNode| {
+            let is_gone = cached.get(&NamespacedName::of(host)).is_none();
+            if changes.has_changed(host, is_gone) {
+                triggers.all_maintenances();
+                triggers.analyzer.invalidate();
+                triggers.all_clusters();
+            }
+        };
+        self.feeds.push(feed.run(on_change).boxed());
+        store
+    }
+
+    /// Watches all active Pods. They change constantly, so they trigger only the N+1 analysis. A
+    /// cluster waiting for capacity requeues itself.
+    ///
+    /// Launcher Pods have a second watch that includes pending and terminated Pods. A single
+    /// unfiltered watch would also cache every finished Job.
+    fn host_pods(&mut self) -> Store<HostPod> {
+        let watch = Watch::new(self.all())
+            .fields(host_pod::ACTIVE_PODS_SELECTOR)
+            .indexed_by(labels::CLUSTER_UID)
+            .slim(host_pod::slim_pod);
+        self.add(watch, true, |triggers, _: &HostPod| {
+            triggers.analyzer.invalidate();
+        })
+    }
+
+    fn add<K>(&mut self, watch: Watch<K>, must_sync: bool, on_change: fn(&Triggers, &K)) -> Store<K>
+    where
+        K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
+    {
+        let (store, feed) = watch.split();
+        if must_sync {
+            self.gate(&K::kind(&()), &store);
+        }
+        let triggers = self.triggers.clone();
+        self.feeds.push(
+            feed.run(move |object: &K| on_change(&triggers, object))
+                .boxed(),
+        );
+        store
+    }
+
+    fn gate<K: Send + Sync + 'static>(&mut self, kind: &str, store: &Store<K>) {
+        self.gates.push(SyncGate {
+            kind: kind.to_owned(),
+            store: Arc::new(store.clone()),
+        });
+    }
+
+    fn all<K: Resource<DynamicType = ()>>(&self) -> Api<K> {
+        Api::all(self.client.clone())
+    }
+}
