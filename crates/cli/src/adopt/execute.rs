@@ -296,7 +296,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::adopt::tests::world;
+    use crate::adopt::tests::fixture;
     use crate::connection::fake;
 
     #[tokio::test]
@@ -310,7 +310,7 @@ mod tests {
             name: "prod",
             confirm: |question| bail!("{question}"),
         };
-        let error = executor.preflight(&world::at_rest(), Goal::Shadow).await;
+        let error = executor.preflight(&fixture::at_rest(), Goal::Shadow).await;
         let error = format!("{:#}", error.unwrap_err());
         assert!(error.contains("no such class"), "{error}");
         assert!(error.contains("--undo"), "{error}");
@@ -325,8 +325,8 @@ mod tests {
 
     #[tokio::test]
     async fn prompts_if_namespace_is_shared() {
-        let mut observed = world::at_rest();
-        world::all(&mut observed, Kind::Cluster).push(json!({ "metadata": { "name": "dev" } }));
+        let mut observed = fixture::at_rest();
+        fixture::all(&mut observed, Kind::Cluster).push(json!({ "metadata": { "name": "dev" } }));
         let (client, requests) = fake::client(|_| (StatusCode::CREATED, json!({})));
         let executor = Executor {
             client: &client,

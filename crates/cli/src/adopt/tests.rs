@@ -14,14 +14,14 @@ use super::*;
     clippy::panic,
     reason = "shared test fixtures"
 )]
-pub(super) mod world;
+pub(super) mod fixture;
 
 fn render_text(observed: &Observed) -> String {
     render(observed, evaluate(observed).as_ref(), Output::Text).unwrap()
 }
 
 fn backup() -> Backup {
-    let steps = adopt(&world::at_rest()).plan.unwrap().steps;
+    let steps = adopt(&fixture::at_rest()).plan.unwrap().steps;
     let mut changes = steps.into_iter().flat_map(|step| step.changes);
     let body = changes.find_map(|change| match change {
         Change::Create { object, body } if object == Backup::secret("prod") => Some(body),
@@ -34,10 +34,10 @@ fn backup() -> Backup {
 
 /// Builds an adoption that has written its backup.
 fn in_progress(is_paused: bool) -> Observed {
-    let mut observed = world::at_rest();
+    let mut observed = fixture::at_rest();
     observed.copy = Probe::Known(Some(backup()));
     if is_paused {
-        let cluster = world::first(&mut observed, Kind::Cluster);
+        let cluster = fixture::first(&mut observed, Kind::Cluster);
         cluster["spec"]["paused"] = json!(true);
         cluster["metadata"]["annotations"] =
             json!({ "cluster.x-k8s.io/paused": "kubectl-guestcluster-adopt" });
@@ -59,13 +59,13 @@ fn taking_over() -> Observed {
 
 #[test]
 fn prints_steps() {
-    insta::assert_snapshot!(render_text(&world::at_rest()));
+    insta::assert_snapshot!(render_text(&fixture::at_rest()));
 }
 
 #[test]
 fn prints_blockers_without_steps() {
-    let mut observed = world::at_rest();
-    world::first(&mut observed, Kind::MachineDeployment)["spec"]["replicas"] = json!(3);
+    let mut observed = fixture::at_rest();
+    fixture::first(&mut observed, Kind::MachineDeployment)["spec"]["replicas"] = json!(3);
     observed.guest = Probe::Unreachable("reading Secret prod-kubeconfig is forbidden".to_owned());
     insta::assert_snapshot!(render_text(&observed));
 }
@@ -75,7 +75,7 @@ fn prints_blockers_without_steps() {
 #[test]
 fn never_suggests_deleting_adopted_vms() {
     let mut recreated = in_progress(false);
-    world::first(&mut recreated, Kind::Cluster)["metadata"]["uid"] = json!("another");
+    fixture::first(&mut recreated, Kind::Cluster)["metadata"]["uid"] = json!("another");
     for (mut observed, advice) in [
         (
             taking_over(),
@@ -85,7 +85,7 @@ fn never_suggests_deleting_adopted_vms() {
         (recreated, "run --undo for instructions"),
     ] {
         for kind in [Kind::Machine, Kind::KubevirtMachine] {
-            world::all(&mut observed, kind).clear();
+            fixture::all(&mut observed, kind).clear();
         }
         let text = render_text(&observed);
         assert!(text.contains(advice) && text.lines().count() == 1, "{text}");
@@ -97,26 +97,26 @@ fn never_suggests_deleting_adopted_vms() {
 #[test]
 fn prints_state_before_new_blockers() {
     let mut observed = in_progress(true);
-    world::first(&mut observed, Kind::MachineDeployment)["spec"]["replicas"] = json!(3);
+    fixture::first(&mut observed, Kind::MachineDeployment)["spec"]["replicas"] = json!(3);
     let text = render_text(&observed);
     let (state, blockers) = text.split_once("Blockers (1)").unwrap();
     assert!(state.contains("is shadowed by GuestCluster prod"), "{text}");
-    assert!(blockers.contains("of 3 machines 1 are there"), "{text}");
+    assert!(blockers.contains("1 of 3 machines exist"), "{text}");
 }
 
 /// Scaling a shadowed Cluster blocks the takeover.
 #[test]
 fn warns_about_autoscaler() {
-    let mut observed = world::at_rest();
+    let mut observed = fixture::at_rest();
     let key = "cluster.x-k8s.io/cluster-api-autoscaler-node-group-max-size";
-    world::first(&mut observed, Kind::MachineDeployment)["metadata"]["annotations"] =
+    fixture::first(&mut observed, Kind::MachineDeployment)["metadata"]["annotations"] =
         json!({ key: "3" });
     assert!(text::warnings(&adopt(&observed)).contains("stop the autoscaler first"));
 }
 
 #[test]
 fn undo_warns_if_namespace_stays_labelled() {
-    let mut observed = world::at_rest();
+    let mut observed = fixture::at_rest();
     let outcome = |observed: &Observed| text::outcome(observed, Goal::Undo, true);
     assert!(!outcome(&observed).contains("cannot create machines"));
     let label = ("guestcluster.dev/guests".to_owned(), "true".to_owned());
@@ -126,7 +126,7 @@ fn undo_warns_if_namespace_stays_labelled() {
 
 #[test]
 fn json_and_yaml_are_complete() {
-    let observed = world::at_rest();
+    let observed = fixture::at_rest();
     let adoption = adopt(&observed);
     let document: Value =
         serde_json::from_str(&render(&observed, Some(&adoption), Output::Json).unwrap()).unwrap();
@@ -144,7 +144,7 @@ fn json_and_yaml_are_complete() {
 
 #[test]
 fn never_prints_secret_values() {
-    let observed = world::at_rest();
+    let observed = fixture::at_rest();
     for output in [Output::Text, Output::Json, Output::Yaml] {
         let text = render(&observed, evaluate(&observed).as_ref(), output).unwrap();
         assert!(text.contains("prod-ca") && !text.contains("c2VjcmV0"));
