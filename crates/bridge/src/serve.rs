@@ -21,6 +21,7 @@ mod endpoint;
 mod eviction;
 mod extras;
 mod host_capacity;
+mod join;
 mod machine;
 pub mod observed;
 mod quorum;
@@ -33,17 +34,17 @@ pub mod virtual_machine;
 
 use guestcluster_foreign::capk::KubevirtCluster;
 use k8s_openapi::jiff::Timestamp;
-use kube::{Resource, ResourceExt};
 
-pub use action::{Action, Owner, Plan, Target};
+pub use action::{Action, Owner, Plan, RETRY_BACKOFF, Target};
 pub use diagnosis::{DISK_POLL, pending_disks};
 pub use endpoint::service_namespace;
 pub use eviction::eviction_status;
-pub use extras::ExtraKind;
-pub use machine::RETRY_BACKOFF;
-pub use observed::{Guest, Infra, Machine, Observed, Refusal, Schema, UserData, infra_secret};
-pub use scheduling::{placement, requires_anti_affinity, shares_cpus};
+pub use observed::{
+    ExtraKind, Guest, Infra, Machine, Observed, Refusal, Schema, UserData, infra_secret,
+};
+pub use scheduling::{placement, shares_cpus};
 pub use status::is_progress;
+pub use virtual_machine::requires_anti_affinity;
 
 /// Plans the actions and statuses for a Cluster.
 pub fn plan(observed: &Observed, now: Timestamp) -> Plan {
@@ -59,17 +60,13 @@ pub fn plan(observed: &Observed, now: Timestamp) -> Plan {
 /// has an eviction in progress, finished or cancelled. Idle guests are not probed.
 pub fn needs_guest_probe(observed: &Observed) -> bool {
     observed.machines.values().any(|machine| {
-        let status = machine.object.status.as_ref();
-        let is_linked = status.is_some_and(|status| status.nodeupdated);
         let vmi = machine.instance.as_ref();
         let is_running = vmi.is_some_and(|vmi| readiness::is_started(machine, vmi));
         let is_evicting = eviction::needs_eviction(observed, machine);
-        let is_booting = !is_linked || !readiness::was_ready(machine);
+        let is_booting = !machine.was_linked() || !readiness::was_ready(machine);
         let address_changed = address::changed(machine).is_some();
-        !machine.is_deleting()
-            && (is_evicting
-                || is_running
-                    && (is_booting || address_changed || eviction::is_eviction_reported(machine)))
+        let is_unsettled = is_booting || address_changed || eviction::is_eviction_reported(machine);
+        !machine.is_deleting() && (is_evicting || is_running && is_unsettled)
     })
 }
 
@@ -81,12 +78,4 @@ pub fn needs_extras(observed: &Observed) -> bool {
         && !observed.is_paused()
         && observed.machines.is_empty()
         && cluster::own_service(observed).is_none()
-}
-
-/// Returns whether `clusterctl move` is deleting the object, in which case its VM must keep
-/// running. The Cluster's pause is not enough, because the Cluster's deletion may be observed
-/// first. While the Cluster exists the annotation is ignored: a retried move copies it to the
-/// target.
-fn is_moved<K: Resource>(observed: &Observed, object: &K) -> bool {
-    observed.cluster.is_none() && object.annotations().contains_key(crate::capi::MOVED)
 }

@@ -8,32 +8,32 @@
 
 #[path = "serve/addresses.rs"]
 mod addresses;
+#[path = "serve/capk_regressions.rs"]
+mod capk_regressions;
+#[path = "serve/clusterctl_move.rs"]
+mod clusterctl_move;
 #[path = "serve/endpoints.rs"]
 mod endpoints;
+#[path = "serve/etcd_members.rs"]
+mod etcd_members;
 #[path = "serve/evictions.rs"]
 mod evictions;
+#[path = "serve/external_infra.rs"]
+mod external_infra;
 #[path = "serve/extras.rs"]
 mod extras;
-#[path = "serve/faults.rs"]
-mod faults;
 #[path = "serve/machines.rs"]
 mod machines;
-#[path = "serve/members.rs"]
-mod members;
-#[path = "serve/moves.rs"]
-mod moves;
 #[path = "serve/nodes.rs"]
 mod nodes;
-#[path = "serve/places.rs"]
-mod places;
 #[path = "serve/readiness.rs"]
 mod readiness;
-#[path = "serve/refusals.rs"]
-mod refusals;
-#[path = "serve/silence.rs"]
-mod silence;
+#[path = "serve/rejected_deletion.rs"]
+mod rejected_deletion;
 #[path = "serve/templates.rs"]
 mod templates;
+#[path = "serve/unreachable.rs"]
+mod unreachable;
 #[path = "serve/user_data.rs"]
 mod user_data;
 #[path = "serve/world.rs"]

@@ -7,12 +7,14 @@ use guestcluster_foreign::capk::{
     Endpoint, KubevirtClusterStatus, KubevirtMachineStatus, SecretReference,
 };
 use guestcluster_planner::observed::GuestPod;
-use k8s_openapi::jiff::Timestamp;
-use kube::{Resource, ResourceExt};
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
-use super::extras::ExtraKind;
-use super::machine::RETRY_BACKOFF;
+pub use super::observed::Target;
+use super::observed::{ExtraKind, Refusal};
+
+/// Delay before a rejected write is retried.
+pub const RETRY_BACKOFF: SignedDuration = SignedDuration::from_secs(30);
 
 /// An object that carries the provider's finalizer.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,31 +23,6 @@ pub enum Owner {
     Cluster,
     /// The KubevirtMachine of this name.
     Machine(String),
-}
-
-/// An object reference with write preconditions.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Target {
-    /// Namespace.
-    pub namespace: String,
-    /// Name.
-    pub name: String,
-    /// UID, so that a recreated object is left alone.
-    pub uid: String,
-    /// Resource version, so that a changed object is reconciled again.
-    pub resource_version: String,
-}
-
-impl Target {
-    /// Builds a target from an observed object.
-    pub fn of<K: Resource>(object: &K) -> Self {
-        Self {
-            namespace: object.namespace().unwrap_or_default(),
-            name: object.name_any(),
-            uid: object.uid().unwrap_or_default(),
-            resource_version: object.resource_version().unwrap_or_default(),
-        }
-    }
 }
 
 /// One write.
@@ -253,6 +230,13 @@ impl Plan {
             _ => Some(now),
         };
         after_actions.into_iter().chain(self.look_again).min()
+    }
+
+    /// Schedules the retry of a rejected write, and returns whether it is still too early.
+    pub(super) fn back_off(&mut self, refused: Option<&Refusal>, now: Timestamp) -> bool {
+        let Some(refused) = refused else { return false };
+        self.requeue_at(now + RETRY_BACKOFF);
+        !refused.is_due
     }
 
     /// Requests a requeue. The earliest request wins.

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::action::Plan;
 use super::observed::{Machine, Observed};
-use super::{quorum, secret};
+use super::{join, quorum};
 
 const POLL_INTERVAL: SignedDuration = SignedDuration::from_secs(10);
 const INTERNAL_IP: &str = "InternalIP";
@@ -116,7 +116,7 @@ fn original(machine: &Machine) -> Option<IpAddr> {
 }
 
 fn recorded(machine: &Machine) -> Option<IpAddr> {
-    secret::recorded_join(machine)?.address
+    join::recorded_join(machine)?.address
 }
 
 /// Returns the IPs of the first interface, which kubeadm uses.

@@ -9,9 +9,8 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use serde_json::{Value, json};
 
-use super::action::{Action, Owner, Plan, Target};
+use super::action::{Action, Owner, Plan, RETRY_BACKOFF, Target};
 use super::condition::{Conditions, Severity, Verdict};
-use super::machine::RETRY_BACKOFF;
 use super::observed::{Infra, Observed, Schema};
 use super::{condition, endpoint, extras};
 use crate::capi;
@@ -42,10 +41,8 @@ fn has_incompatible_zones(observed: &Observed, infra: &KubevirtCluster) -> bool 
 }
 
 fn reconcile(observed: &Observed, infra: &KubevirtCluster, now: Timestamp, plan: &mut Plan) {
-    let has_finalizer = infra
-        .finalizers()
-        .iter()
-        .any(|f| f == capi::CLUSTER_FINALIZER);
+    let finalizers = infra.finalizers();
+    let has_finalizer = finalizers.iter().any(|f| f == capi::CLUSTER_FINALIZER);
     if infra.annotations().contains_key(capi::MANAGED_BY) {
         return;
     }
@@ -55,13 +52,14 @@ fn reconcile(observed: &Observed, infra: &KubevirtCluster, now: Timestamp, plan:
     }
     if let Infra::Unknown(reason) = &observed.place {
         let mut status = infra.status.clone().unwrap_or_default();
-        let before = (&*status.conditions, infra.metadata.generation);
-        status.conditions = condition::infra_unreachable(observed.dialect, before, (reason, now));
+        let (before, generation) = (&status.conditions, infra.metadata.generation);
+        status.conditions =
+            condition::infra_unreachable(observed.dialect, before, generation, reason, now);
         plan.cluster = Some(status);
         return;
     }
     if infra.metadata.deletion_timestamp.is_some() {
-        if has_finalizer && !super::is_moved(observed, infra) {
+        if has_finalizer && !observed.is_moved(infra) {
             reconcile_delete(observed, infra, now, plan);
         }
         return;
@@ -77,22 +75,16 @@ fn reconcile(observed: &Observed, infra: &KubevirtCluster, now: Timestamp, plan:
     if fault.is_some() && (observed.namesake.is_some() || observed.refused.is_some()) {
         plan.requeue_at(now + RETRY_BACKOFF);
     }
-    set_status(
-        observed,
-        infra,
-        (&fault.unwrap_or(Verdict::holds()), now),
-        plan,
-    );
+    let verdict = fault.unwrap_or(Verdict::holds());
+    set_status(observed, infra, &verdict, now, plan);
 }
 
 /// Deletes the Service after the last machine, because workers need it until then. Extra resources
 /// go last.
 fn reconcile_delete(observed: &Observed, infra: &KubevirtCluster, now: Timestamp, plan: &mut Plan) {
     let verdict = if !observed.machines.is_empty() {
-        let message = format!(
-            "waiting for {} machines to be deleted",
-            observed.machines.len()
-        );
+        let count = observed.machines.len();
+        let message = format!("waiting for {count} machines to be deleted");
         Verdict::fails("Deleting", Severity::Info, message)
     } else if let Some(service) = own_service(observed) {
         if service.metadata.deletion_timestamp.is_none() {
@@ -106,15 +98,15 @@ fn reconcile_delete(observed: &Observed, infra: &KubevirtCluster, now: Timestamp
         plan.actions.push(Action::RemoveFinalizer(Owner::Cluster));
         return;
     };
-    set_status(observed, infra, (&verdict, now), plan);
+    set_status(observed, infra, &verdict, now, plan);
 }
 
 /// Sets only the `Paused` condition, if the schema supports it.
 fn pause(observed: &Observed, infra: &KubevirtCluster, now: Timestamp, plan: &mut Plan) {
     let mut status = infra.status.clone().unwrap_or_default();
     if observed.dialect == Schema::V1Beta2 {
-        let before = (&*status.conditions, infra.metadata.generation);
-        status.conditions = condition::paused(before, now);
+        let (before, generation) = (&status.conditions, infra.metadata.generation);
+        status.conditions = condition::paused(before, generation, now);
         plan.cluster = Some(status);
     }
 }
@@ -135,20 +127,17 @@ pub(super) fn own_service(observed: &Observed) -> Option<&SlimService> {
 fn set_status(
     observed: &Observed,
     infra: &KubevirtCluster,
-    (verdict, now): (&Verdict, Timestamp),
+    verdict: &Verdict,
+    now: Timestamp,
     plan: &mut Plan,
 ) {
     let mut status = infra.status.clone().unwrap_or_default();
-    let mut conditions = Conditions::from_previous(
-        observed.dialect,
-        (&status.conditions, infra.metadata.generation),
-        now,
-    );
+    let (before, generation) = (&status.conditions, infra.metadata.generation);
+    let mut conditions = Conditions::from_previous(observed.dialect, before, generation, now);
     conditions.set(ENDPOINT, verdict);
     conditions.set(PLACEMENT, &placement(observed));
-    conditions.set_neutral("Paused", (false, "NotPaused"), "");
-    let conditions = conditions.finish(&[verdict]);
-    status.conditions = conditions;
+    conditions.set_neutral("Paused", false, "NotPaused", "");
+    status.conditions = conditions.finish(&[verdict]);
     // Cluster API expects `ready` to stay true. The condition reports a lost Service.
     status.ready |= verdict.fault.is_none();
     if observed.dialect == Schema::V1Beta2 {
@@ -164,18 +153,12 @@ fn set_status(
 fn placement(observed: &Observed) -> Verdict {
     let mut by_host: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for machine in observed.machines.values().filter(|m| m.is_control_plane()) {
-        let status = machine
-            .instance
-            .as_ref()
-            .and_then(|vmi| vmi.status.as_ref());
-        if let Some(host) = status.and_then(|status| status.node_name.as_deref()) {
+        if let Some(host) = machine.host() {
             by_host.entry(host).or_default().push(machine.name());
         }
     }
-    let mut shared = by_host
-        .into_iter()
-        .filter(|(_, machines)| machines.len() > 1);
-    shared.next().map_or(Verdict::holds(), |(host, machines)| {
+    let shared = by_host.iter().find(|(_, machines)| machines.len() > 1);
+    shared.map_or(Verdict::holds(), |(host, machines)| {
         let message = format!(
             "control-plane machines {} share host {host}: delete one of the Machines so that it \
              is recreated on another host",
@@ -197,16 +180,10 @@ fn failure_domains(observed: &Observed, infra: &KubevirtCluster) -> Option<Value
     if zones.len() < 2 || observed.contract != observed.dialect {
         return None;
     }
+    let entry = |zone: &String| (zone.clone(), json!({ "controlPlane": true }));
+    let item = |zone: &String| json!({ "name": zone, "controlPlane": true });
     Some(match observed.dialect {
-        Schema::V1Beta1 => {
-            let entries = zones.into_iter();
-            let entries = entries.map(|zone| (zone, json!({ "controlPlane": true })));
-            json!(entries.collect::<BTreeMap<_, _>>())
-        }
-        Schema::V1Beta2 => {
-            let entries = zones.into_iter();
-            let entries = entries.map(|zone| json!({ "name": zone, "controlPlane": true }));
-            json!(entries.collect::<Vec<_>>())
-        }
+        Schema::V1Beta1 => Value::Object(zones.into_iter().map(entry).collect()),
+        Schema::V1Beta2 => Value::Array(zones.into_iter().map(item).collect()),
     })
 }

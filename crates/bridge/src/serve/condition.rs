@@ -73,7 +73,7 @@ impl Verdict {
 /// Builder for one object's conditions.
 #[derive(Debug)]
 pub struct Conditions<'a> {
-    dialect: Schema,
+    schema: Schema,
     before: &'a [Value],
     generation: Option<i64>,
     now: Timestamp,
@@ -83,12 +83,13 @@ pub struct Conditions<'a> {
 impl<'a> Conditions<'a> {
     /// Starts an empty list. `before` supplies the transition times.
     pub fn from_previous(
-        dialect: Schema,
-        (before, generation): (&'a [Value], Option<i64>),
+        schema: Schema,
+        before: &'a [Value],
+        generation: Option<i64>,
         now: Timestamp,
     ) -> Self {
         Self {
-            dialect,
+            schema,
             before,
             generation,
             now,
@@ -98,25 +99,15 @@ impl<'a> Conditions<'a> {
 
     /// Sets a condition.
     pub fn set(&mut self, type_: &str, verdict: &Verdict) {
-        let status = if verdict.fault.is_none() {
-            "True"
-        } else {
-            "False"
-        };
-        self.push(type_, status, verdict.fault.as_ref());
+        self.push(type_, verdict.fault.is_none(), verdict.fault.as_ref());
     }
 
     /// Sets a condition for which `False` is not a problem. Skipped in the legacy schema, where it
     /// would count as one.
-    pub fn set_neutral(&mut self, type_: &str, (status, reason): (bool, &str), message: &str) {
-        if self.dialect == Schema::V1Beta2 {
-            let status = if status { "True" } else { "False" };
-            let fault = Fault {
-                reason: reason.to_owned(),
-                severity: Severity::Info,
-                message: message.to_owned(),
-            };
-            self.push(type_, status, Some(&fault));
+    pub fn set_neutral(&mut self, type_: &str, status: bool, reason: &str, message: &str) {
+        if self.schema == Schema::V1Beta2 {
+            let details = Verdict::fails(reason, Severity::Info, message);
+            self.push(type_, status, details.fault.as_ref());
         }
     }
 
@@ -134,11 +125,12 @@ impl<'a> Conditions<'a> {
         others.chain(self.all.iter().cloned()).collect()
     }
 
-    fn push(&mut self, type_: &str, status: &str, fault: Option<&Fault>) {
+    fn push(&mut self, type_: &str, status: bool, fault: Option<&Fault>) {
+        let status = if status { "True" } else { "False" };
         let mut condition = json!({ "type": type_, "status": status });
         let message = fault.map_or("", |fault| &fault.message);
         let message: String = message.chars().take(MAX_MESSAGE_CHARS).collect();
-        match (self.dialect, fault) {
+        match (self.schema, fault) {
             (Schema::V1Beta1, Some(fault)) => {
                 condition["reason"] = json!(fault.reason);
                 condition["severity"] = json!(fault.severity.as_str());
@@ -171,24 +163,26 @@ impl<'a> Conditions<'a> {
 }
 
 /// Returns the conditions of a paused object, in the v1beta2 format.
-pub(super) fn paused(before: (&[Value], Option<i64>), now: Timestamp) -> Vec<Value> {
-    let mut conditions = Conditions::from_previous(Schema::V1Beta2, before, now);
+pub(super) fn paused(before: &[Value], generation: Option<i64>, now: Timestamp) -> Vec<Value> {
+    let mut conditions = Conditions::from_previous(Schema::V1Beta2, before, generation, now);
     let message = "the Cluster or this object is paused";
-    conditions.set_neutral("Paused", (true, "Paused"), message);
+    conditions.set_neutral("Paused", true, "Paused", message);
     conditions.merge_with_previous()
 }
 
 /// Returns the conditions for an unreachable infrastructure cluster. `Ready` stays true, so that no
 /// machine is remediated for it.
 pub(super) fn infra_unreachable(
-    dialect: Schema,
-    before: (&[Value], Option<i64>),
-    (message, now): (&str, Timestamp),
+    schema: Schema,
+    before: &[Value],
+    generation: Option<i64>,
+    message: &str,
+    now: Timestamp,
 ) -> Vec<Value> {
-    let mut conditions = Conditions::from_previous(dialect, before, now);
+    let mut conditions = Conditions::from_previous(schema, before, generation, now);
     let verdict = Verdict::fails("InfraClusterUnknown", Severity::Warning, message);
     conditions.set("InfraClusterAvailable", &verdict);
-    if !is_true(before.0, "Ready") {
+    if !is_true(before, "Ready") {
         conditions.set("Ready", &verdict);
     }
     conditions.merge_with_previous()
@@ -196,14 +190,12 @@ pub(super) fn infra_unreachable(
 
 /// Finds a condition by type.
 pub fn find<'a>(conditions: &'a [Value], type_: &str) -> Option<&'a Value> {
-    conditions
-        .iter()
-        .find(|condition| condition["type"] == type_)
+    conditions.iter().find(|c| c["type"] == type_)
 }
 
 /// Returns whether a condition is `True`.
 pub fn is_true(conditions: &[Value], type_: &str) -> bool {
-    find(conditions, type_).is_some_and(|condition| condition["status"] == "True")
+    find(conditions, type_).is_some_and(|c| c["status"] == "True")
 }
 
 #[cfg(test)]
@@ -217,11 +209,11 @@ mod tests {
     #[test]
     fn formats_conditions_per_schema() {
         let bad = Verdict::fails("DVFailed", Severity::Error, "no disk");
-        let build = |dialect| {
-            let mut conditions = Conditions::from_previous(dialect, (&[], Some(3)), at(0));
+        let build = |schema| {
+            let mut conditions = Conditions::from_previous(schema, &[], Some(3), at(0));
             conditions.set("VMProvisioned", &bad);
             conditions.set("BootstrapExecSucceeded", &Verdict::holds());
-            conditions.set_neutral("Paused", (false, "NotPaused"), "");
+            conditions.set_neutral("Paused", false, "NotPaused", "");
             conditions.finish(&[&bad])
         };
         let (old, new) = (build(Schema::V1Beta1), build(Schema::V1Beta2));
@@ -243,13 +235,13 @@ mod tests {
 
     #[test]
     fn keeps_transition_time_until_status_changes() {
-        let mut first = Conditions::from_previous(Schema::V1Beta1, (&[], None), at(0));
+        let mut first = Conditions::from_previous(Schema::V1Beta1, &[], None, at(0));
         first.set("VMProvisioned", &Verdict::fails("A", Severity::Info, "a"));
         let before = first.all.clone();
-        let mut again = Conditions::from_previous(Schema::V1Beta1, (&before, None), at(60));
+        let mut again = Conditions::from_previous(Schema::V1Beta1, &before, None, at(60));
         again.set("VMProvisioned", &Verdict::fails("B", Severity::Info, "b"));
         assert_eq!(again.all[0]["lastTransitionTime"], "1970-01-01T00:00:00Z");
-        let mut changed = Conditions::from_previous(Schema::V1Beta1, (&before, None), at(60));
+        let mut changed = Conditions::from_previous(Schema::V1Beta1, &before, None, at(60));
         changed.set("VMProvisioned", &Verdict::holds());
         assert_eq!(changed.all[0]["lastTransitionTime"], "1970-01-01T00:01:00Z");
     }

@@ -30,10 +30,7 @@ pub(super) fn terminal_failure(machine: &Machine, vm: &VirtualMachine) -> Option
              DataVolume as the root disk to survive restarts";
         return Some(reason.to_owned());
     }
-    let phase = vmi
-        .status
-        .as_ref()
-        .and_then(|status| status.phase.as_deref());
+    let phase = machine.vmi_status().and_then(|s| s.phase.as_deref());
     let strategy = vm.spec.run_strategy.as_deref();
     let has_exited = match (strategy, phase) {
         (Some("Halted" | "Once"), Some("Succeeded" | "Failed")) => true,

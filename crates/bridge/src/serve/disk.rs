@@ -5,10 +5,8 @@
 
 use serde_json::Value;
 
+use super::join::recorded_join;
 use super::observed::Machine;
-use super::secret::recorded_join;
-
-const EPHEMERAL_VOLUMES: [&str; 2] = ["containerDisk", "ephemeral"];
 
 /// Returns whether the boot disk (lowest `bootOrder`, else the first) is ephemeral.
 pub(super) fn is_ephemeral(machine: &Machine) -> bool {
@@ -20,12 +18,9 @@ pub(super) fn is_ephemeral(machine: &Machine) -> bool {
         return false;
     };
     let volumes = list("/template/spec/volumes").into_iter().flatten();
-    let mut root_volumes = volumes.filter(|volume| volume["name"] == root["name"]);
-    root_volumes.any(|volume| {
-        EPHEMERAL_VOLUMES
-            .iter()
-            .any(|kind| volume.get(kind).is_some())
-    })
+    volumes
+        .filter(|volume| volume["name"] == root["name"])
+        .any(|volume| volume.get("containerDisk").is_some() || volume.get("ephemeral").is_some())
 }
 
 /// Returns whether a joined machine has restarted from an ephemeral disk.

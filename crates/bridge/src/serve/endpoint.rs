@@ -11,11 +11,9 @@ use serde_json::{Value, json};
 use super::action::{Action, Plan};
 use super::condition::{Severity, Verdict};
 use super::observed::Observed;
-use super::virtual_machine::role_selector;
+use super::virtual_machine::{API_PORT, role_selector};
 use crate::capi;
 
-/// The guest API port, on both the Service and the machines.
-pub(super) const API_PORT: i32 = 6443;
 const MAX_SERVICE_NAME: usize = 63;
 /// The default nodePort range.
 const NODE_PORTS: std::ops::RangeInclusive<i32> = 30000..=32767;
@@ -42,9 +40,8 @@ pub(super) fn plan(
 ) -> Result<(), Verdict> {
     validate(observed, infra)?;
     // Record the port first: after the apply it would look like our own choice.
-    if let Some(port) =
-        proxied_port(observed, infra).filter(|port| recorded_port(infra) != Some(*port))
-    {
+    let proxied = proxied_port(observed, infra);
+    if let Some(port) = proxied.filter(|port| recorded_port(infra) != Some(*port)) {
         plan.actions.push(Action::KeepNodePort(port));
     }
     let desired = service(observed, infra);
@@ -59,11 +56,7 @@ pub(super) fn plan(
             return Err(Verdict::fails(NOT_PROVISIONED, Severity::Error, message));
         }
     }
-    let endpoint = infra
-        .spec
-        .control_plane_endpoint
-        .as_ref()
-        .filter(|endpoint| !endpoint.host.is_empty());
+    let endpoint = configured_endpoint(infra);
     let Some(live) = live else {
         let message = if recorded_address(infra).is_some() {
             "recreating the deleted Service with the same address"
@@ -96,20 +89,14 @@ pub(super) fn plan(
 
 /// Cluster API copies the endpoint when it sees `ready`, so it must be set first.
 fn set_endpoint(infra: &KubevirtCluster, host: &str, plan: &mut Plan) -> Result<(), Verdict> {
+    // Keep a user-supplied port, which may belong to a proxy at the Service's address.
+    let configured = infra.spec.control_plane_endpoint.as_ref().map(|e| e.port);
     plan.actions.push(Action::SetEndpoint(Endpoint {
         host: host.to_owned(),
-        port: port(infra.spec.control_plane_endpoint.as_ref()),
+        port: configured.filter(|port| *port > 0).unwrap_or(API_PORT),
     }));
     let message = "setting spec.controlPlaneEndpoint";
     Err(Verdict::fails(NOT_PROVISIONED, Severity::Info, message))
-}
-
-/// Keeps a user-supplied port, which may belong to a proxy at the Service's address.
-fn port(configured: Option<&Endpoint>) -> i32 {
-    let written = configured
-        .map(|configured| configured.port)
-        .filter(|port| *port > 0);
-    written.unwrap_or(API_PORT)
 }
 
 /// Returns the endpoint host if it came from the Service. Any other host is routed by the user.
@@ -133,18 +120,19 @@ fn proxied_port(observed: &Observed, infra: &KubevirtCluster) -> Option<i32> {
         return Some(recorded);
     }
     let endpoint = infra.spec.control_plane_endpoint.as_ref()?;
-    let live = observed
-        .service
-        .as_ref()
-        .filter(|live| is_node_port(live))?;
+    let live = observed.service.as_ref().filter(|s| is_node_port(s))?;
     let mut ports = live.spec.ports.iter();
     let port = ports.find(|port| port.port == API_PORT)?.node_port?;
     let is_own_address = live.spec.cluster_ip.as_deref() == Some(endpoint.host.as_str());
-    // Keep the port of a working guest. An uninitialized one may be waiting for the endpoint's
-    // port.
+    // A working guest keeps its port. An uninitialized one may need the endpoint's port.
     let is_ours = live.labels().contains_key(labels::NAMESPACE) || !is_initialized(observed);
     let is_requested = is_ours && NODE_PORTS.contains(&endpoint.port);
     (port != endpoint.port && !is_own_address && !is_requested).then_some(port)
+}
+
+fn configured_endpoint(infra: &KubevirtCluster) -> Option<&Endpoint> {
+    let endpoint = infra.spec.control_plane_endpoint.as_ref();
+    endpoint.filter(|endpoint| !endpoint.host.is_empty())
 }
 
 fn recorded_port(infra: &KubevirtCluster) -> Option<i32> {
@@ -218,8 +206,7 @@ fn validate(observed: &Observed, infra: &KubevirtCluster) -> Result<(), Verdict>
 /// Returns whether the endpoint can reach a NodePort Service. One already in use can: it is either
 /// the cluster IP that CAPK wrote or a user's proxy.
 fn routes_to_node_port(observed: &Observed, infra: &KubevirtCluster) -> bool {
-    let endpoint = infra.spec.control_plane_endpoint.as_ref();
-    let Some(endpoint) = endpoint.filter(|endpoint| !endpoint.host.is_empty()) else {
+    let Some(endpoint) = configured_endpoint(infra) else {
         return false;
     };
     let is_in_use = match &observed.service {
@@ -232,8 +219,7 @@ fn routes_to_node_port(observed: &Observed, infra: &KubevirtCluster) -> bool {
     is_in_use || NODE_PORTS.contains(&endpoint.port)
 }
 
-/// An existing Service belongs to the Cluster in its labels. Otherwise the first Cluster by name
-/// wins.
+/// An existing Service belongs to the Cluster in its labels. Otherwise the first by name wins.
 fn wins_name_conflict(observed: &Observed, other: &str) -> bool {
     match &observed.service {
         Some(service) => service.labels().get(labels::NAMESPACE) == Some(&observed.namespace),
@@ -295,15 +281,12 @@ fn service(observed: &Observed, infra: &KubevirtCluster) -> Value {
 
 /// Ignores fields added by others.
 fn is_up_to_date(live: &SlimService, desired: &Value) -> bool {
+    let metadata = &desired["metadata"];
     let node_port = desired["spec"]["ports"][0]["nodePort"].as_i64();
     let mut ports = live.spec.ports.iter();
-    covers(
-        live.metadata.labels.as_ref(),
-        &desired["metadata"]["labels"],
-    ) && covers(
-        live.metadata.annotations.as_ref(),
-        &desired["metadata"]["annotations"],
-    ) && covers(live.spec.selector.as_ref(), &desired["spec"]["selector"])
+    covers(Some(live.labels()), &metadata["labels"])
+        && covers(Some(live.annotations()), &metadata["annotations"])
+        && covers(live.spec.selector.as_ref(), &desired["spec"]["selector"])
         && live.spec.type_.as_deref() == desired["spec"]["type"].as_str()
         && ports.any(|live| {
             live.port == API_PORT

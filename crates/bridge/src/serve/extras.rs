@@ -6,35 +6,9 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::action::{Action, Plan, Target};
 use super::condition::{Severity, Verdict};
-use super::observed::Observed;
+use super::observed::{ExtraKind, Observed};
 
 const RETRY_INTERVAL: SignedDuration = SignedDuration::from_secs(5);
-
-/// The kind of an extra resource.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ExtraKind {
-    /// ConfigMap.
-    ConfigMap,
-    /// ServiceAccount.
-    ServiceAccount,
-    /// Deployment.
-    Deployment,
-    /// Role.
-    Role,
-    /// RoleBinding.
-    RoleBinding,
-}
-
-impl ExtraKind {
-    /// All kinds, in deletion order.
-    pub const ALL: [Self; 5] = [
-        Self::ConfigMap,
-        Self::ServiceAccount,
-        Self::Deployment,
-        Self::Role,
-        Self::RoleBinding,
-    ];
-}
 
 /// Deletes the extra resources. Returns `None` only once they are known to be gone.
 pub(super) fn reconcile_delete(

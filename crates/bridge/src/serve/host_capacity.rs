@@ -1,12 +1,13 @@
 //! Checks whether a machine on a draining host fits on another host.
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
+use guestcluster_planner::disruption::may_evict_without_host;
 use guestcluster_planner::n_plus_one::Feasibility;
 
-use super::eviction::{host, is_evicted};
 use super::observed::{Machine, Observed};
 use super::quorum;
 
+#[derive(PartialEq)]
 pub(super) enum HostCapacity {
     /// The machine fits, or the policy does not require it.
     Sufficient,
@@ -19,30 +20,18 @@ pub(super) enum HostCapacity {
 /// Applies the HostMaintenance's capacity policy. Explicit evictions through KubeVirt proceed
 /// regardless of capacity.
 pub(super) fn check(observed: &Observed, machine: &Machine) -> HostCapacity {
-    let vmi = machine.instance.as_ref();
-    let vmi = vmi.filter(|vmi| !is_evicted(machine, vmi));
-    let maintenance = vmi
-        .and_then(host)
-        .and_then(|host| observed.emptied.get(host));
-    let Some((policy, analysis)) = maintenance else {
+    let host = machine.host().filter(|_| !machine.is_evicted());
+    let Some((policy, analysis)) = host.and_then(|host| observed.emptied.get(host)) else {
         return HostCapacity::Sufficient;
     };
-    let may_wait = match policy {
-        CapacityPolicy::Ignore => true,
-        // The other members serve until this one is rescheduled.
-        CapacityPolicy::Warn => {
-            machine.is_control_plane() && quorum::is_only_member(observed, machine) == Ok(false)
-        }
-        CapacityPolicy::Enforce => false,
-    };
+    let is_redundant =
+        machine.is_control_plane() && quorum::is_only_member(observed, machine) == Ok(false);
     let name = format!("{}/{}", machine.vm_namespace(), machine.name());
     match analysis {
-        _ if may_wait => HostCapacity::Sufficient,
-        Feasibility::Short {
-            homeless,
-            why: reason,
-            ..
-        } if homeless.contains(&name) => HostCapacity::Insufficient(reason.clone()),
+        _ if may_evict_without_host(*policy, is_redundant) => HostCapacity::Sufficient,
+        Feasibility::Short { homeless, why, .. } if homeless.contains(&name) => {
+            HostCapacity::Insufficient(why.clone())
+        }
         Feasibility::Fits | Feasibility::Short { .. } => HostCapacity::Sufficient,
         Feasibility::NotAsked => HostCapacity::Pending,
         Feasibility::NotKnown if *policy == CapacityPolicy::Warn => HostCapacity::Sufficient,

@@ -3,12 +3,12 @@
 mod running;
 
 use guestcluster_foreign::kubevirt::VirtualMachine;
-use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
 use super::action::{Action, Owner, Plan, Target};
 use super::condition::{Severity, Verdict};
-use super::observed::{Infra, Machine, Observed, Refusal, Schema, infra_secret};
+use super::observed::{Infra, Machine, Observed, Schema, infra_secret};
 use super::readiness::is_started;
 use super::secret::{self, bootstrap};
 use super::status::{Report, set_status};
@@ -17,36 +17,26 @@ use crate::capi;
 
 /// The name is used as a label value.
 const MAX_NAME: usize = 63;
-/// Delay before a rejected write is retried.
-pub const RETRY_BACKOFF: SignedDuration = SignedDuration::from_secs(30);
 
 /// Plans the actions and status of one machine.
 pub(super) fn plan(observed: &Observed, machine: &Machine, now: Timestamp, plan: &mut Plan) {
-    let has_finalizer = machine
-        .object
-        .finalizers()
-        .iter()
-        .any(|f| f == capi::MACHINE_FINALIZER);
-    if observed.is_paused() || machine.object.annotations().contains_key(capi::PAUSED) {
+    let finalizers = machine.object.finalizers();
+    let has_finalizer = finalizers.iter().any(|f| f == capi::MACHINE_FINALIZER);
+    if observed.is_paused() || machine.is_paused() {
         pause(observed, machine, now, plan);
         return;
     }
     if let Infra::Unknown(message) = &machine.place {
         if has_finalizer || !machine.is_deleting() {
-            infra_unreachable(observed, (machine, message), now, plan);
+            infra_unreachable(observed, machine, message, now, plan);
         }
         return;
     }
     if machine.is_deleting() {
-        if has_finalizer && !super::is_moved(observed, &machine.object) {
+        if has_finalizer && !observed.is_moved(&machine.object) {
             let pending = reconcile_delete(observed, machine, now, plan);
             if let Some(verdict) = pending {
-                set_status(
-                    observed,
-                    machine,
-                    (&Report::not_running(verdict), now),
-                    plan,
-                );
+                set_status(observed, machine, &Report::not_running(verdict), now, plan);
             }
         }
         return;
@@ -61,7 +51,7 @@ pub(super) fn plan(observed: &Observed, machine: &Machine, now: Timestamp, plan:
         return;
     }
     let report = reconcile_normal(observed, machine, now, plan);
-    set_status(observed, machine, (&report, now), plan);
+    set_status(observed, machine, &report, now, plan);
 }
 
 /// Deletes the VM, then the user-data, then the finalizer. The Node may be alive until the VMI is
@@ -78,7 +68,7 @@ fn reconcile_delete(
             return deleting("the VM is shutting down".to_owned());
         }
         let refused = machine.refused.as_ref();
-        if !is_backing_off(refused, now, plan) {
+        if !plan.back_off(refused, now) {
             plan.actions.push(Action::DeleteVm(Target::of(vm)));
         }
         let Some(refused) = refused else {
@@ -128,35 +118,28 @@ fn inherit_infra_secret(observed: &Observed, machine: &Machine) -> Option<Action
     })
 }
 
-/// Schedules the retry of a rejected write, and returns whether it is too early.
-pub(super) fn is_backing_off(refused: Option<&Refusal>, now: Timestamp, plan: &mut Plan) -> bool {
-    let Some(refused) = refused else {
-        return false;
-    };
-    plan.requeue_at(now + RETRY_BACKOFF);
-    !refused.is_due
-}
-
 fn pause(observed: &Observed, machine: &Machine, now: Timestamp, plan: &mut Plan) {
     if observed.dialect != Schema::V1Beta2 {
         return;
     }
     let mut status = machine.object.status.clone().unwrap_or_default();
-    let before = (&*status.conditions, machine.object.metadata.generation);
-    status.conditions = condition::paused(before, now);
+    let (before, generation) = (&status.conditions, machine.object.metadata.generation);
+    status.conditions = condition::paused(before, generation, now);
     plan.machines.insert(machine.name().to_owned(), status);
 }
 
 /// Reports the outage and keeps the rest of the status.
 fn infra_unreachable(
     observed: &Observed,
-    (machine, message): (&Machine, &str),
+    machine: &Machine,
+    message: &str,
     now: Timestamp,
     plan: &mut Plan,
 ) {
     let mut status = machine.object.status.clone().unwrap_or_default();
-    let before = (&*status.conditions, machine.object.metadata.generation);
-    status.conditions = condition::infra_unreachable(observed.dialect, before, (message, now));
+    let (before, generation) = (&status.conditions, machine.object.metadata.generation);
+    status.conditions =
+        condition::infra_unreachable(observed.dialect, before, generation, message, now);
     plan.machines.insert(machine.name().to_owned(), status);
 }
 
@@ -181,17 +164,13 @@ fn reconcile_normal(
         return Report::not_running(Verdict::fails("VMCreateFailed", Severity::Error, message));
     }
     if let Some(failure) = diagnosis::terminal_failure(machine, vm) {
-        let verdict = Verdict::fails("VMNotReady", Severity::Error, failure.clone());
-        return Report {
-            failure: Some(failure),
-            ..Report::not_running(verdict)
-        };
+        return Report::failed(&failure);
     }
     let vmi = machine.instance.as_ref().filter(|i| is_started(machine, i));
-    secret::scrub(observed, (machine, vmi), now, plan);
+    secret::scrub(observed, machine, vmi, now, plan);
     secret::restore(observed, machine, now, plan);
     if let Some(vmi) = vmi {
-        return running::plan(observed, (machine, vmi), now, plan);
+        return running::plan(observed, machine, vmi, now, plan);
     }
     if !diagnosis::pending_disks(machine).is_empty() {
         plan.requeue_at(now + diagnosis::DISK_POLL);
@@ -202,8 +181,7 @@ fn reconcile_normal(
     let Some(vmi) = existing.filter(|_| eviction::needs_eviction(observed, machine)) else {
         return stopped;
     };
-    let node = observed.node(machine);
-    stopped.with_eviction(eviction::plan(observed, (machine, vmi, node), now, plan))
+    stopped.with_eviction(eviction::plan(observed, machine, vmi, now, plan))
 }
 
 fn check_prerequisites(observed: &Observed, machine: &Machine) -> Result<(), Verdict> {
@@ -219,13 +197,8 @@ fn check_prerequisites(observed: &Observed, machine: &Machine) -> Result<(), Ver
             machine.name()
         ));
     }
-    let initialization = observed
-        .cluster
-        .as_ref()
-        .and_then(|cluster| cluster.status.as_ref());
-    let initialization = initialization
-        .map(|status| status.initialization.clone())
-        .unwrap_or_default();
+    let status = observed.cluster.as_ref().and_then(|c| c.status.as_ref());
+    let initialization = status.map(|s| s.initialization.clone()).unwrap_or_default();
     if !initialization.infrastructure_provisioned {
         return info(
             "WaitingForClusterInfrastructure",
@@ -245,17 +218,12 @@ fn check_prerequisites(observed: &Observed, machine: &Machine) -> Result<(), Ver
     Ok(())
 }
 
-/// Never recreates a deleted VM: its disks are gone and its token has expired, so it could not
-/// join.
+/// Never recreates a deleted VM: without its disks and a valid token it could not join.
 fn create(observed: &Observed, machine: &Machine, now: Timestamp, plan: &mut Plan) -> Report {
     if machine.object.spec.provider_id.is_some() {
         let message = "the VM and its disks were deleted: delete the Machine, or let a MachineHealthCheck \
              remediate it";
-        let verdict = Verdict::fails("VMNotReady", Severity::Error, message);
-        return Report {
-            failure: Some(message.to_owned()),
-            ..Report::not_running(verdict)
-        };
+        return Report::failed(message);
     }
     if machine.instance.is_some() {
         let message = "a VMI with the same name is still shutting down";
@@ -265,13 +233,11 @@ fn create(observed: &Observed, machine: &Machine, now: Timestamp, plan: &mut Pla
         return Report::not_running(Verdict::holds());
     };
     let refused = machine.refused.as_ref();
-    let verdict = refused.map(|refused| {
-        let message = refused.why.clone();
-        Verdict::fails("VMCreateFailed", Severity::Error, message)
-    });
-    let creating = "creating the VM";
-    let verdict = verdict.unwrap_or_else(|| Verdict::fails("VMNotReady", Severity::Info, creating));
-    if is_backing_off(refused, now, plan) {
+    let verdict = match refused {
+        Some(refused) => Verdict::fails("VMCreateFailed", Severity::Error, &refused.why),
+        None => Verdict::fails("VMNotReady", Severity::Info, "creating the VM"),
+    };
+    if plan.back_off(refused, now) {
         return Report::not_running(verdict);
     }
     plan.actions

@@ -9,15 +9,15 @@ use guestcluster_foreign::capi;
 use guestcluster_foreign::capk::{KubevirtCluster, KubevirtMachine, SecretReference};
 use guestcluster_foreign::cdi::DataVolume;
 use guestcluster_foreign::core::{LauncherPod, SlimService};
-use guestcluster_foreign::kubevirt::{VirtualMachine, VirtualMachineInstance};
+use guestcluster_foreign::kubevirt::{
+    VirtualMachine, VirtualMachineInstance, VirtualMachineInstanceStatus,
+};
 use guestcluster_planner::n_plus_one::Feasibility;
 use guestcluster_planner::observed::{GuestNode, GuestPod, Probe};
-use kube::ResourceExt;
+use kube::{Resource, ResourceExt};
 
-use super::action::Target;
-use super::extras::ExtraKind;
 use super::user_data::Content;
-use crate::capi::{CONTROL_PLANE_MACHINE, MACHINE_FINALIZER, provider_id};
+use crate::capi::{CONTROL_PLANE_MACHINE, MACHINE_FINALIZER, MOVED, PAUSED, provider_id};
 
 /// The schema of the installed CAPK CRDs. Both variants are served as v1alpha1.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -143,6 +143,57 @@ pub struct Guest {
     pub servers: BTreeSet<String>,
 }
 
+/// An object reference with write preconditions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Target {
+    /// Namespace.
+    pub namespace: String,
+    /// Name.
+    pub name: String,
+    /// UID, so that a recreated object is left alone.
+    pub uid: String,
+    /// Resource version, so that a changed object is reconciled again.
+    pub resource_version: String,
+}
+
+impl Target {
+    /// Builds a target from an observed object.
+    pub fn of<K: Resource>(object: &K) -> Self {
+        Self {
+            namespace: object.namespace().unwrap_or_default(),
+            name: object.name_any(),
+            uid: object.uid().unwrap_or_default(),
+            resource_version: object.resource_version().unwrap_or_default(),
+        }
+    }
+}
+
+/// The kind of an extra resource.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ExtraKind {
+    /// ConfigMap.
+    ConfigMap,
+    /// ServiceAccount.
+    ServiceAccount,
+    /// Deployment.
+    Deployment,
+    /// Role.
+    Role,
+    /// RoleBinding.
+    RoleBinding,
+}
+
+impl ExtraKind {
+    /// All kinds, in deletion order.
+    pub const ALL: [Self; 5] = [
+        Self::ConfigMap,
+        Self::ServiceAccount,
+        Self::Deployment,
+        Self::Role,
+        Self::RoleBinding,
+    ];
+}
+
 impl Infra {
     /// Returns the default infrastructure namespace for an object in namespace `own`.
     pub fn namespace<'a>(&'a self, own: &'a str) -> &'a str {
@@ -182,16 +233,20 @@ impl Observed {
         let nodes = &self.guest.known()?.nodes;
         let by_name = |name: &str| nodes.get_key_value(name);
         let id = provider_id(machine.name());
-        let by_provider_id = || {
-            nodes
-                .iter()
-                .find(|(_, n)| n.provider_id.as_ref() == Some(&id))
-        };
-        let found = machine.node_ref().and_then(by_name);
-        let found = found
+        let has_id = |node: &GuestNode| node.provider_id.as_ref() == Some(&id);
+        let found = machine
+            .node_ref()
+            .and_then(by_name)
             .or_else(|| by_name(machine.name()))
-            .or_else(by_provider_id);
+            .or_else(|| nodes.iter().find(|(_, node)| has_id(node)));
         found.map(|(name, node)| (name.as_str(), node))
+    }
+
+    /// Returns whether `clusterctl move` is deleting the object, so its VM must keep running. The
+    /// Cluster's pause is not enough, because the Cluster's deletion may be observed first. While
+    /// the Cluster exists the annotation is ignored: a retried move copies it to the target.
+    pub(super) fn is_moved<K: Resource>(&self, object: &K) -> bool {
+        self.cluster.is_none() && object.annotations().contains_key(MOVED)
     }
 
     /// Returns whether the Cluster is paused.
@@ -214,13 +269,8 @@ impl Machine {
 
     /// Returns whether this is a control-plane machine.
     pub fn is_control_plane(&self) -> bool {
-        let has = |labels: &Option<BTreeMap<String, String>>| {
-            labels
-                .as_ref()
-                .is_some_and(|labels| labels.contains_key(CONTROL_PLANE_MACHINE))
-        };
-        let owner = self.owner.as_ref().map(|owner| &owner.metadata.labels);
-        has(&self.object.metadata.labels) || owner.is_some_and(has)
+        let has = |labels: &BTreeMap<String, String>| labels.contains_key(CONTROL_PLANE_MACHINE);
+        has(self.object.labels()) || self.owner.as_ref().is_some_and(|owner| has(owner.labels()))
     }
 
     /// Returns the VM's namespace: the template's, or the infrastructure cluster's default.
@@ -249,5 +299,48 @@ impl Machine {
     /// Returns whether the KubevirtMachine is being deleted.
     pub fn is_deleting(&self) -> bool {
         self.object.metadata.deletion_timestamp.is_some()
+    }
+
+    pub(super) fn is_paused(&self) -> bool {
+        self.object.annotations().contains_key(PAUSED)
+    }
+
+    /// Returns whether the stored status reports a terminal failure.
+    pub(super) fn has_failed(&self) -> bool {
+        let status = self.object.status.as_ref();
+        status.is_some_and(|status| status.failure_message.is_some())
+    }
+
+    /// Returns whether the stored status records the Node's provider ID as set.
+    pub(super) fn was_linked(&self) -> bool {
+        self.object.status.as_ref().is_some_and(|s| s.nodeupdated)
+    }
+
+    pub(super) fn template_annotation(&self, key: &str) -> Option<&str> {
+        let meta = self.object.spec.virtual_machine_template.metadata.as_ref();
+        meta?.annotations.as_ref()?.get(key).map(String::as_str)
+    }
+
+    pub(super) fn vmi_status(&self) -> Option<&VirtualMachineInstanceStatus> {
+        self.instance.as_ref()?.status.as_ref()
+    }
+
+    pub(super) fn host(&self) -> Option<&str> {
+        self.vmi_status()?.node_name.as_deref()
+    }
+
+    /// Prefers the VMI, because only it shows KubeVirt's cluster-wide default.
+    pub(super) fn eviction_strategy(&self) -> Option<&str> {
+        let effective = self.instance.as_ref()?.spec.eviction_strategy.as_deref();
+        let spec = &self.object.spec.virtual_machine_template.spec;
+        effective.or_else(|| spec.pointer("/template/spec/evictionStrategy")?.as_str())
+    }
+
+    /// Returns whether KubeVirt has delegated an eviction to us.
+    pub(super) fn is_evicted(&self) -> bool {
+        let status = self.vmi_status();
+        let marked = status.and_then(|status| status.evacuation_node_name.as_deref());
+        // `evacuationNodeName` stays set after a migration.
+        marked.is_some() && marked == self.host() && self.eviction_strategy() == Some("External")
     }
 }

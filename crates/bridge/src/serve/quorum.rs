@@ -5,10 +5,10 @@
 
 use std::collections::BTreeSet;
 
+use guestcluster_planner::disruption::has_quorum;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::diagnosis;
-use super::eviction::has_failed;
 use super::observed::{Machine, Observed};
 
 /// How long a dead API server can stay listed: its lease lasts 15 seconds (kube-apiserver's
@@ -32,16 +32,16 @@ pub(super) fn keeps_quorum_without(
     }
     let servers = servers(observed)?;
     if let Some(recent) = others.iter().find(|other| has_just_started(other, now)) {
-        return Err(format!("{} has just started", recent.name()));
+        return Err(format!("waiting for {} to finish starting", recent.name()));
     }
     let is_serving = |other: &&Machine| !is_being_removed(other) && has_address_in(other, servers);
     let count = others.len() + 1;
     let healthy = others.into_iter().filter(is_serving).count();
-    if healthy > count / 2 {
+    if has_quorum(healthy, count) {
         return Ok(());
     }
     Err(format!(
-        "etcd would lose quorum: only {healthy} of {count} members would be known to be healthy"
+        "etcd would lose quorum: only {healthy} of {count} members would remain healthy"
     ))
 }
 
@@ -53,12 +53,9 @@ pub(super) fn is_only_member(observed: &Observed, machine: &Machine) -> Result<b
         return Ok(machine.is_control_plane());
     }
     match servers(observed) {
-        Ok(servers) => Ok(!others
-            .into_iter()
-            .any(|other| has_address_in(other, servers))),
-        // It was reported as failed while it had peers. Keep that stable, because remediation times
-        // it.
-        Err(_) if has_failed(machine) => Ok(false),
+        Ok(servers) => Ok(!others.into_iter().any(|m| has_address_in(m, servers))),
+        // It had peers when it failed. Keep the failure stable, because remediation times it.
+        Err(_) if machine.has_failed() => Ok(false),
         Err(reason) => Err(reason),
     }
 }
@@ -68,7 +65,7 @@ pub(super) fn is_serving(observed: &Observed, machine: &Machine, now: Timestamp)
     is_listed(observed, machine) && !has_just_started(machine, now)
 }
 
-/// Whether the guest lists the machine among its API servers.
+/// Returns whether the guest lists the machine among its API servers.
 pub(super) fn is_listed(observed: &Observed, machine: &Machine) -> bool {
     servers(observed).is_ok_and(|servers| has_address_in(machine, servers))
 }
@@ -81,10 +78,7 @@ fn servers(observed: &Observed) -> Result<&BTreeSet<String>, String> {
 }
 
 fn others<'a>(observed: &'a Observed, machine: &'a Machine) -> impl Iterator<Item = &'a Machine> {
-    let members = observed
-        .machines
-        .values()
-        .filter(|other| other.is_control_plane());
+    let members = observed.machines.values().filter(|m| m.is_control_plane());
     members.filter(move |other| other.name() != machine.name())
 }
 
@@ -101,10 +95,7 @@ fn has_just_started(machine: &Machine, now: Timestamp) -> bool {
 }
 
 fn has_address_in(machine: &Machine, servers: &BTreeSet<String>) -> bool {
-    let status = machine
-        .instance
-        .as_ref()
-        .and_then(|vmi| vmi.status.as_ref());
+    let status = machine.vmi_status();
     let interfaces = status.into_iter().flat_map(|status| &status.interfaces);
     let mut addresses =
         interfaces.flat_map(|interface| interface.ip_address.iter().chain(&interface.ip_addresses));

@@ -13,10 +13,7 @@ pub(super) fn was_ready(machine: &Machine) -> bool {
 
 /// Whether the VMI is far enough to bootstrap. A control plane passes its probe only afterwards.
 pub(super) fn is_started(machine: &Machine, vmi: &VirtualMachineInstance) -> bool {
-    let phase = vmi
-        .status
-        .as_ref()
-        .and_then(|status| status.phase.as_deref());
+    let phase = vmi.status.as_ref().and_then(|s| s.phase.as_deref());
     let is_booting = machine.is_control_plane() && phase == Some("Running");
     // The guest agent may be the only source of the address, and can stop on a healthy machine.
     let has_address = was_ready(machine) || !address::all(vmi).is_empty();

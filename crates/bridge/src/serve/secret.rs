@@ -3,52 +3,15 @@
 //! Machines with the same `bootstrap.dataSecretName` share one Secret. While it is shared it is neither
 //! scrubbed nor deleted, and joins are recorded on the KubevirtMachines instead of on the Secret.
 
-use std::net::IpAddr;
-
 use guestcluster_foreign::kubevirt::VirtualMachineInstance;
 use k8s_openapi::jiff::Timestamp;
-use kube::ResourceExt;
 
 use super::action::{Action, Plan, Target};
 use super::address;
 use super::condition::{Severity, Verdict};
-use super::machine::is_backing_off;
+use super::join::{Join, join_on_machine, recorded_join};
 use super::observed::{Machine, Observed, UserData};
 use crate::capi;
-
-/// What was recorded when a machine joined.
-#[derive(Clone, Copy, PartialEq)]
-pub(super) struct Join<'a> {
-    /// UID of the VMI.
-    pub vmi: &'a str,
-    /// The address etcd knows it by, if a restart would change it.
-    pub address: Option<IpAddr>,
-}
-
-/// The machine's own record, never that of a machine it shares the Secret with.
-pub(super) fn recorded_join(machine: &Machine) -> Option<Join<'_>> {
-    join_on_machine(machine).or_else(|| {
-        let secret = machine.user_data.as_ref()?;
-        let is_own = secret
-            .machine
-            .as_ref()
-            .is_none_or(|name| name == machine.name());
-        Some(Join {
-            vmi: secret.joined.as_deref().filter(|_| is_own)?,
-            address: secret.address,
-        })
-    })
-}
-
-fn join_on_machine(machine: &Machine) -> Option<Join<'_>> {
-    let annotations = machine.object.annotations();
-    Some(Join {
-        vmi: annotations.get(capi::JOINED)?,
-        address: annotations
-            .get(capi::KNOWN_ADDRESS)
-            .and_then(|ip| ip.parse().ok()),
-    })
-}
 
 /// Name of the machine's bootstrap Secret.
 pub(super) fn bootstrap(machine: &Machine) -> Option<&str> {
@@ -58,10 +21,8 @@ pub(super) fn bootstrap(machine: &Machine) -> Option<&str> {
 
 /// Copies the bootstrap Secret. An SSH user is added only if the KubevirtCluster names a key.
 pub(super) fn write(observed: &Observed, machine: &Machine, bootstrap: &str) -> Action {
-    let keys = observed
-        .infra
-        .as_ref()
-        .and_then(|infra| infra.spec.ssh_keys.data_secret_name.clone());
+    let infra = observed.infra.as_ref();
+    let keys = infra.and_then(|infra| infra.spec.ssh_keys.data_secret_name.clone());
     Action::WriteUserData {
         machine: machine.name().to_owned(),
         namespace: machine.vm_namespace().to_owned(),
@@ -74,7 +35,8 @@ pub(super) fn write(observed: &Observed, machine: &Machine, bootstrap: &str) -> 
 /// incorrectly is fixed even without a VMI, since it may be why the VM does not start.
 pub(super) fn scrub(
     observed: &Observed,
-    (machine, vmi): (&Machine, Option<&VirtualMachineInstance>),
+    machine: &Machine,
+    vmi: Option<&VirtualMachineInstance>,
     now: Timestamp,
     plan: &mut Plan,
 ) {
@@ -113,7 +75,7 @@ pub(super) fn restore(observed: &Observed, machine: &Machine, now: Timestamp, pl
     let is_planned = plan.actions.iter().any(
         |action| matches!(action, Action::WriteUserData { bootstrap, .. } if bootstrap == source),
     );
-    if !is_planned && !is_backing_off(machine.restore_refused.as_ref(), now, plan) {
+    if !is_planned && !plan.back_off(machine.restore_refused.as_ref(), now) {
         plan.actions.push(write(observed, machine, source));
     }
 }
@@ -150,16 +112,11 @@ fn is_scrubbed(secret: &UserData) -> bool {
     secret.is_scrubbed && secret.content.is_none_or(|content| content.is_scrubbed)
 }
 
-/// Whether another machine still needs the same Secret.
+/// Returns whether another machine still needs the same Secret.
 fn is_shared(observed: &Observed, machine: &Machine) -> bool {
     fn source(machine: &Machine) -> Option<&str> {
-        bootstrap(machine).or_else(|| {
-            machine
-                .user_data
-                .as_ref()?
-                .name
-                .strip_suffix(capi::USER_DATA)
-        })
+        let secret = machine.user_data.as_ref();
+        bootstrap(machine).or_else(|| secret?.name.strip_suffix(capi::USER_DATA))
     }
     let Some(own) = source(machine) else {
         return false;

@@ -39,6 +39,14 @@ impl Report {
         }
     }
 
+    /// Reports a terminal failure.
+    pub(super) fn failed(message: &str) -> Self {
+        Self {
+            failure: Some(message.to_owned()),
+            ..Self::not_running(Verdict::fails("VMNotReady", Severity::Error, message))
+        }
+    }
+
     pub(super) fn with_eviction(self, eviction: Option<EvictionState>) -> Self {
         let failure = match &eviction {
             Some(EvictionState::NeedsReplacement(reason)) => Some(reason.clone()),
@@ -65,9 +73,7 @@ pub fn is_progress<S: Serialize>(before: Option<&S>, after: &S) -> bool {
             status["ready"] == true,
             status["initialization"]["provisioned"] == true,
             status["failureReason"].is_string(),
-            conditions
-                .iter()
-                .any(|condition| condition["severity"] == "Error"),
+            conditions.iter().any(|c| c["severity"] == "Error"),
             ["Ready", "Paused"].map(|type_| is_true(conditions, type_)),
             find(conditions, HOST_LEFT).is_some(),
         )
@@ -79,13 +85,14 @@ pub fn is_progress<S: Serialize>(before: Option<&S>, after: &S) -> bool {
 pub(super) fn set_status(
     observed: &Observed,
     machine: &Machine,
-    (report, now): (&Report, Timestamp),
+    report: &Report,
+    now: Timestamp,
     plan: &mut Plan,
 ) {
     let before = machine.object.status.clone().unwrap_or_default();
     let generation = machine.object.metadata.generation;
     let mut conditions =
-        Conditions::from_previous(observed.dialect, (&before.conditions, generation), now);
+        Conditions::from_previous(observed.dialect, &before.conditions, generation, now);
     conditions.set(PROVISIONED, &report.provisioned);
     let mut verdicts = vec![&report.provisioned];
     if let Some(bootstrapped) = &report.bootstrapped {
@@ -99,14 +106,11 @@ pub(super) fn set_status(
             conditions.set(type_, &verdict);
         }
     }
-    conditions.set_neutral("Paused", (false, "NotPaused"), "");
+    conditions.set_neutral("Paused", false, "NotPaused", "");
     let is_ready = report.is_ready && machine.object.spec.provider_id.is_some();
     // Keep the `Ready` condition in step with `status.ready`.
-    let not_ready = Verdict::fails(
-        "VMNotReady",
-        Severity::Info,
-        "the VM is running but not ready yet",
-    );
+    let message = "the VM is running but not ready yet";
+    let not_ready = Verdict::fails("VMNotReady", Severity::Info, message);
     if !is_ready {
         verdicts.push(&not_ready);
     }
@@ -116,10 +120,7 @@ pub(super) fn set_status(
         let machine = machine.name().to_owned();
         plan.actions.push(Action::ForgetFailure { machine });
     }
-    let was_provisioned = before
-        .initialization
-        .as_ref()
-        .is_some_and(|i| i.provisioned);
+    let was_provisioned = before.initialization.is_some_and(|i| i.provisioned);
     let current =
         addresses(machine).filter(|_| !address::is_only_in_status(observed, machine, now));
     let status = KubevirtMachineStatus {
@@ -142,24 +143,16 @@ fn informational(
     machine: &Machine,
     report: &Report,
 ) -> [(&'static str, Option<Verdict>); 4] {
-    let running = machine
-        .instance
-        .as_ref()
-        .filter(|_| report.bootstrapped.is_some());
+    let vmi = machine.instance.as_ref();
+    let running = vmi.filter(|_| report.bootstrapped.is_some());
+    let eviction = report.eviction.as_ref().map(EvictionState::verdict);
+    let policy = virtual_machine::ignored_policy(machine);
+    let user_data = secret::restore_failure(observed, machine);
     [
         (MIGRATABLE, running.map(diagnosis::migratable)),
-        (
-            HOST_LEFT,
-            report.eviction.as_ref().map(EvictionState::verdict),
-        ),
-        (
-            "ResourcePolicyApplied",
-            virtual_machine::ignored_policy(machine),
-        ),
-        (
-            "UserDataAvailable",
-            secret::restore_failure(observed, machine),
-        ),
+        (HOST_LEFT, eviction),
+        ("ResourcePolicyApplied", policy),
+        ("UserDataAvailable", user_data),
     ]
 }
 

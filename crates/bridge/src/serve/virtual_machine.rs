@@ -6,22 +6,23 @@ use guestcluster_api::labels::{self, Role, TENANT, ZONE};
 use serde_json::{Map, Value, json};
 
 use super::condition::{Severity, Verdict};
-use super::endpoint::API_PORT;
 use super::observed::{Machine, Observed};
-use super::scheduling;
 use crate::capi;
 
+/// The guest API port, on both the Service and the machines.
+pub(super) const API_PORT: i32 = 6443;
 /// Appended last, so that other disks keep their order.
 const USER_DATA_VOLUME: &str = "cloudinitvolume";
 const CLOUD_INIT_SOURCES: [&str; 2] = ["cloudInitNoCloud", "cloudInitConfigDrive"];
+const REQUIRED_TERMS: &str = "requiredDuringSchedulingIgnoredDuringExecution";
+const PREFERRED_TERMS: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 const HOSTNAME_KEY: &str = "kubernetes.io/hostname";
 
 /// Annotation on the VM template: `Guaranteed` reserves all memory and dedicated CPUs.
 pub const RESOURCE_POLICY: &str = "guestcluster.dev/resource-policy";
 /// Value of [`RESOURCE_POLICY`].
 pub const GUARANTEED: &str = "Guaranteed";
-/// Annotation on the VM template: `Preferred` lets control-plane machines share a host if hosts are
-/// scarce.
+/// Annotation on the VM template: `Preferred` lets control-plane machines share a host.
 pub const ANTI_AFFINITY: &str = "guestcluster.dev/control-plane-anti-affinity";
 /// Value of [`ANTI_AFFINITY`].
 pub const PREFERRED: &str = "Preferred";
@@ -47,19 +48,18 @@ pub fn render(observed: &Observed, machine: &Machine, user_data: &str) -> Value 
     let annotations = meta.annotations.unwrap_or_default();
     let mut spec = template.spec.clone();
     name_disks(&mut spec, machine.name());
-    let inner = object(&mut spec["template"]);
-    let inner_meta = object(inner.entry("metadata").or_insert(Value::Null));
-    let inner_labels = object(inner_meta.entry("labels").or_insert(Value::Null));
+    let inner = &mut spec["template"];
+    let inner_labels = object(field(field(inner, "metadata"), "labels"));
     for (key, value) in &labels {
         // The user's VMI labels take precedence over their VM labels.
         if managed.contains_key(key) || !inner_labels.contains_key(key) {
             inner_labels.insert(key.clone(), json!(value));
         }
     }
-    let body = inner.entry("spec").or_insert(Value::Null);
+    let body = field(inner, "spec");
     attach_user_data(body, user_data);
     if machine.is_control_plane() {
-        add_anti_affinity(body, observed, scheduling::requires_anti_affinity(machine));
+        add_anti_affinity(body, observed, requires_anti_affinity(machine));
     }
     if gets_our_probe(machine) {
         body["readinessProbe"] = api_server_probe();
@@ -86,7 +86,12 @@ pub fn render(observed: &Observed, machine: &Machine, user_data: &str) -> Value 
     })
 }
 
-/// Whether [`render`] adds a readiness probe for the API server.
+/// Returns whether the machine must not share a host with another control-plane machine.
+pub fn requires_anti_affinity(machine: &Machine) -> bool {
+    machine.is_control_plane() && machine.template_annotation(ANTI_AFFINITY) != Some(PREFERRED)
+}
+
+/// Returns whether [`render`] adds a readiness probe for the API server.
 pub(super) fn gets_our_probe(machine: &Machine) -> bool {
     let body = &machine.object.spec.virtual_machine_template.spec["template"]["spec"];
     machine.is_control_plane() && has_pod_network(body) && body["readinessProbe"].is_null()
@@ -95,12 +100,7 @@ pub(super) fn gets_our_probe(machine: &Machine) -> bool {
 /// Why [`RESOURCE_POLICY`] has no effect, if it is set and has none.
 pub(super) fn ignored_policy(machine: &Machine) -> Option<Verdict> {
     let template = &machine.object.spec.virtual_machine_template;
-    let policy = template
-        .metadata
-        .as_ref()?
-        .annotations
-        .as_ref()?
-        .get(RESOURCE_POLICY)?;
+    let policy = machine.template_annotation(RESOURCE_POLICY)?;
     let size = super::capacity::of_machine(&template.spec);
     let reason = if policy != GUARANTEED {
         "the only supported value is Guaranteed"
@@ -167,9 +167,8 @@ fn volumes(spec: &mut Value) -> impl Iterator<Item = &mut Value> {
 
 /// KubeVirt allows one cloud-init volume, so reuse the template's if it has one.
 fn attach_user_data(body: &mut Value, secret: &str) {
-    let body = object(body);
     let reference = json!({ "name": secret });
-    let volumes = list(body.entry("volumes").or_insert(Value::Null));
+    let volumes = list(field(body, "volumes"));
     let existing = volumes.iter_mut().find_map(|volume| {
         let kind = CLOUD_INIT_SOURCES
             .into_iter()
@@ -184,9 +183,7 @@ fn attach_user_data(body: &mut Value, secret: &str) {
         }));
         json!(USER_DATA_VOLUME)
     });
-    let domain = object(body.entry("domain").or_insert(Value::Null));
-    let devices = object(domain.entry("devices").or_insert(Value::Null));
-    let disks = list(devices.entry("disks").or_insert(Value::Null));
+    let disks = list(field(field(field(body, "domain"), "devices"), "disks"));
     if disks.iter().all(|disk| disk["name"] != name) {
         disks.push(json!({ "name": name, "disk": { "bus": "virtio" } }));
     }
@@ -197,14 +194,12 @@ fn add_anti_affinity(body: &mut Value, observed: &Observed, is_required: bool) {
         "topologyKey": HOSTNAME_KEY,
         "labelSelector": { "matchLabels": role_selector(observed, Role::ControlPlane) },
     });
-    let affinity = object(object(body).entry("affinity").or_insert(Value::Null));
-    let anti_affinity = object(affinity.entry("podAntiAffinity").or_insert(Value::Null));
+    let anti_affinity = field(field(body, "affinity"), "podAntiAffinity");
     if is_required {
-        let terms = anti_affinity.entry("requiredDuringSchedulingIgnoredDuringExecution");
-        list(terms.or_insert(Value::Null)).push(term);
+        list(field(anti_affinity, REQUIRED_TERMS)).push(term);
     } else {
-        let terms = anti_affinity.entry("preferredDuringSchedulingIgnoredDuringExecution");
-        list(terms.or_insert(Value::Null)).push(json!({ "weight": 100, "podAffinityTerm": term }));
+        let terms = list(field(anti_affinity, PREFERRED_TERMS));
+        terms.push(json!({ "weight": 100, "podAffinityTerm": term }));
     }
 }
 
@@ -229,21 +224,13 @@ fn api_server_probe() -> Value {
 /// Node selector terms are ORed, so each one needs the zone.
 fn bind_to_zone(body: &mut Value, zone: &str) {
     let requirement = json!({ "key": ZONE, "operator": "In", "values": [zone] });
-    let affinity = object(object(body).entry("affinity").or_insert(Value::Null));
-    let nodes = object(affinity.entry("nodeAffinity").or_insert(Value::Null));
-    let required = nodes.entry("requiredDuringSchedulingIgnoredDuringExecution");
-    let terms = object(required.or_insert(Value::Null)).entry("nodeSelectorTerms");
-    let terms = list(terms.or_insert(Value::Null));
+    let nodes = field(field(body, "affinity"), "nodeAffinity");
+    let terms = list(field(field(nodes, REQUIRED_TERMS), "nodeSelectorTerms"));
     if terms.is_empty() {
         terms.push(json!({}));
     }
     for term in terms {
-        list(
-            object(term)
-                .entry("matchExpressions")
-                .or_insert(Value::Null),
-        )
-        .push(requirement.clone());
+        list(field(term, "matchExpressions")).push(requirement.clone());
     }
 }
 
@@ -253,15 +240,17 @@ fn guarantee(body: &mut Value) {
     let (Some(cpu), Some(memory)) = (capacity.get("cpu"), capacity.get("memory")) else {
         return;
     };
-    let size = json!({ "cpu": cpu, "memory": memory });
-    let domain = object(&mut body["domain"]);
-    object(domain.entry("cpu").or_insert(Value::Null))
-        .insert("dedicatedCpuPlacement".to_owned(), json!(true));
-    let resources = object(domain.entry("resources").or_insert(Value::Null));
+    let domain = &mut body["domain"];
+    *field(field(domain, "cpu"), "dedicatedCpuPlacement") = json!(true);
     for side in ["requests", "limits"] {
-        let amounts = object(resources.entry(side).or_insert(Value::Null));
-        amounts.extend(object(&mut size.clone()).clone());
+        let amounts = field(field(domain, "resources"), side);
+        *field(amounts, "cpu") = json!(cpu);
+        *field(amounts, "memory") = json!(memory);
     }
+}
+
+fn field<'a>(value: &'a mut Value, key: &str) -> &'a mut Value {
+    object(value).entry(key).or_insert(Value::Null)
 }
 
 /// Returns the value as an object, replacing any other type.

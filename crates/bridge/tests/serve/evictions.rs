@@ -86,7 +86,7 @@ fn drain_timeout_does_not_overflow() {
 fn unreachable_guest_is_not_drained() {
     let mut world = World::settled(Schema::V1Beta1, 1, 1);
     world.evict("c-w-1");
-    world.observed.guest = Probe::Unreachable("silence".to_owned());
+    world.observed.guest = Probe::Unreachable("timeout".to_owned());
     world.advance(3600);
     assert_eq!(world.step(), []);
 }

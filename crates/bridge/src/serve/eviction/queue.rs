@@ -1,13 +1,10 @@
 //! Selects the next machine to evict.
 
 use k8s_openapi::jiff::Timestamp;
-use kube::ResourceExt;
 
-use super::{
-    has_failed, has_joined, is_available, is_eviction_reported, live_migrates, needs_eviction,
-    restart_blocker, risks_etcd_data,
+use super::checks::{
+    has_joined, is_available, is_eviction_reported, live_migrates, needs_eviction, restart_blocker,
 };
-use crate::capi;
 use crate::serve::host_capacity::{self, HostCapacity};
 use crate::serve::observed::{Machine, Observed};
 use crate::serve::{diagnosis, quorum};
@@ -15,8 +12,7 @@ use crate::serve::{diagnosis, quorum};
 /// Checks that the machine is next, or returns what it waits for. Restarts and replacements queue
 /// separately. An eviction in progress comes first, then unavailable machines.
 ///
-/// A machine whose shutdown is rejected keeps its place, or the next would be drained and rejected
-/// too.
+/// A rejected shutdown keeps its place, or the next machine would be drained and rejected too.
 pub(super) fn check_is_next(
     observed: &Observed,
     machine: &Machine,
@@ -29,7 +25,7 @@ pub(super) fn check_is_next(
         all.filter(|other| restart_blocker(other).is_some() == is_replaced)
     };
     // Keep a reported failure stable, because remediation times how long it has lasted.
-    let reported = waiting().find(|other| is_replaced && has_failed(other));
+    let reported = waiting().find(|other| is_replaced && other.has_failed());
     if reported.is_none() {
         let others = observed.machines.values();
         let mut others = others.filter(|other| other.name() != machine.name());
@@ -41,11 +37,7 @@ pub(super) fn check_is_next(
             quorum::keeps_quorum_without(observed, machine, now)?;
         }
     }
-    let is_drained = |other: &Machine| {
-        observed
-            .node(other)
-            .is_some_and(|node| node.drained_since.is_some())
-    };
+    let is_drained = |m: &Machine| observed.node(m).is_some_and(|n| n.drained_since.is_some());
     let eligible = |other: &&Machine| {
         is_replaced || quorum::keeps_quorum_without(observed, other, now).is_ok()
     };
@@ -66,15 +58,16 @@ fn is_evictable(observed: &Observed, machine: &Machine, now: Timestamp) -> bool 
     let vmi = machine.instance.as_ref();
     let migrates = vmi.is_some_and(|vmi| live_migrates(machine, vmi));
     let is_terminal = diagnosis::is_terminal(machine);
-    let is_excluded = migrates || is_terminal || is_paused(machine) || machine.is_deleting();
+    let is_excluded = migrates || is_terminal || machine.is_paused() || machine.is_deleting();
+    // KubeadmControlPlane replaces the last member with an empty etcd.
+    let risks_data = || {
+        restart_blocker(machine).is_some() && quorum::is_only_member(observed, machine) != Ok(false)
+    };
     needs_eviction(observed, machine)
         && has_joined(observed, machine, now)
         && !is_excluded
-        && !risks_etcd_data(observed, machine)
-        && matches!(
-            host_capacity::check(observed, machine),
-            HostCapacity::Sufficient
-        )
+        && !risks_data()
+        && host_capacity::check(observed, machine) == HostCapacity::Sufficient
 }
 
 /// Returns whether `other` is disrupted. Evictable machines do not count, or two unavailable ones
@@ -86,15 +79,11 @@ fn must_wait_for(observed: &Observed, machine: &Machine, other: &Machine, now: T
     if is_evictable(observed, other, now) {
         return false;
     }
-    if has_failed(other) {
+    if other.has_failed() {
         return machine.is_control_plane() && other.is_control_plane();
     }
     // A paused machine's status is stale.
     let is_returning =
-        is_eviction_reported(other) && !needs_eviction(observed, other) && !is_paused(other);
+        is_eviction_reported(other) && !needs_eviction(observed, other) && !other.is_paused();
     other.object.spec.provider_id.is_some() && (is_returning || !is_available(observed, other))
-}
-
-fn is_paused(machine: &Machine) -> bool {
-    machine.object.annotations().contains_key(capi::PAUSED)
 }

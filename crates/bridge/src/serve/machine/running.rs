@@ -1,7 +1,7 @@
 //! Reconciles a machine with a running VMI: bootstrap check, provider ID and readiness.
 
 use guestcluster_foreign::kubevirt::VirtualMachineInstance;
-use guestcluster_planner::observed::{GuestNode, Probe};
+use guestcluster_planner::observed::Probe;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::capi;
@@ -18,29 +18,27 @@ const UNREACHABLE_POLL: SignedDuration = SignedDuration::from_secs(10);
 
 pub(super) fn plan(
     observed: &Observed,
-    (machine, vmi): (&Machine, &VirtualMachineInstance),
+    machine: &Machine,
+    vmi: &VirtualMachineInstance,
     now: Timestamp,
     plan: &mut Plan,
 ) -> Report {
-    let id = capi::provider_id(machine.name());
-    let node = observed.node(machine);
-    let bootstrapped = bootstrapped(observed, (machine, node), now, plan);
+    let bootstrapped = bootstrapped(observed, machine, now, plan);
     let is_up = bootstrapped.fault.is_none();
     if is_up && machine.object.spec.provider_id.is_none() {
-        let machine = machine.name().to_owned();
         plan.actions.push(Action::SetProviderId {
-            machine,
-            id: id.clone(),
+            machine: machine.name().to_owned(),
+            id: capi::provider_id(machine.name()),
         });
     }
-    let (is_linked, conflict) = link_node(observed, (machine, node), &id, (now, plan));
+    let (is_linked, conflict) = link_node(observed, machine, now, plan);
     let loss = address::plan(observed, machine, now, plan);
     let irreplaceable = loss.as_ref().filter(|loss| !loss.is_replaceable);
     let eviction = match irreplaceable {
         Some(loss) if eviction::needs_eviction(observed, machine) => {
             Some(EvictionState::Blocked(loss.message.clone()))
         }
-        _ => eviction::plan(observed, (machine, vmi, node), now, plan),
+        _ => eviction::plan(observed, machine, vmi, now, plan),
     };
     let failure = match (&loss, &eviction) {
         (Some(loss), _) => loss.is_replaceable.then(|| loss.message.clone()),
@@ -56,7 +54,7 @@ pub(super) fn plan(
         plan.requeue_at(now + UNREACHABLE_POLL);
     }
     // After a restart, readiness waits until the guest shows whether the Node is still cordoned.
-    let is_cordon_known = !is_unreachable || was_ready(machine) || !was_linked(machine);
+    let is_cordon_known = !is_unreachable || was_ready(machine) || !machine.was_linked();
     let is_vmi_ready = is_ready(vmi) || fails_only_our_probe(machine, vmi);
     Report {
         is_ready: is_up && is_cordon_known && is_vmi_ready && provisioned.fault.is_none(),
@@ -72,26 +70,18 @@ pub(super) fn plan(
 /// disabled, running is enough.
 fn bootstrapped(
     observed: &Observed,
-    (machine, node): (&Machine, Option<&GuestNode>),
+    machine: &Machine,
     now: Timestamp,
     plan: &mut Plan,
 ) -> Verdict {
-    let check = machine
-        .object
-        .spec
-        .virtual_machine_bootstrap_check
-        .check_strategy
-        .as_deref();
-    let before = machine
-        .object
-        .status
-        .as_ref()
-        .map(|s| s.conditions.as_slice());
-    let was_bootstrapped = is_true(before.unwrap_or_default(), BOOTSTRAPPED);
+    let check = &machine.object.spec.virtual_machine_bootstrap_check;
+    let status = machine.object.status.as_ref();
+    let was_bootstrapped = status.is_some_and(|s| is_true(&s.conditions, BOOTSTRAPPED));
     // CAPK checks cloud-config only. Talos relies on that: it has no Node until the Machine is ready.
     let content = machine.user_data.as_ref().and_then(|secret| secret.content);
-    let is_skipped = check == Some("none") || content.is_some_and(|one| !one.is_cloud_config);
-    if was_bootstrapped || node.is_some() || is_skipped {
+    let is_skipped = check.check_strategy.as_deref() == Some("none")
+        || content.is_some_and(|content| !content.is_cloud_config);
+    if was_bootstrapped || observed.node(machine).is_some() || is_skipped {
         return Verdict::holds();
     }
     let reason = match &observed.guest {
@@ -100,27 +90,26 @@ fn bootstrapped(
         Probe::NotAsked => return Verdict::holds(),
     };
     plan.requeue_at(now + NODE_POLL);
-    Verdict::fails(
-        "BootstrapFailed",
-        Severity::Info,
-        format!("VM not bootstrapped yet: {reason}"),
-    )
+    let message = format!("VM not bootstrapped yet: {reason}");
+    Verdict::fails("BootstrapFailed", Severity::Info, message)
 }
 
 /// Sets the Node's provider ID. Returns whether it is set, and any permanent conflict.
 fn link_node(
     observed: &Observed,
-    (machine, node): (&Machine, Option<&GuestNode>),
-    id: &str,
-    (now, plan): (Timestamp, &mut Plan),
+    machine: &Machine,
+
+    now: Timestamp,
+    plan: &mut Plan,
 ) -> (bool, Option<String>) {
-    let is_linked = was_linked(machine);
-    let Some(node) = node else {
+    let is_linked = machine.was_linked();
+    let Some(node) = observed.node(machine) else {
         if !is_linked && !matches!(observed.guest, Probe::NotAsked) {
             plan.requeue_at(now + NODE_POLL);
         }
         return (is_linked, None);
     };
+    let id = capi::provider_id(machine.name());
     match node.provider_id.as_deref() {
         Some(actual) if actual == id => (true, None),
         Some(actual) => {
@@ -135,15 +124,9 @@ fn link_node(
             plan.actions.push(Action::SetNodeProviderId {
                 node: observed.node_name(machine).to_owned(),
                 uid: node.uid.clone(),
-                id: id.to_owned(),
+                id,
             });
             (false, None)
         }
     }
-}
-
-/// Returns whether the stored status records the Node's provider ID as set.
-fn was_linked(machine: &Machine) -> bool {
-    let status = machine.object.status.as_ref();
-    status.is_some_and(|status| status.nodeupdated)
 }

@@ -192,7 +192,7 @@ fn failed_member_is_no_peer() {
 
 #[test]
 fn unreachable_guest_keeps_failure_state() {
-    let unreachable = || Probe::Unreachable("silence".to_owned());
+    let unreachable = || Probe::Unreachable("timeout".to_owned());
     let mut world = World::settled(Schema::V1Beta1, 3, 0);
     world.set_started_now("c-cp-1");
     world.advance(3600);

@@ -9,7 +9,7 @@ use super::kinds;
 use super::world::World;
 
 fn make_unreachable(world: &mut World) {
-    world.observed.guest = Probe::Unreachable("silence".to_owned());
+    world.observed.guest = Probe::Unreachable("timeout".to_owned());
 }
 
 /// Only the guest shows whether the Node is still cordoned.

@@ -55,7 +55,7 @@ fn machine_inherits_infra_secret() {
 fn unreachable_infra_causes_no_actions() {
     for schema in [Schema::V1Beta1, Schema::V1Beta2] {
         let mut world = World::settled(schema, 1, 2);
-        let unreachable = Infra::Unknown("silence".to_owned());
+        let unreachable = Infra::Unknown("timeout".to_owned());
         world.observed.place = unreachable.clone();
         for (name, machine) in &mut world.observed.machines {
             machine.place = unreachable.clone();
@@ -68,7 +68,7 @@ fn unreachable_infra_causes_no_actions() {
         assert_eq!(world.step(), [], "{schema:?}");
         let status = world.status("c-w-1");
         let reported = condition(Some(&status), "InfraClusterAvailable").unwrap();
-        assert_eq!(reported["message"], "silence");
+        assert_eq!(reported["message"], "timeout");
         let ready = condition(Some(&status), "Ready").unwrap();
         assert_eq!(ready["status"], "True", "must not trigger remediation");
         assert!(status.ready && status.failure_reason.is_none());
