@@ -124,7 +124,8 @@ fn manifests(desired: &Desired, spec: &GuestClusterSpec, version: ApiVersion) ->
             Some(worker) => {
                 later.extend(workers::deployment(
                     desired,
-                    (pool, &worker.rollout),
+                    pool,
+                    &worker.rollout,
                     &template_ref,
                     version,
                 ));

@@ -13,7 +13,7 @@ pub(crate) const MAX_INLINE: usize = 10_240;
 /// Larger files do not fit into user-data.
 const MAX_DECODED: u64 = 1 << 20;
 
-/// Whether cloud-init would expand the text: Cluster API's user-data is a Jinja template.
+/// Returns whether cloud-init would expand the text: Cluster API's user-data is a Jinja template.
 pub(crate) fn is_jinja(text: &str) -> bool {
     ["{{", "{%", "{#"].iter().any(|open| text.contains(open))
 }

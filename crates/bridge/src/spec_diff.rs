@@ -24,15 +24,9 @@ pub struct SavedField {
 
 /// Returns a short SHA-256 digest.
 pub fn digest(document: &Value) -> String {
-    let mut digits = String::new();
-    for byte in Sha256::digest(document.to_string().as_bytes())
-        .iter()
-        .take(4)
-    {
-        // Writing to a String cannot fail.
-        let _ = write!(digits, "{byte:02x}");
-    }
-    digits
+    let hash = Sha256::digest(document.to_string().as_bytes());
+    let prefix = u32::from_be_bytes([hash[0], hash[1], hash[2], hash[3]]);
+    format!("{prefix:08x}")
 }
 
 /// Whether the path is a setting that is exported in another form: merged per pool, as files and flags.

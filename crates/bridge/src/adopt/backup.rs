@@ -3,8 +3,7 @@
 //! It is stored in a Secret next to the Cluster, because bootstrap configs may hold keys and the
 //! backup must outlive the CLI process.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
+use std::collections::BTreeSet;
 use std::io::{Read as _, Write as _};
 
 use flate2::Compression;
@@ -13,45 +12,17 @@ use flate2::write::GzEncoder;
 use guestcluster_api::labels::{self, secret_purpose};
 use guestcluster_planner::observed::Probe;
 use k8s_openapi::ByteString;
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::convert::templates;
-use super::inventory::{Member, inventory};
-use super::observed::{Guest, Kind, Object, Observed, Secret};
-use super::plan::deletion_order;
+use super::convert::{required_secrets, templates};
+use super::inventory::{Member, deletion_order, inventory, ssh_keys_secret};
+use super::observed::{Backup, Kind, Observed, Secret};
 
 /// Key of the backup in its Secret. View it with `base64 -d | gunzip`.
 pub const KEY: &str = "copy.json.gz";
 const MAX_SECRET_BYTES: usize = 1 << 20;
 
-/// A Cluster with every object that an adoption changes or deletes.
-#[derive(Clone, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Backup {
-    namespace: String,
-    name: String,
-    namespace_labels: BTreeMap<String, String>,
-    objects: Vec<Value>,
-    secrets: Vec<Secret>,
-    guest: Guest,
-}
-
-/// Redacted, because bootstrap configs may hold keys.
-impl fmt::Debug for Backup {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Copy")
-            .field("name", &self.name)
-            .finish_non_exhaustive()
-    }
-}
-
 impl Backup {
-    /// Returns the Secret that stores a Cluster's backup.
-    pub fn secret(cluster: &str) -> Object {
-        Object::new(Kind::Secret, format!("{cluster}-adoption"))
-    }
-
     /// Copies the objects that an adoption touches.
     pub(super) fn capture(observed: &Observed, members: &[Member]) -> Self {
         let machines = [Kind::VirtualMachine, Kind::VirtualMachineInstance];
@@ -61,10 +32,8 @@ impl Backup {
         });
         // Shared templates are not deleted, but are needed to derive the spec.
         let mut objects = deletion_order(observed, members);
-        let templates = templates(observed).into_iter();
-        let shared =
-            |template: &&Value| !objects.iter().any(|other| std::ptr::eq(*template, *other));
-        let shared: Vec<_> = templates.filter(shared).collect();
+        let mut shared = templates(observed);
+        shared.retain(|template| !objects.contains(template));
         objects.extend(shared);
         let objects = objects.into_iter().chain(machines);
         let objects = objects.chain(observed.endpoint_service()).map(|object| {
@@ -74,9 +43,7 @@ impl Backup {
             }
             object
         });
-        let own: BTreeSet<_> = secret_names(&observed.name, observed, members)
-            .into_iter()
-            .collect();
+        let own = secret_names(observed, members);
         let all = observed.secrets.known().into_iter().flatten();
         let is_own = |secret: &&Secret| {
             let name = secret.metadata.name.as_ref();
@@ -86,14 +53,11 @@ impl Backup {
             secret.metadata.managed_fields = None;
             secret
         });
+        let namespace_labels = observed.namespace_labels.known();
         Self {
             namespace: observed.namespace.clone(),
             name: observed.name.clone(),
-            namespace_labels: observed
-                .namespace_labels
-                .known()
-                .cloned()
-                .unwrap_or_default(),
+            namespace_labels: namespace_labels.cloned().unwrap_or_default(),
             objects: objects.collect(),
             secrets: secrets.collect(),
             guest: observed.guest.known().cloned().unwrap_or_default(),
@@ -174,16 +138,12 @@ impl Backup {
 }
 
 /// Lists the Secrets that an adoption changes or that `--undo` needs.
-fn secret_names(cluster: &str, observed: &Observed, members: &[Member]) -> Vec<String> {
-    let cluster_secrets = super::convert::required_secrets(cluster).map(|(name, _)| name);
-    let keys = observed.infrastructure().map(super::plan::ssh_keys_secret);
+fn secret_names(observed: &Observed, members: &[Member]) -> BTreeSet<String> {
+    let cluster_secrets = required_secrets(&observed.name).map(|(name, _)| name);
+    let keys = observed.infrastructure().map(ssh_keys_secret);
     let machine_secrets = members.iter().flat_map(|member| {
         let bootstrap = member.bootstrap_secret().map(str::to_owned);
         member.user_data.clone().into_iter().chain(bootstrap)
     });
-    cluster_secrets
-        .into_iter()
-        .chain(keys)
-        .chain(machine_secrets)
-        .collect()
+    machine_secrets.chain(cluster_secrets).chain(keys).collect()
 }

@@ -7,6 +7,7 @@ use guestcluster_planner::observed::Probe;
 use serde::Serialize;
 use serde_json::Value;
 
+use super::convert::owned_templates;
 use super::observed::{Kind, Observed, label, name};
 use crate::capi;
 use crate::import::value::text;
@@ -62,13 +63,7 @@ pub fn inventory(observed: &Observed) -> Vec<Member> {
         .own(Kind::Machine)
         .map(|machine| member(observed, machine))
         .collect();
-    members.sort_by_key(|member| {
-        (
-            !member.is_control_plane(),
-            member.pool.clone(),
-            member.machine.clone(),
-        )
-    });
+    members.sort_by_key(|m| (!m.is_control_plane(), m.pool.clone(), m.machine.clone()));
     members
 }
 
@@ -80,14 +75,8 @@ fn member(observed: &Observed, machine: &Value) -> Member {
     let vmi = observed.named(Kind::VirtualMachineInstance, &infrastructure);
     let vmi_field = |path: &str| vmi.and_then(|vmi| text(vmi, path));
     let node = text(machine, "/status/nodeRef/name");
-    let guest = observed.guest.known();
-    let etcd = guest.and_then(|guest| {
-        let pod = guest
-            .etcd
-            .iter()
-            .find(|pod| Some(&pod.node) == node.as_ref());
-        pod?.member.clone()
-    });
+    let mut pods = observed.guest.known().into_iter().flat_map(|g| &g.etcd);
+    let etcd_pod = pods.find(|pod| Some(&pod.node) == node.as_ref());
     Member {
         machine: name(machine).to_owned(),
         role: if is_control_plane {
@@ -104,7 +93,7 @@ fn member(observed: &Observed, machine: &Value) -> Member {
         instance_uid: vmi_field("/metadata/uid"),
         host: vmi_field("/status/nodeName"),
         node,
-        etcd,
+        etcd: etcd_pod.and_then(|pod| pod.member.clone()),
         etcd_known: matches!(observed.guest, Probe::Known(_)),
         infrastructure,
     }
@@ -119,4 +108,31 @@ fn pool(machine: &Value, is_control_plane: bool) -> Option<String> {
         .iter()
         .find(|owner| owner["kind"] == Kind::KubeadmControlPlane.as_str())?;
     text(owner, "/name")
+}
+
+/// Lists Cluster API and CAPK objects, dependents first so that none is garbage-collected. Workers
+/// precede the control plane as a precaution.
+pub(super) fn deletion_order<'a>(observed: &'a Observed, members: &[Member]) -> Vec<&'a Value> {
+    let find_all = |kind, name: fn(&Member) -> Option<&str>| {
+        let names = members.iter().rev().filter_map(name);
+        names
+            .filter_map(|name| observed.named(kind, name))
+            .collect::<Vec<_>>()
+    };
+    let mut objects = find_all(Kind::KubevirtMachine, |member| Some(&member.infrastructure));
+    objects.extend(find_all(Kind::KubeadmConfig, |m| m.bootstrap.as_deref()));
+    objects.extend(find_all(Kind::Machine, |m| Some(&m.machine)));
+    objects.extend(observed.own(Kind::MachineSet));
+    objects.extend(observed.own(Kind::MachineDeployment));
+    objects.extend(observed.own(Kind::MachineHealthCheck));
+    objects.extend(observed.control_plane());
+    objects.extend(owned_templates(observed));
+    objects.extend(observed.infrastructure());
+    objects.extend(observed.cluster());
+    objects
+}
+
+/// Returns the name of the Secret with CAPK's generated SSH keys.
+pub(super) fn ssh_keys_secret(infrastructure: &Value) -> String {
+    format!("{}-ssh-keys", name(infrastructure))
 }

@@ -10,13 +10,12 @@ use std::fmt;
 
 use guestcluster_api::labels;
 use guestcluster_planner::observed::Probe;
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Serialize, Serializer};
 use serde_json::{Value, json};
 
 pub use guest::{EtcdPod, Guest, GuestNode};
 pub use secret::Secret;
 
-use super::backup::Backup;
 use crate::capi;
 use crate::import::value::text;
 
@@ -207,6 +206,34 @@ pub struct Observed {
     pub copy: Probe<Option<Backup>>,
 }
 
+/// A Cluster with every object that an adoption changes or deletes.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Backup {
+    pub(super) namespace: String,
+    pub(super) name: String,
+    pub(super) namespace_labels: BTreeMap<String, String>,
+    pub(super) objects: Vec<Value>,
+    pub(super) secrets: Vec<Secret>,
+    pub(super) guest: Guest,
+}
+
+/// Redacted, because bootstrap configs may hold keys.
+impl fmt::Debug for Backup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Backup")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Backup {
+    /// Returns the Secret that stores a Cluster's backup.
+    pub fn secret(cluster: &str) -> Object {
+        Object::new(Kind::Secret, format!("{cluster}-adoption"))
+    }
+}
+
 impl Observed {
     /// Returns the backup, if it exists and was readable.
     pub fn backup(&self) -> Option<&Backup> {
@@ -354,4 +381,10 @@ pub(super) fn condition<'a>(object: &'a Value, type_: &str) -> Option<&'a Value>
 
 pub(super) fn has_condition(object: &Value, type_: &str, status: &str) -> bool {
     condition(object, type_).is_some_and(|entry| entry["status"] == status)
+}
+
+pub(super) fn finalizers(object: &Value) -> Vec<String> {
+    let finalizers = object["metadata"]["finalizers"].as_array();
+    let finalizers = finalizers.into_iter().flatten().filter_map(Value::as_str);
+    finalizers.map(str::to_owned).collect()
 }

@@ -7,34 +7,19 @@ use std::collections::BTreeMap;
 use guestcluster_api::{GuestCluster, labels};
 use guestcluster_planner::Desired;
 use guestcluster_planner::desired::Settings;
-use guestcluster_planner::observed::Probe;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::backup::Backup;
-use super::inventory::inventory;
+use super::evaluate::{Adoption, adopt, without_adoption_changes};
+use super::inventory::{deletion_order, inventory};
 use super::observed::{
-    Kind, Object, Observed, condition, has_condition, kind_and_name, label, name,
+    Backup, Kind, Object, Observed, condition, has_condition, kind_and_name, label,
 };
 use super::plan::{
-    Context, Step, abort_undo, create_backup, deletion_order, has_adoption_pause, is_paused_by_us,
+    Context, Goal, Step, abort_undo, create_backup, has_adoption_pause, is_paused_by_us,
     label_machines, pause_cluster_api, restore_steps, resume, shadow, take_over,
 };
-use super::{Adoption, adopt};
-use crate::capi;
 use crate::import::value::text;
-
-/// The requested outcome.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub enum Goal {
-    /// Pause Cluster API and let the operator observe the guest.
-    Shadow,
-    /// Delete the Cluster API objects and let the operator manage the machines.
-    TakeOver,
-    /// Return everything to Cluster API.
-    Undo,
-}
 
 /// The phase of an adoption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -206,8 +191,7 @@ fn undo_steps(observed: &Observed) -> Result<Vec<Step>, String> {
     let Some(reason) = undo_blocker(observed, &before) else {
         return Ok(restore_steps(observed, &before, &members));
     };
-    // The operator may delete a machine before it sees the pause. Only the pause needs reverting
-    // then.
+    // The operator may delete a machine before it sees the pause. Revert just the pause.
     let guest_cluster = observed.named(Kind::GuestCluster, &observed.name);
     let paused = guest_cluster
         .filter(|guest_cluster| is_paused_by_us(guest_cluster) && observed.cluster().is_none());
@@ -246,36 +230,6 @@ fn parse_desired(guest_cluster: &Value) -> Result<Desired, String> {
         Desired::parse(&cluster, &Settings::default()).map_err(|error| error.to_string())
     });
     desired.map_err(|error| format!("cannot parse {}: {error}", kind_and_name(guest_cluster)))
-}
-
-/// Returns the snapshot without the adoption's own pauses, backup and GuestCluster.
-pub(super) fn without_adoption_changes(observed: &Observed) -> Observed {
-    let mut observed = observed.clone();
-    let has_started = observed.backup().is_some();
-    if has_started {
-        observed.copy = Probe::Known(None);
-    }
-    for (kind, objects) in &mut observed.objects {
-        let Probe::Known(objects) = objects else {
-            continue;
-        };
-        if has_started && *kind == Kind::GuestCluster {
-            objects.retain(|object| name(object) != observed.name);
-        }
-        for object in objects
-            .iter_mut()
-            .filter(|object| has_adoption_pause(object))
-        {
-            let annotations = object["metadata"]["annotations"].as_object_mut();
-            annotations.map(|all| all.remove(capi::PAUSED));
-            if *kind == Kind::Cluster {
-                object["spec"]
-                    .as_object_mut()
-                    .map(|spec| spec.remove("paused"));
-            }
-        }
-    }
-    observed
 }
 
 fn require_preflight(observed: &Observed) -> Result<Adoption, String> {

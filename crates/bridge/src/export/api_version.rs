@@ -7,6 +7,8 @@ use serde_json::{Value, json};
 
 use crate::capi;
 
+type GroupKind = (&'static str, &'static str);
+
 /// A Cluster API version. Exports in either version need Cluster API v1.12 or newer, for
 /// `encryptionAlgorithm`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -37,7 +39,7 @@ impl ApiVersion {
     }
 
     /// Builds a reference to an object in the same namespace.
-    pub(super) fn reference(self, (group, kind): (&str, &str), name: &str) -> Value {
+    pub(super) fn reference(self, (group, kind): GroupKind, name: &str) -> Value {
         match self {
             Self::V1Beta1 => {
                 json!({ "apiVersion": self.for_group(group), "kind": kind, "name": name })

@@ -2,7 +2,7 @@
 
 use guestcluster_planner::Desired;
 use guestcluster_planner::desired::Pool;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::{ApiVersion, kubeadm, machine, metadata};
 use crate::capi;
@@ -20,12 +20,10 @@ pub(super) fn kubeadm(
     template: &str,
     version: ApiVersion,
 ) -> Value {
-    let mut machines = Map::new();
-    let reference = version.reference(machine::KIND, template);
-    machines.insert("infrastructureRef".to_owned(), reference);
+    let mut machines = json!({ "infrastructureRef": version.reference(machine::KIND, template) });
     set_drain_timeout(pool, version, &mut machines);
     let machines = match version {
-        ApiVersion::V1Beta1 => Value::Object(machines),
+        ApiVersion::V1Beta1 => machines,
         ApiVersion::V1Beta2 => json!({ "spec": machines }),
     };
     let mut object = json!({
@@ -44,17 +42,13 @@ pub(super) fn kubeadm(
 }
 
 /// Without a timeout, a drain waits for PodDisruptionBudgets indefinitely.
-pub(super) fn set_drain_timeout(
-    pool: &Pool,
-    version: ApiVersion,
-    machine: &mut Map<String, Value>,
-) {
+pub(super) fn set_drain_timeout(pool: &Pool, version: ApiVersion, machine: &mut Value) {
     let Some(timeout) = pool.drain_timeout else {
         return;
     };
     let (key, value) = version.seconds("nodeDrainTimeout", timeout.as_secs());
     match version {
-        ApiVersion::V1Beta1 => machine.insert(key, value),
-        ApiVersion::V1Beta2 => machine.insert("deletion".to_owned(), json!({ key: value })),
-    };
+        ApiVersion::V1Beta1 => machine[key] = value,
+        ApiVersion::V1Beta2 => machine["deletion"] = json!({ key: value }),
+    }
 }

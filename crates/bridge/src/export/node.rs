@@ -33,7 +33,7 @@ const INSTALL_CAS: &str = "{ cp /etc/guestcluster/trusted-ca-* /usr/local/share/
 const RESTART_CONTAINERD: &str =
     "systemctl daemon-reload && systemctl try-restart containerd.service";
 
-/// Whether an export adds this command for something that the operator does by itself.
+/// Returns whether an export adds this command for something that the operator does by itself.
 pub(crate) fn is_generated(command: &str) -> bool {
     BASE_COMMANDS.contains(&command) || [INSTALL_CAS, RESTART_CONTAINERD].contains(&command)
 }

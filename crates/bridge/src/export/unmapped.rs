@@ -65,7 +65,7 @@ pub(super) fn list(
             }
         }
     }
-    let mut add_if = |applies: bool, caveat: Caveat| list.extend(applies.then(|| note(caveat)));
+    let mut add_if = |applies: bool, caveat: Caveat<'_>| list.extend(applies.then(|| note(caveat)));
     for caveat in ALWAYS {
         add_if(true, *caveat);
     }
@@ -98,7 +98,7 @@ pub(super) fn list(
     list
 }
 
-pub(super) fn note((field, reason, instead): (&str, &str, &str)) -> Unmapped {
+pub(super) fn note((field, reason, instead): Caveat<'_>) -> Unmapped {
     Unmapped {
         field: field.to_owned(),
         why: reason.to_owned(),
@@ -108,9 +108,9 @@ pub(super) fn note((field, reason, instead): (&str, &str, &str)) -> Unmapped {
 }
 
 /// Field, reason and workaround.
-type Caveat = (&'static str, &'static str, &'static str);
+type Caveat<'a> = (&'a str, &'a str, &'a str);
 
-const ALWAYS: &[Caveat] = &[
+const ALWAYS: &[Caveat<'_>] = &[
     (
         "the running guest",
         "the manifests create new machines with an empty etcd; no data is migrated",
@@ -161,89 +161,89 @@ const ALWAYS: &[Caveat] = &[
     ),
 ];
 
-pub(super) const TOO_LARGE: Caveat = (
+pub(super) const TOO_LARGE: Caveat<'_> = (
     "spec.node",
     "the settings are exported but too large for the annotation, so an import returns them per pool",
     "keep the GuestCluster's manifest",
 );
-const IMAGE_CREDENTIALS: Caveat = (
+const IMAGE_CREDENTIALS: Caveat<'_> = (
     "spec.image",
     "pullSecret and caConfigMap are referenced, not exported",
     "copy them to the Cluster's namespace",
 );
-const SHARED_IMAGE: Caveat = (
+const SHARED_IMAGE: Caveat<'_> = (
     "spec.image",
     "KubeVirt clones from another namespace as the VM's ServiceAccount",
     "allow the default ServiceAccount of the Cluster's namespace to create datavolumes/source in the image's namespace",
 );
-const DATA_SOURCE: Caveat = (
+const DATA_SOURCE: Caveat<'_> = (
     "spec.image.dataSource",
     "each new machine clones whatever the DataSource points to at that time",
     "use image.pvc to pin the image",
 );
-const ACCESS_MODE: Caveat = (
+const ACCESS_MODE: Caveat<'_> = (
     "accessMode",
     "disks without one get no PVC if CDI's StorageProfile is empty",
     "set accessMode on every disk, or fill in the StorageProfile",
 );
-const API_TIMEOUT: Caveat = (
+const API_TIMEOUT: Caveat<'_> = (
     "kubeadm timeouts",
     "v1beta1 has no field for them, so kubeadm init waits only one minute for the API server",
     "export v1beta2 for slow hosts",
 );
-const NEW_CAS: Caveat = (
+const NEW_CAS: Caveat<'_> = (
     "authorities",
     "KubeadmControlPlane generates new CAs, so the running guest's kubeconfigs, ServiceAccount \
      tokens and certificates will not work in the new cluster",
     "export with --with-pki, and protect the output because it contains private keys",
 );
-const LOAD_BALANCER: Caveat = (
+const LOAD_BALANCER: Caveat<'_> = (
     "spec.controlPlane.endpoint.host",
     "CAPK uses a load balancer's IP, never its hostname",
     "if your load balancers only have hostnames, set endpoint.host to a name that reaches it on port 6443",
 );
-const ADDRESS: Caveat = (
+const ADDRESS: Caveat<'_> = (
     "spec.controlPlane.endpoint.host",
     "the address points to the running guest: new machines would contact it, and join it if they have its CAs",
     "while that guest runs, change the address in the KubevirtCluster's controlPlaneEndpoint and \
      the KubeadmControlPlane's certSANs before you apply the manifests",
 );
-const EXTERNAL: Caveat = (
+const EXTERNAL: Caveat<'_> = (
     "spec.controlPlane.endpoint.type",
     "CAPK's endpoint Service is <cluster>-lb on port 6443, not <cluster>-api",
     "forward the host and port to <cluster>-lb",
 );
 /// The workaround for stable IPs under CAPK. A macro, because `concat!` only accepts literals.
-macro_rules! addresses_for_life {
+macro_rules! stable_ip_workaround {
     () => {
         "attach machines to a secondary network whose DHCP provides a stable IP and the default \
          route, and list it first in the networks and interfaces of the KubevirtMachineTemplates; \
          keep the pod network second, for the endpoint Service and the readiness probe"
     };
 }
-const BRIDGE: Caveat = (
+const BRIDGE: Caveat<'_> = (
     "spec.network.machine.binding",
     "control-plane machines get no address Service and no peer-skip-client-san-verification in \
      etcd, so a restart changes a machine's IP and breaks its etcd member",
-    addresses_for_life!(),
+    stable_ip_workaround!(),
 );
-const MASQUERADE: Caveat = (
+const MASQUERADE: Caveat<'_> = (
     "spec.network.machine.binding",
     "every machine sees itself as 10.0.2.2 and CAPK has no address Services, so etcd peering and \
      API server connections to kubelets fail with more than one machine",
-    concat!("use binding Bridge, or ", addresses_for_life!()),
+    concat!("use binding Bridge, or ", stable_ip_workaround!()),
 );
-const IMAGE: Caveat = (
+const IMAGE: Caveat<'_> = (
     "spec.image",
     "each machine imports the image instead of cloning a single import",
     "import it once into a PVC and set image.pvc",
 );
-const CONVERGED: Caveat = (
+const CONVERGED: Caveat<'_> = (
     "spec.topology",
     "kubeadm excludes control-plane Nodes from load balancers in a phase that KubeadmControlPlane needs",
     "remove the label node.kubernetes.io/exclude-from-external-load-balancers from the Nodes",
 );
-const LAB: Caveat = (
+const LAB: Caveat<'_> = (
     "spec.profile",
     "KubeadmControlPlane never replaces its only machine",
     "run three replicas on separate hosts if the guest must survive a host failure",
@@ -281,7 +281,7 @@ fn matches(pattern: &str, path: &str) -> bool {
 }
 
 /// Caveats by path pattern. The first match wins.
-const REASONS: &[Caveat] = &[
+const REASONS: &[Caveat<'_>] = &[
     (
         "/image/registry",
         "a reference with both tag and digest is rejected, so only the digest is exported",

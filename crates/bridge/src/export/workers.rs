@@ -7,7 +7,7 @@ use guestcluster_api::spec::Rollout;
 use guestcluster_bootstrap::is_kubelet_label;
 use guestcluster_planner::Desired;
 use guestcluster_planner::desired::Pool;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::{ApiVersion, control_plane, kubeadm, machine, metadata, pool_name, template_name};
 use crate::capi;
@@ -22,7 +22,8 @@ fn is_propagated(key: &str) -> bool {
 
 pub(super) fn deployment(
     desired: &Desired,
-    (pool, rollout): (&Pool, &Rollout),
+    pool: &Pool,
+    rollout: &Rollout,
     template: &str,
     version: ApiVersion,
 ) -> [Value; 2] {
@@ -35,11 +36,30 @@ pub(super) fn deployment(
     let config_name = template_name(desired, pool, &config);
     let mut labels = selector(desired, pool);
     labels.extend(others.into_iter().filter(|(key, _)| is_propagated(key)));
+    let mut machine = json!({
+        "clusterName": desired.identity.name,
+        "version": desired.version,
+        "bootstrap": { "configRef": version.reference(CONFIG, &config_name) },
+        "infrastructureRef": version.reference(machine::KIND, template),
+    });
+    control_plane::set_drain_timeout(pool, version, &mut machine);
+    let strategy = json!({ "type": "RollingUpdate", "rollingUpdate": rollout });
+    let mut spec = json!({
+        "clusterName": desired.identity.name,
+        "replicas": pool.replicas,
+        "selector": { "matchLabels": selector(desired, pool) },
+        "template": { "metadata": { "labels": labels }, "spec": machine },
+    });
+    match version {
+        ApiVersion::V1Beta1 => spec["strategy"] = strategy,
+        ApiVersion::V1Beta2 => spec["rollout"] = json!({ "strategy": strategy }),
+    }
+    version.set_rollout_after(&mut spec, desired.rollout_after);
     let deployment = json!({
         "apiVersion": version.for_group(capi::CORE),
         "kind": "MachineDeployment",
         "metadata": metadata(desired, &pool_name(desired, pool)),
-        "spec": spec(desired, (pool, rollout), (template, &config_name, &labels), version),
+        "spec": spec,
     });
     let config = json!({
         "apiVersion": version.for_group(CONFIG.0),
@@ -59,38 +79,4 @@ pub(super) fn selector(desired: &Desired, pool: &Pool) -> BTreeMap<String, Strin
     pairs
         .map(|(key, value)| (key.to_owned(), value.clone()))
         .into()
-}
-
-fn spec(
-    desired: &Desired,
-    (pool, rollout): (&Pool, &Rollout),
-    (template, config, labels): (&str, &str, &BTreeMap<String, String>),
-    version: ApiVersion,
-) -> Value {
-    let mut machine = Map::new();
-    let mut set = |key: &str, value: Value| machine.insert(key.to_owned(), value);
-    set("clusterName", json!(desired.identity.name));
-    set("version", json!(desired.version));
-    set(
-        "bootstrap",
-        json!({ "configRef": version.reference(CONFIG, config) }),
-    );
-    set(
-        "infrastructureRef",
-        version.reference(machine::KIND, template),
-    );
-    control_plane::set_drain_timeout(pool, version, &mut machine);
-    let strategy = json!({ "type": "RollingUpdate", "rollingUpdate": rollout });
-    let mut spec = json!({
-        "clusterName": desired.identity.name,
-        "replicas": pool.replicas,
-        "selector": { "matchLabels": selector(desired, pool) },
-        "template": { "metadata": { "labels": labels }, "spec": machine },
-    });
-    match version {
-        ApiVersion::V1Beta1 => spec["strategy"] = strategy,
-        ApiVersion::V1Beta2 => spec["rollout"] = json!({ "strategy": strategy }),
-    }
-    version.set_rollout_after(&mut spec, desired.rollout_after);
-    spec
 }

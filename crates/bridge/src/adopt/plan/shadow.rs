@@ -5,14 +5,13 @@ use std::collections::BTreeMap;
 
 use guestcluster_api::{labels, names};
 use guestcluster_planner::render;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::{Change, Context, Step, deletion_order};
-use crate::adopt::backup::Backup;
+use super::step::{Context, Goal, Step};
+use crate::adopt::change::Change;
 use crate::adopt::convert;
-use crate::adopt::inventory::Member;
-use crate::adopt::observed::{Kind, Object, Observed, Secret, label, name};
-use crate::adopt::progress::Goal;
+use crate::adopt::inventory::{Member, deletion_order, ssh_keys_secret};
+use crate::adopt::observed::{Backup, Kind, Object, Observed, Secret, label, name};
 use crate::capi;
 
 /// Label on a launcher Pod that holds the UID of its VMI.
@@ -78,12 +77,8 @@ pub(in crate::adopt) fn shadow(context: &Context<'_>) -> Vec<Step> {
 fn create_guest_cluster(context: &Context<'_>) -> Step {
     let body = convert::convert(context.before).cluster;
     let mut body = serde_json::to_value(body).unwrap_or_default();
-    for (field, value) in [
-        ("apiVersion", format!("{}/v1alpha1", labels::GROUP)),
-        ("kind", Kind::GuestCluster.as_str().to_owned()),
-    ] {
-        body[field] = json!(value);
-    }
+    body["apiVersion"] = json!(format!("{}/v1alpha1", labels::GROUP));
+    body["kind"] = json!(Kind::GuestCluster.as_str());
     Step {
         goal: Goal::Shadow,
         title: "Create the GuestCluster, paused".to_owned(),
@@ -94,11 +89,6 @@ fn create_guest_cluster(context: &Context<'_>) -> Step {
             body,
         }],
     }
-}
-
-/// Returns the name of the Secret with CAPK's generated SSH keys.
-pub(in crate::adopt) fn ssh_keys_secret(infrastructure: &Value) -> String {
-    format!("{}-ssh-keys", name(infrastructure))
 }
 
 /// The operator uses the same Secret names as Cluster API.

@@ -7,12 +7,10 @@ use guestcluster_planner::render;
 use serde_json::{Map, Value, json};
 
 use super::shadow::set_labels;
-use super::{Change, Context, Step};
-use crate::adopt::backup::Backup;
-use crate::adopt::convert;
-use crate::adopt::inventory::Member;
-use crate::adopt::observed::{Kind, Object, Observed, name};
-use crate::adopt::progress::Goal;
+use super::step::{Context, Goal, Step};
+use crate::adopt::change::Change;
+use crate::adopt::inventory::{Member, deletion_order};
+use crate::adopt::observed::{Backup, Kind, Object, finalizers, name};
 use crate::capi;
 
 pub(in crate::adopt) fn take_over(context: &Context<'_>) -> Vec<Step> {
@@ -23,35 +21,6 @@ pub(in crate::adopt) fn take_over(context: &Context<'_>) -> Vec<Step> {
     ]
 }
 
-/// Lists Cluster API and CAPK objects, dependents first so that none is garbage-collected. Workers
-/// precede the control plane as a precaution.
-pub(in crate::adopt) fn deletion_order<'a>(
-    observed: &'a Observed,
-    members: &[Member],
-) -> Vec<&'a Value> {
-    let member_objects = |kind, name: fn(&Member) -> Option<&str>| {
-        let names = members.iter().rev().filter_map(name);
-        names
-            .filter_map(|name| observed.named(kind, name))
-            .collect::<Vec<_>>()
-    };
-    let mut objects = member_objects(Kind::KubevirtMachine, |member| Some(&member.infrastructure));
-    objects.extend(member_objects(Kind::KubeadmConfig, |member| {
-        member.bootstrap.as_deref()
-    }));
-    objects.extend(member_objects(Kind::Machine, |member| {
-        Some(&member.machine)
-    }));
-    objects.extend(observed.own(Kind::MachineSet));
-    objects.extend(observed.own(Kind::MachineDeployment));
-    objects.extend(observed.own(Kind::MachineHealthCheck));
-    objects.extend(observed.control_plane());
-    objects.extend(convert::owned_templates(observed));
-    objects.extend(observed.infrastructure());
-    objects.extend(observed.cluster());
-    objects
-}
-
 fn delete_cluster_api_objects(context: &Context<'_>) -> Step {
     let backup = Backup::secret(&context.before.name);
     let mark_started = set_labels(
@@ -60,11 +29,9 @@ fn delete_cluster_api_objects(context: &Context<'_>) -> Step {
     );
     let objects = deletion_order(context.before, context.members).into_iter();
     let removals = objects.filter_map(|object| {
-        let finalizers = object["metadata"]["finalizers"].as_array();
-        let finalizers = finalizers.into_iter().flatten().filter_map(Value::as_str);
         Some(Change::Remove {
             object: Object::from_manifest(object)?,
-            finalizers: finalizers.map(str::to_owned).collect(),
+            finalizers: finalizers(object),
         })
     });
     Step {

@@ -7,13 +7,13 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::{Map, Value, json};
 
 use super::shadow::{PAUSED_KINDS, launcher, set_labels};
+use super::step::{Goal, Step};
 use super::take_over::unpause;
-use super::{Change, Step, deletion_order};
-use crate::adopt::backup::Backup;
-use crate::adopt::change::PAUSED_BY_ADOPTION;
-use crate::adopt::inventory::{Member, inventory};
-use crate::adopt::observed::{Kind, Object, Observed, annotation, kind_and_name, label, name};
-use crate::adopt::progress::Goal;
+use crate::adopt::change::{Change, PAUSED_BY_ADOPTION};
+use crate::adopt::inventory::{Member, deletion_order, inventory};
+use crate::adopt::observed::{
+    Backup, Kind, Object, Observed, annotation, finalizers, kind_and_name, label, name,
+};
 use crate::capi;
 
 /// Builds the steps that restore the backup, owners before dependents. Cluster API stays paused
@@ -108,12 +108,6 @@ fn step(title: &str, reason: &str, changes: Vec<Change>) -> Step {
         undo: Some("run --shadow again".to_owned()),
         changes,
     }
-}
-
-fn finalizers(object: &Value) -> Vec<String> {
-    let finalizers = object["metadata"]["finalizers"].as_array();
-    let finalizers = finalizers.into_iter().flatten().filter_map(Value::as_str);
-    finalizers.map(str::to_owned).collect()
 }
 
 struct Restore<'a> {

@@ -4,7 +4,7 @@
 use guestcluster_api::labels;
 use serde_json::{Map, Value};
 
-use super::{Input, Reason, Verdict};
+use super::verdict::{Input, Reason, Verdict};
 use crate::adopt::convert::manifests;
 use crate::adopt::observed::{Kind, Object, annotation, kind_and_name, label, name};
 use crate::capi;

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use serde_json::Value;
 
-use super::{Input, Reason, Verdict};
+use super::verdict::{Input, Reason, Verdict};
 use crate::adopt::convert;
 use crate::adopt::observed::kind_and_name;
 use crate::capi;
@@ -35,18 +35,13 @@ pub(super) fn check(input: &Input<'_>, verdict: &mut Verdict) {
         return;
     };
     selector(input, service, verdict);
-    address(input, service, &(host, port), verdict);
+    address(input, service, &host, port, verdict);
 }
 
 /// A recreated Service has a new address. A user-managed endpoint in front of it is fine if the
 /// guest is reachable there.
-fn address(
-    input: &Input<'_>,
-    service: &Value,
-    (host, port): &(String, i32),
-    verdict: &mut Verdict,
-) {
-    if addresses(service).contains(host) {
+fn address(input: &Input<'_>, service: &Value, host: &str, port: i32, verdict: &mut Verdict) {
+    if addresses(service).iter().any(|address| address == host) {
         return;
     }
     let probed = input.observed.guest.known();

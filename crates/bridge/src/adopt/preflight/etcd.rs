@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Input, Reason, Verdict};
+use super::verdict::{Input, Reason, Verdict};
 use crate::adopt::observed::{EtcdPod, condition, kind_and_name, probe_error};
 use crate::import::value::text;
 

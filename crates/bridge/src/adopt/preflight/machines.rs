@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::{Input, Reason, Verdict};
+use super::verdict::{Input, Reason, Verdict};
 use crate::adopt::inventory::Member;
 use crate::adopt::observed::{Kind, Observed, has_condition, kind_and_name, label, name};
 use crate::capi;

@@ -8,7 +8,7 @@ use guestcluster_api::spec::Component;
 use serde_json::Value;
 
 use super::compatibility::USE_PROVIDER;
-use super::{Input, Reason, Verdict};
+use super::verdict::{Input, Reason, Verdict};
 use crate::adopt::convert::{shared_image_namespace, templates};
 use crate::adopt::observed::{Kind, Observed, kind_and_name, probe_error};
 use crate::import::value::{list, text};

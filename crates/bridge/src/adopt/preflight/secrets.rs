@@ -1,6 +1,6 @@
 //! Checks that the CA, kubeconfig and user-data Secrets exist. Their values are not read.
 
-use super::{Input, Reason, Verdict};
+use super::verdict::{Input, Reason, Verdict};
 use crate::adopt::convert;
 
 pub(super) fn check(input: &Input<'_>, verdict: &mut Verdict) {

@@ -6,7 +6,7 @@ use guestcluster_bootstrap::Version;
 use guestcluster_planner::cidr::Cidr;
 use serde_json::Value;
 
-use super::{Input, Reason, Verdict};
+use super::verdict::{Input, Reason, Verdict};
 use crate::adopt::observed::{Kind, kind_and_name};
 use crate::import::is_valid_name;
 use crate::import::value::{list, text};
@@ -132,13 +132,9 @@ fn cidrs(input: &Input<'_>, cluster: &Value, verdict: &mut Verdict) {
                 "the CIDR for {field} is {first}, but the guest's kubeadm-config has {cidr:?}"
             ));
         }
-        let prefix = cidr
-            .rsplit_once('/')
-            .and_then(|(_, prefix)| prefix.parse::<u8>().ok());
-        let is_canonical = cidr
-            .parse::<Cidr>()
-            .is_ok_and(|parsed| parsed.to_string() == **cidr);
-        if !is_canonical || !prefix.is_some_and(|prefix| sizes.contains(&prefix)) {
+        let is_valid =
+            |parsed: Cidr| parsed.to_string() == **cidr && sizes.contains(&parsed.prefix_len());
+        if !cidr.parse().is_ok_and(is_valid) {
             reject(format!(
                 "the CIDR for {field} must be IPv4, /{} to /{}, without host bits; the guest has \
                  {cidr:?}",
@@ -147,11 +143,8 @@ fn cidrs(input: &Input<'_>, cluster: &Value, verdict: &mut Verdict) {
             ));
         }
     }
-    let both = (
-        network.pod_cidr.parse::<Cidr>(),
-        network.service_cidr.parse::<Cidr>(),
-    );
-    if let (Ok(pods), Ok(services)) = both
+    if let Ok(pods) = network.pod_cidr.parse::<Cidr>()
+        && let Ok(services) = network.service_cidr.parse::<Cidr>()
         && pods.overlaps(services)
     {
         reject(format!(
