@@ -37,7 +37,7 @@ impl World {
         };
         let (run, disk) = (run.clone(), disk.clone());
         if let Some(id) = disk.guest.filter(|_| disk.stage >= Stage::Learner) {
-            self.start_member((id, &key.1), now);
+            self.start_member(id, &key.1, now);
         }
         let Some(boot) = &disk.boot else { return };
         let waited = now.duration_since(run.stage_since);
@@ -150,7 +150,7 @@ impl World {
                 return Outcome::Failed;
             };
             let via = guest.etcd.leader.unwrap_or_default();
-            if guest.etcd.add(member, (via, env)).is_err() {
+            if guest.etcd.add(member, via, env).is_err() {
                 return Outcome::Waits(ETCD_TIMEOUT);
             }
         }
@@ -163,7 +163,7 @@ impl World {
     }
 
     /// A running member publishes its name once there is a quorum.
-    fn start_member(&mut self, (id, machine): (u64, &str), now: Instant) {
+    fn start_member(&mut self, id: u64, machine: &str, now: Instant) {
         let runs = self.connected(id).contains_key(machine);
         if let Some(guest) = self
             .guests
@@ -215,7 +215,7 @@ impl World {
         }
         let version = machine.disk.version.clone();
         let version = version.unwrap_or_else(|| guest.version());
-        guest.register(machine.boot, (&address, &version));
+        guest.register(machine.boot, &address, &version);
         Outcome::Reached(Stage::Node)
     }
 

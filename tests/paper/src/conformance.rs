@@ -80,7 +80,8 @@ struct Recorder<'a, A> {
 impl<A: Transport + Send> Recorder<'_, A> {
     async fn request(
         &mut self,
-        (to, question): (Target, &str),
+        to: Target,
+        question: &str,
         request: Request,
         fields: &[&str],
     ) -> anyhow::Result<Value> {
@@ -109,16 +110,17 @@ impl<A: Transport + Send> Recorder<'_, A> {
         request: Request,
         fields: &[&str],
     ) -> anyhow::Result<Value> {
-        self.request((Target::Api, question), request, fields).await
+        self.request(Target::Api, question, request, fields).await
     }
 
     async fn readiness(&mut self) -> anyhow::Result<()> {
         self.api("readyz", get("/readyz"), &["="]).await?;
         let anonymous = Target::AnonymousApi;
-        self.request((anonymous, "readyz, nobody"), get("/readyz"), &["="])
+        self.request(anonymous, "readyz, nobody", get("/readyz"), &["="])
             .await?;
         self.request(
-            (anonymous, "Nodes, nobody"),
+            anonymous,
+            "Nodes, nobody",
             get("/api/v1/nodes"),
             ERROR_FIELDS,
         )

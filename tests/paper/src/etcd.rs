@@ -160,7 +160,7 @@ impl Etcd {
     }
 
     /// Elects a leader if none is running. Clears the leader if quorum is lost.
-    pub fn elect(&mut self, connectivity: &dyn Connectivity, (timing, now): (EtcdTiming, Instant)) {
+    pub fn elect(&mut self, connectivity: &dyn Connectivity, timing: EtcdTiming, now: Instant) {
         if !self.has_quorum(connectivity) {
             (self.leader, self.leaderless) = (None, None);
             return;
@@ -183,11 +183,7 @@ impl Etcd {
     }
 
     /// Adds an unstarted member (`mayAddMember`). `via` received the request.
-    pub fn add(
-        &mut self,
-        member: Member,
-        (via, env): (u64, Environment<'_>),
-    ) -> Result<(), GrpcError> {
+    pub fn add(&mut self, member: Member, via: u64, env: Environment<'_>) -> Result<(), GrpcError> {
         self.require_leader()?;
         let same_url = |known: &Member| known.peer_url == member.peer_url;
         if self.members.iter().any(same_url) {
@@ -232,7 +228,7 @@ impl Etcd {
     }
 
     /// Removes a member (`mayRemoveMember`). `via` received the request.
-    pub fn remove(&mut self, id: u64, (via, env): (u64, Environment<'_>)) -> Result<(), GrpcError> {
+    pub fn remove(&mut self, id: u64, via: u64, env: Environment<'_>) -> Result<(), GrpcError> {
         self.require_leader()?;
         let member = self.member(id)?;
         if !member.learner {

@@ -14,8 +14,10 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
 /// Handles a request to the member `local`. An added member gets `new_id`.
 pub fn handle(
     etcd: &mut Etcd,
-    (local, env): (&Member, Environment<'_>),
-    (path, body): (&str, &Value),
+    local: &Member,
+    env: Environment<'_>,
+    path: &str,
+    body: &Value,
     new_id: u64,
 ) -> Reply {
     if path == "/v3/maintenance/status" {
@@ -24,7 +26,7 @@ pub fn handle(
     let outcome = if local.learner {
         Err(UNSUPPORTED_FOR_LEARNER)
     } else {
-        dispatch(etcd, (local.id, env), (path, body), new_id)
+        dispatch(etcd, local.id, env, path, body, new_id)
     };
     match outcome {
         Ok(Some(mut response)) => {
@@ -41,8 +43,10 @@ pub fn handle(
 
 fn dispatch(
     etcd: &mut Etcd,
-    (via, env): (u64, Environment<'_>),
-    (path, body): (&str, &Value),
+    via: u64,
+    env: Environment<'_>,
+    path: &str,
+    body: &Value,
     new_id: u64,
 ) -> Result<Option<Value>, GrpcError> {
     let number = |key: &str| id(body.get(key).unwrap_or(&Value::Null));
@@ -61,7 +65,7 @@ fn dispatch(
                 started: None,
             };
             let fields = member_json(&member);
-            etcd.add(member, (via, env))?;
+            etcd.add(member, via, env)?;
             let mut response = members(etcd);
             response["member"] = fields;
             Ok(Some(response))
@@ -71,7 +75,7 @@ fn dispatch(
             Ok(Some(members(etcd)))
         }
         "/v3/cluster/member/remove" => {
-            etcd.remove(number("ID"), (via, env))?;
+            etcd.remove(number("ID"), via, env)?;
             Ok(Some(members(etcd)))
         }
         "/v3/maintenance/transfer-leadership" => {

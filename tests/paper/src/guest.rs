@@ -118,7 +118,7 @@ impl Guest {
     }
 
     /// Registers a Node and its system Pods.
-    pub fn register(&mut self, boot: &FirstBoot, (address, version): (&str, &str)) {
+    pub fn register(&mut self, boot: &FirstBoot, address: &str, version: &str) {
         let name = &boot.name;
         let mut labels = json!({
             "kubernetes.io/hostname": name, "kubernetes.io/os": "linux",

@@ -179,7 +179,7 @@ impl Objects {
             return not_found(&target.resource, name);
         };
         let uid = object["metadata"]["uid"].clone();
-        if let Some(error) = precondition(target, name, (options, &uid)) {
+        if let Some(error) = precondition(target, name, options, &uid) {
             return error;
         }
         self.remove(&key);
@@ -209,11 +209,7 @@ impl Objects {
     }
 }
 
-fn precondition(
-    target: &ResourcePath,
-    name: &str,
-    (options, uid): (&Value, &Value),
-) -> Option<Reply> {
+fn precondition(target: &ResourcePath, name: &str, options: &Value, uid: &Value) -> Option<Reply> {
     let desired = options["preconditions"]["uid"].as_str()?;
     let found = uid.as_str().unwrap_or_default();
     (desired != found).then(|| {
@@ -321,7 +317,7 @@ pub fn now() -> Timestamp {
 mod tests {
     use super::*;
 
-    fn send(objects: &mut Objects, (method, path): (&str, &str), body: Value) -> Reply {
+    fn send(objects: &mut Objects, method: &str, path: &str, body: Value) -> Reply {
         let request = Request {
             body,
             content_type: "application/json-patch+json".to_owned(),
@@ -338,18 +334,18 @@ mod tests {
     fn create_and_delete_detect_conflicts() {
         let mut objects = Objects::default();
         let pods = "/api/v1/namespaces/n/pods";
-        let created = send(&mut objects, ("POST", pods), pod("a", "x"));
+        let created = send(&mut objects, "POST", pods, pod("a", "x"));
         assert_eq!(created.status(), Some(201));
-        let again = send(&mut objects, ("POST", pods), pod("a", "x"));
+        let again = send(&mut objects, "POST", pods, pod("a", "x"));
         assert_eq!(again.status(), Some(409));
         let other = json!({ "preconditions": { "uid": "other" } });
         let path = format!("{pods}/a");
-        let conflict = send(&mut objects, ("DELETE", &path), other);
+        let conflict = send(&mut objects, "DELETE", &path, other);
         assert_eq!(conflict.status(), Some(409));
-        let gone = send(&mut objects, ("DELETE", &path), json!({}));
+        let gone = send(&mut objects, "DELETE", &path, json!({}));
         assert_eq!(gone.status(), Some(200));
         assert_eq!(
-            send(&mut objects, ("GET", &path), Value::Null).status(),
+            send(&mut objects, "GET", &path, Value::Null).status(),
             Some(404)
         );
     }
@@ -359,10 +355,10 @@ mod tests {
         let mut objects = Objects::default();
         for (namespace, name, node) in [("n", "a", "x"), ("m", "b", "y"), ("m", "c", "x")] {
             let path = format!("/api/v1/namespaces/{namespace}/pods");
-            send(&mut objects, ("POST", &path), pod(name, node));
+            send(&mut objects, "POST", &path, pod(name, node));
         }
         let path = "/api/v1/pods?fieldSelector=spec.nodeName%3Dx%2Cstatus.phase%21%3DFailed";
-        let reply = send(&mut objects, ("GET", path), Value::Null);
+        let reply = send(&mut objects, "GET", path, Value::Null);
         let items = &reply.body().unwrap()["items"];
         assert_eq!(items.as_array().map(Vec::len), Some(2), "{items}");
     }
@@ -372,7 +368,7 @@ mod tests {
         let mut objects = Objects::default();
         objects.put("/api/v1/nodes/a", json!({ "metadata": { "name": "a" } }));
         let steps = json!([{ "op": "test", "path": "/metadata/uid", "value": "other" }]);
-        let reply = send(&mut objects, ("PATCH", "/api/v1/nodes/a"), steps);
+        let reply = send(&mut objects, "PATCH", "/api/v1/nodes/a", steps);
         assert_eq!(reply.status(), Some(422));
     }
 }

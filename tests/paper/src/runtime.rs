@@ -41,7 +41,8 @@ impl FakeGuests {
     /// Starts fake guests for all fake VMs. Needs an admin `client`, and must run inside the
     /// infrastructure's network namespace.
     pub async fn start(
-        (client, run): (Client, RunDir),
+        client: Client,
+        run: RunDir,
         timing: Timing,
         interceptor: Arc<dyn Interceptor>,
     ) -> anyhow::Result<Self> {

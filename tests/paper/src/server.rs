@@ -68,7 +68,7 @@ async fn serve_connection(stream: TcpStream, port: u16, shared: Arc<Shared>) -> 
     let authenticated = stream.get_ref().1.peer_certificates().is_some();
     let service = service_fn(move |request| {
         let shared = shared.clone();
-        async move { handle((address, port), (request, authenticated), shared).await }
+        async move { handle(address, port, request, authenticated, shared).await }
     });
     hyper::server::conn::http1::Builder::new()
         .serve_connection(TokioIo::new(stream), service)
@@ -77,8 +77,10 @@ async fn serve_connection(stream: TcpStream, port: u16, shared: Arc<Shared>) -> 
 }
 
 async fn handle(
-    at: (Ipv4Addr, u16),
-    (request, authenticated): (http::Request<Incoming>, bool),
+    address: Ipv4Addr,
+    port: u16,
+    request: http::Request<Incoming>,
+    authenticated: bool,
     shared: Arc<Shared>,
 ) -> Result<http::Response<Full<Bytes>>, ConnectionClosed> {
     let (parts, body) = request.into_parts();
@@ -100,13 +102,18 @@ async fn handle(
         body: serde_json::from_slice(&body).unwrap_or(Value::Null),
         ..Request::new(parts.method.as_str(), &parts.uri.to_string())
     };
-    if !is_write(at.1, &request) {
-        return respond(execute(at, (&request, authenticated), &shared)).await;
+    if !is_write(port, &request) {
+        let reply = shared
+            .world()
+            .handle(address, port, &request, authenticated, Instant::now());
+        return respond(reply).await;
     }
     let line = format!("guest: {} {}", request.method, request.path);
     let reply = match shared.interceptor.admit(&line) {
-        Admission::Pass => execute_write(at, (&request, authenticated), (&shared, &line)).await,
-        Admission::Reject(status) if at.1 == ETCD_PORT => {
+        Admission::Pass => {
+            execute_write(address, port, &request, authenticated, &shared, &line).await
+        }
+        Admission::Reject(status) if port == ETCD_PORT => {
             let body = json!({ "code": 2, "message": "injected fault" });
             Reply::Json(status, body)
         }
@@ -117,7 +124,7 @@ async fn handle(
             // Spawned, so that the write outlives the connection.
             tokio::spawn(async move {
                 tokio::time::sleep(wait).await;
-                execute_write(at, (&request, authenticated), (&shared, &line)).await
+                execute_write(address, port, &request, authenticated, &shared, &line).await
             });
             std::future::pending().await
         }
@@ -125,17 +132,18 @@ async fn handle(
     respond(reply).await
 }
 
-fn execute(at: (Ipv4Addr, u16), asked: (&Request, bool), shared: &Shared) -> Reply {
-    shared.world().handle(at, asked, Instant::now())
-}
-
 /// Executes an admitted write and reports it to the interceptor.
 async fn execute_write(
-    at: (Ipv4Addr, u16),
-    asked: (&Request, bool),
-    (shared, line): (&Shared, &str),
+    address: Ipv4Addr,
+    port: u16,
+    request: &Request,
+    authenticated: bool,
+    shared: &Shared,
+    line: &str,
 ) -> Reply {
-    let reply = execute(at, asked, shared);
+    let reply = shared
+        .world()
+        .handle(address, port, request, authenticated, Instant::now());
     let sent = match reply.status() {
         Some(status) => {
             let outcome = Outcome::from_response(status, reply.body());

@@ -27,7 +27,8 @@ pub struct TlsConfigs {
 impl TlsConfigs {
     /// Issues certificates with the SANs that kubeadm uses.
     pub fn new(
-        (kubernetes, etcd): (&CertificateAuthority, &CertificateAuthority),
+        kubernetes: &CertificateAuthority,
+        etcd: &CertificateAuthority,
         boot: &FirstBoot,
     ) -> anyhow::Result<Self> {
         let advertised = boot.advertise.unwrap_or(Ipv4Addr::LOCALHOST);

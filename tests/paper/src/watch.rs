@@ -152,7 +152,7 @@ async fn power_on(shared: &Shared, vmi: &DynamicObject, address: Ipv4Addr) -> an
     if let Some(boot) = boot.filter(crate::user_data::FirstBoot::is_control_plane) {
         let kubernetes = read_ca(&secrets, &names::secrets::ca(cluster)).await?;
         let etcd = read_ca(&secrets, &names::secrets::etcd(cluster)).await?;
-        shared.serve(address, TlsConfigs::new((&kubernetes, &etcd), &boot)?);
+        shared.serve(address, TlsConfigs::new(&kubernetes, &etcd, &boot)?);
     }
     shared.network.add(address).await?;
     let machine = PowerOn {

@@ -231,7 +231,7 @@ impl World {
             let connected = self.connected(id);
             let timing = self.timing.etcd;
             if let Some(guest) = self.guests.get_mut(&id) {
-                guest.etcd.elect(&connected, (timing, now));
+                guest.etcd.elect(&connected, timing, now);
             }
             self.run_controllers(id, now);
         }
@@ -240,8 +240,10 @@ impl World {
     /// Handles a request to a machine. `authenticated` means the client certificate is valid.
     pub fn handle(
         &mut self,
-        (address, port): (Ipv4Addr, u16),
-        (request, authenticated): (&Request, bool),
+        address: Ipv4Addr,
+        port: u16,
+        request: &Request,
+        authenticated: bool,
         now: Instant,
     ) -> Reply {
         self.now = now;
@@ -257,17 +259,12 @@ impl World {
             return Reply::Closed;
         };
         match port {
-            ETCD_PORT => self.handle_etcd((id, &key.1), request, now),
-            _ => self.handle_api((id, &key.1), (request, authenticated)),
+            ETCD_PORT => self.handle_etcd(id, &key.1, request, now),
+            _ => self.handle_api(id, &key.1, request, authenticated),
         }
     }
 
-    fn handle_etcd(
-        &mut self,
-        (id, machine): (u64, &str),
-        request: &Request,
-        now: Instant,
-    ) -> Reply {
+    fn handle_etcd(&mut self, id: u64, machine: &str, request: &Request, now: Instant) -> Reply {
         let connected = self.connected(id);
         let timing = self.timing.etcd;
         let Some(guest) = self.guests.get_mut(&id) else {
@@ -287,8 +284,8 @@ impl World {
             now,
         };
         let new_id = rand::random();
-        let asked = (&*request.path, &request.body);
-        let reply = gateway::handle(&mut guest.etcd, (&own, env), asked, new_id);
+        let (path, body) = (&request.path, &request.body);
+        let reply = gateway::handle(&mut guest.etcd, &own, env, path, body, new_id);
         if reply.status() == Some(404) && reply.body().is_none() {
             self.unknown.push(format!("etcd: {}", request.path));
         }
@@ -297,8 +294,10 @@ impl World {
 
     fn handle_api(
         &mut self,
-        (id, machine): (u64, &str),
-        (request, authenticated): (&Request, bool),
+        id: u64,
+        machine: &str,
+        request: &Request,
+        authenticated: bool,
     ) -> Reply {
         let serves = self.serves(id, machine);
         let Some(guest) = self.guests.get_mut(&id) else {

@@ -87,7 +87,7 @@ impl FakeGuest {
         };
         let authenticated = to != Target::AnonymousApi;
         self.world
-            .handle((CONTROL_PLANE_IP, port), (request, authenticated), self.now)
+            .handle(CONTROL_PLANE_IP, port, request, authenticated, self.now)
     }
 }
 

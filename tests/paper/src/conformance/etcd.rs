@@ -10,8 +10,7 @@ impl<A: Transport + Send> Recorder<'_, A> {
     async fn gateway(&mut self, path: &str, body: Value, fields: &[&str]) -> anyhow::Result<Value> {
         let question = path.to_owned();
         let request = send("POST", path, "application/json", body);
-        self.request((Target::Etcd, &question), request, fields)
-            .await
+        self.request(Target::Etcd, &question, request, fields).await
     }
 
     pub(super) async fn etcd(&mut self) -> anyhow::Result<()> {

@@ -46,9 +46,9 @@ fn rejects_changes_without_quorum() {
     let start = Instant::now();
     let one = Running(["m1"].into(), start);
     let mut etcd = three_members(start);
-    etcd.elect(&one, (TIMING, start));
+    etcd.elect(&one, TIMING, start);
     assert_eq!(etcd.leader, None);
-    assert_eq!(etcd.remove(3, (1, env(&one, 9))), Err(TIMED_OUT));
+    assert_eq!(etcd.remove(3, 1, env(&one, 9)), Err(TIMED_OUT));
 }
 
 #[test]
@@ -56,9 +56,9 @@ fn elects_new_leader() {
     let start = Instant::now();
     let two = Running(["m2", "m3"].into(), start);
     let mut etcd = three_members(start);
-    etcd.elect(&two, (TIMING, start));
+    etcd.elect(&two, TIMING, start);
     assert_eq!(etcd.leader, None);
-    etcd.elect(&two, (TIMING, start + TIMING.election));
+    etcd.elect(&two, TIMING, start + TIMING.election);
     assert_eq!((etcd.leader, etcd.term), (Some(2), 3));
 }
 
@@ -68,13 +68,13 @@ fn allows_one_learner_and_promotes_it_in_sync() {
     let all = Running(["m1", "m2", "m3", "m4"].into(), start);
     let mut etcd = three_members(start);
     let fourth = member(4, true, start);
-    let early = (1, env(&all, 1));
-    assert_eq!(etcd.add(fourth.clone(), early), Err(UNHEALTHY));
-    let via = (1, env(&all, 6));
-    assert_eq!(etcd.add(fourth.clone(), via), Ok(()));
-    assert_eq!(etcd.add(fourth, via), Err(EXISTS));
+    let early = env(&all, 1);
+    assert_eq!(etcd.add(fourth.clone(), 1, early), Err(UNHEALTHY));
+    let later = env(&all, 6);
+    assert_eq!(etcd.add(fourth.clone(), 1, later), Ok(()));
+    assert_eq!(etcd.add(fourth, 1, later), Err(EXISTS));
     let fifth = member(5, true, start);
-    assert_eq!(etcd.add(fifth, via), Err(TOO_MANY_LEARNERS));
+    assert_eq!(etcd.add(fifth, 1, later), Err(TOO_MANY_LEARNERS));
     assert_eq!(etcd.promote(4, env(&all, 0)), Err(NOT_READY));
     assert_eq!(etcd.promote(4, env(&all, 1)), Ok(()));
     assert_eq!(etcd.promote(4, env(&all, 1)), Err(NOT_A_LEARNER));
@@ -85,9 +85,9 @@ fn rejects_removal_that_risks_quorum() {
     let start = Instant::now();
     let two = Running(["m1", "m2"].into(), start);
     let mut etcd = three_members(start);
-    assert_eq!(etcd.remove(2, (1, env(&two, 9))), Err(UNHEALTHY));
-    assert_eq!(etcd.remove(3, (1, env(&two, 9))), Ok(()), "it is down");
-    assert_eq!(etcd.remove(3, (1, env(&two, 9))), Err(NO_SUCH_MEMBER));
+    assert_eq!(etcd.remove(2, 1, env(&two, 9)), Err(UNHEALTHY));
+    assert_eq!(etcd.remove(3, 1, env(&two, 9)), Ok(()), "it is down");
+    assert_eq!(etcd.remove(3, 1, env(&two, 9)), Err(NO_SUCH_MEMBER));
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn single_member_accepts_learner_immediately() {
     let start = Instant::now();
     let one = Running(["m1"].into(), start);
     let mut etcd = Etcd::new(7, member(1, false, start));
-    assert_eq!(etcd.add(member(2, true, start), (1, env(&one, 0))), Ok(()));
+    assert_eq!(etcd.add(member(2, true, start), 1, env(&one, 0)), Ok(()));
 }
 
 #[test]
@@ -103,12 +103,8 @@ fn newly_connected_peers_are_unhealthy() {
     let start = Instant::now();
     let all = Running(["m1", "m2", "m3"].into(), start);
     let mut etcd = three_members(start);
-    assert_eq!(
-        etcd.remove(3, (1, env(&all, 1))),
-        Err(UNHEALTHY),
-        "too soon"
-    );
-    assert_eq!(etcd.remove(3, (1, env(&all, 6))), Ok(()));
+    assert_eq!(etcd.remove(3, 1, env(&all, 1)), Err(UNHEALTHY), "too soon");
+    assert_eq!(etcd.remove(3, 1, env(&all, 6)), Ok(()));
 }
 
 #[test]
@@ -116,7 +112,7 @@ fn rejects_removing_last_member() {
     let start = Instant::now();
     let one = Running(["m1"].into(), start);
     let mut etcd = Etcd::new(7, member(1, false, start));
-    assert_eq!(etcd.remove(1, (1, env(&one, 9))), Err(NOT_STARTED));
+    assert_eq!(etcd.remove(1, 1, env(&one, 9)), Err(NOT_STARTED));
 }
 
 #[test]
