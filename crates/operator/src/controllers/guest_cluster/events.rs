@@ -1,8 +1,8 @@
 //! Publishes events for actions, failures and condition transitions.
 
 use guestcluster_api::{ConditionType, GuestCluster, GuestClusterStatus, Reason};
-use guestcluster_planner::Action;
 use guestcluster_planner::action::Kind;
+use guestcluster_planner::{Action, Observed};
 use guestcluster_shell::error::{Class, Classify};
 use guestcluster_shell::events::{EventRecord, Severity};
 use k8s_openapi::api::core::v1::ObjectReference;
@@ -18,11 +18,11 @@ impl Context {
         reconcile: &Reconcile<'_>,
         execution: &Execution<'_>,
     ) {
-        let cluster = reconcile.scope.cluster;
+        let (cluster, namespace) = (reconcile.scope.cluster, &reconcile.scope.key.namespace);
         let events = execution
             .actions
             .iter()
-            .filter_map(|action| action_event(action, &reconcile.scope.key.namespace))
+            .filter_map(|action| action_event(action, namespace, reconcile.observed))
             .chain(execution.outcome.as_ref().err().and_then(failure_event));
         let published = events.map(|event| self.events.publish(cluster, event));
         futures::future::join_all(published).await;
@@ -58,105 +58,52 @@ fn failure_event(error: &Error) -> Option<EventRecord> {
     })
 }
 
-/// What an action is worth saying, if anything.
-fn action_event(action: &Action, namespace: &str) -> Option<EventRecord> {
-    let (severity, reason, about) = news(action)?;
-    let text = match action {
-        Action::Delete { object, why } => format!("deleted {}: {why}", object.name),
-        Action::RecordDeparture { machine, why } => {
-            format!("{machine} leaves, because {}", why.description())
-        }
-        other => format!("{}: {}", other.kind(), other.subject()),
+fn action_event(action: &Action, namespace: &str, observed: &Observed) -> Option<EventRecord> {
+    let related = |kind: Kind, name: &str| {
+        Some(ObjectReference {
+            api_version: Some(kind.api_version().to_owned()),
+            kind: Some(kind.name().to_owned()),
+            namespace: Some(namespace.to_owned()),
+            name: Some(name.to_owned()),
+            ..ObjectReference::default()
+        })
     };
-    let about = about.map(|(kind, name)| ObjectReference {
-        api_version: Some(kind.api_version().to_owned()),
-        kind: Some(kind.name().to_owned()),
-        namespace: Some(namespace.to_owned()),
-        name: Some(name),
-        ..ObjectReference::default()
-    });
+    let vm = |name: &str| related(Kind::VirtualMachine, name);
+    let (reason, about) = match action {
+        Action::Create(object) => match object.kind {
+            Kind::VirtualMachine => ("MachineCreated", vm(&object.name)),
+            Kind::Migration => ("MigrationBegun", related(object.kind, &object.name)),
+            _ => return None,
+        },
+        Action::Delete { object, .. } => match object.kind {
+            Kind::VirtualMachine => ("MachineDeleted", vm(&object.name)),
+            Kind::Instance => ("MachineMoved", related(object.kind, &object.name)),
+            Kind::Migration => ("MigrationCalledOff", related(object.kind, &object.name)),
+            _ => return None,
+        },
+        Action::RemoveEtcdMember { machine, .. } => ("EtcdMemberRemoved", vm(machine)),
+        Action::RecordDeparture { machine, .. } => ("MachineLeaves", vm(machine)),
+        Action::RetainDisk { object, .. } => ("DiskRetained", related(Kind::Claim, &object.name)),
+        Action::MintKubeconfig { .. } => ("KubeconfigCreated", None),
+        Action::ApplyCni { .. } => ("PodNetworkApplied", None),
+        Action::MoveEndpoint { .. } => ("EndpointMoved", None),
+        // The first sync only records the version that kubeadm installed.
+        Action::UpgradeAddons { .. } if observed.guest.known()?.addons.is_some() => {
+            ("AddonsUpgraded", None)
+        }
+        _ => return None,
+    };
+    let severity = match action {
+        Action::RemoveEtcdMember { .. } => Severity::Warning,
+        _ => Severity::Normal,
+    };
     Some(EventRecord {
         severity,
         reason,
         action: action.kind(),
-        text,
+        text: action.describe(),
         about,
     })
-}
-
-/// How much something matters, in one word, and which object it is about.
-type News = (Severity, &'static str, Option<(Kind, String)>);
-
-/// What of an action is news, if anything.
-fn news(action: &Action) -> Option<News> {
-    let about = |kind: Kind, name: &String| Some((kind, name.clone()));
-    Some(match action {
-        Action::Create(object) => (
-            Severity::Normal,
-            created(object.kind)?,
-            about(object.kind, &object.name),
-        ),
-        Action::Delete { object, .. } => (
-            Severity::Normal,
-            deleted(object.kind)?,
-            about(object.kind, &object.name),
-        ),
-        Action::RemoveEtcdMember { machine, .. } => (
-            Severity::Warning,
-            "EtcdMemberRemoved",
-            about(Kind::VirtualMachine, machine),
-        ),
-        Action::RecordDeparture { machine, .. } => (
-            Severity::Normal,
-            "MachineLeaves",
-            about(Kind::VirtualMachine, machine),
-        ),
-        Action::RetainDisk { object, .. } => (
-            Severity::Normal,
-            "DiskRetained",
-            about(Kind::Claim, &object.name),
-        ),
-        Action::MintKubeconfig { .. } => (Severity::Normal, "KubeconfigCreated", None),
-        Action::ApplyCni { .. } => (Severity::Normal, "PodNetworkApplied", None),
-        Action::MoveEndpoint { .. } => (Severity::Normal, "EndpointMoved", None),
-        Action::UpgradeAddons { .. } => (Severity::Normal, "AddonsUpgraded", None),
-        Action::AddFinalizer
-        | Action::RemoveFinalizer
-        | Action::RecordOrdinals(_)
-        | Action::MintAuthority { .. }
-        | Action::Apply(_)
-        | Action::WriteUserData(_)
-        | Action::ScrubUserData { .. }
-        | Action::ExtendToken { .. }
-        | Action::DeleteToken { .. }
-        | Action::LabelNode { .. }
-        | Action::WriteConfiguration { .. }
-        | Action::SetServing { .. }
-        | Action::RuleOutMigration { .. }
-        | Action::MoveLeader { .. }
-        | Action::SetDrain { .. }
-        | Action::Evict { .. }
-        | Action::DeleteNode { .. } => return None,
-    })
-}
-
-/// What is told of an object that was made.
-const fn created(kind: Kind) -> Option<&'static str> {
-    match kind {
-        Kind::VirtualMachine => Some("MachineCreated"),
-        Kind::Migration => Some("MigrationBegun"),
-        _ => None,
-    }
-}
-
-/// What is told of one that was deleted.
-const fn deleted(kind: Kind) -> Option<&'static str> {
-    match kind {
-        Kind::VirtualMachine => Some("MachineDeleted"),
-        Kind::Instance => Some("MachineMoved"),
-        Kind::Migration => Some("MigrationCalledOff"),
-        _ => None,
-    }
 }
 
 /// Returns the event for a condition change. A condition's first value is not a change.
@@ -222,9 +169,11 @@ fn transition_event(before: &[Condition], after: &Condition) -> Option<EventReco
 
 #[cfg(test)]
 mod tests {
+    use guestcluster_planner::observed::{Guest, Probe};
     use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
     use k8s_openapi::jiff::Timestamp;
     use rstest::rstest;
+    use serde_json::json;
 
     use super::*;
 
@@ -243,11 +192,11 @@ mod tests {
     #[case::worse("Ready", "True", "False", Some(Severity::Warning))]
     #[case::better("Ready", "False", "True", Some(Severity::Normal))]
     #[case::no_change("Ready", "False", "False", None)]
-    #[case::not_known_any_more("Ready", "True", "Unknown", None)]
+    #[case::became_unknown("Ready", "True", "Unknown", None)]
     #[case::paused("Paused", "False", "True", Some(Severity::Normal))]
     #[case::work("Reconciling", "False", "True", None)]
     #[case::disks_on_one_host("StorageSpread", "Unknown", "False", Some(Severity::Warning))]
-    #[case::disks_told_apart("StorageSpread", "Unknown", "True", None)]
+    #[case::disks_initially_spread("StorageSpread", "Unknown", "True", None)]
     #[case::disks_moved_apart("StorageSpread", "False", "True", Some(Severity::Normal))]
     #[case::disks_still_on_one_host("StorageSpread", "False", "False", None)]
     fn reports_condition_transitions(
@@ -258,6 +207,34 @@ mod tests {
     ) {
         let event = transition_event(&[condition(type_, before)], &condition(type_, after));
         assert_eq!(event.map(|event| event.severity), severity);
+    }
+
+    #[test]
+    fn kubeconfig_event_names_the_secret() {
+        let action = Action::MintKubeconfig {
+            endpoint: ("10.79.0.1".to_owned(), 6443),
+            metadata: json!({ "name": "g-kubeconfig" }),
+            former: None,
+        };
+        let event = action_event(&action, "n", &Observed::default()).unwrap();
+        assert_eq!(event.reason, "KubeconfigCreated");
+        assert_eq!(event.text, "Created Secret g-kubeconfig");
+    }
+
+    #[rstest]
+    #[case::new_cluster(None, None)]
+    #[case::upgrade(Some("v1.36.3"), Some("AddonsUpgraded"))]
+    fn reports_addons_only_on_upgrade(#[case] applied: Option<&str>, #[case] reason: Option<&str>) {
+        let observed = Observed {
+            guest: Probe::Known(Guest {
+                addons: applied.map(str::to_owned),
+                ..Guest::default()
+            }),
+            ..Observed::default()
+        };
+        let version = "v1.37.2".to_owned();
+        let event = action_event(&Action::UpgradeAddons { version }, "n", &observed);
+        assert_eq!(event.map(|event| event.reason), reason);
     }
 
     #[test]
