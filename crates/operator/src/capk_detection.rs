@@ -3,7 +3,7 @@
 //! Detection looks for CAPK's Lease in any namespace. It misses a manager without `--leader-elect`
 //! (set in CAPK's manifests, off by default): nothing else shows that one is still running.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use guestcluster_shell::clock::now;
@@ -12,6 +12,8 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt};
 use tracing::{info, warn};
+
+use crate::mutex::lock;
 
 const LEASE: &str = "controller-leader-election-capk";
 /// A starting manager is detected within two intervals.
@@ -35,7 +37,7 @@ enum State {
 impl CapkDetector {
     /// Returns why the provider must not act. An unknown result blocks too.
     pub fn blocker(&self) -> Option<String> {
-        match &*self.0.lock().unwrap_or_else(PoisonError::into_inner) {
+        match &*lock(&self.0) {
             State::Unknown => {
                 Some("checking whether the CAPK controller manager is running".to_owned())
             }
@@ -61,7 +63,7 @@ impl CapkDetector {
     }
 
     fn set(&self, holder: Option<String>) {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = lock(&self.0);
         match (&*state, &holder) {
             (State::Running(_), None) => info!("the CAPK controller manager has stopped"),
             (State::Unknown | State::Absent, Some(holder)) => {

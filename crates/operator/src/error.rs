@@ -126,18 +126,18 @@ mod tests {
     }
 
     #[rstest]
-    #[case::a_guest_that_is_away(Error::Guest(timeout()), Class::Transient)]
-    #[case::etcd_without_an_answer(Error::Etcd(timeout()), Class::Transient)]
-    #[case::a_secret_that_went_meanwhile(Error::NoSecret("a".to_owned()), Class::Conflict)]
-    #[case::a_damaged_secret(
+    #[case::guest_timeout(Error::Guest(timeout()), Class::Transient)]
+    #[case::etcd_timeout(Error::Etcd(timeout()), Class::Transient)]
+    #[case::missing_secret(Error::NoSecret("a".to_owned()), Class::Conflict)]
+    #[case::invalid_secret(
         Error::DamagedSecret {
             secret: "a".to_owned(),
             source: guestcluster_pki::Error::NotAnAuthority,
         },
         Class::Rejected
     )]
-    #[case::a_lost_lease(Error::NotLeading, Class::Transient)]
-    #[case::an_object_that_is_none(Error::Malformed("no name".to_owned()), Class::Bug)]
+    #[case::lost_lease(Error::NotLeading, Class::Transient)]
+    #[case::malformed_object(Error::Malformed("no name".to_owned()), Class::Bug)]
     fn classifies_errors(#[case] error: Error, #[case] class: Class) {
         assert_eq!(error.class(), class);
     }

@@ -8,6 +8,7 @@ pub mod controllers;
 pub mod error;
 pub mod guest;
 pub mod json_pointer;
+mod mutex;
 pub mod n_plus_one;
 pub mod secrets;
 pub mod startup;

@@ -5,7 +5,7 @@
 //! - It uses at most a tenth of one CPU.
 //! - A guest is enqueued only if its own result changed.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use guestcluster_capacity::{Host, Usage};
@@ -22,6 +22,7 @@ use tracing::{debug, error};
 use crate::cache::capacity::{allocations, hosts, usage};
 use crate::cache::capi_machines::CapiMachines;
 use crate::cache::stores::Stores;
+use crate::mutex::lock;
 
 const DEBOUNCE: Duration = Duration::from_millis(500);
 /// After each run, sleep this many times its duration.
@@ -57,7 +58,7 @@ struct Inputs {
 }
 
 impl Inputs {
-    fn collect((stores, capi): (&Stores, &CapiMachines), settings: &Settings) -> Self {
+    fn collect(stores: &Stores, capi: &CapiMachines, settings: &Settings) -> Self {
         let mut fleet = Fleet::default();
         for cluster in stores.clusters.all() {
             let is_live = cluster.metadata.deletion_timestamp.is_none();
@@ -105,7 +106,7 @@ impl Analyzer {
 
     /// Returns the cached result if usable, and otherwise requests a run.
     fn result(&self, host: &str, is_usable: impl FnOnce(&Snapshot) -> bool) -> Feasibility {
-        let latest = self.latest().clone().filter(is_usable);
+        let latest = lock(&self.shared.latest).clone().filter(is_usable);
         if latest.is_none() {
             self.invalidate();
         }
@@ -115,13 +116,13 @@ impl Analyzer {
 
     /// Counts the hosts that fail the N+1 check. `None` before the first run.
     pub fn failing_hosts(&self) -> Option<usize> {
-        let latest = self.latest().clone();
+        let latest = lock(&self.shared.latest).clone();
         latest.map(|latest| latest.results.failing_hosts())
     }
 
     /// Returns the results for one guest.
     pub fn view(&self, guest: &NamespacedName) -> Option<FleetView> {
-        let latest = self.latest().clone()?;
+        let latest = lock(&self.shared.latest).clone()?;
         Some(FleetView {
             outlook: latest.results.guests.get(&guest.to_string()).cloned(),
             fleet: Arc::clone(&latest.inputs.fleet),
@@ -131,7 +132,8 @@ impl Analyzer {
     /// Reruns the analysis on every change. The stores must have synced.
     pub async fn run_forever(
         self,
-        (stores, capi): (Stores, CapiMachines),
+        stores: Stores,
+        capi: CapiMachines,
         settings: Settings,
         queue: Queue<NamespacedName>,
     ) {
@@ -140,15 +142,15 @@ impl Analyzer {
             self.shared.changed.notified().await;
             tokio::time::sleep(DEBOUNCE).await;
             let started = monotonic();
-            let inputs = Inputs::collect((&stores, &capi), &settings);
-            let previous = self.latest().clone();
+            let inputs = Inputs::collect(&stores, &capi, &settings);
+            let previous = lock(&self.shared.latest).clone();
             match previous {
                 Some(previous) if *previous.inputs == inputs => self.set(Snapshot {
                     observed_at: started,
                     ..previous
                 }),
                 previous => {
-                    self.recompute((inputs, started), previous.as_ref(), &queue)
+                    self.recompute(inputs, started, previous.as_ref(), &queue)
                         .await;
                 }
             }
@@ -158,12 +160,13 @@ impl Analyzer {
     }
 
     fn set(&self, latest: Snapshot) {
-        *self.latest() = Some(latest);
+        *lock(&self.shared.latest) = Some(latest);
     }
 
     async fn recompute(
         &self,
-        (inputs, observed_at): (Inputs, Instant),
+        inputs: Inputs,
+        observed_at: Instant,
         previous: Option<&Snapshot>,
         queue: &Queue<NamespacedName>,
     ) {
@@ -196,12 +199,6 @@ impl Analyzer {
         for guest in changed {
             queue.add(guest);
         }
-    }
-
-    /// Ignores poisoning: no update can be left half done.
-    fn latest(&self) -> MutexGuard<'_, Option<Snapshot>> {
-        let latest = self.shared.latest.lock();
-        latest.unwrap_or_else(PoisonError::into_inner)
     }
 }
 

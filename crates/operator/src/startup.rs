@@ -64,20 +64,17 @@ pub async fn run(args: Args) -> anyhow::Result<Cause> {
     };
     let (queues, states) = (queues(), ClusterStates::default());
     let analyzer = Analyzer::default();
-    let capi_machines = CapiMachines::new(args.capk_provider);
-    let woken = (&states, &analyzer, &capi_machines);
-    let watches = Watches::build(&client, &queues, woken, installed);
+    let capi = CapiMachines::new(args.capk_provider);
+    let watches = Watches::build(&client, &queues, &states, &analyzer, &capi, installed);
     diagnostics.register_stores(&watches, &queues.clusters, &analyzer);
     watching.store(true, Ordering::Relaxed);
     let keys = tasks.keys();
     let identity = identity(&args);
-    let election = Election::start(&args, &client, (&identity, &stop))?;
+    let election = Election::start(&args, &client, &identity, &stop)?;
     let writer = Writer::new(managers::OPERATOR, API_TIMEOUT);
     let secrets = SecretReader::new(client.clone(), writer.clone());
-    let known = (&analyzer, &capi_machines);
-    let maintenance = maintenance(&watches, &client, (&election.leader, known, &identity));
     tasks.watch(watches.feeds);
-    let context = Arc::new(Context {
+    let context = Context {
         ledger: watches.stores.ledger(),
         stores: watches.stores,
         memories: states,
@@ -93,11 +90,19 @@ pub async fn run(args: Args) -> anyhow::Result<Cause> {
         forecast: analyzer,
         metrics: diagnostics.metrics.reconcile(),
         client,
-    });
+    };
     if wait_until_ready(&context.leader, &watches.gates, &shutdown).await {
-        tasks.analyze(&context, (&queues.clusters, &capi_machines));
-        let whole = (&args, &diagnostics);
-        run_controllers(whole, queues, (&context, &maintenance), &shutdown).await;
+        tasks.analyze(&context, &queues.clusters, &capi);
+        let maintenance = maintenance_context(&context, capi, &identity);
+        run_controllers(
+            &args,
+            &diagnostics,
+            queues,
+            &context,
+            &maintenance,
+            &shutdown,
+        )
+        .await;
     }
     let cause = shutdown.requested().await;
     election.release().await;
@@ -131,59 +136,70 @@ fn settings(args: &Args) -> Settings {
     }
 }
 
-fn maintenance(
-    watches: &Watches,
-    client: &Client,
-    (leader, (analyzer, capi_machines), identity): (&Leader, (&Analyzer, &CapiMachines), &str),
+fn maintenance_context(
+    context: &Context,
+    capi: CapiMachines,
+    identity: &str,
 ) -> host_maintenance::Context {
     host_maintenance::Context {
-        client: client.clone(),
-        ledger: watches.stores.maintenance_ledger(),
-        stores: watches.stores.clone(),
+        client: context.client.clone(),
+        ledger: context.stores.maintenance_ledger(),
+        stores: context.stores.clone(),
         writer: Writer::new(managers::OPERATOR, API_TIMEOUT),
         status_writer: Writer::new(managers::STATUS, API_TIMEOUT),
-        forecast: analyzer.clone(),
-        bridged: capi_machines.clone(),
+        forecast: context.forecast.clone(),
+        bridged: capi,
         asked: host_maintenance::FirstSeen::default(),
-        leader: leader.clone(),
-        events: Events::new(client.clone(), NAME, identity),
+        leader: context.leader.clone(),
+        events: Events::new(context.client.clone(), NAME, identity),
     }
 }
 
 async fn run_controllers(
-    (args, diagnostics): (&Args, &Diagnostics),
+    args: &Args,
+    diagnostics: &Diagnostics,
     queues: Queues,
-    (context, maintenance): (&Arc<Context>, &host_maintenance::Context),
+    context: &Context,
+    maintenance: &host_maintenance::Context,
     shutdown: &Shutdown,
 ) {
     let limits = Limits {
         concurrency: args.concurrency,
         ..Limits::default()
     };
-    let controller = Loop::new(queues.clusters, limits, Jitter::from_seed(rand::random()))
+    let clusters = Loop::new(queues.clusters, limits, Jitter::from_seed(rand::random()))
         .heartbeat(diagnostics.health.heartbeat("reconcile", STALL_TIMEOUT))
         .metrics(context.metrics.clone());
     let jitter = Jitter::from_seed(rand::random());
-    let hosts = Loop::new(queues.maintenances, Limits::default(), jitter)
+    let maintenances = Loop::new(queues.maintenances, Limits::default(), jitter)
         .heartbeat(diagnostics.health.heartbeat("maintenance", STALL_TIMEOUT));
-    tokio::join!(
-        work(controller, context, shutdown),
-        maintain(hosts, maintenance, shutdown),
-        async {
-            if args.capk_provider {
-                let config = provider_config(context, &maintenance.bridged);
-                capi::serve(config, &diagnostics.health, shutdown).await;
-            }
-        },
+    let reconcile_cluster = |key: NamespacedName| async move { context.reconcile(&key).await };
+    let reconcile_maintenance =
+        |key: NamespacedName| async move { maintenance.reconcile(&key).await };
+    let provider = async {
+        if args.capk_provider {
+            let config = provider_config(context, &maintenance.bridged);
+            capi::serve(config, &diagnostics.health, shutdown).await;
+        }
+    };
+    info!("starting controllers");
+    let cancelled = tokio::join!(
+        clusters.run(shutdown, reconcile_cluster),
+        maintenances.run(shutdown, reconcile_maintenance),
+        provider
     );
+    let (clusters, maintenances) = (cancelled.0.len(), cancelled.1.len());
+    if clusters + maintenances > 0 {
+        warn!(clusters, maintenances, "reconciles cancelled by shutdown");
+    }
 }
 
-fn provider_config(context: &Context, capi_machines: &CapiMachines) -> capi::ProviderConfig {
+fn provider_config(context: &Context, capi: &CapiMachines) -> capi::ProviderConfig {
     capi::ProviderConfig {
         client: context.client.clone(),
         hosts: context.stores.hosts.clone(),
         maintenances: context.stores.maintenances.clone(),
-        bridged: capi_machines.clone(),
+        bridged: capi.clone(),
         forecast: context.forecast.clone(),
         secrets: context.secrets.clone(),
         writers: [
@@ -192,36 +208,6 @@ fn provider_config(context: &Context, capi_machines: &CapiMachines) -> capi::Pro
             context.guest_calls.clone(),
         ],
         leader: context.leader.clone(),
-    }
-}
-
-async fn maintain(
-    controller: Loop<NamespacedName>,
-    context: &host_maintenance::Context,
-    shutdown: &Shutdown,
-) {
-    let reconcile = |key: NamespacedName| async move { context.reconcile(&key).await };
-    let cancelled = controller.run(shutdown, reconcile).await;
-    if !cancelled.is_empty() {
-        warn!(
-            maintenances = cancelled.len(),
-            "reconciles cancelled by shutdown"
-        );
-    }
-}
-
-async fn work(controller: Loop<NamespacedName>, context: &Arc<Context>, shutdown: &Shutdown) {
-    info!("starting controllers");
-    let reconcile = |key: NamespacedName| {
-        let context = Arc::clone(context);
-        async move { context.reconcile(&key).await }
-    };
-    let cancelled = controller.run(shutdown, reconcile).await;
-    if !cancelled.is_empty() {
-        warn!(
-            clusters = cancelled.len(),
-            "reconciles cancelled by shutdown"
-        );
     }
 }
 
@@ -253,7 +239,7 @@ impl Diagnostics {
         queue: &Queue<NamespacedName>,
         analyzer: &Analyzer,
     ) {
-        gauges::register_gauges(&self.metrics, &watches.stores, (queue, analyzer));
+        gauges::register_gauges(&self.metrics, &watches.stores, queue, analyzer);
         for gate in watches.gates.clone() {
             let check = move || {
                 let not_synced = || format!("waiting for the {} cache to sync", gate.kind);

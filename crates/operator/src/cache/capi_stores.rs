@@ -74,8 +74,8 @@ impl Stores {
             .or_else(|| unreadable(&self.infra_machines, cluster))
     }
 
-    /// Creates a ledger that tracks our writes until these stores reflect them.
-    pub fn ledger(&self) -> Expectations {
+    /// Tracks our writes until these stores reflect them.
+    pub fn expectations(&self) -> Expectations {
         Expectations::new()
             .with(&self.infra_clusters)
             .with(&self.infra_machines)
@@ -192,8 +192,8 @@ pub fn unreadable<K: Resource<DynamicType = ()>>(
     let all = store.unreadable(&cluster.name);
     let mut all = all.iter();
     let in_cluster = |object| cluster_of(object).as_ref() == Some(cluster);
-    all.find(|(object, _)| in_cluster(object))
-        .map(describe_unreadable)
+    let (object, reason) = all.find(|(object, _)| in_cluster(object))?;
+    Some(describe_unreadable(object, reason))
 }
 
 /// Returns a Cluster's objects by namespace and name.

@@ -71,7 +71,7 @@ pub struct Stores {
 }
 
 impl Stores {
-    /// Creates a ledger that tracks GuestCluster writes until the stores reflect them.
+    /// Tracks GuestCluster writes until the stores reflect them.
     pub fn ledger(&self) -> Expectations {
         Expectations::new()
             .with(&self.clusters)
@@ -87,7 +87,7 @@ impl Stores {
             .with(&self.slices)
     }
 
-    /// Creates a ledger for HostMaintenance writes.
+    /// Tracks HostMaintenance writes until the stores reflect them.
     pub fn maintenance_ledger(&self) -> Expectations {
         Expectations::new()
             .with(&self.maintenances)
@@ -128,12 +128,15 @@ pub fn first_unreadable<K: Resource<DynamicType = ()>>(
     store: &Store<K>,
     value: &str,
 ) -> Option<String> {
-    store.unreadable(value).first().map(describe_unreadable)
+    let all = store.unreadable(value);
+    let (object, reason) = all.first()?;
+    Some(describe_unreadable(object, reason))
 }
 
 /// Formats an entry of [`Store::unreadable`].
 pub fn describe_unreadable<K: Resource<DynamicType = ()>>(
-    (object, reason): &(PartialObjectMeta<K>, Unreadable),
+    object: &PartialObjectMeta<K>,
+    reason: &Unreadable,
 ) -> String {
     let name = NamespacedName::of(object);
     format!("{} {name} cannot be read: {reason}", K::kind(&()))

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use guestcluster_api::HostMaintenance;
-use guestcluster_bridge::serve::{self as decide, Observed, Plan, Schema};
+use guestcluster_bridge::serve::{self, Observed, Plan, Schema};
 use guestcluster_foreign::core::HostNode;
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::apply::{StatusWrite, Writer};
@@ -49,7 +49,6 @@ use infra_cluster::{InfraCluster, Namespaced};
 pub use provider::{ProviderConfig, serve};
 use state::{ClusterState, ClusterStates, PendingStatus};
 
-const WRITE_TIMEOUT: Duration = Duration::from_secs(8);
 /// How long a guest probe result is reused.
 const PROBE_TTL: Duration = Duration::from_secs(1);
 /// Requeue delay while the CAPK controller may be running.
@@ -60,7 +59,7 @@ const STATUS_DELAY: Duration = Duration::from_secs(10);
 /// State shared by all reconciles.
 struct Context {
     /// Schema of the CAPK CRDs.
-    dialect: Schema,
+    schema: Schema,
     /// Cluster API contract that the CRDs declare.
     contract: Schema,
     stores: Stores,
@@ -72,7 +71,7 @@ struct Context {
     maintenances: Store<HostMaintenance>,
     analyzer: Analyzer,
     /// Our writes that the stores may not reflect yet.
-    ledger: Expectations,
+    expectations: Expectations,
     states: ClusterStates,
     writer: Writer,
     status_writer: Writer,
@@ -98,7 +97,7 @@ impl Context {
             return Ok(Requeue::After(CAPK_RETRY));
         }
         let infra_clusters = [&[Arc::clone(&self.local)][..], &self.external.used_by(key)].concat();
-        if is_behind(&self.ledger, key)
+        if is_behind(&self.expectations, key)
             || infra_clusters
                 .iter()
                 .any(|infra_cluster| infra_cluster.is_behind(key))
@@ -113,7 +112,7 @@ impl Context {
         }
         let mut state = self.states.take(key);
         let Some(observed) = self.observe(key, &mut state).await else {
-            self.ledger.forget(key);
+            self.expectations.forget(key);
             self.local.forget(key);
             self.external.forget(key);
             self.guests.forget(key);
@@ -132,17 +131,17 @@ impl Context {
     ) -> Result<Requeue, Error> {
         let now = now();
         let until = |at: Timestamp| Duration::try_from(at.duration_since(now)).unwrap_or_default();
-        let plan = decide::plan(observed, now);
-        let next = plan.next_requeue(&std::mem::take(&mut state.done), now);
-        let done = self.execute(key, (observed, &plan), state).await;
+        let plan = serve::plan(observed, now);
+        let next = plan.next_requeue(&std::mem::take(&mut state.last_actions), now);
+        let done = self.execute(key, observed, &plan, state).await;
         // Report status even if an action failed.
-        let reported = self.report(key, (observed, &plan), state).await;
+        let reported = self.report(key, observed, &plan, state).await;
         // Errors are retried with backoff, which must not delay the other machines.
         if let (true, Some(at)) = (done.is_err() || reported.is_err(), plan.look_again) {
             self.queue.add_after(key.clone(), until(at));
         }
         let done = done?;
-        state.done = plan.actions;
+        state.last_actions = plan.actions;
         if done.is_empty() {
             debug!(cluster = %key, "nothing to do");
         } else {
@@ -157,18 +156,18 @@ impl Context {
     async fn report(
         &self,
         key: &NamespacedName,
-        (observed, plan): (&Observed, &Plan),
+        observed: &Observed,
+        plan: &Plan,
         state: &mut ClusterState,
     ) -> Result<Option<Duration>, Error> {
-        let pending = &mut state.untold;
+        let pending = &mut state.pending_status;
         if let (Some(infra), Some(status)) = (&observed.infra, &plan.cluster) {
-            self.write_status(key, (infra, status), (None, pending))
-                .await?;
+            self.write_status(key, infra, status, None, pending).await?;
         }
         for (name, status) in &plan.machines {
             if let Some(machine) = observed.machines.get(name) {
                 let object = &machine.object;
-                self.write_status(key, (object, status), (Some(name), pending))
+                self.write_status(key, object, status, Some(name), pending)
                     .await?;
             }
         }
@@ -185,8 +184,10 @@ impl Context {
     async fn write_status<K>(
         &self,
         key: &NamespacedName,
-        (object, status): (&K, &K::Status),
-        (machine, pending): (Option<&String>, &mut PendingStatus),
+        object: &K,
+        status: &K::Status,
+        machine: Option<&String>,
+        pending: &mut PendingStatus,
     ) -> Result<(), Error>
     where
         K: Namespaced + HasStatus,
@@ -199,16 +200,14 @@ impl Context {
             let is_recent = time.saturating_duration_since(since) < STATUS_DELAY;
             // No controller acts on the status of a terminating object.
             let is_deleting = object.meta().deletion_timestamp.is_some();
-            if is_recent && (is_deleting || decide::is_progress(before, status)) {
+            if is_recent && (is_deleting || serve::is_progress(before, status)) {
                 return Ok(());
             }
-            if !self.leader.allows(time, WRITE_TIMEOUT) {
-                return Err(Error::NotLeading);
-            }
+            self.leader.check()?;
             let api = self.local.api::<K>(&key.namespace);
             let written = self.status_writer.apply_status(&api, object, status);
             if let StatusWrite::Written(written) = written.await? {
-                self.ledger.wrote(key, written.as_ref(), monotonic());
+                self.expectations.wrote(key, written.as_ref(), monotonic());
             }
         }
         pending.remove(&name);

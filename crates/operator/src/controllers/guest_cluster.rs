@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use guestcluster_api::{GuestCluster, GuestClusterStatus};
 use guestcluster_planner::desired::Settings;
-use guestcluster_planner::{Desired, Observed, Plan, plan, plan_for_invalid_spec};
+use guestcluster_planner::{Desired, Observed, Plan, plan, plan_for_invalid_spec, report};
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::apply::Writer;
 use guestcluster_shell::clock::{monotonic, now};
@@ -111,16 +111,11 @@ impl Context {
         if is_behind(&self.ledger, key) {
             return Ok(Requeue::After(STALE_CACHE_RETRY));
         }
-        if let Some(reason) = self
-            .stores
-            .unreadable(cluster.metadata.uid.as_deref().unwrap_or_default())
-        {
+        let uid = cluster.metadata.uid.as_deref();
+        if let Some(reason) = self.stores.unreadable(uid.unwrap_or_default()) {
             return Err(Error::Unreadable(reason));
         }
-        if self
-            .delete_orphans(key, cluster.metadata.uid.as_deref())
-            .await?
-        {
+        if self.delete_orphans(key, uid).await? {
             return Ok(Requeue::After(STALE_CACHE_RETRY));
         }
         let mut state = self.memories.take(key);
@@ -136,36 +131,32 @@ impl Context {
         cluster: &GuestCluster,
         state: &mut ClusterState,
     ) -> Result<Requeue, Error> {
-        let previous = cluster.status.clone().unwrap_or_default();
-        let desired = match Desired::parse(cluster, &self.settings) {
-            Ok(desired) => desired,
-            Err(errors) => {
-                let status =
-                    guestcluster_planner::report::invalid(cluster, &errors, &previous, now());
-                let wait = self.report_invalid(key, cluster, &status, state).await?;
-                self.memories.set_settled(key, true);
-                if status.initialised {
-                    self.keep_up(key, (cluster, &status), state).await?;
-                }
-                return Ok(wait.map_or(Requeue::OnChange, Requeue::After));
-            }
-        };
+        let (desired, errors) = Desired::parse_partial(cluster, &self.settings);
         let scope = Scope {
             key,
             cluster,
             desired: &desired,
         };
-        let observed = Box::pin(self.observe(&scope, state)).await;
-        let now = now();
-        let started = monotonic();
-        let plan = plan(&desired, &observed, &previous, now);
-        self.metrics
-            .planned(monotonic().saturating_duration_since(started));
-        for blocker in &plan.holds {
-            self.metrics.held(blocker.reason.as_str());
+        let mut status = cluster.status.clone().unwrap_or_default();
+        if let Some(errors) = &errors {
+            status = report::invalid(cluster, errors, &status, now());
+            self.report_invalid(&scope, &status, state).await?;
+            self.memories.set_settled(key, true);
+            // A running guest is still maintained, using the valid parts of its spec.
+            if !status.initialised {
+                return Ok(Requeue::OnChange);
+            }
         }
-        let status =
-            guestcluster_planner::report::status(&desired, &observed, &plan, &previous, now);
+        let observed = Box::pin(self.observe(&scope, state)).await;
+        let (now, started) = (now(), monotonic());
+        let plan = if errors.is_some() {
+            plan_for_invalid_spec(&desired, &observed, &status, now)
+        } else {
+            let plan = plan(&desired, &observed, &status, now);
+            self.record_metrics(&plan, monotonic().saturating_duration_since(started));
+            status = report::status(&desired, &observed, &plan, &status, now);
+            plan
+        };
         let reconcile = Reconcile {
             scope: &scope,
             observed: &observed,
@@ -174,46 +165,27 @@ impl Context {
             now,
         };
         let execution = self.execute(&reconcile, state).await;
-        let postponed = self.report(&reconcile, &execution, state).await;
-        let requeue = requeue(&reconcile, &execution);
+        let (requeue, delays) = if errors.is_some() {
+            (Requeue::OnChange, Ok([None, None]))
+        } else {
+            let postponed = self.report(&reconcile, &execution, state).await;
+            let reprobe = state.probes.is_unconfirmed().then_some(PROBE_RETRY);
+            let requeue = requeue(&reconcile, &execution);
+            self.memories.set_settled(key, is_settled(&plan, requeue));
+            (requeue, postponed.map(|postponed| [postponed, reprobe]))
+        };
         log(&reconcile, &execution, requeue);
-        self.memories.set_settled(key, is_settled(&plan, requeue));
-        let completed = execution.actions.len();
-        execution.outcome.map_err(|error| error.after(completed))?;
-        let postponed = postponed.map_err(|error| error.after(completed))?;
-        let probes = &state.probes;
-        let is_unconfirmed = probes.is_unconfirmed();
-        let delays = [postponed, is_unconfirmed.then_some(PROBE_RETRY)];
-        Ok(delays.into_iter().flatten().fold(requeue, sooner))
+        match execution.outcome.and(delays) {
+            Ok(delays) => Ok(delays.into_iter().flatten().fold(requeue, sooner)),
+            Err(error) => Err(error.after(execution.actions.len())),
+        }
     }
 
-    /// Maintains a running guest whose spec is invalid.
-    async fn keep_up(
-        &self,
-        key: &NamespacedName,
-        (cluster, status): (&GuestCluster, &GuestClusterStatus),
-        state: &mut ClusterState,
-    ) -> Result<(), Error> {
-        let (desired, _) = Desired::read(cluster, &self.settings);
-        let scope = Scope {
-            key,
-            cluster,
-            desired: &desired,
-        };
-        let observed = Box::pin(self.observe(&scope, state)).await;
-        let now = now();
-        let plan = plan_for_invalid_spec(&desired, &observed, status, now);
-        let reconcile = Reconcile {
-            scope: &scope,
-            observed: &observed,
-            plan: &plan,
-            status,
-            now,
-        };
-        let execution = self.execute(&reconcile, state).await;
-        log(&reconcile, &execution, Requeue::OnChange);
-        let completed = execution.actions.len();
-        execution.outcome.map_err(|error| error.after(completed))
+    fn record_metrics(&self, plan: &Plan, elapsed: Duration) {
+        self.metrics.planned(elapsed);
+        for blocker in &plan.holds {
+            self.metrics.held(blocker.reason.as_str());
+        }
     }
 
     const fn guest_api<'a>(&'a self, target: &'a ClientKey) -> GuestApi<'a> {
@@ -279,19 +251,10 @@ fn is_settled(plan: &Plan, requeue: Requeue) -> bool {
 
 fn log(reconcile: &Reconcile<'_>, execution: &execute::Execution, requeue: Requeue) {
     let cluster = reconcile.scope.key;
-    let actions: Vec<_> = execution
-        .actions
-        .iter()
-        .map(|action| action.kind())
-        .collect();
-    let actions = actions.join(" ");
-    let holds: Vec<_> = reconcile
-        .plan
-        .holds
-        .iter()
-        .map(|h| h.reason.as_str())
-        .collect();
-    let holds = holds.join(" ");
+    let actions = execution.actions.iter().map(|action| action.kind());
+    let actions = actions.collect::<Vec<_>>().join(" ");
+    let holds = reconcile.plan.holds.iter().map(|h| h.reason.as_str());
+    let holds = holds.collect::<Vec<_>>().join(" ");
     let requeue = match requeue {
         Requeue::OnChange => "on change".to_owned(),
         Requeue::After(wait) => format!("after {wait:.1?}"),

@@ -10,7 +10,7 @@
 mod observe;
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use guestcluster_api::host_maintenance::{HostMaintenanceStatus, MaintenanceCondition};
@@ -35,9 +35,8 @@ use crate::cache::stores::{STALE_CACHE_RETRY, Stores, is_behind};
 use crate::controllers::leader::Leader;
 use crate::error::Error;
 use crate::json_pointer;
+use crate::mutex::lock;
 use crate::n_plus_one::Analyzer;
-
-const WRITE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// State shared by all HostMaintenance reconciles.
 pub struct Context {
@@ -71,16 +70,13 @@ pub struct FirstSeen {
 
 impl FirstSeen {
     fn since(&self, key: &NamespacedName) -> Instant {
-        *self.times().entry(key.clone()).or_insert_with(monotonic)
+        *lock(&self.times)
+            .entry(key.clone())
+            .or_insert_with(monotonic)
     }
 
     fn forget(&self, key: &NamespacedName) {
-        self.times().remove(key);
-    }
-
-    /// Ignores poisoning: no update can be left half done.
-    fn times(&self) -> MutexGuard<'_, BTreeMap<NamespacedName, Instant>> {
-        self.times.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.times).remove(key);
     }
 }
 
@@ -113,8 +109,7 @@ impl Context {
         }
         let first_seen = self.asked.since(key);
         let analysis = self.forecast.result_since(&request.host, first_seen);
-        let observed =
-            observe::observe((&self.stores, &self.bridged), analysis, (&object, &request));
+        let observed = observe::observe(&self.stores, &self.bridged, analysis, &object, &request);
         let previous = object.status.clone().unwrap_or_default();
         let now = now();
         let plan = maintenance::plan(&request, &observed, &previous, now);
@@ -134,7 +129,7 @@ impl Context {
         request: &Request,
         action: &Action,
     ) -> Result<(), Error> {
-        self.may_write()?;
+        self.leader.check()?;
         let (key, time) = (NamespacedName::of(object), monotonic());
         let (api, finalizer) = (self.maintenances(), labels::FINALIZER);
         match action {
@@ -182,7 +177,7 @@ impl Context {
         object: &HostMaintenance,
         status: &HostMaintenanceStatus,
     ) -> Result<(), Error> {
-        self.may_write()?;
+        self.leader.check()?;
         let written = self
             .status_writer
             .apply_status(&self.maintenances(), object, status)
@@ -196,11 +191,6 @@ impl Context {
             self.events.publish(object, event).await;
         }
         Ok(())
-    }
-
-    fn may_write(&self) -> Result<(), Error> {
-        let leads = self.leader.allows(monotonic(), WRITE_TIMEOUT);
-        leads.then_some(()).ok_or(Error::NotLeading)
     }
 
     fn maintenances(&self) -> Api<HostMaintenance> {

@@ -2,9 +2,14 @@
 
 use std::time::Duration;
 
-use guestcluster_shell::clock::Instant;
+use guestcluster_shell::clock::{Instant, monotonic};
 use guestcluster_shell::lease::Leadership;
 use tokio::sync::watch;
+
+use crate::error::Error;
+
+/// Timeout for all calls of one action. A healthy leader always has more time left on its Lease.
+pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Leader election state, checked before each write.
 #[derive(Clone, Debug)]
@@ -22,6 +27,12 @@ impl Leader {
             Self::Alone => true,
             Self::Elected(leadership) => leadership.borrow().allows(now, timeout),
         }
+    }
+
+    /// Fails unless the Lease outlasts a write that starts now.
+    pub(super) fn check(&self) -> Result<(), Error> {
+        let allowed = self.allows(monotonic(), WRITE_TIMEOUT);
+        allowed.then_some(()).ok_or(Error::NotLeading)
     }
 
     /// Waits for leadership. Returns `false` if the election ends first.

@@ -37,10 +37,11 @@ use crate::secrets::body::secret_body;
 use slim::{SlimNode, SlimToken, TOKEN_PREFIX, node_patch, own_token};
 
 /// An annotation on this DaemonSet records the applied CNI manifests.
-const CNI_DAEMON_SET: (&str, &str) = ("kube-flannel", "kube-flannel");
+const CNI_DAEMON_SET: &str = "kube-flannel";
+const CNI_NAMESPACE: &str = "kube-flannel";
 
-/// Namespace and name of the add-on that `kubeadm init` applies last.
-const LAST_INIT_ADDON: (&str, &str) = ("kube-system", "kube-proxy");
+/// The add-on that `kubeadm init` applies last.
+const LAST_INIT_ADDON: &str = "kube-proxy";
 
 /// A client for one guest's API server.
 #[derive(Debug)]
@@ -112,7 +113,8 @@ impl GuestApi<'_> {
         let Ok(client) = self.client().await else {
             return false;
         };
-        matches!(self.daemon_set(&client, LAST_INIT_ADDON).await, Ok(Some(_)))
+        let addon = self.daemon_set(&client, "kube-system", LAST_INIT_ADDON);
+        matches!(addon.await, Ok(Some(_)))
     }
 
     async fn read_state(&self, known_tokens: &BTreeSet<String>) -> Result<Guest, Error> {
@@ -167,14 +169,17 @@ impl GuestApi<'_> {
     }
 
     async fn cni(&self, client: &Client) -> Result<Option<String>, Error> {
-        let daemon_set = self.daemon_set(client, CNI_DAEMON_SET).await?;
+        let daemon_set = self
+            .daemon_set(client, CNI_NAMESPACE, CNI_DAEMON_SET)
+            .await?;
         Ok(daemon_set.and_then(|found| found.annotations().get(render::RENDER).cloned()))
     }
 
     async fn daemon_set(
         &self,
         client: &Client,
-        (namespace, name): (&str, &str),
+        namespace: &str,
+        name: &str,
     ) -> Result<Option<PartialObjectMeta<DaemonSet>>, Error> {
         let api = Api::namespaced(client.clone(), namespace);
         self.calls.read(&api, name).await.map_err(Error::Guest)

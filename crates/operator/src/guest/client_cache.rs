@@ -10,7 +10,7 @@
 //!   [`IDLE_TIMEOUT`], and at most [`MAX_CLIENTS`] are kept.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use base64::Engine;
@@ -32,6 +32,7 @@ use secrecy::SecretString;
 use tower::util::MapResponseLayer;
 
 use crate::error::Error;
+use crate::mutex::lock;
 use crate::secrets::SecretReader;
 
 /// Longer than the probe interval of a provisioning guest, shorter than that of a settled guest.
@@ -268,11 +269,6 @@ fn connection_error(target: &ClientKey, error: &dyn std::fmt::Display) -> Error 
         url: target.url.clone(),
         reason: error.to_string(),
     }
-}
-
-/// Ignores poisoning: no update can be left half done.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

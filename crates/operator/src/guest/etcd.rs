@@ -307,11 +307,11 @@ mod tests {
     }
 
     #[rstest]
-    #[case::a_member_that_is_gone(
+    #[case::member_not_found(
         r#"{"code": 5, "message": "etcdserver: member not found", "details": []}"#,
         true
     )]
-    #[case::a_member_that_may_not_go(
+    #[case::unhealthy_cluster(
         r#"{"code": 9, "message": "etcdserver: unhealthy cluster", "details": []}"#,
         false
     )]

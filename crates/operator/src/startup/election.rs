@@ -20,7 +20,7 @@ pub(super) struct Election {
 
 impl Election {
     /// Joins the election, if it is enabled.
-    pub fn start(args: &Args, client: &Client, (identity, stop): (&str, &Stop)) -> Result<Self> {
+    pub fn start(args: &Args, client: &Client, identity: &str, stop: &Stop) -> Result<Self> {
         let (resign, resigned) = oneshot::channel();
         if !args.leader_election {
             return Ok(Self {

@@ -17,7 +17,8 @@ use crate::n_plus_one::Analyzer;
 pub fn register_gauges(
     metrics: &Metrics,
     stores: &Stores,
-    (queue, analyzer): (&Queue<NamespacedName>, &Analyzer),
+    queue: &Queue<NamespacedName>,
+    analyzer: &Analyzer,
 ) {
     let maintenances = stores.maintenances.clone();
     metrics.collect(move |sink| {

@@ -72,14 +72,15 @@ impl Tasks {
     pub fn analyze(
         &mut self,
         context: &Context,
-        (queue, capi_machines): (&Queue<NamespacedName>, &CapiMachines),
+        queue: &Queue<NamespacedName>,
+        capi_machines: &CapiMachines,
     ) {
-        let machines = (context.stores.clone(), capi_machines.clone());
+        let (stores, capi) = (context.stores.clone(), capi_machines.clone());
         let settings = context.settings.clone();
         let work = context
             .forecast
             .clone()
-            .run_forever(machines, settings, queue.clone());
+            .run_forever(stores, capi, settings, queue.clone());
         self.spawn("N+1 analysis", work.map(Ok));
     }
 
@@ -91,7 +92,7 @@ impl Tasks {
         self.set.spawn(async move {
             match task.await {
                 Ok(()) => {}
-                Err(error) => error!(part = name, %error, "background task failed"),
+                Err(error) => error!(task = name, %error, "background task failed"),
             }
             stop.request(Cause::Failure);
         });

@@ -129,7 +129,9 @@ impl Watches {
     pub fn build(
         client: &Client,
         queues: &Queues,
-        (states, analyzer, capi_machines): (&ClusterStates, &Analyzer, &CapiMachines),
+        states: &ClusterStates,
+        analyzer: &Analyzer,
+        capi_machines: &CapiMachines,
         installed: Installed,
     ) -> Self {
         let clusters = Watch::new(Api::<GuestCluster>::all(client.clone()));
@@ -165,7 +167,7 @@ impl Watches {
                 .run(move |m: &HostMaintenance| triggers.maintenance(m))
                 .boxed(),
         );
-        let stores = builder.stores((clusters, maintenances), installed);
+        let stores = builder.stores(clusters, maintenances, installed);
         Self {
             stores,
             feeds: builder.feeds,
@@ -184,7 +186,8 @@ struct Builder<'a> {
 impl Builder<'_> {
     fn stores(
         &mut self,
-        (clusters, maintenances): (Store<GuestCluster>, Store<HostMaintenance>),
+        clusters: Store<GuestCluster>,
+        maintenances: Store<HostMaintenance>,
         installed: Installed,
     ) -> Stores {
         let disks = self.disks(installed.cdi);

@@ -16,10 +16,10 @@ use kube::ResourceExt;
 use kube::core::PartialObjectMeta;
 use serde_json::{Value, json};
 
+use super::Context;
 use super::infra_cluster::{InfraCluster, Namespaced};
 use super::observe::{machine_location, service_location};
 use super::state::ClusterState;
-use super::{Context, WRITE_TIMEOUT};
 use crate::error::Error;
 use crate::guest::api::{Connection, GuestApi};
 
@@ -28,7 +28,8 @@ impl Context {
     pub(super) async fn execute(
         &self,
         key: &NamespacedName,
-        (observed, plan): (&Observed, &Plan),
+        observed: &Observed,
+        plan: &Plan,
         state: &mut ClusterState,
     ) -> Result<Vec<&'static str>, Error> {
         let (mut done, mut failed, mut failure) = (Vec::new(), BTreeSet::new(), None);
@@ -36,10 +37,10 @@ impl Context {
             if failed.contains(&action.machine()) {
                 continue;
             }
-            if !self.leader.allows(monotonic(), WRITE_TIMEOUT) {
-                return Err(Error::NotLeading.after(done.len()));
-            }
-            match Box::pin(self.execute_action(key, (observed, action), state)).await {
+            self.leader
+                .check()
+                .map_err(|error| error.after(done.len()))?;
+            match Box::pin(self.execute_action(key, observed, action, state)).await {
                 Ok(()) => done.push(action.kind()),
                 Err(error) => {
                     // Upkeep of an existing VM's Secret must not block its eviction.
@@ -48,9 +49,9 @@ impl Context {
                         failed.insert(action.machine());
                     }
                     let refused = if is_upkeep {
-                        &mut state.restore_refused
+                        &mut state.restore_rejections
                     } else {
-                        &mut state.refused
+                        &mut state.rejections
                     };
                     if !record_rejection(action, &error, refused) {
                         failure.get_or_insert(error);
@@ -68,49 +69,49 @@ impl Context {
     async fn execute_action(
         &self,
         key: &NamespacedName,
-        (observed, action): (&Observed, &Action),
+        observed: &Observed,
+        action: &Action,
         state: &mut ClusterState,
     ) -> Result<(), Error> {
+        let infra_cluster = || self.infra_cluster_for(key, observed, action);
         match action {
             Action::AddFinalizer(owner) => {
-                self.set_owner_finalizer(key, (observed, owner), true).await
+                self.set_owner_finalizer(key, observed, owner, true).await
             }
             Action::RemoveFinalizer(owner) => {
-                self.set_owner_finalizer(key, (observed, owner), false)
-                    .await
+                self.set_owner_finalizer(key, observed, owner, false).await
             }
             Action::SetInfraSecret { machine, secret } => {
                 let object = machine_of(observed, machine)?;
                 let value = json!(secret);
-                self.set_spec_field(key, object, ("infraClusterSecretRef", value))
+                self.set_spec_field(key, object, "infraClusterSecretRef", value)
                     .await
             }
             Action::ApplyService(body) => {
-                let infra_cluster = self.infra_cluster_for(key, (observed, action))?;
-                let placed = (namespace_of(body), body);
-                infra_cluster.apply::<SlimService, _>(key, placed).await?;
-                state.refused.remove("");
+                infra_cluster()?
+                    .apply::<SlimService, _>(key, namespace_of(body), body)
+                    .await?;
+                state.rejections.remove("");
                 Ok(())
             }
             Action::DeleteService(target) => {
-                let infra_cluster = self.infra_cluster_for(key, (observed, action))?;
-                infra_cluster.delete::<SlimService>(key, target).await
+                infra_cluster()?.delete::<SlimService>(key, target).await
             }
-            Action::DeleteExtra { kind, target } => self.delete_extra(key, (*kind, target)).await,
+            Action::DeleteExtra { kind, target } => self.delete_extra(key, *kind, target).await,
             Action::SetEndpoint(endpoint) => {
                 let infra = infra_of(key, observed)?;
                 let value = json!({ "host": endpoint.host, "port": endpoint.port });
-                self.set_spec_field(key, infra, ("controlPlaneEndpoint", value))
+                self.set_spec_field(key, infra, "controlPlaneEndpoint", value)
                     .await
             }
             Action::KeepAddress(address) => {
                 let infra = infra_of(key, observed)?;
-                self.annotate(key, infra, (names::SERVICE_ADDRESS, address))
+                self.annotate(key, infra, names::SERVICE_ADDRESS, address)
                     .await
             }
             Action::KeepNodePort(port) => {
                 let infra = infra_of(key, observed)?;
-                self.annotate(key, infra, (names::SERVICE_NODE_PORT, &port.to_string()))
+                self.annotate(key, infra, names::SERVICE_NODE_PORT, &port.to_string())
                     .await
             }
             Action::ForgetZones => {
@@ -125,13 +126,13 @@ impl Context {
             }
             Action::SetProviderId { machine, id } => {
                 let object = machine_of(observed, machine)?;
-                self.set_spec_field(key, object, ("providerID", json!(id)))
+                self.set_spec_field(key, object, "providerID", json!(id))
                     .await
             }
             Action::WriteUserData { machine, .. } | Action::ScrubUserData { machine, .. } => {
-                let infra_cluster = self.infra_cluster_for(key, (observed, action))?;
-                self.write_user_data(key, (&infra_cluster, action)).await?;
-                state.restore_refused.remove(machine);
+                let cluster = infra_cluster()?;
+                self.write_user_data(key, &cluster, action).await?;
+                state.restore_rejections.remove(machine);
                 Ok(())
             }
             Action::RecordJoin {
@@ -141,36 +142,33 @@ impl Context {
             } => {
                 let record = json!({ names::JOINED: joined, names::KNOWN_ADDRESS: address });
                 let patch = json!({ "metadata": { "annotations": record } });
-                self.merge_patch(key, machine_of(observed, machine)?, (names::JOINED, patch))
+                self.merge_patch(key, machine_of(observed, machine)?, names::JOINED, patch)
                     .await
             }
             Action::DeleteUserData { secret, .. } => {
-                let infra_cluster = self.infra_cluster_for(key, (observed, action))?;
-                infra_cluster
+                infra_cluster()?
                     .delete::<PartialObjectMeta<Secret>>(key, secret)
                     .await
             }
             Action::CreateVm { machine, body } => {
-                let infra_cluster = self.infra_cluster_for(key, (observed, action))?;
-                let placed = (namespace_of(body), body);
-                infra_cluster
-                    .create::<VirtualMachine, _>(key, placed)
+                infra_cluster()?
+                    .create::<VirtualMachine, _>(key, namespace_of(body), body)
                     .await?;
-                state.refused.remove(machine);
+                state.rejections.remove(machine);
                 Ok(())
             }
             Action::DeleteVm(target) => {
-                let infra_cluster = self.infra_cluster_for(key, (observed, action))?;
-                infra_cluster.delete::<VirtualMachine>(key, target).await?;
-                state.refused.remove(&target.name);
+                infra_cluster()?
+                    .delete::<VirtualMachine>(key, target)
+                    .await?;
+                state.rejections.remove(&target.name);
                 Ok(())
             }
             Action::DeleteInstance(target) => {
-                let infra_cluster = self.infra_cluster_for(key, (observed, action))?;
-                infra_cluster
+                infra_cluster()?
                     .delete::<VirtualMachineInstance>(key, target)
                     .await?;
-                state.refused.remove(&target.name);
+                state.rejections.remove(&target.name);
                 Ok(())
             }
             Action::SetNodeProviderId { .. } | Action::SetDrain { .. } | Action::Evict { .. } => {
@@ -185,7 +183,8 @@ impl Context {
     fn infra_cluster_for(
         &self,
         key: &NamespacedName,
-        (observed, action): (&Observed, &Action),
+        observed: &Observed,
+        action: &Action,
     ) -> Result<Arc<InfraCluster>, Error> {
         let infra = observed.infra.as_ref();
         let location = match action.machine() {
@@ -199,18 +198,19 @@ impl Context {
     async fn set_owner_finalizer(
         &self,
         key: &NamespacedName,
-        (observed, owner): (&Observed, &Owner),
+        observed: &Observed,
+        owner: &Owner,
         add: bool,
     ) -> Result<(), Error> {
         match owner {
             Owner::Cluster => {
                 let infra = infra_of(key, observed)?;
-                self.set_finalizer(key, infra, (names::CLUSTER_FINALIZER, add))
+                self.set_finalizer(key, infra, names::CLUSTER_FINALIZER, add)
                     .await
             }
             Owner::Machine(name) => {
                 let machine = machine_of(observed, name)?;
-                self.set_finalizer(key, machine, (names::MACHINE_FINALIZER, add))
+                self.set_finalizer(key, machine, names::MACHINE_FINALIZER, add)
                     .await
             }
         }
@@ -220,16 +220,15 @@ impl Context {
         &self,
         key: &NamespacedName,
         object: &K,
-        (set_owner_finalizer, add): (&str, bool),
+        finalizer: &str,
+        add: bool,
     ) -> Result<(), Error> {
         let api = self.local.api::<K>(&key.namespace);
         let written = if add {
-            self.writer
-                .add_finalizer(&api, object, set_owner_finalizer)
-                .await?
+            self.writer.add_finalizer(&api, object, finalizer).await?
         } else {
             self.writer
-                .remove_finalizer(&api, object, set_owner_finalizer)
+                .remove_finalizer(&api, object, finalizer)
                 .await?
         };
         let Some(written) = written else {
@@ -237,9 +236,9 @@ impl Context {
         };
         // Removing the last finalizer deletes the object.
         if !add && written.finalizers().is_empty() && written.meta().deletion_timestamp.is_some() {
-            self.ledger.removed(key, &written, monotonic());
+            self.expectations.removed(key, &written, monotonic());
         } else {
-            self.ledger.wrote(key, &written, monotonic());
+            self.expectations.wrote(key, &written, monotonic());
         }
         Ok(())
     }
@@ -258,7 +257,7 @@ impl Context {
         let version = secret
             .and_then(|secret| secret.resource_version())
             .unwrap_or_default();
-        let client = self.guests.client(key, (&name, &version)).await?;
+        let client = self.guests.client(key, &name, &version).await?;
         let guest = GuestApi {
             way: Connection::Client(client),
             calls: &self.guest_calls,
@@ -273,9 +272,9 @@ impl Context {
                     let refused = guest.evict(pod).await?;
                     match refused {
                         Some(reason) => state
-                            .refusals
+                            .denied_evictions
                             .insert(pod.uid.clone(), (monotonic(), reason)),
-                        None => state.refusals.remove(&pod.uid),
+                        None => state.denied_evictions.remove(&pod.uid),
                     };
                 }
                 Ok(())
@@ -358,10 +357,10 @@ mod tests {
         assert!(!record_rejection(
             &write,
             &Error::NotLeading,
-            &mut state.refused
+            &mut state.rejections
         ));
         let missing = Error::NoSecret("keys".to_owned());
-        assert!(record_rejection(&write, &missing, &mut state.refused));
-        assert!(state.refused["w"].1.contains("keys"));
+        assert!(record_rejection(&write, &missing, &mut state.rejections));
+        assert!(state.rejections["w"].1.contains("keys"));
     }
 }

@@ -8,7 +8,7 @@
 //!   a reconnect.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use guestcluster_foreign::capk::SecretReference;
@@ -23,6 +23,7 @@ use super::infra_cluster::InfraCluster;
 use crate::cache::capi_stores::{Queues, Watches};
 use crate::cache::sync::wait_for_sync;
 use crate::error::Error;
+use crate::mutex::lock;
 use crate::secrets::SecretReader;
 
 /// How often the cluster is probed and its Secret is re-read.
@@ -177,8 +178,7 @@ impl Monitor {
         let credentials = self.read().await?;
         let (client, namespace) = self.connect(&credentials).await?;
         let mut watches = Watches::new(&client, Some(&namespace), &self.queues);
-        let infra_cluster =
-            InfraCluster::external(&client, &namespace, (&mut watches, &self.writer));
+        let infra_cluster = InfraCluster::external(&client, &namespace, &mut watches, &self.writer);
         let infra_cluster = Arc::new(infra_cluster);
         // Probe first: a forbidden list returns an error, but a forbidden watch just never syncs.
         infra_cluster.probe().await?;
@@ -287,11 +287,6 @@ fn describe(error: &Error) -> String {
 fn text(data: &SecretData, key: &str) -> Option<String> {
     let text = std::str::from_utf8(data.get(key)?).ok()?.trim();
     (!text.is_empty()).then(|| text.to_owned())
-}
-
-/// Ignores poisoning: no update can be left half done.
-fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

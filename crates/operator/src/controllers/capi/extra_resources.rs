@@ -36,7 +36,8 @@ impl Context {
     pub(super) async fn delete_extra(
         &self,
         key: &NamespacedName,
-        (kind, target): (ExtraKind, &Target),
+        kind: ExtraKind,
+        target: &Target,
     ) -> Result<(), Error> {
         self.run_for_kind(key, kind, Operation::Delete(target))
             .await

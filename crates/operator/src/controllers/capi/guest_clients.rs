@@ -3,7 +3,7 @@
 //! Kubeconfigs are untrusted input: see [`guestcluster_shell::kubeconfig`].
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use guestcluster_bridge::capi::KUBECONFIG_KEY;
 use guestcluster_shell::{NamespacedName, kubeconfig};
@@ -11,6 +11,7 @@ use kube::Client;
 
 use crate::error::Error;
 use crate::guest::client_cache::bounded_client;
+use crate::mutex::lock;
 use crate::secrets::SecretReader;
 
 /// Caches each guest's client until its kubeconfig changes.
@@ -37,9 +38,10 @@ impl GuestClients {
     pub async fn client(
         &self,
         cluster: &NamespacedName,
-        (secret, version): (&str, &str),
+        secret: &str,
+        version: &str,
     ) -> Result<Client, Error> {
-        if let Some((cached_version, client)) = self.lock().get(cluster)
+        if let Some((cached_version, client)) = lock(&self.clients).get(cluster)
             && cached_version == version
         {
             return Ok(client.clone());
@@ -55,18 +57,12 @@ impl GuestClients {
             connection_error(format!("key {KUBECONFIG_KEY} is missing or not text"))
         })?;
         let client = connect(text).await.map_err(connection_error)?;
-        self.lock()
-            .insert(cluster.clone(), (version.to_owned(), client.clone()));
+        lock(&self.clients).insert(cluster.clone(), (version.to_owned(), client.clone()));
         Ok(client)
     }
 
     pub fn forget(&self, cluster: &NamespacedName) {
-        self.lock().remove(cluster);
-    }
-
-    /// Ignores poisoning: no update can be left half done.
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NamespacedName, (String, Client)>> {
-        self.clients.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.clients).remove(cluster);
     }
 }
 

@@ -43,11 +43,11 @@ impl<K> Namespaced for K where
 pub struct InfraCluster {
     client: Client,
     writer: Writer,
-    ledger: Expectations,
+    expectations: Expectations,
     /// Default namespace for VMs. `None` means the KubevirtMachine's namespace.
     pub namespace: Option<String>,
     pub vms: Store<VirtualMachine>,
-    pub instances: Store<VirtualMachineInstance>,
+    pub vmis: Store<VirtualMachineInstance>,
     /// Empty for external clusters.
     pub launchers: Store<LauncherPod>,
     pub services: Store<SlimService>,
@@ -65,42 +65,37 @@ impl std::fmt::Debug for InfraCluster {
 
 impl InfraCluster {
     /// Watches the management cluster.
-    pub fn local(
-        client: &Client,
-        stores: &Stores,
-        (watches, writer): (&mut Watches, &Writer),
-    ) -> Self {
+    pub fn local(client: &Client, stores: &Stores, watches: &mut Watches, writer: &Writer) -> Self {
         let launchers = watches.owned(|w| w.labels(names::MACHINE_NAME));
-        let shared = (launchers, stores.secrets.clone());
-        Self::new(client, (watches, writer), None, shared)
+        let secrets = stores.secrets.clone();
+        Self::new(client, watches, writer, None, launchers, secrets)
     }
 
     /// Watches one namespace of an external cluster, where RBAC may not allow listing Pods.
     pub fn external(
         client: &Client,
         namespace: &str,
-        (watches, writer): (&mut Watches, &Writer),
+        watches: &mut Watches,
+        writer: &Writer,
     ) -> Self {
         let secrets = watches.owned(|w| w.labels(names::CLUSTER_NAME));
-        let observed = (watches.empty_store(), secrets);
-        Self::new(
-            client,
-            (watches, writer),
-            Some(namespace.to_owned()),
-            observed,
-        )
+        let launchers = watches.empty_store();
+        let namespace = Some(namespace.to_owned());
+        Self::new(client, watches, writer, namespace, launchers, secrets)
     }
 
     fn new(
         client: &Client,
-        (watches, writer): (&mut Watches, &Writer),
+        watches: &mut Watches,
+        writer: &Writer,
         namespace: Option<String>,
-        (launchers, secrets): (Store<LauncherPod>, Store<PartialObjectMeta<Secret>>),
+        launchers: Store<LauncherPod>,
+        secrets: Store<PartialObjectMeta<Secret>>,
     ) -> Self {
         let vms = watches.owned(|w| w.labels(names::MACHINE_NAME));
         let vmis = watches.owned(|w| w.labels(names::MACHINE_NAME));
         let services = watches.owned(|w| w.labels(names::CLUSTER_NAME));
-        let ledger = Expectations::new()
+        let expectations = Expectations::new()
             .with(&vms)
             .with(&vmis)
             .with(&services)
@@ -108,10 +103,10 @@ impl InfraCluster {
         Self {
             client: client.clone(),
             writer: writer.clone(),
-            ledger,
+            expectations,
             namespace,
             vms,
-            instances: vmis,
+            vmis,
             launchers,
             services,
             secrets,
@@ -122,18 +117,18 @@ impl InfraCluster {
     /// Describes the first object of a Cluster that failed to deserialize.
     pub fn unreadable(&self, cluster: &NamespacedName) -> Option<String> {
         unreadable(&self.vms, cluster)
-            .or_else(|| unreadable(&self.instances, cluster))
+            .or_else(|| unreadable(&self.vmis, cluster))
             .or_else(|| unreadable(&self.launchers, cluster))
             .or_else(|| unreadable(&self.services, cluster))
     }
 
     /// Returns whether the stores lag behind our writes for a Cluster.
     pub fn is_behind(&self, key: &NamespacedName) -> bool {
-        is_behind(&self.ledger, key)
+        is_behind(&self.expectations, key)
     }
 
     pub fn forget(&self, key: &NamespacedName) {
-        self.ledger.forget(key);
+        self.expectations.forget(key);
     }
 
     /// Checks that the cluster is reachable and allows listing VirtualMachines.
@@ -148,10 +143,11 @@ impl InfraCluster {
     pub async fn apply<K: Namespaced, P: Serialize>(
         &self,
         key: &NamespacedName,
-        (namespace, body): (&str, &P),
+        namespace: &str,
+        body: &P,
     ) -> Result<(), Error> {
         let written = self.writer.apply(&self.api::<K>(namespace), body).await?;
-        self.ledger.wrote(key, &written, monotonic());
+        self.expectations.wrote(key, &written, monotonic());
         Ok(())
     }
 
@@ -159,10 +155,12 @@ impl InfraCluster {
     pub async fn create<K: Namespaced, P: Serialize>(
         &self,
         key: &NamespacedName,
-        (namespace, body): (&str, &P),
+        namespace: &str,
+        body: &P,
     ) -> Result<(), Error> {
         let created = self.writer.create(&self.api::<K>(namespace), body).await?;
-        self.ledger.wrote(key, &created.into_object(), monotonic());
+        self.expectations
+            .wrote(key, &created.into_object(), monotonic());
         Ok(())
     }
 
@@ -180,7 +178,7 @@ impl InfraCluster {
             propagation: PropagationPolicy::Foreground,
         };
         if let Deleted::Terminating(object) = self.writer.delete(&api, preconditions).await? {
-            self.ledger.wrote(key, object.as_ref(), monotonic());
+            self.expectations.wrote(key, object.as_ref(), monotonic());
         }
         Ok(())
     }

@@ -52,7 +52,7 @@ impl Context {
             self.observe_machine(object, cached, state)
         };
         let mut observed = Observed {
-            dialect: self.dialect,
+            dialect: self.schema,
             contract: self.contract,
             namespace: key.namespace.to_string(),
             name: key.name.to_string(),
@@ -62,7 +62,7 @@ impl Context {
                 .map(|object| (object.name_any(), machine(object)))
                 .collect(),
             emptied: self.hosts_in_maintenance(),
-            refused: state.refused.get("").map(refusal),
+            refused: state.rejections.get("").map(refusal),
             ..Observed::default()
         };
         if let Some(infra) = &infra {
@@ -144,8 +144,11 @@ impl Context {
             object: object.clone(),
             owner: owner.map(|owner| (*owner).clone()),
             place: infra_of(&cached.infra_cluster),
-            refused: state.refused.get(&object.name_any()).map(refusal),
-            restore_refused: state.restore_refused.get(&object.name_any()).map(refusal),
+            refused: state.rejections.get(&object.name_any()).map(refusal),
+            restore_refused: state
+                .restore_rejections
+                .get(&object.name_any())
+                .map(refusal),
             ..Machine::default()
         };
         let Ok(infra_cluster) = &cached.infra_cluster else {
@@ -153,7 +156,7 @@ impl Context {
         };
         let key = NamespacedName::new(machine.vm_namespace(), machine.name());
         machine.vm = infra_cluster.vms.get(&key).map(|vm| (*vm).clone());
-        machine.instance = infra_cluster.instances.get(&key).map(|vmi| (*vmi).clone());
+        machine.instance = infra_cluster.vmis.get(&key).map(|vmi| (*vmi).clone());
         machine.launcher = cached.launcher(&key);
         machine.user_data = cached.user_data(infra_cluster, &machine);
         machine
@@ -215,7 +218,7 @@ impl Context {
             return result.clone();
         }
         let version = secret.resource_version().unwrap_or_default();
-        let result = match self.guests.client(key, (&name, &version)).await {
+        let result = match self.guests.client(key, &name, &version).await {
             Ok(client) => {
                 let guest = GuestApi {
                     way: Connection::Client(client),
@@ -235,7 +238,7 @@ impl Context {
         };
         if let Probe::Known(guest) = &mut result {
             for pod in guest.pods.values_mut().flatten() {
-                let refusal = state.refusals.get(&pod.uid);
+                let refusal = state.denied_evictions.get(&pod.uid);
                 pod.refused = refusal.map(|(_, reason)| reason.clone());
                 pod.due = refusal
                     .is_none_or(|(at, _)| time.saturating_duration_since(*at) >= EVICTION_RETRY);
@@ -300,7 +303,7 @@ impl ClusterObjects {
     /// Finds a machine's user-data Secret by label, or by name if CAPK created it.
     fn user_data(&self, infra_cluster: &InfraCluster, machine: &Machine) -> Option<UserData> {
         let namespace = machine.vm_namespace();
-        let mut labelled = Self::for_machine(&self.secrets, (namespace, machine.name()));
+        let mut labelled = Self::for_machine(&self.secrets, namespace, machine.name());
         let by_name = || {
             let owner = machine.owner.as_ref()?;
             let bootstrap = owner.spec.bootstrap.data_secret_name.as_deref()?;
@@ -314,7 +317,8 @@ impl ClusterObjects {
     /// Selects the objects labelled with the machine in its VM's namespace.
     fn for_machine<'a, K: Resource>(
         all: &'a BTreeMap<(String, String), Arc<K>>,
-        (namespace, machine): (&'a str, &'a str),
+        namespace: &'a str,
+        machine: &'a str,
     ) -> impl Iterator<Item = &'a Arc<K>> {
         all.values().filter(move |object| {
             object.meta().namespace.as_deref() == Some(namespace)
@@ -324,7 +328,7 @@ impl ClusterObjects {
 
     /// Returns the machine's newest launcher Pod.
     fn launcher(&self, key: &NamespacedName) -> Option<LauncherPod> {
-        let pods = Self::for_machine(&self.pods, (&key.namespace, &key.name));
+        let pods = Self::for_machine(&self.pods, &key.namespace, &key.name);
         let newest = pods.max_by_key(|pod| pod.metadata.creation_timestamp.clone());
         newest.map(|pod| (**pod).clone())
     }

@@ -25,7 +25,7 @@ impl Context {
         let call = format!("remove {} from the status of {name}", fields.join(" and "));
         let request = api.patch_status(name, &params, &patch);
         let written = self.status_writer.with_timeout(call, request).await?;
-        self.ledger.wrote(key, &written, monotonic());
+        self.expectations.wrote(key, &written, monotonic());
         Ok(())
     }
 
@@ -34,10 +34,11 @@ impl Context {
         &self,
         key: &NamespacedName,
         object: &K,
-        (annotation, value): (&str, &str),
+        annotation: &str,
+        value: &str,
     ) -> Result<(), Error> {
         let patch = json!({ "metadata": { "annotations": { annotation: value } } });
-        self.merge_patch(key, object, (annotation, patch)).await
+        self.merge_patch(key, object, annotation, patch).await
     }
 
     /// Sets a spec field, with a UID precondition. The spec need not exist.
@@ -45,17 +46,19 @@ impl Context {
         &self,
         key: &NamespacedName,
         object: &K,
-        (field, value): (&str, Value),
+        field: &str,
+        value: Value,
     ) -> Result<(), Error> {
         let patch = json!({ "spec": { field: value } });
-        self.merge_patch(key, object, (field, patch)).await
+        self.merge_patch(key, object, field, patch).await
     }
 
     pub(super) async fn merge_patch<K: Namespaced>(
         &self,
         key: &NamespacedName,
         object: &K,
-        (field, mut patch): (&str, Value),
+        field: &str,
+        mut patch: Value,
     ) -> Result<(), Error> {
         let name = object.meta().name.as_deref().unwrap_or_default();
         patch["metadata"]["uid"] = json!(object.meta().uid);
@@ -64,7 +67,7 @@ impl Context {
         let request = api.patch(name, &params, &patch);
         let call = format!("set {field} of {name}");
         let written = self.writer.with_timeout(call, request).await?;
-        self.ledger.wrote(key, &written, monotonic());
+        self.expectations.wrote(key, &written, monotonic());
         Ok(())
     }
 }

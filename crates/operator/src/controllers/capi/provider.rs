@@ -1,6 +1,6 @@
 //! Starts the provider's watches, reconcile loops and health checks.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use guestcluster_api::HostMaintenance;
@@ -16,7 +16,7 @@ use guestcluster_shell::store::Store;
 use kube::Client;
 use tracing::{info, warn};
 
-use super::templates::dialects;
+use super::templates::discover_schemas;
 use super::{
     CapkDetector, ClusterStates, Context, ExternalClusters, GuestClients, InfraCluster, Queues,
     Stores,
@@ -26,6 +26,7 @@ use crate::cache::capi_stores::Watches;
 use crate::cache::sync::wait_for_sync;
 use crate::controllers::leader::Leader;
 use crate::controllers::{DEBOUNCE, STALL_TIMEOUT};
+use crate::mutex::lock;
 use crate::n_plus_one::Analyzer;
 use crate::secrets::SecretReader;
 
@@ -62,7 +63,7 @@ struct NotReadyReason(Arc<Mutex<Option<String>>>);
 
 impl NotReadyReason {
     fn set(&self, reason: Option<&str>) {
-        let mut current = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = lock(&self.0);
         if current.as_deref() == reason {
             return;
         }
@@ -73,10 +74,7 @@ impl NotReadyReason {
     }
 
     fn get(&self) -> Option<String> {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        lock(&self.0).clone()
     }
 }
 
@@ -90,22 +88,22 @@ pub async fn serve(config: ProviderConfig, health: &Health, shutdown: &Shutdown)
             .or_else(|| detector.blocker())
             .map_or(Ok(()), Err)
     });
-    let (dialect, contract) = tokio::select! {
+    let (schema, contract) = tokio::select! {
         found = wait_for_crds(&config, &not_ready) => found,
         _ = shutdown.requested() => return,
     };
-    info!(schema = ?dialect, ?contract, "serving Cluster API");
+    info!(?schema, ?contract, "serving Cluster API");
     let watch = capk.clone().watch(config.client.clone());
     let queues = Queues::new(DEBOUNCE);
     let [writer, status_writer, guest_calls] = config.writers;
     let mut watches = Watches::new(&config.client, None, &queues);
     let stores = Stores::new(&mut watches);
-    let local = InfraCluster::local(&config.client, &stores, (&mut watches, &writer));
+    let local = InfraCluster::local(&config.client, &stores, &mut watches, &writer);
     let context = Context {
-        dialect,
+        schema,
         contract,
         queue: queues.clusters.clone(),
-        ledger: stores.ledger(),
+        expectations: stores.expectations(),
         stores,
         local: Arc::new(local),
         external: ExternalClusters::new(config.secrets.clone(), writer.clone(), queues.clone()),
@@ -130,7 +128,7 @@ pub async fn serve(config: ProviderConfig, health: &Health, shutdown: &Shutdown)
         config.bridged.set_synced(Caches {
             stores: context.stores.clone(),
             vms: context.local.vms.clone(),
-            vmis: context.local.instances.clone(),
+            vmis: context.local.vmis.clone(),
             launchers: context.local.launchers.clone(),
             queue: queues.clusters.clone(),
             capk: context.capk.clone(),
@@ -148,7 +146,7 @@ pub async fn serve(config: ProviderConfig, health: &Health, shutdown: &Shutdown)
 /// Waits for the CAPK CRDs and returns their schema and contract versions.
 async fn wait_for_crds(config: &ProviderConfig, not_ready: &NotReadyReason) -> (Schema, Schema) {
     loop {
-        let found = dialects(&config.client).await;
+        let found = discover_schemas(&config.client).await;
         if let Ok(found) = &found {
             config.bridged.set_expected(found.is_ok());
         }

@@ -1,7 +1,7 @@
 //! In-memory state of each Cluster. It is safe to lose on restart.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use guestcluster_bridge::serve::{Action, Guest};
 use guestcluster_planner::observed::Probe;
@@ -9,6 +9,7 @@ use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::Instant;
 
 use super::lookups::Lookups;
+use crate::mutex::lock;
 
 /// When each status write was first postponed, by machine. `None` is the KubevirtCluster.
 pub type PendingStatus = BTreeMap<Option<String>, Instant>;
@@ -18,13 +19,13 @@ pub struct ClusterState {
     /// The last guest probe.
     pub guest: Option<(Instant, Probe<Guest>)>,
     /// Time and reason, by Pod UID.
-    pub refusals: BTreeMap<String, (Instant, String)>,
-    pub untold: PendingStatus,
-    pub done: Vec<Action>,
+    pub denied_evictions: BTreeMap<String, (Instant, String)>,
+    pub pending_status: PendingStatus,
+    pub last_actions: Vec<Action>,
     /// The last rejected VM or user-data write, by machine. The empty key is the Service.
-    pub refused: BTreeMap<String, (Instant, String)>,
+    pub rejections: BTreeMap<String, (Instant, String)>,
     /// When and why the user-data Secret of an existing VM could not be restored, by machine.
-    pub restore_refused: BTreeMap<String, (Instant, String)>,
+    pub restore_rejections: BTreeMap<String, (Instant, String)>,
     /// Cached reads, by machine.
     pub lookups: BTreeMap<String, Lookups>,
 }
@@ -35,12 +36,10 @@ pub struct ClusterStates(Mutex<BTreeMap<NamespacedName, ClusterState>>);
 impl ClusterStates {
     /// Takes a Cluster's state for the duration of one reconcile.
     pub fn take(&self, key: &NamespacedName) -> ClusterState {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        all.remove(key).unwrap_or_default()
+        lock(&self.0).remove(key).unwrap_or_default()
     }
 
     pub fn put(&self, key: &NamespacedName, state: ClusterState) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        all.insert(key.clone(), state);
+        lock(&self.0).insert(key.clone(), state);
     }
 }

@@ -4,24 +4,23 @@ use guestcluster_bridge::capi as names;
 use guestcluster_bridge::serve::{Schema, capacity};
 use guestcluster_foreign::capk::{KubevirtMachineTemplate, KubevirtMachineTemplateStatus};
 use guestcluster_shell::NamespacedName;
-use guestcluster_shell::clock::monotonic;
 use guestcluster_shell::queue::Requeue;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::{Api, Client, ResourceExt};
 
-use super::{CAPK_RETRY, Context, WRITE_TIMEOUT};
+use super::{CAPK_RETRY, Context};
 use crate::error::Error;
 
 /// The Cluster API version that the operator reads.
 const CORE_VERSION: &str = "v1beta2";
 
 /// The schema and the declared contract of the KubevirtMachine CRD.
-type Dialects = (Schema, Schema);
+type Schemas = (Schema, Schema);
 
 /// Reads the CRDs. The inner error names what must be installed first.
-pub(super) async fn dialects(
+pub(super) async fn discover_schemas(
     client: &Client,
-) -> Result<Result<Dialects, &'static str>, kube::Error> {
+) -> Result<Result<Schemas, &'static str>, kube::Error> {
     let crds = Api::<CustomResourceDefinition>::all(client.clone());
     let machines = format!("kubevirtmachines.{}", names::INFRASTRUCTURE);
     let clusters = format!("clusters.{}", names::CORE);
@@ -42,7 +41,7 @@ fn contract(crd: &CustomResourceDefinition) -> Schema {
 fn check_crds(
     machines: Option<&CustomResourceDefinition>,
     clusters: Option<&CustomResourceDefinition>,
-) -> Result<Dialects, &'static str> {
+) -> Result<Schemas, &'static str> {
     let clusters = clusters.ok_or("Cluster API is not installed: install release 1.11 or later")?;
     let mut versions = clusters.spec.versions.iter();
     if !versions.any(|version| version.served && version.name == CORE_VERSION) {
@@ -87,15 +86,13 @@ impl Context {
             return Ok(Requeue::Gone);
         };
         // The v1beta1 schema has no capacity field.
-        if self.dialect == Schema::V1Beta1 {
+        if self.schema == Schema::V1Beta1 {
             return Ok(Requeue::OnChange);
         }
         if self.capk.blocker().is_some() {
             return Ok(Requeue::After(CAPK_RETRY));
         }
-        if !self.leader.allows(monotonic(), WRITE_TIMEOUT) {
-            return Err(Error::NotLeading);
-        }
+        self.leader.check()?;
         let machine = &template.spec.template.spec.virtual_machine_template.spec;
         let status = KubevirtMachineTemplateStatus {
             capacity: capacity::of_machine(machine),

@@ -27,9 +27,10 @@ impl Context {
     pub(super) async fn write_user_data(
         &self,
         key: &NamespacedName,
-        (infra_cluster, action): (&InfraCluster, &Action),
+        infra_cluster: &InfraCluster,
+        action: &Action,
     ) -> Result<(), Error> {
-        let (namespace, body) = match action {
+        let (namespace, (metadata, data)) = match action {
             Action::WriteUserData {
                 machine,
                 namespace,
@@ -37,9 +38,8 @@ impl Context {
                 ssh_keys,
             } => {
                 let keys = ssh_keys.as_deref();
-                let location = (machine.as_str(), namespace.as_str());
                 let parts = self
-                    .initial_user_data(key, location, (bootstrap, keys))
+                    .initial_user_data(key, machine, namespace, bootstrap, keys)
                     .await?;
                 (namespace, parts)
             }
@@ -49,7 +49,7 @@ impl Context {
                 joined,
                 address,
             } => {
-                let mut parts = scrubbed_user_data(key, infra_cluster, (machine, secret)).await?;
+                let mut parts = scrubbed_user_data(key, infra_cluster, machine, secret).await?;
                 let annotations = &mut parts.0["annotations"];
                 annotations[names::JOINED] = json!(joined);
                 if let Some(address) = address {
@@ -59,11 +59,9 @@ impl Context {
             }
             _ => return Ok(()),
         };
-        let (metadata, data) = body;
         let body = secret_body(metadata, names::SECRET_TYPE, &data);
-        let placed = (namespace.as_str(), &body);
         infra_cluster
-            .apply::<PartialObjectMeta<Secret>, _>(key, placed)
+            .apply::<PartialObjectMeta<Secret>, _>(key, namespace, &body)
             .await
     }
 
@@ -71,27 +69,27 @@ impl Context {
     async fn initial_user_data(
         &self,
         key: &NamespacedName,
-        (machine, namespace): (&str, &str),
-        (bootstrap, ssh_keys): (&str, Option<&str>),
+        machine: &str,
+        namespace: &str,
+        bootstrap: &str,
+        ssh_keys: Option<&str>,
     ) -> Result<(Value, SecretData), Error> {
         let data = self.secrets.read(&key.namespace, bootstrap).await?;
-        let document = user_data::with_unpinned_mac(entry(&data, (bootstrap, BOOTSTRAP_DATA_KEY))?);
+        let document = user_data::with_unpinned_mac(entry(&data, bootstrap, BOOTSTRAP_DATA_KEY)?);
         let document = match ssh_keys {
             None => document,
             Some(name) => {
                 let keys = self.secrets.read(&key.namespace, name).await?;
-                let public =
-                    String::from_utf8_lossy(entry(&keys, (name, PUBLIC_KEY))?).into_owned();
+                let public = String::from_utf8_lossy(entry(&keys, name, PUBLIC_KEY)?).into_owned();
                 user_data::with_user(&document, &public)
                     .map_err(|error| render_error(machine, &error))?
             }
         };
         let secret = NamespacedName::new(&key.namespace, bootstrap);
         let copied = self.stores.secrets.get(&secret);
-        let copied = copied
+        let mut merged = copied
             .map(|secret| secret.labels().clone())
             .unwrap_or_default();
-        let mut merged = copied;
         merged.extend(machine_labels(key, machine));
         let metadata = json!({
             "name": names::user_data_secret(bootstrap), "namespace": namespace, "labels": merged,
@@ -104,13 +102,14 @@ impl Context {
 async fn scrubbed_user_data(
     key: &NamespacedName,
     infra_cluster: &InfraCluster,
-    (machine, secret): (&str, &Target),
+    machine: &str,
+    secret: &Target,
 ) -> Result<(Value, SecretData), Error> {
     let data = infra_cluster
         .reader
         .read(&secret.namespace, &secret.name)
         .await?;
-    let document = entry(&data, (&secret.name, USER_DATA_KEY))?;
+    let document = entry(&data, &secret.name, USER_DATA_KEY)?;
     let document = user_data::scrubbed(document).map_err(|error| render_error(machine, &error))?;
     let name = NamespacedName::new(&secret.namespace, &secret.name);
     let live = infra_cluster.secrets.get(&name);
@@ -137,7 +136,7 @@ fn machine_labels(key: &NamespacedName, machine: &str) -> [(String, String); 3] 
     .map(|(label, value)| (label.to_owned(), value.to_owned()))
 }
 
-fn entry<'a>(data: &'a SecretData, (secret, key): (&str, &str)) -> Result<&'a [u8], Error> {
+fn entry<'a>(data: &'a SecretData, secret: &str, key: &str) -> Result<&'a [u8], Error> {
     let missing = || Error::Gone(format!("Secret {secret} has no key {key}"));
     data.get(key).ok_or_else(missing)
 }

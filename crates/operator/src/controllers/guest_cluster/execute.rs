@@ -23,12 +23,10 @@ use tracing::warn;
 use super::observe::api_client_key;
 use super::{Context, Reconcile};
 use crate::controllers::guest_cluster::state::ClusterState;
+use crate::controllers::leader::WRITE_TIMEOUT;
 use crate::error::Error;
 use crate::guest::api::GuestApi;
 use machine_config::configuration;
-
-/// Timeout for all calls of one action. A healthy leader always has more time left on its Lease.
-pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// How long to wait for a service account key before yielding to other clusters.
 const KEY_TIMEOUT: Duration = Duration::from_millis(250);
@@ -130,11 +128,11 @@ impl Context {
         };
         let started = monotonic();
         let result = if self.leader.allows(started, WRITE_TIMEOUT) {
-            let future = Box::pin(self.execute_action(reconcile, action, (key, state)));
+            let future = Box::pin(self.execute_action(reconcile, action, key, state));
             match tokio::time::timeout(WRITE_TIMEOUT, future).await {
                 Ok(result) => result,
                 Err(_elapsed) => {
-                    let call = format!("{} {}", action.kind(), action.subject());
+                    let call = format!("write {}", action.subject());
                     Err(CallError::Timeout {
                         call,
                         limit: WRITE_TIMEOUT,
@@ -159,7 +157,8 @@ impl Context {
         &self,
         reconcile: &Reconcile<'_>,
         action: &Action,
-        (key, state): (Option<ServiceAccountKeys>, &mut ClusterState),
+        key: Option<ServiceAccountKeys>,
+        state: &mut ClusterState,
     ) -> Result<(), Error> {
         match action {
             Action::AddFinalizer => self.add_finalizer(reconcile).await,
@@ -176,13 +175,13 @@ impl Context {
             Action::MintAuthority {
                 authority: ca,
                 metadata,
-            } => self.create_ca(reconcile, (*ca, key), metadata).await,
+            } => self.create_ca(reconcile, *ca, key, metadata).await,
             Action::MintKubeconfig {
                 endpoint,
                 metadata,
                 former: previous,
             } => {
-                self.issue_kubeconfig(reconcile, (endpoint, previous.as_ref()), metadata)
+                self.issue_kubeconfig(reconcile, endpoint, previous.as_ref(), metadata)
                     .await
             }
             Action::Create(object) => self.create(reconcile, object).await,
@@ -193,7 +192,7 @@ impl Context {
                 role,
                 secret,
             } => {
-                self.scrub_user_data(reconcile, (machine, *role), secret)
+                self.scrub_user_data(reconcile, machine, *role, secret)
                     .await
             }
             Action::Delete { object, why: _ } => self.delete(reconcile, object).await,

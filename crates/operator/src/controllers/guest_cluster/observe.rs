@@ -60,7 +60,7 @@ fn from_stores(stores: &Stores, scope: &Scope<'_>) -> Observed {
     let launchers = launchers(stores, key, uid);
     let vmi = |vmi: &VirtualMachineInstance| {
         let pods = launchers.get(&vmi.name_any());
-        convert::instance(vmi, pods.and_then(|pods| launcher_of(vmi, pods)))
+        convert::to_vmi(vmi, pods.and_then(|pods| launcher_of(vmi, pods)))
     };
     let mut disks = convert::by_name(&of_cluster(&stores.disks, key, uid), convert::disk);
     for name in render::golden_names(scope.desired) {

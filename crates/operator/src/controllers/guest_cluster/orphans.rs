@@ -5,13 +5,11 @@ use guestcluster_api::{GuestCluster, labels, names};
 use guestcluster_foreign::kubevirt::MigrationPolicy;
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::apply::Target;
-use guestcluster_shell::clock::monotonic;
 use kube::api::PropagationPolicy;
 use kube::{Api, ResourceExt};
 use tracing::info;
 
 use super::Context;
-use super::execute::WRITE_TIMEOUT;
 use crate::cache::stores::cluster_of;
 use crate::error::Error;
 
@@ -47,9 +45,7 @@ impl Context {
         if live.is_some_and(|live| live.metadata.uid.as_deref() == Some(owner_uid)) {
             return Ok(false);
         }
-        if !self.leader.allows(monotonic(), WRITE_TIMEOUT) {
-            return Err(Error::NotLeading);
-        }
+        self.leader.check()?;
         let name = policy.name_any();
         let target = Target {
             name: &name,

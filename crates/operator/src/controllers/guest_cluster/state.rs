@@ -1,12 +1,14 @@
 //! In-memory state of each GuestCluster, such as probe results. It is safe to lose on restart.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use guestcluster_planner::observed::{Certificate, Etcd, Guest, GuestPod, Probe};
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::Instant;
+
+use crate::mutex::lock;
 
 /// How long a name conflict is cached before the create is retried.
 const NAME_CONFLICT_TTL: Duration = Duration::from_secs(30);
@@ -168,17 +170,20 @@ struct Shared {
 impl ClusterStates {
     /// Takes a cluster's state for one reconcile. If that is cancelled, the state is rebuilt.
     pub fn take(&self, cluster: &NamespacedName) -> ClusterState {
-        self.lock().states.remove(cluster).unwrap_or_default()
+        lock(&self.shared)
+            .states
+            .remove(cluster)
+            .unwrap_or_default()
     }
 
     /// Stores the state after a reconcile.
     pub fn put(&self, cluster: &NamespacedName, state: ClusterState) {
-        self.lock().states.insert(cluster.clone(), state);
+        lock(&self.shared).states.insert(cluster.clone(), state);
     }
 
     /// Drops the state of a deleted cluster.
     pub fn forget(&self, cluster: &NamespacedName) {
-        let mut shared = self.lock();
+        let mut shared = lock(&self.shared);
         shared.states.remove(cluster);
         shared.stale.remove(cluster);
         shared.settled.remove(cluster);
@@ -186,17 +191,17 @@ impl ClusterStates {
 
     /// Marks a cluster's probe results as stale.
     pub fn invalidate(&self, cluster: &NamespacedName) {
-        self.lock().stale.insert(cluster.clone());
+        lock(&self.shared).stale.insert(cluster.clone());
     }
 
     /// Returns and clears the stale flag.
     pub fn take_stale(&self, cluster: &NamespacedName) -> bool {
-        self.lock().stale.remove(cluster)
+        lock(&self.shared).stale.remove(cluster)
     }
 
     /// Records whether a cluster has no work in progress.
     pub fn set_settled(&self, cluster: &NamespacedName, settled: bool) {
-        let mut shared = self.lock();
+        let mut shared = lock(&self.shared);
         if settled {
             shared.settled.insert(cluster.clone());
         } else {
@@ -206,12 +211,7 @@ impl ClusterStates {
 
     /// Returns whether a cluster has no work in progress.
     pub fn is_settled(&self, cluster: &NamespacedName) -> bool {
-        self.lock().settled.contains(cluster)
-    }
-
-    /// Ignores poisoning: no update can be left half done.
-    fn lock(&self) -> MutexGuard<'_, Shared> {
-        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.shared).settled.contains(cluster)
     }
 }
 

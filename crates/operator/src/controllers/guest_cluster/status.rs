@@ -9,13 +9,12 @@ use std::time::Duration;
 
 use guestcluster_api::{ConditionType, GuestCluster, GuestClusterStatus, labels};
 use guestcluster_planner::Action;
-use guestcluster_shell::NamespacedName;
 use guestcluster_shell::apply::{StatusWrite, TIMESTAMP_FIELDS, equal_ignoring};
 use guestcluster_shell::clock::monotonic;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::{Api, ResourceExt};
 
-use super::execute::{Execution, WRITE_TIMEOUT};
+use super::execute::Execution;
 use super::observe::Scope;
 use super::{Context, Reconcile};
 use crate::controllers::guest_cluster::state::ClusterState;
@@ -73,31 +72,30 @@ impl Context {
             before.is_some_and(|before| counts_remediation(before, reconcile.status));
         let requeues_now =
             !execution.actions.is_empty() && execution.outcome.is_ok() && !must_persist;
-        self.report_status(reconcile.scope, reconcile.status, (state, requeues_now))
+        self.report_status(reconcile.scope, reconcile.status, state, requeues_now)
             .await
     }
 
     /// Writes the status of a cluster with an invalid spec.
     pub(super) async fn report_invalid(
         &self,
-        key: &NamespacedName,
-        cluster: &GuestCluster,
+        scope: &Scope<'_>,
         status: &GuestClusterStatus,
         state: &mut ClusterState,
-    ) -> Result<Option<Duration>, Error> {
-        if decide(cluster, status, None)? == Decision::Skip {
-            return Ok(None);
+    ) -> Result<(), Error> {
+        if decide(scope.cluster, status, None)? != Decision::Skip {
+            self.write_status(scope, status, state).await?;
+            self.publish_transitions(scope.cluster, status).await;
         }
-        self.write(key, cluster, (status, state)).await?;
-        self.publish_transitions(cluster, status).await;
-        Ok(None)
+        Ok(())
     }
 
     async fn report_status(
         &self,
         scope: &Scope<'_>,
         status: &GuestClusterStatus,
-        (state, requeues_now): (&mut ClusterState, bool),
+        state: &mut ClusterState,
+        requeues_now: bool,
     ) -> Result<Option<Duration>, Error> {
         let age = state
             .status_written
@@ -123,19 +121,8 @@ impl Context {
         status: &GuestClusterStatus,
         state: &mut ClusterState,
     ) -> Result<(), Error> {
-        self.write(scope.key, scope.cluster, (status, state)).await
-    }
-
-    async fn write(
-        &self,
-        key: &NamespacedName,
-        cluster: &GuestCluster,
-        (status, state): (&GuestClusterStatus, &mut ClusterState),
-    ) -> Result<(), Error> {
-        let time = monotonic();
-        if !self.leader.allows(time, WRITE_TIMEOUT) {
-            return Err(Error::NotLeading);
-        }
+        let (key, cluster, time) = (scope.key, scope.cluster, monotonic());
+        self.leader.check()?;
         let api = Api::<GuestCluster>::namespaced(self.client.clone(), &key.namespace);
         if let StatusWrite::Written(written) = self
             .status_writer
@@ -272,15 +259,15 @@ mod tests {
     }
 
     #[rstest]
-    #[case::a_remediation(
+    #[case::remediation(
         with(|s| s.control_plane.last_repair = Some(Time(Timestamp::UNIX_EPOCH))),
         Decision::Write
     )]
-    #[case::the_same_at_another_time(status("False", 99), Decision::Skip)]
-    #[case::the_guest_is_ready(status("True", 0), Decision::Write)]
-    #[case::the_guest_has_answered(with(|s| s.initialised = true), Decision::Write)]
-    #[case::an_ordinal_was_given(with(|s| s.control_plane.last_ordinal = 1), Decision::Write)]
-    #[case::another_count(
+    #[case::timestamp_only(status("False", 99), Decision::Skip)]
+    #[case::became_ready(status("True", 0), Decision::Write)]
+    #[case::initialised(with(|s| s.initialised = true), Decision::Write)]
+    #[case::new_ordinal(with(|s| s.control_plane.last_ordinal = 1), Decision::Write)]
+    #[case::ready_count(
         with(|s| s.control_plane.ready = 1),
         Decision::Postpone(Duration::from_secs(9))
     )]
@@ -304,10 +291,10 @@ mod tests {
     }
 
     #[rstest]
-    #[case::it_goes_on(paused(2, 1), paused(2, 0), Decision::Skip)]
-    #[case::it_begins(with(|s| s.observed_generation = Some(1)), paused(2, 1), Decision::Write)]
-    #[case::the_specification_changes(paused(2, 1), paused(3, 1), Decision::Write)]
-    #[case::it_ends(paused(2, 1), with(|s| s.observed_generation = Some(3)), Decision::Write)]
+    #[case::still_paused(paused(2, 1), paused(2, 0), Decision::Skip)]
+    #[case::newly_paused(with(|s| s.observed_generation = Some(1)), paused(2, 1), Decision::Write)]
+    #[case::spec_changed(paused(2, 1), paused(3, 1), Decision::Write)]
+    #[case::resumed(paused(2, 1), with(|s| s.observed_generation = Some(3)), Decision::Write)]
     fn skips_writes_while_paused(
         #[case] before: GuestClusterStatus,
         #[case] after: GuestClusterStatus,

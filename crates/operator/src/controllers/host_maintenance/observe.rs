@@ -17,9 +17,11 @@ use crate::cache::stores::{Stores, cluster_of};
 const LAUNCHER_PREFIX: &str = "virt-launcher-";
 
 pub(super) fn observe(
-    (stores, capi): (&Stores, &CapiMachines),
+    stores: &Stores,
+    capi: &CapiMachines,
     analysis: Feasibility,
-    (object, request): (&HostMaintenance, &Request),
+    object: &HostMaintenance,
+    request: &Request,
 ) -> Observed {
     let host = &*request.host;
     let node = stores.hosts.get(&NamespacedName::new("", host));
@@ -30,8 +32,8 @@ pub(super) fn observe(
             cordoned_by: cordoned_by(&node),
         }),
         before: older_maintenance(stores, object),
-        machines: host_machines((stores, capi), object, host),
-        foreign: count_unmanaged_vms((stores, capi), host),
+        machines: host_machines(stores, capi, object, host),
+        foreign: count_unmanaged_vms(stores, capi, host),
         foresight: analysis,
     }
 }
@@ -62,7 +64,8 @@ fn older_maintenance(stores: &Stores, object: &HostMaintenance) -> Option<String
 
 /// Returns the machines with a launcher Pod on the host, plus those listed in status.
 fn host_machines(
-    (stores, capi): (&Stores, &CapiMachines),
+    stores: &Stores,
+    capi: &CapiMachines,
     object: &HostMaintenance,
     host: &str,
 ) -> Vec<HostedMachine> {
@@ -83,7 +86,7 @@ fn host_machines(
         let launcher = on_host.contains(&(guest.clone(), name.clone()));
         let found = capi.get(&guest, &name);
         let found = found.unwrap_or_else(|| guest_cluster_machine(stores, &guest, &name));
-        host_machine((&guest, name), found, launcher)
+        host_machine(&guest, name, found, launcher)
     };
     all.into_iter().map(convert).collect()
 }
@@ -115,7 +118,8 @@ fn guest_cluster_machine(stores: &Stores, guest: &NamespacedName, name: &str) ->
 }
 
 fn host_machine(
-    (guest, name): (&NamespacedName, String),
+    guest: &NamespacedName,
+    name: String,
     view: MachineView,
     launcher: bool,
 ) -> HostedMachine {
@@ -140,7 +144,7 @@ fn host_machine(
 }
 
 /// Counts the host's VMs that belong to no guest. Matches Pod names, as labels are not cached.
-fn count_unmanaged_vms((stores, capi): (&Stores, &CapiMachines), host: &str) -> usize {
+fn count_unmanaged_vms(stores: &Stores, capi: &CapiMachines, host: &str) -> usize {
     let capi = capi.launchers_on(host);
     stores.host_pods.fold(0, |count, pod| {
         let is_ours = pod.labels().contains_key(labels::MACHINE)

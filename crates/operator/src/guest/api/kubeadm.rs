@@ -4,7 +4,7 @@ use guestcluster_api::labels;
 use guestcluster_planner::{Desired, render};
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment};
 use k8s_openapi::api::core::v1::{ConfigMap, PodTemplateSpec};
-use kube::api::{Patch, PatchParams};
+use kube::api::{ObjectMeta, Patch, PatchParams};
 use kube::core::PartialObjectMeta;
 use kube::{Api, Client, ResourceExt};
 use serde_json::{Value, json};
@@ -43,10 +43,8 @@ impl GuestApi<'_> {
 
     /// Writes the ClusterConfiguration that control-plane joins read.
     pub async fn write_configuration(&self, digest: &str, text: &str) -> Result<(), Error> {
-        let map = json!({
-            "metadata": { "annotations": { render::RENDER: digest } },
-            "data": { "ClusterConfiguration": text },
-        });
+        let mut map = kubeadm_config(render::RENDER, digest);
+        map.data = Some([("ClusterConfiguration".to_owned(), text.to_owned())].into());
         self.apply_configuration(labels::managers::GUEST, map).await
     }
 
@@ -79,8 +77,7 @@ impl GuestApi<'_> {
         let proxy = self.calls.read(&proxies, "kube-proxy").await;
         if let Some(proxy) = proxy.map_err(Error::Guest)? {
             let template = proxy.spec.map(|spec| spec.template);
-            if let Some(patch) = image_patch(template.as_ref(), ("kube-proxy", version), repository)
-            {
+            if let Some(patch) = image_patch(template.as_ref(), "kube-proxy", version, repository) {
                 let patched = self.calls.patch(&proxies, "kube-proxy", patch).await;
                 patched.map_err(Error::Guest)?;
             }
@@ -92,21 +89,18 @@ impl GuestApi<'_> {
         let server = self.calls.read(&servers, "coredns").await;
         if let (Some((_, tag)), Some(server)) = (core_dns, server.map_err(Error::Guest)?) {
             let template = server.spec.map(|spec| spec.template);
-            if let Some(patch) = image_patch(template.as_ref(), ("coredns", tag), repository) {
+            if let Some(patch) = image_patch(template.as_ref(), "coredns", tag, repository) {
                 let patched = self.calls.patch(&servers, "coredns", patch).await;
                 patched.map_err(Error::Guest)?;
             }
         }
-        let map = json!({ "metadata": { "annotations": { labels::ADDONS: revision } } });
+        let map = kubeadm_config(labels::ADDONS, revision);
         self.apply_configuration(labels::managers::GUEST_ADDONS, map)
             .await
     }
 
-    async fn apply_configuration(&self, manager: &str, mut map: Value) -> Result<(), Error> {
+    async fn apply_configuration(&self, manager: &str, map: ConfigMap) -> Result<(), Error> {
         let api = Api::<PartialObjectMeta<ConfigMap>>::namespaced(self.client().await?, NAMESPACE);
-        map["apiVersion"] = json!("v1");
-        map["kind"] = json!("ConfigMap");
-        map["metadata"]["name"] = json!(KUBEADM_CONFIG);
         let params = PatchParams::apply(manager).force();
         let patch = Patch::Apply(&map);
         let call = format!("apply {KUBEADM_CONFIG}");
@@ -117,10 +111,22 @@ impl GuestApi<'_> {
     }
 }
 
+fn kubeadm_config(annotation: &str, value: &str) -> ConfigMap {
+    ConfigMap {
+        metadata: ObjectMeta {
+            name: Some(KUBEADM_CONFIG.to_owned()),
+            annotations: Some([(annotation.to_owned(), value.to_owned())].into()),
+            ..ObjectMeta::default()
+        },
+        ..ConfigMap::default()
+    }
+}
+
 /// Builds a patch for the image called `name`, or `None` if it is absent or up to date.
 fn image_patch(
     template: Option<&PodTemplateSpec>,
-    (name, tag): (&str, &str),
+    name: &str,
+    tag: &str,
     repository: Option<&str>,
 ) -> Option<Value> {
     let containers = &template?.spec.as_ref()?.containers;
@@ -158,9 +164,18 @@ mod tests {
     }
 
     #[test]
+    fn kubeadm_config_apply_claims_only_its_annotation() {
+        let expected = json!({
+            "apiVersion": "v1", "kind": "ConfigMap",
+            "metadata": { "name": "kubeadm-config", "annotations": { "a": "b" } },
+        });
+        assert_eq!(json!(kubeadm_config("a", "b")), expected);
+    }
+
+    #[test]
     fn upgrade_keeps_custom_registry() {
         let own = template("mirror.example.com:5000/k8s/kube-proxy:v1.36.3");
-        let patch = image_patch(Some(&own), ("kube-proxy", "v1.37.2"), None).unwrap();
+        let patch = image_patch(Some(&own), "kube-proxy", "v1.37.2", None).unwrap();
         assert_eq!(
             patch[1]["value"],
             "mirror.example.com:5000/k8s/kube-proxy:v1.37.2"
@@ -171,7 +186,7 @@ mod tests {
     fn coredns_follows_image_repository() {
         let old = template("old.example.com/coredns:v1");
         let image = |repository| {
-            image_patch(Some(&old), ("coredns", "v1"), Some(repository)).unwrap()[1]["value"].take()
+            image_patch(Some(&old), "coredns", "v1", Some(repository)).unwrap()[1]["value"].take()
         };
         assert_eq!(
             image("new.example.com/k8s"),
@@ -187,12 +202,12 @@ mod tests {
     fn skips_current_and_replaced_images() {
         let current = template("registry.k8s.io/coredns/coredns:v1.14.6");
         assert_eq!(
-            image_patch(Some(&current), ("coredns", "v1.14.6"), None),
+            image_patch(Some(&current), "coredns", "v1.14.6", None),
             None
         );
         let other = template("quay.io/cilium/proxy:v1");
         assert_eq!(
-            image_patch(Some(&other), ("kube-proxy", "v1.37.2"), None),
+            image_patch(Some(&other), "kube-proxy", "v1.37.2", None),
             None
         );
     }

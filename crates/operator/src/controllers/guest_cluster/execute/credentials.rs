@@ -9,9 +9,9 @@ use guestcluster_planner::action::{CaKind, VersionedRef};
 use guestcluster_planner::decide::endpoint::server;
 use guestcluster_shell::clock::monotonic;
 use k8s_openapi::api::core::v1::Secret;
-use k8s_openapi::api::rbac::v1::Role;
+use k8s_openapi::api::rbac::v1::{PolicyRule, Role};
 use k8s_openapi::jiff::SignedDuration;
-use kube::core::PartialObjectMeta;
+use kube::core::{ObjectMeta, PartialObjectMeta};
 use rand::RngCore;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
@@ -27,7 +27,8 @@ impl Context {
     pub(super) async fn create_ca(
         &self,
         reconcile: &Reconcile<'_>,
-        (ca, key): (CaKind, Option<ServiceAccountKeys>),
+        ca: CaKind,
+        key: Option<ServiceAccountKeys>,
         metadata: &Value,
     ) -> Result<(), Error> {
         let validity = Validity::starting(reconcile.now.as_second(), CA_LIFETIME);
@@ -50,7 +51,7 @@ impl Context {
                 key.ok_or_else(missing)?.to_secret()
             }
         };
-        self.create_secret(reconcile, (metadata, CLUSTER_SECRET_TYPE), &data)
+        self.create_secret(reconcile, metadata, CLUSTER_SECRET_TYPE, &data)
             .await
             .map(drop)
     }
@@ -59,7 +60,8 @@ impl Context {
     pub(super) async fn issue_kubeconfig(
         &self,
         reconcile: &Reconcile<'_>,
-        (endpoint, previous): (&(String, u16), Option<&VersionedRef>),
+        endpoint: &(String, u16),
+        previous: Option<&VersionedRef>,
         metadata: &Value,
     ) -> Result<(), Error> {
         let cluster = &reconcile.scope.desired.identity.name;
@@ -93,10 +95,10 @@ impl Context {
         self.create_reader_role(reconcile, &metadata).await?;
         if let Some(previous) = previous {
             return self
-                .replace_kubeconfig(reconcile, (metadata, previous), &data)
+                .replace_kubeconfig(reconcile, metadata, previous, &data)
                 .await;
         }
-        self.create_secret(reconcile, (&metadata, CLUSTER_SECRET_TYPE), &data)
+        self.create_secret(reconcile, &metadata, CLUSTER_SECRET_TYPE, &data)
             .await
             .map(drop)
     }
@@ -105,7 +107,8 @@ impl Context {
     async fn replace_kubeconfig(
         &self,
         reconcile: &Reconcile<'_>,
-        (mut metadata, previous): (Value, &VersionedRef),
+        mut metadata: Value,
+        previous: &VersionedRef,
         data: &SecretData,
     ) -> Result<(), Error> {
         metadata["uid"] = json!(previous.uid);
@@ -124,17 +127,16 @@ impl Context {
         reconcile: &Reconcile<'_>,
         secret: &Value,
     ) -> Result<(), Error> {
-        let body = json!({
-            "apiVersion": "rbac.authorization.k8s.io/v1",
-            "kind": "Role",
-            "metadata": secret,
-            "rules": [{
-                "apiGroups": [""],
-                "resources": ["secrets"],
-                "resourceNames": [secret["name"]],
-                "verbs": ["get"],
-            }],
-        });
+        let metadata: ObjectMeta = serde_json::from_value(secret.clone())
+            .map_err(|error| Error::Malformed(error.to_string()))?;
+        let rules = Some(vec![PolicyRule {
+            api_groups: Some(vec![String::new()]),
+            resources: Some(vec!["secrets".to_owned()]),
+            resource_names: Some(vec![metadata.name.clone().unwrap_or_default()]),
+            verbs: vec!["get".to_owned()],
+            ..PolicyRule::default()
+        }]);
+        let body = Role { metadata, rules };
         let api = self.api::<PartialObjectMeta<Role>>(reconcile);
         self.writer.create(&api, &body).await?;
         Ok(())
@@ -144,7 +146,8 @@ impl Context {
     pub(super) async fn create_secret(
         &self,
         reconcile: &Reconcile<'_>,
-        (metadata, type_): (&Value, &'static str),
+        metadata: &Value,
+        type_: &'static str,
         data: &SecretData,
     ) -> Result<bool, Error> {
         let body = secret_body(metadata.clone(), type_, data);

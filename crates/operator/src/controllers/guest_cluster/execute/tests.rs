@@ -71,7 +71,9 @@ fn context(client: &Client, leader: Leader) -> Context {
     let stores = Watches::build(
         client,
         &queues,
-        (&states, &Analyzer::default(), &CapiMachines::default()),
+        &states,
+        &Analyzer::default(),
+        &CapiMachines::default(),
         installed,
     )
     .stores;
@@ -237,8 +239,8 @@ async fn apply_skips_foreign_object() {
 }
 
 #[rstest]
-#[case::which_the_rest_may_build_on([delete(), create()], 1)]
-#[case::of_a_service_whose_address_is_taken([create(), delete()], 2)]
+#[case::prerequisite([delete(), create()], 1)]
+#[case::service_create([create(), delete()], 2)]
 #[tokio::test]
 async fn stops_at_first_failed_prerequisite(#[case] actions: [Action; 2], #[case] tried: usize) {
     let (client, requests) = client(|_| failure(StatusCode::FORBIDDEN, "Forbidden"));
@@ -259,9 +261,9 @@ fn delete_node() -> Action {
 
 /// A guest webhook may deny these actions until later ones create a machine.
 #[rstest]
-#[case::a_node_of_a_machine_that_is_gone(delete_node(), &["Create"])]
-#[case::a_drain_that_ends(drain(None), &["Create"])]
-#[case::a_drain_that_begins(drain(Some(Timestamp::UNIX_EPOCH)), &[])]
+#[case::node_deletion(delete_node(), &["Create"])]
+#[case::uncordon(drain(None), &["Create"])]
+#[case::cordon(drain(Some(Timestamp::UNIX_EPOCH)), &[])]
 #[tokio::test]
 async fn continues_after_independent_failure(#[case] failing: Action, #[case] done: &[&str]) {
     let (client, _) = client(existing("ours"));
@@ -273,7 +275,7 @@ async fn continues_after_independent_failure(#[case] failing: Action, #[case] do
 
 #[rstest]
 #[case::on_standby(Leadership::Standby { leader: None })]
-#[case::with_too_little_time(Leadership::Leading { until: monotonic() + WRITE_TIMEOUT / 2 })]
+#[case::lease_expiring(Leadership::Leading { until: monotonic() + WRITE_TIMEOUT / 2 })]
 #[tokio::test]
 async fn writes_require_lease(#[case] leadership: Leadership) {
     let (client, requests) = client(existing("ours"));
@@ -309,8 +311,8 @@ fn owned_by(uid: &str) -> Value {
 
 /// Cluster-scoped objects have no owner reference, so labels identify the owner.
 #[rstest]
-#[case::nobodys(json!({}), &[Method::GET])]
-#[case::a_former_clusters(owned_by("former"), &[Method::GET])]
+#[case::unowned(json!({}), &[Method::GET])]
+#[case::previous_cluster(owned_by("former"), &[Method::GET])]
 #[case::ours(owned_by("ours"), &[Method::GET, Method::PATCH])]
 #[tokio::test]
 async fn skips_foreign_migration_policy(#[case] owner_labels: Value, #[case] calls: &[Method]) {
@@ -332,10 +334,10 @@ async fn skips_foreign_migration_policy(#[case] owner_labels: Value, #[case] cal
 
 /// Disks have no owner reference, so that they are never garbage-collected.
 #[rstest]
-#[case::nobodys(json!({}), true)]
-#[case::a_former_clusters(owned_by("former"), true)]
+#[case::unowned(json!({}), true)]
+#[case::previous_cluster(owned_by("former"), true)]
 #[case::ours(owned_by("ours"), false)]
-#[case::the_namespaces_image(json!({ labels::DISK: labels::DISK_GOLDEN }), false)]
+#[case::golden_image(json!({ labels::DISK: labels::DISK_GOLDEN }), false)]
 #[tokio::test]
 async fn rejects_foreign_disk(#[case] owner_labels: Value, #[case] taken: bool) {
     let disk = |labels: &Value| {
@@ -361,8 +363,8 @@ async fn rejects_foreign_disk(#[case] owner_labels: Value, #[case] taken: bool) 
 
 /// The stores may be stale, so the API server decides whether the owner exists.
 #[rstest]
-#[case::the_maker_is_there("former", false)]
-#[case::another_has_its_name("now", true)]
+#[case::owner_exists("former", false)]
+#[case::name_reused("now", true)]
 #[tokio::test]
 async fn deletes_orphan_only_if_owner_is_gone(
     #[case] live: &'static str,

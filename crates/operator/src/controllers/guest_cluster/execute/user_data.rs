@@ -56,7 +56,7 @@ impl Context {
         }
         let metadata = secret_metadata(request, token.id());
         let created = self
-            .create_secret(reconcile, (&metadata, OPAQUE), &user_data.to_secret())
+            .create_secret(reconcile, &metadata, OPAQUE, &user_data.to_secret())
             .await?;
         if !created && joins {
             self.delete_unused_token(reconcile, token.id()).await;
@@ -68,7 +68,8 @@ impl Context {
     pub(super) async fn scrub_user_data(
         &self,
         reconcile: &Reconcile<'_>,
-        (machine, role): (&str, Role),
+        machine: &str,
+        role: Role,
         secret: &VersionedRef,
     ) -> Result<(), Error> {
         let config = restart_config(reconcile, machine, role)?;

@@ -92,7 +92,7 @@ mod tests {
         assert!(
             validation_error(CaKind::Etcd, &mixed)
                 .unwrap()
-                .contains("does not belong")
+                .contains("does not match the")
         );
     }
 }

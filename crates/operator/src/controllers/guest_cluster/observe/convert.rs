@@ -105,7 +105,7 @@ pub(super) fn vm(object: &VirtualMachine) -> Vm {
 }
 
 /// Converts a VMI. Scheduling failures appear on its launcher Pod first.
-pub(super) fn instance(object: &VirtualMachineInstance, launcher: Option<&LauncherPod>) -> Vmi {
+pub(super) fn to_vmi(object: &VirtualMachineInstance, launcher: Option<&LauncherPod>) -> Vmi {
     let status = object.status.clone().unwrap_or_default();
     let unscheduled = status
         .conditions
@@ -229,7 +229,7 @@ mod tests {
                 { "name": "default", "ipAddress": addresses[0], "ipAddresses": addresses },
             ]);
             let vmi = json!({ "metadata": {}, "spec": {}, "status": { "interfaces": interfaces } });
-            instance(&object(vmi), None).address
+            to_vmi(&object(vmi), None).address
         };
         assert_eq!(address(&["fe80::1", "10.77.0.9"]).unwrap(), "10.77.0.9");
         assert_eq!(address(&["fe80::1"]), None);
@@ -258,13 +258,13 @@ mod tests {
         let waiting = json!({ "metadata": {}, "spec": {}, "status": { "phase": "Scheduling" } });
         let launcher: LauncherPod =
             object(json!({ "metadata": {}, "status": { "conditions": [unscheduled] } }));
-        let observed = instance(&object(waiting), Some(&launcher));
+        let observed = to_vmi(&object(waiting), Some(&launcher));
         assert_eq!(observed.unschedulable.as_deref(), Some("0/4 nodes"));
         let running = json!({ "metadata": {}, "spec": {}, "status": {
             "phase": "Running", "nodeName": "host-1",
             "interfaces": [{ "name": "default", "ipAddress": "10.77.0.9" }],
         }});
-        let observed = instance(&object(running), Some(&launcher));
+        let observed = to_vmi(&object(running), Some(&launcher));
         assert_eq!(
             (observed.unschedulable, observed.address.as_deref()),
             (None, Some("10.77.0.9"))

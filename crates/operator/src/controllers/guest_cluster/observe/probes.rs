@@ -54,7 +54,7 @@ impl Context {
         let stale = self.memories.take_stale(scope.key);
         let settled = self.memories.is_settled(scope.key);
         let probes = &mut state.probes;
-        if stale || is_due(probes, (initialised, settled), time) {
+        if stale || is_due(probes, initialised, settled, time) {
             let init_finished = initialised || probes.init_finished;
             let results = futures::future::join4(
                 self.probe_api(scope, observed),
@@ -213,7 +213,7 @@ fn is_initialised(scope: &Scope<'_>) -> bool {
 }
 
 /// Returns whether to probe again. Failures back off, because each costs a timeout.
-fn is_due(probes: &Probes, (initialised, settled): (bool, bool), time: Instant) -> bool {
+fn is_due(probes: &Probes, initialised: bool, settled: bool, time: Instant) -> bool {
     let Some(probed_at) = probes.asked else {
         return true;
     };
@@ -346,32 +346,42 @@ mod tests {
         probes
     }
 
+    fn is_due_when_settled(probes: &Probes, time: Instant) -> bool {
+        is_due(probes, true, true, time)
+    }
+
+    fn is_due_when_active(probes: &Probes, time: Instant) -> bool {
+        is_due(probes, true, false, time)
+    }
+
+    fn is_due_when_booting(probes: &Probes, time: Instant) -> bool {
+        is_due(probes, false, false, time)
+    }
+
     #[test]
     fn probes_settled_guest_less_often() {
         let start = monotonic();
         let after = |seconds| start + Duration::from_secs(seconds);
-        let (settled, active) = ((true, true), (true, false));
-        assert!(is_due(&Probes::default(), settled, start));
-        assert!(!is_due(&probes(start, 0), settled, after(40)));
-        assert!(is_due(&probes(start, 0), settled, after(45)));
-        assert!(is_due(&probes(start, 0), active, after(1)));
+        assert!(is_due_when_settled(&Probes::default(), start));
+        assert!(!is_due_when_settled(&probes(start, 0), after(40)));
+        assert!(is_due_when_settled(&probes(start, 0), after(45)));
+        assert!(is_due_when_active(&probes(start, 0), after(1)));
     }
 
     #[test]
     fn backs_off_after_failures() {
         let start = monotonic();
         let after = |seconds| start + Duration::from_secs(seconds);
-        let (settled, active, booting) = ((true, true), (true, false), (false, false));
         assert!(
-            is_due(&probes(start, 1), settled, after(1)),
+            is_due_when_settled(&probes(start, 1), after(1)),
             "the first failure is retried quickly"
         );
-        assert!(!is_due(&probes(start, 4), active, after(3)));
-        assert!(is_due(&probes(start, 4), active, after(4)));
-        assert!(is_due(&probes(start, 30), active, after(15)));
-        assert!(is_due(&probes(start, 30), booting, after(1)));
-        assert!(!is_due(&probes(start, 300), booting, after(14)));
-        assert!(is_due(&probes(start, 300), booting, after(15)));
+        assert!(!is_due_when_active(&probes(start, 4), after(3)));
+        assert!(is_due_when_active(&probes(start, 4), after(4)));
+        assert!(is_due_when_active(&probes(start, 30), after(15)));
+        assert!(is_due_when_booting(&probes(start, 30), after(1)));
+        assert!(!is_due_when_booting(&probes(start, 300), after(14)));
+        assert!(is_due_when_booting(&probes(start, 300), after(15)));
     }
 
     #[test]

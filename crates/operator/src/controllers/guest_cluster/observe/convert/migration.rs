@@ -53,12 +53,12 @@ pub(in super::super) fn migration_policy(object: &kubevirt::MigrationPolicy) -> 
 mod tests {
     use serde_json::{Value, json};
 
-    use super::super::instance;
+    use super::super::to_vmi;
     use super::*;
 
     fn observe(status: &Value) -> guestcluster_planner::observed::Vmi {
         let object = json!({ "metadata": {}, "spec": {}, "status": status });
-        instance(&serde_json::from_value(object).unwrap(), None)
+        to_vmi(&serde_json::from_value(object).unwrap(), None)
     }
 
     #[test]
