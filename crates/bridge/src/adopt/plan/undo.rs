@@ -227,7 +227,8 @@ impl Restore<'_> {
         let owners = meta["ownerReferences"].as_array();
         let owners = owners.into_iter().flatten().map(|owner| {
             let mut owner = owner.clone();
-            if let Some(object) = Object::from_manifest(&owner_stub(&owner))
+            let stub = json!({ "kind": owner["kind"], "metadata": { "name": owner["name"] } });
+            if let Some(object) = Object::from_manifest(&stub)
                 && self.before.document(&object).is_some()
             {
                 let now = self.now.document(&object)?;
@@ -352,11 +353,6 @@ impl Restore<'_> {
             labels: keys.map(|key| (key.to_owned(), None)).into(),
         })
     }
-}
-
-/// Builds a manifest with only the owner's kind and name.
-fn owner_stub(owner: &Value) -> Value {
-    json!({ "kind": owner["kind"], "metadata": { "name": owner["name"] } })
 }
 
 /// Returns whether an adoption writes this label or annotation.
