@@ -94,14 +94,6 @@ pub struct Watches {
     pub gates: Vec<SyncGate>,
 }
 
-impl Debug for Watches {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Watches")
-            .field("feeds", &self.feeds.len())
-            .finish_non_exhaustive()
-    }
-}
-
 impl Watches {
     pub fn new(client: &Client, namespace: Option<&str>, queues: &Queues) -> Self {
         Self {

@@ -10,7 +10,7 @@ use kube::api::ObjectMeta;
 use kube::{Resource, ResourceExt};
 use serde::Deserialize;
 
-use crate::cache::stores::slim;
+use crate::cache::views::slim;
 
 /// Field selector for scheduled Pods that have not terminated.
 pub const ACTIVE_PODS_SELECTOR: &str =

@@ -175,28 +175,3 @@ pub fn cluster_of<K: Resource>(object: &K) -> Option<NamespacedName> {
     let namespace = namespace.or_else(|| labels.get(labels::NAMESPACE))?;
     Some(NamespacedName::new(namespace, labels.get(labels::CLUSTER)?))
 }
-
-/// Strips metadata to our own keys and the delete preconditions, to save memory.
-pub fn slim<K: Resource>(object: &mut K) {
-    let ours = |key: &String, _: &mut String| key.starts_with(labels::GROUP);
-    let meta = object.meta_mut();
-    meta.owner_references = None;
-    meta.finalizers = None;
-    meta.generate_name = None;
-    for map in [&mut meta.labels, &mut meta.annotations]
-        .into_iter()
-        .flatten()
-    {
-        map.retain(ours);
-    }
-}
-
-/// Strips a PV's metadata further, because every PV in the cluster is cached.
-pub fn slim_volume(volume: &mut SlimVolume) {
-    slim(volume);
-    let meta = &mut volume.metadata;
-    meta.uid = None;
-    meta.labels = None;
-    meta.annotations = None;
-    meta.creation_timestamp = None;
-}

@@ -1,5 +1,7 @@
-//! Partial types for EndpointSlice and ServiceCIDR.
+//! Partial types and metadata stripping that keep the stores small.
 
+use guestcluster_api::labels;
+use guestcluster_foreign::core::SlimVolume;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::ServiceCIDR;
 use kube::Resource;
@@ -53,4 +55,29 @@ pub struct SlimServiceCidrSpec {
     /// One CIDR per IP family.
     #[serde(default)]
     pub cidrs: Vec<String>,
+}
+
+/// Strips metadata to our own keys and the delete preconditions, to save memory.
+pub fn slim<K: Resource>(object: &mut K) {
+    let ours = |key: &String, _: &mut String| key.starts_with(labels::GROUP);
+    let meta = object.meta_mut();
+    meta.owner_references = None;
+    meta.finalizers = None;
+    meta.generate_name = None;
+    for map in [&mut meta.labels, &mut meta.annotations]
+        .into_iter()
+        .flatten()
+    {
+        map.retain(ours);
+    }
+}
+
+/// Strips a PV's metadata further, because every PV in the cluster is cached.
+pub fn slim_volume(volume: &mut SlimVolume) {
+    slim(volume);
+    let meta = &mut volume.metadata;
+    meta.uid = None;
+    meta.labels = None;
+    meta.annotations = None;
+    meta.creation_timestamp = None;
 }

@@ -83,14 +83,6 @@ struct Context {
     leader: Leader,
 }
 
-impl std::fmt::Debug for Context {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Context")
-            .field("stores", &self.stores)
-            .finish_non_exhaustive()
-    }
-}
-
 impl Context {
     async fn reconcile(&self, key: &NamespacedName) -> Result<Requeue, Error> {
         if self.capk.blocker().is_some() {

@@ -157,24 +157,24 @@ impl Context {
             status = report::status(&desired, &observed, &plan, &status, now);
             plan
         };
-        let reconcile = Reconcile {
+        let run = Reconcile {
             scope: &scope,
             observed: &observed,
             plan: &plan,
             status: &status,
             now,
         };
-        let execution = self.execute(&reconcile, state).await;
+        let execution = self.execute(&run, state).await;
         let (requeue, delays) = if errors.is_some() {
             (Requeue::OnChange, Ok([None, None]))
         } else {
-            let postponed = self.report(&reconcile, &execution, state).await;
+            let postponed = self.report(&run, &execution, state).await;
             let reprobe = state.probes.is_unconfirmed().then_some(PROBE_RETRY);
-            let requeue = requeue(&reconcile, &execution);
+            let requeue = requeue(&run, &execution);
             self.memories.set_settled(key, is_settled(&plan, requeue));
             (requeue, postponed.map(|postponed| [postponed, reprobe]))
         };
-        log(&reconcile, &execution, requeue);
+        log(&run, &execution, requeue);
         match execution.outcome.and(delays) {
             Ok(delays) => Ok(delays.into_iter().flatten().fold(requeue, sooner)),
             Err(error) => Err(error.after(execution.actions.len())),
@@ -202,7 +202,7 @@ impl Context {
     }
 }
 
-fn requeue(reconcile: &Reconcile<'_>, execution: &execute::Execution) -> Requeue {
+fn requeue(run: &Reconcile<'_>, execution: &execute::Execution) -> Requeue {
     if execution.name_conflict {
         return Requeue::After(NAME_CONFLICT_RETRY);
     }
@@ -212,11 +212,11 @@ fn requeue(reconcile: &Reconcile<'_>, execution: &execute::Execution) -> Requeue
     if !execution.actions.is_empty() {
         return Requeue::After(Duration::ZERO);
     }
-    match &reconcile.plan.requeue {
+    match &run.plan.requeue {
         guestcluster_planner::Requeue::OnChange => Requeue::OnChange,
         guestcluster_planner::Requeue::At(at, _) => {
-            let wait = Duration::try_from(*at - reconcile.now).unwrap_or(Duration::ZERO);
-            Requeue::After(jitter(wait, &reconcile.scope.desired.identity.uid))
+            let wait = Duration::try_from(*at - run.now).unwrap_or(Duration::ZERO);
+            Requeue::After(jitter(wait, &run.scope.desired.identity.uid))
         }
     }
 }
@@ -249,11 +249,11 @@ fn is_settled(plan: &Plan, requeue: Requeue) -> bool {
     plan.actions.is_empty() && plan.holds.is_empty() && is_idle
 }
 
-fn log(reconcile: &Reconcile<'_>, execution: &execute::Execution, requeue: Requeue) {
-    let cluster = reconcile.scope.key;
+fn log(run: &Reconcile<'_>, execution: &execute::Execution, requeue: Requeue) {
+    let cluster = run.scope.key;
     let actions = execution.actions.iter().map(|action| action.kind());
     let actions = actions.collect::<Vec<_>>().join(" ");
-    let holds = reconcile.plan.holds.iter().map(|h| h.reason.as_str());
+    let holds = run.plan.holds.iter().map(|h| h.reason.as_str());
     let holds = holds.collect::<Vec<_>>().join(" ");
     let requeue = match requeue {
         Requeue::OnChange => "on change".to_owned(),
@@ -263,7 +263,7 @@ fn log(reconcile: &Reconcile<'_>, execution: &execute::Execution, requeue: Reque
     if actions.is_empty() {
         debug!(%cluster, holds, requeue, "nothing to do");
     } else {
-        let planned = reconcile.plan.actions.len();
+        let planned = run.plan.actions.len();
         info!(%cluster, actions, planned, holds, requeue, "reconciled GuestCluster");
     }
 }

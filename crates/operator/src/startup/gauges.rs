@@ -1,6 +1,7 @@
 //! Gauges computed from the stores at scrape time.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use guestcluster_api::spec::Profile;
 use guestcluster_api::{ConditionType, GuestCluster, labels};
@@ -20,73 +21,112 @@ pub fn register_gauges(
     queue: &Queue<NamespacedName>,
     analyzer: &Analyzer,
 ) {
-    let maintenances = stores.maintenances.clone();
+    let (stores, queue, analyzer) = (stores.clone(), queue.clone(), analyzer.clone());
     metrics.collect(move |sink| {
-        maintenances.fold((), |(), maintenance| {
-            let machines = maintenance
-                .status
-                .iter()
-                .flat_map(|status| &status.machines);
-            let left = machines
-                .filter(|machine| machine.state.is_on_host())
-                .count();
-            let left = u32::try_from(left).unwrap_or(u32::MAX);
-            sink.gauge(
-                "maintenance_machines_left",
-                "Guest machines remaining on a host under maintenance",
-                &[
-                    ("host", &maintenance.spec.node_name),
-                    ("name", &maintenance.name_any()),
-                ],
-                f64::from(left),
-            );
-        });
-    });
-    let (clusters, queue) = (stores.clusters.clone(), queue.clone());
-    let analyzer = analyzer.clone();
-    let stores = stores.clone();
-    metrics.collect(move |sink| {
-        let totals = clusters.fold(Totals::default(), |totals, cluster| totals.with(cluster));
-        for ready_status in ["True", "False", "Unknown"] {
-            let count = totals
-                .clusters
-                .get(ready_status)
-                .copied()
-                .unwrap_or_default();
-            let help = "Guest clusters by status of the Ready condition";
-            sink.gauge(
-                "clusters",
-                help,
-                &[("ready", ready_status)],
-                f64::from(count),
-            );
-        }
-        for (cluster, expiry) in &totals.certificates {
-            sink.gauge(
-                "certificates_expire_seconds",
-                "Earliest expiry of a guest's control-plane certificates, in Unix seconds",
-                &[("namespace", &cluster.namespace), ("name", &cluster.name)],
-                *expiry,
-            );
-        }
-        for (phase, count) in &totals.machines {
-            sink.gauge(
-                "machines",
-                "Machines by phase",
-                &[("phase", phase)],
-                f64::from(*count),
-            );
-        }
-        placement(sink, &totals, &analyzer);
+        let clusters = stores.clusters.all();
+        maintenances(sink, &stores);
+        totals(sink, &clusters);
+        cluster_health(sink, &clusters);
         machines(sink, &stores);
-        let waiting = u32::try_from(queue.len()).unwrap_or(u32::MAX);
-        sink.gauge(
-            "queue_length",
-            "GuestClusters waiting to be reconciled",
-            &[],
-            f64::from(waiting),
-        );
+        if let Some(failing) = analyzer.failing_hosts() {
+            let help = "Hosts that fail the N+1 check";
+            sink.gauge("hosts_not_survived", help, &[], to_f64(failing));
+        }
+        let help = "GuestClusters waiting to be reconciled";
+        sink.gauge("queue_length", help, &[], to_f64(queue.len()));
     });
+}
+
+fn to_f64(count: usize) -> f64 {
+    f64::from(u32::try_from(count).unwrap_or(u32::MAX))
+}
+
+fn maintenances(sink: &mut Sink<'_>, stores: &Stores) {
+    for object in stores.maintenances.all() {
+        let machines = object.status.iter().flat_map(|status| &status.machines);
+        let left = machines.filter(|machine| machine.state.is_on_host());
+        sink.gauge(
+            "maintenance_machines_left",
+            "Guest machines remaining on a host under maintenance",
+            &[
+                ("host", &object.spec.node_name),
+                ("name", &object.name_any()),
+            ],
+            to_f64(left.count()),
+        );
+    }
+}
+
+fn totals(sink: &mut Sink<'_>, clusters: &[Arc<GuestCluster>]) {
+    let (mut by_ready, mut by_phase) = (BTreeMap::new(), BTreeMap::new());
+    for cluster in clusters {
+        let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
+        let ready = conditions.find(|c| c.type_ == ConditionType::Ready.as_str());
+        let ready = ready.map_or("Unknown", |condition| &condition.status);
+        *by_ready.entry(ready).or_insert(0.0) += 1.0;
+        let Some(status) = &cluster.status else {
+            continue;
+        };
+        let workers = status.workers.iter().flat_map(|pool| &pool.machines);
+        for machine in status.control_plane.machines.iter().chain(workers) {
+            *by_phase.entry(machine.phase.as_str()).or_insert(0.0) += 1.0;
+        }
+    }
+    for ready in ["True", "False", "Unknown"] {
+        let count = by_ready.get(ready).copied().unwrap_or_default();
+        let help = "Guest clusters by status of the Ready condition";
+        sink.gauge("clusters", help, &[("ready", ready)], count);
+    }
+    for (phase, count) in by_phase {
+        sink.gauge("machines", "Machines by phase", &[("phase", phase)], count);
+    }
+}
+
+fn cluster_health(sink: &mut Sink<'_>, clusters: &[Arc<GuestCluster>]) {
+    let mut per_cluster = |name, help, read: fn(&GuestCluster) -> Option<f64>| {
+        for cluster in clusters {
+            if let Some(value) = read(cluster) {
+                let key = NamespacedName::of(cluster.as_ref());
+                let labels = [("namespace", &*key.namespace), ("name", &*key.name)];
+                sink.gauge(name, help, &labels, value);
+            }
+        }
+    };
+    per_cluster(
+        "certificates_expire_seconds",
+        "Earliest expiry of a guest's control-plane certificates, in Unix seconds",
+        |cluster| {
+            let status = cluster.status.as_ref()?;
+            let expiry = status.control_plane.certificates_expire.as_ref()?;
+            Some(expiry.0.as_duration().as_secs_f64())
+        },
+    );
+    per_cluster(
+        "survives_host_loss",
+        "Whether a guest's machines can be rescheduled after any one host fails (1 or 0); \
+         absent if unknown",
+        |cluster| Some(cluster.status.as_ref()?.capacity.survives_host_loss?.into()),
+    );
+    per_cluster(
+        "survives_zone_loss",
+        "Whether a guest's machines can be rescheduled after any one zone fails (1 or 0); \
+         absent if unknown or not checked",
+        |cluster| Some(cluster.status.as_ref()?.capacity.survives_zone_loss?.into()),
+    );
+    per_cluster(
+        "colocated_control_planes",
+        "Control-plane machines of a guest that share a host in violation of anti-affinity",
+        |cluster| Some(colocated(cluster).into()),
+    );
+    per_cluster(
+        "etcd_disks_sharing_storage",
+        "etcd disks of a guest that share a storage host, or a zone whose failure loses \
+         quorum; absent if unknown",
+        |cluster| {
+            let status = cluster.status.as_ref()?;
+            status.control_plane.disks_sharing_storage.map(f64::from)
+        },
+    );
 }
 
 /// Emits one info series per VM, like kube-state-metrics, for joins with Pod and host metrics.
@@ -122,53 +162,6 @@ fn machines(sink: &mut Sink<'_>, stores: &Stores) {
     }
 }
 
-/// Emits the N+1 and colocation gauges.
-fn placement(sink: &mut Sink<'_>, totals: &Totals, analyzer: &Analyzer) {
-    for (cluster, survives) in &totals.survives {
-        sink.gauge(
-            "survives_host_loss",
-            "Whether a guest's machines can be rescheduled after any one host fails (1 or 0); \
-             absent if unknown",
-            &[("namespace", &cluster.namespace), ("name", &cluster.name)],
-            f64::from(u8::from(*survives)),
-        );
-    }
-    for (cluster, survives) in &totals.survives_zone {
-        sink.gauge(
-            "survives_zone_loss",
-            "Whether a guest's machines can be rescheduled after any one zone fails (1 or 0); \
-             absent if unknown or not checked",
-            &[("namespace", &cluster.namespace), ("name", &cluster.name)],
-            f64::from(u8::from(*survives)),
-        );
-    }
-    for (cluster, count) in &totals.colocated {
-        sink.gauge(
-            "colocated_control_planes",
-            "Control-plane machines of a guest that share a host in violation of anti-affinity",
-            &[("namespace", &cluster.namespace), ("name", &cluster.name)],
-            f64::from(*count),
-        );
-    }
-    for (cluster, count) in &totals.sharing_storage {
-        sink.gauge(
-            "etcd_disks_sharing_storage",
-            "etcd disks of a guest that share a storage host, or a zone whose failure loses \
-             quorum; absent if unknown",
-            &[("namespace", &cluster.namespace), ("name", &cluster.name)],
-            f64::from(*count),
-        );
-    }
-    if let Some(failing) = analyzer.failing_hosts() {
-        sink.gauge(
-            "hosts_not_survived",
-            "Hosts that fail the N+1 check",
-            &[],
-            f64::from(u32::try_from(failing).unwrap_or(u32::MAX)),
-        );
-    }
-}
-
 /// Counts the control-plane machines that share a host.
 fn colocated(cluster: &GuestCluster) -> u32 {
     let status = cluster.status.iter();
@@ -180,49 +173,4 @@ fn colocated(cluster: &GuestCluster) -> u32 {
     let is_lab = cluster.spec.profile == Profile::Lab;
     let shared = hosts.values().filter(|count| **count > 1 && !is_lab);
     shared.sum()
-}
-
-#[derive(Default)]
-struct Totals {
-    clusters: BTreeMap<String, u32>,
-    machines: BTreeMap<String, u32>,
-    certificates: BTreeMap<NamespacedName, f64>,
-    survives: BTreeMap<NamespacedName, bool>,
-    survives_zone: BTreeMap<NamespacedName, bool>,
-    colocated: BTreeMap<NamespacedName, u32>,
-    sharing_storage: BTreeMap<NamespacedName, i32>,
-}
-
-impl Totals {
-    fn with(mut self, cluster: &GuestCluster) -> Self {
-        let status = cluster.status.clone().unwrap_or_default();
-        let ready = ConditionType::Ready.as_str();
-        let ready_status = status
-            .conditions
-            .iter()
-            .find(|condition| condition.type_ == ready);
-        let ready_status = ready_status.map_or("Unknown", |condition| &condition.status);
-        *self.clusters.entry(ready_status.to_owned()).or_default() += 1;
-        if let Some(expiry) = &status.control_plane.certificates_expire {
-            let expiry = expiry.0.as_duration().as_secs_f64();
-            self.certificates
-                .insert(NamespacedName::of(cluster), expiry);
-        }
-        let name = NamespacedName::of(cluster);
-        self.colocated.insert(name.clone(), colocated(cluster));
-        if let Some(count) = status.control_plane.disks_sharing_storage {
-            self.sharing_storage.insert(name.clone(), count);
-        }
-        if let Some(survives) = status.capacity.survives_host_loss {
-            self.survives.insert(name.clone(), survives);
-        }
-        if let Some(survives) = status.capacity.survives_zone_loss {
-            self.survives_zone.insert(name, survives);
-        }
-        let workers = status.workers.iter().flat_map(|pool| &pool.machines);
-        for machine in status.control_plane.machines.iter().chain(workers) {
-            *self.machines.entry(machine.phase.clone()).or_default() += 1;
-        }
-        self
-    }
 }

@@ -37,8 +37,9 @@ use tracing::warn;
 
 use crate::cache::capi_machines::CapiMachines;
 use crate::cache::host_pod::{self, HostPod};
-use crate::cache::stores::{Stores, slim, slim_volume};
+use crate::cache::stores::Stores;
 use crate::cache::sync::SyncGate;
+use crate::cache::views::{slim, slim_volume};
 use crate::controllers::guest_cluster::state::ClusterStates;
 use crate::n_plus_one::Analyzer;
 use triggers::{HostChanges, Triggers};

@@ -80,14 +80,6 @@ pub struct ExternalClusters {
     locations: Mutex<BTreeMap<Location, Entry>>,
 }
 
-impl std::fmt::Debug for ExternalClusters {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ExternalClusters")
-            .field("locations", &lock(&self.locations).len())
-            .finish_non_exhaustive()
-    }
-}
-
 impl ExternalClusters {
     pub fn new(secrets: SecretReader, writer: Writer, queues: Queues) -> Self {
         Self {

@@ -20,12 +20,6 @@ pub struct GuestClients {
     clients: Mutex<BTreeMap<NamespacedName, (String, Client)>>,
 }
 
-impl std::fmt::Debug for GuestClients {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("GuestClients").finish_non_exhaustive()
-    }
-}
-
 impl GuestClients {
     pub fn new(secrets: SecretReader) -> Self {
         Self {

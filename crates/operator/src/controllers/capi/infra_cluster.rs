@@ -55,14 +55,6 @@ pub struct InfraCluster {
     pub reader: SecretReader,
 }
 
-impl std::fmt::Debug for InfraCluster {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("InfraCluster")
-            .field("namespace", &self.namespace)
-            .finish_non_exhaustive()
-    }
-}
-
 impl InfraCluster {
     /// Watches the management cluster.
     pub fn local(client: &Client, stores: &Stores, watches: &mut Watches, writer: &Writer) -> Self {

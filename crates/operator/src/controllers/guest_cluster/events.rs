@@ -13,16 +13,12 @@ use super::{Context, Reconcile};
 use crate::error::Error;
 
 impl Context {
-    pub(super) async fn publish_actions(
-        &self,
-        reconcile: &Reconcile<'_>,
-        execution: &Execution<'_>,
-    ) {
-        let (cluster, namespace) = (reconcile.scope.cluster, &reconcile.scope.key.namespace);
+    pub(super) async fn publish_actions(&self, run: &Reconcile<'_>, execution: &Execution<'_>) {
+        let (cluster, namespace) = (run.scope.cluster, &run.scope.key.namespace);
         let events = execution
             .actions
             .iter()
-            .filter_map(|action| action_event(action, namespace, reconcile.observed))
+            .filter_map(|action| action_event(action, namespace, run.observed))
             .chain(execution.outcome.as_ref().err().and_then(failure_event));
         let published = events.map(|event| self.events.publish(cluster, event));
         futures::future::join_all(published).await;

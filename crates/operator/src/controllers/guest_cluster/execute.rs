@@ -17,7 +17,7 @@ use guestcluster_planner::observed::GuestPod;
 use guestcluster_shell::clock::monotonic;
 use guestcluster_shell::error::{Class, Classify, Error as CallError};
 use guestcluster_shell::metrics::ActionOutcome;
-use kube::{Api, ResourceExt};
+use kube::ResourceExt;
 use tracing::warn;
 
 use super::observe::api_client_key;
@@ -55,7 +55,7 @@ impl Context {
     /// Executes a plan, stopping at the first failed prerequisite.
     pub(super) async fn execute<'a>(
         &self,
-        reconcile: &Reconcile<'a>,
+        run: &Reconcile<'a>,
         state: &mut ClusterState,
     ) -> Execution<'a> {
         let mut execution = Execution {
@@ -64,11 +64,11 @@ impl Context {
             waits_for_key: false,
             outcome: Ok(()),
         };
-        let images = || reconcile.plan.actions.iter().filter_map(created_image);
+        let images = || run.plan.actions.iter().filter_map(created_image);
         state
             .rejected_images
             .retain(|name, _| images().any(|image| image == name));
-        for action in &reconcile.plan.actions {
+        for action in &run.plan.actions {
             let image = created_image(action);
             let rejected = image.and_then(|name| state.rejected_images.get(name));
             if rejected
@@ -76,7 +76,7 @@ impl Context {
             {
                 continue;
             }
-            let result = self.execute_with_timeout(reconcile, action, state).await;
+            let result = self.execute_with_timeout(run, action, state).await;
             // Only new machines need the image, and the next plan reports why they wait.
             if let (Some(name), Err(error)) = (image, &result)
                 && matches!(error.class(), Class::Denied | Class::Rejected)
@@ -93,9 +93,9 @@ impl Context {
                     break;
                 }
                 Err(Error::Infra(CallError::Taken { call, owner })) => {
-                    warn!(cluster = %reconcile.scope.key, %call, %owner, "name is already in use");
+                    warn!(cluster = %run.scope.key, %call, %owner, "name is already in use");
                     let time = monotonic();
-                    for name in conflict_names(action, &reconcile.scope.desired.identity.name) {
+                    for name in conflict_names(action, &run.scope.desired.identity.name) {
                         state.taken.insert(name, (owner.clone(), time));
                     }
                     execution.name_conflict = true;
@@ -114,7 +114,7 @@ impl Context {
 
     async fn execute_with_timeout(
         &self,
-        reconcile: &Reconcile<'_>,
+        run: &Reconcile<'_>,
         action: &Action,
         state: &mut ClusterState,
     ) -> Result<Step, Error> {
@@ -128,7 +128,7 @@ impl Context {
         };
         let started = monotonic();
         let result = if self.leader.allows(started, WRITE_TIMEOUT) {
-            let future = Box::pin(self.execute_action(reconcile, action, key, state));
+            let future = Box::pin(self.execute_action(run, action, key, state));
             match tokio::time::timeout(WRITE_TIMEOUT, future).await {
                 Ok(result) => result,
                 Err(_elapsed) => {
@@ -155,50 +155,46 @@ impl Context {
 
     async fn execute_action(
         &self,
-        reconcile: &Reconcile<'_>,
+        run: &Reconcile<'_>,
         action: &Action,
         key: Option<ServiceAccountKeys>,
         state: &mut ClusterState,
     ) -> Result<(), Error> {
         match action {
-            Action::AddFinalizer => self.add_finalizer(reconcile).await,
-            Action::RemoveFinalizer => self.remove_finalizer(reconcile).await,
+            Action::AddFinalizer => self.add_finalizer(run).await,
+            Action::RemoveFinalizer => self.remove_finalizer(run).await,
             Action::RecordOrdinals(_) | Action::RecordDeparture { .. } => {
-                self.write_status(reconcile.scope, reconcile.status, state)
-                    .await
+                self.write_status(run.scope, run.status, state).await
             }
             Action::SetServing { pod, out_since, .. } => {
-                self.set_serving(reconcile, pod, *out_since).await
+                self.set_serving(run, pod, *out_since).await
             }
-            Action::RuleOutMigration { pod, .. } => self.rule_out_migration(reconcile, pod).await,
-            Action::MoveLeader { from, to } => self.move_leader(reconcile, from, *to).await,
+            Action::RuleOutMigration { pod, .. } => self.rule_out_migration(run, pod).await,
+            Action::MoveLeader { from, to } => self.move_leader(run, from, *to).await,
             Action::MintAuthority {
-                authority: ca,
+                authority,
                 metadata,
-            } => self.create_ca(reconcile, *ca, key, metadata).await,
+            } => self.create_ca(run, *authority, key, metadata).await,
             Action::MintKubeconfig {
                 endpoint,
                 metadata,
                 former: previous,
             } => {
-                self.issue_kubeconfig(reconcile, endpoint, previous.as_ref(), metadata)
+                self.issue_kubeconfig(run, endpoint, previous.as_ref(), metadata)
                     .await
             }
-            Action::Create(object) => self.create(reconcile, object).await,
-            Action::Apply(object) => self.apply(reconcile, object).await,
-            Action::WriteUserData(request) => self.write_user_data(reconcile, request).await,
+            Action::Create(object) => self.create(run, object).await,
+            Action::Apply(object) => self.apply(run, object).await,
+            Action::WriteUserData(request) => self.write_user_data(run, request).await,
             Action::ScrubUserData {
                 machine,
                 role,
                 secret,
-            } => {
-                self.scrub_user_data(reconcile, machine, *role, secret)
-                    .await
-            }
-            Action::Delete { object, why: _ } => self.delete(reconcile, object).await,
-            Action::RetainDisk { object, labels } => self.retain(reconcile, object, labels).await,
+            } => self.scrub_user_data(run, machine, *role, secret).await,
+            Action::Delete { object, why: _ } => self.delete(run, object).await,
+            Action::RetainDisk { object, labels } => self.retain(run, object, labels).await,
             Action::RemoveEtcdMember { id, machine } => {
-                self.remove_etcd_member(reconcile, *id, machine).await
+                self.remove_etcd_member(run, *id, machine).await
             }
             Action::ExtendToken { .. }
             | Action::DeleteToken { .. }
@@ -209,24 +205,24 @@ impl Context {
             | Action::WriteConfiguration { .. }
             | Action::MoveEndpoint { .. }
             | Action::UpgradeAddons { .. }
-            | Action::ApplyCni { .. } => self.execute_in_guest(reconcile, action, state).await,
+            | Action::ApplyCni { .. } => self.execute_in_guest(run, action, state).await,
         }
     }
 
     async fn execute_in_guest(
         &self,
-        reconcile: &Reconcile<'_>,
+        run: &Reconcile<'_>,
         action: &Action,
         state: &mut ClusterState,
     ) -> Result<(), Error> {
         // Even a failed write may have changed the guest.
-        self.memories.invalidate(reconcile.scope.key);
-        let target = api_client_key(reconcile.scope, reconcile.observed)
+        self.memories.invalidate(run.scope.key);
+        let target = api_client_key(run.scope, run.observed)
             .ok_or_else(|| Error::Gone("the guest no longer has an endpoint".to_owned()))?;
         let guest = self.guest_api(&target);
         match action {
             Action::ExtendToken { token } => {
-                let expires = reconcile.now.as_second() + guestcluster_bootstrap::TOKEN_LIFETIME;
+                let expires = run.now.as_second() + guestcluster_bootstrap::TOKEN_LIFETIME;
                 guest.extend_token(token, expires).await
             }
             Action::DeleteToken { token } => guest.delete_token(token).await,
@@ -241,51 +237,35 @@ impl Context {
                 endpoint,
                 names,
             } => {
-                let text = configuration(reconcile.scope.desired, endpoint, names)?;
+                let text = configuration(run.scope.desired, endpoint, names)?;
                 guest.write_configuration(digest, &text).await
             }
             Action::MoveEndpoint { server } => guest.move_endpoint(server).await,
-            Action::UpgradeAddons { .. } => guest.sync_addons(reconcile.scope.desired).await,
+            Action::UpgradeAddons { .. } => guest.sync_addons(run.scope.desired).await,
             Action::SetDrain { node, uid, since } => guest.set_drain(node, uid, *since).await,
             Action::DeleteNode { node, uid } => guest.delete_node(node, uid).await,
             Action::Evict { pods, .. } => evict(&guest, pods, state).await,
-            Action::AddFinalizer
-            | Action::RemoveFinalizer
-            | Action::RecordOrdinals(_)
-            | Action::MintAuthority { .. }
-            | Action::MintKubeconfig { .. }
-            | Action::Create(_)
-            | Action::Apply(_)
-            | Action::WriteUserData(_)
-            | Action::ScrubUserData { .. }
-            | Action::Delete { .. }
-            | Action::RetainDisk { .. }
-            | Action::RecordDeparture { .. }
-            | Action::SetServing { .. }
-            | Action::RuleOutMigration { .. }
-            | Action::MoveLeader { .. }
-            | Action::RemoveEtcdMember { .. } => Err(Error::Malformed(format!(
+            _ => Err(Error::Malformed(format!(
                 "{} is not a guest action",
                 action.kind()
             ))),
         }
     }
 
-    async fn add_finalizer(&self, reconcile: &Reconcile<'_>) -> Result<(), Error> {
-        let (api, cluster) = (self.clusters(reconcile), reconcile.scope.cluster);
+    async fn add_finalizer(&self, run: &Reconcile<'_>) -> Result<(), Error> {
+        let (api, cluster) = (self.api::<GuestCluster>(run), run.scope.cluster);
         if let Some(written) = self
             .writer
             .add_finalizer(&api, cluster, labels::FINALIZER)
             .await?
         {
-            self.ledger
-                .wrote(reconcile.scope.key, &written, monotonic());
+            self.record_write(run, &written);
         }
         Ok(())
     }
 
-    async fn remove_finalizer(&self, reconcile: &Reconcile<'_>) -> Result<(), Error> {
-        let (api, cluster) = (self.clusters(reconcile), reconcile.scope.cluster);
+    async fn remove_finalizer(&self, run: &Reconcile<'_>) -> Result<(), Error> {
+        let (api, cluster) = (self.api::<GuestCluster>(run), run.scope.cluster);
         let removed = self
             .writer
             .remove_finalizer(&api, cluster, labels::FINALIZER)
@@ -293,19 +273,12 @@ impl Context {
         match removed {
             // Removing the last finalizer deletes the object.
             Some(written) if written.finalizers().is_empty() => {
-                self.ledger
-                    .removed(reconcile.scope.key, &written, monotonic());
+                self.ledger.removed(run.scope.key, &written, monotonic());
             }
-            Some(written) => self
-                .ledger
-                .wrote(reconcile.scope.key, &written, monotonic()),
+            Some(written) => self.record_write(run, &written),
             None => {}
         }
         Ok(())
-    }
-
-    fn clusters(&self, reconcile: &Reconcile<'_>) -> Api<GuestCluster> {
-        Api::namespaced(self.client.clone(), &reconcile.scope.key.namespace)
     }
 }
 
@@ -375,26 +348,6 @@ fn conflict_names(action: &Action, cluster: &str) -> Vec<String> {
                 .flatten()
                 .collect()
         }
-        Action::AddFinalizer
-        | Action::RemoveFinalizer
-        | Action::RecordOrdinals(_)
-        | Action::ScrubUserData { .. }
-        | Action::ExtendToken { .. }
-        | Action::DeleteToken { .. }
-        | Action::LabelNode { .. }
-        | Action::ApplyCni { .. }
-        | Action::RecordDeparture { .. }
-        | Action::SetServing { .. }
-        | Action::RuleOutMigration { .. }
-        | Action::MoveLeader { .. }
-        | Action::SetDrain { .. }
-        | Action::Evict { .. }
-        | Action::DeleteNode { .. }
-        | Action::WriteConfiguration { .. }
-        | Action::MoveEndpoint { .. }
-        | Action::UpgradeAddons { .. }
-        | Action::RemoveEtcdMember { .. }
-        | Action::Delete { .. }
-        | Action::RetainDisk { .. } => Vec::new(),
+        _ => Vec::new(),
     }
 }

@@ -44,7 +44,7 @@ impl Context {
     /// Publishes events and status. Returns the time until a postponed write is due.
     pub(super) async fn report(
         &self,
-        reconcile: &Reconcile<'_>,
+        run: &Reconcile<'_>,
         execution: &Execution<'_>,
         state: &mut ClusterState,
     ) -> Result<Option<Duration>, Error> {
@@ -54,7 +54,7 @@ impl Context {
         if executed(|action| matches!(action, Action::RemoveFinalizer)) {
             return Ok(None);
         }
-        self.publish_actions(reconcile, execution).await;
+        self.publish_actions(run, execution).await;
         // These actions have already written this status.
         if executed(|action| {
             matches!(
@@ -62,17 +62,16 @@ impl Context {
                 Action::RecordOrdinals(_) | Action::RecordDeparture { .. }
             )
         }) {
-            self.publish_transitions(reconcile.scope.cluster, reconcile.status)
+            self.publish_transitions(run.scope.cluster, run.status)
                 .await;
             return Ok(None);
         }
         // Successful actions requeue immediately, and that reconcile has a newer status.
-        let before = reconcile.scope.cluster.status.as_ref();
-        let must_persist =
-            before.is_some_and(|before| counts_remediation(before, reconcile.status));
+        let before = run.scope.cluster.status.as_ref();
+        let must_persist = before.is_some_and(|before| counts_remediation(before, run.status));
         let requeues_now =
             !execution.actions.is_empty() && execution.outcome.is_ok() && !must_persist;
-        self.report_status(reconcile.scope, reconcile.status, state, requeues_now)
+        self.report_status(run.scope, run.status, state, requeues_now)
             .await
     }
 

@@ -7,7 +7,6 @@ use guestcluster_pki::{
 };
 use guestcluster_planner::action::{CaKind, VersionedRef};
 use guestcluster_planner::decide::endpoint::server;
-use guestcluster_shell::clock::monotonic;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::api::rbac::v1::{PolicyRule, Role};
 use k8s_openapi::jiff::SignedDuration;
@@ -26,12 +25,12 @@ impl Context {
     /// Creates a CA or key Secret. An existing Secret is never overwritten.
     pub(super) async fn create_ca(
         &self,
-        reconcile: &Reconcile<'_>,
+        run: &Reconcile<'_>,
         ca: CaKind,
         key: Option<ServiceAccountKeys>,
         metadata: &Value,
     ) -> Result<(), Error> {
-        let validity = Validity::starting(reconcile.now.as_second(), CA_LIFETIME);
+        let validity = Validity::starting(run.now.as_second(), CA_LIFETIME);
         let generate = |signer| {
             CertificateAuthority::generate(signer, validity)
                 .map(|ca| ca.to_secret())
@@ -51,7 +50,7 @@ impl Context {
                 key.ok_or_else(missing)?.to_secret()
             }
         };
-        self.create_secret(reconcile, metadata, CLUSTER_SECRET_TYPE, &data)
+        self.create_secret(run, metadata, CLUSTER_SECRET_TYPE, &data)
             .await
             .map(drop)
     }
@@ -59,15 +58,15 @@ impl Context {
     /// Writes the admin kubeconfig. Its reader Role is created first, so the Secret never lacks it.
     pub(super) async fn issue_kubeconfig(
         &self,
-        reconcile: &Reconcile<'_>,
+        run: &Reconcile<'_>,
         endpoint: &(String, u16),
         previous: Option<&VersionedRef>,
         metadata: &Value,
     ) -> Result<(), Error> {
-        let cluster = &reconcile.scope.desired.identity.name;
-        let ca = self.read_ca(reconcile, CaKind::Kubernetes).await?;
-        let lifetime = reconcile.scope.desired.certificate_life.as_secs();
-        let validity = Validity::starting(reconcile.now.as_second(), lifetime.min(ADMIN_LIFETIME));
+        let cluster = &run.scope.desired.identity.name;
+        let ca = self.read_ca(run, CaKind::Kubernetes).await?;
+        let lifetime = MAX_KUBECONFIG_LIFETIME.min(run.scope.desired.certificate_life);
+        let validity = Validity::starting(run.now.as_second(), lifetime.as_secs());
         let credentials = ca
             .issue_client(ClientProfile::Admin, validity)
             .map_err(Error::Minting)?;
@@ -81,24 +80,17 @@ impl Context {
         };
         let data = kubeconfig.render().map_err(Error::Minting)?.to_secret();
         let mut metadata = metadata.clone();
-        let renew_at = reconcile.now
-            + reconcile
-                .scope
-                .desired
-                .certificate_life
-                .min(MAX_KUBECONFIG_LIFETIME)
-                * 2
-                / 3;
+        let renew_at = run.now + lifetime * 2 / 3;
         metadata["annotations"][labels::RENEW_AT] = json!(renew_at.to_string());
         metadata["annotations"][labels::SERVER] = json!(address);
         // A kubeconfig adopted from Cluster API has no Role yet.
-        self.create_reader_role(reconcile, &metadata).await?;
+        self.create_reader_role(run, &metadata).await?;
         if let Some(previous) = previous {
             return self
-                .replace_kubeconfig(reconcile, metadata, previous, &data)
+                .replace_kubeconfig(run, metadata, previous, &data)
                 .await;
         }
-        self.create_secret(reconcile, &metadata, CLUSTER_SECRET_TYPE, &data)
+        self.create_secret(run, &metadata, CLUSTER_SECRET_TYPE, &data)
             .await
             .map(drop)
     }
@@ -106,7 +98,7 @@ impl Context {
     /// Overwrites the kubeconfig, with UID and resourceVersion preconditions.
     async fn replace_kubeconfig(
         &self,
-        reconcile: &Reconcile<'_>,
+        run: &Reconcile<'_>,
         mut metadata: Value,
         previous: &VersionedRef,
         data: &SecretData,
@@ -114,19 +106,14 @@ impl Context {
         metadata["uid"] = json!(previous.uid);
         metadata["resourceVersion"] = json!(previous.resource_version);
         let body = secret_body(metadata, CLUSTER_SECRET_TYPE, data);
-        let api = self.api::<PartialObjectMeta<Secret>>(reconcile);
+        let api = self.api::<PartialObjectMeta<Secret>>(run);
         let written = self.writer.apply(&api, &body).await?;
-        self.ledger
-            .wrote(reconcile.scope.key, &written, monotonic());
+        self.record_write(run, &written);
         Ok(())
     }
 
     /// Creates a Role that can read only this Secret. It is unwatched and garbage-collected.
-    async fn create_reader_role(
-        &self,
-        reconcile: &Reconcile<'_>,
-        secret: &Value,
-    ) -> Result<(), Error> {
+    async fn create_reader_role(&self, run: &Reconcile<'_>, secret: &Value) -> Result<(), Error> {
         let metadata: ObjectMeta = serde_json::from_value(secret.clone())
             .map_err(|error| Error::Malformed(error.to_string()))?;
         let rules = Some(vec![PolicyRule {
@@ -137,7 +124,7 @@ impl Context {
             ..PolicyRule::default()
         }]);
         let body = Role { metadata, rules };
-        let api = self.api::<PartialObjectMeta<Role>>(reconcile);
+        let api = self.api::<PartialObjectMeta<Role>>(run);
         self.writer.create(&api, &body).await?;
         Ok(())
     }
@@ -145,22 +132,22 @@ impl Context {
     /// Creates a Secret. Returns `false` if it already existed.
     pub(super) async fn create_secret(
         &self,
-        reconcile: &Reconcile<'_>,
+        run: &Reconcile<'_>,
         metadata: &Value,
         type_: &'static str,
         data: &SecretData,
     ) -> Result<bool, Error> {
         let body = secret_body(metadata.clone(), type_, data);
-        let api = self.api::<PartialObjectMeta<Secret>>(reconcile);
-        self.create_with(reconcile, &api, &body).await
+        let api = self.api::<PartialObjectMeta<Secret>>(run);
+        self.create_with(run, &api, &body).await
     }
 
     pub(super) async fn read_ca(
         &self,
-        reconcile: &Reconcile<'_>,
+        run: &Reconcile<'_>,
         ca: CaKind,
     ) -> Result<CertificateAuthority, Error> {
-        let (secret, data) = self.read_ca_secret(reconcile, ca).await?;
+        let (secret, data) = self.read_ca_secret(run, ca).await?;
         CertificateAuthority::from_secret(&data)
             .map_err(|source| Error::DamagedSecret { secret, source })
     }
@@ -168,14 +155,11 @@ impl Context {
     /// Returns the name and data of a CA or key Secret.
     pub(super) async fn read_ca_secret(
         &self,
-        reconcile: &Reconcile<'_>,
+        run: &Reconcile<'_>,
         ca: CaKind,
     ) -> Result<(String, SecretData), Error> {
-        let name = ca.secret(&reconcile.scope.desired.identity.name);
-        let data = self
-            .secrets
-            .read(&reconcile.scope.key.namespace, &name)
-            .await?;
+        let name = ca.secret(&run.scope.desired.identity.name);
+        let data = self.secrets.read(&run.scope.key.namespace, &name).await?;
         Ok((name, data))
     }
 }

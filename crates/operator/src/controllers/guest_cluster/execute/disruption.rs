@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use guestcluster_api::labels;
 use guestcluster_foreign::core::LauncherPod;
 use guestcluster_planner::observed::Launcher;
-use guestcluster_shell::clock::monotonic;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 
@@ -20,18 +19,18 @@ impl Context {
     /// because KubeVirt copies labels only when it creates the Pod.
     pub(super) async fn set_serving(
         &self,
-        reconcile: &Reconcile<'_>,
+        run: &Reconcile<'_>,
         pod: &Launcher,
         out_since: Option<Timestamp>,
     ) -> Result<(), Error> {
-        self.patch_launcher(reconcile, pod, serving_patch(pod, out_since))
+        self.patch_launcher(run, pod, serving_patch(pod, out_since))
             .await
     }
 
     /// Annotates a launcher Pod so that its VMI is not live-migrated.
     pub(super) async fn rule_out_migration(
         &self,
-        reconcile: &Reconcile<'_>,
+        run: &Reconcile<'_>,
         pod: &Launcher,
     ) -> Result<(), Error> {
         let annotation = json_pointer::annotation(labels::MIGRATION_RULED_OUT);
@@ -39,46 +38,45 @@ impl Context {
             { "op": "test", "path": "/metadata/uid", "value": pod.meta.uid },
             { "op": "add", "path": annotation, "value": "true" },
         ]);
-        self.patch_launcher(reconcile, pod, patch).await
+        self.patch_launcher(run, pod, patch).await
     }
 
     async fn patch_launcher(
         &self,
-        reconcile: &Reconcile<'_>,
+        run: &Reconcile<'_>,
         pod: &Launcher,
         patch: Value,
     ) -> Result<(), Error> {
-        let api = self.api::<LauncherPod>(reconcile);
+        let api = self.api::<LauncherPod>(run);
         let written = self.writer.patch(&api, &pod.name, patch).await?;
-        self.ledger
-            .wrote(reconcile.scope.key, &written, monotonic());
+        self.record_write(run, &written);
         Ok(())
     }
 
     pub(super) async fn remove_etcd_member(
         &self,
-        reconcile: &Reconcile<'_>,
+        run: &Reconcile<'_>,
         id: u64,
         machine: &str,
     ) -> Result<(), Error> {
-        let members = self.members(reconcile);
+        let members = self.members(run);
         self.etcd(&members).remove(id, machine).await
     }
 
     pub(super) async fn move_leader(
         &self,
-        reconcile: &Reconcile<'_>,
+        run: &Reconcile<'_>,
         from: &str,
         to: u64,
     ) -> Result<(), Error> {
-        let members = self.members(reconcile);
+        let members = self.members(run);
         self.etcd(&members).move_leader(from, to).await
     }
 
     /// Returns the member endpoints, and invalidates the cached probes ahead of a change.
-    fn members(&self, reconcile: &Reconcile<'_>) -> BTreeMap<String, MemberEndpoint> {
-        self.memories.invalidate(reconcile.scope.key);
-        etcd_endpoints(reconcile.scope.key, reconcile.observed)
+    fn members(&self, run: &Reconcile<'_>) -> BTreeMap<String, MemberEndpoint> {
+        self.memories.invalidate(run.scope.key);
+        etcd_endpoints(run.scope.key, run.observed)
     }
 
     const fn etcd<'a>(&'a self, members: &'a BTreeMap<String, MemberEndpoint>) -> EtcdClient<'a> {

@@ -58,19 +58,19 @@ pub(super) fn machine_config(
 
 /// Builds the inputs for scrubbed user-data. A reboot needs only the role and address.
 pub(super) fn restart_config(
-    reconcile: &Reconcile<'_>,
+    run: &Reconcile<'_>,
     machine: &str,
     role: Role,
 ) -> Result<MachineConfig, Error> {
-    let desired = reconcile.scope.desired;
+    let desired = run.scope.desired;
     let reason = |reason: String| Error::FirstBoot {
         machine: machine.to_owned(),
         reason,
     };
-    let endpoint = requested(desired, reconcile.observed)
+    let endpoint = requested(desired, run.observed)
         .ok_or_else(|| Error::Gone("the guest no longer has an endpoint".to_owned()))?;
     let service_address = || {
-        let service = reconcile.observed.services.get(machine);
+        let service = run.observed.services.get(machine);
         let address = service.and_then(|service| service.cluster_ip.as_ref());
         address
             .and_then(|address| address.parse().ok())
@@ -229,14 +229,8 @@ mod tests {
     fn converged_machine_is_sized_and_untainted() {
         let converged = config_for("Converged");
         assert_eq!(converged.taints, []);
-        let (cpus, state) = (4, 8 << 30);
-        assert_eq!(
-            converged.converged,
-            Some(Size {
-                cpus,
-                memory: state
-            })
-        );
+        let (cpus, memory) = (4, 8 << 30);
+        assert_eq!(converged.converged, Some(Size { cpus, memory }));
     }
 
     #[test]

@@ -73,38 +73,30 @@ macro_rules! with_api {
 
 impl Context {
     /// Creates an object. Succeeds if this cluster already owns it.
-    pub(super) async fn create(
-        &self,
-        reconcile: &Reconcile<'_>,
-        object: &Object,
-    ) -> Result<(), Error> {
-        with_api!((self, reconcile), object.kind, api => {
-            self.create_with(reconcile, &api, &object.body).await.map(drop)
+    pub(super) async fn create(&self, run: &Reconcile<'_>, object: &Object) -> Result<(), Error> {
+        with_api!((self, run), object.kind, api => {
+            self.create_with(run, &api, &object.body).await.map(drop)
         })
     }
 
     /// Applies an object. An uncached object is first checked for another owner.
-    pub(super) async fn apply(
-        &self,
-        reconcile: &Reconcile<'_>,
-        object: &Object,
-    ) -> Result<(), Error> {
-        with_api!((self, reconcile), object.kind, api => self.apply_with(reconcile, &api, object).await)
+    pub(super) async fn apply(&self, run: &Reconcile<'_>, object: &Object) -> Result<(), Error> {
+        with_api!((self, run), object.kind, api => self.apply_with(run, &api, object).await)
     }
 
     /// Deletes an object, with UID and resourceVersion preconditions.
     pub(super) async fn delete(
         &self,
-        reconcile: &Reconcile<'_>,
+        run: &Reconcile<'_>,
         object_ref: &VersionedRef,
     ) -> Result<(), Error> {
-        with_api!((self, reconcile), object_ref.kind, api => self.delete_with(reconcile, &api, object_ref).await)
+        with_api!((self, run), object_ref.kind, api => self.delete_with(run, &api, object_ref).await)
     }
 
     /// Creates an object. Returns `false` if it already existed.
     pub(super) async fn create_with<K, P>(
         &self,
-        reconcile: &Reconcile<'_>,
+        run: &Reconcile<'_>,
         api: &Api<K>,
         body: &P,
     ) -> Result<bool, Error>
@@ -114,17 +106,16 @@ impl Context {
     {
         let created = self.writer.strict().create(api, body).await?;
         if let Created::Existing(live) = &created {
-            check_ownership(reconcile, live)?;
+            check_ownership(run, live)?;
         }
         let is_new = matches!(created, Created::New(_));
-        self.ledger
-            .wrote(reconcile.scope.key, &created.into_object(), monotonic());
+        self.record_write(run, &created.into_object());
         Ok(is_new)
     }
 
     async fn apply_with<K>(
         &self,
-        reconcile: &Reconcile<'_>,
+        run: &Reconcile<'_>,
         api: &Api<K>,
         object: &Object,
     ) -> Result<(), Error>
@@ -132,24 +123,23 @@ impl Context {
         K: Resource<DynamicType = ()> + Clone + DeserializeOwned + Debug,
     {
         let mut body = object.body.clone();
-        let uid = match observed_uid(reconcile, object) {
+        let uid = match observed_uid(run, object) {
             Some(uid) => Some(uid),
-            None => self.live_uid(reconcile, api, object).await?,
+            None => self.live_uid(run, api, object).await?,
         };
         if let Some(uid) = uid {
             // The UID keeps the apply from changing a recreated object.
             body["metadata"]["uid"] = json!(uid);
         }
         let written = self.writer.apply(api, &body).await?;
-        self.ledger
-            .wrote(reconcile.scope.key, &written, monotonic());
+        self.record_write(run, &written);
         Ok(())
     }
 
     /// Reads the object's UID from the API server. Fails if it has another owner.
     async fn live_uid<K>(
         &self,
-        reconcile: &Reconcile<'_>,
+        run: &Reconcile<'_>,
         api: &Api<K>,
         object: &Object,
     ) -> Result<Option<String>, Error>
@@ -159,13 +149,13 @@ impl Context {
         let Some(live) = self.writer.read(api, &object.name).await? else {
             return Ok(None);
         };
-        check_ownership(reconcile, &live)?;
+        check_ownership(run, &live)?;
         Ok(live.uid())
     }
 
     async fn delete_with<K>(
         &self,
-        reconcile: &Reconcile<'_>,
+        run: &Reconcile<'_>,
         api: &Api<K>,
         object_ref: &VersionedRef,
     ) -> Result<(), Error>
@@ -178,7 +168,7 @@ impl Context {
             resource_version: Some(&object_ref.resource_version),
             propagation: PropagationPolicy::Background,
         };
-        let (key, time) = (reconcile.scope.key, monotonic());
+        let (key, time) = (run.scope.key, monotonic());
         match self.writer.delete(api, target).await? {
             Deleted::Terminating(object) => self.ledger.wrote(key, object.as_ref(), time),
             Deleted::Gone => {
@@ -198,47 +188,47 @@ impl Context {
     /// Retains a disk: orphans and labels its PVC, then deletes the DataVolume.
     pub(super) async fn retain(
         &self,
-        reconcile: &Reconcile<'_>,
+        run: &Reconcile<'_>,
         disk: &VersionedRef,
         labels: &BTreeMap<String, String>,
     ) -> Result<(), Error> {
-        let api = self.api::<PartialObjectMeta<PersistentVolumeClaim>>(reconcile);
+        let api = self.api::<PartialObjectMeta<PersistentVolumeClaim>>(run);
         if let Some(pvc) = self.writer.read(&api, &disk.name).await? {
             let patch = release_patch(&pvc, labels);
             let written = self.writer.patch(&api, &disk.name, patch).await?;
-            self.ledger
-                .wrote(reconcile.scope.key, &written, monotonic());
+            self.record_write(run, &written);
         }
         match disk.kind {
             Kind::Claim => Ok(()),
-            Kind::VirtualMachine
-            | Kind::Instance
-            | Kind::Migration
-            | Kind::MigrationPolicy
-            | Kind::DataVolume
-            | Kind::Service
-            | Kind::EndpointSlice
-            | Kind::Secret => self.delete(reconcile, disk).await,
+            _ => self.delete(run, disk).await,
         }
     }
 
-    pub(super) fn api<K>(&self, reconcile: &Reconcile<'_>) -> Api<K>
+    pub(super) fn record_write<K: Resource<DynamicType = ()>>(
+        &self,
+        run: &Reconcile<'_>,
+        written: &K,
+    ) {
+        self.ledger.wrote(run.scope.key, written, monotonic());
+    }
+
+    pub(super) fn api<K>(&self, run: &Reconcile<'_>) -> Api<K>
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
     {
-        Api::namespaced(self.client.clone(), &reconcile.scope.key.namespace)
+        Api::namespaced(self.client.clone(), &run.scope.key.namespace)
     }
 }
 
 /// Fails if the object has another owner. Golden images are shared within a namespace.
 fn check_ownership<K: Resource<DynamicType = ()>>(
-    reconcile: &Reconcile<'_>,
+    run: &Reconcile<'_>,
     live: &K,
 ) -> Result<(), Error> {
     let disk = live.labels().get(labels::DISK);
     let is_shared = disk.is_some_and(|disk| disk == labels::DISK_GOLDEN);
     let (owner, uid) = owner_of(live);
-    if is_shared || uid.as_ref() == Some(&reconcile.scope.desired.identity.uid) {
+    if is_shared || uid.as_ref() == Some(&run.scope.desired.identity.uid) {
         return Ok(());
     }
     let call = format!("write {} {}", K::kind(&()), live.name_any());
@@ -261,8 +251,8 @@ fn owner_of<K: Resource>(live: &K) -> (String, Option<String>) {
     )
 }
 
-fn observed_uid(reconcile: &Reconcile<'_>, object: &Object) -> Option<String> {
-    let (observed, name) = (reconcile.observed, &object.name);
+fn observed_uid(run: &Reconcile<'_>, object: &Object) -> Option<String> {
+    let (observed, name) = (run.observed, &object.name);
     let meta = match object.kind {
         Kind::VirtualMachine => observed.vms.get(name).map(|vm| &vm.meta),
         Kind::Instance => observed.instances.get(name).map(|vmi| &vmi.meta),

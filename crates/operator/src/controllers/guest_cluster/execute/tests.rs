@@ -53,6 +53,11 @@ fn client(
     (Client::new(service, "default"), requests)
 }
 
+fn methods(requests: &Requests) -> Vec<Method> {
+    let requests = requests.lock().unwrap();
+    requests.iter().map(|(method, _)| method.clone()).collect()
+}
+
 fn context(client: &Client, leader: Leader) -> Context {
     let writer = Writer::new("test", Duration::from_secs(1));
     let secrets = SecretReader::new(client.clone(), writer.clone());
@@ -167,7 +172,7 @@ async fn execute(
         actions,
         ..Plan::default()
     };
-    let reconcile = Reconcile {
+    let run = Reconcile {
         scope: &scope,
         observed: &observed,
         plan: &plan,
@@ -175,7 +180,7 @@ async fn execute(
         now: Timestamp::UNIX_EPOCH,
     };
     let mut state = ClusterState::default();
-    let done = context.execute(&reconcile, &mut state).await;
+    let done = context.execute(&run, &mut state).await;
     let kinds = done.actions.iter().map(|action| action.kind()).collect();
     (kinds, state, done.outcome.map(|()| done.name_conflict))
 }
@@ -194,13 +199,7 @@ async fn create_is_idempotent() {
     let (done, state, outcome) = execute(&context(&client, Leader::Alone), vec![create()]).await;
     assert_eq!((done, outcome.unwrap()), (vec!["Create"], false));
     assert!(state.taken.is_empty());
-    let methods: Vec<_> = requests
-        .lock()
-        .unwrap()
-        .iter()
-        .map(|(method, _)| method.clone())
-        .collect();
-    assert_eq!(methods, [Method::POST, Method::GET]);
+    assert_eq!(methods(&requests), [Method::POST, Method::GET]);
 }
 
 #[tokio::test]
@@ -211,13 +210,7 @@ async fn records_name_conflict() {
     assert_eq!((done, outcome.unwrap()), (vec![], true));
     let taken = state.name_conflicts(monotonic());
     assert_eq!(taken, [("a-cp-1".to_owned(), "Keeper k".to_owned())].into());
-    assert!(
-        requests
-            .lock()
-            .unwrap()
-            .iter()
-            .all(|(method, _)| method != Method::DELETE)
-    );
+    assert!(!methods(&requests).contains(&Method::DELETE));
 }
 
 #[tokio::test]
@@ -229,13 +222,7 @@ async fn apply_skips_foreign_object() {
     let actions = vec![Action::Apply(object)];
     let (done, _, outcome) = execute(&context(&client, Leader::Alone), actions).await;
     assert_eq!((done, outcome.unwrap()), (vec![], true));
-    assert!(
-        requests
-            .lock()
-            .unwrap()
-            .iter()
-            .all(|(method, _)| method == Method::GET)
-    );
+    assert_eq!(methods(&requests), [Method::GET]);
 }
 
 #[rstest]
@@ -405,11 +392,5 @@ async fn rejected_image_does_not_stop_plan() {
     let (_, state, outcome) = execute(&context(&client, Leader::Alone), actions).await;
     outcome.unwrap();
     assert!(state.rejected_images.contains_key("image"));
-    let methods: Vec<_> = requests
-        .lock()
-        .unwrap()
-        .iter()
-        .map(|(method, _)| method.clone())
-        .collect();
-    assert_eq!(methods, [Method::POST, Method::DELETE]);
+    assert_eq!(methods(&requests), [Method::POST, Method::DELETE]);
 }

@@ -6,9 +6,7 @@ use guestcluster_bootstrap::{Options, Secrets, TOKEN_LIFETIME, render_with, scru
 use guestcluster_pki::{BootstrapToken, ClusterPki, EncryptionKey, ServiceAccountKeys};
 use guestcluster_planner::action::{CaKind, FirstBoot, UserData, VersionedRef};
 use guestcluster_planner::decide::endpoint::server;
-use guestcluster_shell::clock::monotonic;
 use k8s_openapi::api::core::v1::Secret;
-use kube::Api;
 use kube::core::PartialObjectMeta;
 use rand::RngCore;
 use serde_json::{Value, json};
@@ -33,12 +31,12 @@ impl Context {
     /// boots with an invalid token. If the Secret fails, the token expires.
     pub(super) async fn write_user_data(
         &self,
-        reconcile: &Reconcile<'_>,
+        run: &Reconcile<'_>,
         request: &UserData,
     ) -> Result<(), Error> {
-        let config = machine_config(reconcile.scope.desired, request)?;
+        let config = machine_config(run.scope.desired, request)?;
         let token = generate_token()?;
-        let machine_pki = self.read_machine_pki(reconcile, request.boot).await?;
+        let machine_pki = self.read_machine_pki(run, request.boot).await?;
         let secrets = match &machine_pki {
             MachinePki::ControlPlane(pki) => Secrets::ControlPlane { pki, token: &token },
             MachinePki::Worker(ca) => Secrets::Worker {
@@ -46,20 +44,19 @@ impl Context {
                 token: &token,
             },
         };
-        let options = self.machine_options(reconcile, request).await?;
+        let options = self.machine_options(run, request).await?;
         let user_data = render_with(&config, &options, &secrets)
             .map_err(|error| render_error(&request.machine, &error))?;
         let joins = request.boot != FirstBoot::Init;
         if joins {
-            self.create_token(reconcile, &token, &request.machine)
-                .await?;
+            self.create_token(run, &token, &request.machine).await?;
         }
         let metadata = secret_metadata(request, token.id());
         let created = self
-            .create_secret(reconcile, &metadata, OPAQUE, &user_data.to_secret())
+            .create_secret(run, &metadata, OPAQUE, &user_data.to_secret())
             .await?;
         if !created && joins {
-            self.delete_unused_token(reconcile, token.id()).await;
+            self.delete_unused_token(run, token.id()).await;
         }
         Ok(())
     }
@@ -67,12 +64,12 @@ impl Context {
     /// Replaces a machine's user-data with a version without secrets.
     pub(super) async fn scrub_user_data(
         &self,
-        reconcile: &Reconcile<'_>,
+        run: &Reconcile<'_>,
         machine: &str,
         role: Role,
         secret: &VersionedRef,
     ) -> Result<(), Error> {
-        let config = restart_config(reconcile, machine, role)?;
+        let config = restart_config(run, machine, role)?;
         let user_data = scrubbed(&config).map_err(|error| render_error(machine, &error))?;
         let mut metadata = json!({
             "name": secret.name,
@@ -81,28 +78,24 @@ impl Context {
             "annotations": { labels::SCRUBBED: "true" },
         });
         // Server-side apply drops omitted fields.
-        let previous = reconcile.observed.secrets.get(&secret.name);
+        let previous = run.observed.secrets.get(&secret.name);
         if let Some(server) = previous.and_then(|secret| secret.server.as_ref()) {
             metadata["annotations"][labels::SERVER] = json!(server);
         }
         let data = user_data.to_secret();
         let body = secret_body(metadata, OPAQUE, &data);
-        let api = Api::<PartialObjectMeta<Secret>>::namespaced(
-            self.client.clone(),
-            &reconcile.scope.key.namespace,
-        );
+        let api = self.api::<PartialObjectMeta<Secret>>(run);
         let written = self.writer.apply(&api, &body).await?;
-        self.ledger
-            .wrote(reconcile.scope.key, &written, monotonic());
+        self.record_write(run, &written);
         Ok(())
     }
 
     async fn machine_options(
         &self,
-        reconcile: &Reconcile<'_>,
+        run: &Reconcile<'_>,
         request: &UserData,
     ) -> Result<Options, Error> {
-        let desired = reconcile.scope.desired;
+        let desired = run.scope.desired;
         let pool = desired
             .pool(&request.pool)
             .ok_or_else(|| Error::Gone(format!("pool {} does not exist", request.pool)))?;
@@ -112,15 +105,13 @@ impl Context {
             .await?;
         let mut options = options.map_err(Error::Gone)?;
         if options.api_server.encryption_at_rest {
-            let (secret, data) = self
-                .read_ca_secret(reconcile, CaKind::EncryptionKey)
-                .await?;
+            let (secret, data) = self.read_ca_secret(run, CaKind::EncryptionKey).await?;
             let key = EncryptionKey::from_secret(&data)
                 .map_err(|source| Error::DamagedSecret { secret, source })?;
             options.api_server.encryption_key = Some(key);
         }
         if request.boot != FirstBoot::Init {
-            let service = reconcile
+            let service = run
                 .observed
                 .services
                 .get(&names::endpoint_service(&desired.identity.name));
@@ -133,10 +124,10 @@ impl Context {
 
     async fn read_machine_pki(
         &self,
-        reconcile: &Reconcile<'_>,
+        run: &Reconcile<'_>,
         boot: FirstBoot,
     ) -> Result<MachinePki, Error> {
-        let read = |ca| self.read_ca(reconcile, ca);
+        let read = |ca| self.read_ca(run, ca);
         if boot == FirstBoot::JoinWorker {
             return Ok(MachinePki::Worker(Box::new(
                 read(CaKind::Kubernetes).await?,
@@ -146,7 +137,7 @@ impl Context {
             read(CaKind::Kubernetes),
             read(CaKind::Etcd),
             read(CaKind::FrontProxy),
-            self.read_ca_secret(reconcile, CaKind::ServiceAccount),
+            self.read_ca_secret(run, CaKind::ServiceAccount),
         )?;
         let service_account = ServiceAccountKeys::from_secret(&keys)
             .map_err(|source| Error::DamagedSecret { secret, source })?;
@@ -160,21 +151,21 @@ impl Context {
 
     async fn create_token(
         &self,
-        reconcile: &Reconcile<'_>,
+        run: &Reconcile<'_>,
         token: &BootstrapToken,
         machine: &str,
     ) -> Result<(), Error> {
-        self.memories.invalidate(reconcile.scope.key);
-        let target = api_client_key(reconcile.scope, reconcile.observed)
+        self.memories.invalidate(run.scope.key);
+        let target = api_client_key(run.scope, run.observed)
             .ok_or_else(|| Error::Gone("the guest no longer has an endpoint".to_owned()))?;
         self.guest_api(&target)
-            .create_token(token, machine, reconcile.now.as_second() + TOKEN_LIFETIME)
+            .create_token(token, machine, run.now.as_second() + TOKEN_LIFETIME)
             .await
     }
 
     /// Best effort: the token expires anyway.
-    async fn delete_unused_token(&self, reconcile: &Reconcile<'_>, id: &str) {
-        let Some(target) = api_client_key(reconcile.scope, reconcile.observed) else {
+    async fn delete_unused_token(&self, run: &Reconcile<'_>, id: &str) {
+        let Some(target) = api_client_key(run.scope, run.observed) else {
             return;
         };
         if let Err(error) = self.guest_api(&target).delete_token(id).await {
