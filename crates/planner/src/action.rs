@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use crate::desired::Desired;
 use crate::disruption::DisruptionReason;
-use crate::observed::{GuestPod, Launcher};
+use crate::observed::{GuestPod, Launcher, Meta};
 
 /// The outcome of planning one reconcile.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -140,6 +140,17 @@ pub struct VersionedRef {
     pub uid: String,
     /// Resource-version precondition.
     pub resource_version: String,
+}
+
+impl VersionedRef {
+    pub(crate) fn new(kind: Kind, name: &str, meta: &Meta) -> Self {
+        Self {
+            kind,
+            name: name.to_owned(),
+            uid: meta.uid.clone(),
+            resource_version: meta.resource_version.clone(),
+        }
+    }
 }
 
 /// A CA or key that is generated once per cluster.

@@ -1,17 +1,13 @@
 //! IPv4 CIDRs.
 
 use std::fmt;
-use std::net::Ipv4Addr;
 use std::str::FromStr;
 
 use ipnet::Ipv4Net;
 
 /// An IPv4 CIDR such as `10.200.0.0/16`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Cidr {
-    first: u32,
-    prefix: u8,
-}
+pub struct Cidr(Ipv4Net);
 
 /// The text is not an IPv4 CIDR.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
@@ -21,48 +17,36 @@ pub struct NotACidr(String);
 impl Cidr {
     /// Returns the fewest CIDRs that cover the same addresses, sorted.
     pub fn aggregate(cidrs: impl IntoIterator<Item = Self>) -> Vec<Self> {
-        let nets = cidrs
-            .into_iter()
-            .filter_map(|cidr| Ipv4Net::new(cidr.first.into(), cidr.prefix).ok());
-        let nets = Ipv4Net::aggregate(&nets.collect()).into_iter();
-        nets.map(|net| Self {
-            first: net.network().into(),
-            prefix: net.prefix_len(),
-        })
-        .collect()
+        let nets = cidrs.into_iter().map(|cidr| cidr.0).collect();
+        Ipv4Net::aggregate(&nets).into_iter().map(Self).collect()
     }
 
     /// Returns whether the two share an address.
     pub fn overlaps(self, other: Self) -> bool {
-        let mask = mask(self.prefix.min(other.prefix));
-        self.first & mask == other.first & mask
+        self.0.contains(&other.0) || other.0.contains(&self.0)
     }
-}
 
-fn mask(prefix: u8) -> u32 {
-    u32::MAX.checked_shl(32 - u32::from(prefix)).unwrap_or(0)
+    /// Returns the prefix length.
+    pub const fn prefix_len(self) -> u8 {
+        self.0.prefix_len()
+    }
 }
 
 impl FromStr for Cidr {
     type Err = NotACidr;
 
     fn from_str(text: &str) -> Result<Self, NotACidr> {
-        let parse = || {
-            let (address, prefix) = text.split_once('/')?;
-            let prefix: u8 = prefix.parse().ok().filter(|p| *p <= 32)?;
-            let address = u32::from(address.parse::<Ipv4Addr>().ok()?);
-            Some(Self {
-                first: address & mask(prefix),
-                prefix,
-            })
-        };
-        parse().ok_or_else(|| NotACidr(text.to_owned()))
+        match text.parse::<Ipv4Net>() {
+            // ipnet accepts octets with leading zeros, which other parsers read as octal.
+            Ok(net) if text.starts_with(&format!("{}/", net.addr())) => Ok(Self(net.trunc())),
+            _ => Err(NotACidr(text.to_owned())),
+        }
     }
 }
 
 impl fmt::Display for Cidr {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", Ipv4Addr::from(self.first), self.prefix)
+        write!(f, "{}", self.0)
     }
 }
 
@@ -81,7 +65,14 @@ mod tests {
 
     #[test]
     fn rejects_invalid_cidrs() {
-        for text in ["10.0.0.0", "10.0.0.0/33", "fd00::/64", "x/8", ""] {
+        for text in [
+            "10.0.0.0",
+            "10.0.0.0/33",
+            "fd00::/64",
+            "010.0.0.0/8",
+            "x/8",
+            "",
+        ] {
             assert_eq!(text.parse::<Cidr>(), Err(NotACidr(text.to_owned())));
         }
     }

@@ -1,6 +1,14 @@
 //! Disruption reasons, and the quorum and drain rules shared with the Cluster API provider.
 
 use guestcluster_api::Reason;
+use guestcluster_api::host_maintenance::CapacityPolicy;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+
+use crate::observed::{GuestNode, GuestPod};
+use crate::time::after;
+
+/// Separates a disruption's message from what it waits for. HostMaintenance status parses this.
+pub(crate) const WAIT_SEPARATOR: &str = ": waiting for ";
 
 /// Why the operator takes a machine down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -68,6 +76,21 @@ impl DisruptionReason {
         }
     }
 
+    pub(crate) const fn is_remediation(self) -> bool {
+        matches!(self, Self::Lost | Self::Unhealthy)
+    }
+
+    /// Formats a condition message such as `Replacing prod-cp-1 (spec changed)`.
+    pub(crate) fn message(self, machine: &str, cause: &str) -> String {
+        let verb = match self {
+            Self::Evicted => "Evicting",
+            Self::CoLocated => "Moving",
+            Self::Surplus => "Removing",
+            Self::Lost | Self::Unhealthy | Self::Outdated | Self::Displaced => "Replacing",
+        };
+        format!("{verb} {machine} ({cause})")
+    }
+
     /// Returns a short phrase for messages.
     pub const fn description(self) -> &'static str {
         match self {
@@ -79,5 +102,76 @@ impl DisruptionReason {
             Self::Displaced => "adopted machines cannot move or restart",
             Self::Surplus => "scale-down",
         }
+    }
+}
+
+/// Returns whether `healthy` etcd members are a majority of `voters`.
+pub const fn has_quorum(healthy: usize, voters: usize) -> bool {
+    healthy > voters / 2
+}
+
+/// Returns whether a HostMaintenance may evict a machine that fits on no other host. A
+/// control-plane machine is redundant if etcd keeps quorum without it.
+pub const fn may_evict_without_host(
+    policy: CapacityPolicy,
+    is_redundant_control_plane: bool,
+) -> bool {
+    match policy {
+        CapacityPolicy::Enforce => false,
+        CapacityPolicy::Warn => is_redundant_control_plane,
+        CapacityPolicy::Ignore => true,
+    }
+}
+
+/// The next step in draining a guest Node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DrainStep {
+    /// Skip the drain: the kubelet would not terminate Pods, and the guest reschedules them itself.
+    NodeNotReady,
+    /// Cordon the Node and record the start time.
+    Cordon,
+    /// Wait until the Node's Pods have been listed.
+    PodsUnknown,
+    /// Evict Pods and wait.
+    Evict {
+        /// Pods that are due for an eviction request. May be empty.
+        pods: Vec<GuestPod>,
+        /// Number of Pods still on the Node.
+        remaining: usize,
+        /// Errors of refused evictions.
+        blocked: Option<String>,
+        /// When the drain times out.
+        deadline: Option<Timestamp>,
+    },
+    /// The Node is empty, or the drain has timed out.
+    Done,
+}
+
+/// Returns the next step in draining `node`. `pods` is `None` until they have been listed.
+pub fn drain_step(
+    node: &GuestNode,
+    pods: Option<&[GuestPod]>,
+    timeout: Option<SignedDuration>,
+    now: Timestamp,
+) -> DrainStep {
+    if !node.ready {
+        return DrainStep::NodeNotReady;
+    }
+    let Some(since) = node.drained_since.filter(|_| node.unschedulable) else {
+        return DrainStep::Cordon;
+    };
+    let Some(pods) = pods else {
+        return DrainStep::PodsUnknown;
+    };
+    let deadline = timeout.map(|timeout| after(since, timeout));
+    if pods.is_empty() || deadline.is_some_and(|deadline| now >= deadline) {
+        return DrainStep::Done;
+    }
+    let due = pods.iter().filter(|pod| !pod.deleting && pod.due);
+    DrainStep::Evict {
+        pods: due.cloned().collect(),
+        remaining: pods.len(),
+        blocked: GuestPod::eviction_errors(pods),
+        deadline,
     }
 }

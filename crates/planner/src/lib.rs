@@ -17,6 +17,7 @@
 
 pub mod action;
 pub mod cidr;
+mod context;
 pub mod decide;
 pub mod desired;
 pub mod disruption;

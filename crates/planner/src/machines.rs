@@ -1,17 +1,14 @@
-//! Machines, put together from the objects that carry their name.
+//! The state and lifecycle phase of each machine.
 //!
 //! ```text
-//!         name recorded       objects           instance runs        in the guest          kubelet ready
-//! (none) ───────▶ Wanted ───────▶ Creating ───────────▶ Booting ───────────▶ Joined ───────────▶ Ready ◀─▶ Unhealthy
-//!                                                          │                                        │
-//!                        Failed (its first boot is over ◀──┘             Stopped (a person's will) ◀┤
-//!                          │     and it has not joined)                                              │
-//!                          └──▶ Leaving (its VM goes, then all that is left of it) ◀── a departure ──┘
+//! Wanted ─▶ Creating ─▶ Booting ─▶ Joined ─▶ Ready ◀─▶ Unhealthy
+//!                          │                   ├─▶ Stopped (by a user)
+//!                          ▼                   ▼
+//!                        Failed ──────────▶ Leaving
 //! ```
 //!
-//! A machine fails by its own word or by the lack of any, and one that joined leaves by a departure
-//! (`departure.rs`); that status says so is remembered until it is gone. Objects alone never decide: a
-//! Secret that a person deleted is no reason to take the rest away.
+//! Status records a failed bootstrap or a removal until the machine is gone. Missing objects alone
+//! never start a removal: deleting a machine's Secret does not delete the machine.
 
 mod assemble;
 
@@ -351,6 +348,11 @@ impl MachineView<'_> {
         let phase = self.phase().as_str().to_lowercase();
         let problem = self.problem().map(|reason| format!(" ({reason})"));
         format!("{} is {phase}{}", self.name, problem.unwrap_or_default())
+    }
+
+    /// Returns the VMI unless it is terminating.
+    pub(crate) fn live_vmi(&self) -> Option<&Vmi> {
+        self.instance.filter(|vmi| !vmi.meta.deleting)
     }
 
     /// Returns the machine's host.

@@ -178,9 +178,9 @@ pub fn draining_hosts<'a>(
 pub fn affects_guest(
     maintenance: &HostMaintenance,
     namespace: &str,
-    guest: (&str, Option<&guestcluster_api::GuestClusterStatus>),
+    name: &str,
+    status: Option<&guestcluster_api::GuestClusterStatus>,
 ) -> bool {
-    let (name, status) = guest;
     let listed = maintenance.status.iter().flat_map(|s| &s.machines);
     let mut listed = listed.filter(|m| m.namespace == namespace && m.guest == name);
     let host = Some(&maintenance.spec.node_name);

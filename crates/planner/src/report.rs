@@ -13,7 +13,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
 use crate::action::{Action, Kind, Plan};
-use crate::decide::{REMEDIATION_RESET_AFTER, endpoint, initialised, parse_version, remediations};
+use crate::context::preflight::parse_version;
+use crate::context::{endpoint, initialised};
+use crate::decide::{REMEDIATION_RESET_AFTER, remediations};
 use crate::desired::{Desired, SpecErrors};
 use crate::disruption::DisruptionReason;
 use crate::machines::{MachineView, Phase, machines};

@@ -12,8 +12,10 @@ use crate::observed::{Allocation, Observed};
 pub fn fit(
     desired: &Desired,
     observed: &Observed,
-    (pool, machines): (&Pool, &[&str]),
-    (hosts, leaving): (&[Host], &str),
+    pool: &Pool,
+    machines: &[&str],
+    hosts: &[Host],
+    leaving: &str,
 ) -> Rollout {
     let infra = &observed.infra;
     let of_pool = |holding: &&Allocation| machines.contains(&holding.machine.as_str());

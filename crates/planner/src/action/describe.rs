@@ -54,14 +54,55 @@ impl Action {
         )
     }
 
+    /// Describes the completed action for an event, such as `Created Secret prod-kubeconfig`.
+    pub fn describe(&self) -> String {
+        let done = |verb: &str| format!("{verb} {}", self.subject());
+        match self {
+            Self::AddFinalizer => "Added the finalizer".to_owned(),
+            Self::RemoveFinalizer => "Removed the finalizer".to_owned(),
+            Self::RecordOrdinals(_) => "Reserved names for new machines".to_owned(),
+            Self::MintAuthority { .. }
+            | Self::MintKubeconfig { former: None, .. }
+            | Self::Create(_)
+            | Self::WriteUserData(_) => done("Created"),
+            Self::MintKubeconfig { .. } | Self::ExtendToken { .. } => done("Renewed"),
+            Self::Apply(_) | Self::ApplyCni { .. } => done("Applied"),
+            Self::ScrubUserData { .. } => done("Removed keys and tokens from the"),
+            Self::DeleteToken { .. } | Self::DeleteNode { .. } => done("Deleted"),
+            Self::Delete { why, .. } => format!("Deleted {}: {why}", self.subject()),
+            Self::LabelNode { .. } => done("Labelled"),
+            Self::WriteConfiguration { .. } | Self::UpgradeAddons { .. } => done("Updated"),
+            Self::MoveEndpoint { .. } => done("Switched joins and kube-proxy to"),
+            Self::RecordDeparture { machine, why } => why.message(machine, why.description()),
+            Self::SetServing {
+                machine, out_since, ..
+            } => match out_since {
+                Some(_) => format!("Removed {machine} from the API endpoint"),
+                None => format!("Added {machine} to the API endpoint"),
+            },
+            Self::RuleOutMigration { machine, .. } => {
+                format!("Live migration of {machine} timed out: restarting it instead")
+            }
+            Self::MoveLeader { .. } => done("Transferred"),
+            Self::SetDrain { node, since, .. } => match since {
+                Some(_) => format!("Cordoned guest Node {node}"),
+                None => format!("Uncordoned guest Node {node}"),
+            },
+            Self::Evict { .. } => done("Requested eviction of"),
+            Self::RemoveEtcdMember { .. } => done("Removed"),
+            Self::RetainDisk { .. } => done("Retained"),
+        }
+    }
+
     /// Returns the target of the action, such as `Secret prod-kubeconfig`.
     pub fn subject(&self) -> String {
         match self {
             Self::AddFinalizer | Self::RemoveFinalizer | Self::RecordOrdinals(_) => {
                 "GuestCluster".to_owned()
             }
-            Self::MintAuthority { authority: ca, .. } => format!("authority {ca:?}"),
-            Self::MintKubeconfig { .. } => "kubeconfig".to_owned(),
+            Self::MintAuthority { metadata, .. } | Self::MintKubeconfig { metadata, .. } => {
+                format!("Secret {}", metadata["name"].as_str().unwrap_or_default())
+            }
             Self::Create(object) | Self::Apply(object) => {
                 format!("{} {}", object.kind.name(), object.name)
             }

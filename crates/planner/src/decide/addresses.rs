@@ -6,9 +6,9 @@
 use guestcluster_api::Reason;
 use guestcluster_api::labels::Role;
 
-use super::prerequisites::check_name_conflict;
-use super::{Context, Flow, PlanBuilder, disruption};
+use super::{Flow, PlanBuilder, disruption};
 use crate::action::Action;
+use crate::context::Context;
 use crate::machines::{MachineView, Phase};
 use crate::render;
 
@@ -49,7 +49,7 @@ fn restore_services(context: &Context<'_>, plan: &mut PlanBuilder) {
         let skip = machine.is_unmanaged()
             || machine.phase() == Phase::Leaving
             || disruption::will_replace(context, machine);
-        if skip || check_name_conflict(context, plan, name) {
+        if skip || plan.block_if_taken(context, name) {
             continue;
         }
         if let (Some(address), Some(pool)) =

@@ -11,14 +11,14 @@
 //!    identifies the member.
 //! 5. Machines are replaced one at a time, with exponential backoff.
 
-use guestcluster_api::labels::{self, Role};
-use guestcluster_api::names;
-use guestcluster_api::{ConditionType, Reason};
+use guestcluster_api::labels::Role;
+use guestcluster_api::{ConditionType, Reason, labels, names};
 
-use super::disruption::{backoff_elapsed, ensure_drained, ensure_withdrawn, holds_without};
-use super::preflight::version_mismatch;
-use super::{Context, Flow, PlanBuilder, rollout};
-use crate::action::{Action, Kind, VersionedRef};
+use super::disruption::{backoff_elapsed, ensure_drained, ensure_withdrawn};
+use super::{Flow, PlanBuilder};
+use crate::action::{Action, Kind};
+use crate::context::preflight::version_mismatch;
+use crate::context::{Context, quorum};
 use crate::machines::{MachineView, Phase};
 use crate::observed::{EtcdMember, GuestNode, Meta};
 
@@ -43,7 +43,7 @@ pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
 fn remove_failed(context: &Context<'_>, plan: &mut PlanBuilder, machine: &MachineView<'_>) {
     // The replacement of an outdated machine may succeed, so it is never delayed.
     let pool = context.desired.pool(&machine.pool);
-    let is_current = pool.is_some_and(|pool| !rollout::is_outdated(context, pool, machine));
+    let is_current = pool.is_some() && !context.is_outdated(machine);
     if is_current && let Some(message) = image_mismatch(context, machine) {
         plan.block_on_user(Reason::ImageVersionMismatch, message);
         return;
@@ -66,11 +66,7 @@ fn remove_failed(context: &Context<'_>, plan: &mut PlanBuilder, machine: &Machin
     }
     if let Some(vm) = machine.vm {
         let reason = format!("bootstrap of {} failed", machine.name);
-        delete(
-            plan,
-            (Kind::VirtualMachine, &machine.name, &vm.meta),
-            &reason,
-        );
+        plan.delete(Kind::VirtualMachine, &machine.name, &vm.meta, &reason);
     }
 }
 
@@ -101,7 +97,7 @@ fn delete_leftovers(context: &Context<'_>, plan: &mut PlanBuilder, machine: &Mac
     if let Some(vmi) = machine.instance {
         if !plan.has_disruption() && ensure_drained(context, plan, machine) {
             let reason = format!("the VM of {} was deleted", machine.name);
-            delete(plan, (Kind::Instance, &machine.name, &vmi.meta), &reason);
+            plan.delete(Kind::Instance, &machine.name, &vmi.meta, &reason);
         }
         return;
     }
@@ -114,7 +110,7 @@ fn delete_leftovers(context: &Context<'_>, plan: &mut PlanBuilder, machine: &Mac
     }
     let reason = format!("machine {} was removed", machine.name);
     for (kind, name, meta) in leftovers(context, machine) {
-        delete(plan, (kind, &name, meta), &reason);
+        plan.delete(kind, &name, meta, &reason);
     }
 }
 
@@ -125,7 +121,7 @@ fn ensure_out_of_guest(
     plan: &mut PlanBuilder,
     machine: &MachineView<'_>,
 ) -> bool {
-    if !context.initialised() {
+    if !context.initialised {
         return true;
     }
     if !machine.asked {
@@ -146,7 +142,9 @@ fn ensure_out_of_guest(
             remove_member(plan, member, &machine.name);
         // The replacement is not counted: it joins as a learner, and only once all members are
         // healthy. Otherwise the failed member of a two-member etcd could never be removed.
-        } else if may_still_register(context, machine) || !holds_without(etcd, member, false) {
+        } else if may_still_register(context, machine)
+            || !quorum::holds_without(etcd, member, false)
+        {
             plan.block(
                 Reason::BootstrapFailed,
                 format!(
@@ -183,7 +181,7 @@ fn remove_orphans(context: &Context<'_>, plan: &mut PlanBuilder) {
         .observed
         .etcd
         .known()
-        .filter(|_| context.initialised())
+        .filter(|_| context.initialised)
     else {
         return;
     };
@@ -206,7 +204,8 @@ fn remove_orphans(context: &Context<'_>, plan: &mut PlanBuilder) {
             &member.name,
         );
         let is_managed = named.is_some() || member.name.is_empty() || was_adopted(&member.name);
-        let is_removable = member.learner || (is_managed && holds_without(etcd, member, true));
+        let is_removable =
+            member.learner || (is_managed && quorum::holds_without(etcd, member, true));
         is_removable && !has_machine(member)
     };
     if let Some(member) = etcd.members.iter().find(is_orphaned_member) {
@@ -275,25 +274,4 @@ fn leftovers<'a>(
         .filter(|(_, _, meta)| of_machine(meta))
         .map(|(kind, name, meta)| (kind, name.clone(), meta))
         .collect()
-}
-
-/// Plans the deletion of the observed version of an object, unless it is already terminating.
-pub(super) fn delete(
-    plan: &mut PlanBuilder,
-    (kind, name, meta): (Kind, &str, &Meta),
-    reason: &str,
-) {
-    if meta.deleting {
-        return;
-    }
-    let object = VersionedRef {
-        kind,
-        name: name.to_owned(),
-        uid: meta.uid.clone(),
-        resource_version: meta.resource_version.clone(),
-    };
-    plan.push(Action::Delete {
-        object,
-        why: reason.to_owned(),
-    });
 }

@@ -3,11 +3,11 @@
 use guestcluster_api::Reason;
 use guestcluster_api::spec::DiskPolicy;
 
-use super::cleanup::delete;
-use super::{Context, Flow, PlanBuilder, addresses, storage};
+use super::{Flow, PlanBuilder, addresses, storage};
 use crate::action::{Action, Kind, VersionedRef};
+use crate::context::Context;
 use crate::desired::Desired;
-use crate::observed::{Disk, Meta, Observed, Vmi};
+use crate::observed::{Disk, Observed, Vmi};
 use crate::render;
 
 pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
@@ -38,62 +38,35 @@ fn remove(context: &Context<'_>, plan: &mut PlanBuilder) {
         context.desired.identity.name
     );
     for (name, vm) in &observed.vms {
-        delete(plan, (Kind::VirtualMachine, name, &vm.meta), &reason);
+        plan.delete(Kind::VirtualMachine, name, &vm.meta, &reason);
     }
     // VMIs are garbage-collected with their VM, except after `--cascade=orphan`.
     let is_orphaned = |(name, _): &(&String, &Vmi)| !observed.vms.contains_key(*name);
     for (name, vmi) in observed.instances.iter().filter(is_orphaned) {
-        delete(plan, (Kind::Instance, name, &vmi.meta), &reason);
+        plan.delete(Kind::Instance, name, &vmi.meta, &reason);
     }
     if !observed.vms.is_empty() || !observed.instances.is_empty() {
         plan.requeue_at(context.in_seconds(10), "VM shutdown");
         return;
     }
-    let remaining = remove_disks(context, plan, &reason)
-        + delete_all(
-            plan,
-            Kind::EndpointSlice,
-            observed.slices.iter().map(|(n, s)| (n, &s.meta)),
-            &reason,
-        )
-        + delete_all(
-            plan,
-            Kind::Service,
-            observed.services.iter().map(|(n, s)| (n, &s.meta)),
-            &reason,
-        )
-        + delete_all(
-            plan,
-            Kind::Secret,
-            observed.secrets.iter().map(|(n, s)| (n, &s.meta)),
-            &reason,
-        )
-        + delete_all(
-            plan,
-            Kind::MigrationPolicy,
-            observed
-                .migration_policies
-                .iter()
-                .flatten()
-                .map(|(n, p)| (n, &p.meta)),
-            &reason,
-        );
+    let mut remaining = remove_disks(context, plan, &reason);
+    let policies = observed.migration_policies.iter().flatten();
+    let policies = policies.map(|(name, policy)| (Kind::MigrationPolicy, name, &policy.meta));
+    let slices = observed.slices.iter();
+    let slices = slices.map(|(name, slice)| (Kind::EndpointSlice, name, &slice.meta));
+    let services = observed.services.iter();
+    let services = services.map(|(name, service)| (Kind::Service, name, &service.meta));
+    let secrets = observed.secrets.iter();
+    let secrets = secrets.map(|(name, secret)| (Kind::Secret, name, &secret.meta));
+    for (kind, name, meta) in slices.chain(services).chain(secrets).chain(policies) {
+        plan.delete(kind, name, meta, &reason);
+        remaining += 1;
+    }
     if remaining == 0 {
         plan.push(Action::RemoveFinalizer);
     } else {
         plan.requeue_at(context.in_seconds(10), "object deletion");
     }
-}
-
-fn delete_all<'a>(
-    plan: &mut PlanBuilder,
-    kind: Kind,
-    objects: impl Iterator<Item = (&'a String, &'a Meta)>,
-    reason: &str,
-) -> usize {
-    objects
-        .map(|(name, meta)| delete(plan, (kind, name, meta), reason))
-        .count()
 }
 
 /// Deletes or retains the disks. Returns how many still block the deletion.
@@ -109,9 +82,9 @@ fn remove_disks(context: &Context<'_>, plan: &mut PlanBuilder, reason: &str) -> 
         }
         remaining += 1;
         if retains && !golden.contains(name) {
-            retain(context, plan, (name, disk));
+            retain(context, plan, name, disk);
         } else {
-            delete(plan, (Kind::DataVolume, name, &disk.meta), reason);
+            plan.delete(Kind::DataVolume, name, &disk.meta, reason);
         }
     }
     if !retains {
@@ -121,13 +94,8 @@ fn remove_disks(context: &Context<'_>, plan: &mut PlanBuilder, reason: &str) -> 
 }
 
 /// A retained disk no longer appears in `Observed`, so it stops blocking the deletion.
-fn retain(context: &Context<'_>, plan: &mut PlanBuilder, (name, disk): (&String, &Disk)) {
-    let object = VersionedRef {
-        kind: Kind::DataVolume,
-        name: name.clone(),
-        uid: disk.meta.uid.clone(),
-        resource_version: disk.meta.resource_version.clone(),
-    };
+fn retain(context: &Context<'_>, plan: &mut PlanBuilder, name: &str, disk: &Disk) {
+    let object = VersionedRef::new(Kind::DataVolume, name, &disk.meta);
     let labels = render::retained_labels(context.desired, disk.meta.machine.as_deref());
     plan.push(Action::RetainDisk { object, labels });
 }

@@ -16,32 +16,29 @@
 //! 7. Adopted machines are replaced instead of moved.
 //! 8. A HostMaintenance evicts a machine that fits nowhere else only if its policy allows it.
 
-mod adopted;
 mod colocation;
 mod drain;
-mod eviction;
 mod live_migration;
-mod quorum;
+mod remediation;
 mod selection;
 mod sequence;
+mod traffic;
 
 use std::collections::BTreeMap;
 
 use guestcluster_api::Reason;
 use guestcluster_api::labels::Role;
 
-use super::{Context, Flow, PlanBuilder};
+use super::{Flow, PlanBuilder};
 use crate::action::Action;
+use crate::context::{Context, eviction};
 use crate::disruption::DisruptionReason;
 use crate::machines::{MachineView, Phase};
 use crate::observed::Launcher;
 
-pub(super) use adopted::{is_displaced, report_lost_member};
-pub(crate) use live_migration::TIMEOUT as MIGRATION_LIMIT;
-pub(super) use quorum::holds_without;
-pub(super) use selection::backoff_elapsed;
-pub(crate) use selection::{REMEDIATION_RESET_AFTER, remediations};
-pub(crate) use sequence::WAIT_SEPARATOR;
+pub(crate) use live_migration::MIGRATION_TIMEOUT;
+pub(crate) use remediation::{REMEDIATION_RESET_AFTER, remediations};
+pub(super) use remediation::{backoff_elapsed, report_lost_member, will_replace};
 
 /// Taint that marks a host as fenced (Kubernetes non-graceful node shutdown).
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
@@ -53,40 +50,67 @@ struct Disruption<'c, 'a> {
     reason: DisruptionReason,
 }
 
+/// Why a step is not complete yet.
+enum Wait {
+    /// An action of this plan must take effect first.
+    Acting,
+    /// An external event, described as "…".
+    For(String),
+}
+
 pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
-    let mut removals = BTreeMap::new();
-    for machine in context.machines.values().filter(|m| m.is_leaving()) {
-        removals.extend(
-            machine
-                .removal_reason()
-                .map(|reason| (machine.name.clone(), reason)),
-        );
-    }
-    let mut disruptions = Vec::new();
+    let leaving = context.machines.values().filter(|m| m.is_leaving());
+    let mut removals: BTreeMap<_, _> = leaving
+        .filter_map(|m| Some((m.name.clone(), m.removal_reason()?)))
+        .collect();
+    let mut selected = Vec::new();
     for role in [Role::ControlPlane, Role::Worker] {
         if let Some(disruption) = selection::next_disruption(context, plan, role) {
             if !disruption.reason.is_temporary() {
                 removals.insert(disruption.machine.name.clone(), disruption.reason);
             }
             sequence::advance(context, plan, disruption);
-            disruptions.push(disruption);
+            selected.push(&disruption.machine.name);
         }
     }
     plan.inner.departures = Some(removals);
     report_lost_quorum(context, plan);
     report_unreachable_hosts(context, plan);
-    eviction::report_blocked_evictions(context, plan);
+    report_blocked_evictions(context, plan);
     report_unmanaged(context, plan);
     for machine in context.machines.values() {
-        let is_selected = disruptions
-            .iter()
-            .any(|disruption| disruption.machine.name == machine.name);
+        let is_selected = selected.contains(&&machine.name);
         let is_removed = machine.is_leaving() || machine.phase() == Phase::Failed;
         if !is_selected && !is_removed && !machine.is_unmanaged() {
             return_to_service(context, plan, machine);
         }
     }
     Flow::Next
+}
+
+/// Returns the machines of `role` that may be disrupted.
+fn disruptable<'c, 'a>(
+    context: &'c Context<'a>,
+    role: Role,
+) -> impl Iterator<Item = &'c MachineView<'a>> {
+    let machines = context.machines.values();
+    machines.filter(move |m| m.role == role && is_disruptable(m))
+}
+
+/// Machines that failed to bootstrap are removed by `cleanup`. Handling them here too would flap
+/// their endpoint label.
+fn is_disruptable(machine: &MachineView<'_>) -> bool {
+    !machine.is_leaving() && !machine.is_unmanaged() && machine.phase() != Phase::Failed
+}
+
+/// Returns whether the machine's disruption is already in progress.
+fn has_started(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
+    let launcher = machine.instance.and_then(|i| i.launcher.as_ref());
+    machine
+        .node
+        .is_some_and(|node| node.drained_since.is_some())
+        || launcher.is_some_and(|pod| pod.out_since.is_some())
+        || context.is_migrating(machine)
 }
 
 /// Removes a failed machine from the endpoint and from etcd leadership. Returns whether it has
@@ -98,7 +122,7 @@ pub(super) fn ensure_withdrawn(
 ) -> bool {
     let launcher = machine.instance.and_then(|i| i.launcher.as_ref());
     let is_out = |pod: &Launcher| !pod.serving || machine.vm.is_none_or(|vm| !vm.ready);
-    sequence::withdraw(context, plan, machine).is_ok() && launcher.is_none_or(is_out)
+    traffic::withdraw(context, plan, machine).is_ok() && launcher.is_none_or(is_out)
 }
 
 /// Plans the drain of a machine being removed. Returns whether the drain is complete.
@@ -108,20 +132,13 @@ pub(super) fn ensure_drained(
     machine: &MachineView<'_>,
 ) -> bool {
     let reason = machine.removal_reason().unwrap_or(DisruptionReason::Lost);
-    !machine.joined_before() || drain::step(context, plan, (machine, reason)).is_ok()
-}
-
-/// Returns whether a machine without a VM is replaced rather than recreated on its disks.
-pub(super) fn will_replace(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
-    let is_allowed = !context.observed.quorum_lost
-        && super::preflight_error(context.desired, context.observed, context.previous).is_none();
-    is_allowed && selection::is_replaceable_loss(context, machine)
+    !machine.joined_before() || drain::step(context, plan, machine, reason).is_ok()
 }
 
 /// Reverts the preparations for a disruption that was cancelled or has finished.
 fn return_to_service(context: &Context<'_>, plan: &mut PlanBuilder, machine: &MachineView<'_>) {
     live_migration::cancel(context, plan, machine);
-    sequence::add_to_endpoint(plan, machine);
+    traffic::add_to_endpoint(plan, machine);
     let is_evicting = eviction::must_leave_host(context, machine);
     let guest = context.observed.guest.known();
     if let (Some(node), Some(_), false) = (machine.node, guest, is_evicting)
@@ -195,5 +212,24 @@ fn report_unmanaged(context: &Context<'_>, plan: &mut PlanBuilder) {
                 guestcluster_api::labels::UNMANAGED
             ),
         );
+    }
+}
+
+/// Reports machines that cannot leave a draining host.
+fn report_blocked_evictions(context: &Context<'_>, plan: &mut PlanBuilder) {
+    for machine in context.machines.values() {
+        let Some(reason) = eviction::blocker(context, machine) else {
+            continue;
+        };
+        let host = machine.host().unwrap_or_default();
+        plan.block(
+            Reason::NoOtherHost,
+            format!(
+                "{} cannot be evicted from {host} because it fits on no other host ({reason}). \
+                 Uncordon or add a host, or set capacityPolicy: Ignore on the HostMaintenance",
+                machine.name
+            ),
+        );
+        plan.requeue_at(context.in_seconds(10), "host capacity");
     }
 }

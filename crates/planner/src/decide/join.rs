@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use guestcluster_api::labels::{self, Role};
+use guestcluster_api::labels::Role;
 use guestcluster_api::spec::Topology;
+use guestcluster_api::{labels, names};
 use k8s_openapi::jiff::SignedDuration;
 
-use super::{Context, Flow, PlanBuilder};
+use super::{Flow, PlanBuilder};
 use crate::action::{Action, Kind, VersionedRef};
+use crate::context::Context;
 use crate::desired::Pool;
 use crate::machines::{MachineView, Phase};
 use crate::observed::{Guest, GuestNode};
@@ -20,19 +22,14 @@ const WORKER_ROLE: &str = "node-role.kubernetes.io/worker";
 const EXTEND_BEFORE: SignedDuration = SignedDuration::from_mins(5);
 
 pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
-    let Some(guest) = context
-        .observed
-        .guest
-        .known()
-        .filter(|_| context.initialised())
-    else {
+    let Some(guest) = context.initialised_guest() else {
         return Flow::Next;
     };
     for machine in context.machines.values().filter(|m| !m.is_unmanaged()) {
         if machine.has_joined() {
-            finish_join(context, plan, (machine, guest));
+            finish_join(context, plan, machine, guest);
         } else {
-            maintain_token(context, plan, (machine, guest));
+            maintain_token(context, plan, machine, guest);
         }
     }
     Flow::Next
@@ -41,14 +38,15 @@ pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
 fn finish_join(
     context: &Context<'_>,
     plan: &mut PlanBuilder,
-    (machine, guest): (&MachineView<'_>, &Guest),
+    machine: &MachineView<'_>,
+    guest: &Guest,
 ) {
     if let (Some(pool), Some(node)) = (context.desired.pool(&machine.pool), machine.node)
         && !machine.is_leaving()
     {
         let topology = context.desired.topology;
         let zone = zone(context, machine);
-        let labels = label_changes(machine, pool, (node, topology, zone));
+        let labels = label_changes(machine, pool, node, topology, zone);
         // kubeadm labels and taints a control-plane Node last, so an interrupted join lacks both.
         // Converged Nodes stay untainted.
         let taint_control_plane = machine.role == Role::ControlPlane
@@ -75,12 +73,8 @@ fn finish_join(
         {
             plan.push(Action::DeleteToken { token });
         }
-        let secret = VersionedRef {
-            kind: Kind::Secret,
-            name: guestcluster_api::names::user_data_secret(&machine.name),
-            uid: secret.meta.uid.clone(),
-            resource_version: secret.meta.resource_version.clone(),
-        };
+        let name = names::user_data_secret(&machine.name);
+        let secret = VersionedRef::new(Kind::Secret, &name, &secret.meta);
         let (machine, role) = (machine.name.clone(), machine.role);
         plan.push(Action::ScrubUserData {
             machine,
@@ -103,7 +97,9 @@ fn zone<'a>(context: &Context<'a>, machine: &MachineView<'_>) -> Option<&'a str>
 fn label_changes(
     machine: &MachineView<'_>,
     pool: &Pool,
-    (node, topology, zone): (&GuestNode, Topology, Option<&str>),
+    node: &GuestNode,
+    topology: Topology,
+    zone: Option<&str>,
 ) -> BTreeMap<String, Option<String>> {
     let roles: &[&str] = match (machine.role, topology) {
         (Role::ControlPlane, Topology::Dedicated) => &[CONTROL_PLANE_ROLE],
@@ -135,7 +131,8 @@ fn label_changes(
 fn maintain_token(
     context: &Context<'_>,
     plan: &mut PlanBuilder,
-    (machine, guest): (&MachineView<'_>, &Guest),
+    machine: &MachineView<'_>,
+    guest: &Guest,
 ) {
     let id = machine
         .user_data

@@ -2,15 +2,18 @@
 
 use guestcluster_api::names;
 
-use super::{Context, Flow, PlanBuilder, endpoint, minor_release, rollout};
+use super::{Flow, PlanBuilder};
 use crate::action::Action;
+use crate::context::preflight::minor_release;
+use crate::context::{Context, count, endpoint};
 use crate::machines::{MachineView, Phase};
 use crate::render;
 
 /// Returns whether kubeadm-config is current, and plans an update if not. Called only while no
 /// other control-plane machine is joining, so that no join sees a partial change.
 pub(super) fn ensure_config(context: &Context<'_>, plan: &mut PlanBuilder) -> bool {
-    let (Some(guest), Some(endpoint)) = (context.observed.guest.known(), context.endpoint()) else {
+    let (Some(guest), Some(endpoint)) = (context.observed.guest.known(), context.endpoint.clone())
+    else {
         return false;
     };
     let names = endpoint::cert_sans(context, &endpoint);
@@ -33,39 +36,38 @@ pub(super) fn ensure_config(context: &Context<'_>, plan: &mut PlanBuilder) -> bo
 /// any API server. They are left alone while an adopted control-plane machine remains.
 pub(super) fn addons(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     let desired = context.desired;
-    let Some(guest) = context
-        .observed
-        .guest
-        .known()
-        .filter(|_| context.initialised())
-    else {
+    let Some(guest) = context.initialised_guest() else {
         return Flow::Next;
     };
     let is_upgraded = |m: &&&MachineView<'_>| {
         let runs_version = m.node.is_some_and(|node| {
             // The image's kubelet may differ from the API server in its patch version.
-            let is_current = || {
-                desired.pool(&m.pool).is_some_and(|pool| {
-                    m.vm.is_some_and(|vm| {
-                        vm.template_hash == Some(render::template_hash(desired, pool))
-                    })
-                })
-            };
+            let is_current = context.matches_template(m) == Some(true);
             let version = &node.kubelet_version;
             *version == desired.version
-                || (minor_release(version) == minor_release(&desired.version) && is_current())
+                || (minor_release(version) == minor_release(&desired.version) && is_current)
         });
         m.phase() == Phase::Ready && runs_version && !m.adopted
     };
-    let machines = rollout::active_machines(context, names::CONTROL_PLANE_POOL);
+    let machines = context.active_machines(names::CONTROL_PLANE_POOL);
     let upgraded = machines.iter().filter(is_upgraded).count();
-    let is_complete =
-        u32::try_from(upgraded).is_ok_and(|upgraded| upgraded == desired.control_plane_size());
+    let is_complete = count(upgraded) == desired.control_plane_size();
     if is_complete && upgraded == machines.len() && guest.addons != Some(desired.addons_revision())
     {
         plan.push(Action::UpgradeAddons {
             version: desired.version.clone(),
         });
+    }
+    Flow::Next
+}
+
+/// Points joins and kube-proxy at the endpoint in use.
+pub(super) fn move_endpoint(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    if let Some(configured) = context.initialised_guest().and_then(|g| g.server.as_ref())
+        && let Some(server) = context.endpoint.as_ref().map(endpoint::server)
+        && *configured != server
+    {
+        plan.push(Action::MoveEndpoint { server });
     }
     Flow::Next
 }

@@ -2,10 +2,9 @@
 
 use guestcluster_api::names;
 
-use super::cleanup::delete;
-use super::prerequisites::check_name_conflict;
-use super::{Context, Flow, PlanBuilder};
+use super::{Flow, PlanBuilder};
 use crate::action::{Action, Kind};
+use crate::context::Context;
 use crate::render;
 
 /// Never stops the plan: without a policy, KubeVirt's cluster-wide limits apply.
@@ -21,13 +20,13 @@ pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     {
         for (name, policy) in policies {
             let reason = "no pool is live-migratable";
-            delete(plan, (Kind::MigrationPolicy, name, &policy.meta), reason);
+            plan.delete(Kind::MigrationPolicy, name, &policy.meta, reason);
         }
         return Flow::Next;
     }
     let identity = &desired.identity;
     let name = names::migration_policy(&identity.namespace, &identity.name);
-    if check_name_conflict(context, plan, &name) {
+    if plan.block_if_taken(context, &name) {
         return Flow::Next;
     }
     let policy = policies.get(&name);

@@ -2,53 +2,16 @@
 
 use std::borrow::Cow;
 
-use guestcluster_api::Reason;
 use guestcluster_api::labels::secret_purpose;
-use guestcluster_api::names;
 use guestcluster_api::spec::{Cni, EndpointType};
+use guestcluster_api::{Reason, names};
 
-use super::{Context, Flow, PlanBuilder, storage};
-use crate::action::{Action, Blocker, CaKind, Kind, VersionedRef};
+use super::{Flow, PlanBuilder};
+use crate::action::{Action, CaKind, Kind, VersionedRef};
 use crate::cidr::Cidr;
-use crate::desired::{Desired, Pool};
+use crate::context::{Context, endpoint};
+use crate::desired::Desired;
 use crate::render;
-
-/// Returns why a new machine could not join. Checked before a machine is removed ahead of its
-/// replacement.
-pub(super) fn replacement_blocker(context: &Context<'_>, pool: &str) -> Option<String> {
-    let observed = context.observed;
-    let mut cas =
-        CaKind::required(context.desired).map(|ca| ca.secret(&context.desired.identity.name));
-    let is_valid = |name: &String| {
-        observed.secrets.contains_key(name) && !observed.damaged_secrets.contains_key(name)
-    };
-    if let Some(name) = cas.find(|name| !is_valid(name)) {
-        return Some(format!("Secret {name} is gone or damaged"));
-    }
-    if context.endpoint().is_none() {
-        return Some("the endpoint has no address".to_owned());
-    }
-    // Without workers, there is no telling whether only the operator's route is broken.
-    if observed.is_endpoint_down() && observed.has_workers() {
-        return Some("the endpoint is unreachable".to_owned());
-    }
-    let blocker = creation_blocker(context, context.desired.pool(pool)?);
-    blocker.map(|found| found.message)
-}
-
-/// Returns why no machine can be created in the pool.
-pub(super) fn creation_blocker(context: &Context<'_>, pool: &Pool) -> Option<Blocker> {
-    user_data_blocker(context, pool).or_else(|| storage::image_blocker(context, pool))
-}
-
-fn user_data_blocker(context: &Context<'_>, pool: &Pool) -> Option<Blocker> {
-    let error = context.observed.user_data_errors.get(&pool.name)?;
-    Some(Blocker {
-        reason: Reason::UserDataInvalid,
-        message: format!("Cannot render user-data for pool {}: {error}", pool.name),
-        needs_person: true,
-    })
-}
 
 /// Generates missing CAs, but only before any machine exists. A new CA would not match existing
 /// certificates, so a lost one must be restored by hand.
@@ -80,7 +43,7 @@ pub(super) fn certificate_authorities(context: &Context<'_>, plan: &mut PlanBuil
     }
     for ca in missing {
         let name = ca.secret(cluster);
-        if check_name_conflict(context, plan, &name) {
+        if plan.block_if_taken(context, &name) {
             return Flow::Stop;
         }
         let metadata = render::secret_metadata(context.desired, &name, secret_purpose::AUTHORITY);
@@ -92,16 +55,12 @@ pub(super) fn certificate_authorities(context: &Context<'_>, plan: &mut PlanBuil
     Flow::Next
 }
 
-/// The spec with the machines' own addresses added to `sourceRanges`: kubelets and flannel use the
+/// Returns the spec with the machines' IPs added to `sourceRanges`: kubelets and flannel use the
 /// endpoint too. This exposes nothing new, because Pods can reach the Service's ClusterIP anyway.
 fn with_machine_source_ranges<'a>(context: &Context<'a>) -> Cow<'a, Desired> {
     let (desired, observed) = (context.desired, context.observed);
-    if desired
-        .endpoint()
-        .source_ranges
-        .as_ref()
-        .is_none_or(Vec::is_empty)
-    {
+    let configured = desired.endpoint().source_ranges.as_ref();
+    if configured.is_none_or(Vec::is_empty) {
         return Cow::Borrowed(desired);
     }
     let pods = observed
@@ -134,7 +93,7 @@ fn with_machine_source_ranges<'a>(context: &Context<'a>) -> Cow<'a, Desired> {
 
 pub(super) fn endpoint(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     let name = names::endpoint_service(&context.desired.identity.name);
-    if check_name_conflict(context, plan, &name) {
+    if plan.block_if_taken(context, &name) {
         return Flow::Stop;
     }
     let service = context.observed.services.get(&name);
@@ -146,16 +105,21 @@ pub(super) fn endpoint(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     } else if service.and_then(|service| service.render.as_ref()) != Some(&digest) {
         plan.push(Action::Apply(render::endpoint_service(&desired)));
     }
-    if context.endpoint().is_some() {
+    if context.endpoint.is_some() {
         return Flow::Next;
     }
-    plan.block(
-        Reason::EndpointPending,
-        format!(
-            "Service {name} has no address yet: the infrastructure cluster's load balancer must \
-             give it one, or choose another spec.controlPlane.endpoint.type"
+    let message = match (service, desired.endpoint().type_) {
+        (None, _) => format!("Creating Service {name}"),
+        (_, EndpointType::LoadBalancer) => format!(
+            "Service {name} has no load balancer address yet. Check that the infrastructure \
+             cluster has a load balancer with a free IP. Without one, recreate the GuestCluster \
+             with endpoint type NodePort"
         ),
-    );
+        (_, EndpointType::NodePort) => format!("Service {name} has no node port yet"),
+        (_, EndpointType::ClusterIp) => format!("Service {name} has no cluster IP yet"),
+        (_, EndpointType::External) => "spec.controlPlane.endpoint.host is not set".to_owned(),
+    };
+    plan.block(Reason::EndpointPending, message);
     Flow::Stop
 }
 
@@ -165,7 +129,7 @@ fn previous_cluster_ip(context: &Context<'_>) -> Option<String> {
     let desired = context.desired;
     let endpoint = desired.endpoint();
     let uses_cluster_ip = endpoint.type_ == EndpointType::ClusterIp && endpoint.host.is_none();
-    let (host, _) = super::endpoint::in_kubeconfig(desired, context.observed)?;
+    let (host, _) = endpoint::in_kubeconfig(desired, context.observed)?;
     uses_cluster_ip.then_some(host)
 }
 
@@ -174,7 +138,7 @@ pub(super) fn kubeconfig(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow 
     let name = names::secrets::kubeconfig(cluster);
     let ca = CaKind::Kubernetes.secret(cluster);
     let ready = context.observed.secrets.contains_key(&ca);
-    let endpoint = context.endpoint().filter(|_| ready);
+    let endpoint = context.endpoint.clone().filter(|_| ready);
     let existing = context.observed.secrets.get(&name);
     let is_current = |server: &str| {
         existing.is_some_and(|existing| {
@@ -182,18 +146,13 @@ pub(super) fn kubeconfig(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow 
             is_fresh && existing.server.as_deref() == Some(server)
         })
     };
-    let endpoint = endpoint.filter(|endpoint| !is_current(&super::endpoint::server(endpoint)));
+    let endpoint = endpoint.filter(|endpoint| !is_current(&endpoint::server(endpoint)));
     if let Some(endpoint) = endpoint {
-        if check_name_conflict(context, plan, &name) {
+        if plan.block_if_taken(context, &name) {
             return Flow::Stop;
         }
         let metadata = render::secret_metadata(context.desired, &name, secret_purpose::KUBECONFIG);
-        let existing = existing.map(|existing| VersionedRef {
-            kind: Kind::Secret,
-            name: name.clone(),
-            uid: existing.meta.uid.clone(),
-            resource_version: existing.meta.resource_version.clone(),
-        });
+        let existing = existing.map(|secret| VersionedRef::new(Kind::Secret, &name, &secret.meta));
         plan.push(Action::MintKubeconfig {
             endpoint,
             metadata,
@@ -206,7 +165,7 @@ pub(super) fn kubeconfig(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow 
 pub(super) fn cni(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     let guest = context.observed.guest.known();
     let managed = guest.filter(|_| context.desired.cni == Cni::Flannel);
-    let (Some(guest), Some((host, port))) = (managed, context.endpoint()) else {
+    let (Some(guest), Some((host, port))) = (managed, context.endpoint.clone()) else {
         return Flow::Next;
     };
     let digest = render::cni_digest(context.desired, (&host, port));
@@ -217,23 +176,4 @@ pub(super) fn cni(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
         });
     }
     Flow::Next
-}
-
-/// Returns whether an object of another owner has this name, and reports the conflict.
-pub(super) fn check_name_conflict(
-    context: &Context<'_>,
-    plan: &mut PlanBuilder,
-    name: &str,
-) -> bool {
-    let Some(owner) = context.observed.taken.get(name) else {
-        return false;
-    };
-    plan.block_on_user(
-        Reason::NameTaken,
-        format!(
-            "The name {name} is taken by {owner}, which does not belong to this cluster: delete \
-             or rename it"
-        ),
-    );
-    true
 }

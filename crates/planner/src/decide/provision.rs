@@ -5,18 +5,14 @@
 
 use std::collections::BTreeMap;
 
-use guestcluster_api::Reason;
 use guestcluster_api::labels::Role;
-use guestcluster_api::names;
 use guestcluster_api::spec::DataDisk;
+use guestcluster_api::{Reason, names};
 use k8s_openapi::jiff::SignedDuration;
 
-use super::prerequisites::{check_name_conflict, creation_blocker};
-use super::{
-    Context, Flow, PlanBuilder, addresses, capacity, disruption, host_refusals, kubeadm, rollout,
-    storage,
-};
+use super::{Flow, PlanBuilder, addresses, disruption, kubeadm, scale, storage};
 use crate::action::{Action, FirstBoot, UserData};
+use crate::context::{Context, count};
 use crate::desired::Pool;
 use crate::machines::{MachineView, Phase};
 use crate::observed::Probe;
@@ -43,10 +39,10 @@ pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
         .flat_map(|(pool, names)| names.all.iter().map(|name| (*pool, name)))
         .collect::<Vec<_>>();
     match init_machine(context, &machines) {
-        Some(machine) => create_machine(context, plan, machine),
+        Some((pool, name)) => create_machine(context, plan, pool, name),
         None => machines
             .into_iter()
-            .for_each(|machine| create_machine(context, plan, machine)),
+            .for_each(|(pool, name)| create_machine(context, plan, pool, name)),
     }
     let has_new = pools.iter().any(|(_, names)| names.has_new);
     plan.requeue_at(context.now + poll_interval(context, has_new), "machines");
@@ -60,7 +56,7 @@ fn init_machine<'a>(
     context: &Context<'_>,
     machines: &[(&'a Pool, &'a String)],
 ) -> Option<(&'a Pool, &'a String)> {
-    if context.initialised() || context.machines.values().any(has_vm_or_vmi) {
+    if context.initialised || context.machines.values().any(has_vm_or_vmi) {
         return None;
     }
     let initialises = |(pool, name): &(&Pool, &String)| {
@@ -108,17 +104,11 @@ struct PoolNames {
 fn machine_names(context: &Context<'_>, plan: &mut PlanBuilder, pool: &Pool) -> PoolNames {
     // A failed machine counts until it is removed. It may still recover, which would make its
     // replacement surplus.
-    let is_kept = |m: &&MachineView<'_>| m.phase() != Phase::Leaving;
-    let mut all = context
-        .machines
-        .values()
-        .filter(|m| m.pool == pool.name)
-        .filter(is_kept)
-        .map(|m| m.name.clone())
-        .collect::<Vec<_>>();
+    let machines = context.active_machines(&pool.name);
+    let mut all: Vec<_> = machines.iter().map(|m| m.name.clone()).collect();
     let existing = count(all.len());
-    let size = target_size(context, plan, (pool, existing));
-    plan.size(&pool.name, size);
+    let size = scale::target_size(context, plan, pool, existing);
+    plan.inner.sizes.insert(pool.name.clone(), size);
     let missing = size.saturating_sub(existing);
     let reserved = context.ordinals().reserved(&pool.name);
     let unrecorded = missing.saturating_sub(count(reserved.len()));
@@ -132,99 +122,6 @@ fn machine_names(context: &Context<'_>, plan: &mut PlanBuilder, pool: &Pool) -> 
         record: (unrecorded > 0).then(|| context.ordinals().last(&pool.name) + unrecorded),
         all,
     }
-}
-
-pub(super) fn count(number: usize) -> u32 {
-    u32::try_from(number).unwrap_or(u32::MAX)
-}
-
-/// Returns the number of machines that the pool should have now, including surge.
-fn target_size(
-    context: &Context<'_>,
-    plan: &mut PlanBuilder,
-    (pool, existing): (&Pool, u32),
-) -> u32 {
-    let target = rollout::target(context, pool);
-    if let Some(note) = &target.message {
-        if target.is_stuck {
-            plan.block_on_user(Reason::Outdated, note);
-        } else {
-            plan.block(Reason::Outdated, note);
-        }
-    }
-    if existing < pool.replicas && waits_for_control_plane(context, plan, pool) {
-        return existing;
-    }
-    let mut size = schedulable_size(context, plan, (pool, existing));
-    if size >= pool.replicas {
-        size = size.saturating_add(count(target.surge));
-    }
-    capacity::admitted_size(context, plan, (pool, existing, size))
-}
-
-/// A kubelet must not be newer than any API server, so new workers wait for the control-plane
-/// upgrade.
-fn waits_for_control_plane(context: &Context<'_>, plan: &mut PlanBuilder, pool: &Pool) -> bool {
-    let version = rollout::old_control_plane_version(context).filter(|_| pool.role == Role::Worker);
-    let Some(version) = version else {
-        return false;
-    };
-    plan.block(
-        Reason::Outdated,
-        format!(
-            "New machines in pool {} are waiting for the control plane to reach {} (now {version})",
-            pool.name, context.desired.version
-        ),
-    );
-    true
-}
-
-/// Returns how many replicas the hosts can run, and reports any shortfall.
-fn schedulable_size(
-    context: &Context<'_>,
-    plan: &mut PlanBuilder,
-    (pool, existing): (&Pool, u32),
-) -> u32 {
-    let existing = usize::try_from(existing).unwrap_or(usize::MAX);
-    let size = count(rollout::attainable_size(context, pool, existing));
-    if size >= pool.replicas {
-        return size;
-    }
-    let refusals = host_refusals(pool, context.observed);
-    let hosts = context.observed.infra.hosts.len();
-    let eligible = hosts - refusals.len();
-    let reasons = refusals
-        .iter()
-        .map(|(host, reason)| format!("{host} {reason}"))
-        .collect::<Vec<_>>();
-    let detail = if reasons.is_empty() {
-        String::new()
-    } else {
-        format!(": {}", reasons.join("; "))
-    };
-    let (need, mut advice) = match pool.replicas {
-        1 => (
-            "The control-plane machine needs a host".to_owned(),
-            "Add a host".to_owned(),
-        ),
-        many => (
-            format!("{many} control-plane machines need one host each"),
-            format!(
-                "The control plane is limited to {size}: add hosts or lower spec.controlPlane.replicas"
-            ),
-        ),
-    };
-    if refusals
-        .iter()
-        .any(|(_, reason)| reason.is_missing_cpu_manager())
-    {
-        advice.push_str(". For hosts without the CPU manager, set machine.dedicatedCPU: false");
-    }
-    plan.block(
-        Reason::TooFewHosts,
-        format!("{need}, but {eligible} of {hosts} hosts are eligible{detail}. {advice}"),
-    );
-    size
 }
 
 /// Reports machines that a user stopped. The operator never restarts them.
@@ -244,7 +141,7 @@ fn report_stopped(context: &Context<'_>, plan: &mut PlanBuilder) {
 
 /// Creates a machine's missing objects. Disks and the address Service come first, so that they are
 /// ready when the machine may boot.
-fn create_machine(context: &Context<'_>, plan: &mut PlanBuilder, (pool, name): (&Pool, &String)) {
+fn create_machine(context: &Context<'_>, plan: &mut PlanBuilder, pool: &Pool, name: &str) {
     let machine = context.machines.get(name);
     if let Some(adopted) = machine.filter(|machine| machine.adopted) {
         disruption::report_lost_member(context, plan, adopted);
@@ -260,14 +157,12 @@ fn create_machine(context: &Context<'_>, plan: &mut PlanBuilder, (pool, name): (
         return;
     }
     let desired = context.desired;
-    if check_name_conflict(context, plan, name)
-        || check_name_conflict(context, plan, &names::root_disk(name))
-    {
+    if plan.block_if_taken(context, name) || plan.block_if_taken(context, &names::root_disk(name)) {
         return;
     }
     let has_user_data = machine.is_some_and(|machine| machine.user_data.is_some());
-    if !has_user_data && let Some(blocker) = creation_blocker(context, pool) {
-        plan.block_once(blocker);
+    if !has_user_data && let Some(blocker) = context.creation_blockers.get(&pool.name) {
+        plan.block_once(blocker.clone());
         return;
     }
     let service = machine.and_then(|machine| machine.service);
@@ -280,17 +175,18 @@ fn create_machine(context: &Context<'_>, plan: &mut PlanBuilder, (pool, name): (
         return;
     }
     // Recreate a deleted VM even if the guest is unreachable, which may be because of this VM.
-    let is_recreated = has_user_data && context.initialised();
+    let is_recreated = has_user_data && context.initialised;
     if !is_recreated {
         let address = service.and_then(|service| service.cluster_ip.clone());
         let has_address = !has_service_address || address.is_some();
-        let boot = first_boot(context, plan, (pool, name));
-        let (Some(boot), true, Some(endpoint)) = (boot, has_address, context.endpoint()) else {
+        let boot = first_boot(context, plan, pool, name);
+        let (Some(boot), true, Some(endpoint)) = (boot, has_address, context.endpoint.clone())
+        else {
             return;
         };
         if !has_user_data {
             plan.push(Action::WriteUserData(Box::new(UserData {
-                machine: name.clone(),
+                machine: name.to_owned(),
                 pool: pool.name.clone(),
                 boot,
                 endpoint,
@@ -301,11 +197,8 @@ fn create_machine(context: &Context<'_>, plan: &mut PlanBuilder, (pool, name): (
     }
     let disk = machine.and_then(|machine| machine.root_disk);
     let template_hash = disk.and_then(|disk| disk.template_hash.as_deref());
-    let vm = render::virtual_machine(
-        desired,
-        &with_existing_disks(context, pool, name),
-        (name, template_hash),
-    );
+    let pool = with_existing_disks(context, pool, name);
+    let vm = render::virtual_machine(desired, &pool, name, template_hash);
     plan.push(Action::Create(vm));
 }
 
@@ -341,7 +234,7 @@ fn with_existing_disks(context: &Context<'_>, pool: &Pool, name: &str) -> Pool {
 fn is_abandoned(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
     let may_be_needed =
         machine.role == Role::ControlPlane && context.observed.etcd.known().is_none();
-    machine.phase() == Phase::Failed && !(may_be_needed && context.initialised())
+    machine.phase() == Phase::Failed && !(may_be_needed && context.initialised)
 }
 
 /// Returns whether the root disk still exists. On an empty disk, etcd would start a new member
@@ -366,15 +259,16 @@ fn check_root_disk(plan: &mut PlanBuilder, machine: &MachineView<'_>) -> bool {
 fn first_boot(
     context: &Context<'_>,
     plan: &mut PlanBuilder,
-    (pool, name): (&Pool, &str),
+    pool: &Pool,
+    name: &str,
 ) -> Option<FirstBoot> {
-    if !context.initialised() {
+    if !context.initialised {
         let is_first = pool.role == Role::ControlPlane && runs_init(context, pool, name);
         return is_first.then_some(FirstBoot::Init);
     }
     context.observed.guest.known()?;
     if pool.role == Role::Worker {
-        let is_early = waits_for_control_plane(context, plan, pool);
+        let is_early = scale::waits_for_control_plane(context, plan, pool);
         return (!is_early).then_some(FirstBoot::JoinWorker);
     }
     // etcd allows one learner at a time, and the kubelet of a second joiner would back off while it

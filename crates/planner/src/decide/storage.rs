@@ -2,13 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use guestcluster_api::Reason;
 use serde_json::json;
 
-use super::cleanup::delete;
-use super::preflight::cdi_ignores_checksums;
-use super::{Context, Flow, PlanBuilder};
-use crate::action::{Action, Blocker, Kind, Object};
+use super::{Flow, PlanBuilder};
+use crate::action::{Action, Kind, Object};
+use crate::context::Context;
+use crate::context::blockers::{clone_source, unverifying_cdi};
 use crate::desired::Pool;
 use crate::machines::{MachineView, Phase};
 use crate::observed::Disk;
@@ -28,9 +27,8 @@ pub(super) fn images(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     }
     // A clone in progress needs its source, whatever the spec says by now.
     // A running guest also keeps its old image until the new one is imported.
-    let is_pending = |disk: &Disk| {
-        !disk.is_populated() && (disk.meta.machine.is_some() || context.initialised())
-    };
+    let is_pending =
+        |disk: &Disk| !disk.is_populated() && (disk.meta.machine.is_some() || context.initialised);
     if !observed.disks.values().any(is_pending) {
         delete_stale_images(context, plan);
     }
@@ -40,62 +38,8 @@ pub(super) fn images(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
 pub(super) fn delete_stale_images(context: &Context<'_>, plan: &mut PlanBuilder) {
     for (name, meta) in &context.observed.stale_images {
         let reason = "no cluster in the namespace uses this image";
-        delete(plan, (Kind::DataVolume, name, meta), reason);
+        plan.delete(Kind::DataVolume, name, meta, reason);
     }
-}
-
-/// Returns the PVC to clone for a pool. A running guest falls back on the common golden image that
-/// the first release imported, because the source may no longer exist.
-fn clone_source(context: &Context<'_>, pool: &Pool) -> String {
-    let is_populated = |name: &String| {
-        context
-            .observed
-            .disks
-            .get(name)
-            .is_some_and(Disk::is_populated)
-    };
-    let own = render::golden_name_for(context.desired, pool);
-    if is_populated(&own) || !context.initialised() {
-        return own;
-    }
-    Some(render::golden_name(context.desired))
-        .filter(is_populated)
-        .unwrap_or(own)
-}
-
-/// Returns the CDI release if it would import `image.http` without verifying it.
-fn unverifying_cdi<'a>(context: &Context<'a>) -> Option<&'a str> {
-    let release = context.observed.infra.cdi.as_deref();
-    release.filter(|release| context.desired.image.http.is_some() && cdi_ignores_checksums(release))
-}
-
-/// Returns why the pool's root disks cannot be cloned yet.
-pub(super) fn image_blocker(context: &Context<'_>, pool: &Pool) -> Option<Blocker> {
-    let name = clone_source(context, pool);
-    let image = context.observed.disks.get(&name);
-    if render::local_pvc(context.desired).is_some() || image.is_some_and(Disk::is_populated) {
-        return None;
-    }
-    if let (None, Some(release)) = (image, unverifying_cdi(context)) {
-        return Some(Blocker {
-            reason: Reason::CdiUnsupported,
-            message: format!(
-                "CDI {release} cannot verify spec.image.http.checksum: upgrade CDI to v1.65 or later, \
-                 or use another image source"
-            ),
-            needs_person: true,
-        });
-    }
-    let rejection = context.observed.rejected_images.get(&name);
-    let message = match image.map_or(rejection, |image| image.message.as_ref()) {
-        Some(cause) => format!("DataVolume {name} is not imported: {cause}"),
-        None => format!("DataVolume {name} is not imported yet"),
-    };
-    Some(Blocker {
-        reason: Reason::ImagePending,
-        message,
-        needs_person: false,
-    })
 }
 
 /// Creates the disks that a machine lacks.
@@ -157,7 +101,7 @@ pub(super) fn delete_outdated_disks(
             .as_ref()
             .is_some_and(|hash| *hash != current)
         {
-            delete(plan, (Kind::DataVolume, name, &disk.meta), "spec changed");
+            plan.delete(Kind::DataVolume, name, &disk.meta, "spec changed");
             found = true;
         }
     }

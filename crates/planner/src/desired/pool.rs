@@ -94,7 +94,8 @@ pub(super) fn pools(spec: &GuestClusterSpec, errors: &mut Vec<String>) -> Vec<Po
         replicas: control_plane.replicas.unsigned_abs(),
         requirements: requirements(
             "spec.controlPlane",
-            (&control_plane.machine, &[]),
+            &control_plane.machine,
+            &[],
             &control_plane.placement,
             errors,
         ),
@@ -119,7 +120,8 @@ pub(super) fn pools(spec: &GuestClusterSpec, errors: &mut Vec<String>) -> Vec<Po
             replicas: u32::try_from(worker.replicas).unwrap_or_default(),
             requirements: requirements(
                 &path,
-                (&worker.machine, &worker.devices),
+                &worker.machine,
+                &worker.devices,
                 &worker.placement,
                 errors,
             ),
@@ -191,7 +193,8 @@ fn device_counts(devices: &[Device]) -> impl Iterator<Item = (&str, Quantity)> {
 
 fn requirements(
     path: &str,
-    (machine, devices): (&Machine, &[Device]),
+    machine: &Machine,
+    devices: &[Device],
     placement: &Placement,
     errors: &mut Vec<String>,
 ) -> Requirements {

@@ -201,12 +201,7 @@ impl<'a> Assembler<'_, 'a> {
             return true;
         }
         let hosts = &self.observed.infra.hosts;
-        let fit = scheduling::fit(
-            self.desired,
-            self.observed,
-            (desired, &machines),
-            (hosts, name),
-        );
+        let fit = scheduling::fit(self.desired, self.observed, desired, &machines, hosts, name);
         !matches!(fit, Rollout::Neither { .. })
     }
 }

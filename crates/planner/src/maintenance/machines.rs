@@ -3,8 +3,7 @@
 use guestcluster_api::host_maintenance::{MaintenanceMachine, MaintenanceState};
 use guestcluster_api::{ConditionType, GuestClusterStatus, Reason};
 
-use crate::decide::WAIT_SEPARATOR;
-use crate::disruption::DisruptionReason;
+use crate::disruption::{DisruptionReason, WAIT_SEPARATOR};
 
 /// A machine that is on the host, or was.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -59,7 +58,8 @@ pub fn eviction_status(status: &GuestClusterStatus, machine: &str) -> EvictionSt
     let with_reason = |type_: ConditionType, reason: Reason| {
         condition(type_).filter(|c| c.status == "True" && c.reason == reason.as_str())
     };
-    let is_about = |message: &str| message.starts_with(&format!("{machine} "));
+    // Messages start with the machine, or with a verb and the machine.
+    let is_about = |message: &str| message.split(' ').take(2).any(|word| word == machine);
     if with_reason(ConditionType::Paused, Reason::PausedByUser).is_some() {
         return EvictionStatus::Stays(
             "its GuestCluster is paused: set spec.paused to false".to_owned(),
@@ -85,7 +85,7 @@ pub fn eviction_status(status: &GuestClusterStatus, machine: &str) -> EvictionSt
     match evicting.filter(|c| is_about(&c.message)) {
         None => EvictionStatus::Nothing,
         Some(condition) => match condition.message.split_once(WAIT_SEPARATOR) {
-            Some((_, detail)) => EvictionStatus::Waits(detail.to_owned()),
+            Some((_, detail)) => EvictionStatus::Waits(format!("waiting for {detail}")),
             None => EvictionStatus::Leaves,
         },
     }

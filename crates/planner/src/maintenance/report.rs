@@ -221,9 +221,9 @@ fn conditions(facts: &Facts<'_>, summary: &Summary, previous: &[Condition]) -> V
     let built = MaintenanceCondition::ALL.into_iter().map(|type_| {
         let (is_true, (reason, message)) = each(type_);
         let status = if is_true { "True" } else { "False" };
-        let current = (status, reason.as_str(), message);
-        let since = (facts.request.generation, previous, facts.now);
-        new_condition(type_.as_str(), current, since)
+        let (type_, reason) = (type_.as_str(), reason.as_str());
+        let (generation, now) = (facts.request.generation, facts.now);
+        new_condition(type_, status, reason, message, generation, previous, now)
     });
     built.collect()
 }

@@ -144,7 +144,7 @@ impl Evaluator<'_> {
             !remedy.hosts.is_empty() || !remedy.capped.is_empty()
         };
         let remedy = remedy.filter(is_useful).map(|remedy| remedy.to_string());
-        let losses = losses(self.what_if, (&shortfall, remedy.as_ref()), &self.guest_of);
+        let losses = losses(self.what_if, &shortfall, remedy.as_ref(), &self.guest_of);
         let first = shortfall.homeless.first().copied().unwrap_or_default();
         let feasibility = Feasibility::Short {
             why: explain(self.what_if, &shortfall, first),
@@ -169,7 +169,8 @@ fn to_placement(machine: &FleetMachine) -> Machine<'_> {
 /// Splits a shortfall by guest.
 fn losses(
     what_if: &WhatIf<'_>,
-    (shortfall, remedy): (&Shortfall<'_>, Option<&String>),
+    shortfall: &Shortfall<'_>,
+    remedy: Option<&String>,
     guest_of: &BTreeMap<&str, &str>,
 ) -> BTreeMap<String, Loss> {
     let mut losses = BTreeMap::<String, Loss>::new();

@@ -17,13 +17,8 @@ pub fn machine_disks(desired: &Desired, pool: &Pool, machine: &str) -> Vec<Objec
     let mut disks = vec![root_disk(desired, pool, machine)];
     disks.extend(etcd_disk(desired, pool, machine));
     disks.extend(pool.machine.data_disks.iter().map(|data| {
-        let names = (machine, names::data_disk(machine, &data.name));
-        machine_disk(
-            desired,
-            pool,
-            names,
-            ("data", json!({ "blank": {} }), &data.disk),
-        )
+        let name = names::data_disk(machine, &data.name);
+        machine_disk(desired, pool, machine, name, "data", blank(), &data.disk)
     }));
     disks
 }
@@ -34,32 +29,31 @@ pub fn root_disk(desired: &Desired, pool: &Pool, machine: &str) -> Object {
         "namespace": desired.identity.namespace,
         "name": golden_name_for(desired, pool),
     }});
-    let names = (machine, names::root_disk(machine));
-    machine_disk(
-        desired,
-        pool,
-        names,
-        ("root", source, &pool.machine.root_disk),
-    )
+    let name = names::root_disk(machine);
+    let disk = &pool.machine.root_disk;
+    machine_disk(desired, pool, machine, name, "root", source, disk)
 }
 
 /// Renders the blank etcd disk, if the pool has one.
 pub fn etcd_disk(desired: &Desired, pool: &Pool, machine: &str) -> Option<Object> {
     let disk = pool.machine.etcd_disk.as_ref()?;
-    let names = (machine, names::etcd_disk(machine));
-    Some(machine_disk(
-        desired,
-        pool,
-        names,
-        ("etcd", json!({ "blank": {} }), disk),
-    ))
+    let name = names::etcd_disk(machine);
+    let disk = machine_disk(desired, pool, machine, name, "etcd", blank(), disk);
+    Some(disk)
+}
+
+fn blank() -> Value {
+    json!({ "blank": {} })
 }
 
 fn machine_disk(
     desired: &Desired,
     pool: &Pool,
-    (machine, name): (&str, String),
-    (purpose, source, disk): (&str, Value, &Disk),
+    machine: &str,
+    name: String,
+    purpose: &str,
+    source: Value,
+    disk: &Disk,
 ) -> Object {
     let mut labels = machine_labels(desired, pool, machine);
     labels.insert(labels::DISK.to_owned(), purpose.to_owned());

@@ -27,7 +27,8 @@ pub fn firmware_uuid(desired: &Desired, machine: &str) -> String {
 pub fn virtual_machine(
     desired: &Desired,
     pool: &Pool,
-    (machine, existing_hash): (&str, Option<&str>),
+    machine: &str,
+    existing_hash: Option<&str>,
 ) -> Object {
     let mut labels = pool.machine.labels.clone();
     labels.extend(machine_labels(desired, pool, machine));

@@ -27,7 +27,7 @@ pub fn migration_name(machine: &str, pod_uid: &str) -> String {
 }
 
 /// Renders a VirtualMachineInstanceMigration. The scheduler picks the target host.
-pub fn vmi_migration(desired: &Desired, pool: &Pool, (machine, pod_uid): (&str, &str)) -> Object {
+pub fn vmi_migration(desired: &Desired, pool: &Pool, machine: &str, pod_uid: &str) -> Object {
     let name = migration_name(machine, pod_uid);
     let labels = machine_labels(desired, pool, machine);
     let body = json!({

@@ -73,7 +73,7 @@ pub(super) fn conditions(
     verdicts.insert(ConditionType::Reconciling, reconciling);
     let built = ConditionType::ALL.into_iter().filter_map(|type_| {
         let verdict = verdicts.remove(&type_)?;
-        Some(condition(type_, verdict, (generation, previous, now)))
+        Some(condition(type_, verdict, generation, previous, now))
     });
     built.collect()
 }
@@ -103,7 +103,7 @@ pub(super) fn invalid(
     };
     ConditionType::ALL
         .into_iter()
-        .map(|type_| condition(type_, verdict(type_), (generation, previous, now)))
+        .map(|type_| condition(type_, verdict(type_), generation, previous, now))
         .collect()
 }
 
@@ -165,18 +165,25 @@ fn parse(condition: &Condition) -> Option<Verdict> {
 
 fn condition(
     type_: ConditionType,
-    (status, reason, message): Verdict,
-    since: (i64, &[Condition], Timestamp),
+    verdict: Verdict,
+    generation: i64,
+    previous: &[Condition],
+    now: Timestamp,
 ) -> Condition {
-    let told = (status.as_str(), reason.as_str(), message);
-    new_condition(type_.as_str(), told, since)
+    let (status, reason, message) = verdict;
+    let (type_, status, reason) = (type_.as_str(), status.as_str(), reason.as_str());
+    new_condition(type_, status, reason, message, generation, previous, now)
 }
 
 /// Builds a condition, keeping its transition time if its status is unchanged.
 pub(crate) fn new_condition(
     type_: &str,
-    (status, reason, mut message): (&str, &str, String),
-    (generation, previous, now): (i64, &[Condition], Timestamp),
+    status: &str,
+    reason: &str,
+    mut message: String,
+    generation: i64,
+    previous: &[Condition],
+    now: Timestamp,
 ) -> Condition {
     if message.len() > MAX_MESSAGE_BYTES {
         let end = (0..=MAX_MESSAGE_BYTES)

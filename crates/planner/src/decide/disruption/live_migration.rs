@@ -8,12 +8,13 @@
 //! 4. While a machine has two launcher Pods, which share its disks, no other machine of the guest
 //!    is disrupted.
 
+use guestcluster_placement::Rollout;
 use k8s_openapi::jiff::SignedDuration;
 
-use super::sequence::{Wait, withdraw};
+use super::{Wait, traffic};
 use crate::action::{Action, Kind};
-use crate::decide::cleanup::delete;
-use crate::decide::{Context, PlanBuilder, rollout};
+use crate::context::{Context, capacity};
+use crate::decide::PlanBuilder;
 use crate::desired::Pool;
 use crate::machines::MachineView;
 use crate::observed::{Launcher, Migratable, Migration, Progress, Vmi};
@@ -22,7 +23,7 @@ use crate::time::after;
 
 /// Time after which a migration is abandoned for a restart. KubeVirt's own timeouts are 5 minutes
 /// for an unschedulable target, 15 for a pending one, and by default 150 seconds per GiB.
-pub(crate) const TIMEOUT: SignedDuration = SignedDuration::from_mins(20);
+pub(crate) const MIGRATION_TIMEOUT: SignedDuration = SignedDuration::from_mins(20);
 
 /// Starts or monitors a migration. `Ok` means that the machine must be restarted instead.
 pub(super) fn step(
@@ -30,35 +31,14 @@ pub(super) fn step(
     plan: &mut PlanBuilder,
     machine: &MachineView<'_>,
 ) -> Result<(), Wait> {
-    let Some((vmi, pod)) = source(machine) else {
+    let vmi = machine.live_vmi();
+    let Some((vmi, pod)) = vmi.and_then(|vmi| Some((vmi, vmi.launcher.as_ref()?))) else {
         return Ok(());
     };
-    match current_migration(context, machine) {
-        None => start(context, plan, (machine, vmi, pod)),
-        Some(migration) => monitor(context, plan, (machine, pod, migration)),
+    match context.migration(machine) {
+        None => start(context, plan, machine, vmi, pod),
+        Some(migration) => monitor(context, plan, machine, pod, migration),
     }
-}
-
-/// Returns the machine's VMI and launcher Pod, unless the VMI is terminating.
-fn source<'a>(machine: &MachineView<'a>) -> Option<(&'a Vmi, &'a Launcher)> {
-    let vmi = machine.instance.filter(|i| !i.meta.deleting)?;
-    Some((vmi, vmi.launcher.as_ref()?))
-}
-
-/// Returns the migration from the machine's current launcher Pod.
-fn current_migration<'a>(
-    context: &Context<'a>,
-    machine: &MachineView<'_>,
-) -> Option<&'a Migration> {
-    let (_, pod) = source(machine)?;
-    let name = render::migration_name(&machine.name, &pod.meta.uid);
-    context.observed.migrations.get(&name)
-}
-
-/// Returns whether a migration started by the operator is in progress.
-pub(super) fn is_migrating(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
-    current_migration(context, machine)
-        .is_some_and(|migration| migration.progress == Progress::Moves)
 }
 
 /// Returns whether the machine has launcher Pods on two hosts, during or just after any migration.
@@ -72,30 +52,31 @@ pub(super) fn is_on_two_hosts(context: &Context<'_>, machine: &MachineView<'_>) 
 fn start(
     context: &Context<'_>,
     plan: &mut PlanBuilder,
-    (machine, vmi, pod): (&MachineView<'_>, &Vmi, &Launcher),
+    machine: &MachineView<'_>,
+    vmi: &Vmi,
+    pod: &Launcher,
 ) -> Result<(), Wait> {
     if is_on_two_hosts(context, machine) {
         return Err(Wait::For(
-            "waiting for a live migration that the operator did not start".to_owned(),
+            "a live migration that the operator did not start".to_owned(),
         ));
     }
     // Skip a migration that is certain to time out.
-    let fits_timeout = |pool: &&Pool| render::migrates_within(context.desired, pool, TIMEOUT);
+    let fits_timeout =
+        |pool: &&Pool| render::migrates_within(context.desired, pool, MIGRATION_TIMEOUT);
     let pool = context.desired.pool(&machine.pool).filter(fits_timeout);
     let Some(pool) = pool.filter(|pool| !pool.has_devices()) else {
         return Ok(());
     };
     let is_migratable = vmi.migratable == Migratable::Yes && !pod.migration_ruled_out;
-    if !is_migratable || !rollout::has_migration_target(context, machine) {
+    let fit = || capacity::fit_elsewhere(context, machine);
+    if !is_migratable || !matches!(fit(), Some(Rollout::Surge { .. })) {
         return Ok(());
     }
-    withdraw(context, plan, machine)?;
+    traffic::withdraw(context, plan, machine)?;
     if !plan.has_disruption() {
-        plan.push(Action::Create(render::vmi_migration(
-            context.desired,
-            pool,
-            (&machine.name, &pod.meta.uid),
-        )));
+        let migration = render::vmi_migration(context.desired, pool, &machine.name, &pod.meta.uid);
+        plan.push(Action::Create(migration));
     }
     Err(Wait::Acting)
 }
@@ -103,30 +84,28 @@ fn start(
 fn monitor(
     context: &Context<'_>,
     plan: &mut PlanBuilder,
-    (machine, pod, migration): (&MachineView<'_>, &Launcher, &Migration),
+    machine: &MachineView<'_>,
+    pod: &Launcher,
+    migration: &Migration,
 ) -> Result<(), Wait> {
     match migration.progress {
         Progress::Failed => return Ok(()),
         Progress::Succeeded => {
-            return Err(Wait::For(
-                "waiting for the VMI to report its new host".to_owned(),
-            ));
+            return Err(Wait::For("the VMI to report its new host".to_owned()));
         }
         Progress::Moves => {}
     }
     if migration.meta.deleting {
-        return Err(Wait::For(
-            "waiting for the live migration to be cancelled".to_owned(),
-        ));
+        return Err(Wait::For("the live migration to be cancelled".to_owned()));
     }
     if pod.migration_ruled_out {
-        abort(plan, machine, migration);
+        abort(plan, migration, "timed out");
         return Err(Wait::Acting);
     }
     let deadline = migration
         .meta
         .created
-        .map(|started| after(started, TIMEOUT));
+        .map(|started| after(started, MIGRATION_TIMEOUT));
     let Some(deadline) = deadline.filter(|deadline| context.now < *deadline) else {
         plan.push(Action::RuleOutMigration {
             machine: machine.name.clone(),
@@ -135,21 +114,17 @@ fn monitor(
         return Err(Wait::Acting);
     };
     plan.requeue_at(deadline, "migration timeout");
-    Err(Wait::For(
-        "waiting for the live migration to finish".to_owned(),
-    ))
+    Err(Wait::For("the live migration to finish".to_owned()))
 }
 
 /// Cancels the operator's migration of a machine that no longer needs to move.
 pub(super) fn cancel(context: &Context<'_>, plan: &mut PlanBuilder, machine: &MachineView<'_>) {
     let is_running = |migration: &&Migration| migration.progress == Progress::Moves;
-    if let Some(migration) = current_migration(context, machine).filter(is_running) {
-        abort(plan, machine, migration);
+    if let Some(migration) = context.migration(machine).filter(is_running) {
+        abort(plan, migration, "the machine no longer needs to move");
     }
 }
 
-fn abort(plan: &mut PlanBuilder, machine: &MachineView<'_>, migration: &Migration) {
-    let reason = format!("live migration of {} cancelled", machine.name);
-    let name = &migration.name;
-    delete(plan, (Kind::Migration, name, &migration.meta), &reason);
+fn abort(plan: &mut PlanBuilder, migration: &Migration, reason: &str) {
+    plan.delete(Kind::Migration, &migration.name, &migration.meta, reason);
 }

@@ -65,12 +65,12 @@ pub(super) fn available(facts: &Facts<'_>) -> Verdict {
         return unknown("No VMs to analyse yet");
     };
     if let Some((host, loss)) = analysis.worst() {
-        let message = failure_message((host, loss), &analysis.losses, str::to_owned);
+        let message = failure_message(host, loss, &analysis.losses, str::to_owned);
         return no(Reason::HostLossNotSurvived, message);
     }
     let zones = analysis.zones.as_ref();
     if let Some((zones, (name, loss))) = zones.and_then(|zones| Some((zones, zones.worst()?))) {
-        let message = failure_message((name, loss), &zones.losses, zone_label);
+        let message = failure_message(name, loss, &zones.losses, zone_label);
         return no(Reason::ZoneLossNotSurvived, message);
     }
     let zones_not_known = zones.iter().flat_map(|zones| &zones.not_known);
@@ -99,24 +99,22 @@ pub(super) fn available(facts: &Facts<'_>) -> Verdict {
     }
 }
 
-/// The worst loss, and the names of the others.
+/// Names all failing hosts or zones, and explains the worst one.
 fn failure_message(
-    (name, loss): (&String, &Loss),
+    name: &str,
+    loss: &Loss,
     all: &BTreeMap<String, Loss>,
     label: fn(&str) -> String,
 ) -> String {
-    let worst = shortfall_message(
-        &label(name),
-        &loss.homeless,
-        &loss.why,
-        loss.cure.as_deref(),
-    );
+    let remedy = loss.cure.as_deref();
+    let worst = shortfall_message(&label(name), &loss.homeless, &loss.why, remedy);
     let others = all.keys().filter(|other| *other != name);
     let others: Vec<String> = others.map(|other| label(other)).collect();
     if others.is_empty() {
-        return worst;
+        return format!("N+1 check fails. {worst}");
     }
-    format!("{worst}. Nor is the loss survived of {}", others.join(", "))
+    let others = others.join(", ");
+    format!("N+1 check fails. {worst}. The check also fails for {others}")
 }
 
 /// Reports hosts that exceed the tenant's `maxPerHost`.

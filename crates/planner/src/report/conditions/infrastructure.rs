@@ -9,7 +9,9 @@ use guestcluster_api::spec::Profile;
 
 use super::{Facts, Status, Verdict, blocked_by, capacity, devices, no, yes};
 use crate::action::CaKind;
-use crate::decide::{MIGRATION_LIMIT, endpoint, host_refusals, preflight_error, preflight_warning};
+use crate::context::endpoint;
+use crate::context::preflight::{host_refusals, preflight_error, preflight_warning};
+use crate::decide::MIGRATION_TIMEOUT;
 use crate::desired::Pool;
 use crate::machines::MachineView;
 use crate::observed::{Migratable, Probe};
@@ -145,7 +147,7 @@ pub(super) fn live_migratable(facts: &Facts<'_>) -> Verdict {
 fn bandwidth_too_low(facts: &Facts<'_>) -> Option<Verdict> {
     let bandwidth = facts.desired.migration_bandwidth.as_ref()?;
     let mut pools = facts.desired.pools.iter();
-    let is_slow = |pool: &&Pool| !render::migrates_within(facts.desired, pool, MIGRATION_LIMIT);
+    let is_slow = |pool: &&Pool| !render::migrates_within(facts.desired, pool, MIGRATION_TIMEOUT);
     let pool = pools.find(is_slow)?;
     Some(no(
         Reason::NotMigratable,
@@ -155,7 +157,7 @@ fn bandwidth_too_low(facts: &Facts<'_>) -> Option<Verdict> {
              spec.maintenance.migration.bandwidthPerMigration",
             pool.machine.memory,
             pool.name,
-            MIGRATION_LIMIT.as_mins()
+            MIGRATION_TIMEOUT.as_mins()
         ),
     ))
 }

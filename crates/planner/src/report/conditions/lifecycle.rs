@@ -3,7 +3,6 @@
 use guestcluster_api::Reason;
 
 use super::{Facts, Status, Verdict, blocked_by, creation_blocker, no, yes};
-use crate::disruption::DisruptionReason;
 use crate::render;
 
 /// Blocker reasons that indicate a change in progress.
@@ -24,17 +23,17 @@ pub(super) fn change_in_progress(facts: &Facts<'_>) -> Option<Verdict> {
         return Some(with_blocker(facts, yes(reason, message)));
     }
     let (machine, reason) = facts.plan.departures.iter().flatten().next()?;
-    let message = format!("{machine} leaves, because {}", reason.description());
+    let message = reason.message(machine, reason.description());
     Some(yes(reason.reason(), message))
 }
 
 /// Adds what a rollout waits for.
-fn with_blocker(facts: &Facts<'_>, (truth, reason, message): Verdict) -> Verdict {
+fn with_blocker(facts: &Facts<'_>, (status, reason, message): Verdict) -> Verdict {
     match creation_blocker(facts) {
         Some((_, _, blocker)) if !message.contains(&blocker) => {
-            (truth, reason, format!("{message}. {blocker}"))
+            (status, reason, format!("{message}. {blocker}"))
         }
-        _ => (truth, reason, message),
+        _ => (status, reason, message),
     }
 }
 
@@ -82,16 +81,11 @@ pub(super) fn remediating(facts: &Facts<'_>) -> Verdict {
         return yes(reason, message);
     }
     let removals = facts.plan.departures.iter().flatten();
-    let mut failed = removals.filter(|(_, reason)| {
-        matches!(reason, DisruptionReason::Unhealthy | DisruptionReason::Lost)
-    });
+    let mut failed = removals.filter(|(_, reason)| reason.is_remediation());
     match failed.next() {
         Some((machine, reason)) => yes(
             reason.reason(),
-            format!(
-                "{machine} is being replaced, because {}",
-                reason.description()
-            ),
+            reason.message(machine, reason.description()),
         ),
         None => blocked_by(facts, &[Reason::HandedOver])
             .unwrap_or_else(|| no(Reason::Settled, "No machine needs remediation")),

@@ -2,11 +2,10 @@
 
 use std::ops::RangeInclusive;
 
-use guestcluster_api::labels;
-use guestcluster_api::{GuestClusterStatus, Reason};
+use guestcluster_api::{GuestClusterStatus, Reason, labels};
 use guestcluster_placement::{Refusal, refusal};
+use semver::Version;
 
-use super::{Context, Flow, PlanBuilder};
 use crate::cidr::Cidr;
 use crate::desired::{Desired, Pool};
 use crate::observed::Observed;
@@ -23,17 +22,6 @@ pub struct PreflightIssue {
 
 /// KubeVirt releases that the project is tested with.
 pub const TESTED_KUBEVIRT: RangeInclusive<(u32, u32)> = (1, 8)..=(1, 9);
-
-pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
-    match preflight_error(context.desired, context.observed, context.previous) {
-        None => Flow::Next,
-        Some(error) => {
-            plan.block_on_user(error.reason, error.message);
-            plan.requeue_at(context.in_seconds(60), "preflight");
-            Flow::Stop
-        }
-    }
-}
 
 /// Returns the first failed preflight check.
 pub fn preflight_error(
@@ -85,7 +73,7 @@ fn older_image(desired: &Desired, observed: &Observed) -> Option<PreflightIssue>
         })
 }
 
-pub(super) fn version_mismatch(desired: &Desired, machine: &str, installed: &str) -> String {
+pub(crate) fn version_mismatch(desired: &Desired, machine: &str, installed: &str) -> String {
     format!(
         "The image of {machine} contains Kubernetes {installed}, but spec.version is {}: change \
          spec.image or spec.version",
@@ -93,7 +81,8 @@ pub(super) fn version_mismatch(desired: &Desired, machine: &str, installed: &str
     )
 }
 
-/// Returns the major and minor version of a release such as `v1.9.0-rc.2`.
+/// Returns the major and minor version of a release such as `v1.9.0-rc.2`. Unlike semver, this
+/// accepts `v1.9` and any vendor suffix.
 pub fn minor_release(release: &str) -> Option<(u32, u32)> {
     let mut numbers = release.trim_start_matches('v').split('.').map(str::parse);
     Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
@@ -139,23 +128,20 @@ fn namespace(desired: &Desired, observed: &Observed) -> Option<PreflightIssue> {
 fn version_skew(desired: &Desired, status: &GuestClusterStatus) -> Option<PreflightIssue> {
     let machines = status.control_plane.machines.iter();
     let versions = machines.filter_map(|m| m.version.as_deref());
-    let parsed = versions.filter_map(|text| Some((parse_version(text)?, text)));
+    let parsed = versions.filter_map(parse_version);
     let (highest, lowest) = (parsed.clone().max()?, parsed.min()?);
     let target = parse_version(&desired.version)?;
-    let message = if target < highest.0 {
+    let message = if target < highest {
         format!(
-            "spec.version {} is older than the control plane ({}), and downgrades are not \
-             supported: set it to {} or later",
-            desired.version, highest.1, highest.1
+            "spec.version v{target} is older than the control plane (v{highest}), and downgrades \
+             are not supported: set it to v{highest} or later"
         )
-    } else if target.1 > lowest.0.1 + 1 {
+    } else if target.minor.saturating_sub(lowest.minor) > 1 {
         format!(
-            "spec.version {} is more than one minor version ahead of the control plane ({}): \
-             upgrade to v{}.{} first",
-            desired.version,
-            lowest.1,
-            lowest.0.0,
-            lowest.0.1 + 1
+            "spec.version v{target} is more than one minor version ahead of the control plane \
+             (v{lowest}): upgrade to v{}.{} first",
+            lowest.major,
+            lowest.minor + 1
         )
     } else {
         return None;
@@ -166,11 +152,10 @@ fn version_skew(desired: &Desired, status: &GuestClusterStatus) -> Option<Prefli
     })
 }
 
-/// Major, minor and patch of a version such as `v1.36.3`.
-pub(crate) fn parse_version(version: &str) -> Option<(u32, u32, u32)> {
-    let mut numbers = version.strip_prefix('v')?.splitn(3, '.').map(str::parse);
-    let mut next = || numbers.next()?.ok();
-    Some((next()?, next()?, next()?))
+/// Parses a Kubernetes release such as `v1.36.3`. Pre-releases and vendor builds yield `None`.
+pub(crate) fn parse_version(version: &str) -> Option<Version> {
+    let version = Version::parse(version.strip_prefix('v')?).ok()?;
+    (version.pre.is_empty() && version.build.is_empty()).then_some(version)
 }
 
 fn kubevirt(observed: &Observed) -> Option<PreflightIssue> {
@@ -221,35 +206,28 @@ fn cidr_overlap(desired: &Desired, observed: &Observed) -> Option<PreflightIssue
 
 fn storage_classes(desired: &Desired, observed: &Observed) -> Option<PreflightIssue> {
     let infra = &observed.infra;
-    let available = || match infra
-        .storage_classes
-        .iter()
-        .map(String::as_str)
-        .collect::<Vec<_>>()
-    {
-        names if names.is_empty() => "none available".to_owned(),
-        names => format!("available: {}", names.join(", ")),
-    };
-    let missing = |pool: &Pool| {
-        pool.machine.disks().find_map(|disk| match &disk.storage_class_name {
+    let problem = desired.pools.iter().find_map(|pool| {
+        let name = &pool.name;
+        let mut classes = pool.machine.disks().map(|disk| &disk.storage_class_name);
+        classes.find_map(|class| match class {
             Some(class) if !infra.storage_classes.contains(class) => Some(format!(
-                "StorageClass {class} of pool {} does not exist ({})",
-                pool.name,
-                available()
+                "StorageClass {class} of pool {name} does not exist"
             )),
             None if infra.default_storage_class.is_none() => Some(format!(
-                "Pool {} sets no StorageClass and there is no default ({}): set storageClassName \
-                 on its disks",
-                pool.name,
-                available()
+                "Pool {name} sets no StorageClass and there is no default"
             )),
             _ => None,
         })
+    })?;
+    let available: Vec<&str> = infra.storage_classes.iter().map(String::as_str).collect();
+    let advice = if available.is_empty() {
+        "create a StorageClass".to_owned()
+    } else {
+        format!("set storageClassName to one of: {}", available.join(", "))
     };
-    let message = desired.pools.iter().find_map(missing)?;
     Some(PreflightIssue {
         reason: Reason::StorageClassNotFound,
-        message,
+        message: format!("{problem}: {advice}"),
     })
 }
 

@@ -2,26 +2,26 @@
 
 use guestcluster_api::labels::Role;
 
-use crate::decide::{Context, rollout};
-use crate::disruption::DisruptionReason;
+use super::{Context, count};
+use crate::disruption::{DisruptionReason, has_quorum};
 use crate::machines::{MachineView, Phase};
 use crate::observed::{Etcd, EtcdMember};
 
 /// Returns whether the other healthy voters form a quorum.
 ///
 /// With `keeps_size`, the member will return or be replaced, so it counts as an unhealthy voter.
-pub(in crate::decide) fn holds_without(etcd: &Etcd, member: &EtcdMember, keeps_size: bool) -> bool {
+pub(crate) fn holds_without(etcd: &Etcd, member: &EtcdMember, keeps_size: bool) -> bool {
     let others = || {
         let voters = etcd.members.iter().filter(|m| !m.learner);
         voters.filter(|m| m.id != member.id)
     };
     let healthy = others().filter(|m| m.healthy).count();
     let voters = others().count() + usize::from(keeps_size);
-    etcd.leader.is_some() && healthy * 2 > voters
+    etcd.leader.is_some() && has_quorum(healthy, voters)
 }
 
 /// Returns whether etcd is reachable and keeps quorum without the machine.
-pub(super) fn allows(
+pub(crate) fn allows(
     context: &Context<'_>,
     machine: &MachineView<'_>,
     reason: DisruptionReason,
@@ -36,7 +36,7 @@ pub(super) fn allows(
 }
 
 /// Returns whether quorum holds while the machine moves. A single member may always move.
-pub(super) fn may_move(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
+pub(crate) fn may_move(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
     let is_alone = context.observed.etcd.known().is_some_and(has_one_voter);
     machine.role == Role::Worker || is_alone || allows(context, machine, DisruptionReason::Evicted)
 }
@@ -53,25 +53,25 @@ fn keeps_cluster_size(
 ) -> bool {
     let pool = context.desired.pool(&machine.pool);
     let replicas = pool.map_or(0, |pool| pool.replicas);
-    let others = rollout::active_machines(context, &machine.pool).into_iter();
+    let others = context.active_machines(&machine.pool).into_iter();
     let remaining = others.filter(|m| m.name != machine.name).count();
-    reason.is_temporary() || u32::try_from(remaining).is_ok_and(|remaining| remaining < replicas)
+    reason.is_temporary() || count(remaining) < replicas
 }
 
 /// Returns what the machine's disruption must wait for to keep the control plane available.
-pub(super) fn disruption_blocker(
+pub(crate) fn disruption_blocker(
     context: &Context<'_>,
     machine: &MachineView<'_>,
     reason: DisruptionReason,
 ) -> Option<String> {
     if context.observed.guest.known().is_none() {
-        return Some("waiting for the guest API to become reachable".to_owned());
+        return Some("the guest API to become reachable".to_owned());
     }
     if machine.role == Role::Worker {
         return None;
     }
     let Some(etcd) = context.observed.etcd.known() else {
-        return Some("waiting for etcd to become reachable".to_owned());
+        return Some("etcd to become reachable".to_owned());
     };
     // The member is already removed. Finish, or this machine would block the recovery of others.
     if machine.member.is_none() && machine.joined_before() {
@@ -80,16 +80,10 @@ pub(super) fn disruption_blocker(
     let is_own = |m: &EtcdMember| machine.member.is_some_and(|member| member.id == m.id);
     let mut others = etcd.members.iter().filter(|m| !is_own(m));
     if let Some(learner) = others.find(|m| m.learner) {
-        return Some(format!(
-            "waiting for etcd learner {:x} to be promoted",
-            learner.id
-        ));
+        return Some(format!("etcd learner {:x} to be promoted", learner.id));
     }
-    let is_remediation = matches!(reason, DisruptionReason::Lost | DisruptionReason::Unhealthy);
-    if let Some(other) = (!is_remediation)
-        .then(|| unready_peer(context, machine, reason))
-        .flatten()
-    {
+    let is_remediation = reason.is_remediation();
+    if !is_remediation && let Some(other) = unready_peer(context, machine, reason) {
         return Some(other);
     }
     let member = machine.member.filter(|member| !member.learner)?;
@@ -104,18 +98,15 @@ pub(super) fn disruption_blocker(
     let mut others = etcd.members.iter().filter(|m| !is_own(m) && !stranded(m));
     let unhealthy = others.find(|m| !m.healthy);
     if let Some(unhealthy) = unhealthy.filter(|_| !is_remediation) {
-        return Some(format!(
-            "waiting for etcd member {} to become healthy",
-            unhealthy.name
-        ));
+        return Some(format!("etcd member {} to become healthy", unhealthy.name));
     }
     let keeps_size = keeps_cluster_size(context, machine, reason);
     // Keep a member that cannot be replaced: if its host recovers, it may restore a lost quorum.
     if machine.waits_for_host && keeps_size && !reason.is_temporary() {
-        return Some("waiting for a host that fits its replacement".to_owned());
+        return Some("a host that fits its replacement".to_owned());
     }
     (!holds_without(etcd, member, keeps_size))
-        .then(|| "waiting for enough healthy etcd members to keep quorum without it".to_owned())
+        .then(|| "enough healthy etcd members to keep quorum without it".to_owned())
 }
 
 /// Returns whether the machine is on a dead host and cannot be replaced. That can last for days,
@@ -135,7 +126,6 @@ fn unready_peer(
         let counts = (!reason.is_temporary() || m.joined_before()) && !is_stranded(m, reason);
         m.role == Role::ControlPlane && m.name != machine.name && !m.is_leaving() && counts
     });
-    others
-        .find(|m| m.phase() != Phase::Ready)
-        .map(MachineView::state)
+    let peer = others.find(|m| m.phase() != Phase::Ready)?;
+    Some(format!("a ready control plane: {}", peer.state()))
 }

@@ -15,8 +15,7 @@ use guestcluster_api::labels::Role;
 use guestcluster_api::names::{endpoint_service, secrets};
 use guestcluster_api::spec::EndpointType;
 
-use super::{Context, Flow, PlanBuilder};
-use crate::action::Action;
+use super::Context;
 use crate::desired::Desired;
 use crate::machines::MachineView;
 use crate::observed::Observed;
@@ -69,7 +68,7 @@ pub fn published(desired: &Desired, observed: &Observed) -> Option<(String, u16)
 }
 
 /// Returns the endpoint in the kubeconfig.
-pub(super) fn in_kubeconfig(desired: &Desired, observed: &Observed) -> Option<(String, u16)> {
+pub(crate) fn in_kubeconfig(desired: &Desired, observed: &Observed) -> Option<(String, u16)> {
     let name = secrets::kubeconfig(&desired.identity.name);
     parse(observed.secrets.get(&name)?.server.as_ref()?)
 }
@@ -94,7 +93,7 @@ pub(crate) fn machines_missing_san<'m>(
 }
 
 /// Returns the first required SAN that the machine's certificate lacks.
-pub(super) fn missing_san(context: &Context<'_>, machine: &MachineView<'_>) -> Option<String> {
+pub(crate) fn missing_san(context: &Context<'_>, machine: &MachineView<'_>) -> Option<String> {
     let certificate = context.observed.certificates.get(&machine.name)?;
     let host = requested(context.desired, context.observed).map(|(host, _)| host);
     let sans = &context.desired.endpoint().cert_sans;
@@ -105,20 +104,20 @@ pub(super) fn missing_san(context: &Context<'_>, machine: &MachineView<'_>) -> O
 }
 
 /// Returns the endpoint that a worker was bootstrapped with, if it is no longer in use.
-pub(super) fn stale_server<'m>(
+pub(crate) fn stale_server<'m>(
     context: &Context<'_>,
     machine: &'m MachineView<'_>,
 ) -> Option<&'m str> {
     // Control-plane components use their local API server.
     let configured = machine.user_data.filter(|_| machine.role == Role::Worker)?;
     let configured = configured.server.as_deref()?;
-    let current = server(&context.endpoint()?);
+    let current = server(context.endpoint.as_ref()?);
     (configured != current).then_some(configured)
 }
 
 /// Returns the extra SANs for new certificates: those in the spec, and every host that a machine
 /// still uses.
-pub(super) fn cert_sans(context: &Context<'_>, endpoint: &(String, u16)) -> Vec<String> {
+pub(crate) fn cert_sans(context: &Context<'_>, endpoint: &(String, u16)) -> Vec<String> {
     let configured = context.machines.values().filter_map(|m| m.user_data);
     let configured = configured.filter_map(|secret| parse(secret.server.as_ref()?));
     let mut hosts: BTreeSet<String> = configured.map(|(host, _)| host).collect();
@@ -128,23 +127,6 @@ pub(super) fn cert_sans(context: &Context<'_>, endpoint: &(String, u16)) -> Vec<
     hosts.retain(|host| !names.contains(host));
     names.extend(hosts);
     names
-}
-
-/// Points joins and kube-proxy at the endpoint in use.
-pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
-    let guest = context
-        .observed
-        .guest
-        .known()
-        .filter(|_| context.initialised());
-    let configured = guest.and_then(|guest| guest.server.as_ref());
-    let current = context.endpoint().map(|endpoint| server(&endpoint));
-    if let (Some(configured), Some(server)) = (configured, current)
-        && *configured != server
-    {
-        plan.push(Action::MoveEndpoint { server });
-    }
-    Flow::Next
 }
 
 /// Formats an endpoint as `host:port`.

@@ -1,0 +1,150 @@
+//! Facts derived from a snapshot, once, before the steps run.
+//!
+//! This module is read-only: it plans no actions and does not depend on the steps in `decide`.
+
+pub(crate) mod blockers;
+pub(crate) mod capacity;
+pub mod endpoint;
+pub(crate) mod eviction;
+pub(crate) mod preflight;
+pub(crate) mod quorum;
+pub(crate) mod rollout;
+
+use std::collections::BTreeMap;
+
+use guestcluster_api::{GuestClusterStatus, names};
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+
+use crate::action::Blocker;
+use crate::desired::{Desired, Pool};
+use crate::machines::MachineView;
+use crate::observed::{Guest, Migration, Observed, Progress};
+use crate::ordinals::Ordinals;
+use crate::render;
+
+/// Input shared by all steps.
+pub(crate) struct Context<'a> {
+    pub(crate) desired: &'a Desired,
+    pub(crate) observed: &'a Observed,
+    pub(crate) previous: &'a GuestClusterStatus,
+    pub(crate) now: Timestamp,
+    pub(crate) machines: BTreeMap<String, MachineView<'a>>,
+    /// Whether `kubeadm init` has completed. From then on, machines only join.
+    pub(crate) initialised: bool,
+    /// The API endpoint in use, once known.
+    pub(crate) endpoint: Option<(String, u16)>,
+    pub(crate) preflight_error: Option<preflight::PreflightIssue>,
+    /// The lowest control-plane version, while it is below `spec.version`.
+    pub(crate) old_control_plane_version: Option<&'a str>,
+    /// Why no machine can be created, by pool.
+    pub(crate) creation_blockers: BTreeMap<String, Blocker>,
+    /// Why a machine must be replaced, by machine.
+    pub(crate) outdated: BTreeMap<String, rollout::Cause>,
+    template_hashes: BTreeMap<String, String>,
+    rollouts: BTreeMap<String, rollout::Target>,
+}
+
+impl<'a> Context<'a> {
+    pub(crate) fn new(
+        desired: &'a Desired,
+        observed: &'a Observed,
+        previous: &'a GuestClusterStatus,
+        now: Timestamp,
+    ) -> Self {
+        let machines = crate::machines::machines(desired, observed, previous, now);
+        let mut context = Self {
+            desired,
+            observed,
+            previous,
+            now,
+            initialised: initialised(previous, &machines),
+            endpoint: endpoint::in_use(desired, observed, previous, &machines),
+            preflight_error: preflight::preflight_error(desired, observed, previous),
+            template_hashes: by_pool(desired, |pool| Some(render::template_hash(desired, pool))),
+            machines,
+            old_control_plane_version: None,
+            creation_blockers: BTreeMap::new(),
+            outdated: BTreeMap::new(),
+            rollouts: BTreeMap::new(),
+        };
+        // Each of these may read only the facts above it.
+        context.old_control_plane_version = rollout::old_control_plane_version(&context);
+        context.creation_blockers = by_pool(desired, |pool| blockers::creation(&context, pool));
+        context.outdated = rollout::outdated_machines(&context);
+        context.rollouts = by_pool(desired, |pool| Some(rollout::target(&context, pool)));
+        context
+    }
+
+    /// Returns the rollout state of one of the desired pools.
+    pub(crate) fn rollout(&self, pool: &Pool) -> &rollout::Target {
+        &self.rollouts[&pool.name]
+    }
+
+    pub(crate) fn is_outdated(&self, machine: &MachineView<'_>) -> bool {
+        self.outdated.contains_key(&machine.name)
+    }
+
+    /// Returns whether the machine's VM has the current template hash, if that is known.
+    pub(crate) fn matches_template(&self, machine: &MachineView<'_>) -> Option<bool> {
+        Some(machine.vm?.template_hash.as_ref()? == self.template_hashes.get(&machine.pool)?)
+    }
+
+    /// Returns whether the state of the cluster allows replacing machines.
+    pub(crate) const fn may_replace(&self) -> bool {
+        !self.observed.quorum_lost && self.preflight_error.is_none()
+    }
+
+    pub(crate) fn initialised_guest(&self) -> Option<&'a Guest> {
+        self.observed.guest.known().filter(|_| self.initialised)
+    }
+
+    /// Returns the machines of a pool that are not being removed.
+    pub(crate) fn active_machines(&self, pool: &str) -> Vec<&MachineView<'a>> {
+        let is_active = |m: &&MachineView<'_>| m.pool == pool && !m.is_leaving();
+        self.machines.values().filter(is_active).collect()
+    }
+
+    /// Returns the operator's migration from the machine's current launcher Pod.
+    pub(crate) fn migration(&self, machine: &MachineView<'_>) -> Option<&'a Migration> {
+        let pod = machine.live_vmi()?.launcher.as_ref()?;
+        let name = render::migration_name(&machine.name, &pod.meta.uid);
+        self.observed.migrations.get(&name)
+    }
+
+    pub(crate) fn is_migrating(&self, machine: &MachineView<'_>) -> bool {
+        self.migration(machine).map(|migration| migration.progress) == Some(Progress::Moves)
+    }
+
+    pub(crate) fn in_seconds(&self, seconds: i64) -> Timestamp {
+        self.now + SignedDuration::from_secs(seconds)
+    }
+
+    pub(crate) fn ordinals(&self) -> Ordinals<'_> {
+        Ordinals {
+            cluster: &self.desired.identity.name,
+            seen: self.observed,
+            previous: self.previous,
+            machines: &self.machines,
+        }
+    }
+}
+
+fn by_pool<T>(desired: &Desired, derive: impl Fn(&Pool) -> Option<T>) -> BTreeMap<String, T> {
+    let entry = |pool: &Pool| Some((pool.name.clone(), derive(pool)?));
+    desired.pools.iter().filter_map(entry).collect()
+}
+
+/// Returns whether status or a joined control-plane machine shows that `kubeadm init` completed.
+pub(crate) fn initialised(
+    previous: &GuestClusterStatus,
+    machines: &BTreeMap<String, MachineView<'_>>,
+) -> bool {
+    let has_joined = |m: &MachineView<'_>| {
+        m.pool == names::CONTROL_PLANE_POOL && (m.has_joined() || m.is_bootstrapped())
+    };
+    previous.initialised || machines.values().any(has_joined)
+}
+
+pub(crate) fn count(number: usize) -> u32 {
+    u32::try_from(number).unwrap_or(u32::MAX)
+}

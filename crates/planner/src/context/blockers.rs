@@ -1,0 +1,96 @@
+//! Determines what prevents a new machine from being created or from joining.
+
+use guestcluster_api::Reason;
+
+use super::Context;
+use super::preflight::cdi_ignores_checksums;
+use crate::action::{Blocker, CaKind};
+use crate::desired::Pool;
+use crate::observed::Disk;
+use crate::render;
+
+/// Returns why a new machine could not join. Checked before a machine is removed ahead of its
+/// replacement.
+pub(crate) fn replacement(context: &Context<'_>, pool: &str) -> Option<String> {
+    let observed = context.observed;
+    for ca in CaKind::required(context.desired) {
+        let name = ca.secret(&context.desired.identity.name);
+        if !observed.secrets.contains_key(&name) {
+            return Some(format!("Secret {name} is missing"));
+        }
+        if observed.damaged_secrets.contains_key(&name) {
+            return Some(format!("Secret {name} is invalid"));
+        }
+    }
+    if context.endpoint.is_none() {
+        return Some("the endpoint has no address".to_owned());
+    }
+    // Without workers, there is no telling whether only the operator's route is broken.
+    if observed.is_endpoint_down() && observed.has_workers() {
+        return Some("the endpoint is unreachable".to_owned());
+    }
+    Some(context.creation_blockers.get(pool)?.message.clone())
+}
+
+/// Returns why no machine can be created in the pool.
+pub(super) fn creation(context: &Context<'_>, pool: &Pool) -> Option<Blocker> {
+    user_data_blocker(context, pool).or_else(|| image_blocker(context, pool))
+}
+
+fn user_data_blocker(context: &Context<'_>, pool: &Pool) -> Option<Blocker> {
+    let error = context.observed.user_data_errors.get(&pool.name)?;
+    Some(Blocker {
+        reason: Reason::UserDataInvalid,
+        message: format!("Cannot render user-data for pool {}: {error}", pool.name),
+        needs_person: true,
+    })
+}
+
+/// Returns why the pool's root disks cannot be cloned yet.
+fn image_blocker(context: &Context<'_>, pool: &Pool) -> Option<Blocker> {
+    let name = clone_source(context, pool);
+    let image = context.observed.disks.get(&name);
+    if render::local_pvc(context.desired).is_some() || image.is_some_and(Disk::is_populated) {
+        return None;
+    }
+    if let (None, Some(release)) = (image, unverifying_cdi(context)) {
+        return Some(Blocker {
+            reason: Reason::CdiUnsupported,
+            message: format!(
+                "CDI {release} cannot verify spec.image.http.checksum: upgrade CDI to v1.65 or later, \
+                 or use another image source"
+            ),
+            needs_person: true,
+        });
+    }
+    let rejection = context.observed.rejected_images.get(&name);
+    let message = match image.map_or(rejection, |image| image.message.as_ref()) {
+        Some(cause) => format!("DataVolume {name} is not imported: {cause}"),
+        None => format!("DataVolume {name} is not imported yet"),
+    };
+    Some(Blocker {
+        reason: Reason::ImagePending,
+        message,
+        needs_person: false,
+    })
+}
+
+/// Returns the PVC to clone for a pool. A running guest falls back on the common golden image that
+/// the first release imported, because the source may no longer exist.
+pub(crate) fn clone_source(context: &Context<'_>, pool: &Pool) -> String {
+    let disks = &context.observed.disks;
+    let is_populated = |name: &String| disks.get(name).is_some_and(Disk::is_populated);
+    let own = render::golden_name_for(context.desired, pool);
+    if is_populated(&own) || !context.initialised {
+        return own;
+    }
+    Some(render::golden_name(context.desired))
+        .filter(is_populated)
+        .unwrap_or(own)
+}
+
+/// Returns the CDI release if it would import `image.http` without verifying it.
+pub(crate) fn unverifying_cdi<'a>(context: &Context<'a>) -> Option<&'a str> {
+    let release = context.observed.infra.cdi.as_deref();
+    release.filter(|release| context.desired.image.http.is_some() && cdi_ignores_checksums(release))
+}

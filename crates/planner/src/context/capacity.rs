@@ -1,0 +1,144 @@
+//! Checks whether additional machines fit on the hosts and pass the N+1 check.
+
+use std::collections::BTreeMap;
+
+use guestcluster_api::spec::{CapacityPolicy, CapacityScope};
+use guestcluster_api::{Reason, names};
+use guestcluster_capacity::Host;
+use guestcluster_placement::Rollout;
+
+use super::{Context, count};
+use crate::desired::Pool;
+use crate::machines::MachineView;
+use crate::n_plus_one::{
+    Feasibility, Fleet, FleetMachine, guest_name, shortfall_message, unscheduled_machine,
+    zone_label,
+};
+use crate::scheduling;
+
+/// Checks whether an extra machine of the pool fits on `hosts`, or only in place of `leaving`.
+pub(crate) fn fit(context: &Context<'_>, pool: &Pool, hosts: &[Host], leaving: &str) -> Rollout {
+    let (desired, observed) = (context.desired, context.observed);
+    let machines = context.active_machines(&pool.name);
+    let names: Vec<&str> = machines.iter().map(|m| m.name.as_str()).collect();
+    scheduling::fit(desired, observed, pool, &names, hosts, leaving)
+}
+
+/// Checks whether the machine fits on a host other than its own.
+pub(crate) fn fit_elsewhere(context: &Context<'_>, machine: &MachineView<'_>) -> Option<Rollout> {
+    let (own, pool) = (machine.host()?, context.desired.pool(&machine.pool)?);
+    let hosts = context.observed.infra.hosts.iter();
+    let others: Vec<Host> = hosts.filter(|host| host.name != own).cloned().collect();
+    Some(fit(context, pool, &others, &machine.name))
+}
+
+/// Returns why `capacityPolicy: Enforce` forbids a surge machine.
+pub(crate) fn surge_blocker(context: &Context<'_>, pool: &Pool) -> Option<String> {
+    if context.desired.capacity_policy != CapacityPolicy::Enforce {
+        return None;
+    }
+    let (_, detail) = refusal(context, &BTreeMap::new(), pool, 1)?;
+    Some(format!(
+        "spec.capacityPolicy Enforce forbids an extra machine. {detail}"
+    ))
+}
+
+/// Returns why `extra` machines cannot be added to the pool. An unknown result is a refusal.
+pub(crate) fn refusal(
+    context: &Context<'_>,
+    planned_sizes: &BTreeMap<String, u32>,
+    pool: &Pool,
+    extra: u32,
+) -> Option<(Reason, String)> {
+    let Some(before) = fleet(context, planned_sizes, pool) else {
+        let detail = "N+1 analysis has not run yet";
+        return Some((Reason::CapacityUnknown, detail.to_owned()));
+    };
+    let mut after = before.clone();
+    after.machines.extend(new_machines(context, pool, extra));
+    let infra = &context.observed.infra;
+    let after = after.analyze(&infra.hosts, &infra.usage);
+    // The result includes zones if any guest asks for them.
+    let checks_zones = context.desired.capacity_scope == CapacityScope::Zone;
+    let zones = after.zones.values().filter(|_| checks_zones);
+    let fits = |result: &Feasibility| *result == Feasibility::Fits;
+    if after.hosts.values().chain(zones).all(fits) {
+        return None;
+    }
+    let before = before.analyze(&infra.hosts, &infra.usage);
+    let reason = Reason::HostLossNotSurvived;
+    let host = regression(reason, str::to_owned, &before.hosts, &after.hosts);
+    let zone = || {
+        let reason = Reason::ZoneLossNotSurvived;
+        regression(reason, zone_label, &before.zones, &after.zones)
+    };
+    host.or_else(|| checks_zones.then(zone).flatten())
+}
+
+/// Returns the first failure that leaves more machines unplaced than before, or becomes
+/// inconclusive.
+fn regression(
+    reason: Reason,
+    label: fn(&str) -> String,
+    before: &BTreeMap<String, Feasibility>,
+    after: &BTreeMap<String, Feasibility>,
+) -> Option<(Reason, String)> {
+    let unplaced_before = |lost: &str| match before.get(lost) {
+        Some(Feasibility::Short { homeless, .. }) => homeless.len(),
+        _ => 0,
+    };
+    let mut unknown = None;
+    for (lost, result) in after {
+        match result {
+            Feasibility::Short {
+                homeless: unplaced,
+                why,
+                cure,
+            } if unplaced.len() > unplaced_before(lost) => {
+                let message = shortfall_message(&label(lost), unplaced, why, cure.as_deref());
+                return Some((reason, message));
+            }
+            Feasibility::NotKnown if before.get(lost) == Some(&Feasibility::Fits) => {
+                unknown = unknown.or(Some(lost));
+            }
+            _ => {}
+        }
+    }
+    let lost = label(unknown?);
+    let detail = format!("N+1 analysis is inconclusive for {lost}");
+    Some((Reason::CapacityUnknown, detail))
+}
+
+/// Returns the fleet including the machines that this plan adds to other pools.
+fn fleet(
+    context: &Context<'_>,
+    planned_sizes: &BTreeMap<String, u32>,
+    pool: &Pool,
+) -> Option<Fleet> {
+    let (desired, known) = (context.desired, &context.observed.fleet.as_ref()?.fleet);
+    let own = guest_name(desired);
+    let others = known.machines.iter().filter(|m| m.guest != own);
+    let mut fleet = Fleet {
+        machines: others.cloned().collect(),
+        caps: known.caps.clone(),
+        zones_asked_by: known.zones_asked_by.clone(),
+    };
+    fleet.add(desired, context.previous, &context.observed.infra.holdings);
+    for other in desired.pools.iter().filter(|other| other.name != pool.name) {
+        let size = planned_sizes.get(&other.name).copied();
+        let existing = context.active_machines(&other.name).len()
+            + context.ordinals().reserved(&other.name).len();
+        let extra = size.unwrap_or_default().saturating_sub(count(existing));
+        fleet.machines.extend(new_machines(context, other, extra));
+    }
+    Some(fleet)
+}
+
+fn new_machines(context: &Context<'_>, pool: &Pool, extra: u32) -> Vec<FleetMachine> {
+    let last = context.ordinals().last(&pool.name);
+    let cluster = &context.desired.identity.name;
+    let names = (1..=extra).map(|number| names::machine(cluster, &pool.name, last + number));
+    names
+        .map(|name| unscheduled_machine(context.desired, pool, &name))
+        .collect()
+}
