@@ -119,25 +119,22 @@ impl Desired {
     /// Parses and validates a spec. Admission catches most errors, but an object may predate the
     /// current rules.
     pub fn parse(cluster: &GuestCluster, settings: &Settings) -> Result<Self, SpecErrors> {
-        let (desired, errors) = Self::read(cluster, settings);
-        // An invalid spec must not block deletion.
-        if errors.is_empty() || desired.identity.deleting {
-            Ok(desired)
-        } else {
-            Err(SpecErrors(errors))
-        }
+        let (desired, errors) = Self::parse_partial(cluster, settings);
+        errors.map_or(Ok(desired), Err)
     }
 
-    /// A specification as far as it can be read, and what is wrong with it.
-    pub fn read(cluster: &GuestCluster, settings: &Settings) -> (Self, Vec<String>) {
+    /// Like [`Self::parse`], but also returns the usable part of an invalid spec.
+    pub fn parse_partial(
+        cluster: &GuestCluster,
+        settings: &Settings,
+    ) -> (Self, Option<SpecErrors>) {
         let spec = &cluster.spec;
         let mut errors = Vec::new();
-        let mut parse_cidr = |path: &str, text: &str| match text.parse::<Cidr>() {
-            Ok(cidr) => Some(cidr),
-            Err(error) => {
+        let mut parse_cidr = |path: &str, text: &str| {
+            text.parse::<Cidr>().unwrap_or_else(|error| {
                 errors.push(format!("{path}: {error}"));
-                None
-            }
+                Cidr::default()
+            })
         };
         let pod_range = parse_cidr("spec.network.podCIDR", &spec.network.pod_cidr);
         let service_range = parse_cidr("spec.network.serviceCIDR", &spec.network.service_cidr);
@@ -174,8 +171,8 @@ impl Desired {
             control_plane: spec.control_plane.clone(),
             pools,
             network: spec.network.clone(),
-            pod_range: pod_range.unwrap_or_default(),
-            service_range: service_range.unwrap_or_default(),
+            pod_range,
+            service_range,
             cni: spec.addons.cni,
             certificate_life: validity,
             protected: spec.deletion.protected,
@@ -187,7 +184,9 @@ impl Desired {
             paused: spec.paused,
             settings: settings.clone(),
         };
-        (desired, errors)
+        // An invalid spec must not block deletion.
+        let is_invalid = !errors.is_empty() && !desired.identity.deleting;
+        (desired, is_invalid.then_some(SpecErrors(errors)))
     }
 
     /// Returns the named pool.

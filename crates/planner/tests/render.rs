@@ -85,7 +85,7 @@ fn devices_get_unique_names_and_change_hash() {
     let hash = |desired: &Desired, name| render::template_hash(desired, pool(desired, name));
     assert_ne!(hash(&with, "general"), hash(&without, "general"));
     assert_eq!(hash(&with, "cp"), hash(&without, "cp"));
-    let vm = render::virtual_machine(&with, pool(&with, "general"), ("prod-general-1", None)).body;
+    let vm = render::virtual_machine(&with, pool(&with, "general"), "prod-general-1", None).body;
     let devices = &vm["spec"]["template"]["spec"]["domain"]["devices"];
     let gpu = |name| {
         json!({
@@ -123,7 +123,7 @@ fn lab_has_no_anti_affinity() {
     let (lab, production) = (desired(Profile::Lab), desired(Profile::Production));
     let spec = |desired: &Desired| {
         let mut vm =
-            render::virtual_machine(desired, pool(desired, "cp"), ("prod-cp-1", None)).body;
+            render::virtual_machine(desired, pool(desired, "cp"), "prod-cp-1", None).body;
         vm["spec"].take()
     };
     let (mut lab_spec, mut production_spec) = (spec(&lab), spec(&production));
@@ -189,7 +189,7 @@ fn firmware_uuid_is_stable_and_unique() {
 fn machines() {
     let (plain, rich) = (desired(&prod().build()), desired(&rich().build()));
     let vm = |desired, name, machine| {
-        let vm = render::virtual_machine(desired, pool(desired, name), (machine, None));
+        let vm = render::virtual_machine(desired, pool(desired, name), machine, None);
         vm.body
     };
     insta::assert_yaml_snapshot!("vm_of_a_control_plane", vm(&plain, "cp", "prod-cp-1"));
@@ -226,7 +226,7 @@ fn migratable_machine() {
         desired(&rich().migratable().build()),
     );
     let machine = pool(&migratable, "cp");
-    let vm = render::virtual_machine(&migratable, machine, ("prod-cp-1", None)).body;
+    let vm = render::virtual_machine(&migratable, machine, "prod-cp-1", None).body;
     let template = &vm["spec"]["template"];
     let interface = &template["spec"]["domain"]["devices"]["interfaces"][0];
     assert_eq!(interface["masquerade"], json!({}));

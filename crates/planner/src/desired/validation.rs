@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use guestcluster_api::reserved_args::{API_SERVER, CONTROLLER_MANAGER, ETCD, KUBELET, SCHEDULER};
 use guestcluster_api::spec::{
     ControlPlane, Endpoint, Kubelet, Machine, NodeConfig, Profile, Topology,
 };
 use guestcluster_api::{GuestClusterSpec, labels};
-use guestcluster_bootstrap::{argument, is_domain, node_label};
+use guestcluster_bootstrap::{is_domain, node_label, validate_arg};
 use guestcluster_capacity::Quantity;
 use guestcluster_pki::Certificate;
 
@@ -24,18 +25,6 @@ const RESERVED_DOMAINS: [&str; 10] = [
     "security.beta.kubernetes.io",
     "hook.backup.velero.io",
     "hook.restore.velero.io",
-];
-
-/// Kubelet flags on which a machine's identity depends.
-const RESERVED_KUBELET_ARGS: [&str; 8] = [
-    "bootstrap-kubeconfig",
-    "config",
-    "hostname-override",
-    "kubeconfig",
-    "node-ip",
-    "node-labels",
-    "provider-id",
-    "register-with-taints",
 ];
 
 const RESERVABLE: [&str; 4] = ["cpu", "memory", "ephemeral-storage", "pid"];
@@ -132,12 +121,8 @@ fn check_node(path: &str, node: &NodeConfig, errors: &mut Vec<String>) {
 
 fn check_kubelet(path: &str, kubelet: &Kubelet, errors: &mut Vec<String>) {
     for (name, value) in &kubelet.extra_args {
-        if let Err(error) = argument(name, value) {
+        if let Err(error) = validate_arg(&KUBELET, name, value) {
             errors.push(format!("{path}.extraArgs: {error}"));
-        } else if RESERVED_KUBELET_ARGS.contains(&name.as_str()) {
-            errors.push(format!(
-                "{path}.extraArgs: the operator sets {name}: remove it"
-            ));
         }
     }
     for (field, amounts, keys) in [
@@ -184,20 +169,22 @@ fn check_sans(endpoint: &Endpoint, errors: &mut Vec<String>) {
 }
 
 /// One invalid argument would block the creation of every machine.
-fn check_arguments(control_plane: &ControlPlane, errors: &mut Vec<String>) {
-    let components = [
-        ("apiServer", &control_plane.api_server),
-        ("controllerManager", &control_plane.controller_manager),
-        ("scheduler", &control_plane.scheduler),
-        ("etcd", &control_plane.etcd),
-    ];
-    for (component, settings) in components {
-        let checked = settings
-            .extra_args
-            .iter()
-            .map(|(name, value)| argument(name, value));
-        let path = format!("spec.controlPlane.{component}.extraArgs");
-        errors.extend(checked.filter_map(|result| Some(format!("{path}: {}", result.err()?))));
+fn check_arguments(spec: &ControlPlane, errors: &mut Vec<String>) {
+    for (field, component, reserved) in [
+        ("apiServer", &spec.api_server, API_SERVER),
+        (
+            "controllerManager",
+            &spec.controller_manager,
+            CONTROLLER_MANAGER,
+        ),
+        ("scheduler", &spec.scheduler, SCHEDULER),
+        ("etcd", &spec.etcd, ETCD),
+    ] {
+        for (name, value) in &component.extra_args {
+            if let Err(error) = validate_arg(&reserved, name, value) {
+                errors.push(format!("spec.controlPlane.{field}.extraArgs: {error}"));
+            }
+        }
     }
 }
 

@@ -110,7 +110,7 @@ fn an_overcommitted_worker_requests_its_share() {
         "machine",
         &json!({ "cpu": 6, "dedicatedCPU": false, "cpuOvercommit": 1.5 }),
     ));
-    let vm = render::virtual_machine(&desired, &desired.pools[1], ("prod-a-1", None)).body;
+    let vm = render::virtual_machine(&desired, &desired.pools[1], "prod-a-1", None).body;
     assert_eq!(
         vm["spec"]["template"]["spec"]["domain"]["resources"],
         json!({ "requests": { "cpu": "4000m", "memory": "8Gi" }, "limits": { "cpu": "6" } })

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use guestcluster_api::{GuestClusterStatus, Reason, labels, names};
 use guestcluster_capacity::Host;
-use guestcluster_placement::{Domain, EtcdDisk, SharedDomain, Spread, disk_spread as spread_of};
+use guestcluster_placement::{Domain, EtcdDisk, SharedDomain, Spread, disk_spread};
 
 use super::{Facts, Status, Verdict, no, yes};
 use crate::desired::Desired;
@@ -82,7 +82,7 @@ fn evaluate<'a>(desired: &Desired, observed: &'a Observed, disks: &[EtcdDisk<'a>
         .filter_map(|host| Some(host.labels.get(labels::ZONE)?.as_str()))
         .collect();
     let members = members(desired, disks);
-    spread_of(disks, (members, &zones), (hosts, labels::ZONE))
+    disk_spread(disks, members, &zones, hosts, labels::ZONE)
 }
 
 /// Returns the eventual number of etcd members.
