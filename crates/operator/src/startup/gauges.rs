@@ -174,3 +174,37 @@ fn colocated(cluster: &GuestCluster) -> u32 {
     let shared = hosts.values().filter(|count| **count > 1 && !is_lab);
     shared.sum()
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn reports_status_and_omits_unknown_values() {
+        let spec = json!({ "version": "v1.36.3", "image": { "pvc": { "name": "image" } } });
+        let mut cluster = GuestCluster::new("a", from_value(spec).unwrap());
+        cluster.metadata.namespace = Some("n".to_owned());
+        let machine = json!({ "name": "m", "phase": "Ready", "host": "host-1" });
+        let status = cluster.status.get_or_insert_default();
+        status.control_plane.machines = from_value(json!([machine, machine])).unwrap();
+        status.capacity.survives_host_loss = Some(true);
+        let (metrics, clusters) = (Metrics::new("t"), [Arc::new(cluster)]);
+        metrics.collect(move |sink| {
+            totals(sink, &clusters);
+            cluster_health(sink, &clusters);
+        });
+        let text = metrics.encode().unwrap();
+        for series in [
+            r#"t_clusters{ready="True"} 0"#,
+            r#"t_clusters{ready="Unknown"} 1"#,
+            r#"t_machines{phase="Ready"} 2"#,
+            r#"t_survives_host_loss{namespace="n",name="a"} 1"#,
+            r#"t_colocated_control_planes{namespace="n",name="a"} 2"#,
+        ] {
+            assert!(text.contains(series), "{series} is missing from {text}");
+        }
+        assert!(!text.contains("survives_zone_loss"), "{text}");
+    }
+}
