@@ -25,7 +25,7 @@ pub(super) fn template(desired: &Desired, pool: &Pool, tenant: Option<&str>) -> 
     if !pool.machine.annotations.is_empty() {
         meta["annotations"] = json!(pool.machine.annotations);
     }
-    let vm = render::virtual_machine(desired, pool, (PLACEHOLDER_NAME, None)).body;
+    let vm = render::virtual_machine(desired, pool, PLACEHOLDER_NAME, None).body;
     let spec = json!({ "template": { "spec": {
         // CAPK's `ssh` check needs an SSH server in the image, and the control plane's readiness
         // probe is more informative.
