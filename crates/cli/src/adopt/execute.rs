@@ -310,7 +310,9 @@ mod tests {
             name: "prod",
             confirm: |question| bail!("{question}"),
         };
-        let error = executor.preflight(&fixture::at_rest(), Goal::Shadow).await;
+        let error = executor
+            .preflight(&fixture::healthy_cluster(), Goal::Shadow)
+            .await;
         let error = format!("{:#}", error.unwrap_err());
         assert!(error.contains("no such class"), "{error}");
         assert!(error.contains("--undo"), "{error}");
@@ -325,7 +327,7 @@ mod tests {
 
     #[tokio::test]
     async fn prompts_if_namespace_is_shared() {
-        let mut observed = fixture::at_rest();
+        let mut observed = fixture::healthy_cluster();
         fixture::all(&mut observed, Kind::Cluster).push(json!({ "metadata": { "name": "dev" } }));
         let (client, requests) = fake::client(|_| (StatusCode::CREATED, json!({})));
         let executor = Executor {

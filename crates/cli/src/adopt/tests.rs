@@ -21,7 +21,7 @@ fn render_text(observed: &Observed) -> String {
 }
 
 fn backup() -> Backup {
-    let steps = adopt(&fixture::at_rest()).plan.unwrap().steps;
+    let steps = adopt(&fixture::healthy_cluster()).plan.unwrap().steps;
     let mut changes = steps.into_iter().flat_map(|step| step.changes);
     let body = changes.find_map(|change| match change {
         Change::Create { object, body } if object == Backup::secret("prod") => Some(body),
@@ -34,7 +34,7 @@ fn backup() -> Backup {
 
 /// Builds an adoption that has written its backup.
 fn in_progress(is_paused: bool) -> Observed {
-    let mut observed = fixture::at_rest();
+    let mut observed = fixture::healthy_cluster();
     observed.copy = Probe::Known(Some(backup()));
     if is_paused {
         let cluster = fixture::first(&mut observed, Kind::Cluster);
@@ -59,12 +59,12 @@ fn taking_over() -> Observed {
 
 #[test]
 fn prints_steps() {
-    insta::assert_snapshot!(render_text(&fixture::at_rest()));
+    insta::assert_snapshot!(render_text(&fixture::healthy_cluster()));
 }
 
 #[test]
 fn prints_blockers_without_steps() {
-    let mut observed = fixture::at_rest();
+    let mut observed = fixture::healthy_cluster();
     fixture::first(&mut observed, Kind::MachineDeployment)["spec"]["replicas"] = json!(3);
     observed.guest = Probe::Unreachable("reading Secret prod-kubeconfig is forbidden".to_owned());
     insta::assert_snapshot!(render_text(&observed));
@@ -107,7 +107,7 @@ fn prints_state_before_new_blockers() {
 /// Scaling a shadowed Cluster blocks the takeover.
 #[test]
 fn warns_about_autoscaler() {
-    let mut observed = fixture::at_rest();
+    let mut observed = fixture::healthy_cluster();
     let key = "cluster.x-k8s.io/cluster-api-autoscaler-node-group-max-size";
     fixture::first(&mut observed, Kind::MachineDeployment)["metadata"]["annotations"] =
         json!({ key: "3" });
@@ -116,7 +116,7 @@ fn warns_about_autoscaler() {
 
 #[test]
 fn undo_warns_if_namespace_stays_labelled() {
-    let mut observed = fixture::at_rest();
+    let mut observed = fixture::healthy_cluster();
     let outcome = |observed: &Observed| text::outcome(observed, Goal::Undo, true);
     assert!(!outcome(&observed).contains("cannot create machines"));
     let label = ("guestcluster.dev/guests".to_owned(), "true".to_owned());
@@ -126,7 +126,7 @@ fn undo_warns_if_namespace_stays_labelled() {
 
 #[test]
 fn json_and_yaml_are_complete() {
-    let observed = fixture::at_rest();
+    let observed = fixture::healthy_cluster();
     let adoption = adopt(&observed);
     let document: Value =
         serde_json::from_str(&render(&observed, Some(&adoption), Output::Json).unwrap()).unwrap();
@@ -144,7 +144,7 @@ fn json_and_yaml_are_complete() {
 
 #[test]
 fn never_prints_secret_values() {
-    let observed = fixture::at_rest();
+    let observed = fixture::healthy_cluster();
     for output in [Output::Text, Output::Json, Output::Yaml] {
         let text = render(&observed, evaluate(&observed).as_ref(), output).unwrap();
         assert!(text.contains("prod-ca") && !text.contains("c2VjcmV0"));
