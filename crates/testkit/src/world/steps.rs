@@ -5,7 +5,7 @@ use guestcluster_api::{GuestClusterSpec, GuestClusterStatus};
 use guestcluster_planner::action::Kind;
 use guestcluster_planner::desired::Settings;
 use guestcluster_planner::machines::recorded;
-use guestcluster_planner::{Desired, Observed, Plan, report};
+use guestcluster_planner::{Desired, Observed, Plan, plan_for_invalid_spec, report};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::{Fault, World};
@@ -262,18 +262,11 @@ impl World {
         let Some(cluster) = &self.cluster else {
             return (Plan::default(), previous);
         };
-        let settings = Settings::default();
-        let desired = match Desired::parse(cluster, &settings) {
-            Ok(desired) => desired,
-            Err(errors) => {
-                let (desired, _) = Desired::read(cluster, &settings);
-                let plan = guestcluster_planner::plan_for_invalid_spec(
-                    &desired, observed, &previous, self.now,
-                );
-                let status = report::invalid(cluster, &errors, &previous, self.now);
-                return (plan, status);
-            }
-        };
+        let (desired, errors) = Desired::parse_partial(cluster, &Settings::default());
+        if let Some(errors) = errors {
+            let plan = plan_for_invalid_spec(&desired, observed, &previous, self.now);
+            return (plan, report::invalid(cluster, &errors, &previous, self.now));
+        }
         let plan = guestcluster_planner::plan(&desired, observed, &previous, self.now);
         let status = report::status(&desired, observed, &plan, &previous, self.now);
         (plan, status)
