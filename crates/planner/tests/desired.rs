@@ -37,11 +37,11 @@ fn gpus(count: i32) -> Device {
 )]
 #[case::pods(
     cluster("a").with(|spec| spec.network.pod_cidr = "10.0.0.0".to_owned()),
-    r#"spec.network.podCIDR: "10.0.0.0" is not an IPv4 range such as 10.200.0.0/16"#
+    r#"spec.network.podCIDR: "10.0.0.0" is not an IPv4 CIDR such as 10.200.0.0/16"#
 )]
 #[case::services(
     cluster("a").with(|spec| spec.network.service_cidr = "fd00::/64".to_owned()),
-    r#"spec.network.serviceCIDR: "fd00::/64" is not an IPv4 range such as 10.200.0.0/16"#
+    r#"spec.network.serviceCIDR: "fd00::/64" is not an IPv4 CIDR such as 10.200.0.0/16"#
 )]
 #[case::rollout(
     cluster("a").workers("general", 1).with(|spec| spec.workers[0].rollout.max_surge = 0),
@@ -60,29 +60,29 @@ fn gpus(count: i32) -> Device {
     }),
     "spec.workers[general].taints: taint key `a b` is not a qualified name such as example.com/pool"
 )]
-#[case::workers_beside_converged_machines(
+#[case::converged_with_workers(
     cluster("a").workers("general", 1).with(|spec| spec.topology = Topology::Converged),
     "spec.workers: topology Converged has no worker pools: remove them"
 )]
-#[case::a_lab_of_three(
+#[case::lab_with_three_replicas(
     cluster("a").control_plane(3).with(|spec| spec.profile = Profile::Lab),
-    "spec.controlPlane.replicas: profile Lab has one machine: write 1"
+    "spec.controlPlane.replicas: must be 1 for profile Lab"
 )]
 #[case::dots(
     cluster("a.b"),
-    r#"metadata.name: "a.b" cannot be part of host names: use at most 30 letters, without dots"#
+    r#"metadata.name: "a.b" cannot be used in hostnames: use at most 30 characters and no dots"#
 )]
-#[case::a_long_name(
+#[case::long_name(
     cluster("a23456789012345678901234567890x"),
-    r#"metadata.name: "a23456789012345678901234567890x" cannot be part of host names: use at most 30 letters, without dots"#
+    r#"metadata.name: "a23456789012345678901234567890x" cannot be used in hostnames: use at most 30 characters and no dots"#
 )]
 #[case::no_device(
     cluster("a").workers("gpu", 1).with(|spec| spec.workers[0].devices = vec![gpus(0)]),
-    "spec.workers[gpu].devices: write each device once, with a count from 1 to 16"
+    "spec.workers[gpu].devices: list each device once, with a count from 1 to 16"
 )]
-#[case::a_device_twice(
+#[case::duplicate_device(
     cluster("a").workers("gpu", 1).with(|spec| spec.workers[0].devices = vec![gpus(1), gpus(1)]),
-    "spec.workers[gpu].devices: write each device once, with a count from 1 to 16"
+    "spec.workers[gpu].devices: list each device once, with a count from 1 to 16"
 )]
 fn rejects_invalid_spec(#[case] cluster: ClusterBuilder, #[case] message: &str) {
     assert_eq!(parse(cluster).unwrap_err(), message);

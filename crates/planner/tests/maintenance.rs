@@ -1,9 +1,9 @@
 //! HostMaintenance actions and status.
 
-#[path = "maintenance/alive.rs"]
-mod alive;
-#[path = "maintenance/coordinator.rs"]
-mod coordinator;
+#[path = "maintenance/eviction.rs"]
+mod eviction;
+#[path = "maintenance/live_migration.rs"]
+mod live_migration;
 
 use guestcluster_api::host_maintenance::{
     CapacityPolicy, HostMaintenanceStatus, MaintenancePhase as Phase, MaintenanceState as State,
@@ -121,26 +121,26 @@ fn condition(plan: &Plan, type_: &str) -> (String, String, String) {
     "Draining"
 )]
 #[case::enforced_and_short(CapacityPolicy::Enforce, short(), Phase::Blocked, "CapacityShort")]
-#[case::enforced_and_no_answer_found(
+#[case::enforced_and_inconclusive(
     CapacityPolicy::Enforce,
     Feasibility::NotKnown,
     Phase::Pending,
     "CapacityUnknown"
 )]
-#[case::enforced_and_not_asked(
+#[case::enforced_and_pending(
     CapacityPolicy::Enforce,
     Feasibility::NotAsked,
     Phase::Pending,
     "CapacityUnknown"
 )]
 #[case::warned_and_short(CapacityPolicy::Warn, short(), Phase::Draining, "Draining")]
-#[case::warned_and_no_answer_found(
+#[case::warned_and_inconclusive(
     CapacityPolicy::Warn,
     Feasibility::NotKnown,
     Phase::Draining,
     "Draining"
 )]
-#[case::warned_and_not_asked(
+#[case::warned_and_pending(
     CapacityPolicy::Warn,
     Feasibility::NotAsked,
     Phase::Pending,
@@ -240,12 +240,12 @@ fn adds_finalizer_before_cordon() {
 }
 
 #[rstest]
-#[case::ours(cordoned(), vec![Action::Uncordon { uid: "u".to_owned() }, Action::RemoveFinalizer])]
-#[case::a_persons(
+#[case::own_cordon(cordoned(), vec![Action::Uncordon { uid: "u".to_owned() }, Action::RemoveFinalizer])]
+#[case::manual_cordon(
     Node { unschedulable: true, ..node() },
     vec![Action::RemoveFinalizer]
 )]
-#[case::anothers(
+#[case::other_maintenance(
     Node { cordoned_by: Some("kernel".to_owned()), ..cordoned() },
     vec![Action::RemoveFinalizer]
 )]
@@ -262,13 +262,13 @@ fn deletion_removes_only_own_cordon(#[case] node: Node, #[case] actions: Vec<Act
 }
 
 #[rstest]
-#[case::a_person_uncordoned_it(Node { unschedulable: false, ..cordoned() }, true)]
-#[case::a_person_cordoned_it_first(Node { unschedulable: true, ..node() }, false)]
-#[case::a_maintenance_that_has_ended_cordoned_it(
+#[case::manually_uncordoned(Node { unschedulable: false, ..cordoned() }, true)]
+#[case::manually_cordoned(Node { unschedulable: true, ..node() }, false)]
+#[case::stale_cordon(
     Node { cordoned_by: Some("kernel".to_owned()), ..cordoned() },
     true
 )]
-#[case::as_it_should_be(cordoned(), false)]
+#[case::already_cordoned(cordoned(), false)]
 fn keeps_host_cordoned(#[case] node: Node, #[case] acts: bool) {
     let observed = Observed {
         node: Some(node),
@@ -279,28 +279,28 @@ fn keeps_host_cordoned(#[case] node: Node, #[case] acts: bool) {
 }
 
 #[rstest]
-#[case::its_turn_has_not_come(machine("a-cp-1"), State::Waiting)]
-#[case::it_leaves(HostedMachine { word: EvictionStatus::Leaves, ..machine("a-cp-1") }, State::Leaving)]
-#[case::it_waits_for_pods(
+#[case::queued(machine("a-cp-1"), State::Waiting)]
+#[case::evicting(HostedMachine { word: EvictionStatus::Leaves, ..machine("a-cp-1") }, State::Leaving)]
+#[case::waiting_for_pods(
     HostedMachine { word: EvictionStatus::Waits("2 Pods".to_owned()), ..machine("a-cp-1") },
     State::Leaving
 )]
-#[case::no_other_host_takes_it(
+#[case::no_feasible_host(
     HostedMachine { word: EvictionStatus::Stays("full".to_owned()), ..machine("a-cp-1") },
     State::Stuck
 )]
-#[case::its_instance_stops(HostedMachine { stopping: true, ..machine("a-cp-1") }, State::Leaving)]
-#[case::it_runs_elsewhere_and_its_old_launcher_is_there_still(
+#[case::vmi_terminating(HostedMachine { stopping: true, ..machine("a-cp-1") }, State::Leaving)]
+#[case::old_launcher_remains(
     HostedMachine { launcher: true, ..elsewhere("a-cp-1") },
     State::Leaving
 )]
-#[case::it_runs_elsewhere(elsewhere("a-cp-1"), State::Moved)]
-#[case::it_starts_elsewhere(HostedMachine { running: false, ..elsewhere("a-cp-1") }, State::Starting)]
-#[case::no_host_takes_it_now(
+#[case::moved(elsewhere("a-cp-1"), State::Moved)]
+#[case::starting(HostedMachine { running: false, ..elsewhere("a-cp-1") }, State::Starting)]
+#[case::unschedulable(
     HostedMachine { host: None, running: false, unschedulable: Some("0/4 nodes".to_owned()), ..elsewhere("a-cp-1") },
     State::NoHost
 )]
-#[case::its_guest_is_gone(
+#[case::guest_deleted(
     HostedMachine { exists: false, host: None, running: false, ..elsewhere("a-cp-1") },
     State::Gone
 )]
@@ -330,7 +330,7 @@ fn drained_host_reports_foreign_vms_and_goes_idle() {
     let first = planned(&request(), &observed, &draining());
     assert_eq!(status(&first).summary.as_deref(), Some("2/2 moved"));
     assert_eq!(status(&first).machines[0].to.as_deref(), Some("host-2"));
-    assert!(condition(&first, "Ready").2.contains("1 virtual machine"));
+    assert!(condition(&first, "Ready").2.contains("1 VM"));
     assert_eq!((first.actions.len(), first.look_again), (0, None));
     let later = start() + SignedDuration::from_hours(1);
     let again = plan(&request(), &observed, &status(&first), later);
@@ -373,10 +373,10 @@ fn paused_maintenance_does_not_start() {
 }
 
 #[rstest]
-#[case::it_drains(Phase::Draining, false, true)]
-#[case::it_is_kept_empty(Phase::Done, false, true)]
-#[case::it_is_paused(Phase::Draining, true, false)]
-#[case::it_may_not_begin(Phase::Blocked, false, false)]
+#[case::draining(Phase::Draining, false, true)]
+#[case::done(Phase::Done, false, true)]
+#[case::paused(Phase::Draining, true, false)]
+#[case::blocked(Phase::Blocked, false, false)]
 fn only_active_maintenance_drains_host(
     #[case] phase: Phase,
     #[case] paused: bool,

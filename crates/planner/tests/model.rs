@@ -28,7 +28,7 @@ fn adopted(machines: i32, hosts: u32) -> World {
 }
 
 #[expect(clippy::disallowed_methods, reason = "prints the elapsed time")]
-fn check(name: &str, mut world: World, (changes, faults): (&[Transition], usize)) {
+fn check(name: &str, mut world: World, changes: &[Transition], faults: usize) {
     let started = std::time::Instant::now();
     for change in changes {
         world.transition(change);
@@ -65,48 +65,48 @@ fn first() -> String {
 
 #[test]
 fn scale_3_to_1() {
-    check("3 to 1", settled(3, 4), (&[scale(1)], 1));
+    check("3 to 1", settled(3, 4), &[scale(1)], 1);
 }
 
 #[test]
 fn scale_1_to_3() {
-    check("1 to 3", settled(1, 4), (&[scale(3)], 1));
+    check("1 to 3", settled(1, 4), &[scale(3)], 1);
 }
 
 #[test]
 fn scale_3_to_5() {
-    check("3 to 5", settled(3, 6), (&[scale(5)], 1));
+    check("3 to 5", settled(3, 6), &[scale(5)], 1);
 }
 
 #[test]
 fn scale_5_to_3() {
-    check("5 to 3", settled(5, 6), (&[scale(3)], 1));
+    check("5 to 3", settled(5, 6), &[scale(3)], 1);
 }
 
 #[test]
 fn upgrade_with_surge() {
-    check("upgrade, surge", settled(3, 4), (&[UPGRADE], 1));
+    check("upgrade, surge", settled(3, 4), &[UPGRADE], 1);
 }
 
 #[test]
 fn upgrade_delete_first() {
-    check("upgrade, delete-first", settled(3, 3), (&[UPGRADE], 1));
+    check("upgrade, delete-first", settled(3, 3), &[UPGRADE], 1);
 }
 
 #[test]
 fn upgrade_single_machine() {
-    check("upgrade of 1", settled(1, 2), (&[UPGRADE], 1));
+    check("upgrade of 1", settled(1, 2), &[UPGRADE], 1);
 }
 
 #[test]
 fn rename_endpoint_of_single_machine() {
-    check("rename of 1", settled(1, 2), (&[RENAME], 1));
+    check("rename of 1", settled(1, 2), &[RENAME], 1);
 }
 
 #[test]
 #[ignore = "takes half a minute"]
 fn rename_endpoint() {
-    check("rename", settled(3, 4), (&[RENAME], 1));
+    check("rename", settled(3, 4), &[RENAME], 1);
 }
 
 #[test]
@@ -115,42 +115,35 @@ fn rename_endpoint_and_upgrade() {
     check(
         "rename and upgrade of 1",
         settled(1, 2),
-        (&[RENAME, UPGRADE], 1),
+        &[RENAME, UPGRADE],
+        1,
     );
 }
 
 #[test]
 fn upgrade_and_scale_down() {
-    check(
-        "upgrade and 3 to 1",
-        settled(3, 4),
-        (&[UPGRADE, scale(1)], 1),
-    );
+    check("upgrade and 3 to 1", settled(3, 4), &[UPGRADE, scale(1)], 1);
 }
 
 #[test]
 #[ignore = "takes half a minute"]
 fn upgrade_and_scale_up() {
-    check(
-        "upgrade and 1 to 3",
-        settled(1, 4),
-        (&[UPGRADE, scale(3)], 1),
-    );
+    check("upgrade and 1 to 3", settled(1, 4), &[UPGRADE, scale(3)], 1);
 }
 
 #[test]
 fn drain_host() {
-    check("drain", settled(3, 4), (&[drain(0)], 1));
+    check("drain", settled(3, 4), &[drain(0)], 1);
 }
 
 #[test]
 fn drain_single_machine() {
-    check("drain of 1", settled(1, 2), (&[drain(0)], 1));
+    check("drain of 1", settled(1, 2), &[drain(0)], 1);
 }
 
 #[test]
 fn drain_two_hosts() {
-    check("two drains", settled(3, 5), (&[drain(0), drain(1)], 1));
+    check("two drains", settled(3, 5), &[drain(0), drain(1)], 1);
 }
 
 #[test]
@@ -158,7 +151,8 @@ fn frozen_member() {
     check(
         "remediation",
         settled(3, 4),
-        (&[Transition::Freeze(first())], 1),
+        &[Transition::Freeze(first())],
+        1,
     );
 }
 
@@ -167,7 +161,8 @@ fn deleted_vm() {
     check(
         "deleted VM",
         settled(3, 4),
-        (&[Transition::VmDeleted(first())], 1),
+        &[Transition::VmDeleted(first())],
+        1,
     );
 }
 
@@ -176,47 +171,48 @@ fn host_failure() {
     check(
         "lost host",
         settled(3, 4),
-        (&[Transition::HostFails("host-1".to_owned())], 1),
+        &[Transition::HostFails("host-1".to_owned())],
+        1,
     );
 }
 
 #[test]
 fn upgrade_single_adopted_machine() {
-    check("upgrade of 1 adopted", adopted(1, 2), (&[UPGRADE], 1));
+    check("upgrade of 1 adopted", adopted(1, 2), &[UPGRADE], 1);
 }
 
 #[test]
 fn scale_adopted_1_to_3() {
-    check("1 adopted to 3", adopted(1, 4), (&[scale(3)], 1));
+    check("1 adopted to 3", adopted(1, 4), &[scale(3)], 1);
 }
 
 #[test]
 fn drain_adopted_machine() {
-    check("drain of adopted", adopted(3, 4), (&[drain(0)], 1));
+    check("drain of adopted", adopted(3, 4), &[drain(0)], 1);
 }
 
 #[test]
 #[ignore = "takes half a minute"]
 fn upgrade_adopted_machines() {
-    check("upgrade of adopted", adopted(3, 4), (&[UPGRADE], 1));
+    check("upgrade of adopted", adopted(3, 4), &[UPGRADE], 1);
 }
 
 #[test]
 #[ignore = "takes minutes"]
 fn upgrade_5_with_surge() {
-    check("upgrade of 5, surge", settled(5, 6), (&[UPGRADE], 1));
+    check("upgrade of 5, surge", settled(5, 6), &[UPGRADE], 1);
 }
 
 #[test]
 #[ignore = "takes minutes"]
 fn upgrade_5_delete_first() {
-    check("upgrade of 5, delete-first", settled(5, 5), (&[UPGRADE], 1));
+    check("upgrade of 5, delete-first", settled(5, 5), &[UPGRADE], 1);
 }
 
 #[test]
 #[ignore = "takes minutes"]
 fn drain_two_hosts_of_5() {
-    check("two drains of 5", settled(5, 7), (&[drain(0), drain(1)], 1));
+    check("two drains of 5", settled(5, 7), &[drain(0), drain(1)], 1);
 }
 
 #[test]
@@ -225,43 +221,44 @@ fn host_failure_of_5() {
     check(
         "lost host of 5",
         settled(5, 6),
-        (&[Transition::HostFails("host-1".to_owned())], 1),
+        &[Transition::HostFails("host-1".to_owned())],
+        1,
     );
 }
 
 #[test]
 #[ignore = "takes minutes"]
 fn two_faults_scale_3_to_1() {
-    check("3 to 1, two faults", settled(3, 4), (&[scale(1)], 2));
+    check("3 to 1, two faults", settled(3, 4), &[scale(1)], 2);
 }
 
 #[test]
 #[ignore = "takes minutes"]
 fn two_faults_scale_5_to_3() {
-    check("5 to 3, two faults", settled(5, 6), (&[scale(3)], 2));
+    check("5 to 3, two faults", settled(5, 6), &[scale(3)], 2);
 }
 
 #[test]
 #[ignore = "takes minutes"]
 fn two_faults_upgrade_single_machine() {
-    check("upgrade of 1, two faults", settled(1, 2), (&[UPGRADE], 2));
+    check("upgrade of 1, two faults", settled(1, 2), &[UPGRADE], 2);
 }
 
 #[test]
 #[ignore = "takes minutes"]
 fn two_faults_drain_host() {
-    check("drain, two faults", settled(3, 4), (&[drain(0)], 2));
+    check("drain, two faults", settled(3, 4), &[drain(0)], 2);
 }
 
 #[test]
 #[ignore = "takes minutes"]
 fn two_faults_drain_single_machine() {
-    check("drain of 1, two faults", settled(1, 2), (&[drain(0)], 2));
+    check("drain of 1, two faults", settled(1, 2), &[drain(0)], 2);
 }
 
 #[test]
 #[ignore = "takes minutes"]
 fn two_faults_deleted_vm() {
     let deleted = Transition::VmDeleted(first());
-    check("deleted VM, two faults", settled(3, 4), (&[deleted], 2));
+    check("deleted VM, two faults", settled(3, 4), &[deleted], 2);
 }

@@ -122,8 +122,7 @@ fn lab_has_no_anti_affinity() {
     };
     let (lab, production) = (desired(Profile::Lab), desired(Profile::Production));
     let spec = |desired: &Desired| {
-        let mut vm =
-            render::virtual_machine(desired, pool(desired, "cp"), "prod-cp-1", None).body;
+        let mut vm = render::virtual_machine(desired, pool(desired, "cp"), "prod-cp-1", None).body;
         vm["spec"].take()
     };
     let (mut lab_spec, mut production_spec) = (spec(&lab), spec(&production));

@@ -1,38 +1,38 @@
 //! Scenario tests of the planner's actions and status, many with readable snapshots.
 
-#[path = "support/picture.rs"]
-mod picture;
+#[path = "support/snapshot.rs"]
+mod snapshot;
 
+#[path = "situations/capacity.rs"]
+mod capacity;
 #[path = "situations/deletion.rs"]
 mod deletion;
 #[path = "situations/devices.rs"]
 mod devices;
-#[path = "situations/growth.rs"]
-mod growth;
+#[path = "situations/external_changes.rs"]
+mod external_changes;
+#[path = "situations/failures.rs"]
+mod failures;
 #[path = "situations/images.rs"]
 mod images;
 #[path = "situations/infrastructure.rs"]
 mod infrastructure;
-#[path = "situations/limits.rs"]
-mod limits;
-#[path = "situations/refusals.rs"]
-mod refusals;
-#[path = "situations/restraint.rs"]
-mod restraint;
-#[path = "situations/room.rs"]
-mod room;
+#[path = "situations/migration_policy.rs"]
+mod migration_policy;
+#[path = "situations/preflight.rs"]
+mod preflight;
+#[path = "situations/provisioning.rs"]
+mod provisioning;
+#[path = "situations/replacement.rs"]
+mod replacement;
+#[path = "situations/safeguards.rs"]
+mod safeguards;
 #[path = "situations/settings.rs"]
 mod settings;
 #[path = "support/spec.rs"]
 mod spec;
 #[path = "situations/storage.rs"]
 mod storage;
-#[path = "situations/strangers.rs"]
-mod strangers;
-#[path = "situations/successors.rs"]
-mod successors;
-#[path = "situations/trouble.rs"]
-mod trouble;
 
 use guestcluster_api::GuestCluster;
 use guestcluster_planner::Action;
@@ -79,12 +79,12 @@ fn settled(cluster: GuestCluster) -> World {
 }
 
 /// Asserts a snapshot of the current plan and status.
-macro_rules! assert_picture {
+macro_rules! assert_plan {
     ($name:literal, $world:expr) => {
         insta::with_settings!({ prepend_module_to_snapshot => false, omit_expression => true,
             snapshot_path => "../snapshots" }, {
-            insta::assert_snapshot!($name, crate::picture::picture(&$world));
+            insta::assert_snapshot!($name, crate::snapshot::render(&$world));
         });
     };
 }
-use assert_picture;
+use assert_plan;

@@ -1,6 +1,6 @@
 //! Cluster deletion.
 
-use super::{assert_picture, prod, settled, until_planned};
+use super::{assert_plan, prod, settled, until_planned};
 use guestcluster_planner::Action;
 use guestcluster_testkit::{ReconcileFault, Step, World};
 
@@ -13,24 +13,24 @@ fn deleted(mut world: World) -> World {
 #[test]
 fn deletes_machines_first() {
     let mut world = deleted(settled(prod().build()));
-    assert_picture!("deleting", world);
+    assert_plan!("deleting", world);
     world.reconcile(ReconcileFault::None);
     world.advance(1);
-    assert_picture!("deleting_and_waiting", world);
+    assert_plan!("deleting_and_waiting", world);
     until_planned(
         &mut world,
         |action| matches!(action, Action::Delete { object, .. } if object.name == "prod-ca"),
     );
-    assert_picture!("deleting_what_machines_used", world);
+    assert_plan!("deleting_remaining_objects", world);
     until_planned(&mut world, |action| {
         matches!(action, Action::RemoveFinalizer)
     });
-    assert_picture!("deleted", world);
+    assert_plan!("deleted", world);
 }
 
 #[test]
 fn keeps_protected_cluster() {
-    assert_picture!(
+    assert_plan!(
         "deleting_protected",
         deleted(settled(prod().protected().build()))
     );
@@ -42,7 +42,7 @@ fn retains_disks() {
     until_planned(&mut world, |action| {
         matches!(action, Action::RetainDisk { .. })
     });
-    assert_picture!("deleting_and_retaining_disks", world);
+    assert_plan!("deleting_and_retaining_disks", world);
 }
 
 #[test]
@@ -53,5 +53,5 @@ fn keeps_shared_image() {
     until_planned(&mut world, |action| {
         matches!(action, Action::RemoveFinalizer)
     });
-    assert_picture!("deleted_while_the_image_is_shared", world);
+    assert_plan!("deleted_while_the_image_is_shared", world);
 }

@@ -9,7 +9,7 @@ use guestcluster_planner::{Action, Plan};
 use guestcluster_testkit::build::ClusterBuilder;
 use guestcluster_testkit::{ReconcileFault, World, cluster};
 
-use super::{MAX_TICKS, assert_picture, world};
+use super::{MAX_TICKS, assert_plan, world};
 
 const GPU: &str = "nvidia.com/GA102GL_A10";
 const MACHINE: &str = "prod-gpu-1";
@@ -65,9 +65,8 @@ fn reports_device_pool_as_not_migratable() {
     assert_eq!((&*status, &*reason), ("False", "NotMigratable"));
     assert_eq!(
         message,
-        "machines of pool gpu (nvidia.com/GA102GL_A10) hold devices of their hosts and never move \
-         while they run: where a host is emptied, they are shut down and start on another one that \
-         has such devices free. Other machines can move"
+        "Machines in pool gpu (nvidia.com/GA102GL_A10) use host devices and cannot live-migrate. A \
+         host drain restarts them on another host with free devices. Other machines can live-migrate"
     );
 }
 
@@ -128,7 +127,7 @@ fn n_plus_one_accounts_for_devices() {
     let (status, reason, message) = condition(&settled(&[1]), "CapacityAvailable");
     assert_eq!((&*status, &*reason), ("False", "HostLossNotSurvived"));
     assert!(
-        message.contains(&format!("tenant-a/{MACHINE} would find no host")),
+        message.contains(&format!("no host fits tenant-a/{MACHINE}")),
         "{message}"
     );
     assert!(message.contains(&format!("1 {GPU}")), "{message}");
@@ -162,7 +161,7 @@ fn rolls_delete_first_without_spare_device() {
         pool.rollout.max_unavailable = 1;
     });
     world.reconcile(ReconcileFault::None);
-    assert_picture!("devices_roll_delete_first", world);
+    assert_plan!("devices_roll_delete_first", world);
     assert!(world.run_until_settled(MAX_TICKS), "{}", world.log());
     assert_eq!(condition(&world, "UpToDate").0, "True");
 }

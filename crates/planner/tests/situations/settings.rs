@@ -72,7 +72,7 @@ fn replicas_default_by_profile() {
 #[case(pool("machine", &json!({ "annotations": { "hooks.kubevirt.io/hookSidecars": "" } })), "is reserved")]
 #[case(pool("node", &json!({ "trustedCAs": ["ca.crt"] })), "workers[a].node.trustedCAs[0]")]
 #[case(json!({ "node": { "files": [{ "path": "/a" }, { "path": "/a" }] } }), "/a is listed twice")]
-#[case(json!({ "node": { "kubelet": { "extraArgs": { "node-ip": "a" } } } }), "operator sets node-ip")]
+#[case(json!({ "node": { "kubelet": { "extraArgs": { "node-ip": "a" } } } }), "`node-ip` is managed by the operator")]
 #[case(json!({ "node": { "kubelet": { "kubeReserved": { "ram": "1Gi" } } } }), "unknown key")]
 #[case(json!({ "node": { "kubelet": { "kubeReserved": { "cpu": "5%" } } } }), "not a quantity")]
 #[case(
@@ -179,7 +179,7 @@ fn a_lost_encryption_key_is_never_regenerated() {
     assert_eq!(plan.actions, []);
     assert_has(
         &condition(&status, "CertificatesReady"),
-        "Secret prod-encryption is gone",
+        "Secret prod-encryption is missing",
     );
 }
 

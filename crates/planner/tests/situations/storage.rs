@@ -5,7 +5,7 @@ use guestcluster_api::spec::Disk;
 use guestcluster_testkit::Fault;
 use guestcluster_testkit::build::guest_infra;
 
-use super::{MAX_TICKS, ReconcileFault, World, assert_picture, prod, settled, world};
+use super::{MAX_TICKS, ReconcileFault, World, assert_plan, prod, settled, world};
 
 const HOSTNAME: &str = "kubernetes.io/hostname";
 
@@ -50,7 +50,7 @@ fn verdict(status: &str, reason: &str, sharing: Option<i32>) -> Report {
 fn reports_shared_storage_host_without_acting() {
     let mut world = zoned();
     pin_roots(&mut world, HOSTNAME, ["host-1", "host-2", "host-1"]);
-    assert_picture!("storage_host_shared", world);
+    assert_plan!("storage_host_shared", world);
     assert_eq!(
         reported(&world),
         verdict("False", "StorageHostShared", Some(2))
@@ -63,7 +63,7 @@ fn reports_shared_storage_host_without_acting() {
 fn reports_quorum_in_one_zone() {
     let mut world = zoned();
     pin_roots(&mut world, labels::ZONE, ["zone-0", "zone-0", "zone-2"]);
-    assert_picture!("storage_zone_shared", world);
+    assert_plan!("storage_zone_shared", world);
     assert_eq!(
         reported(&world),
         verdict("False", "StorageZoneShared", Some(2))

@@ -1,6 +1,6 @@
 //! Failed preflight checks are reported and block provisioning.
 
-use super::{assert_picture, prod, until_planned, world};
+use super::{assert_plan, prod, until_planned, world};
 use guestcluster_planner::Action;
 use guestcluster_testkit::{ReconcileFault, World};
 
@@ -14,21 +14,21 @@ fn with_infra(change: impl FnOnce(&mut World)) -> World {
 #[test]
 fn rejects_unlabelled_namespace() {
     let world = with_infra(|world| world.infra_mut().namespace_for_guests = false);
-    assert_picture!("namespace_without_label", world);
+    assert_plan!("namespace_without_label", world);
 }
 
 #[test]
 fn rejects_overlapping_cidrs() {
     let world = with_infra(|world| {
-        world.infra_mut().pod_ranges = "10.200.0.0/14".parse().into_iter().collect()
+        world.infra_mut().pod_ranges = "10.200.0.0/14".parse().into_iter().collect();
     });
-    assert_picture!("ranges_overlap", world);
+    assert_plan!("cidrs_overlap", world);
 }
 
 #[test]
 fn reports_unknown_infra_cidrs() {
     let world = with_infra(|world| world.infra_mut().pod_ranges.clear());
-    assert_picture!("ranges_unknown", world);
+    assert_plan!("cidrs_unknown", world);
 }
 
 #[test]
@@ -41,32 +41,32 @@ fn reports_missing_storage_class() {
             })
             .build(),
     );
-    assert_picture!("storage_class_missing", world);
+    assert_plan!("storage_class_missing", world);
     world.infra_mut().storage_classes.insert("fast".to_owned());
     world.infra_mut().default_storage_class = None;
-    assert_picture!("storage_class_without_default", world);
+    assert_plan!("storage_class_without_default", world);
 }
 
 #[test]
 fn rejects_missing_or_old_kubevirt() {
     let world = with_infra(|world| world.infra_mut().kubevirt = None);
-    assert_picture!("kubevirt_missing", world);
+    assert_plan!("kubevirt_missing", world);
     let world = with_infra(|world| world.infra_mut().kubevirt = Some("v1.6.2".to_owned()));
-    assert_picture!("kubevirt_too_old", world);
+    assert_plan!("kubevirt_too_old", world);
 }
 
 #[test]
 fn reports_damaged_ca() {
     let mut world = super::settled(prod().build());
     world.damage("prod-etcd", "the key does not belong to the certificate");
-    assert_picture!("authority_damaged", world);
+    assert_plan!("ca_invalid", world);
 }
 
 #[test]
 fn does_not_regenerate_ca_in_use() {
     let mut world = super::settled(prod().build());
     world.delete_secret("prod-ca");
-    assert_picture!("authority_gone", world);
+    assert_plan!("ca_missing", world);
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn reports_name_conflict() {
     });
     world.take_name("prod-general-1", "VirtualMachine prod-general-1 of nobody");
     world.reconcile(ReconcileFault::None);
-    assert_picture!("name_taken", world);
+    assert_plan!("name_taken", world);
 }
 
 #[test]
@@ -86,7 +86,7 @@ fn reports_too_few_hosts() {
     until_planned(&mut world, |action| {
         matches!(action, Action::RecordOrdinals(_))
     });
-    assert_picture!("five_replicas_on_four_hosts", world);
+    assert_plan!("five_replicas_on_four_hosts", world);
 }
 
 #[test]
@@ -99,5 +99,5 @@ fn reports_cordoned_host() {
     until_planned(&mut world, |action| {
         matches!(action, Action::RecordOrdinals(_))
     });
-    assert_picture!("three_replicas_with_a_cordoned_host", world);
+    assert_plan!("three_replicas_with_a_cordoned_host", world);
 }

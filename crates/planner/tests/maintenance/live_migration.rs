@@ -206,7 +206,7 @@ fn waits_for_external_migration() {
     let (plan, _) = world.dry_run_with(&observed);
     assert!(plan.actions.is_empty(), "{:#?}", plan.actions);
     let waits = |blocker: &guestcluster_planner::action::Blocker| {
-        blocker.message.contains("somebody else moves it")
+        blocker.message.contains("that the operator did not start")
     };
     assert!(plan.holds.iter().any(waits), "{:#?}", plan.holds);
 }

@@ -93,10 +93,10 @@ fn eviction_without_target_follows_policy(#[case] policy: CapacityPolicy, #[case
 
 /// The only member is evicted if another host is feasible, or if the policy is `Ignore`.
 #[rstest]
-#[case::another_host_takes_it(CapacityPolicy::Enforce, true, true)]
-#[case::none_does(CapacityPolicy::Enforce, false, false)]
-#[case::none_does_and_it_was_warned(CapacityPolicy::Warn, false, false)]
-#[case::none_does_and_all_the_same(CapacityPolicy::Ignore, false, true)]
+#[case::fits_elsewhere(CapacityPolicy::Enforce, true, true)]
+#[case::no_fit_enforce(CapacityPolicy::Enforce, false, false)]
+#[case::no_fit_warn(CapacityPolicy::Warn, false, false)]
+#[case::no_fit_ignore(CapacityPolicy::Ignore, false, true)]
 fn single_member_eviction_follows_policy(
     #[case] policy: CapacityPolicy,
     #[case] has_capacity: bool,
@@ -137,8 +137,8 @@ fn cancelled_maintenance_restores_service() {
 
 /// `age` is the number of seconds since the eviction was requested.
 #[rstest]
-#[case::it_was_just_asked(60, Reason::Evicted)]
-#[case::it_hangs(660, Reason::EvictionStuck)]
+#[case::just_requested(60, Reason::Evicted)]
+#[case::stuck(660, Reason::EvictionStuck)]
 fn eviction_waits_for_quorum_with_cancel_hint(#[case] age: i64, #[case] reason: Reason) {
     let world = settled(3, 0);
     let (mut observed, name) = (world.observe(), "prod-cp-1");
@@ -159,6 +159,17 @@ fn eviction_waits_for_quorum_with_cancel_hint(#[case] age: i64, #[case] reason: 
         .message
         .contains("/namespaces/tenant-a/virtualmachineinstances/prod-cp-1/evacuate/cancel");
     assert_eq!(has_hint, reason == Reason::EvictionStuck, "{blocker:?}");
+    // HostMaintenance reads the progress back from the condition message.
+    let (_, status) = world.dry_run_with(&observed);
+    let progress = eviction_status(&status, name);
+    let EvictionStatus::Waits(detail) = &progress else {
+        panic!("{progress:?}");
+    };
+    assert!(detail.starts_with("waiting for its drain"), "{detail}");
+    assert_eq!(
+        eviction_status(&status, "prod-cp-1"),
+        EvictionStatus::Nothing
+    );
 }
 
 /// KubeVirt keeps the eviction mark after an uncordon. Once a user cancels the eviction, the
@@ -193,8 +204,8 @@ fn cancelled_eviction_restores_service() {
 
 /// A PDB blocks the worker's drain, which started `age` seconds ago.
 #[rstest]
-#[case::it_has_just_begun(60, Reason::Evicted)]
-#[case::it_hangs(660, Reason::EvictionStuck)]
+#[case::just_started(60, Reason::Evicted)]
+#[case::stuck(660, Reason::EvictionStuck)]
 fn stuck_eviction_reports_cancel_hint(#[case] age: i64, #[case] reason: Reason) {
     let world = settled(1, 1);
     let (mut observed, name) = (world.observe(), "prod-general-1");
@@ -222,6 +233,17 @@ fn stuck_eviction_reports_cancel_hint(#[case] age: i64, #[case] reason: Reason) 
     );
     let has_hint = blocker.message.contains("evacuate/cancel");
     assert_eq!(has_hint, reason == Reason::EvictionStuck, "{blocker:?}");
+    // HostMaintenance reads the progress back from the condition message.
+    let (_, status) = world.dry_run_with(&observed);
+    let progress = eviction_status(&status, name);
+    let EvictionStatus::Waits(detail) = &progress else {
+        panic!("{progress:?}");
+    };
+    assert!(detail.starts_with("waiting for its drain"), "{detail}");
+    assert_eq!(
+        eviction_status(&status, "prod-cp-1"),
+        EvictionStatus::Nothing
+    );
 }
 
 #[rstest]

@@ -1,23 +1,23 @@
 //! Cluster creation and scaling.
 
-use super::{assert_picture, prod, settled, until, until_planned, world};
+use super::{assert_plan, prod, settled, until, until_planned, world};
 use guestcluster_api::spec::{Profile, Topology};
 use guestcluster_planner::Action;
 use guestcluster_testkit::{Fault, cluster};
 
 #[test]
 fn adds_finalizer_first() {
-    assert_picture!("fresh_object", world(prod().build()));
+    assert_plan!("fresh_object", world(prod().build()));
 }
 
 #[test]
 fn creates_prerequisites_before_machines() {
     let mut world = world(prod().with_finalizer().build());
-    assert_picture!("foundation", world);
+    assert_plan!("prerequisites", world);
     until_planned(&mut world, |action| {
         matches!(action, Action::RecordOrdinals(_))
     });
-    assert_picture!("names_are_recorded", world);
+    assert_plan!("names_are_recorded", world);
 }
 
 #[test]
@@ -28,7 +28,7 @@ fn waits_for_load_balancer_address() {
         world.advance(1);
         world.reconcile(guestcluster_testkit::ReconcileFault::None);
     }
-    assert_picture!("endpoint_pending", world);
+    assert_plan!("endpoint_pending", world);
 }
 
 #[test]
@@ -39,7 +39,7 @@ fn reports_failed_image_import() {
         world.advance(1);
         world.reconcile(guestcluster_testkit::ReconcileFault::None);
     }
-    assert_picture!("image_import_fails", world);
+    assert_plan!("image_import_fails", world);
 }
 
 #[test]
@@ -48,12 +48,12 @@ fn only_one_machine_runs_init() {
     until_planned(&mut world, |action| {
         matches!(action, Action::WriteUserData(_))
     });
-    assert_picture!("init_machine_is_made", world);
+    assert_plan!("init_machine_created", world);
     until(&mut world, |world| world.running() == ["prod-cp-1"]);
     until_planned(&mut world, |action| {
         matches!(action, Action::ApplyCni { .. })
     });
-    assert_picture!("init_under_way", world);
+    assert_plan!("init_in_progress", world);
 }
 
 #[test]
@@ -61,12 +61,12 @@ fn joins_start_after_init() {
     let mut world = world(prod().build());
     let joins = |action: &Action| matches!(action, Action::WriteUserData(data) if data.machine == "prod-cp-2");
     until_planned(&mut world, joins);
-    assert_picture!("init_answered", world);
+    assert_plan!("init_complete", world);
 }
 
 #[test]
 fn ready_guest_needs_no_action() {
-    assert_picture!("ready", settled(prod().build()));
+    assert_plan!("ready", settled(prod().build()));
 }
 
 #[test]
@@ -76,9 +76,9 @@ fn masquerade_gives_every_machine_a_service() {
         &mut world,
         |action| matches!(action, Action::Create(object) if object.name == "prod-general-1"),
     );
-    assert_picture!("migratable_growing", world);
+    assert_plan!("migratable_growing", world);
     assert!(world.run_until_settled(super::MAX_TICKS), "{}", world.log());
-    assert_picture!("migratable", world);
+    assert_plan!("migratable", world);
 }
 
 #[test]
@@ -88,9 +88,9 @@ fn converged_machines_count_as_workers() {
         .with(|spec| spec.topology = Topology::Converged);
     let mut world = world(converged.build());
     until(&mut world, |world| world.status().control_plane.ready == 2);
-    assert_picture!("converged_growing", world);
+    assert_plan!("converged_growing", world);
     assert!(world.run_until_settled(super::MAX_TICKS), "{}", world.log());
-    assert_picture!("converged", world);
+    assert_plan!("converged", world);
 }
 
 #[test]
@@ -101,7 +101,7 @@ fn lab_runs_on_one_host() {
     let mut world = world(lab.build());
     world.infra_mut().hosts.truncate(1);
     assert!(world.run_until_settled(super::MAX_TICKS), "{}", world.log());
-    assert_picture!("lab", world);
+    assert_plan!("lab", world);
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn single_machine_cluster_runs_workloads() {
     let mut world = world(one.build());
     world.infra_mut().hosts.truncate(1);
     assert!(world.run_until_settled(super::MAX_TICKS), "{}", world.log());
-    assert_picture!("lab_of_one_machine", world);
+    assert_plan!("lab_of_one_machine", world);
 }
 
 #[test]
@@ -129,13 +129,13 @@ fn lab_waits_for_a_host() {
             .iter()
             .any(|blocker| blocker.reason == guestcluster_api::Reason::TooFewHosts)
     });
-    assert_picture!("lab_without_a_host", world);
+    assert_plan!("lab_without_a_host", world);
 }
 
 #[test]
 fn skips_disabled_cni() {
     let world = settled(cluster("prod").without_cni().build());
-    assert_picture!("ready_without_cni", world);
+    assert_plan!("ready_without_cni", world);
     assert!(!world.log().contains("ApplyCni"));
 }
 
@@ -143,16 +143,16 @@ fn skips_disabled_cni() {
 fn scales_workers_up() {
     let mut world = settled(prod().build());
     world.edit(|cluster| cluster.spec.workers[0].replicas = 3);
-    assert_picture!("more_workers", world);
+    assert_plan!("more_workers", world);
 }
 
 #[test]
 fn scales_workers_down() {
     let mut world = settled(prod().build());
     world.edit(|cluster| cluster.spec.workers[0].replicas = 0);
-    assert_picture!("surplus", world);
+    assert_plan!("surplus", world);
     world.edit(|cluster| cluster.spec.workers.clear());
-    assert_picture!("pool_removed", world);
+    assert_plan!("pool_removed", world);
 }
 
 #[test]
@@ -162,5 +162,5 @@ fn pause_stops_writes() {
         cluster.spec.paused = true;
         cluster.spec.workers[0].replicas = 2;
     });
-    assert_picture!("paused", world);
+    assert_plan!("paused", world);
 }

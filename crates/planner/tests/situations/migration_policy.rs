@@ -67,13 +67,13 @@ fn tolerates_missing_migration_policy_crd() {
     let mut world = world(prod().migratable().build());
     world.set(Fault::NoMigrationPolicies, true);
     assert!(world.run_until_settled(super::MAX_TICKS), "{}", world.log());
-    assert!(!migratable_message(&world).contains("not in force"));
+    assert!(!migratable_message(&world).contains("has no effect"));
     world.edit(|cluster| {
         let migration = &mut cluster.spec.maintenance.migration;
         migration.bandwidth_per_migration = Some("256Mi".to_owned());
     });
     assert!(world.dry_run().0.actions.is_empty());
-    assert!(migratable_message(&world).contains("not in force"));
+    assert!(migratable_message(&world).contains("has no effect"));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Machines that fail, stop or move, and unreachable guests.
 
-use super::{assert_picture, prod, settled, until, until_planned, world};
+use super::{assert_plan, prod, settled, until, until_planned, world};
 use guestcluster_api::spec::{Disk, EndpointType};
 use guestcluster_planner::Action;
 use guestcluster_planner::action::{Kind, Object};
@@ -28,13 +28,13 @@ fn cleans_up_failed_learner() {
     until_planned(&mut world, |action| {
         matches!(action, Action::RemoveEtcdMember { .. })
     });
-    assert_picture!("join_failed_as_learner", world);
+    assert_plan!("join_failed_as_learner", world);
     let is_vm = |action: &Action| matches!(action, Action::Delete { object, .. } if object.kind == guestcluster_planner::action::Kind::VirtualMachine);
     until_planned(&mut world, is_vm);
-    assert_picture!("join_failed_and_learner_removed", world);
+    assert_plan!("join_failed_and_learner_removed", world);
     let is_disk = |action: &Action| matches!(action, Action::Delete { object, .. } if object.kind == guestcluster_planner::action::Kind::DataVolume);
     until_planned(&mut world, is_disk);
-    assert_picture!("failed_machine_is_swept", world);
+    assert_plan!("failed_machine_cleanup", world);
 }
 
 #[test]
@@ -44,10 +44,10 @@ fn failed_voter_recovers() {
         let (plan, _) = world.dry_run();
         plan.holds
             .iter()
-            .any(|blocker| blocker.message.contains("votes in etcd"))
+            .any(|blocker| blocker.message.contains("already an etcd voter"))
     };
     until(&mut world, failed);
-    assert_picture!("join_failed_as_voter", world);
+    assert_plan!("join_failed_as_voter", world);
     assert!(world.run_until_settled(super::MAX_TICKS), "{}", world.log());
     assert_eq!(
         world.running(),
@@ -61,11 +61,11 @@ fn retries_interrupted_init() {
     until(&mut world, |world| world.has_node("prod-cp-1"));
     world.power_cycle("prod-cp-1");
     until_planned(&mut world, Action::disruptive);
-    assert_picture!("init_failed", world);
+    assert_plan!("init_failed", world);
     until_planned(&mut world, |action| {
         matches!(action, Action::WriteUserData(_))
     });
-    assert_picture!("init_begins_anew", world);
+    assert_plan!("init_retried", world);
 }
 
 #[test]
@@ -73,10 +73,10 @@ fn updates_slice_after_restart() {
     let mut world = settled(prod().build());
     world.power_cycle("prod-cp-2");
     until_planned(&mut world, |action| matches!(action, Action::Apply(_)));
-    assert_picture!("machine_is_off", world);
+    assert_plan!("machine_is_off", world);
     world.reconcile(ReconcileFault::None);
     until_planned(&mut world, |action| matches!(action, Action::Apply(_)));
-    assert_picture!("machine_has_another_address", world);
+    assert_plan!("machine_has_another_address", world);
 }
 
 #[test]
@@ -110,14 +110,14 @@ fn reports_control_plane_down() {
         world.power_cycle(machine);
     }
     world.reconcile(ReconcileFault::None);
-    assert_picture!("all_control_planes_off", world);
+    assert_plan!("all_control_planes_off", world);
 }
 
 #[test]
 fn reports_unreachable_guest() {
     let mut world = settled(prod().build());
     world.step(Step::DisconnectGuest);
-    assert_picture!("guest_unreachable", world);
+    assert_plan!("guest_unreachable", world);
 }
 
 #[test]
@@ -126,7 +126,7 @@ fn reports_host_failure() {
     world.step(Step::KillHost(0));
     world.advance(5);
     world.reconcile(ReconcileFault::None);
-    assert_picture!("host_down", world);
+    assert_plan!("host_down", world);
 }
 
 #[test]
@@ -135,7 +135,7 @@ fn reports_stopped_machine() {
     world.set_strategy("prod-cp-3", "Halted");
     world.advance(10);
     world.reconcile(ReconcileFault::None);
-    assert_picture!("stopped_by_user", world);
+    assert_plan!("stopped_by_user", world);
 }
 
 #[test]
@@ -143,7 +143,7 @@ fn handles_deleted_vm() {
     let mut world = settled(prod().build());
     world.delete_vm("prod-cp-3");
     until_planned(&mut world, |action| matches!(action, Action::Create(_)));
-    assert_picture!("vm_deleted_by_user", world);
+    assert_plan!("vm_deleted_by_user", world);
 }
 
 #[test]
@@ -153,7 +153,7 @@ fn does_not_recreate_lost_disk() {
     world.delete_vm("prod-cp-3");
     world.advance(20);
     world.reconcile(ReconcileFault::None);
-    assert_picture!("disk_lost", world);
+    assert_plan!("disk_lost", world);
 }
 
 /// Returns the first object of this kind that the actions create.
@@ -185,7 +185,7 @@ fn recreates_address_service_only_with_same_ip() {
     let (plan, _) = world.dry_run_with(&observed);
     assert_eq!(created(&plan.actions, Kind::Service), None);
     let mut messages = plan.holds.iter().map(|blocker| &blocker.message);
-    assert!(messages.any(|message| message.starts_with("Service prod-cp-2 is gone")));
+    assert!(messages.any(|message| message.starts_with("Service prod-cp-2 was deleted")));
 }
 
 /// Certificates, kubelets and kubeconfigs depend on that address.
@@ -266,7 +266,7 @@ fn extends_token_during_slow_join() {
     until_planned(&mut world, |action| {
         matches!(action, Action::ExtendToken { .. })
     });
-    assert_picture!("token_is_extended", world);
+    assert_plan!("token_is_extended", world);
 }
 
 #[test]
@@ -293,11 +293,11 @@ fn reports_node_pressure() {
     assert_eq!(
         message("ControlPlaneAvailable"),
         Some(
-            "3 of 3 control-plane machines are ready; new Pods are kept off: prod-cp-2 is short of memory"
+            "3 of 3 control-plane machines are ready; not accepting new Pods: prod-cp-2 has memory pressure"
         )
     );
     assert_eq!(
         message("WorkersAvailable"),
-        Some("1 of 1 workers are ready; new Pods are kept off: prod-general-1 is short of disk")
+        Some("1 of 1 workers are ready; not accepting new Pods: prod-general-1 has disk pressure")
     );
 }

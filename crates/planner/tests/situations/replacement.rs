@@ -83,8 +83,8 @@ fn keeps_listed_load_balancer_address() {
 
 /// Once removed, the member could not restore quorum if another one failed.
 #[rstest]
-#[case::nothing_else_is_wished(None)]
-#[case::amid_an_upgrade(Some(Step::Upgrade(4)))]
+#[case::idle(None)]
+#[case::during_upgrade(Some(Step::Upgrade(4)))]
 fn keeps_member_on_dead_host_without_spare_host(#[case] change: Option<Step>) {
     let mut world = on_three_hosts().single_step();
     let host = world.observe().instances["prod-cp-3"].host.clone();
@@ -101,7 +101,7 @@ fn keeps_member_on_dead_host_without_spare_host(#[case] change: Option<Step>) {
     }
     assert!(world.is_voter("prod-cp-3"), "{}", world.log());
     let (plan, _) = world.dry_run();
-    let reports = |blocker: &Blocker| blocker.message.contains("no other host takes prod-cp-3");
+    let reports = |blocker: &Blocker| blocker.message.contains("No other host fits prod-cp-3");
     assert!(plan.holds.iter().any(reports), "{:#?}", plan.holds);
     world.transition(&Transition::HostRecovers(host));
     assert!(world.run_until_settled(MAX_TICKS), "{}", world.log());
@@ -126,10 +126,10 @@ fn evicts_one_of_five_despite_dead_host() {
     vmi.evicted_from = Some(drained);
     vmi.evicted_since = Some(world.now());
     let (plan, _) = world.dry_run_with(&observed);
-    let removes = |blocker: &&Blocker| blocker.message.starts_with("prod-cp-1 leaves");
+    let removes = |blocker: &&Blocker| blocker.message.starts_with("Evicting prod-cp-1");
     let reported = plan.holds.iter().find(removes).unwrap();
     assert!(
-        !reported.message.contains("it waits"),
+        !reported.message.contains("waiting for"),
         "{}",
         reported.message
     );

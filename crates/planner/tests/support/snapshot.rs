@@ -5,7 +5,7 @@ use guestcluster_planner::{Blocker, Plan, Requeue};
 use guestcluster_testkit::World;
 
 /// Renders the plan and status that a reconcile would produce now.
-pub fn picture(world: &World) -> String {
+pub fn render(world: &World) -> String {
     let (plan, status) = world.dry_run();
     let actions = plan.actions.iter();
     let actions = actions.map(|action| format!("{}: {}", action.kind(), action.subject()));
@@ -23,8 +23,8 @@ pub fn picture(world: &World) -> String {
         conditions.map(|c| format!("{}: {} {}: {}", c.type_, c.status, c.reason, c.message));
     [
         list("actions", actions),
-        list("holds", plan.holds.iter().map(blocker)),
-        format!("look again: {}", requeue(world, &plan)),
+        list("blockers", plan.holds.iter().map(blocker)),
+        format!("requeue: {}", requeue(world, &plan)),
         list("machines", machines),
         list("conditions", conditions),
     ]
@@ -33,7 +33,7 @@ pub fn picture(world: &World) -> String {
 
 fn blocker(blocker: &Blocker) -> String {
     let manual = if blocker.needs_person {
-        " (needs a person)"
+        " (manual)"
     } else {
         ""
     };
@@ -42,7 +42,7 @@ fn blocker(blocker: &Blocker) -> String {
 
 fn requeue(world: &World, plan: &Plan) -> String {
     match &plan.requeue {
-        Requeue::OnChange => "when something changes".to_owned(),
+        Requeue::OnChange => "on change".to_owned(),
         Requeue::At(at, cause) => {
             let wait = at.duration_since(world.now()).as_secs_f64();
             format!("in {wait} s ({cause})")

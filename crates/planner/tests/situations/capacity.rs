@@ -7,7 +7,7 @@ use guestcluster_planner::observed::Quantity;
 use guestcluster_planner::{Action, Plan};
 use guestcluster_testkit::{ReconcileFault, World, guest_infra};
 
-use super::{MAX_TICKS, assert_picture, prod, settled, until_planned, world};
+use super::{MAX_TICKS, assert_plan, prod, settled, until_planned, world};
 
 fn with_policy(policy: CapacityPolicy) -> GuestCluster {
     prod().with(|spec| spec.capacity_policy = policy).build()
@@ -29,7 +29,7 @@ fn settled_on(cluster: GuestCluster, hosts: usize) -> World {
 
 #[test]
 fn n_plus_one_passes_with_spare_host() {
-    assert_picture!(
+    assert_plan!(
         "host_loss_survived",
         settled_on(with_policy(CapacityPolicy::Warn), 4)
     );
@@ -37,11 +37,11 @@ fn n_plus_one_passes_with_spare_host() {
 
 #[test]
 fn n_plus_one_fails_without_spare_host() {
-    assert_picture!(
+    assert_plan!(
         "host_loss_not_survived",
         settled_on(with_policy(CapacityPolicy::Warn), 3)
     );
-    assert_picture!(
+    assert_plan!(
         "capacity_ignored",
         settled_on(with_policy(CapacityPolicy::Ignore), 3)
     );
@@ -100,7 +100,7 @@ fn enforce_blocks_creation_on_zone_shortfall() {
     assert!(few.status().control_plane.machines.is_empty());
     let (plan, _) = few.dry_run();
     let reported = |blocker: &guestcluster_planner::action::Blocker| {
-        let lost = blocker.message.contains("if zone zone-0 died");
+        let lost = blocker.message.contains("If zone zone-0 fails");
         blocker.reason == Reason::ZoneLossNotSurvived && lost
     };
     assert!(plan.holds.iter().any(reported), "{:#?}", plan.holds);
@@ -124,7 +124,7 @@ fn enforce_blocks_creation() {
     let mut refused = with_analysis(with_policy(CapacityPolicy::Enforce), 3);
     refused.run_until(20, |_, _| false);
     assert!(refused.status().control_plane.machines.is_empty());
-    assert_picture!("enforce_refuses_a_guest", refused);
+    assert_plan!("enforce_refuses_a_guest", refused);
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn enforce_blocks_scale_up() {
         host.allocatable.insert("cpu".into(), Quantity::units(9));
     }
     world.edit(|cluster| cluster.spec.workers[0].replicas = 4);
-    assert_picture!("enforce_refuses_workers", world);
+    assert_plan!("enforce_refuses_workers", world);
 }
 
 #[test]
@@ -153,7 +153,7 @@ fn enforce_rolls_delete_first() {
     until_planned(&mut world, |action| {
         matches!(action, Action::RecordDeparture { .. })
     });
-    assert_picture!("enforce_rolls_delete_first", world);
+    assert_plan!("enforce_rolls_delete_first", world);
     assert!(world.run_until_settled(MAX_TICKS), "{}", world.log());
 }
 
@@ -161,7 +161,7 @@ fn enforce_rolls_delete_first() {
 fn separates_colocated_machines() {
     let mut world = settled(prod().build());
     world.bind("prod-cp-3", "host-1");
-    assert_picture!("host_shared", world);
+    assert_plan!("host_shared", world);
     let stops = |plan: &Plan| {
         let is_stop = |action: &Action| matches!(action, Action::Delete { object, .. } if object.kind == Kind::Instance);
         plan.actions.iter().any(is_stop)
@@ -181,7 +181,7 @@ fn colocation_waits_for_feasible_host() {
     world.infra_mut().hosts.truncate(3);
     world.infra_mut().hosts[2].unschedulable = true;
     world.bind("prod-cp-3", "host-1");
-    assert_picture!("host_shared_without_another", world);
+    assert_plan!("host_shared_without_another", world);
 }
 
 #[test]
@@ -190,12 +190,12 @@ fn report_policy_keeps_colocated_machines() {
     world.edit(|cluster| cluster.spec.repair.co_location = CoLocation::Report);
     world.bind("prod-cp-3", "host-1");
     world.reconcile(ReconcileFault::None);
-    assert_picture!("host_shared_reported", world);
+    assert_plan!("host_shared_reported", world);
 }
 
 #[test]
 fn reports_exceeded_tenant_cap() {
     let mut world = settled_on(prod().build(), 4);
     world.edit(|cluster| cluster.spec.workers[0].max_per_host = Some(1));
-    assert_picture!("tenant_cap_exceeded", world);
+    assert_plan!("tenant_cap_exceeded", world);
 }

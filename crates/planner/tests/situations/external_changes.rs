@@ -40,10 +40,10 @@ fn removed(actions: &[Action]) -> Vec<u64> {
 }
 
 #[rstest]
-#[case::a_learner("", true, &[ID])]
-#[case::a_voter_that_never_started("", false, &[ID])]
-#[case::a_voter_of_a_machine_that_is_gone("prod-cp-9", false, &[ID])]
-#[case::a_voter_that_somebody_runs("theirs", false, &[])]
+#[case::learner("", true, &[ID])]
+#[case::unstarted_voter("", false, &[ID])]
+#[case::orphaned_voter("prod-cp-9", false, &[ID])]
+#[case::external_voter("theirs", false, &[])]
 fn removes_orphaned_member(#[case] name: &str, #[case] learner: bool, #[case] expected: &[u64]) {
     let world = settled(prod().build());
     let (plan, _) = world.dry_run_with(&with_member(&world, name, learner));

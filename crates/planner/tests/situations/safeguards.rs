@@ -38,7 +38,7 @@ fn mass_worker_failure_stops_remediation() {
     assert_eq!(world.running(), before, "{}", world.log());
     let (plan, _) = world.dry_run();
     let reported = plan.holds.iter().map(|blocker| &blocker.message);
-    let reported = reported.filter(|message| message.contains("3 of 3 machines of pool general"));
+    let reported = reported.filter(|message| message.contains("3 of 3 machines in pool general"));
     assert_eq!(reported.count(), 1, "{:#?}", plan.holds);
 }
 
