@@ -142,10 +142,13 @@ impl MachineView<'_> {
 
     /// Returns whether an earlier reconcile saw the machine joined.
     pub fn joined_before(&self) -> bool {
-        self.is_bootstrapped()
-            || self
-                .previous
-                .is_some_and(|p| matches!(p.phase.as_str(), "Joined" | "Ready" | "Unhealthy"))
+        self.is_bootstrapped() || self.was_in(&[Phase::Joined, Phase::Ready, Phase::Unhealthy])
+    }
+
+    /// Returns whether the previous status had one of these phases.
+    fn was_in(&self, phases: &[Phase]) -> bool {
+        self.previous
+            .is_some_and(|p| phases.iter().any(|phase| p.phase == phase.as_str()))
     }
 
     /// Returns whether the machine is an etcd voter.
@@ -213,9 +216,7 @@ impl MachineView<'_> {
 
     /// Returns whether status records a failed bootstrap and the machine has not joined since.
     pub fn is_marked_failed(&self) -> bool {
-        let recorded = self
-            .previous
-            .is_some_and(|p| matches!(p.phase.as_str(), "Failed" | "Leaving"));
+        let recorded = self.was_in(&[Phase::Failed, Phase::Leaving]);
         recorded && !self.is_bootstrapped() && !self.has_joined()
     }
 
@@ -254,7 +255,7 @@ impl MachineView<'_> {
     /// Returns whether etcd no longer depends on the machine. Until then, a missing VM was deleted
     /// by a user and may have to be recreated.
     fn is_released(&self) -> bool {
-        let was_leaving = self.previous.is_some_and(|p| p.phase == "Leaving");
+        let was_leaving = self.was_in(&[Phase::Leaving]);
         let is_member = self.member.is_some() || !self.asked;
         was_leaving || self.role == Role::Worker || !is_member
     }
@@ -289,9 +290,7 @@ impl MachineView<'_> {
         if self.boot_failed() {
             return Phase::Failed;
         }
-        let was_ready = self
-            .previous
-            .is_some_and(|p| matches!(p.phase.as_str(), "Ready" | "Unhealthy"));
+        let was_ready = self.was_in(&[Phase::Ready, Phase::Unhealthy]);
         let running = match self.instance {
             Some(vmi) => vmi.phase == "Running",
             None => self.is_restarted() && self.node.is_some_and(|node| node.ready),
@@ -316,7 +315,7 @@ impl MachineView<'_> {
             Some(node) => node.ready && probe,
             None if self.asked => false,
             // The guest was not probed. Keep the last status while the readiness probe agrees.
-            None => probe && self.previous.is_some_and(|p| p.phase == "Ready"),
+            None => probe && self.was_in(&[Phase::Ready]),
         }
     }
 

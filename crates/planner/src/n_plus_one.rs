@@ -172,19 +172,10 @@ fn keep_messages(
     previous: &BTreeMap<String, Feasibility>,
 ) {
     for (lost, result) in results {
-        let (
-            Feasibility::Short { homeless, .. },
-            Some(
-                short @ Feasibility::Short {
-                    homeless: before, ..
-                },
-            ),
-        ) = (&*result, previous.get(lost))
-        else {
-            continue;
-        };
-        if homeless == before {
-            *result = short.clone();
+        if let Some(old @ Feasibility::Short { homeless, .. }) = previous.get(lost)
+            && matches!(&*result, Feasibility::Short { homeless: new, .. } if new == homeless)
+        {
+            *result = old.clone();
         }
     }
 }

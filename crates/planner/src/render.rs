@@ -34,6 +34,7 @@ use guestcluster_api::names;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
+use crate::action::{Kind, Object};
 use crate::desired::{Desired, Identity, Pool};
 
 /// Annotation with the digest of the last applied manifest.
@@ -76,6 +77,17 @@ pub fn owner(identity: &Identity) -> Value {
         "controller": true,
         "blockOwnerDeletion": true,
     })
+}
+
+fn object(kind: Kind, metadata: &Value, spec: &Value) -> Object {
+    let name = metadata["name"].as_str().unwrap_or_default().to_owned();
+    let body = json!({
+        "apiVersion": kind.api_version(),
+        "kind": kind.name(),
+        "metadata": metadata,
+        "spec": spec,
+    });
+    Object { kind, name, body }
 }
 
 /// Builds the metadata of an owned object.

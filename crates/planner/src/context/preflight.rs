@@ -172,27 +172,21 @@ fn kubevirt(observed: &Observed) -> Option<PreflightIssue> {
 
 /// Guest traffic to a CIDR that the infrastructure cluster also uses would be misrouted.
 fn cidr_overlap(desired: &Desired, observed: &Observed) -> Option<PreflightIssue> {
-    let settings = &desired.settings;
-    let pods = observed
-        .infra
-        .pod_ranges
-        .iter()
-        .chain(&settings.infra_pod_ranges);
-    let services = observed
-        .infra
-        .service_ranges
-        .iter()
-        .chain(&settings.infra_service_ranges);
-    let infra = pods
-        .map(|cidr| ("Pod", *cidr))
-        .chain(services.map(|cidr| ("Service", *cidr)))
-        .collect::<Vec<_>>();
+    let (infra, settings) = (&observed.infra, &desired.settings);
+    let used = [
+        ("Pod", &infra.pod_ranges),
+        ("Pod", &settings.infra_pod_ranges),
+        ("Service", &infra.service_ranges),
+        ("Service", &settings.infra_service_ranges),
+    ];
     let guest = [
         ("podCIDR", desired.pod_range),
         ("serviceCIDR", desired.service_range),
     ];
     let overlap = |(path, cidr): (&str, Cidr)| {
-        let (kind, other) = infra.iter().find(|(_, other)| cidr.overlaps(*other))?;
+        let (kind, other) = used.iter().find_map(|(kind, cidrs)| {
+            Some((kind, cidrs.iter().find(|other| cidr.overlaps(**other))?))
+        })?;
         Some(PreflightIssue {
             reason: Reason::RangeOverlap,
             message: format!(

@@ -20,7 +20,7 @@ use crate::action::{Action, Kind};
 use crate::context::preflight::version_mismatch;
 use crate::context::{Context, quorum};
 use crate::machines::{MachineView, Phase};
-use crate::observed::{EtcdMember, GuestNode, Meta};
+use crate::observed::{EtcdMember, GuestNode, Meta, Observed};
 
 pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     for machine in context.machines.values().filter(|m| !m.is_unmanaged()) {
@@ -109,8 +109,8 @@ fn delete_leftovers(context: &Context<'_>, plan: &mut PlanBuilder, machine: &Mac
         return;
     }
     let reason = format!("machine {} was removed", machine.name);
-    for (kind, name, meta) in leftovers(context, machine) {
-        plan.delete(kind, &name, meta, &reason);
+    for (kind, name, meta) in leftovers(context.observed, &machine.name) {
+        plan.delete(kind, name, meta, &reason);
     }
 }
 
@@ -177,12 +177,8 @@ fn may_still_register(context: &Context<'_>, machine: &MachineView<'_>) -> bool 
 /// Learners are always removed, as they block later joins. A voter is removed if quorum holds and
 /// it is named after a machine or never started. Other voters were added on purpose.
 fn remove_orphans(context: &Context<'_>, plan: &mut PlanBuilder) {
-    let Some(etcd) = context
-        .observed
-        .etcd
-        .known()
-        .filter(|_| context.initialised)
-    else {
+    let etcd = context.observed.etcd.known();
+    let Some(etcd) = etcd.filter(|_| context.initialised) else {
         return;
     };
     let nodes = context.observed.guest.known().map(|guest| &guest.nodes);
@@ -191,10 +187,7 @@ fn remove_orphans(context: &Context<'_>, plan: &mut PlanBuilder) {
         node.is_some_and(|node| node.labels.contains_key(labels::ADOPTED))
     };
     let has_machine = |member: &EtcdMember| {
-        let mut members = context
-            .machines
-            .values()
-            .filter_map(|machine| machine.member);
+        let mut members = context.machines.values().filter_map(|m| m.member);
         members.any(|own| own.id == member.id)
     };
     let is_orphaned_member = |member: &&EtcdMember| {
@@ -245,33 +238,20 @@ fn remove_member(plan: &mut PlanBuilder, member: &EtcdMember, machine: &str) {
 }
 
 /// Returns a machine's remaining objects in deletion order, with the Service last.
-fn leftovers<'a>(
-    context: &Context<'a>,
-    machine: &MachineView<'a>,
-) -> Vec<(Kind, String, &'a Meta)> {
-    let observed = context.observed;
-    let of_machine = |meta: &Meta| meta.machine.as_ref() == Some(&machine.name);
-    let disks = observed
-        .disks
-        .iter()
-        .map(|(name, disk)| (Kind::DataVolume, name, &disk.meta));
-    let secrets = observed
-        .secrets
-        .iter()
-        .map(|(name, secret)| (Kind::Secret, name, &secret.meta));
-    let slices = observed
-        .slices
-        .iter()
-        .map(|(name, slice)| (Kind::EndpointSlice, name, &slice.meta));
-    let services = observed
-        .services
-        .iter()
-        .map(|(name, service)| (Kind::Service, name, &service.meta));
-    disks
-        .chain(secrets)
-        .chain(slices)
-        .chain(services)
-        .filter(|(_, _, meta)| of_machine(meta))
-        .map(|(kind, name, meta)| (kind, name.clone(), meta))
-        .collect()
+fn leftovers<'a>(observed: &'a Observed, machine: &str) -> Vec<(Kind, &'a String, &'a Meta)> {
+    let mut objects = Vec::new();
+    for (name, disk) in &observed.disks {
+        objects.push((Kind::DataVolume, name, &disk.meta));
+    }
+    for (name, secret) in &observed.secrets {
+        objects.push((Kind::Secret, name, &secret.meta));
+    }
+    for (name, slice) in &observed.slices {
+        objects.push((Kind::EndpointSlice, name, &slice.meta));
+    }
+    for (name, service) in &observed.services {
+        objects.push((Kind::Service, name, &service.meta));
+    }
+    objects.retain(|(_, _, meta)| meta.machine.as_deref() == Some(machine));
+    objects
 }

@@ -13,11 +13,8 @@ pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     let Some(policies) = &observed.migration_policies else {
         return Flow::Next;
     };
-    if !desired
-        .pools
-        .iter()
-        .any(|pool| render::can_migrate(desired, pool))
-    {
+    let mut pools = desired.pools.iter();
+    if !pools.any(|pool| render::can_migrate(desired, pool)) {
         for (name, policy) in policies {
             let reason = "no pool is live-migratable";
             plan.delete(Kind::MigrationPolicy, name, &policy.meta, reason);

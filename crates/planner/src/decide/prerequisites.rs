@@ -59,35 +59,23 @@ pub(super) fn certificate_authorities(context: &Context<'_>, plan: &mut PlanBuil
 /// endpoint too. This exposes nothing new, because Pods can reach the Service's ClusterIP anyway.
 fn with_machine_source_ranges<'a>(context: &Context<'a>) -> Cow<'a, Desired> {
     let (desired, observed) = (context.desired, context.observed);
-    let configured = desired.endpoint().source_ranges.as_ref();
-    if configured.is_none_or(Vec::is_empty) {
+    let mut ranges = desired.endpoint().source_ranges.clone().unwrap_or_default();
+    if ranges.is_empty() {
         return Cow::Borrowed(desired);
     }
-    let pods = observed
-        .infra
-        .pod_ranges
-        .iter()
-        .chain(&desired.settings.infra_pod_ranges);
+    let mut cidrs = observed.infra.pod_ranges.clone();
+    cidrs.extend(&desired.settings.infra_pod_ranges);
     // A CNI with its own IPAM may assign addresses outside the known CIDRs.
-    let addresses = observed
-        .instances
-        .values()
-        .filter_map(|vmi| vmi.address.as_ref());
-    let machines = addresses.filter_map(|address| format!("{address}/32").parse().ok());
-    let mut desired = desired.clone();
-    let ranges = desired
-        .control_plane
-        .endpoint
-        .source_ranges
-        .get_or_insert_default();
-    for cidr in Cidr::aggregate(pods.copied().chain(machines))
-        .iter()
-        .map(Cidr::to_string)
-    {
+    for address in observed.instances.values().flat_map(|vmi| &vmi.address) {
+        cidrs.extend(format!("{address}/32").parse::<Cidr>());
+    }
+    for cidr in Cidr::aggregate(cidrs).iter().map(Cidr::to_string) {
         if !ranges.contains(&cidr) {
             ranges.push(cidr);
         }
     }
+    let mut desired = desired.clone();
+    desired.control_plane.endpoint.source_ranges = Some(ranges);
     Cow::Owned(desired)
 }
 

@@ -77,15 +77,8 @@ fn schedulable_size(
     let refusals = host_refusals(pool, context.observed);
     let hosts = context.observed.infra.hosts.len();
     let eligible = hosts - refusals.len();
-    let reasons = refusals
-        .iter()
-        .map(|(host, reason)| format!("{host} {reason}"))
-        .collect::<Vec<_>>();
-    let detail = if reasons.is_empty() {
-        String::new()
-    } else {
-        format!(": {}", reasons.join("; "))
-    };
+    let reasons = refusals.iter().map(|(host, why)| format!("; {host} {why}"));
+    let detail = reasons.collect::<Vec<_>>().concat();
     let (need, mut advice) = match pool.replicas {
         1 => (
             "The control-plane machine needs a host".to_owned(),
@@ -96,10 +89,7 @@ fn schedulable_size(
             format!("Limited to {size}: add hosts or lower spec.controlPlane.replicas"),
         ),
     };
-    if refusals
-        .iter()
-        .any(|(_, reason)| reason.is_missing_cpu_manager())
-    {
+    if refusals.iter().any(|(_, why)| why.is_missing_cpu_manager()) {
         advice.push_str(". For hosts without the CPU manager, set machine.dedicatedCPU: false");
     }
     plan.block(

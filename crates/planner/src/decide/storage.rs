@@ -78,7 +78,7 @@ fn create(context: &Context<'_>, plan: &mut PlanBuilder, mut disk: Object) {
     plan.push(Action::Create(disk));
 }
 
-/// Deletes the disks of a machine that has not booted yet, if they were created for an earlier spec.
+/// Deletes the disks of a machine that has not booted yet, if they are from an earlier spec.
 /// Returns whether there are any.
 pub(super) fn delete_outdated_disks(
     context: &Context<'_>,
@@ -96,11 +96,7 @@ pub(super) fn delete_outdated_disks(
     let current = render::template_hash(context.desired, pool);
     let mut found = false;
     for (name, disk) in &machine.disks {
-        if disk
-            .template_hash
-            .as_ref()
-            .is_some_and(|hash| *hash != current)
-        {
+        if matches!(&disk.template_hash, Some(hash) if *hash != current) {
             plan.delete(Kind::DataVolume, name, &disk.meta, "spec changed");
             found = true;
         }

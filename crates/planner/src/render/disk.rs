@@ -8,7 +8,7 @@ use guestcluster_api::names;
 use guestcluster_api::spec::Disk;
 use serde_json::{Value, json};
 
-use super::{cluster_labels, golden_name_for, machine_labels, template_hash};
+use super::{cluster_labels, golden_name_for, machine_labels, object, template_hash};
 use crate::action::{Kind, Object};
 use crate::desired::{Desired, Pool};
 
@@ -18,7 +18,7 @@ pub fn machine_disks(desired: &Desired, pool: &Pool, machine: &str) -> Vec<Objec
     disks.extend(etcd_disk(desired, pool, machine));
     disks.extend(pool.machine.data_disks.iter().map(|data| {
         let name = names::data_disk(machine, &data.name);
-        machine_disk(desired, pool, machine, name, "data", blank(), &data.disk)
+        machine_disk(desired, pool, machine, &name, "data", &blank(), &data.disk)
     }));
     disks
 }
@@ -31,14 +31,14 @@ pub fn root_disk(desired: &Desired, pool: &Pool, machine: &str) -> Object {
     }});
     let name = names::root_disk(machine);
     let disk = &pool.machine.root_disk;
-    machine_disk(desired, pool, machine, name, "root", source, disk)
+    machine_disk(desired, pool, machine, &name, "root", &source, disk)
 }
 
 /// Renders the blank etcd disk, if the pool has one.
 pub fn etcd_disk(desired: &Desired, pool: &Pool, machine: &str) -> Option<Object> {
     let disk = pool.machine.etcd_disk.as_ref()?;
     let name = names::etcd_disk(machine);
-    let disk = machine_disk(desired, pool, machine, name, "etcd", blank(), disk);
+    let disk = machine_disk(desired, pool, machine, &name, "etcd", &blank(), disk);
     Some(disk)
 }
 
@@ -50,9 +50,9 @@ fn machine_disk(
     desired: &Desired,
     pool: &Pool,
     machine: &str,
-    name: String,
+    name: &str,
     purpose: &str,
-    source: Value,
+    source: &Value,
     disk: &Disk,
 ) -> Object {
     let mut labels = machine_labels(desired, pool, machine);
@@ -66,16 +66,11 @@ fn machine_disk(
         "namespace": desired.identity.namespace,
         "labels": labels,
     });
-    let body = data_volume(metadata, json!({ "source": source }), disk);
-    Object {
-        kind: Kind::DataVolume,
-        name,
-        body,
-    }
+    data_volume(metadata, json!({ "source": source }), disk)
 }
 
 /// Binding is left to the StorageClass, so that host-local volumes follow their VM.
-pub(super) fn data_volume(mut metadata: Value, mut spec: Value, disk: &Disk) -> Value {
+pub(super) fn data_volume(mut metadata: Value, mut spec: Value, disk: &Disk) -> Object {
     metadata["annotations"] = json!({
         // Some CDI releases garbage-collect completed DataVolumes, which would orphan the PVC.
         "cdi.kubevirt.io/storage.deleteAfterCompletion": "false",
@@ -91,12 +86,7 @@ pub(super) fn data_volume(mut metadata: Value, mut spec: Value, disk: &Disk) -> 
         storage["volumeMode"] = json!(mode);
     }
     spec["storage"] = storage;
-    json!({
-        "apiVersion": Kind::DataVolume.api_version(),
-        "kind": Kind::DataVolume.name(),
-        "metadata": metadata,
-        "spec": spec,
-    })
+    object(Kind::DataVolume, &metadata, &spec)
 }
 
 /// Returns the labels that identify a retained PVC.

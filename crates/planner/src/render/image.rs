@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::digest;
 use super::disk::data_volume;
-use crate::action::{Kind, Object};
+use crate::action::Object;
 use crate::desired::{Desired, Pool};
 
 /// Returns the source PVC if it is in the guest's namespace. It is cloned without a golden image.
@@ -102,15 +102,11 @@ fn render(desired: &Desired, disk: &Disk) -> Object {
     });
     let metadata =
         json!({ "name": name, "namespace": desired.identity.namespace, "labels": labels });
-    let mut body = data_volume(metadata, json!({ field: source }), disk);
+    let mut image = data_volume(metadata, json!({ field: source }), disk);
     // No VM ever consumes this PVC.
-    body["metadata"]["annotations"]["cdi.kubevirt.io/storage.bind.immediate.requested"] =
+    image.body["metadata"]["annotations"]["cdi.kubevirt.io/storage.bind.immediate.requested"] =
         json!("true");
-    Object {
-        kind: Kind::DataVolume,
-        name,
-        body,
-    }
+    image
 }
 
 /// Returns the name and value of the DataVolume's source field.

@@ -6,7 +6,7 @@ use guestcluster_api::spec::{DeviceKind, Firmware, Machine, Profile};
 use guestcluster_bootstrap::NETWORK_DATA;
 use serde_json::{Map, Value, json};
 
-use super::{digest, machine_labels, metadata, role_selector, template_hash};
+use super::{digest, machine_labels, metadata, object, role_selector, template_hash};
 use crate::action::{Kind, Object};
 use crate::desired::{Desired, Pool};
 
@@ -55,32 +55,21 @@ pub fn virtual_machine(
             labels::ENDPOINT_SERVING.to_owned(),
         );
     }
-    let mut body = json!({
-        "apiVersion": Kind::VirtualMachine.api_version(),
-        "kind": Kind::VirtualMachine.name(),
-        "metadata": metadata(desired, machine, &vm_labels),
-        "spec": {
-            "runStrategy": "Always",
-            "template": {
-                "metadata": {
-                    "labels": template_labels,
-                    // KubeVirt would add this. Setting it here keeps it from being dropped from the
-                    // map.
-                    "annotations": { "kubevirt.io/pci-topology-version": "v3" },
-                },
-                "spec": template_spec(desired, pool, machine),
-            },
+    let mut metadata = metadata(desired, machine, &vm_labels);
+    // KubeVirt would add this. Setting it here keeps it from being dropped from the map.
+    let mut annotations = json!({ "kubevirt.io/pci-topology-version": "v3" });
+    for (key, value) in &pool.machine.annotations {
+        metadata["annotations"][key] = json!(value);
+        annotations[key] = json!(value);
+    }
+    let spec = json!({
+        "runStrategy": "Always",
+        "template": {
+            "metadata": { "labels": template_labels, "annotations": annotations },
+            "spec": template_spec(desired, pool, machine),
         },
     });
-    for (key, value) in &pool.machine.annotations {
-        body["metadata"]["annotations"][key] = json!(value);
-        body["spec"]["template"]["metadata"]["annotations"][key] = json!(value);
-    }
-    Object {
-        kind: Kind::VirtualMachine,
-        name: machine.to_owned(),
-        body,
-    }
+    object(Kind::VirtualMachine, &metadata, &spec)
 }
 
 fn template_spec(desired: &Desired, pool: &Pool, machine: &str) -> Value {

@@ -6,7 +6,7 @@ use guestcluster_capacity::Quantity;
 use k8s_openapi::jiff::SignedDuration;
 use serde_json::{Value, json};
 
-use super::{RENDER, cluster_labels, digest, machine_labels, metadata};
+use super::{RENDER, cluster_labels, digest, machine_labels, metadata, object};
 use crate::action::{Kind, Object};
 use crate::desired::{Desired, Pool};
 
@@ -29,18 +29,8 @@ pub fn migration_name(machine: &str, pod_uid: &str) -> String {
 /// Renders a VirtualMachineInstanceMigration. The scheduler picks the target host.
 pub fn vmi_migration(desired: &Desired, pool: &Pool, machine: &str, pod_uid: &str) -> Object {
     let name = migration_name(machine, pod_uid);
-    let labels = machine_labels(desired, pool, machine);
-    let body = json!({
-        "apiVersion": Kind::Migration.api_version(),
-        "kind": Kind::Migration.name(),
-        "metadata": metadata(desired, &name, &labels),
-        "spec": { "vmiName": machine },
-    });
-    Object {
-        kind: Kind::Migration,
-        name,
-        body,
-    }
+    let metadata = metadata(desired, &name, &machine_labels(desired, pool, machine));
+    object(Kind::Migration, &metadata, &json!({ "vmiName": machine }))
 }
 
 /// Returns whether a machine's memory can be copied within `timeout` at the configured bandwidth.
@@ -58,21 +48,9 @@ pub fn migration_policy(desired: &Desired) -> Object {
     let name = names::migration_policy(&identity.namespace, &identity.name);
     let mut labels = cluster_labels(desired);
     labels.insert(labels::NAMESPACE.to_owned(), identity.namespace.clone());
-    let body = json!({
-        "apiVersion": Kind::MigrationPolicy.api_version(),
-        "kind": Kind::MigrationPolicy.name(),
-        "metadata": {
-            "name": name,
-            "labels": labels,
-            "annotations": { RENDER: migration_policy_digest(desired) },
-        },
-        "spec": policy_spec(desired),
-    });
-    Object {
-        kind: Kind::MigrationPolicy,
-        name,
-        body,
-    }
+    let annotations = json!({ RENDER: migration_policy_digest(desired) });
+    let metadata = json!({ "name": name, "labels": labels, "annotations": annotations });
+    object(Kind::MigrationPolicy, &metadata, &policy_spec(desired))
 }
 
 /// Returns the digest that an up-to-date MigrationPolicy is annotated with.

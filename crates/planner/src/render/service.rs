@@ -6,7 +6,7 @@ use guestcluster_api::spec::EndpointType;
 use serde_json::{Value, json};
 
 use super::flannel::VXLAN_PORT;
-use super::{RENDER, cluster_labels, digest, machine_labels, metadata, role_selector};
+use super::{RENDER, cluster_labels, digest, machine_labels, metadata, object, role_selector};
 use crate::action::{Kind, Object};
 use crate::desired::{Desired, Pool};
 
@@ -19,22 +19,11 @@ const KUBELET_PORT: u16 = 10250;
 /// down.
 pub fn endpoint_service(desired: &Desired) -> Object {
     let name = names::endpoint_service(&desired.identity.name);
-    let spec = endpoint_spec(desired);
     let mut metadata = metadata(desired, &name, &cluster_labels(desired));
     let mut annotations = json!(desired.endpoint().annotations);
-    annotations[RENDER] = json!(digest(&digest_input(desired, &spec), 16));
+    annotations[RENDER] = json!(endpoint_digest(desired));
     metadata["annotations"] = annotations;
-    let body = json!({
-        "apiVersion": Kind::Service.api_version(),
-        "kind": Kind::Service.name(),
-        "metadata": metadata,
-        "spec": spec,
-    });
-    Object {
-        kind: Kind::Service,
-        name,
-        body,
-    }
+    object(Kind::Service, &metadata, &endpoint_spec(desired))
 }
 
 /// Renders the endpoint Service with its previous ClusterIP.
@@ -46,11 +35,8 @@ pub fn former_endpoint_service(desired: &Desired, address: &str) -> Object {
 
 /// Returns the digest that an up-to-date endpoint Service is annotated with.
 pub fn endpoint_digest(desired: &Desired) -> String {
-    digest(&digest_input(desired, &endpoint_spec(desired)), 16)
-}
-
-fn digest_input(desired: &Desired, spec: &Value) -> String {
-    json!([spec, desired.endpoint().annotations]).to_string()
+    let applied = json!([endpoint_spec(desired), desired.endpoint().annotations]);
+    digest(&applied.to_string(), 16)
 }
 
 fn endpoint_spec(desired: &Desired) -> Value {
@@ -108,17 +94,9 @@ fn address_ports(desired: &Desired, pool: &Pool) -> Value {
 ///
 /// The Service has no selector, because two Pods have the machine's labels during a live migration.
 pub fn address_service(desired: &Desired, pool: &Pool, machine: &str) -> Object {
-    let body = json!({
-        "apiVersion": Kind::Service.api_version(),
-        "kind": Kind::Service.name(),
-        "metadata": metadata(desired, machine, &machine_labels(desired, pool, machine)),
-        "spec": { "type": "ClusterIP", "ports": address_ports(desired, pool) },
-    });
-    Object {
-        kind: Kind::Service,
-        name: machine.to_owned(),
-        body,
-    }
+    let metadata = metadata(desired, machine, &machine_labels(desired, pool, machine));
+    let spec = json!({ "type": "ClusterIP", "ports": address_ports(desired, pool) });
+    object(Kind::Service, &metadata, &spec)
 }
 
 /// Renders the address Service with the ClusterIP that the machine joined with.

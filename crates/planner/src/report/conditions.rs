@@ -13,7 +13,7 @@ use guestcluster_api::{ConditionType, GuestClusterStatus, Reason};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 
-use crate::action::Plan;
+use crate::action::{Blocker, Plan};
 use crate::desired::Desired;
 use crate::machines::MachineView;
 use crate::observed::Observed;
@@ -86,19 +86,12 @@ pub(super) fn invalid(
     now: Timestamp,
 ) -> Vec<Condition> {
     let verdict = |type_: ConditionType| match type_ {
-        ConditionType::Ready | ConditionType::Accepted => {
-            (Status::False, Reason::InvalidSpec, error.to_owned())
-        }
-        ConditionType::Stalled => (Status::True, Reason::InvalidSpec, error.to_owned()),
-        ConditionType::Reconciling => (
-            Status::False,
-            Reason::InvalidSpec,
-            "Waiting for the spec to be corrected".to_owned(),
-        ),
-        _ => (
-            Status::Unknown,
+        ConditionType::Ready | ConditionType::Accepted => no(Reason::InvalidSpec, error),
+        ConditionType::Stalled => yes(Reason::InvalidSpec, error),
+        ConditionType::Reconciling => no(Reason::InvalidSpec, "Waiting for a valid spec"),
+        _ => unknown(
             Reason::Pending,
-            "The spec is invalid: see the Accepted condition".to_owned(),
+            "The spec is invalid: see the Accepted condition",
         ),
     };
     ConditionType::ALL
@@ -233,6 +226,10 @@ fn yes(reason: Reason, message: impl Into<String>) -> Verdict {
     (Status::True, reason, message.into())
 }
 
+fn unknown(reason: Reason, message: impl Into<String>) -> Verdict {
+    (Status::Unknown, reason, message.into())
+}
+
 fn no(reason: Reason, message: impl Into<String>) -> Verdict {
     (Status::False, reason, message.into())
 }
@@ -249,11 +246,8 @@ fn creation_blocker(facts: &Facts<'_>) -> Option<Verdict> {
 
 /// Returns a false condition for the first blocker with one of these reasons.
 fn blocked_by(facts: &Facts<'_>, reasons: &[Reason]) -> Option<Verdict> {
-    let blocker = facts
-        .plan
-        .holds
-        .iter()
-        .find(|blocker| reasons.contains(&blocker.reason))?;
+    let mut blockers = facts.plan.holds.iter();
+    let blocker = blockers.find(|blocker| reasons.contains(&blocker.reason))?;
     Some(no(blocker.reason, blocker.message.clone()))
 }
 
@@ -319,7 +313,7 @@ fn ready(facts: &Facts<'_>, parts: &BTreeMap<ConditionType, Verdict>) -> Verdict
         return no(*reason, message.clone());
     }
     // A guest that needs manual intervention is not Ready, even if it is serving.
-    let is_unresolved = |blocker: &&crate::action::Blocker| {
+    let is_unresolved = |blocker: &&Blocker| {
         let pause = blocker.reason == Reason::PausedByUser;
         blocker.reason == Reason::BootstrapFailed || (blocker.needs_person && !pause)
     };

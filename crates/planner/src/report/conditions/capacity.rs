@@ -7,7 +7,7 @@ use guestcluster_api::status::CapacityStatus;
 use guestcluster_api::{GuestClusterStatus, Reason};
 
 use super::infrastructure::pluralize;
-use super::{Facts, Status, Verdict, blocked_by, no, yes};
+use super::{Facts, Verdict, blocked_by, no, unknown, yes};
 use crate::desired::Desired;
 use crate::n_plus_one::{GuestAnalysis, Loss, shortfall_message, zone_label};
 use crate::observed::Observed;
@@ -43,12 +43,10 @@ pub(in crate::report) fn status(
 }
 
 pub(super) fn available(facts: &Facts<'_>) -> Verdict {
-    let unknown = |message: &str| (Status::Unknown, Reason::CapacityUnknown, message.to_owned());
     if facts.desired.capacity_policy == CapacityPolicy::Ignore {
-        return (
-            Status::Unknown,
+        return unknown(
             Reason::CapacityIgnored,
-            "The N+1 check is disabled because spec.capacityPolicy is Ignore".to_owned(),
+            "The N+1 check is disabled because spec.capacityPolicy is Ignore",
         );
     }
     let refused = [Reason::HostLossNotSurvived, Reason::ZoneLossNotSurvived];
@@ -56,13 +54,13 @@ pub(super) fn available(facts: &Facts<'_>) -> Verdict {
         return verdict;
     }
     if let Some((_, reason, message)) = blocked_by(facts, &[Reason::CapacityUnknown]) {
-        return (Status::Unknown, reason, message);
+        return unknown(reason, message);
     }
     if facts.observed.fleet.is_none() {
-        return unknown("N+1 analysis has not run yet");
+        return unknown(Reason::CapacityUnknown, "N+1 analysis has not run yet");
     }
     let Some(analysis) = analysis(facts.observed) else {
-        return unknown("No VMs to analyse yet");
+        return unknown(Reason::CapacityUnknown, "No VMs to analyse yet");
     };
     if let Some((host, loss)) = analysis.worst() {
         let message = failure_message(host, loss, &analysis.losses, str::to_owned);
@@ -79,10 +77,13 @@ pub(super) fn available(facts: &Facts<'_>) -> Verdict {
         .chain(zones_not_known.map(|name| zone_label(name)))
         .collect();
     if !inconclusive.is_empty() {
-        return unknown(&format!(
-            "N+1 analysis reached its search limit without a result for {}",
-            inconclusive.join(", ")
-        ));
+        return unknown(
+            Reason::CapacityUnknown,
+            format!(
+                "N+1 analysis reached its search limit without a result for {}",
+                inconclusive.join(", ")
+            ),
+        );
     }
     match zones {
         None => yes(
@@ -90,6 +91,7 @@ pub(super) fn available(facts: &Facts<'_>) -> Verdict {
             "N+1 check passes: all machines still fit if any one host fails",
         ),
         Some(zones) if zones.count == 0 => unknown(
+            Reason::CapacityUnknown,
             "spec.capacityScope is Zone, but no host has the label topology.kubernetes.io/zone",
         ),
         Some(_) => yes(

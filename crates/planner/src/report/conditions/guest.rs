@@ -5,7 +5,7 @@ use guestcluster_api::labels::Role;
 use guestcluster_api::spec::Topology;
 
 use super::infrastructure::pluralize;
-use super::{Facts, Status, Verdict, blocked_by, creation_blocker, no, yes};
+use super::{Facts, Verdict, blocked_by, creation_blocker, no, unknown, yes};
 use crate::machines::{MachineView, Phase};
 use crate::observed::{Etcd, Probe};
 
@@ -33,7 +33,7 @@ pub(super) fn control_plane(facts: &Facts<'_>) -> Verdict {
             let (reason, detail) = not_ready(facts, Role::ControlPlane);
             yes(reason, format!("{message}{detail}"))
         }
-        Probe::NotAsked => (Status::Unknown, Reason::Pending, message),
+        Probe::NotAsked => unknown(Reason::Pending, message),
     }
 }
 
@@ -55,27 +55,22 @@ pub(super) fn etcd(facts: &Facts<'_>) -> Verdict {
     let etcd = match &facts.observed.etcd {
         Probe::Known(etcd) => etcd,
         Probe::Unreachable(error) => {
-            return (
-                Status::Unknown,
+            return unknown(
                 Reason::GuestUnreachable,
                 format!("etcd is unreachable: {error}"),
             );
         }
         Probe::NotAsked if facts.desired.identity.deleting => {
             let message = "etcd is not probed during deletion";
-            return (Status::Unknown, Reason::DeletingObjects, message.to_owned());
+            return unknown(Reason::DeletingObjects, message);
         }
         Probe::NotAsked if facts.status.initialised => {
             let message = "Cannot probe etcd: no control-plane machine is running";
-            return (
-                Status::Unknown,
-                Reason::GuestUnreachable,
-                message.to_owned(),
-            );
+            return unknown(Reason::GuestUnreachable, message);
         }
         Probe::NotAsked => {
             let message = "etcd has not been probed yet";
-            return (Status::Unknown, Reason::Pending, message.to_owned());
+            return unknown(Reason::Pending, message);
         }
     };
     let unhealthy: Vec<String> = unhealthy_members(etcd)

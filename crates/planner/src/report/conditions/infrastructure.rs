@@ -7,7 +7,7 @@ use guestcluster_api::labels::{self, Role};
 use guestcluster_api::names;
 use guestcluster_api::spec::Profile;
 
-use super::{Facts, Status, Verdict, blocked_by, capacity, devices, no, yes};
+use super::{Facts, Verdict, blocked_by, capacity, devices, no, unknown, yes};
 use crate::action::CaKind;
 use crate::context::endpoint;
 use crate::context::preflight::{host_refusals, preflight_error, preflight_warning};
@@ -82,11 +82,7 @@ pub(super) fn placement(facts: &Facts<'_>) -> Verdict {
         return no(Reason::Unschedulable, message);
     }
     if hosts.is_empty() {
-        return (
-            Status::Unknown,
-            Reason::Pending,
-            "No control-plane VM is scheduled yet".to_owned(),
-        );
+        return unknown(Reason::Pending, "No control-plane VM is scheduled yet");
     }
     if lab {
         return yes(
@@ -140,7 +136,7 @@ pub(super) fn live_migratable(facts: &Facts<'_>) -> Verdict {
             .unwrap_or_else(|| yes(Reason::Migratable, migratable_message(facts)));
     }
     let message = "No VMI has reported whether it can live-migrate yet";
-    (Status::Unknown, Reason::Pending, message.to_owned())
+    unknown(Reason::Pending, message)
 }
 
 /// Reports a pool whose migrations would time out at the configured bandwidth.
@@ -243,8 +239,7 @@ pub(super) fn endpoint_ready(facts: &Facts<'_>) -> Verdict {
         });
     };
     if let Probe::Unreachable(reason) = &facts.observed.endpoint {
-        return (
-            Status::Unknown,
+        return unknown(
             Reason::EndpointUnreachable,
             format!(
                 "The guest API is up, but the operator cannot reach its endpoint {current} \

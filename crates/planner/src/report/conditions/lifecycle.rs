@@ -2,7 +2,7 @@
 
 use guestcluster_api::Reason;
 
-use super::{Facts, Status, Verdict, blocked_by, creation_blocker, no, yes};
+use super::{Facts, Verdict, blocked_by, creation_blocker, no, unknown, yes};
 use crate::render;
 
 /// Blocker reasons that indicate a change in progress.
@@ -41,26 +41,15 @@ pub(super) fn up_to_date(facts: &Facts<'_>) -> Verdict {
     if let Some(verdict) = blocked_by(facts, &[Reason::VersionSkew, Reason::Outdated]) {
         return with_blocker(facts, verdict);
     }
-    let hashes = facts.desired.pools.iter().map(|pool| {
-        let hash = render::template_hash(facts.desired, pool);
-        (pool.name.as_str(), hash)
+    let vms = || facts.machines.values().filter_map(|m| Some((m, m.vm?)));
+    let outdated = facts.desired.pools.iter().map(|pool| {
+        let current = render::template_hash(facts.desired, pool);
+        let of_pool = vms().filter(|(machine, _)| machine.pool == pool.name);
+        let hashes = of_pool.filter_map(|(_, vm)| vm.template_hash.as_ref());
+        hashes.filter(|hash| **hash != current).count()
     });
-    let hashes: Vec<_> = hashes.collect();
-    let is_old = |pool: &str, hash: &String| {
-        let mut of_pool = hashes.iter().filter(|(name, _)| *name == pool);
-        of_pool.any(|(_, desired)| desired != hash)
-    };
-    let machines = || facts.machines.values().filter_map(|m| Some((m, m.vm?)));
-    let old = machines().filter(|(m, vm)| {
-        let hash = vm.template_hash.as_ref();
-        hash.is_some_and(|hash| is_old(&m.pool, hash))
-    });
-    match (machines().count(), old.count()) {
-        (0, _) => (
-            Status::Unknown,
-            Reason::Pending,
-            "No VMs created yet".to_owned(),
-        ),
+    match (vms().count(), outdated.sum::<usize>()) {
+        (0, _) => unknown(Reason::Pending, "No VMs created yet"),
         (_, 0) => yes(Reason::Settled, "All machines are up to date"),
         (all, old) => no(
             Reason::Outdated,

@@ -6,7 +6,7 @@ use guestcluster_api::{GuestClusterStatus, Reason, labels, names};
 use guestcluster_capacity::Host;
 use guestcluster_placement::{Domain, EtcdDisk, SharedDomain, Spread, disk_spread};
 
-use super::{Facts, Status, Verdict, no, yes};
+use super::{Facts, Verdict, no, unknown, yes};
 use crate::desired::Desired;
 use crate::observed::{Meta, Observed};
 
@@ -16,7 +16,6 @@ const SCHEDULABLE_LABEL: &str = "kubevirt.io/schedulable";
 pub(super) fn spread(facts: &Facts<'_>) -> Verdict {
     let (desired, observed) = (facts.desired, facts.observed);
     let disks = disks(observed);
-    let unknown = |reason: Reason, message: &str| (Status::Unknown, reason, message.to_owned());
     if observed.volumes.is_none() {
         let message = "Cannot check the spread of etcd disks: PersistentVolumes have not been listed. If \
              this persists, check the operator's RBAC";
