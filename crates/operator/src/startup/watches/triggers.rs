@@ -50,11 +50,8 @@ impl Triggers {
         let is_affected = |cluster: &GuestCluster| {
             let meta = &cluster.metadata;
             let namespace = meta.namespace.as_deref().unwrap_or_default();
-            let guest = (
-                meta.name.as_deref().unwrap_or_default(),
-                cluster.status.as_ref(),
-            );
-            maintenance::affects_guest(changed, namespace, guest)
+            let name = meta.name.as_deref().unwrap_or_default();
+            maintenance::affects_guest(changed, namespace, name, cluster.status.as_ref())
         };
         for cluster in self.keys(is_affected) {
             self.states.invalidate(&cluster);
