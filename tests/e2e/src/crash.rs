@@ -123,7 +123,7 @@ impl<'a> Harness<'a> {
         let injector = Arc::new(Injector::new(watches.clone()));
         let run = env.infra()?.run_dir().clone();
         let fakes =
-            FakeGuests::start((env.client(), run.clone()), Timing::FAST, injector.clone()).await?;
+            FakeGuests::start(env.client(), run.clone(), Timing::FAST, injector.clone()).await?;
         let handler = Handler {
             upstream: operator_client(env).await?,
             injector: injector.clone(),

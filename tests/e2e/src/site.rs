@@ -120,11 +120,6 @@ impl Cluster<'_> {
         );
         kubectl(self.env, &label).await?;
         let run = self.env.infra()?.run_dir().clone();
-        FakeGuests::start(
-            (self.env.client(), run),
-            Timing::FAST,
-            Arc::new(PassThrough),
-        )
-        .await
+        FakeGuests::start(self.env.client(), run, Timing::FAST, Arc::new(PassThrough)).await
     }
 }

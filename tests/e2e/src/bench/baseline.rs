@@ -231,7 +231,7 @@ impl<'a> Baseline<'a> {
             "stringData": { guestcluster_bootstrap::USER_DATA_KEY: document.expose() },
         });
         apply_to(&client, &secret).await?;
-        let vm = render::virtual_machine(&self.desired, pool, (machine, None));
+        let vm = render::virtual_machine(&self.desired, pool, machine, None);
         apply_to(&client, &without_owner(vm.body)).await?;
         if pool.role == Role::ControlPlane {
             self.publish_address(pool, machine).await?;

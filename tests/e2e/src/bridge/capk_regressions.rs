@@ -285,7 +285,7 @@ async fn resumes_after_partial_apply(env: &TestEnv) -> anyhow::Result<()> {
         .context("the invalid object was accepted")?
         .to_string();
     anyhow::ensure!(
-        message.contains("half-worker has the memory -4Gi"),
+        message.contains("half-worker has invalid domain.memory.guest -4Gi"),
         "{message}"
     );
     let good = worker(NAMESPACE, "half", &json!({}));

@@ -37,12 +37,12 @@ fn invalid_specs() -> Vec<Case> {
         case(
             "unknown version",
             json!({ "version": "v1.20.0" }),
-            "written like v1.36.3",
+            "such as v1.36.3",
         ),
         case(
             "version without v",
             json!({ "version": "1.36.3" }),
-            "written like v1.36.3",
+            "such as v1.36.3",
         ),
         case(
             "image without tag",
@@ -57,7 +57,7 @@ fn invalid_specs() -> Vec<Case> {
         case(
             "memory 8G1",
             machine(json!({ "memory": "8G1" })),
-            "written like 8Gi",
+            "such as 8Gi",
         ),
         case(
             "zero CPUs",
@@ -72,7 +72,7 @@ fn invalid_specs() -> Vec<Case> {
         case(
             "a label with a space",
             json!({ "workers": [{ "name": "a", "replicas": 1, "labels": { "team": "team a" } }] }),
-            "write team-a instead",
+            "such as team-a",
         ),
         case(
             "numa without hugepages",
@@ -87,12 +87,12 @@ fn invalid_specs() -> Vec<Case> {
         case(
             "malformed CIDR",
             network(json!({ "podCIDR": "10.200.0.0" })),
-            "must be an IPv4 range",
+            "must be an IPv4 CIDR",
         ),
         case(
             "CIDR overlaps the masquerade subnet",
             network(json!({ "podCIDR": "10.0.0.0/16", "machine": { "binding": "Masquerade" } })),
-            "without 10.0.2.0/24",
+            "outside 10.0.2.0/24",
         ),
         case(
             "read-only access mode",
@@ -102,7 +102,7 @@ fn invalid_specs() -> Vec<Case> {
         case(
             "external without host",
             endpoint(json!({ "type": "External" })),
-            "needs host",
+            "require host",
         ),
         case(
             "host with scheme",
@@ -112,27 +112,27 @@ fn invalid_specs() -> Vec<Case> {
         case(
             "uppercase SAN",
             endpoint(json!({ "certSANs": ["Api.example.com"] })),
-            "in small letters",
+            "lowercase DNS names",
         ),
         case(
             "SAN with an invalid IP",
             endpoint(json!({ "certSANs": ["10.0.0.300"] })),
-            "must be IP addresses or DNS names",
+            "certSANs must be IP addresses",
         ),
         case(
             "loadBalancerClass on ClusterIP",
             endpoint(json!({ "type": "ClusterIP", "loadBalancerClass": "a/b" })),
-            "belong to an endpoint of type LoadBalancer",
+            "apply only to endpoint type LoadBalancer",
         ),
         case(
             "pool with dots",
             json!({ "workers": [{ "name": "a.b", "replicas": 1 }] }),
-            "lower-case letters",
+            "at most 20 lowercase",
         ),
         case(
             "pool called cp",
             json!({ "workers": [{ "name": "cp", "replicas": 1 }] }),
-            "'cp' is the control plane",
+            "'cp' is reserved",
         ),
         case(
             "etcd disk on workers",
@@ -142,22 +142,22 @@ fn invalid_specs() -> Vec<Case> {
         case(
             "workers with Converged topology",
             json!({ "topology": "Converged" }),
-            "remove workers, or write topology: Dedicated",
+            "remove workers, or set topology: Dedicated",
         ),
         case(
             "lab with three control-plane machines",
             json!({ "profile": "Lab", "controlPlane": { "replicas": 3 } }),
-            "write controlPlane.replicas: 1",
+            "set controlPlane.replicas: 1",
         ),
         case(
             "zero maxSurge and maxUnavailable",
             json!({ "workers": [{ "name": "a", "replicas": 1, "rollout": { "maxSurge": 0 } }] }),
-            "write maxSurge: 1, or maxUnavailable: 1",
+            "set maxSurge: 1, or maxUnavailable: 1",
         ),
         case(
             "device without domain",
             devices(json!([{ "deviceName": "gpu" }])),
-            "written like nvidia.com/GA102GL_A10",
+            "such as nvidia.com/GA102GL_A10",
         ),
         case(
             "zero device count",
@@ -169,22 +169,22 @@ fn invalid_specs() -> Vec<Case> {
             devices(
                 json!([{ "deviceName": "nvidia.com/A10" }, { "deviceName": "nvidia.com/A10" }]),
             ),
-            "write count for several of it",
+            "use count to request several",
         ),
         case(
             "reserved etcd argument",
             json!({ "controlPlane": { "etcd": { "extraArgs": { "name": "x" } } } }),
-            "leave these arguments out",
+            "remove them from extraArgs",
         ),
         case(
             "reserved API server argument",
             json!({ "controlPlane": { "apiServer": { "extraArgs": { "secure-port": "443" } } } }),
-            "leave these arguments out",
+            "remove them from extraArgs",
         ),
         case(
             "argument with leading dashes",
             json!({ "controlPlane": { "scheduler": { "extraArgs": { "--v": "4" } } } }),
-            "without leading dashes",
+            "must not have leading dashes",
         ),
     ]
 }
@@ -232,7 +232,7 @@ pub async fn rejects_invalid_specs(env: &TestEnv) -> anyhow::Result<()> {
         let expected = if name == "Upper" {
             "lowercase RFC 1123"
         } else {
-            "at most 30 lower-case"
+            "at most 30 lowercase"
         };
         if let Some(failure) = check_rejected(env, &document.to_string(), expected).await {
             failures.push(format!("name {name}: {failure}"));
@@ -261,7 +261,7 @@ pub async fn preflight_conditions(env: &TestEnv) -> anyhow::Result<()> {
         "overlap",
         json!({ "network": { "serviceCIDR": service_cidr(env) } }),
         "RangeOverlap",
-        "choose another range",
+        "with another CIDR",
     )
     .await?;
     let class = json!({ "machine": { "cpu": 2, "memory": "4Gi", "rootDisk": { "storageClassName": "nope" } } });
@@ -348,7 +348,7 @@ async fn name_conflict(env: &TestEnv) -> anyhow::Result<()> {
     let secret = secret.to_string();
     env.kubectl_with(&["apply", "-f", "-"], &secret).await?;
     cluster.apply(1, &json!({})).await?;
-    let expected = ["taken-ca is taken by", "remove or rename it"];
+    let expected = ["taken-ca is taken by", "delete or rename it"];
     cluster
         .wait_for_message("Stalled", "True", "NameTaken", &expected)
         .await?;

@@ -103,7 +103,7 @@ async fn colocate(cluster: &Cluster<'_>, machine: &str, host: &str) -> anyhow::R
         cluster.ensure_etcd_healthy().await.map(Some)
     })
     .await?;
-    let expected = ["no other host takes"];
+    let expected = ["fits on no other host"];
     cluster
         .wait_for_message("PlacementHealthy", "False", "HostShared", &expected)
         .await

@@ -49,7 +49,7 @@ async fn check_policies(env: &TestEnv, spare: &str) -> anyhow::Result<()> {
     let (kind, reason) = ("CapacityAvailable", "HostLossNotSurvived");
     let machine = format!("{NAMESPACE}/room-cp-");
     let expected = [
-        "spec.capacityPolicy is Enforce",
+        "spec.capacityPolicy Enforce",
         machine.as_str(),
         "one more host",
         LABEL,
@@ -62,7 +62,7 @@ async fn check_policies(env: &TestEnv, spare: &str) -> anyhow::Result<()> {
     anyhow::ensure!(vms.is_empty(), "unexpected VMs: {:?}", vms.keys());
     cluster.edit(&json!({ "capacityPolicy": "Warn" })).await?;
     cluster.wait_until_healthy(3, 0).await?;
-    let expected = [machine.as_str(), "would find no host", "one more host"];
+    let expected = [machine.as_str(), "no host fits", "one more host"];
     cluster
         .wait_for_message(kind, "False", reason, &expected)
         .await?;

@@ -30,7 +30,7 @@ pub async fn shared_storage_host(env: &TestEnv) -> anyhow::Result<()> {
     let (Some(shared), Some(other)) = (hosts.first(), hosts.get(1)) else {
         anyhow::bail!("need two hosts, found {hosts:?}");
     };
-    let mut expected = vec![shared.clone(), "Delete no disk by hand".to_owned()];
+    let mut expected = vec![shared.clone(), "Do not delete disks manually".to_owned()];
     for (machine, host) in machines.iter().zip([shared, shared, other]) {
         let volume = pin_volume(env, machine, host).await?;
         if host == shared {

@@ -35,7 +35,7 @@ pub async fn change_endpoint(env: &TestEnv) -> anyhow::Result<()> {
     cluster
         .edit(&json!({ "controlPlane": { "endpoint": endpoint } }))
         .await?;
-    let expected = ["vouch for", new.as_str()];
+    let expected = ["SAN", new.as_str()];
     cluster
         .wait_for_message("EndpointReady", "True", "Outdated", &expected)
         .await?;

@@ -135,7 +135,7 @@ async fn partition(cluster: &Cluster<'_>, leader: &str) -> anyhow::Result<Durati
 
 /// Waits until the status reports the member as unhealthy and the control plane as degraded.
 async fn wait_until_degraded(cluster: &Cluster<'_>, machine: &str) -> anyhow::Result<()> {
-    let expected = [machine, "does not answer"];
+    let expected = [machine, "is unreachable"];
     cluster
         .wait_for_message("EtcdHealthy", "False", "EtcdUnhealthy", &expected)
         .await?;
@@ -157,7 +157,7 @@ pub async fn load_balancer_outage(env: &TestEnv) -> anyhow::Result<()> {
     env.fault(Fault::StopLoadBalancer).await?;
     let reported = async {
         cluster.trigger_reconcile().await?;
-        let expected = ["the guest serves", "no connection"];
+        let expected = ["The guest API is up", "cannot reach its endpoint"];
         cluster
             .wait_for_message("EndpointReady", "Unknown", "EndpointUnreachable", &expected)
             .await?;

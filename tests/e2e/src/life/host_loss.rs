@@ -99,7 +99,7 @@ async fn check_awaiting_fence(
 ) -> anyhow::Result<()> {
     let before = object_states(cluster, machine).await?;
     let command = format!("kubectl taint node {host} {OUT_OF_SERVICE}=nodeshutdown:NoExecute");
-    let expected = [host, machine, "may still run", &command];
+    let expected = [host, machine, "may still be running", &command];
     cluster
         .wait_for_message("Remediating", "True", "AwaitingFence", &expected)
         .await?;

@@ -76,7 +76,7 @@ pub async fn unmanaged_machine(env: &TestEnv) -> anyhow::Result<()> {
     annotate(&cluster, &machine, &format!("{}=true", labels::UNMANAGED)).await?;
     env.fault(Fault::Freeze(target.clone())).await?;
     let outcome = async {
-        let expected = [machine.as_str(), "out of the operator's hands"];
+        let expected = [machine.as_str(), "is unmanaged"];
         cluster
             .wait_for_message("Remediating", "False", "HandedOver", &expected)
             .await?;

@@ -30,7 +30,7 @@ pub async fn converged_and_lab(env: &TestEnv) -> anyhow::Result<()> {
     }
     converged.deploy_workload("web", 6, None).await?;
     lab.deploy_workload("web", 2, None).await?;
-    let expected = ["does not survive the loss of"];
+    let expected = ["is not highly available"];
     lab.wait_for_message("PlacementHealthy", "True", "LabProfile", &expected)
         .await?;
     let vm = [

@@ -54,7 +54,7 @@ fn rendered(spec: &Value, pool: &str) -> anyhow::Result<Value> {
         .pool(pool)
         .ok_or_else(|| anyhow::anyhow!("no pool {pool}"))?;
     let machine = format!("t-{}-1", pool.name);
-    let mut body = render::virtual_machine(&desired, pool, (&machine, None)).body;
+    let mut body = render::virtual_machine(&desired, pool, &machine, None).body;
     // The owner does not exist in this test.
     json_patch::merge(
         &mut body,
