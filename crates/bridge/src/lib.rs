@@ -14,6 +14,7 @@
 
 pub mod adopt;
 pub mod capi;
+mod compat;
 pub mod export;
 mod file_content;
 pub mod import;

@@ -1,6 +1,7 @@
 //! Resource accounting for hosts, Pods, VMs and guest Nodes.
 
 mod amount;
+mod compat;
 mod host;
 mod kubelet;
 mod launcher;
@@ -17,3 +18,7 @@ pub use pod::{InitContainer, PodShape};
 pub use quantity::{NotAQuantity, Quantity};
 pub use requests::{Requests, resource};
 pub use usage::{Allocation, Usage};
+
+#[doc(hidden)]
+#[deprecated]
+pub use crate::compat::root::*;

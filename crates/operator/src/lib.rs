@@ -4,6 +4,7 @@
 
 pub mod cache;
 mod capk_detection;
+mod compat;
 pub mod controllers;
 pub mod error;
 pub mod guest;
@@ -14,3 +15,7 @@ pub mod secrets;
 pub mod startup;
 
 pub use error::Error;
+
+#[doc(hidden)]
+#[deprecated]
+pub use crate::compat::root::*;

@@ -1,5 +1,6 @@
 //! Host feasibility, rollout strategy, bin packing for N+1 analysis, and etcd disk spread.
 
+mod compat;
 mod eligible;
 mod fit;
 mod rollout;
@@ -16,3 +17,7 @@ pub use storage::{
 pub use what_if::{
     Fleet, Machine, NewHost, NoSuchHost, Outcome, Recommendation, Shortfall, WhatIf,
 };
+
+#[doc(hidden)]
+#[deprecated]
+pub use crate::compat::root::*;

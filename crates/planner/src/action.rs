@@ -13,6 +13,10 @@ use crate::desired::Desired;
 use crate::disruption::DisruptionReason;
 use crate::observed::{GuestPod, Launcher, Meta};
 
+#[doc(hidden)]
+#[deprecated]
+pub use crate::compat::action::*;
+
 /// The outcome of planning one reconcile.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Plan {

@@ -28,6 +28,10 @@ pub use crate::context::preflight::{
 pub(crate) use deletion::remaining_objects;
 pub(crate) use disruption::{MIGRATION_TIMEOUT, REMEDIATION_RESET_AFTER, remediations};
 
+#[doc(hidden)]
+#[deprecated]
+pub use crate::compat::decide::*;
+
 /// Collects the output of the steps.
 #[derive(Default)]
 struct PlanBuilder {

@@ -17,6 +17,7 @@
 
 pub mod action;
 pub mod cidr;
+mod compat;
 mod context;
 pub mod decide;
 pub mod desired;
@@ -37,3 +38,7 @@ pub use action::{Action, Blocker, Plan, Requeue};
 pub use decide::{plan, plan_for_invalid_spec};
 pub use desired::Desired;
 pub use observed::Observed;
+
+#[doc(hidden)]
+#[deprecated]
+pub use crate::compat::root::*;

@@ -27,6 +27,10 @@ use crate::n_plus_one::Feasibility;
 
 pub use machines::{EvictionStatus, HostedMachine, eviction_status};
 
+#[doc(hidden)]
+#[deprecated]
+pub use crate::compat::maintenance::*;
+
 /// Requeue interval while the host is draining.
 const DRAIN_POLL_INTERVAL: SignedDuration = SignedDuration::from_secs(5);
 /// Requeue interval while capacity is insufficient or unknown.

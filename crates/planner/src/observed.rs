@@ -20,6 +20,10 @@ use crate::n_plus_one::FleetView;
 
 pub use guest::{Etcd, EtcdMember, Guest, GuestNode, GuestPod};
 
+#[doc(hidden)]
+#[deprecated]
+pub use crate::compat::observed::*;
+
 /// The result of a network probe.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum Probe<T> {

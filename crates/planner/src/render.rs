@@ -37,6 +37,10 @@ use sha2::{Digest, Sha256};
 use crate::action::{Kind, Object};
 use crate::desired::{Desired, Identity, Pool};
 
+#[doc(hidden)]
+#[deprecated]
+pub use crate::compat::render::*;
+
 /// Annotation with the digest of the last applied manifest.
 pub const RENDER: &str = "guestcluster.dev/render";
 

@@ -14,6 +14,10 @@ use kube::runtime::events::{Event, EventType, Recorder, Reporter};
 use kube::{Client, Resource};
 use tracing::warn;
 
+#[doc(hidden)]
+#[deprecated]
+pub use crate::compat::events::*;
+
 /// Timeout for publishing one event.
 pub const TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -32,6 +32,10 @@ use tracing::{debug, info, warn};
 use crate::clock::{Instant, monotonic, now};
 use crate::error::Class;
 
+#[doc(hidden)]
+#[deprecated]
+pub use crate::compat::lease::*;
+
 /// Leader election timeouts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {

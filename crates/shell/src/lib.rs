@@ -7,6 +7,7 @@
 pub mod apply;
 pub mod backoff;
 pub mod clock;
+mod compat;
 pub mod error;
 pub mod events;
 pub mod expectations;
@@ -22,3 +23,7 @@ pub mod telemetry;
 
 pub use error::{Class, Classify};
 pub use store::NamespacedName;
+
+#[doc(hidden)]
+#[deprecated]
+pub use crate::compat::root::*;

@@ -20,6 +20,10 @@ use crate::desired::Desired;
 use crate::machines::MachineView;
 use crate::observed::Observed;
 
+#[doc(hidden)]
+#[deprecated]
+pub use crate::compat::decide_endpoint::*;
+
 /// Returns the endpoint that the spec asks for, once its address is known.
 pub fn requested(desired: &Desired, observed: &Observed) -> Option<(String, u16)> {
     let settings = desired.endpoint();
