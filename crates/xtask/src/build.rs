@@ -16,6 +16,19 @@ pub fn infra(project: &Project) -> Result<()> {
     )
 }
 
+/// Like [`infra`], but without dev-dependencies, so it reuses the libraries that `cargo xtask` just compiled.
+pub fn infra_only(project: &Project) -> Result<()> {
+    process::run(project.cargo().args([
+        "build",
+        "--locked",
+        "-p",
+        "guestcluster-infra",
+        "-p",
+        "guestcluster-xtask",
+        "--bins",
+    ]))
+}
+
 /// The end-to-end suite.
 pub fn e2e(project: &Project) -> Result<PathBuf> {
     suite(project, "guestcluster-e2e")
@@ -37,9 +50,7 @@ pub fn dev_operator(project: &Project) -> Result<PathBuf> {
     const NAME: &str = "guestcluster-operator";
     process::announce("build the operator (static dev build)");
     let mut command = project.cargo();
-    command.args([
-        "rustc", "--quiet", "--locked", "-p", NAME, "--bin", NAME, "--",
-    ]);
+    command.args(["rustc", "--locked", "-p", NAME, "--bin", NAME, "--"]);
     process::run(command.args(["-Ctarget-feature=+crt-static", "-Cstrip=debuginfo"]))?;
     // The next `cargo test` overwrites cargo's file with a dynamically linked one. The copy is
     // renamed into place because Pods may be running the previous one.
@@ -62,7 +73,7 @@ fn suite(project: &Project, binary: &str) -> Result<PathBuf> {
 fn binaries(project: &Project, names: &[&str]) -> Result<()> {
     process::announce(&format!("build {}", names.join(", ")));
     let mut command = project.cargo();
-    command.args(["build", "--quiet", "--locked", "--workspace"]);
+    command.args(["build", "--locked", "--workspace"]);
     // An example turns on the features of dev-dependencies, so the libraries are shared with the tests.
     command.arg("--examples");
     for name in names {

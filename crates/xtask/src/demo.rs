@@ -3,17 +3,18 @@
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitCode, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use guestcluster_infra::addresses;
 use guestcluster_infra::progress::{Progress, Step};
+use guestcluster_infra::tools::{self, Release};
 use guestcluster_infra::up::{self, Infra, UpOptions};
+use guestcluster_infra::{addresses, host_packages, node_image};
 use serde_json::Value;
 
 use crate::project::Project;
-use crate::{build, operator, process};
+use crate::{build, process};
 
 /// Starts a local KubeVirt cluster with four hosts, installs the operator with Helm, applies
 /// examples/demo.yaml and shows the guest's nodes and their hosts. Needs root. The first run builds
@@ -43,45 +44,39 @@ pub fn run(project: &Project, options: &Options) -> Result<ExitCode> {
 }
 
 async fn perform(project: &Project, options: &Options) -> Result<ExitCode> {
-    let mut watch = Stopwatch(Instant::now());
-    build::infra(project)?;
-    let desired = UpOptions {
+    host_packages::require_root("run the demo")?;
+    let progress = Progress::detect();
+    let announce = |number: u8, title: &str| progress.note(&format!("Step {number} of 6: {title}"));
+
+    announce(1, "build the operator and the Debian base image");
+    let operator = tools::in_parallel(
+        || build::infra_only(project).and_then(|()| build::dev_operator(project)),
+        // Spinners would overwrite cargo's progress bar.
+        || node_image::ensure_base(&Progress::plain()),
+    )?;
+    announce(2, "build Kubernetes, KubeVirt and their tools");
+    tools::ensure(&progress)?;
+    announce(3, "build the node image");
+    node_image::ensure(Release::Current, &progress)?;
+    announce(4, "start the infrastructure cluster");
+    let up_options = UpOptions {
         name: options.infra.clone(),
-        operator_binary: Some(operator::build(project)?),
-        upgrades: false,
+        operator_binary: Some(operator),
         ..UpOptions::default()
     };
-    let building = watch.lap();
-    let progress = Progress::detect();
-    let infra = up::up(desired, &progress).await?;
-    let standing = watch.lap();
+    let infra = up::up(up_options, &progress).await?;
+    announce(5, "install the operator");
     install(project, &infra, &progress)?;
-    let installing = watch.lap();
+    announce(6, "create the guest cluster");
     apply(project, options, &infra)?;
     wait_until_ready(&infra, &progress)?;
-    let growing = watch.lap();
     show(&infra).await?;
-    println!(
-        "\nseconds: build {building:.0}, infrastructure {standing:.0}, operator {installing:.0}, \
-         guest from apply to Ready {growing:.0}"
-    );
     if options.down {
         up::down(&options.infra).await?;
     } else {
         print!("{}", play_on(&options.infra));
     }
     Ok(ExitCode::SUCCESS)
-}
-
-struct Stopwatch(Instant);
-
-impl Stopwatch {
-    /// Seconds since the last lap.
-    fn lap(&mut self) -> f64 {
-        let seconds = self.0.elapsed().as_secs_f64();
-        self.0 = Instant::now();
-        seconds
-    }
 }
 
 /// What a person may try next, and how it all goes away.

@@ -119,7 +119,7 @@ async fn perform(project: &Project, Options { name, verb: task }: Options) -> Re
             operator,
             upgrades,
         } => {
-            build::infra(project)?;
+            build::infra_only(project)?;
             let operator_binary = operator.then(|| operator::build(project)).transpose()?;
             let up_options = UpOptions {
                 name,

@@ -110,6 +110,12 @@ pub fn ensure(release: Release, progress: &Progress) -> Result<NodeImage> {
     })
 }
 
+/// Builds only the Debian root, which needs no Go binaries and can overlap with other builds.
+pub fn ensure_base(progress: &Progress) -> Result<()> {
+    host_packages::ensure(progress)?;
+    debian::ensure(&Cache::open()?, progress).map(drop)
+}
+
 const DIGEST_FILE: &str = "digest";
 const LAYER_DIR: &str = "layer";
 const STORE_DIR: &str = "containerd";

@@ -97,15 +97,29 @@ pub fn ensure_node(release: Release, progress: &Progress) -> Result<Binaries> {
 fn assemble(name: &str, modules: &[&Module], progress: &Progress) -> Result<(PathBuf, String)> {
     host_packages::ensure(progress)?;
     let (cache, compiler) = (Cache::open()?, build::Compiler::find()?);
+    let ensure_module = |module: &Module| -> Result<_> {
+        let key = build::key(module, &compiler)?;
+        let kind = format!("tool-modules/{}", module.name);
+        let folder = cache.ensure(&kind, &key, progress, |folder| {
+            build::module(module, folder, progress)
+        })?;
+        Ok((key, folder))
+    };
+    // Two queues keep the cores busy while one downloads or links. Binaries that share packages stay in
+    // one queue, so those packages are not compiled twice.
+    let build_queue = |shared: bool| {
+        modules
+            .iter()
+            .filter(|module| (module.source == catalogue::SHARED_SOURCE) == shared)
+            .try_for_each(|module| ensure_module(module).map(drop))
+    };
+    in_parallel(|| build_queue(true), || build_queue(false))?;
     let mut key = KeyBuilder::default();
     let mut folders = Vec::new();
     for module in modules {
-        let module_key = build::key(module, &compiler)?;
+        let (module_key, folder) = ensure_module(module)?;
         key = key.input(module.name, module_key.to_string());
-        let kind = format!("tool-modules/{}", module.name);
-        folders.push(cache.ensure(&kind, &module_key, progress, |folder| {
-            build::module(module, folder, progress)
-        })?);
+        folders.push(folder);
     }
     let digest = key.digest();
     let key = KeyBuilder::default().input(name, &digest).key();
@@ -115,6 +129,21 @@ fn assemble(name: &str, modules: &[&Module], progress: &Progress) -> Result<(Pat
             .try_for_each(|module| link_tree(module, folder))
     })?;
     Ok((root, digest))
+}
+
+/// Runs two builds concurrently and returns the result of `main`. Fails if either fails.
+pub fn in_parallel<T>(
+    main: impl FnOnce() -> Result<T>,
+    background: impl FnOnce() -> Result<()> + Send,
+) -> Result<T> {
+    std::thread::scope(|scope| {
+        let background = scope.spawn(background);
+        let result = main();
+        background
+            .join()
+            .unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+        result
+    })
 }
 
 /// Hard links: one folder with every program, at no cost in space.

@@ -15,6 +15,12 @@ use crate::progress::{Progress, mebibytes};
 /// The oldest Go release that the modules accept, as (major, minor).
 const MIN_GO_VERSION: (u32, u32) = (1, 26);
 
+/// Flags for every build; Go reuses a compiled package only if they match.
+///
+/// The tags select Go's own host and user lookups, because libc's cannot be linked statically. DWARF is not
+/// generated because the linker strips it anyway.
+const GOFLAGS: &str = "-mod=readonly -tags=netgo,osusergo -gcflags=all=-dwarf=false";
+
 /// The Go compiler of the host.
 pub(super) struct Compiler {
     /// Output of `go version`.
@@ -59,7 +65,7 @@ pub(super) fn module_folder(name: &str) -> PathBuf {
 /// Returns the module's cache key.
 pub(super) fn key(module: &Module, compiler: &Compiler) -> Result<Key> {
     let mut key = KeyBuilder::default().input("compiler", &compiler.version);
-    for file in sources(&module_folder(module.name))? {
+    for file in sources(&module_folder(module.source))? {
         let text = fs::read(&file).with_context(|| format!("read {}", file.display()))?;
         key = key.input(
             &file.file_name().unwrap_or_default().to_string_lossy(),
@@ -159,9 +165,12 @@ fn go(module: &Module) -> Command {
 /// Overrides the caller's Go flags, workspace and toolchain, for reproducible builds.
 fn environment<'a>(command: &'a mut Command, module: &Module) -> &'a mut Command {
     command
-        .current_dir(module_folder(module.name))
+        .current_dir(module_folder(module.source))
         .env("CGO_ENABLED", if module.cgo { "1" } else { "0" })
-        .env("GOFLAGS", "-mod=readonly")
+        .env("GOFLAGS", GOFLAGS)
+        // Trade memory for less garbage collection in the compiler and linker.
+        .env("GOGC", "400")
+        .env("GOMEMLIMIT", "2GiB")
         .env("GOWORK", "off")
         .env("GOTOOLCHAIN", "local")
 }
@@ -177,9 +186,7 @@ fn arguments(module: &Module, program: &Program) -> Vec<String> {
         "-buildvcs=false".to_owned(),
     ];
     if module.cgo {
-        // Name and user look-ups in Go: those of the C library can't be linked statically.
         link.push("-extldflags -static".to_owned());
-        arguments.push("-tags=netgo,osusergo".to_owned());
     }
     arguments.push(format!("-ldflags={}", link.join(" ")));
     arguments
@@ -203,6 +210,7 @@ mod tests {
     fn sets_version_and_static_link_flags() {
         let module = Module {
             name: "m",
+            source: "m",
             cgo: true,
             programs: &[],
             crds: None,

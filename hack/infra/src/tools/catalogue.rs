@@ -21,7 +21,7 @@ pub const NEXT_COREDNS_VERSION: &str = "v1.14.6";
 /// The version of flannel.
 pub const FLANNEL_VERSION: &str = "v0.27.4";
 /// The version of Helm.
-pub const HELM_VERSION: &str = "v4.3.1";
+pub const HELM_VERSION: &str = "v4.2.4";
 
 /// A Kubernetes minor with a node image. Upgrade tests need two consecutive minors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,10 +67,15 @@ impl Release {
     }
 }
 
-/// A Go module under `hack/tools`.
+/// The Go module that pins Kubernetes and the clients that reuse its compiled packages.
+pub(super) const SHARED_SOURCE: &str = "kubernetes";
+
+/// A set of binaries and CRDs that is built and cached together.
 pub(super) struct Module {
-    /// Its folder.
+    /// Name of the cache entry.
     pub(super) name: &'static str,
+    /// The Go module under `hack/tools` that pins the sources.
+    pub(super) source: &'static str,
     /// Whether its programs have C code, which is then linked statically.
     pub(super) cgo: bool,
     /// The binaries, in build order.
@@ -84,9 +89,18 @@ impl Module {
     pub(super) const fn plain(name: &'static str, programs: &'static [Program]) -> Self {
         Self {
             name,
+            source: name,
             cgo: false,
             programs,
             crds: None,
+        }
+    }
+
+    /// Like [`Self::plain`], for binaries pinned in [`SHARED_SOURCE`].
+    const fn shared(name: &'static str, programs: &'static [Program]) -> Self {
+        Self {
+            source: SHARED_SOURCE,
+            ..Self::plain(name, programs)
         }
     }
 }
@@ -179,9 +193,12 @@ const NEXT_KUBERNETES: Module = Module::plain(
 const ETCD: Module = Module::plain("etcd", &etcd());
 const NEXT_ETCD: Module = Module::plain("etcd-next", &etcd());
 
-const COREDNS: Module = Module::plain(
+const COREDNS: Module = Module::shared(
     "coredns",
-    &[program("coredns", "github.com/coredns/coredns")],
+    &[program(
+        "coredns",
+        "guestcluster.dev/hack/tools/kubernetes/coredns",
+    )],
 );
 const NEXT_COREDNS: Module = Module::plain(
     "coredns-next",
@@ -231,6 +248,7 @@ const CONTAINERD: Module = Module::plain(
 
 const FLANNEL: Module = Module {
     name: "flannel",
+    source: SHARED_SOURCE,
     cgo: true,
     programs: &[versioned(
         "flanneld",
@@ -243,7 +261,7 @@ const FLANNEL: Module = Module {
     crds: None,
 };
 
-const CRI_TOOLS: Module = Module::plain(
+const CRI_TOOLS: Module = Module::shared(
     "cri-tools",
     &[versioned(
         "crictl",
@@ -252,7 +270,7 @@ const CRI_TOOLS: Module = Module::plain(
     )],
 );
 
-const HELM: Module = Module::plain(
+const HELM: Module = Module::shared(
     "helm",
     &[versioned(
         "helm",
@@ -263,6 +281,7 @@ const HELM: Module = Module::plain(
 
 const CDI_CRDS: Module = Module {
     name: "cdi-crds",
+    source: "cdi-crds",
     cgo: false,
     programs: &[program(
         "controller-gen",
@@ -330,15 +349,19 @@ mod tests {
                 "github.com/containerd/containerd/v2",
                 CONTAINERD_VERSION,
             ),
-            ("coredns", "github.com/coredns/coredns", COREDNS_VERSION),
+            (SHARED_SOURCE, "github.com/coredns/coredns", COREDNS_VERSION),
             (
                 "coredns-next",
                 "github.com/coredns/coredns",
                 NEXT_COREDNS_VERSION,
             ),
-            ("flannel", "github.com/flannel-io/flannel", FLANNEL_VERSION),
-            ("helm", "helm.sh/helm/v4", HELM_VERSION),
-            ("cri-tools", "sigs.k8s.io/cri-tools", "v1.36.0"),
+            (
+                SHARED_SOURCE,
+                "github.com/flannel-io/flannel",
+                FLANNEL_VERSION,
+            ),
+            (SHARED_SOURCE, "helm.sh/helm/v4", HELM_VERSION),
+            (SHARED_SOURCE, "sigs.k8s.io/cri-tools", "v1.36.0"),
         ] {
             assert!(
                 pins(module).contains(&format!("{path} {version}")),
@@ -350,7 +373,7 @@ mod tests {
     #[test]
     fn binaries_are_pinned_as_tools() {
         for module in sets().concat() {
-            let pins = pins(module.name);
+            let pins = pins(module.source);
             for program in module
                 .programs
                 .iter()

@@ -34,6 +34,7 @@ const fn crd_module(
 ) -> Module {
     Module {
         name,
+        source: name,
         cgo: false,
         programs: &[],
         crds: Some(Definitions::Published { module, folders }),
