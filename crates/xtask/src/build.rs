@@ -29,7 +29,7 @@ pub fn infra_only(project: &Project) -> Result<()> {
     ]))
 }
 
-/// The end-to-end suite.
+/// Builds the e2e runner.
 pub fn e2e(project: &Project) -> Result<PathBuf> {
     suite(project, "guestcluster-e2e")
 }

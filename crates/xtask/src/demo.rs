@@ -74,26 +74,26 @@ async fn perform(project: &Project, options: &Options) -> Result<ExitCode> {
     if options.down {
         up::down(&options.infra).await?;
     } else {
-        print!("{}", play_on(&options.infra));
+        print!("{}", next_steps(&options.infra));
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// What a person may try next, and how it all goes away.
-fn play_on(infra: &str) -> String {
+/// Returns commands to try next, and how to clean up.
+fn next_steps(infra: &str) -> String {
     let at = match infra {
         "infra" => String::new(),
         name => format!(" --name {name}"),
     };
     format!(
         "
-Play on:
+Next steps:
   cargo xtask infra{at} exec -- kubectl -n demo get guestcluster,vm,vmi,pod -o wide
   cargo xtask infra{at} exec -- kubectl -n demo describe guestcluster demo
   cargo xtask infra{at} exec -- kubectl --kubeconfig /var/tmp/guestcluster-{infra}/demo.kubeconfig get pods -A
   cargo xtask infra{at} fault restart demo/demo-cp-1
   cargo xtask infra{at} status
-Take it down:
+Clean up:
   cargo xtask infra{at} down
 "
     )

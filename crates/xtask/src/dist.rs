@@ -11,6 +11,7 @@ use std::process::{Command, ExitCode};
 use anyhow::{Context, Result};
 use clap::Args;
 use guestcluster_infra::node_image::oci;
+use guestcluster_infra::static_binary;
 use serde_json::json;
 
 use crate::project::Project;
@@ -73,7 +74,7 @@ fn build(project: &Project, options: &Options, staging: &Path) -> Result<()> {
     fs::write(staging.join(MANIFEST), manifest).context("write install.yaml")?;
 
     let binary = match &options.operator {
-        Some(binary) => operator::ensure_static(binary).map(|()| binary.clone())?,
+        Some(binary) => static_binary::check(binary)?,
         None => operator::build(project)?,
     };
     write_image(&binary, &options.image, staging)?;

@@ -28,7 +28,7 @@ pub mod process;
 pub mod progress;
 pub mod run_dir;
 pub mod runner;
-mod static_binary;
+pub mod static_binary;
 pub mod status;
 pub mod storage;
 pub mod tools;

@@ -10,9 +10,9 @@
 pub mod bootable;
 mod containers;
 mod debian;
+mod debian_binaries;
 mod layer;
 pub mod oci;
-mod programs;
 mod store;
 mod tree;
 
@@ -151,7 +151,10 @@ impl Recipe {
             .input("containers", include_str!("node_image/containers.rs"))
             .input("layer", include_str!("node_image/layer.rs"))
             .input("oci", include_str!("node_image/oci.rs"))
-            .input("network-programs", include_str!("node_image/programs.rs"))
+            .input(
+                "network-programs",
+                include_str!("node_image/debian_binaries.rs"),
+            )
             .input("store", include_str!("node_image/store.rs"))
             .key())
     }
@@ -176,8 +179,10 @@ impl Recipe {
         }
         let images = containers::write(
             &scratch,
-            (binaries, debian),
-            (&references, &proxies),
+            binaries,
+            debian,
+            &references,
+            &proxies,
             containers::KubeProxy::Wrapped,
         )?;
         step.done(&mebibytes(fs::metadata(&images.archive)?.len()));

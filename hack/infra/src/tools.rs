@@ -6,7 +6,7 @@
 mod build;
 mod catalogue;
 mod cluster_api;
-mod definitions;
+mod crds;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -100,10 +100,10 @@ fn assemble(name: &str, modules: &[&Module], progress: &Progress) -> Result<(Pat
     let ensure_module = |module: &Module| -> Result<_> {
         let key = build::key(module, &compiler)?;
         let kind = format!("tool-modules/{}", module.name);
-        let folder = cache.ensure(&kind, &key, progress, |folder| {
-            build::module(module, folder, progress)
+        let dir = cache.ensure(&kind, &key, progress, |dir| {
+            build::module(module, dir, progress)
         })?;
-        Ok((key, folder))
+        Ok((key, dir))
     };
     // Two queues keep the cores busy while one downloads or links. Binaries that share packages stay in
     // one queue, so those packages are not compiled twice.
@@ -115,18 +115,16 @@ fn assemble(name: &str, modules: &[&Module], progress: &Progress) -> Result<(Pat
     };
     in_parallel(|| build_queue(true), || build_queue(false))?;
     let mut key = KeyBuilder::default();
-    let mut folders = Vec::new();
+    let mut dirs = Vec::new();
     for module in modules {
-        let (module_key, folder) = ensure_module(module)?;
+        let (module_key, dir) = ensure_module(module)?;
         key = key.input(module.name, module_key.to_string());
-        folders.push(folder);
+        dirs.push(dir);
     }
     let digest = key.digest();
     let key = KeyBuilder::default().input(name, &digest).key();
-    let root = cache.ensure(name, &key, progress, |folder| {
-        folders
-            .iter()
-            .try_for_each(|module| link_tree(module, folder))
+    let root = cache.ensure(name, &key, progress, |dir| {
+        dirs.iter().try_for_each(|module| link_tree(module, dir))
     })?;
     Ok((root, digest))
 }
@@ -146,7 +144,7 @@ pub fn in_parallel<T>(
     })
 }
 
-/// Hard links: one folder with every program, at no cost in space.
+/// Merges a tree into `to` with hard links, which take no extra space.
 fn link_tree(from: &Path, to: &Path) -> Result<()> {
     fs::create_dir_all(to).with_context(|| format!("create {}", to.display()))?;
     for entry in fs::read_dir(from).with_context(|| format!("list {}", from.display()))? {

@@ -40,8 +40,8 @@ const LAYERS: &[Layer] = &[
     pure("capacity", &[]),
     pure("placement", &["capacity"]),
     pure("pki", &[]),
-    pure("bootstrap", &["pki"]),
     pure("api", &[]),
+    pure("bootstrap", &["api", "pki"]),
     pure("foreign", &[]),
     pure(
         "planner",

@@ -51,9 +51,9 @@ fn provide(need: &str, full: bool, tests: &mut Command) -> Result<bool> {
     }
     Ok(match need {
         "tools" => {
-            let programs = tools::ensure(&progress)?.binaries;
-            tests.env("GUESTCLUSTER_TOOLS", &programs.bin);
-            tests.env("GUESTCLUSTER_KUBEADM", programs.path("kubeadm"));
+            let binaries = tools::ensure(&progress)?.binaries;
+            tests.env("GUESTCLUSTER_TOOLS", &binaries.bin);
+            tests.env("GUESTCLUSTER_KUBEADM", binaries.path("kubeadm"));
             true
         }
         "root" => is_root,

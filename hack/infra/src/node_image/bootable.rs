@@ -98,21 +98,23 @@ fn build_disk(dir: &Path, recipe: &Recipe, os: &Path, progress: &Progress) -> Re
         package("mtools", Marker::Binary("mformat")),
     ];
     host_packages::install(&packages, progress)?;
-    let (programs, scratch) = (&recipe.binaries, dir.join("scratch"));
+    let (binaries, scratch) = (&recipe.binaries, dir.join("scratch"));
     fs::create_dir(&scratch)?;
 
     // The namespace image's store cannot be reused: its kube-proxy image is wrapped.
     let step = progress.step("unpack the container images");
-    let references = References::from_kubeadm(programs, recipe.kubernetes)?;
-    let proxy = [(references.get("kube-proxy")?.to_owned(), programs)];
+    let references = References::from_kubeadm(binaries, recipe.kubernetes)?;
+    let proxy = [(references.get("kube-proxy")?.to_owned(), binaries)];
     let blobs = scratch.join("images");
     let images = containers::write(
         &blobs,
-        (programs, &recipe.debian.root),
-        (&references, &proxy),
+        binaries,
+        &recipe.debian.root,
+        &references,
+        &proxy,
         KubeProxy::Stock,
     )?;
-    store::import(&scratch.join(STORE_DIR), &images.archive, programs)?;
+    store::import(&scratch.join(STORE_DIR), &images.archive, binaries)?;
     remove_dir_if_exists(&blobs)?;
     step.done("");
 
@@ -121,7 +123,7 @@ fn build_disk(dir: &Path, recipe: &Recipe, os: &Path, progress: &Progress) -> Re
     run(Sandbox::Host
         .command("sh")
         .arg(sources().join("write-disk.sh"))
-        .args([os, &programs.bin, &scratch, &disk])
+        .args([os, &binaries.bin, &scratch, &disk])
         .args([&DISK_BYTES.to_string(), &references.pause]))?;
     remove_dir_if_exists(&scratch)?;
     fs::write(

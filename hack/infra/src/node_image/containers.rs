@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 
 use super::oci::{Files, Layout};
-use super::{programs, sources};
+use super::{debian_binaries, sources};
 use crate::build_command::{child_command, run};
 use crate::tools::{Binaries, FLANNEL_VERSION};
 
@@ -95,8 +95,10 @@ pub(super) enum KubeProxy {
 /// and binaries of each kube-proxy version.
 pub(super) fn write(
     scratch: &Path,
-    (binaries, debian): (&Binaries, &Path),
-    (references, proxies): (&References, &[(String, &Binaries)]),
+    binaries: &Binaries,
+    debian: &Path,
+    references: &References,
+    proxies: &[(String, &Binaries)],
     kube_proxy: KubeProxy,
 ) -> Result<ImageArchive> {
     fs::create_dir(scratch).with_context(|| format!("create {}", scratch.display()))?;
@@ -112,12 +114,12 @@ pub(super) fn write(
     }
 
     let mut files = skeleton();
-    programs::add_busybox(&mut files, debian)?;
+    debian_binaries::add_busybox(&mut files, debian)?;
     let busybox = layout.layer(&files)?;
     layout.image(BUSYBOX, "/usr/bin/busybox", &[&busybox])?;
 
     let mut files = Files::default();
-    programs::add_network(&mut files, debian)?;
+    debian_binaries::add_network(&mut files, debian)?;
     let network = layout.layer(&files)?;
 
     for (reference, binaries) in proxies {

@@ -6,8 +6,8 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use super::catalogue::{Module, Program};
-use super::definitions::Definitions;
+use super::catalogue::{Binary, Module};
+use super::crds::CrdSource;
 use crate::build_command::{child_command, run};
 use crate::cache::{Key, KeyBuilder};
 use crate::progress::{Progress, mebibytes};
@@ -56,7 +56,7 @@ fn parse_go_version(version: &str) -> Option<(u32, u32)> {
 }
 
 /// Returns the directory of a Go module in this checkout.
-pub(super) fn module_folder(name: &str) -> PathBuf {
+pub(super) fn module_dir(name: &str) -> PathBuf {
     Path::new(env!("GUESTCLUSTER_CHECKOUT"))
         .join("hack/tools")
         .join(name)
@@ -65,24 +65,24 @@ pub(super) fn module_folder(name: &str) -> PathBuf {
 /// Returns the module's cache key.
 pub(super) fn key(module: &Module, compiler: &Compiler) -> Result<Key> {
     let mut key = KeyBuilder::default().input("compiler", &compiler.version);
-    for file in sources(&module_folder(module.source))? {
+    for file in sources(&module_dir(module.source))? {
         let text = fs::read(&file).with_context(|| format!("read {}", file.display()))?;
         key = key.input(
             &file.file_name().unwrap_or_default().to_string_lossy(),
             text,
         );
     }
-    for program in module.programs {
-        key = key.input(program.name, arguments(module, program).join("\n"));
+    for binary in module.binaries {
+        key = key.input(binary.name, arguments(module, binary).join("\n"));
     }
-    let definitions = module.crds.map(Definitions::key).unwrap_or_default();
-    Ok(key.input("crds", definitions).key())
+    let crds = module.crds.map(CrdSource::key).unwrap_or_default();
+    Ok(key.input("crds", crds).key())
 }
 
 /// Lists a directory's files recursively, sorted.
-fn sources(folder: &Path) -> Result<Vec<PathBuf>> {
+fn sources(dir: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
-    for entry in fs::read_dir(folder).with_context(|| format!("list {}", folder.display()))? {
+    for entry in fs::read_dir(dir).with_context(|| format!("list {}", dir.display()))? {
         let path = entry?.path();
         if path.is_dir() {
             files.extend(sources(&path)?);
@@ -95,29 +95,26 @@ fn sources(folder: &Path) -> Result<Vec<PathBuf>> {
 }
 
 /// Builds a module's binaries into `dir/bin` and its CRDs into `dir/<module>`.
-pub(super) fn module(module: &Module, folder: &Path, progress: &Progress) -> Result<()> {
-    let bin = folder.join("bin");
+pub(super) fn module(module: &Module, dir: &Path, progress: &Progress) -> Result<()> {
+    let bin = dir.join("bin");
     fs::create_dir(&bin)?;
-    for program in module.programs {
-        let step = progress.step(format!("build {} ({})", program.name, module.name));
-        let target = bin.join(program.name);
+    for binary in module.binaries {
+        let step = progress.step(format!("build {} ({})", binary.name, module.name));
+        let target = bin.join(binary.name);
         run(go(module)
-            .args(arguments(module, program))
+            .args(arguments(module, binary))
             .arg("-o")
             .arg(&target)
-            .arg(program.package))?;
+            .arg(binary.package))?;
         step.done(&mebibytes(fs::metadata(&target)?.len()));
     }
-    if let Some(definitions) = module.crds {
-        let target = folder.join(module.name);
+    if let Some(crds) = module.crds {
+        let target = dir.join(module.name);
         let step = progress.step(format!("write CRDs ({})", module.name));
-        match definitions {
-            Definitions::Generated(package) => generate(module, package, &bin, &target)?,
-            Definitions::Published {
-                module: path,
-                folders,
-            } => {
-                copy_published(module, path, folders, &target)?;
+        match crds {
+            CrdSource::Generated(package) => generate(module, package, &bin, &target)?,
+            CrdSource::Published { module: path, dirs } => {
+                copy_published(module, path, dirs, &target)?;
             }
         }
         step.done(&format!("{} files", fs::read_dir(&target)?.count()));
@@ -135,7 +132,7 @@ fn generate(module: &Module, package: &str, bin: &Path, target: &Path) -> Result
 }
 
 /// Copies CRDs from a downloaded Go module, which `go.sum` verifies.
-fn copy_published(module: &Module, path: &str, folders: &[&str], target: &Path) -> Result<()> {
+fn copy_published(module: &Module, path: &str, dirs: &[&str], target: &Path) -> Result<()> {
     #[derive(serde::Deserialize)]
     #[serde(rename_all = "PascalCase")]
     struct Download {
@@ -145,9 +142,9 @@ fn copy_published(module: &Module, path: &str, folders: &[&str], target: &Path) 
     let download: Download = serde_json::from_str(&output)
         .with_context(|| format!("parse `go mod download` output for {path}"))?;
     fs::create_dir(target)?;
-    for folder in folders {
-        let folder = download.dir.join(folder);
-        for file in sources(&folder).with_context(|| format!("list {}", folder.display()))? {
+    for dir in dirs {
+        let dir = download.dir.join(dir);
+        for file in sources(&dir).with_context(|| format!("list {}", dir.display()))? {
             let name = file.file_name().unwrap_or_default();
             let text = fs::read(&file).with_context(|| format!("read {}", file.display()))?;
             fs::write(target.join(name), text)?;
@@ -165,7 +162,7 @@ fn go(module: &Module) -> Command {
 /// Overrides the caller's Go flags, workspace and toolchain, for reproducible builds.
 fn environment<'a>(command: &'a mut Command, module: &Module) -> &'a mut Command {
     command
-        .current_dir(module_folder(module.source))
+        .current_dir(module_dir(module.source))
         .env("CGO_ENABLED", if module.cgo { "1" } else { "0" })
         .env("GOFLAGS", GOFLAGS)
         // Trade memory for less garbage collection in the compiler and linker.
@@ -176,9 +173,9 @@ fn environment<'a>(command: &'a mut Command, module: &Module) -> &'a mut Command
 }
 
 /// Returns the `go` arguments for a binary, except the output file and package.
-fn arguments(module: &Module, program: &Program) -> Vec<String> {
+fn arguments(module: &Module, binary: &Binary) -> Vec<String> {
     let mut link = vec!["-s -w".to_owned()];
-    let variables = program.variables.iter();
+    let variables = binary.variables.iter();
     link.extend(variables.map(|(variable, value)| format!("-X {variable}={value}")));
     let mut arguments = vec![
         "build".to_owned(),
@@ -212,16 +209,16 @@ mod tests {
             name: "m",
             source: "m",
             cgo: true,
-            programs: &[],
+            binaries: &[],
             crds: None,
         };
-        let program = Program {
+        let binary = Binary {
             name: "p",
             package: "example.org/p",
             variables: &[("v.Version", "v1")],
         };
         assert_eq!(
-            arguments(&module, &program).last().map(String::as_str),
+            arguments(&module, &binary).last().map(String::as_str),
             Some("-ldflags=-s -w -X v.Version=v1 -extldflags -static")
         );
     }

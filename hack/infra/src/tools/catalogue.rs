@@ -1,6 +1,6 @@
 //! The pinned versions, and the binaries built from each Go module.
 
-use super::definitions::{self, Definitions};
+use super::crds::{self, CrdSource};
 
 /// The Kubernetes version of the infrastructure and the default node image.
 pub const KUBERNETES_VERSION: &str = "v1.36.3";
@@ -76,37 +76,37 @@ pub(super) struct Module {
     pub(super) name: &'static str,
     /// The Go module under `hack/tools` that pins the sources.
     pub(super) source: &'static str,
-    /// Whether its programs have C code, which is then linked statically.
+    /// Whether its binaries have C code, which is then linked statically.
     pub(super) cgo: bool,
     /// The binaries, in build order.
-    pub(super) programs: &'static [Program],
+    pub(super) binaries: &'static [Binary],
     /// The CRDs that the module provides.
-    pub(super) crds: Option<Definitions>,
+    pub(super) crds: Option<CrdSource>,
 }
 
 impl Module {
     /// Returns a module without cgo or CRDs.
-    pub(super) const fn plain(name: &'static str, programs: &'static [Program]) -> Self {
+    pub(super) const fn plain(name: &'static str, binaries: &'static [Binary]) -> Self {
         Self {
             name,
             source: name,
             cgo: false,
-            programs,
+            binaries,
             crds: None,
         }
     }
 
     /// Like [`Self::plain`], for binaries pinned in [`SHARED_SOURCE`].
-    const fn shared(name: &'static str, programs: &'static [Program]) -> Self {
+    const fn shared(name: &'static str, binaries: &'static [Binary]) -> Self {
         Self {
             source: SHARED_SOURCE,
-            ..Self::plain(name, programs)
+            ..Self::plain(name, binaries)
         }
     }
 }
 
 /// A Go binary.
-pub(super) struct Program {
+pub(super) struct Binary {
     /// The output file name.
     pub(super) name: &'static str,
     /// The main package.
@@ -118,7 +118,7 @@ pub(super) struct Program {
 
 pub(super) type Variables = &'static [(&'static str, &'static str)];
 
-pub(super) const fn program(name: &'static str, package: &'static str) -> Program {
+pub(super) const fn binary(name: &'static str, package: &'static str) -> Binary {
     versioned(name, package, &[])
 }
 
@@ -126,15 +126,15 @@ pub(super) const fn versioned(
     name: &'static str,
     package: &'static str,
     variables: Variables,
-) -> Program {
-    Program {
+) -> Binary {
+    Binary {
         name,
         package,
         variables,
     }
 }
 
-const fn kubernetes(variables: Variables) -> [Program; 7] {
+const fn kubernetes(variables: Variables) -> [Binary; 7] {
     [
         versioned(
             "kube-apiserver",
@@ -158,11 +158,11 @@ const fn kubernetes(variables: Variables) -> [Program; 7] {
     ]
 }
 
-const fn etcd() -> [Program; 3] {
+const fn etcd() -> [Binary; 3] {
     [
-        program("etcd", "go.etcd.io/etcd/server/v3"),
-        program("etcdctl", "go.etcd.io/etcd/etcdctl/v3"),
-        program("etcdutl", "go.etcd.io/etcd/etcdutl/v3"),
+        binary("etcd", "go.etcd.io/etcd/server/v3"),
+        binary("etcdctl", "go.etcd.io/etcd/etcdctl/v3"),
+        binary("etcdutl", "go.etcd.io/etcd/etcdutl/v3"),
     ]
 }
 
@@ -195,25 +195,25 @@ const NEXT_ETCD: Module = Module::plain("etcd-next", &etcd());
 
 const COREDNS: Module = Module::shared(
     "coredns",
-    &[program(
+    &[binary(
         "coredns",
         "guestcluster.dev/hack/tools/kubernetes/coredns",
     )],
 );
 const NEXT_COREDNS: Module = Module::plain(
     "coredns-next",
-    &[program("coredns", "github.com/coredns/coredns")],
+    &[binary("coredns", "github.com/coredns/coredns")],
 );
 
 const KUBEVIRT: Module = Module::plain(
     "kubevirt",
     &[
-        program("virt-api", "kubevirt.io/kubevirt/cmd/virt-api"),
-        program(
+        binary("virt-api", "kubevirt.io/kubevirt/cmd/virt-api"),
+        binary(
             "virt-controller",
             "kubevirt.io/kubevirt/cmd/virt-controller",
         ),
-        program(
+        binary(
             "kubevirt-objects",
             "guestcluster.dev/hack/tools/kubevirt/objects",
         ),
@@ -250,7 +250,7 @@ const FLANNEL: Module = Module {
     name: "flannel",
     source: SHARED_SOURCE,
     cgo: true,
-    programs: &[versioned(
+    binaries: &[versioned(
         "flanneld",
         "github.com/flannel-io/flannel",
         &[(
@@ -283,18 +283,18 @@ const CDI_CRDS: Module = Module {
     name: "cdi-crds",
     source: "cdi-crds",
     cgo: false,
-    programs: &[program(
+    binaries: &[binary(
         "controller-gen",
         "sigs.k8s.io/controller-tools/cmd/controller-gen",
     )],
-    crds: Some(Definitions::Generated(
+    crds: Some(CrdSource::Generated(
         "kubevirt.io/containerized-data-importer-api/pkg/apis/core/v1beta1",
     )),
 };
 
 const PAUSE: Module = Module::plain(
     "pause",
-    &[program("pause", "guestcluster.dev/hack/tools/pause")],
+    &[binary("pause", "guestcluster.dev/hack/tools/pause")],
 );
 
 /// The infrastructure's modules, largest first so that a lack of disk or memory shows early.
@@ -308,23 +308,23 @@ pub(super) const INFRASTRUCTURE: &[&Module] = &[
     &CRI_TOOLS,
     &HELM,
     &CDI_CRDS,
-    &definitions::CLUSTER_API,
-    &definitions::CAPK,
+    &crds::CLUSTER_API,
+    &crds::CAPK,
     &PAUSE,
 ];
 
 /// The modules needed to generate the clusterctl components file.
-pub(super) const PACKAGING: &[&Module] = &[&HELM, &definitions::CAPK];
+pub(super) const PACKAGING: &[&Module] = &[&HELM, &crds::CAPK];
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tools::build::module_folder;
+    use crate::tools::build::module_dir;
 
     const RELEASES: [Release; 2] = [Release::Current, Release::Next];
 
     fn pins(module: &str) -> String {
-        std::fs::read_to_string(module_folder(module).join("go.mod")).unwrap()
+        std::fs::read_to_string(module_dir(module).join("go.mod")).unwrap()
     }
 
     fn sets() -> Vec<Vec<&'static Module>> {
@@ -374,16 +374,16 @@ mod tests {
     fn binaries_are_pinned_as_tools() {
         for module in sets().concat() {
             let pins = pins(module.source);
-            for program in module
-                .programs
+            for binary in module
+                .binaries
                 .iter()
-                .filter(|program| program.name != "pause")
+                .filter(|binary| binary.name != "pause")
             {
                 assert!(
-                    pins.contains(program.package),
+                    pins.contains(binary.package),
                     "{} does not name {}",
                     module.name,
-                    program.package
+                    binary.package
                 );
             }
         }
@@ -394,8 +394,8 @@ mod tests {
         for set in sets() {
             let mut names: Vec<&str> = set
                 .iter()
-                .flat_map(|module| module.programs)
-                .map(|program| program.name)
+                .flat_map(|module| module.binaries)
+                .map(|binary| binary.name)
                 .collect();
             let count = names.len();
             names.sort_unstable();
@@ -408,8 +408,8 @@ mod tests {
     fn linked_minor_matches_version() {
         for release in RELEASES {
             let [kubernetes, ..] = release.node_modules();
-            for program in kubernetes.programs {
-                let (_, minor) = program.variables[2];
+            for binary in kubernetes.binaries {
+                let (_, minor) = binary.variables[2];
                 assert!(release.version().starts_with(&format!("v1.{minor}.")));
             }
         }

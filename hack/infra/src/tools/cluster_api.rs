@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use serde_json::Value;
 
-use super::build::module_folder;
-use super::catalogue::{Module, Variables, program, versioned};
+use super::build::module_dir;
+use super::catalogue::{Module, Variables, binary, versioned};
 use super::{assemble, ensure};
 use crate::build_command::{child_command, run};
 use crate::cache::{Cache, KeyBuilder};
@@ -54,7 +54,7 @@ const CLUSTER_API: Module = Module::plain(
 
 const CAPK: Module = Module::plain(
     "capk",
-    &[program("capk", "sigs.k8s.io/cluster-api-provider-kubevirt")],
+    &[binary("capk", "sigs.k8s.io/cluster-api-provider-kubevirt")],
 );
 
 /// (binary, directory under `hack/tools`, Go module, kustomization path) for each controller.
@@ -103,8 +103,8 @@ pub fn ensure_cluster_api(progress: &Progress) -> Result<ClusterApi> {
         .input("programs", digest)
         .input("how", include_str!("cluster_api.rs"))
         .key();
-    let objects = Cache::open()?.ensure("cluster-api-objects", &key, progress, |folder| {
-        write_objects(&kubectl, folder, progress)
+    let objects = Cache::open()?.ensure("cluster-api-objects", &key, progress, |dir| {
+        write_objects(&kubectl, dir, progress)
     })?;
     Ok(ClusterApi {
         bin: root.join("bin"),
@@ -112,14 +112,14 @@ pub fn ensure_cluster_api(progress: &Progress) -> Result<ClusterApi> {
     })
 }
 
-fn write_objects(kubectl: &Path, folder: &Path, progress: &Progress) -> Result<()> {
-    for (program, module, go_module, kustomization) in KUSTOMIZATIONS {
-        let step = progress.step(format!("render the manifests of {program}"));
-        let source = source_folder(module, go_module)?.join(kustomization);
+fn write_objects(kubectl: &Path, dir: &Path, progress: &Progress) -> Result<()> {
+    for (binary, module, go_module, kustomization) in KUSTOMIZATIONS {
+        let step = progress.step(format!("render the manifests of {binary}"));
+        let source = source_dir(module, go_module)?.join(kustomization);
         let text = run(child_command(kubectl).arg("kustomize").arg(&source))?;
         let objects = serde_saphyr::from_multiple::<Value>(&with_defaults(&text))
-            .with_context(|| format!("parse the manifests of {program}"))?;
-        let file = folder.join(format!("{program}.json"));
+            .with_context(|| format!("parse the manifests of {binary}"))?;
+        let file = dir.join(format!("{binary}.json"));
         fs::write(&file, serde_json::to_vec(&objects)?)?;
         step.done(&format!("{} objects", objects.len()));
     }
@@ -127,16 +127,16 @@ fn write_objects(kubectl: &Path, folder: &Path, progress: &Progress) -> Result<(
 }
 
 /// Returns the source directory of `go_module` at the version in `hack/tools/<pinned_by>`.
-fn source_folder(pinned_by: &str, go_module: &str) -> Result<PathBuf> {
+fn source_dir(pinned_by: &str, go_module: &str) -> Result<PathBuf> {
     let mut go = child_command("go");
-    let go = go.current_dir(module_folder(pinned_by));
+    let go = go.current_dir(module_dir(pinned_by));
     let output = run(go
         .env("GOWORK", "off")
         .args(["mod", "download", "-json", go_module]))?;
     let output: Value = serde_json::from_str(&output)?;
-    let folder = output["Dir"].as_str();
-    let folder = folder.with_context(|| format!("Go has no sources of {go_module}"))?;
-    Ok(folder.into())
+    let dir = output["Dir"].as_str();
+    let dir = dir.with_context(|| format!("Go has no sources of {go_module}"))?;
+    Ok(dir.into())
 }
 
 /// Replaces each `${NAME:=default}` by its default, as clusterctl does where the variable is not set.
@@ -189,7 +189,7 @@ mod tests {
                 CAPK_VERSION,
             ),
         ] {
-            let pins = fs::read_to_string(module_folder(module).join("go.mod")).unwrap();
+            let pins = fs::read_to_string(module_dir(module).join("go.mod")).unwrap();
             assert!(pins.contains(&format!("\t{path} {version}")), "{module}");
         }
     }
@@ -197,9 +197,9 @@ mod tests {
     #[test]
     fn binaries_are_pinned_as_tools() {
         for module in [CLUSTER_API, CAPK] {
-            let pins = fs::read_to_string(module_folder(module.name).join("go.mod")).unwrap();
-            for program in module.programs {
-                assert!(pins.contains(program.package), "{}", program.package);
+            let pins = fs::read_to_string(module_dir(module.name).join("go.mod")).unwrap();
+            for binary in module.binaries {
+                assert!(pins.contains(binary.package), "{}", binary.package);
             }
         }
     }
