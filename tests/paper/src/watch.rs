@@ -218,7 +218,7 @@ pub async fn slices(shared: Arc<Shared>) {
             Ok(Event::Delete(slice)) => {
                 shared
                     .world()
-                    .set_service_endpoint(&key(&slice), None, Instant::now())
+                    .set_service_endpoint(&key(&slice), None, Instant::now());
             }
             Ok(Event::Init | Event::InitDone) => {}
             Err(_) => tokio::time::sleep(RETRY_DELAY).await,

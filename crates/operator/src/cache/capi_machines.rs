@@ -30,7 +30,7 @@ enum State {
     #[default]
     Absent,
     Syncing,
-    Synced(Caches),
+    Synced(Arc<Caches>),
 }
 
 #[derive(Clone, Debug)]
@@ -74,7 +74,7 @@ impl CapiMachines {
     }
 
     pub(crate) fn set_synced(&self, caches: Caches) {
-        self.set(State::Synced(caches));
+        self.set(State::Synced(Arc::new(caches)));
     }
 
     /// Returns whether the stores are still syncing.

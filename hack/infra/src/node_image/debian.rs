@@ -110,12 +110,8 @@ fn build(dir: &Path, progress: &Progress) -> Result<()> {
             .args(arguments))
     };
     apt(&["-q", "update"])?;
-    let install: Vec<&str> = ["-q", "-y", "--no-install-recommends", "install"]
-        .iter()
-        .chain(PACKAGES)
-        .copied()
-        .collect();
-    apt(&install)?;
+    let install = ["-q", "-y", "--no-install-recommends", "install"];
+    apt(&[install.as_slice(), PACKAGES].concat())?;
     apt(&["clean"])?;
     // debootstrap copied the build host's identity; each machine sets its own at first boot.
     for file in resolver_files

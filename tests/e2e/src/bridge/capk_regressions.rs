@@ -155,24 +155,28 @@ async fn rejects_invalid_objects(env: &TestEnv) -> anyhow::Result<()> {
         ),
     ];
     for (object, expected) in cases {
-        // Admission policies take a few seconds to become active.
-        until(
-            &format!("admission fails with {expected:?}"),
-            TIMEOUT,
-            || async {
-                let create = ["create", "--dry-run=server", "-f", "-"];
-                let message = env.kubectl_with(&create, &object.to_string()).await;
-                let message = message
-                    .err()
-                    .context("the object was accepted")?
-                    .to_string();
-                anyhow::ensure!(message.contains(expected), "{message}");
-                Ok(Some(()))
-            },
-        )
-        .await?;
+        expect_rejection(env, &object, expected).await?;
     }
     Ok(())
+}
+
+async fn expect_rejection(env: &TestEnv, object: &Value, expected: &str) -> anyhow::Result<()> {
+    // Admission policies take a few seconds to become active.
+    until(
+        &format!("admission fails with {expected:?}"),
+        TIMEOUT,
+        || async {
+            let create = ["create", "--dry-run=server", "-f", "-"];
+            let message = env.kubectl_with(&create, &object.to_string()).await;
+            let message = message
+                .err()
+                .context("the object was accepted")?
+                .to_string();
+            anyhow::ensure!(message.contains(expected), "{message}");
+            Ok(Some(()))
+        },
+    )
+    .await
 }
 
 /// Admission rejects changes to a template or a joined machine, which would have no effect.

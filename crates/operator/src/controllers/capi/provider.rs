@@ -83,10 +83,8 @@ pub async fn serve(config: ProviderConfig, health: &Health, shutdown: &Shutdown)
     let (not_ready, capk) = (NotReadyReason::default(), CapkDetector::default());
     let (startup, detector) = (not_ready.clone(), capk.clone());
     health.check("capk-provider", move || {
-        startup
-            .get()
-            .or_else(|| detector.blocker())
-            .map_or(Ok(()), Err)
+        let blocker = startup.get().or_else(|| detector.blocker());
+        blocker.map_or(Ok(()), Err)
     });
     let (schema, contract) = tokio::select! {
         found = wait_for_crds(&config, &not_ready) => found,

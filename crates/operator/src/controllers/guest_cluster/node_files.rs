@@ -40,7 +40,7 @@ impl Context {
                 match self.bootstrap_options(desired, pool, None).await {
                     Ok(Ok(_)) => drop(state.user_data_errors.remove(&pool.name)),
                     Ok(Err(reason)) => {
-                        drop(state.user_data_errors.insert(pool.name.clone(), reason))
+                        state.user_data_errors.insert(pool.name.clone(), reason);
                     }
                     Err(error) => debug!(%error, pool = pool.name, "cannot read node files"),
                 }
