@@ -266,4 +266,6 @@ reasons! {
     ImageVersionMismatch,
     /// User-data cannot be rendered: a file's Secret or ConfigMap is missing or unlabelled, or the files are too large.
     UserDataInvalid,
+    /// The infrastructure cluster or the guest keeps rejecting a write. The message quotes the error.
+    WriteRejected,
 }

@@ -26,6 +26,7 @@ mod machine;
 pub mod observed;
 mod quorum;
 mod readiness;
+mod rejections;
 mod scheduling;
 mod secret;
 mod status;
@@ -57,6 +58,7 @@ pub fn plan(observed: &Observed, now: Timestamp) -> Plan {
     for machine in observed.machines.values() {
         machine::plan(observed, machine, now, &mut plan);
     }
+    rejections::report(observed, now, &mut plan);
     plan
 }
 

@@ -8,6 +8,8 @@
 
 #[path = "serve/addresses.rs"]
 mod addresses;
+#[path = "serve/blocked.rs"]
+mod blocked;
 #[path = "serve/capk_regressions.rs"]
 mod capk_regressions;
 #[path = "serve/clusterctl_move.rs"]

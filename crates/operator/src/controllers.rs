@@ -1,6 +1,7 @@
 //! The controllers. Each reconcile observes, plans, executes and reports.
 
 pub mod capi;
+pub mod failed_writes;
 pub mod guest_cluster;
 pub mod host_maintenance;
 pub mod leader;

@@ -1,5 +1,7 @@
 //! Reconcile errors and their retry classes.
 
+use std::time::Duration;
+
 use guestcluster_shell::error::{Class, Classify, Error as CallError};
 
 /// Why a reconcile ended early. Messages never carry key material.
@@ -56,6 +58,9 @@ pub enum Error {
     /// A reconcile failed after some actions succeeded.
     #[error(transparent)]
     AfterProgress(Box<Error>),
+    /// A write was rejected, and the rest of the plan needs a reconcile within this time.
+    #[error("{0}")]
+    Partial(#[source] Box<Error>, Duration),
     /// This replica is not the leader, or its Lease could expire during a write.
     #[error("leader Lease is not held or is about to expire")]
     NotLeading,
@@ -92,7 +97,7 @@ impl Classify for Error {
     fn class(&self) -> Class {
         match self {
             Self::Infra(error) | Self::Guest(error) | Self::Etcd(error) => error.class(),
-            Self::AfterProgress(error) => error.class(),
+            Self::AfterProgress(error) | Self::Partial(error, _) => error.class(),
             // The plan is stale.
             Self::NoSecret(_) | Self::Gone(_) => Class::Conflict,
             Self::NotLeading => Class::Transient,
@@ -105,6 +110,13 @@ impl Classify for Error {
         }
     }
 
+    fn retry_within(&self) -> Option<Duration> {
+        match self {
+            Self::Partial(_, limit) => Some(*limit),
+            _ => None,
+        }
+    }
+
     fn made_progress(&self) -> bool {
         matches!(self, Self::AfterProgress(_))
     }
@@ -112,8 +124,6 @@ impl Classify for Error {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use rstest::rstest;
 
     use super::*;

@@ -1,5 +1,6 @@
 //! Plans and their actions. Actions are plain data that the operator executes and tests inspect.
 
+mod dependencies;
 mod describe;
 
 use guestcluster_api::Reason;
@@ -20,7 +21,7 @@ pub use crate::compat::action::*;
 /// The outcome of planning one reconcile.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Plan {
-    /// Actions in execution order. The first failure ends the reconcile.
+    /// Actions in execution order. [`Action::depends_on`] says what a failure holds up.
     pub actions: Vec<Action>,
     /// Reasons why the plan makes no further progress.
     pub holds: Vec<Blocker>,

@@ -75,8 +75,8 @@ pub struct Observed {
     pub migration_policies: Option<BTreeMap<String, MigrationPolicy>>,
     /// Name conflicts: each needed name, with the foreign object that has it.
     pub taken: BTreeMap<String, String>,
-    /// Why the API server rejected a golden image's DataVolume, by name.
-    pub rejected_images: BTreeMap<String, String>,
+    /// Errors of writes that keep failing, by [`Action::id`](crate::Action::id).
+    pub rejections: BTreeMap<String, String>,
     /// Why user-data cannot be rendered, by pool.
     pub user_data_errors: BTreeMap<String, String>,
     /// Machines with retained disks, from earlier clusters of the same name.

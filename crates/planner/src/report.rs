@@ -187,7 +187,8 @@ impl Pools<'_> {
                 why: DisruptionReason::Unhealthy,
             } => of_pool(machine),
             Action::Delete { object, .. } if object.kind == Kind::VirtualMachine => {
-                has_failed(&object.name) && of_pool(&object.name)
+                let is_rejected = self.ordinals.seen.rejections.contains_key(&action.id());
+                has_failed(&object.name) && of_pool(&object.name) && !is_rejected
             }
             _ => false,
         });

@@ -23,6 +23,8 @@ mod migration_policy;
 mod preflight;
 #[path = "situations/provisioning.rs"]
 mod provisioning;
+#[path = "situations/rejections.rs"]
+mod rejections;
 #[path = "situations/replacement.rs"]
 mod replacement;
 #[path = "situations/safeguards.rs"]

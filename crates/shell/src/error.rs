@@ -88,13 +88,18 @@ pub trait Classify: std::error::Error {
     fn made_progress(&self) -> bool {
         false
     }
+
+    /// Returns an upper limit for the backoff, if work that the error does not affect is due.
+    fn retry_within(&self) -> Option<Duration> {
+        None
+    }
 }
 
 /// A failed API call.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The client or the server reported a failure.
-    #[error("cannot {call}: {source}")]
+    #[error("cannot {call}: {}", server_message(.source))]
     Kube {
         /// The operation, such as `get Pod x`.
         call: String,
@@ -131,6 +136,14 @@ pub enum Error {
         /// What is missing or cannot be serialised.
         reason: String,
     },
+}
+
+/// kube appends a debug dump of the whole response to the server's message.
+fn server_message(error: &kube::Error) -> String {
+    match error {
+        kube::Error::Api(status) => status.to_string(),
+        other => other.to_string(),
+    }
 }
 
 impl Error {

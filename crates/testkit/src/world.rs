@@ -77,6 +77,8 @@ pub struct World {
     damaged: BTreeMap<String, String>,
     /// Conflicting object names and their owners.
     taken: BTreeMap<String, String>,
+    /// Errors of writes that always fail, by action ID.
+    rejections: BTreeMap<String, String>,
     objects: Objects,
     /// PVCs retained after deletion, with their labels.
     retained: BTreeMap<String, BTreeMap<String, String>>,
@@ -117,6 +119,7 @@ impl World {
             faults: BTreeSet::new(),
             damaged: BTreeMap::new(),
             taken: BTreeMap::new(),
+            rejections: BTreeMap::new(),
             objects: Objects::default(),
             retained: BTreeMap::new(),
             machines: BTreeMap::new(),
@@ -177,6 +180,11 @@ impl World {
 
     fn has(&self, fault: Fault) -> bool {
         self.faults.contains(&fault)
+    }
+
+    /// Returns the errors of writes that always fail, by action ID, for editing.
+    pub const fn rejections_mut(&mut self) -> &mut BTreeMap<String, String> {
+        &mut self.rejections
     }
 
     /// Marks a Secret as invalid.

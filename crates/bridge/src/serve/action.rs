@@ -178,6 +178,11 @@ impl Action {
         }
     }
 
+    /// Identifies the action across reconciles, such as `SetDrain prod-md-1`.
+    pub fn id(&self) -> String {
+        format!("{} {}", self.kind(), self.machine().unwrap_or_default())
+    }
+
     /// Returns the variant name.
     pub const fn kind(&self) -> &'static str {
         match self {

@@ -119,7 +119,7 @@ impl<'a> Conditions<'a> {
         self.all
     }
 
-    fn merge_with_previous(self) -> Vec<Value> {
+    pub(super) fn merge_with_previous(self) -> Vec<Value> {
         let is_other = |old: &&Value| !self.all.iter().any(|new| new["type"] == old["type"]);
         let others = self.before.iter().filter(is_other).cloned();
         others.chain(self.all.iter().cloned()).collect()

@@ -67,6 +67,8 @@ pub struct Observed {
     pub namesake: Option<String>,
     /// The last rejection of a write to the Service.
     pub refused: Option<Refusal>,
+    /// Errors of other writes that keep failing, by [`Action::id`](super::Action::id).
+    pub rejections: BTreeMap<String, String>,
     /// Zones with an eligible host.
     pub zones: BTreeSet<String>,
     /// Hosts being drained by a HostMaintenance, with its capacity policy and analysis.

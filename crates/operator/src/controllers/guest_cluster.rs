@@ -3,7 +3,7 @@
 //! # Guarantees
 //! - Planning waits until the stores reflect our own writes.
 //! - An action starts only if the leader Lease outlasts its timeout.
-//! - A failed action that others may depend on ends the reconcile. Nothing is rolled back.
+//! - A rejected action holds up only the actions that depend on it. Nothing is rolled back.
 //! - An unchanged cluster causes no writes.
 //! - Cluster-scoped objects orphaned by a deleted cluster are removed.
 
@@ -165,19 +165,28 @@ impl Context {
             now,
         };
         let execution = self.execute(&run, state).await;
-        let (requeue, delays) = if errors.is_some() {
-            (Requeue::OnChange, Ok([None, None]))
+        let requeue = requeue(&run, &execution);
+        let requeue = execution.retry.into_iter().fold(requeue, sooner);
+        let reported = if errors.is_some() {
+            self.publish_actions(&run, &execution).await;
+            Ok(None)
         } else {
-            let postponed = self.report(&run, &execution, state).await;
-            let reprobe = state.probes.is_unconfirmed().then_some(PROBE_RETRY);
-            let requeue = requeue(&run, &execution);
             self.memories.set_settled(key, is_settled(&plan, requeue));
-            (requeue, postponed.map(|postponed| [postponed, reprobe]))
+            let revised = revised_status(&run, state);
+            let status = revised.as_ref().unwrap_or(&status);
+            self.report(&Reconcile { status, ..run }, &execution, state)
+                .await
         };
         log(&run, &execution, requeue);
-        match execution.outcome.and(delays) {
-            Ok(delays) => Ok(delays.into_iter().flatten().fold(requeue, sooner)),
-            Err(error) => Err(error.after(execution.actions.len())),
+        let reprobe = state.probes.is_unconfirmed().then_some(PROBE_RETRY);
+        let requeue =
+            reported.map(|postponed| postponed.into_iter().chain(reprobe).fold(requeue, sooner));
+        match (execution.outcome, requeue) {
+            (Ok(()), Ok(requeue)) => Ok(requeue),
+            (Err(error), Ok(Requeue::After(wait))) if execution.retry.is_some() => {
+                Err(Error::Partial(Box::new(error), wait))
+            }
+            (Err(error), _) | (_, Err(error)) => Err(error.after(execution.actions.len())),
         }
     }
 
@@ -200,6 +209,20 @@ impl Context {
         self.ledger.forget(key);
         self.doors.forget(key);
     }
+}
+
+/// Recomputes the status if executing the plan changed the rejections. Otherwise they would vanish
+/// from the conditions whenever the operator restarts.
+fn revised_status(run: &Reconcile<'_>, state: &mut ClusterState) -> Option<GuestClusterStatus> {
+    let rejections = state.failed_writes.rejections(monotonic());
+    (rejections != run.observed.rejections).then(|| {
+        let observed = Observed {
+            rejections,
+            ..run.observed.clone()
+        };
+        let previous = run.scope.cluster.status.clone().unwrap_or_default();
+        report::status(run.scope.desired, &observed, run.plan, &previous, run.now)
+    })
 }
 
 fn requeue(run: &Reconcile<'_>, execution: &execute::Execution) -> Requeue {

@@ -35,6 +35,11 @@ impl Action {
         }
     }
 
+    /// Identifies the action across reconciles, such as `Create Service prod-cp-1`.
+    pub fn id(&self) -> String {
+        format!("{} {}", self.kind(), self.subject())
+    }
+
     /// Returns whether the action can disrupt a running guest.
     pub const fn disruptive(&self) -> bool {
         matches!(

@@ -63,8 +63,7 @@ fn image_blocker(context: &Context<'_>, pool: &Pool) -> Option<Blocker> {
             needs_person: true,
         });
     }
-    let rejection = context.observed.rejected_images.get(&name);
-    let message = match image.map_or(rejection, |image| image.message.as_ref()) {
+    let message = match image.and_then(|image| image.message.as_ref()) {
         Some(cause) => format!("DataVolume {name} is not imported: {cause}"),
         None => format!("DataVolume {name} is not imported yet"),
     };

@@ -1,5 +1,6 @@
 //! Computes the conditions. Every type is set from the first reconcile on.
 
+mod blocked;
 mod capacity;
 mod devices;
 mod guest;
@@ -65,9 +66,10 @@ pub(super) fn conditions(
             Some((type_, keep_outage_message(type_, verdict, previous)))
         })
         .collect();
-    let ready = ready(facts, &verdicts);
+    let mut ready = ready(facts, &verdicts);
     let stalled = stalled(facts, &ready);
-    let reconciling = reconciling(facts, &ready, &stalled);
+    let mut reconciling = reconciling(facts, &ready, &stalled);
+    blocked::add_rejections(facts, &mut ready, &mut reconciling);
     verdicts.insert(ConditionType::Ready, ready);
     verdicts.insert(ConditionType::Stalled, stalled);
     verdicts.insert(ConditionType::Reconciling, reconciling);
@@ -335,7 +337,9 @@ fn stalled(facts: &Facts<'_>, ready: &Verdict) -> Verdict {
         Some(blocker) if blocker.reason != Reason::PausedByUser && ready.0 != Status::True => {
             yes(blocker.reason, blocker.message.clone())
         }
-        _ => no(Reason::Settled, "No manual intervention needed"),
+        // A PodDisruptionBudget may allow the eviction at any moment.
+        _ => blocked_by(facts, &[Reason::DrainBlocked])
+            .unwrap_or_else(|| no(Reason::Settled, "No manual intervention needed")),
     }
 }
 

@@ -146,6 +146,7 @@ where
             Outcome::Failed(error) => {
                 let class = error.class();
                 let wait = backoff.failed(id, class, error.made_progress());
+                let wait = error.retry_within().map_or(wait, |limit| wait.min(limit));
                 let failures = backoff.failures(id);
                 if class == Class::Conflict && failures == 1 {
                     debug!(object = %id, class = class.as_str(), %error, "conflict, retrying");

@@ -32,7 +32,7 @@ impl World {
         let fleet = self.fleet_view(&infra);
         let probed = self.should_probe();
         Observed {
-            rejected_images: BTreeMap::new(),
+            rejections: self.rejections.clone(),
             user_data_errors: BTreeMap::new(),
             retained: self
                 .retained

@@ -55,7 +55,14 @@ impl World {
         status: &GuestClusterStatus,
         fault: ReconcileFault,
     ) {
+        let mut failed: Vec<&Action> = Vec::new();
         for (number, action) in plan.actions.iter().enumerate() {
+            let is_denied =
+                !self.rejections.is_empty() && self.rejections.contains_key(&action.id());
+            if is_denied || failed.iter().any(|earlier| action.depends_on(earlier)) {
+                failed.push(action);
+                continue;
+            }
             let (stops, takes_effect) = match fault {
                 ReconcileFault::Crash(at) | ReconcileFault::Rejected(at) => {
                     (number == at, number != at)
@@ -82,7 +89,9 @@ impl World {
                 action.kind(),
                 action.subject()
             ));
-            if stops || outcome.is_err() {
+            if stops && matches!(fault, ReconcileFault::Rejected(_)) {
+                failed.push(action);
+            } else if stops || outcome.is_err() {
                 return;
             }
         }

@@ -41,7 +41,10 @@ impl Context {
                 .check()
                 .map_err(|error| error.after(done.len()))?;
             match Box::pin(self.execute_action(key, observed, action, state)).await {
-                Ok(()) => done.push(action.kind()),
+                Ok(()) => {
+                    state.failed_writes.record(&action.id(), None, monotonic());
+                    done.push(action.kind());
+                }
                 Err(error) => {
                     // Upkeep of an existing VM's Secret must not block its eviction.
                     let is_upkeep = is_secret_upkeep(observed, action);
@@ -54,6 +57,11 @@ impl Context {
                         &mut state.rejections
                     };
                     if !record_rejection(action, &error, refused) {
+                        let (id, time) = (action.id(), monotonic());
+                        state.failed_writes.record(&id, Some(&error), time);
+                        if let Some(wait) = state.failed_writes.backoff(&id, time) {
+                            self.queue.add_after(key.clone(), wait);
+                        }
                         failure.get_or_insert(error);
                     }
                 }

@@ -69,6 +69,8 @@ impl Context {
             self.observe_endpoint(key, infra, &mut observed);
         }
         observed.infra = infra;
+        observed.rejections = state.failed_writes.rejections(monotonic());
+        state.expire(|name| observed.machines.contains_key(name), monotonic());
         self.look_up(key, &mut observed, &mut state.lookups).await;
         if serve::needs_guest_probe(&observed) {
             observed.guest = self.probe_guest(key, state).await;

@@ -9,6 +9,8 @@ use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::Instant;
 
 use super::lookups::Lookups;
+use crate::controllers::failed_writes::FailedWrites;
+use crate::controllers::guest_cluster::state::DENIAL_TTL;
 use crate::mutex::lock;
 
 /// When each status write was first postponed, by machine. `None` is the KubevirtCluster.
@@ -26,8 +28,21 @@ pub struct ClusterState {
     pub rejections: BTreeMap<String, (Instant, String)>,
     /// When and why the user-data Secret of an existing VM could not be restored, by machine.
     pub restore_rejections: BTreeMap<String, (Instant, String)>,
+    /// All other writes that failed.
+    pub failed_writes: FailedWrites,
     /// Cached reads, by machine.
     pub lookups: BTreeMap<String, Lookups>,
+}
+
+impl ClusterState {
+    /// Drops old eviction denials, and the rejections of machines that no longer exist.
+    pub fn expire(&mut self, exists: impl Fn(&str) -> bool, now: Instant) {
+        self.denied_evictions
+            .retain(|_, (at, _)| now.saturating_duration_since(*at) < DENIAL_TTL);
+        self.rejections
+            .retain(|name, _| name.is_empty() || exists(name));
+        self.restore_rejections.retain(|name, _| exists(name));
+    }
 }
 
 #[derive(Debug, Default)]
@@ -41,5 +56,27 @@ impl ClusterStates {
 
     pub fn put(&self, key: &NamespacedName, state: ClusterState) {
         lock(&self.0).insert(key.clone(), state);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use guestcluster_shell::clock::monotonic;
+
+    use super::*;
+
+    #[test]
+    fn forgets_old_denials_and_deleted_machines() {
+        let (mut state, now) = (ClusterState::default(), monotonic());
+        let entry = |name: &str, at| (name.to_owned(), (at, "denied".to_owned()));
+        state
+            .denied_evictions
+            .extend([entry("old", now), entry("new", now + DENIAL_TTL)]);
+        state
+            .rejections
+            .extend(["", "gone", "kept"].map(|name| entry(name, now)));
+        state.expire(|name| name == "kept", now + DENIAL_TTL);
+        assert!(state.denied_evictions.keys().eq(["new"]));
+        assert!(state.rejections.keys().eq(["", "kept"]));
     }
 }

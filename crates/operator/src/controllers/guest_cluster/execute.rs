@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use guestcluster_api::{GuestCluster, labels, names};
 use guestcluster_pki::ServiceAccountKeys;
-use guestcluster_planner::action::{Action, CaKind, Kind};
+use guestcluster_planner::action::{Action, CaKind};
 use guestcluster_planner::observed::GuestPod;
 use guestcluster_shell::clock::monotonic;
-use guestcluster_shell::error::{Class, Classify, Error as CallError};
+use guestcluster_shell::error::{Classify, Error as CallError};
 use guestcluster_shell::metrics::ActionOutcome;
 use kube::ResourceExt;
 use tracing::warn;
@@ -31,9 +31,6 @@ use machine_config::configuration;
 /// How long to wait for a service account key before yielding to other clusters.
 const KEY_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// How long to wait before retrying a golden image that the API server rejected.
-const IMAGE_RETRY: Duration = Duration::from_secs(15);
-
 /// The result of executing a plan.
 pub(super) struct Execution<'a> {
     /// The actions that succeeded.
@@ -42,6 +39,8 @@ pub(super) struct Execution<'a> {
     pub(super) name_conflict: bool,
     /// A service account key is still being generated.
     pub(super) waits_for_key: bool,
+    /// Time until a rejected write is retried.
+    pub(super) retry: Option<Duration>,
     /// The last error.
     pub(super) outcome: Result<(), Error>,
 }
@@ -52,7 +51,7 @@ enum Step {
 }
 
 impl Context {
-    /// Executes a plan, stopping at the first failed prerequisite.
+    /// Executes a plan, skipping the actions that depend on a failed one.
     pub(super) async fn execute<'a>(
         &self,
         run: &Reconcile<'a>,
@@ -62,32 +61,24 @@ impl Context {
             actions: Vec::new(),
             name_conflict: false,
             waits_for_key: false,
+            retry: None,
             outcome: Ok(()),
         };
-        let images = || run.plan.actions.iter().filter_map(created_image);
-        state
-            .rejected_images
-            .retain(|name, _| images().any(|image| image == name));
+        let mut failed: Vec<&Action> = Vec::new();
         for action in &run.plan.actions {
-            let image = created_image(action);
-            let rejected = image.and_then(|name| state.rejected_images.get(name));
-            if rejected
-                .is_some_and(|(_, at)| monotonic().saturating_duration_since(*at) < IMAGE_RETRY)
-            {
+            let id = action.id();
+            let backoff = state.failed_writes.backoff(&id, monotonic());
+            if backoff.is_some() || failed.iter().any(|earlier| action.depends_on(earlier)) {
+                execution.retry = execution.retry.into_iter().chain(backoff).min();
+                failed.push(action);
                 continue;
             }
             let result = self.execute_with_timeout(run, action, state).await;
-            // Only new machines need the image, and the next plan reports why they wait.
-            if let (Some(name), Err(error)) = (image, &result)
-                && matches!(error.class(), Class::Denied | Class::Rejected)
-            {
-                state
-                    .rejected_images
-                    .insert(name.clone(), (error.explain(), monotonic()));
-                continue;
-            }
             match result {
-                Ok(Step::Done) => execution.actions.push(action),
+                Ok(Step::Done) => {
+                    state.failed_writes.record(&id, None, monotonic());
+                    execution.actions.push(action);
+                }
                 Ok(Step::WaitsForKey) => {
                     execution.waits_for_key = true;
                     break;
@@ -102,8 +93,16 @@ impl Context {
                     break;
                 }
                 Err(error) => {
+                    let time = monotonic();
+                    state.failed_writes.record(&id, Some(&error), time);
+                    let backoff = state.failed_writes.backoff(&id, time);
+                    // Otherwise the plan is stale, or the next write would fail the same way.
+                    let continues =
+                        backoff.is_some() || !matches!(error, Error::Infra(_) | Error::NotLeading);
+                    execution.retry = execution.retry.into_iter().chain(backoff).min();
                     execution.outcome = Err(error);
-                    if is_prerequisite(action) {
+                    failed.push(action);
+                    if !continues {
                         break;
                     }
                 }
@@ -282,14 +281,6 @@ impl Context {
     }
 }
 
-/// The name of the golden image that the action creates.
-fn created_image(action: &Action) -> Option<&String> {
-    let Action::Create(object) = action else {
-        return None;
-    };
-    (object.body["metadata"]["labels"][labels::DISK] == labels::DISK_GOLDEN).then_some(&object.name)
-}
-
 /// Evicts Pods and records denials.
 async fn evict(
     guest: &GuestApi<'_>,
@@ -301,21 +292,6 @@ async fn evict(
         state.record_eviction(pod, denial, monotonic());
     }
     Ok(())
-}
-
-/// Returns whether later actions may depend on this action.
-///
-/// A guest webhook may deny labelling, uncordoning or deleting a Node until later actions create a
-/// machine. A new Service's IP is first used by the next plan, and a recreated Service may be
-/// denied its old IP.
-fn is_prerequisite(action: &Action) -> bool {
-    match action {
-        Action::LabelNode { .. }
-        | Action::DeleteNode { .. }
-        | Action::SetDrain { since: None, .. } => false,
-        Action::Create(object) => object.kind != Kind::Service,
-        _ => true,
-    }
 }
 
 /// Key generation is slow, so the key is fetched before the action's timeout starts.

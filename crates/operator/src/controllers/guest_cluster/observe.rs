@@ -43,10 +43,7 @@ impl Context {
         observed.infra = infra::infra(&self.stores, &self.settings, scope);
         observed.fleet = self.forecast.view(scope.key);
         observed.taken = state.name_conflicts(monotonic());
-        let rejected = state.rejected_images.iter();
-        observed.rejected_images = rejected
-            .map(|(name, (reason, _))| (name.clone(), reason.clone()))
-            .collect();
+        observed.rejections = state.failed_writes.rejections(monotonic());
         observed.user_data_errors = self.check_user_data(scope.desired, state).await;
         observed.damaged_secrets = self.validate_ca_secrets(scope, &observed, state).await;
         Box::pin(self.probe(scope, &mut observed, state)).await;

@@ -8,12 +8,13 @@ use guestcluster_planner::observed::{Certificate, Etcd, Guest, GuestPod, Probe};
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::Instant;
 
+use crate::controllers::failed_writes::FailedWrites;
 use crate::mutex::lock;
 
 /// How long a name conflict is cached before the create is retried.
 const NAME_CONFLICT_TTL: Duration = Duration::from_secs(30);
 /// How long an eviction denial is kept after the last attempt.
-const DENIAL_TTL: Duration = Duration::from_secs(60);
+pub(crate) const DENIAL_TTL: Duration = Duration::from_secs(60);
 /// Consecutive probe failures that are ignored.
 pub const TOLERATED_FAILURES: u32 = 2;
 
@@ -26,8 +27,8 @@ pub struct ClusterState {
     pub taken: BTreeMap<String, (String, Instant)>,
     /// The resourceVersion and validation error of each CA Secret.
     pub authorities: BTreeMap<String, (String, Option<String>)>,
-    /// Golden images that the API server rejected: why, and when.
-    pub rejected_images: BTreeMap<String, (String, Instant)>,
+    /// Writes that failed.
+    pub failed_writes: FailedWrites,
     /// Why user-data cannot be rendered, by pool.
     pub user_data_errors: BTreeMap<String, String>,
     /// For which generation of the spec that was checked, and when.

@@ -7,7 +7,7 @@ use k8s_openapi::jiff::SignedDuration;
 use super::{Disruption, Wait, drain, live_migration, traffic};
 use crate::action::{Action, Kind};
 use crate::context::{Context, eviction, quorum};
-use crate::decide::PlanBuilder;
+use crate::decide::{PlanBuilder, kubeadm};
 use crate::disruption::{DisruptionReason, WAIT_SEPARATOR};
 use crate::machines::{MachineView, Phase};
 
@@ -97,6 +97,18 @@ fn run_steps(
         return Err(Wait::For(blocker));
     }
     wait_for_other_disruptions(context, machine)?;
+    // The guest may reject the configuration that the replacement needs. Find out first.
+    let deletes_first = context
+        .desired
+        .pool(&machine.pool)
+        .is_some_and(|pool| context.rollout(pool).deletes_first);
+    if reason == DisruptionReason::Outdated
+        && deletes_first
+        && machine.member.is_some()
+        && !kubeadm::ensure_config(context, plan)
+    {
+        return Err(Wait::Acting);
+    }
     if reason.is_temporary() {
         live_migration::step(context, plan, machine)?;
     }

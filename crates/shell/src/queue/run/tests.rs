@@ -273,3 +273,31 @@ async fn idle_loop_stays_live() {
     };
     tokio::join!(run, watch);
 }
+
+#[derive(Debug, thiserror::Error)]
+#[error("denied while other work is due")]
+struct Partial;
+
+impl Classify for Partial {
+    fn class(&self) -> Class {
+        Class::Denied
+    }
+
+    fn retry_within(&self) -> Option<Duration> {
+        Some(Duration::from_secs(2))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn backoff_does_not_delay_unaffected_work() {
+    let (queue, log) = (Queue::new(Duration::ZERO), Log::new());
+    let (stop, shutdown) = channel();
+    queue.add("a");
+    let reconcile = |name| {
+        log.write(name);
+        async { Err(Partial) }
+    };
+    let run = Loop::new(queue, limits(1), no_jitter()).run(&shutdown, reconcile);
+    tokio::join!(run, stop_after(stop, 61));
+    assert!(log.lines().len() >= 30, "{:?}", log.lines());
+}

@@ -12,7 +12,7 @@ use guestcluster_shell::apply::Writer;
 use guestcluster_shell::events::Events;
 use guestcluster_shell::lease::Leadership;
 use guestcluster_shell::metrics::ReconcileMetrics;
-use guestcluster_shell::queue::Queue;
+use guestcluster_shell::queue::{Queue, Requeue};
 use http::{Method, Request, Response, StatusCode};
 use k8s_openapi::jiff::Timestamp;
 use kube::Client;
@@ -226,10 +226,11 @@ async fn apply_skips_foreign_object() {
 }
 
 #[rstest]
-#[case::prerequisite([delete(), create()], 1)]
+#[case::prerequisite([delete(), Action::RemoveFinalizer], 1)]
+#[case::deletion([delete(), create()], 2)]
 #[case::service_create([create(), delete()], 2)]
 #[tokio::test]
-async fn stops_at_first_failed_prerequisite(#[case] actions: [Action; 2], #[case] tried: usize) {
+async fn rejection_holds_up_only_dependents(#[case] actions: [Action; 2], #[case] tried: usize) {
     let (client, requests) = client(|_| failure(StatusCode::FORBIDDEN, "Forbidden"));
     let (done, _, outcome) = execute(&context(&client, Leader::Alone), actions.into()).await;
     assert!(done.is_empty() && outcome.is_err());
@@ -250,7 +251,8 @@ fn delete_node() -> Action {
 #[rstest]
 #[case::node_deletion(delete_node(), &["Create"])]
 #[case::uncordon(drain(None), &["Create"])]
-#[case::cordon(drain(Some(Timestamp::UNIX_EPOCH)), &[])]
+#[case::cordon(drain(Some(Timestamp::UNIX_EPOCH)), &["Create"])]
+#[case::addons(Action::UpgradeAddons { version: "v1.36.3".to_owned() }, &["Create"])]
 #[tokio::test]
 async fn continues_after_independent_failure(#[case] failing: Action, #[case] done: &[&str]) {
     let (client, _) = client(existing("ours"));
@@ -381,7 +383,7 @@ async fn deletes_orphan_only_if_owner_is_gone(
 }
 
 #[tokio::test]
-async fn rejected_image_does_not_stop_plan() {
+async fn rejected_write_is_remembered_and_backs_off() {
     let (client, requests) = client(|method| match *method {
         Method::POST => failure(StatusCode::UNPROCESSABLE_ENTITY, "Invalid"),
         _ => failure(StatusCode::NOT_FOUND, "NotFound"),
@@ -389,8 +391,27 @@ async fn rejected_image_does_not_stop_plan() {
     let desired = Desired::parse(&cluster(), &Settings::default()).unwrap();
     let image = Action::Create(guestcluster_planner::render::golden(&desired));
     let actions = vec![image.clone(), image, delete()];
-    let (_, state, outcome) = execute(&context(&client, Leader::Alone), actions).await;
-    outcome.unwrap();
-    assert!(state.rejected_images.contains_key("image"));
+    let (_, mut state, outcome) = execute(&context(&client, Leader::Alone), actions).await;
+    assert!(outcome.is_err());
+    assert_eq!(
+        state.failed_writes.rejections(monotonic())["Create DataVolume image"],
+        "cannot create DataVolume image: no: Invalid"
+    );
     assert_eq!(methods(&requests), [Method::POST, Method::DELETE]);
+}
+
+#[tokio::test]
+async fn running_guest_with_invalid_spec_is_requeued() {
+    let mut cluster = cluster();
+    cluster.spec.control_plane.machine.memory = "plenty".to_owned();
+    cluster.status.get_or_insert_default().initialised = true;
+    let stored = json!(cluster);
+    let (client, _) = client(move |_| (StatusCode::OK, stored.clone()));
+    let (context, key) = (
+        context(&client, Leader::Alone),
+        NamespacedName::new("n", "a"),
+    );
+    let mut state = ClusterState::default();
+    let requeue = Box::pin(context.plan_and_execute(&key, &cluster, &mut state)).await;
+    assert!(matches!(requeue, Ok(Requeue::After(_))), "{requeue:?}");
 }

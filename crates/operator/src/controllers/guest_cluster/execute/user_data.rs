@@ -6,6 +6,7 @@ use guestcluster_bootstrap::{Options, Secrets, TOKEN_LIFETIME, render_with, scru
 use guestcluster_pki::{BootstrapToken, ClusterPki, EncryptionKey, ServiceAccountKeys};
 use guestcluster_planner::action::{CaKind, FirstBoot, UserData, VersionedRef};
 use guestcluster_planner::decide::endpoint::server;
+use guestcluster_shell::error::{Class, Classify};
 use k8s_openapi::api::core::v1::Secret;
 use kube::core::PartialObjectMeta;
 use rand::RngCore;
@@ -28,7 +29,7 @@ enum MachinePki {
 
 impl Context {
     /// Creates a machine's user-data Secret. The join token is created first, so that no machine
-    /// boots with an invalid token. If the Secret fails, the token expires.
+    /// boots with an invalid token.
     pub(super) async fn write_user_data(
         &self,
         run: &Reconcile<'_>,
@@ -54,11 +55,16 @@ impl Context {
         let metadata = secret_metadata(request, token.id());
         let created = self
             .create_secret(run, &metadata, OPAQUE, &user_data.to_secret())
-            .await?;
-        if !created && joins {
+            .await;
+        let is_unused = match &created {
+            Ok(is_new) => !is_new,
+            // After any other error, the Secret may exist.
+            Err(error) => matches!(error.class(), Class::Denied | Class::Rejected),
+        };
+        if is_unused && joins {
             self.delete_unused_token(run, token.id()).await;
         }
-        Ok(())
+        created.map(drop)
     }
 
     /// Replaces a machine's user-data with a version without secrets.

@@ -1,0 +1,28 @@
+//! Adds the errors of other components to the summary conditions.
+
+use guestcluster_api::Reason;
+
+use super::{Facts, Status, Verdict, yes};
+
+/// Reports planned writes that keep failing. A guest that is serving stays Ready.
+pub(super) fn add_rejections(facts: &Facts<'_>, ready: &mut Verdict, reconciling: &mut Verdict) {
+    let actions = facts.plan.actions.iter();
+    let mut errors = actions.filter_map(|action| facts.observed.rejections.get(&action.id()));
+    let quoted: Vec<&str> = errors.by_ref().take(3).map(String::as_str).collect();
+    if quoted.is_empty() {
+        return;
+    }
+    let message = match errors.count() {
+        0 => format!("Retrying: {}", quoted.join("; ")),
+        more => format!("Retrying: {}; and {more} more", quoted.join("; ")),
+    };
+    if ready.0 != Status::True {
+        // First, because a long list of machines is truncated.
+        ready.2 = format!("{message}. {}", ready.2);
+    }
+    if matches!(reconciling.1, Reason::Settled | Reason::Provisioning) {
+        *reconciling = yes(Reason::WriteRejected, message);
+    } else {
+        reconciling.2 = format!("{}. {message}", reconciling.2);
+    }
+}
