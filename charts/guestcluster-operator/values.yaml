@@ -33,6 +33,11 @@ crds:
   # Install the CRDs. They are kept on uninstall, because deleting them deletes every guest cluster.
   install: true
 
+controlPlanePriorityClass:
+  # Install the PriorityClass guestcluster-control-plane, the default of new control-plane VMs. It is
+  # kept on uninstall and rollback. For another priority, disable this and create the class yourself.
+  install: true
+
 admission:
   # Install the ValidatingAdmissionPolicies: deletion protection for GuestClusters with
   # spec.deletion.protected and their namespaces, and the VM policy below.

@@ -7,6 +7,8 @@ pub const MAX_CLUSTER: usize = 30;
 pub const MAX_POOL: usize = 20;
 /// Reserved pool name of the control plane.
 pub const CONTROL_PLANE_POOL: &str = "cp";
+/// The PriorityClass that new control-plane VMs get by default, if it exists.
+pub const CONTROL_PLANE_PRIORITY_CLASS: &str = "guestcluster-control-plane";
 
 /// Returns `<cluster>-<pool>-<n>`, the name of a machine's VM, address Service, Node and etcd
 /// member. Ordinals increase per pool and are never reused.

@@ -28,6 +28,8 @@ mod extras;
 mod machines;
 #[path = "serve/nodes.rs"]
 mod nodes;
+#[path = "serve/priority.rs"]
+mod priority;
 #[path = "serve/readiness.rs"]
 mod readiness;
 #[path = "serve/rejected_deletion.rs"]

@@ -80,6 +80,9 @@ pub struct VirtualMachineInstanceSpec {
     /// Effective eviction strategy: the template's, or KubeVirt's cluster-wide default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub eviction_strategy: Option<String>,
+    /// PriorityClass of the launcher Pod.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub priority_class_name: Option<String>,
 }
 
 /// Part of a VMI's domain, after KubeVirt's defaulting.

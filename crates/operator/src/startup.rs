@@ -199,6 +199,7 @@ fn provider_config(context: &Context, capi: &CapiMachines) -> capi::ProviderConf
         client: context.client.clone(),
         hosts: context.stores.hosts.clone(),
         maintenances: context.stores.maintenances.clone(),
+        priority_classes: context.stores.priority_classes.clone(),
         bridged: capi.clone(),
         forecast: context.forecast.clone(),
         secrets: context.secrets.clone(),

@@ -29,6 +29,7 @@ pub mod n_plus_one;
 pub mod observed;
 pub mod ordinals;
 pub mod permissions;
+mod priority;
 pub mod render;
 pub mod report;
 mod scheduling;

@@ -168,6 +168,8 @@ pub struct Infra {
     pub storage_profiles: BTreeMap<String, BTreeSet<String>>,
     /// StorageClasses by name.
     pub storage_classes: BTreeSet<String>,
+    /// PriorityClasses by name, if known.
+    pub priority_classes: Option<BTreeSet<String>>,
     /// The default StorageClass.
     pub default_storage_class: Option<String>,
     /// All hosts.
@@ -308,6 +310,8 @@ pub struct Vmi {
     pub evicted_since: Option<Timestamp>,
     /// Its launcher Pod.
     pub launcher: Option<Launcher>,
+    /// Its PriorityClass.
+    pub priority_class: Option<String>,
     /// Whether it is live-migratable.
     pub migratable: Migratable,
 }

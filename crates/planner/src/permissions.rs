@@ -177,6 +177,12 @@ pub const RULES: &[Rule] = &[
         &["get", "list", "watch", "patch"],
         "read hosts, cordon them for maintenance",
     ),
+    rule(
+        "scheduling.k8s.io",
+        &["priorityclasses"],
+        WATCH,
+        "check that PriorityClasses exist",
+    ),
     rule("", &["namespaces"], WATCH, "read namespace labels"),
     rule(
         "storage.k8s.io",

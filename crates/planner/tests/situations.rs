@@ -21,6 +21,8 @@ mod infrastructure;
 mod migration_policy;
 #[path = "situations/preflight.rs"]
 mod preflight;
+#[path = "situations/priority.rs"]
+mod priority;
 #[path = "situations/provisioning.rs"]
 mod provisioning;
 #[path = "situations/rejections.rs"]

@@ -1,5 +1,6 @@
 //! Group `install`: the Helm chart, and installation helpers for the other groups.
 
+use guestcluster_api::names::CONTROL_PLANE_PRIORITY_CLASS;
 use guestcluster_foreign::core::HostNode;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Pod;
@@ -14,7 +15,10 @@ use crate::wait::until;
 
 /// The scenarios, in order.
 pub fn scenarios() -> Vec<Scenario> {
-    vec![scenario!(helm_install)]
+    vec![
+        scenario!(helm_install),
+        scenario!(priority_class_is_kept, faults),
+    ]
 }
 
 /// Installs the operator unless it is already installed.
@@ -77,6 +81,31 @@ pub async fn helm_install(env: &TestEnv) -> anyhow::Result<()> {
         .len();
     anyhow::ensure!(hosts.len() == 2.min(all), "both replicas are on {hosts:?}");
     validate_rendered_chart(env, &chart).await
+}
+
+/// VMs name the PriorityClass, so it survives a rollback to a revision without it, and an uninstall.
+async fn priority_class_is_kept(env: &TestEnv) -> anyhow::Result<()> {
+    let chart = chart(env);
+    let install = [
+        "upgrade",
+        "--install",
+        "--create-namespace",
+        "-n",
+        SYSTEM,
+        RELEASE,
+        &chart,
+    ];
+    let get = ["get", "priorityclass", CONTROL_PLANE_PRIORITY_CLASS];
+    let with_class = |flag| [&install[..], &["--force-conflicts", "--set", flag]].concat();
+    env.helm(&with_class("controlPlanePriorityClass.install=false"))
+        .await?;
+    for removal in ["rollback", "uninstall"] {
+        env.helm(&with_class("controlPlanePriorityClass.install=true"))
+            .await?;
+        env.helm(&[removal, "-n", SYSTEM, RELEASE]).await?;
+        env.kubectl(&get).await?;
+    }
+    install_operator(env).await
 }
 
 /// Validates the rendered chart strictly, because an install drops unknown fields with only a

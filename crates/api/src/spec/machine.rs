@@ -81,7 +81,8 @@ pub struct Machine {
     /// Pin QEMU's emulator thread to an additional dedicated CPU.
     #[serde(default)]
     pub isolate_emulator_thread: bool,
-    /// PriorityClass of the machine's launcher Pod.
+    /// PriorityClass of the machine's launcher Pod. Default for the control plane:
+    /// `guestcluster-control-plane`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub priority_class_name: Option<String>,

@@ -69,6 +69,8 @@ pub struct Observed {
     pub refused: Option<Refusal>,
     /// Errors of other writes that keep failing, by [`Action::id`](super::Action::id).
     pub rejections: BTreeMap<String, String>,
+    /// The management cluster has the default PriorityClass of control-plane VMs.
+    pub has_priority_class: bool,
     /// Zones with an eligible host.
     pub zones: BTreeSet<String>,
     /// Hosts being drained by a HostMaintenance, with its capacity policy and analysis.

@@ -142,7 +142,7 @@ fn informational(
     observed: &Observed,
     machine: &Machine,
     report: &Report,
-) -> [(&'static str, Option<Verdict>); 4] {
+) -> [(&'static str, Option<Verdict>); 5] {
     let vmi = machine.instance.as_ref();
     let running = vmi.filter(|_| report.bootstrapped.is_some());
     let eviction = report.eviction.as_ref().map(EvictionState::verdict);
@@ -151,6 +151,10 @@ fn informational(
     [
         (MIGRATABLE, running.map(diagnosis::migratable)),
         (HOST_LEFT, eviction),
+        (
+            "PriorityAssigned",
+            virtual_machine::preemptible(observed, machine),
+        ),
         ("ResourcePolicyApplied", policy),
         ("UserDataAvailable", user_data),
     ]

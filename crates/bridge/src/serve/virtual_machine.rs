@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use guestcluster_api::labels::{self, Role, TENANT, ZONE};
+use guestcluster_api::names::CONTROL_PLANE_PRIORITY_CLASS;
 use serde_json::{Map, Value, json};
 
 use super::condition::{Severity, Verdict};
-use super::observed::{Machine, Observed};
+use super::observed::{Infra, Machine, Observed};
 use crate::capi;
 
 /// The guest API port, on both the Service and the machines.
@@ -61,6 +62,9 @@ pub fn render(observed: &Observed, machine: &Machine, user_data: &str) -> Value 
     if machine.is_control_plane() {
         add_anti_affinity(body, observed, requires_anti_affinity(machine));
     }
+    if has_default_priority(observed, machine) && body["priorityClassName"].is_null() {
+        body["priorityClassName"] = json!(CONTROL_PLANE_PRIORITY_CLASS);
+    }
     if gets_our_probe(machine) {
         body["readinessProbe"] = api_server_probe();
     }
@@ -84,6 +88,30 @@ pub fn render(observed: &Observed, machine: &Machine, user_data: &str) -> Value 
         "metadata": metadata,
         "spec": spec,
     })
+}
+
+/// An external infrastructure cluster may lack the class, and would then reject the launcher Pod.
+fn has_default_priority(observed: &Observed, machine: &Machine) -> bool {
+    observed.has_priority_class && machine.is_control_plane() && machine.place == Infra::Here
+}
+
+/// Reports a control-plane VM without a PriorityClass.
+pub(super) fn preemptible(observed: &Observed, machine: &Machine) -> Option<Verdict> {
+    let vmi = machine
+        .instance
+        .as_ref()
+        .filter(|_| machine.is_control_plane())?;
+    let advice = match machine.place {
+        Infra::Here => observed
+            .has_priority_class
+            .then_some("roll out the control plane")?,
+        Infra::Elsewhere(_) | Infra::Unknown(_) => "set priorityClassName in a new template",
+    };
+    let message = format!("the VM has no PriorityClass and can be preempted: {advice}");
+    vmi.spec
+        .priority_class_name
+        .is_none()
+        .then(|| Verdict::fails("Preemptible", Severity::Warning, message))
 }
 
 /// Returns whether the machine must not share a host with another control-plane machine.

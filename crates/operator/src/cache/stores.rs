@@ -15,6 +15,7 @@ use guestcluster_shell::clock::monotonic;
 use guestcluster_shell::expectations::Expectations;
 use guestcluster_shell::store::{Store, Unreadable};
 use k8s_openapi::api::core::v1::{Namespace, PersistentVolumeClaim, Secret};
+use k8s_openapi::api::scheduling::v1::PriorityClass;
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::core::PartialObjectMeta;
 use kube::{Resource, ResourceExt};
@@ -56,6 +57,8 @@ pub struct Stores {
     pub host_pods: Store<HostPod>,
     /// Hosts.
     pub hosts: Store<HostNode>,
+    /// PriorityClasses.
+    pub priority_classes: Store<PartialObjectMeta<PriorityClass>>,
     /// Storage classes.
     pub storage_classes: Store<PartialObjectMeta<StorageClass>>,
     /// ServiceCIDRs (Kubernetes 1.33 and later).

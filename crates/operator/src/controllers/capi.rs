@@ -31,7 +31,9 @@ use guestcluster_shell::clock::{monotonic, now};
 use guestcluster_shell::expectations::Expectations;
 use guestcluster_shell::queue::{Queue, Requeue};
 use guestcluster_shell::store::Store;
+use k8s_openapi::api::scheduling::v1::PriorityClass;
 use k8s_openapi::jiff::Timestamp;
+use kube::core::PartialObjectMeta;
 use kube::core::object::HasStatus;
 use serde::Serialize;
 use tracing::{debug, info};
@@ -68,6 +70,7 @@ struct Context {
     local: Arc<InfraCluster>,
     external: ExternalClusters,
     hosts: Store<HostNode>,
+    priority_classes: Store<PartialObjectMeta<PriorityClass>>,
     maintenances: Store<HostMaintenance>,
     analyzer: Analyzer,
     /// Our writes that the stores may not reflect yet.

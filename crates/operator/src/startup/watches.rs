@@ -12,7 +12,7 @@
 //! | launcher Pod | partial, owned | owner, maintenances |
 //! | scheduled Pod | requests | N+1 analysis |
 //! | Node | partial | all clusters, maintenances, N+1 analysis |
-//! | StorageClass, StorageProfile, ServiceCIDR, KubeVirt, CDI | partial | all clusters |
+//! | StorageClass, PriorityClass, StorageProfile, ServiceCIDR, KubeVirt, CDI | partial | all clusters |
 //! | Namespace | metadata | clusters in it or using its images |
 
 mod triggers;
@@ -209,6 +209,7 @@ impl Builder<'_> {
             host_pods: self.host_pods(),
             hosts: self.hosts(),
             storage_classes: self.global(true),
+            priority_classes: self.global(true),
             service_ranges: self.global(installed.service_ranges),
             namespaces: self.add(Watch::new(self.all()), true, |triggers, namespace| {
                 triggers.namespace(namespace);

@@ -7,7 +7,7 @@ use super::preflight::cdi_ignores_checksums;
 use crate::action::{Blocker, CaKind};
 use crate::desired::Pool;
 use crate::observed::Disk;
-use crate::render;
+use crate::{priority, render};
 
 /// Returns why a new machine could not join. Checked before a machine is removed ahead of its
 /// replacement.
@@ -29,7 +29,11 @@ pub(crate) fn replacement(context: &Context<'_>, pool: &str) -> Option<String> {
     if observed.is_endpoint_down() && observed.has_workers() {
         return Some("the endpoint is unreachable".to_owned());
     }
-    Some(context.creation_blockers.get(pool)?.message.clone())
+    let blocker = context
+        .creation_blockers
+        .get(pool)
+        .map(|blocker| blocker.message.clone());
+    blocker.or_else(|| priority::missing_class(&observed.infra, context.desired.pool(pool)?))
 }
 
 /// Returns why no machine can be created in the pool.

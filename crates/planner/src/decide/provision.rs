@@ -16,7 +16,7 @@ use crate::context::{Context, count};
 use crate::desired::Pool;
 use crate::machines::{MachineView, Phase};
 use crate::observed::Probe;
-use crate::render;
+use crate::{priority, render};
 
 pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     let pools = context
@@ -199,6 +199,7 @@ fn create_machine(context: &Context<'_>, plan: &mut PlanBuilder, pool: &Pool, na
     let template_hash = disk.and_then(|disk| disk.template_hash.as_deref());
     let pool = with_existing_disks(context, pool, name);
     let vm = render::virtual_machine(desired, &pool, name, template_hash);
+    let vm = priority::protect(vm, &context.observed.infra, &pool);
     plan.push(Action::Create(vm));
 }
 

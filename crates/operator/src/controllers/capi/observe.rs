@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_api::labels;
+use guestcluster_api::names::CONTROL_PLANE_PRIORITY_CLASS;
 use guestcluster_bridge::capi as names;
 use guestcluster_bridge::serve::{
     self, Guest, Infra, Machine, Observed, RETRY_BACKOFF, Refusal, UserData,
@@ -69,6 +70,8 @@ impl Context {
             self.observe_endpoint(key, infra, &mut observed);
         }
         observed.infra = infra;
+        let class = NamespacedName::new("", CONTROL_PLANE_PRIORITY_CLASS);
+        observed.has_priority_class = self.priority_classes.get(&class).is_some();
         observed.rejections = state.failed_writes.rejections(monotonic());
         state.expire(|name| observed.machines.contains_key(name), monotonic());
         self.look_up(key, &mut observed, &mut state.lookups).await;

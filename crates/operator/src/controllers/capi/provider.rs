@@ -13,7 +13,9 @@ use guestcluster_shell::health::Health;
 use guestcluster_shell::queue::{Limits, Loop};
 use guestcluster_shell::shutdown::Shutdown;
 use guestcluster_shell::store::Store;
+use k8s_openapi::api::scheduling::v1::PriorityClass;
 use kube::Client;
+use kube::core::PartialObjectMeta;
 use tracing::{info, warn};
 
 use super::templates::discover_schemas;
@@ -35,6 +37,8 @@ const CRD_POLL_INTERVAL: Duration = Duration::from_secs(2);
 pub struct ProviderConfig {
     /// Client for the management cluster.
     pub client: Client,
+    /// PriorityClasses.
+    pub priority_classes: Store<PartialObjectMeta<PriorityClass>>,
     /// Hosts.
     pub hosts: Store<HostNode>,
     /// HostMaintenances.
@@ -106,6 +110,7 @@ pub async fn serve(config: ProviderConfig, health: &Health, shutdown: &Shutdown)
         local: Arc::new(local),
         external: ExternalClusters::new(config.secrets.clone(), writer.clone(), queues.clone()),
         hosts: config.hosts,
+        priority_classes: config.priority_classes,
         maintenances: config.maintenances,
         analyzer: config.forecast,
         states: ClusterStates::default(),
@@ -118,10 +123,9 @@ pub async fn serve(config: ProviderConfig, health: &Health, shutdown: &Shutdown)
         leader: config.leader,
     };
     let feeds = futures::future::join_all(watches.feeds);
-    let gates = watches.gates;
     let work = async {
         not_ready.set(Some("waiting for Cluster API caches to sync"));
-        wait_for_sync(&gates).await;
+        wait_for_sync(&watches.gates).await;
         not_ready.set(None);
         config.bridged.set_synced(Caches {
             stores: context.stores.clone(),

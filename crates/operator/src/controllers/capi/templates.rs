@@ -171,6 +171,7 @@ mod tests {
             client: client.clone(),
             hosts: Watch::new(Api::all(client.clone())).split().0,
             maintenances: Watch::new(Api::all(client.clone())).split().0,
+            priority_classes: Watch::new(Api::all(client.clone())).split().0,
             bridged: CapiMachines::new(true),
             forecast: Analyzer::default(),
             secrets: SecretReader::new(client.clone(), writer.clone()),

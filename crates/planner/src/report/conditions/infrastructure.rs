@@ -40,6 +40,14 @@ pub(super) fn accepted(facts: &Facts<'_>) -> Verdict {
 }
 
 pub(super) fn placement(facts: &Facts<'_>) -> Verdict {
+    let (status, reason, message) = host_spread(facts);
+    match crate::priority::warning(facts.observed) {
+        Some(warning) => (status, reason, format!("{message}. {warning}")),
+        None => (status, reason, message),
+    }
+}
+
+fn host_spread(facts: &Facts<'_>) -> Verdict {
     if let Some(verdict) = blocked_by(facts, &[Reason::TooFewHosts]) {
         return verdict;
     }

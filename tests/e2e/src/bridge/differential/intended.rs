@@ -135,6 +135,11 @@ pub(super) const INTENDED: &[Intended] = &[
     ),
     differs(
         "VirtualMachine",
+        "spec.template.spec.priorityClassName",
+        "other workloads cannot preempt a control-plane VM",
+    ),
+    differs(
+        "VirtualMachine",
         "spec.template.spec.readinessProbe",
         "a control-plane VM gets traffic only once its API server listens",
     ),

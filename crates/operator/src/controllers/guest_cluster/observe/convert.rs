@@ -127,6 +127,7 @@ pub(super) fn to_vmi(object: &VirtualMachineInstance, launcher: Option<&Launcher
         } else {
             unscheduled.or_else(|| launcher.and_then(unschedulable))
         },
+        priority_class: object.spec.priority_class_name.clone(),
         migratable: migration::migratable(&status.conditions),
         evicted_since: migration::evicted_since(&status.conditions),
         phase: status.phase.unwrap_or_default(),

@@ -47,6 +47,14 @@ pub(super) fn infra(stores: &Stores, settings: &Settings, scope: &Scope<'_>) -> 
             found.or_else(|| kubevirt.status.as_ref()?.observed_kube_virt_version.clone())
         }),
         storage_classes: classes.iter().map(|class| class.name_any()).collect(),
+        priority_classes: Some(
+            stores
+                .priority_classes
+                .all()
+                .iter()
+                .map(|class| class.name_any())
+                .collect(),
+        ),
         default_storage_class: default_class(&classes),
         storage_profiles: storage_profiles(stores),
         cdi: stores.cdis.fold(None, |found, cdi| {
