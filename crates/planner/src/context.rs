@@ -8,6 +8,7 @@ pub mod endpoint;
 pub(crate) mod eviction;
 pub(crate) mod preflight;
 pub(crate) mod quorum;
+pub(crate) mod quota;
 pub(crate) mod rollout;
 
 use std::collections::BTreeMap;

@@ -13,6 +13,7 @@ pub use guestcluster_capacity::{Allocation, Host, Quantity, Usage};
 pub use guestcluster_placement::{
     SelectorKey, SelectorOperator, SelectorRequirement, VolumeAffinity,
 };
+use k8s_openapi::api::core::v1::ResourceQuota;
 use k8s_openapi::jiff::Timestamp;
 
 use crate::cidr::Cidr;
@@ -172,6 +173,8 @@ pub struct Infra {
     pub priority_classes: Option<BTreeSet<String>>,
     /// The default StorageClass.
     pub default_storage_class: Option<String>,
+    /// ResourceQuotas of the namespace, by name.
+    pub quotas: BTreeMap<String, ResourceQuota>,
     /// All hosts.
     pub hosts: Vec<Host>,
     /// Resource requests of all Pods, by host.

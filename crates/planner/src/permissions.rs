@@ -183,6 +183,12 @@ pub const RULES: &[Rule] = &[
         WATCH,
         "check that PriorityClasses exist",
     ),
+    rule(
+        "",
+        &["resourcequotas"],
+        WATCH,
+        "check that a surge or a live migration fits",
+    ),
     rule("", &["namespaces"], WATCH, "read namespace labels"),
     rule(
         "storage.k8s.io",

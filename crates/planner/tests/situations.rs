@@ -25,6 +25,8 @@ mod preflight;
 mod priority;
 #[path = "situations/provisioning.rs"]
 mod provisioning;
+#[path = "situations/quota.rs"]
+mod quota;
 #[path = "situations/rejections.rs"]
 mod rejections;
 #[path = "situations/replacement.rs"]

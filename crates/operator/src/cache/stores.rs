@@ -14,7 +14,7 @@ use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::monotonic;
 use guestcluster_shell::expectations::Expectations;
 use guestcluster_shell::store::{Store, Unreadable};
-use k8s_openapi::api::core::v1::{Namespace, PersistentVolumeClaim, Secret};
+use k8s_openapi::api::core::v1::{Namespace, PersistentVolumeClaim, ResourceQuota, Secret};
 use k8s_openapi::api::scheduling::v1::PriorityClass;
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::core::PartialObjectMeta;
@@ -59,6 +59,8 @@ pub struct Stores {
     pub hosts: Store<HostNode>,
     /// PriorityClasses.
     pub priority_classes: Store<PartialObjectMeta<PriorityClass>>,
+    /// ResourceQuotas.
+    pub quotas: Store<ResourceQuota>,
     /// Storage classes.
     pub storage_classes: Store<PartialObjectMeta<StorageClass>>,
     /// ServiceCIDRs (Kubernetes 1.33 and later).

@@ -13,6 +13,7 @@
 //! | scheduled Pod | requests | N+1 analysis |
 //! | Node | partial | all clusters, maintenances, N+1 analysis |
 //! | StorageClass, PriorityClass, StorageProfile, ServiceCIDR, KubeVirt, CDI | partial | all clusters |
+//! | ResourceQuota | spec and status | clusters in its namespace |
 //! | Namespace | metadata | clusters in it or using its images |
 
 mod triggers;
@@ -209,6 +210,7 @@ impl Builder<'_> {
             host_pods: self.host_pods(),
             hosts: self.hosts(),
             storage_classes: self.global(true),
+            quotas: self.add(Watch::new(self.all()).slim(slim), true, Triggers::quota),
             priority_classes: self.global(true),
             service_ranges: self.global(installed.service_ranges),
             namespaces: self.add(Watch::new(self.all()), true, |triggers, namespace| {

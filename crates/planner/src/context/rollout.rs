@@ -8,7 +8,7 @@ use guestcluster_api::names;
 use guestcluster_placement::Rollout;
 
 use super::preflight::{host_refusals, parse_version};
-use super::{Context, blockers, capacity, endpoint, eviction};
+use super::{Context, blockers, capacity, endpoint, eviction, quota};
 use crate::desired::Pool;
 use crate::disruption::DisruptionReason;
 use crate::machines::MachineView;
@@ -163,18 +163,33 @@ fn choose_strategy(
         return "waiting for a missing machine to be created".to_owned();
     }
     let fit = capacity::fit(context, pool, &context.observed.infra.hosts, &outdated.name);
+    let admitted = quota::surge(context, pool, max_surge);
+    let exceeded = admitted.clone().err();
+    if exceeded.is_some() && quota::is_being_released(context) {
+        return "waiting for a removed machine to free its ResourceQuota".to_owned();
+    }
+    let too_large = quota::replacement_shortfall(&context.observed.infra, pool, &outdated.name);
+    if let Some(cause) = too_large {
+        (target.deletes_first, target.is_stuck) = (false, true);
+        return format!("the rollout is blocked because {cause}. Raise the quota");
+    }
+    let lacks_only_quota = exceeded.is_some() && matches!(fit, Rollout::Surge { .. });
     let surge_blocker = match &fit {
         _ if max_surge == 0 => Some("maxSurge is 0".to_owned()),
-        Rollout::Surge { .. } => capacity::surge_blocker(context, pool),
+        Rollout::Surge { .. } => exceeded.or_else(|| capacity::surge_blocker(context, pool)),
         Rollout::DeleteFirst { .. } | Rollout::Neither { .. } => Some(fit.to_string()),
     };
     let Some(cause) = surge_blocker else {
-        target.surge = max_surge;
+        target.surge = admitted.unwrap_or_default();
         return SURGE.to_owned();
     };
     let fits_in_place = !matches!(fit, Rollout::Neither { .. });
     let advice = match pool.role {
         _ if !fits_in_place => "Add a host",
+        Role::ControlPlane if target.replicas < 2 && lacks_only_quota => "Raise the quota",
+        Role::Worker if target.max_unavailable == 0 && lacks_only_quota => {
+            "Set rollout.maxUnavailable to 1, or raise the quota"
+        }
         Role::ControlPlane if target.replicas < 2 => {
             "A single control-plane machine needs surge: add a host temporarily"
         }

@@ -10,6 +10,7 @@ use guestcluster_foreign::core::{HostNode, LauncherPod};
 use guestcluster_planner::maintenance;
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::store::Store;
+use k8s_openapi::api::core::v1::ResourceQuota;
 use kube::{Resource, ResourceExt};
 
 use super::Queues;
@@ -102,6 +103,10 @@ impl Triggers {
         for cluster in self.keys(|cluster| cluster.spec.image.namespace() == Some(&name)) {
             self.queues.clusters.add(cluster);
         }
+    }
+
+    pub(super) fn quota(&self, quota: &ResourceQuota) {
+        self.clusters_in(quota.metadata.namespace.as_deref().unwrap_or_default());
     }
 
     pub(super) fn all_clusters(&self) {

@@ -13,7 +13,7 @@ use k8s_openapi::jiff::SignedDuration;
 
 use super::{Wait, traffic};
 use crate::action::{Action, Kind};
-use crate::context::{Context, capacity};
+use crate::context::{Context, capacity, quota};
 use crate::decide::PlanBuilder;
 use crate::desired::Pool;
 use crate::machines::MachineView;
@@ -70,7 +70,8 @@ fn start(
     };
     let is_migratable = vmi.migratable == Migratable::Yes && !pod.migration_ruled_out;
     let fit = || capacity::fit_elsewhere(context, machine);
-    if !is_migratable || !matches!(fit(), Some(Rollout::Surge { .. })) {
+    let shortfall = quota::migration_shortfall(&context.observed.infra, pool, &machine.name);
+    if !is_migratable || shortfall.is_some() || !matches!(fit(), Some(Rollout::Surge { .. })) {
         return Ok(());
     }
     traffic::withdraw(context, plan, machine)?;

@@ -9,8 +9,8 @@ use guestcluster_api::spec::Profile;
 
 use super::{Facts, Verdict, blocked_by, capacity, devices, no, unknown, yes};
 use crate::action::CaKind;
-use crate::context::endpoint;
 use crate::context::preflight::{host_refusals, preflight_error, preflight_warning};
+use crate::context::{endpoint, quota};
 use crate::decide::MIGRATION_TIMEOUT;
 use crate::desired::Pool;
 use crate::machines::MachineView;
@@ -141,10 +141,31 @@ pub(super) fn live_migratable(facts: &Facts<'_>) -> Verdict {
     }
     if reported().any(|(_, migratable)| *migratable == Migratable::Yes) {
         return bandwidth_too_low(facts)
+            .or_else(|| quota_too_low(facts))
             .unwrap_or_else(|| yes(Reason::Migratable, migratable_message(facts)));
     }
     let message = "No VMI has reported whether it can live-migrate yet";
     unknown(Reason::Pending, message)
+}
+
+/// Reports a machine whose second launcher Pod would exceed a ResourceQuota.
+fn quota_too_low(facts: &Facts<'_>) -> Option<Verdict> {
+    let infra = &facts.observed.infra;
+    // A migration in progress uses the spare quota itself.
+    if infra.quotas.is_empty() || infra.holdings.len() > facts.observed.instances.len() {
+        return None;
+    }
+    facts.machines.iter().find_map(|(name, machine)| {
+        let pool = facts
+            .desired
+            .pool(&machine.pool)
+            .filter(|pool| !pool.has_devices())?;
+        let cause = quota::migration_shortfall(infra, pool, name)?;
+        let message = format!(
+            "{name} cannot live-migrate ({cause}), so a host drain restarts it: raise the quota"
+        );
+        Some(no(Reason::NotMigratable, message))
+    })
 }
 
 /// Reports a pool whose migrations would time out at the configured bandwidth.

@@ -9,6 +9,7 @@ use guestcluster_planner::desired::Settings;
 use guestcluster_planner::maintenance;
 use guestcluster_planner::observed::Infra;
 use guestcluster_shell::NamespacedName;
+use k8s_openapi::api::core::v1::ResourceQuota;
 use kube::{Resource, ResourceExt};
 
 use super::Scope;
@@ -55,6 +56,7 @@ pub(super) fn infra(stores: &Stores, settings: &Settings, scope: &Scope<'_>) -> 
                 .map(|class| class.name_any())
                 .collect(),
         ),
+        quotas: quotas(stores, &key.namespace),
         default_storage_class: default_class(&classes),
         storage_profiles: storage_profiles(stores),
         cdi: stores.cdis.fold(None, |found, cdi| {
@@ -65,6 +67,15 @@ pub(super) fn infra(stores: &Stores, settings: &Settings, scope: &Scope<'_>) -> 
         emptied: maintenance::draining_hosts(stores.maintenances.all().iter().map(AsRef::as_ref)),
         holdings: allocations(stores, key, uid),
     }
+}
+
+fn quotas(stores: &Stores, namespace: &str) -> BTreeMap<String, ResourceQuota> {
+    stores.quotas.fold(BTreeMap::new(), |mut all, quota| {
+        if quota.metadata.namespace.as_deref() == Some(namespace) {
+            all.insert(quota.name_any(), ResourceQuota::clone(quota));
+        }
+        all
+    })
 }
 
 fn is_true(map: &BTreeMap<String, String>, key: &str) -> bool {
