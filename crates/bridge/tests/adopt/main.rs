@@ -93,6 +93,26 @@ fn accepts_flags_naming_kubeadm_files() {
 }
 
 #[test]
+fn recognises_reachable_ipv6_endpoint() {
+    for (host, is_refused) in [
+        ("2001:db8::7", false),
+        ("2001:DB8:0::7", false),
+        ("2001:db8::8", true),
+    ] {
+        let mut observed = healthy_cluster();
+        first(&mut observed, Kind::Cluster)["spec"]["controlPlaneEndpoint"]["host"] = json!(host);
+        "[2001:db8::7]:6443".clone_into(&mut fixture::guest_mut(&mut observed).server);
+        let errors = adopt(&observed).verdict.reasons;
+        assert_eq!(
+            reasons(&errors).contains(&Reason::Endpoint),
+            is_refused,
+            "{}",
+            format_findings(&errors)
+        );
+    }
+}
+
+#[test]
 fn warns_about_shared_namespace() {
     let mut observed = healthy_cluster();
     all(&mut observed, Kind::Cluster).push(json!({ "metadata": { "name": "dev" } }));

@@ -38,16 +38,29 @@ pub(super) fn check(input: &Input<'_>, verdict: &mut Verdict) {
     address(input, service, &host, port, verdict);
 }
 
+/// Formats `host:port`, with an IPv6 address in brackets and in its canonical form.
+fn authority(host: &str, port: impl std::fmt::Display) -> String {
+    match host.trim_matches(['[', ']']).parse() {
+        Ok(IpAddr::V6(address)) => format!("[{address}]:{port}"),
+        Ok(IpAddr::V4(_)) | Err(_) => format!("{host}:{port}"),
+    }
+}
+
 /// A recreated Service has a new address. A user-managed endpoint in front of it is fine if the
 /// guest is reachable there.
 fn address(input: &Input<'_>, service: &Value, host: &str, port: i32, verdict: &mut Verdict) {
-    if addresses(service).iter().any(|address| address == host) {
+    let endpoint = authority(host, port);
+    if addresses(service)
+        .iter()
+        .any(|address| authority(address, port) == endpoint)
+    {
         return;
     }
     let probed = input.observed.guest.known();
-    let is_reachable = probed.is_some_and(|guest| guest.server == format!("{host}:{port}"));
+    let probed = probed.and_then(|guest| guest.server.rsplit_once(':'));
+    let is_reachable = probed.is_some_and(|(host, port)| authority(host, port) == endpoint);
     let problem = format!(
-        "endpoint {host}:{port} is not among its addresses ({})",
+        "endpoint {endpoint} is not among its addresses ({})",
         addresses(service).join(", ")
     );
     let (reason, remedy) = if host.parse::<IpAddr>().is_ok() && !is_reachable {
