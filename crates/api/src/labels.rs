@@ -5,7 +5,7 @@ pub const GROUP: &str = "guestcluster.dev";
 
 /// Name of the GuestCluster that an object belongs to.
 pub const CLUSTER: &str = "guestcluster.dev/cluster";
-/// UID of the GuestCluster, which distinguishes clusters with the same name.
+/// UID of the GuestCluster that created the guest, which distinguishes guests with the same name.
 pub const CLUSTER_UID: &str = "guestcluster.dev/cluster-uid";
 /// Namespace of the GuestCluster, on cluster-scoped objects.
 pub const NAMESPACE: &str = "guestcluster.dev/namespace";
@@ -87,6 +87,8 @@ pub mod secret_purpose {
 pub const TOKEN_ID: &str = "guestcluster.dev/token-id";
 /// Annotation on kubeconfig and user-data Secrets: the API endpoint (`host:port`) they point to.
 pub const SERVER: &str = "guestcluster.dev/server";
+/// Annotation on the CA Secret of an orphaned guest: its immutable spec fields, as JSON.
+pub const IMMUTABLE_SPEC: &str = "guestcluster.dev/immutable-spec";
 /// Annotation on a kubeconfig Secret: when to renew it (RFC 3339).
 pub const RENEW_AT: &str = "guestcluster.dev/renew-at";
 /// Annotation on a user-data Secret: `true` once keys and tokens have been removed.

@@ -16,6 +16,14 @@ pub struct GuestClusterStatus {
     #[serde(default)]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".to_string()]))]
     pub conditions: Vec<Condition>,
+    /// UID of the earlier GuestCluster whose machines this one took back. The label
+    /// `guestcluster.dev/cluster-uid` keeps this value.
+    #[serde(
+        default,
+        rename = "originalUID",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub original_uid: Option<String>,
     /// `host:port` of the guest's API.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub endpoint: Option<String>,

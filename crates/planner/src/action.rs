@@ -242,6 +242,17 @@ pub enum Action {
     RemoveFinalizer,
     /// Record each pool's highest ordinal in status before creating objects with that name.
     RecordOrdinals(BTreeMap<String, u32>),
+    /// Record in status that the objects labelled with this UID belong to the GuestCluster.
+    RecordTakeBack(String),
+    /// Make the GuestCluster the controller of an object that has none.
+    SetOwner(VersionedRef),
+    /// Set annotations on an object. Only its UID is a precondition.
+    Annotate {
+        /// The object.
+        object: VersionedRef,
+        /// The annotations to set.
+        annotations: BTreeMap<&'static str, String>,
+    },
     /// Create a CA Secret. An existing Secret is never overwritten.
     MintAuthority {
         /// The CA to generate.

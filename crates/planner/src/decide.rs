@@ -7,6 +7,7 @@ mod disruption;
 mod join;
 mod kubeadm;
 mod migration_policy;
+mod ownership;
 mod prerequisites;
 mod provision;
 mod scale;
@@ -51,6 +52,7 @@ type Step = fn(&Context<'_>, &mut PlanBuilder) -> Flow;
 /// - `pause` is first because it forbids all writes.
 /// - `deletion` precedes everything that creates objects.
 /// - `finalizer` precedes the first object, so that nothing leaks.
+/// - `ownership` decides which objects are the cluster's, before any is created.
 /// - `addresses` and `join` maintain existing machines and must not wait for what new ones need.
 /// - `disruption` precedes `preflight` because host drains wait for it. It checks the pool's
 ///   replacement blocker instead.
@@ -62,6 +64,7 @@ const STEPS: &[Step] = &[
     pause,
     deletion::step,
     finalizer,
+    ownership::step,
     addresses::step,
     join::step,
     disruption::step,
@@ -173,8 +176,8 @@ impl PlanBuilder {
             return false;
         };
         let message = format!(
-            "The name {name} is taken by {owner}, which does not belong to this cluster: delete \
-             or rename it"
+            "The name {name} is taken by {owner}, which does not belong to this cluster: give the \
+             GuestCluster another name or namespace, unless that object is being deleted"
         );
         self.block_on_user(Reason::NameTaken, message);
         true

@@ -98,8 +98,12 @@ pub struct Identity {
     pub name: String,
     /// Namespace.
     pub namespace: String,
-    /// UID.
+    /// The UID in labels and selectors. It survives a take-back, because VM templates contain it.
     pub uid: String,
+    /// `metadata.uid`, if this GuestCluster took back the guest of an earlier one.
+    pub taken_back_by: Option<String>,
+    /// Has the garbage collector's `orphan` finalizer.
+    pub orphaning: bool,
     /// `metadata.generation`.
     pub generation: i64,
     /// Being deleted.
@@ -147,7 +151,7 @@ impl Desired {
         });
         validation::check(spec, &mut errors);
         let pools = pool::pools(spec, &mut errors);
-        let identity = identity(cluster);
+        let identity = Identity::of(cluster);
         if identity.name.len() > names::MAX_CLUSTER || identity.name.contains('.') {
             errors.push(format!(
                 "metadata.name: {:?} cannot be used in hostnames: use at most {} characters and no dots",
@@ -234,19 +238,33 @@ impl Desired {
     }
 }
 
-fn identity(cluster: &GuestCluster) -> Identity {
-    let meta = &cluster.metadata;
-    Identity {
-        name: meta.name.clone().unwrap_or_default(),
-        namespace: meta.namespace.clone().unwrap_or_default(),
-        uid: meta.uid.clone().unwrap_or_default(),
-        generation: meta.generation.unwrap_or_default(),
-        deleting: meta.deletion_timestamp.is_some(),
-        finalizer: meta
-            .finalizers
-            .iter()
-            .flatten()
-            .any(|f| f == labels::FINALIZER),
-        created: meta.creation_timestamp.as_ref().map(|time| time.0),
+impl Identity {
+    /// Reads the identity of a GuestCluster.
+    pub fn of(cluster: &GuestCluster) -> Self {
+        let meta = &cluster.metadata;
+        let original = cluster
+            .status
+            .as_ref()
+            .and_then(|status| status.original_uid.as_ref());
+        Self {
+            name: meta.name.clone().unwrap_or_default(),
+            namespace: meta.namespace.clone().unwrap_or_default(),
+            uid: original.or(meta.uid.as_ref()).cloned().unwrap_or_default(),
+            taken_back_by: original.and(meta.uid.clone()),
+            orphaning: meta.finalizers.iter().flatten().any(|f| f == "orphan"),
+            generation: meta.generation.unwrap_or_default(),
+            deleting: meta.deletion_timestamp.is_some(),
+            finalizer: meta
+                .finalizers
+                .iter()
+                .flatten()
+                .any(|f| f == labels::FINALIZER),
+            created: meta.creation_timestamp.as_ref().map(|time| time.0),
+        }
+    }
+
+    /// Returns `metadata.uid`, for owner references.
+    pub fn owner_uid(&self) -> &str {
+        self.taken_back_by.as_deref().unwrap_or(&self.uid)
     }
 }

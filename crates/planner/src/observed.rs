@@ -74,6 +74,11 @@ pub struct Observed {
     pub migrations: BTreeMap<String, Migration>,
     /// MigrationPolicies of this cluster, by name. `None` if the CRD is not installed.
     pub migration_policies: Option<BTreeMap<String, MigrationPolicy>>,
+    /// Whether the CA Secrets have lost their owner, read past the cache. Probed only during
+    /// deletion, and only if one of them exists.
+    pub orphaned: Probe<bool>,
+    /// A guest of the same name that an earlier GuestCluster left behind.
+    pub predecessor: Option<Predecessor>,
     /// Name conflicts: each needed name, with the foreign object that has it.
     pub taken: BTreeMap<String, String>,
     /// Errors of writes that keep failing, by [`Action::id`](crate::Action::id).
@@ -141,6 +146,15 @@ impl Observed {
     }
 }
 
+/// An orphaned or restored guest, identified by its CA Secrets.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Predecessor {
+    /// The UID in its labels.
+    pub uid: String,
+    /// Its immutable spec fields as JSON, if they were recorded.
+    pub immutable_spec: Option<String>,
+}
+
 /// The serving certificate of a machine's API server.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Certificate {
@@ -201,6 +215,8 @@ pub struct Meta {
     pub machine: Option<String>,
     /// Value of the pool label, on objects of one machine.
     pub pool: Option<String>,
+    /// It has no controller in its owner references.
+    pub ownerless: bool,
     /// Its machine was adopted from Cluster API.
     pub adopted: bool,
 }

@@ -66,7 +66,7 @@ pub const RULES: &[Rule] = &[
     rule(
         "kubevirt.io",
         &["virtualmachines"],
-        &["get", "list", "watch", "create", "delete"],
+        &["get", "list", "watch", "create", "patch", "delete"],
         "manage VMs",
     ),
     rule(
@@ -138,8 +138,8 @@ pub const RULES: &[Rule] = &[
     rule(
         "rbac.authorization.k8s.io",
         &["roles"],
-        &["get", "create"],
-        "create the Role that lets a tenant read its kubeconfig",
+        &["get", "create", "patch", "delete"],
+        "manage the Role that lets a tenant read its kubeconfig",
     ),
     rule(
         "",

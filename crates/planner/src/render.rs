@@ -77,7 +77,7 @@ pub fn owner(identity: &Identity) -> Value {
         "apiVersion": "guestcluster.dev/v1alpha1",
         "kind": "GuestCluster",
         "name": identity.name,
-        "uid": identity.uid,
+        "uid": identity.owner_uid(),
         "controller": true,
         "blockOwnerDeletion": true,
     })

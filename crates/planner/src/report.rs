@@ -48,6 +48,7 @@ pub fn status(
     let mut status = GuestClusterStatus {
         observed_generation: Some(desired.identity.generation),
         conditions: Vec::new(),
+        original_uid: original_uid(plan, previous),
         endpoint: endpoint::in_use(desired, observed, previous, &machines)
             .as_ref()
             .map(endpoint::server),
@@ -68,6 +69,14 @@ pub fn status(
     };
     status.conditions = conditions::conditions(&facts, &previous.conditions, now);
     status
+}
+
+fn original_uid(plan: &Plan, previous: &GuestClusterStatus) -> Option<String> {
+    let planned = plan.actions.iter().find_map(|action| match action {
+        Action::RecordTakeBack(uid) => Some(uid),
+        _ => None,
+    });
+    planned.or(previous.original_uid.as_ref()).cloned()
 }
 
 /// Returns the status of a cluster with an invalid spec. Only the conditions change.

@@ -19,6 +19,8 @@ mod images;
 mod infrastructure;
 #[path = "situations/migration_policy.rs"]
 mod migration_policy;
+#[path = "situations/orphaning.rs"]
+mod orphaning;
 #[path = "situations/preflight.rs"]
 mod preflight;
 #[path = "situations/priority.rs"]

@@ -341,7 +341,7 @@ fn describe_owner<K: Resource>(object: &K) -> String {
         .iter()
         .find(|owner| owner.controller == Some(true))
         .map_or_else(
-            || "nobody".to_owned(),
+            || "an object without an owner".to_owned(),
             |owner| format!("{} {}", owner.kind, owner.name),
         )
 }

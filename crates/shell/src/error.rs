@@ -121,11 +121,11 @@ pub enum Error {
         call: String,
     },
     /// The name is taken by an object that is not ours.
-    #[error("cannot {call}: an object of that name exists and belongs to {owner}")]
+    #[error("cannot {call}: the name is taken by {owner}")]
     Taken {
         /// The operation.
         call: String,
-        /// The controller of the existing object, or `nobody`.
+        /// Describes the controller of the existing object.
         owner: String,
     },
     /// The manifest or patch is malformed.

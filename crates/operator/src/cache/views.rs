@@ -57,11 +57,17 @@ pub struct SlimServiceCidrSpec {
     pub cidrs: Vec<String>,
 }
 
-/// Strips metadata to our own keys and the delete preconditions, to save memory.
+/// Strips metadata to our own keys, the controller and the delete preconditions, to save memory.
 pub fn slim<K: Resource>(object: &mut K) {
     let ours = |key: &String, _: &mut String| key.starts_with(labels::GROUP);
     let meta = object.meta_mut();
-    meta.owner_references = None;
+    let is_managed = meta
+        .labels
+        .as_ref()
+        .is_some_and(|all| all.contains_key(labels::CLUSTER));
+    let mut owners = meta.owner_references.take().into_iter().flatten();
+    let controller = owners.find(|owner| is_managed && owner.controller == Some(true));
+    meta.owner_references = controller.map(|owner| vec![owner]);
     meta.finalizers = None;
     meta.generate_name = None;
     for map in [&mut meta.labels, &mut meta.annotations]

@@ -18,7 +18,7 @@ mod status;
 use std::time::Duration;
 
 use guestcluster_api::{GuestCluster, GuestClusterStatus};
-use guestcluster_planner::desired::Settings;
+use guestcluster_planner::desired::{Identity, Settings};
 use guestcluster_planner::{Desired, Observed, Plan, plan, plan_for_invalid_spec, report};
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::apply::Writer;
@@ -111,11 +111,11 @@ impl Context {
         if is_behind(&self.ledger, key) {
             return Ok(Requeue::After(STALE_CACHE_RETRY));
         }
-        let uid = cluster.metadata.uid.as_deref();
-        if let Some(reason) = self.stores.unreadable(uid.unwrap_or_default()) {
+        let uid = Identity::of(&cluster).uid;
+        if let Some(reason) = self.stores.unreadable(&uid) {
             return Err(Error::Unreadable(reason));
         }
-        if self.delete_orphans(key, uid).await? {
+        if self.delete_orphans(key, Some(&uid)).await? {
             return Ok(Requeue::After(STALE_CACHE_RETRY));
         }
         let mut state = self.memories.take(key);

@@ -7,6 +7,9 @@ impl Action {
     pub const fn kind(&self) -> &'static str {
         match self {
             Self::AddFinalizer => "AddFinalizer",
+            Self::RecordTakeBack(_) => "RecordTakeBack",
+            Self::SetOwner(_) => "SetOwner",
+            Self::Annotate { .. } => "Annotate",
             Self::RemoveFinalizer => "RemoveFinalizer",
             Self::RecordOrdinals(_) => "RecordOrdinals",
             Self::MintAuthority { .. } => "MintAuthority",
@@ -96,6 +99,9 @@ impl Action {
             Self::Evict { .. } => done("Requested eviction of"),
             Self::RemoveEtcdMember { .. } => done("Removed"),
             Self::RetainDisk { .. } => done("Retained"),
+            Self::RecordTakeBack(_) => done("Took back the"),
+            Self::SetOwner(_) => done("Set the owner of"),
+            Self::Annotate { .. } => done("Annotated"),
         }
     }
 
@@ -111,6 +117,7 @@ impl Action {
             Self::Create(object) | Self::Apply(object) => {
                 format!("{} {}", object.kind.name(), object.name)
             }
+            Self::RecordTakeBack(uid) => format!("objects of GuestCluster UID {uid}"),
             Self::WriteUserData(data) => format!("user-data of {}", data.machine),
             Self::ScrubUserData { machine, .. } => format!("user-data of {machine}"),
             Self::ExtendToken { token } | Self::DeleteToken { token } => {
@@ -141,7 +148,10 @@ impl Action {
             },
             Self::Evict { node, pods } => format!("{} Pods on guest Node {node}", pods.len()),
             Self::RemoveEtcdMember { id, machine } => format!("etcd member {id:x} of {machine}"),
-            Self::Delete { object, .. } | Self::RetainDisk { object, .. } => {
+            Self::Delete { object, .. }
+            | Self::RetainDisk { object, .. }
+            | Self::SetOwner(object)
+            | Self::Annotate { object, .. } => {
                 format!("{} {}", object.kind.name(), object.name)
             }
         }

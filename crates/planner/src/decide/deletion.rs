@@ -3,7 +3,7 @@
 use guestcluster_api::Reason;
 use guestcluster_api::spec::DiskPolicy;
 
-use super::{Flow, PlanBuilder, addresses, storage};
+use super::{Flow, PlanBuilder, addresses, ownership, storage};
 use crate::action::{Action, Kind, VersionedRef};
 use crate::context::Context;
 use crate::desired::Desired;
@@ -26,7 +26,16 @@ pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
         addresses::step(context, plan);
         return Flow::Stop;
     }
-    remove(context, plan);
+    match ownership::is_orphaning(context) {
+        Ok(true) => ownership::release(context, plan),
+        Ok(false) => remove(context, plan),
+        Err(error) => {
+            let message =
+                format!("Cannot check whether the deletion uses --cascade=orphan: {error}");
+            plan.block(Reason::Pending, message);
+            plan.requeue_at(context.in_seconds(5), "owner references");
+        }
+    }
     Flow::Stop
 }
 

@@ -267,7 +267,10 @@ fn deleting(facts: &Facts<'_>) -> Verdict {
     if !facts.desired.identity.deleting {
         return no(Reason::NotDeleting, "The cluster is not being deleted");
     }
-    if let Some(verdict) = blocked_by(facts, &[Reason::Protected, Reason::PausedByUser]) {
+    if let Some(verdict) = blocked_by(
+        facts,
+        &[Reason::Protected, Reason::PausedByUser, Reason::Pending],
+    ) {
         return verdict;
     }
     let remaining = crate::decide::remaining_objects(facts.desired, facts.observed);

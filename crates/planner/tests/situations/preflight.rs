@@ -75,7 +75,7 @@ fn reports_name_conflict() {
     until_planned(&mut world, |action| {
         matches!(action, Action::WriteUserData(_))
     });
-    world.take_name("prod-general-1", "VirtualMachine prod-general-1 of nobody");
+    world.take_name("prod-general-1", "an object without an owner");
     world.reconcile(ReconcileFault::None);
     assert_plan!("name_taken", world);
 }

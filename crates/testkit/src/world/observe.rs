@@ -57,6 +57,8 @@ impl World {
                 .then(|| objects.migration_policies.clone()),
             image_shared: self.image_shared,
             stale_images: BTreeMap::new(),
+            orphaned: Probe::NotAsked,
+            predecessor: None,
             damaged_secrets: self.damaged.clone(),
             taken: self.taken.clone(),
             init_unfinished: probed && !self.guest.complete,

@@ -102,6 +102,7 @@ impl World {
             Action::AddFinalizer
             | Action::RemoveFinalizer
             | Action::RecordOrdinals(_)
+            | Action::RecordTakeBack(_)
             | Action::RecordDeparture { .. } => {
                 self.act_on_cluster(action, status);
             }
@@ -113,6 +114,9 @@ impl World {
                 endpoint,
                 former: previous,
             } => return self.issue_kubeconfig(metadata, previous.as_ref(), endpoint),
+            Action::SetOwner(object) | Action::Annotate { object, .. } => {
+                self.touch(object.kind, &object.name);
+            }
             Action::Create(object) => self.create(object),
             Action::Apply(object) => self.apply(object),
             Action::WriteUserData(config) => return self.write_user_data(config),

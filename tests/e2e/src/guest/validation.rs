@@ -348,7 +348,7 @@ async fn name_conflict(env: &TestEnv) -> anyhow::Result<()> {
     let secret = secret.to_string();
     env.kubectl_with(&["apply", "-f", "-"], &secret).await?;
     cluster.apply(1, &json!({})).await?;
-    let expected = ["taken-ca is taken by", "delete or rename it"];
+    let expected = ["taken-ca is taken by", "another name or namespace"];
     cluster
         .wait_for_message("Stalled", "True", "NameTaken", &expected)
         .await?;

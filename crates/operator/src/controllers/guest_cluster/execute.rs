@@ -3,6 +3,7 @@
 mod credentials;
 mod disruption;
 mod machine_config;
+mod metadata;
 mod objects;
 #[cfg(test)]
 mod tests;
@@ -162,7 +163,9 @@ impl Context {
         match action {
             Action::AddFinalizer => self.add_finalizer(run).await,
             Action::RemoveFinalizer => self.remove_finalizer(run).await,
-            Action::RecordOrdinals(_) | Action::RecordDeparture { .. } => {
+            Action::RecordTakeBack(_)
+            | Action::RecordOrdinals(_)
+            | Action::RecordDeparture { .. } => {
                 self.write_status(run.scope, run.status, state).await
             }
             Action::SetServing { pod, out_since, .. } => {
@@ -182,6 +185,11 @@ impl Context {
                 self.issue_kubeconfig(run, endpoint, previous.as_ref(), metadata)
                     .await
             }
+            Action::SetOwner(object) => self.set_owner(run, object).await,
+            Action::Annotate {
+                object,
+                annotations,
+            } => self.annotate(run, object, annotations).await,
             Action::Create(object) => self.create(run, object).await,
             Action::Apply(object) => self.apply(run, object).await,
             Action::WriteUserData(request) => self.write_user_data(run, request).await,

@@ -5,6 +5,7 @@ mod certificates;
 mod consoles;
 mod convert;
 mod infra;
+mod ownership;
 mod probes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,6 +28,7 @@ use super::Context;
 use crate::cache::stores::{Stores, cluster_of, of_cluster, policies_of};
 use crate::controllers::guest_cluster::state::ClusterState;
 
+pub(super) use ownership::controller_uid;
 pub(super) use probes::{api_client_key, etcd_endpoints};
 
 /// The cluster being reconciled.
@@ -41,6 +43,8 @@ impl Context {
     pub(super) async fn observe(&self, scope: &Scope<'_>, state: &mut ClusterState) -> Observed {
         let mut observed = from_stores(&self.stores, scope);
         observed.infra = infra::infra(&self.stores, &self.settings, scope);
+        observed.predecessor = ownership::predecessor(&self.stores, scope);
+        observed.orphaned = self.probe_orphaned(scope, &observed).await;
         observed.fleet = self.forecast.view(scope.key);
         observed.taken = state.name_conflicts(monotonic());
         observed.rejections = state.failed_writes.rejections(monotonic());

@@ -3,6 +3,7 @@
 
 use guestcluster_api::{GuestCluster, labels, names};
 use guestcluster_foreign::kubevirt::MigrationPolicy;
+use guestcluster_planner::desired::Identity;
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::apply::Target;
 use kube::api::PropagationPolicy;
@@ -42,7 +43,7 @@ impl Context {
     ) -> Result<bool, Error> {
         let clusters = Api::<GuestCluster>::namespaced(self.client.clone(), &key.namespace);
         let live = self.writer.read(&clusters, &key.name).await?;
-        if live.is_some_and(|live| live.metadata.uid.as_deref() == Some(owner_uid)) {
+        if live.is_some_and(|live| Identity::of(&live).uid == owner_uid) {
             return Ok(false);
         }
         self.leader.check()?;

@@ -59,7 +59,9 @@ impl Context {
         if executed(|action| {
             matches!(
                 action,
-                Action::RecordOrdinals(_) | Action::RecordDeparture { .. }
+                Action::RecordTakeBack(_)
+                    | Action::RecordOrdinals(_)
+                    | Action::RecordDeparture { .. }
             )
         }) {
             self.publish_transitions(run.scope.cluster, run.status)

@@ -93,6 +93,23 @@ impl Context {
         with_api!((self, run), object_ref.kind, api => self.delete_with(run, &api, object_ref).await)
     }
 
+    /// Applies the JSON patch that `change` builds from the live metadata. Cached metadata is partial.
+    pub(super) async fn patch_metadata(
+        &self,
+        run: &Reconcile<'_>,
+        object_ref: &VersionedRef,
+        change: impl FnOnce(&ObjectMeta) -> Value,
+    ) -> Result<(), Error> {
+        with_api!((self, run), object_ref.kind, api => {
+            let name = &object_ref.name;
+            let live = self.writer.read(&api, name).await?;
+            let live = live.ok_or_else(|| Error::Gone(format!("{name} no longer exists")))?;
+            let written = self.writer.patch(&api, name, change(live.meta())).await?;
+            self.record_write(run, &written);
+            Ok(())
+        })
+    }
+
     /// Creates an object. Returns `false` if it already existed.
     pub(super) async fn create_with<K, P>(
         &self,
@@ -228,7 +245,8 @@ fn check_ownership<K: Resource<DynamicType = ()>>(
     let disk = live.labels().get(labels::DISK);
     let is_shared = disk.is_some_and(|disk| disk == labels::DISK_GOLDEN);
     let (owner, uid) = owner_of(live);
-    if is_shared || uid.as_ref() == Some(&run.scope.desired.identity.uid) {
+    let identity = &run.scope.desired.identity;
+    if is_shared || uid.is_some_and(|uid| uid == identity.uid || uid == identity.owner_uid()) {
         return Ok(());
     }
     let call = format!("write {} {}", K::kind(&()), live.name_any());
@@ -243,7 +261,7 @@ fn owner_of<K: Resource>(live: &K) -> (String, Option<String>) {
         return (description, Some(owner.uid.clone()));
     }
     cluster_of(live).map_or_else(
-        || ("nobody".to_owned(), None),
+        || ("an object without an owner".to_owned(), None),
         |cluster| {
             let uid = live.labels().get(labels::CLUSTER_UID);
             (format!("GuestCluster {cluster}"), uid.cloned())

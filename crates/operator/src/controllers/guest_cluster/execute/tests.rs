@@ -1,5 +1,7 @@
 //! Tests plan execution against a mock API server.
 
+mod ownership;
+
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 

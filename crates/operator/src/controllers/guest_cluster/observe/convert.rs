@@ -26,6 +26,7 @@ pub(super) fn meta<K: Resource>(object: &K) -> Meta {
         uid: meta.uid.clone().unwrap_or_default(),
         resource_version: meta.resource_version.clone().unwrap_or_default(),
         deleting: meta.deletion_timestamp.is_some(),
+        ownerless: super::ownership::controller_uid(object).is_none(),
         created: meta.creation_timestamp.as_ref().map(|time| time.0),
         machine: object.labels().get(labels::MACHINE).cloned(),
         pool: object.labels().get(labels::POOL).cloned(),

@@ -1,0 +1,73 @@
+//! Reads from the CA Secrets whether a guest has been orphaned.
+
+use guestcluster_api::labels;
+use guestcluster_planner::action::CaKind;
+use guestcluster_planner::observed::{Observed, Predecessor, Probe};
+use guestcluster_shell::NamespacedName;
+use k8s_openapi::api::core::v1::Secret;
+use kube::core::PartialObjectMeta;
+use kube::{Api, Resource, ResourceExt};
+
+use super::Scope;
+use crate::cache::stores::{Stores, cluster_of};
+use crate::controllers::guest_cluster::Context;
+use crate::error::Error;
+
+impl Context {
+    /// Bypasses the cache, which may still show owners after the `orphan` finalizer is gone.
+    pub(in crate::controllers::guest_cluster) async fn probe_orphaned(
+        &self,
+        scope: &Scope<'_>,
+        observed: &Observed,
+    ) -> Probe<bool> {
+        let identity = &scope.desired.identity;
+        let mut result = Probe::NotAsked;
+        if !identity.deleting {
+            return result;
+        }
+        let api =
+            Api::<PartialObjectMeta<Secret>>::namespaced(self.client.clone(), &identity.namespace);
+        for name in CaKind::ALL.map(|ca| ca.secret(&identity.name)) {
+            if !observed.secrets.contains_key(&name) {
+                continue;
+            }
+            match self.writer.read(&api, &name).await {
+                Ok(Some(secret)) => match controller_uid(&secret) {
+                    None => result = Probe::Known(true),
+                    Some(uid) if uid == identity.owner_uid() => return Probe::Known(false),
+                    Some(_) => {}
+                },
+                Ok(None) => {}
+                Err(error) => return Probe::Unreachable(Error::from(error).explain()),
+            }
+        }
+        result
+    }
+}
+
+/// Finds a guest that an earlier GuestCluster of this name left behind. Secrets that still name
+/// that owner are about to be garbage-collected.
+pub(super) fn predecessor(stores: &Stores, scope: &Scope<'_>) -> Option<Predecessor> {
+    let identity = &scope.desired.identity;
+    let secret = CaKind::ALL.iter().find_map(|ca| {
+        let name = NamespacedName::new(&identity.namespace, &ca.secret(&identity.name));
+        stores.secrets.get(&name)
+    })?;
+    let uid = secret.labels().get(labels::CLUSTER_UID)?;
+    let is_left_behind = *uid != identity.uid
+        && cluster_of(secret.as_ref()).as_ref() == Some(scope.key)
+        && secret.metadata.deletion_timestamp.is_none()
+        && controller_uid(secret.as_ref()).is_none_or(|owner| owner == identity.owner_uid());
+    is_left_behind.then(|| Predecessor {
+        uid: uid.clone(),
+        immutable_spec: secret.annotations().get(labels::IMMUTABLE_SPEC).cloned(),
+    })
+}
+
+pub(in crate::controllers::guest_cluster) fn controller_uid<K: Resource>(
+    object: &K,
+) -> Option<&str> {
+    let mut owners = object.owner_references().iter();
+    let controller = owners.find(|owner| owner.controller == Some(true))?;
+    Some(&controller.uid)
+}
