@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use guestcluster_capacity::{Host, Quantity, Rounding, Taint, amount};
 
+use crate::VolumeAffinity;
+
 /// A machine's scheduling constraints.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Requirements {
@@ -13,6 +15,8 @@ pub struct Requirements {
     pub tolerations: Vec<Toleration>,
     /// CPUs are not pinned, so the host needs no CPU manager.
     pub shared_cpu: bool,
+    /// Node affinities of the PVs that the machine keeps when it moves.
+    pub volumes: Vec<VolumeAffinity>,
     /// Requested CPUs. Only [`refusal`] reads this; other checks use the launcher Pod's requests.
     pub cpu: Quantity,
     /// Memory in bytes, excluding huge pages. Only [`refusal`] reads this.
@@ -64,6 +68,9 @@ pub enum Refusal {
     /// The node selector does not match.
     #[error("lacks the label {0}")]
     Label(String),
+    /// The node affinity of a PV excludes the host.
+    #[error("cannot attach the machine's disks (PV node affinity)")]
+    Volume,
     /// A taint is not tolerated.
     #[error("has the taint {0}, which placement.tolerations does not tolerate")]
     Taint(String),
@@ -169,6 +176,9 @@ pub(crate) fn unsuitable(host: &Host, needs: &Requirements) -> Option<Refusal> {
         .find(|(key, value)| host.labels.get(*key) != Some(value))
     {
         return Some(Refusal::Label(format!("{key}={value}")));
+    }
+    if !needs.volumes.iter().all(|volume| volume.matches(host)) {
+        return Some(Refusal::Volume);
     }
     let mut taints = host.taints.iter();
     let taint = taints.find(|taint| repels(taint, &needs.tolerations))?;

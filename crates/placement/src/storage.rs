@@ -9,14 +9,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use guestcluster_capacity::Host;
 
 /// A PV's node affinity. Terms are ORed, and the requirements within a term are ANDed.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct VolumeAffinity {
     /// Node selector terms. An empty term matches no host.
     pub terms: Vec<Vec<SelectorRequirement>>,
 }
 
 /// A node selector requirement.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SelectorRequirement {
     /// The field or label to match.
     pub of: SelectorKey,
@@ -25,7 +25,7 @@ pub struct SelectorRequirement {
 }
 
 /// The Node field or label that a requirement matches.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SelectorKey {
     /// The Node's name.
     Name,
@@ -34,7 +34,7 @@ pub enum SelectorKey {
 }
 
 /// A node selector operator.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SelectorOperator {
     /// The value is one of these.
     In(Vec<String>),
@@ -69,7 +69,8 @@ impl SelectorRequirement {
 }
 
 impl VolumeAffinity {
-    fn matches(&self, host: &Host) -> bool {
+    /// Returns whether the volume is accessible from `host`.
+    pub fn matches(&self, host: &Host) -> bool {
         let matches = |term: &Vec<SelectorRequirement>| {
             !term.is_empty() && term.iter().all(|d| d.matches(host))
         };

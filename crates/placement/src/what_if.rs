@@ -76,7 +76,6 @@ pub struct NoSuchHost(pub String);
 /// - The scheduler places one Pod at a time and may miss a feasible placement.
 /// - Other Pods from the failed hosts also need capacity, and are not considered.
 /// - Machines on a NotReady or unknown host count as placed unless that host is listed as failed.
-/// - Volumes are ignored, although a local disk can pin a machine to its host.
 #[derive(Clone, Debug)]
 pub struct WhatIf<'a> {
     index: FleetIndex<'a>,

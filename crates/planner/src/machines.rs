@@ -102,7 +102,8 @@ pub struct MachineView<'a> {
     pub boot_age: SignedDuration,
     /// Its host is known to be dead.
     pub host_is_dead: bool,
-    /// It has no live host, and a replacement would not fit anywhere either.
+    /// It has no live host, and either a replacement would not fit or its disks are on a cordoned
+    /// host.
     pub waits_for_host: bool,
     /// It cannot reach the guest API because the endpoint is down.
     pub is_cut_off: bool,

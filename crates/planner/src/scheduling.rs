@@ -3,10 +3,14 @@
 use guestcluster_api::labels::Role;
 use guestcluster_api::spec::Profile;
 use guestcluster_capacity::Host;
-use guestcluster_placement::{Replacement, Rollout, rollout};
+use guestcluster_placement::{Replacement, Rollout, VolumeAffinity, rollout};
 
 use crate::desired::{Desired, Pool};
+use crate::machines::MachineView;
 use crate::observed::{Allocation, Observed};
+
+/// Taint that marks a host as fenced (Kubernetes non-graceful node shutdown).
+pub(crate) const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
 /// Checks whether an extra machine of the pool fits on `hosts`, or only in place of `leaving`.
 pub fn fit(
@@ -36,4 +40,31 @@ pub fn fit(
         waiting: &waiting,
         leaving,
     })
+}
+
+/// Returns the node affinities of the disks that move with the machine. An adopted machine has
+/// none, because it is replaced.
+pub(crate) fn volumes(observed: &Observed, machine: &MachineView<'_>) -> Vec<VolumeAffinity> {
+    let volumes = observed.volumes.as_ref().filter(|_| !machine.adopted);
+    let disks = machine.disks.iter();
+    disks
+        .filter_map(|(name, _)| volumes?.get(*name)?.reach.clone())
+        .collect()
+}
+
+/// Returns whether a joined machine is pending, and its disks are on a cordoned host that is
+/// expected back. Remediation would delete those disks.
+pub(crate) fn waits_for_uncordon(observed: &Observed, machine: &MachineView<'_>) -> bool {
+    if machine.instance.is_none() || machine.host().is_some() || !machine.joined_before() {
+        return false;
+    }
+    let volumes = volumes(observed, machine);
+    let has_disks = |host: &Host| volumes.iter().all(|volume| volume.matches(host));
+    let is_fenced = |host: &Host| host.taints.iter().any(|taint| taint.key == OUT_OF_SERVICE);
+    let mut cordoned = observed
+        .infra
+        .hosts
+        .iter()
+        .filter(|host| host.unschedulable);
+    !volumes.is_empty() && cordoned.any(|host| has_disks(host) && !is_fenced(host))
 }

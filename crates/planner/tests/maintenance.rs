@@ -4,6 +4,8 @@
 mod eviction;
 #[path = "maintenance/live_migration.rs"]
 mod live_migration;
+#[path = "maintenance/local_disks.rs"]
+mod local_disks;
 
 use guestcluster_api::host_maintenance::{
     CapacityPolicy, HostMaintenanceStatus, MaintenancePhase as Phase, MaintenanceState as State,

@@ -240,7 +240,12 @@ impl<'a> FleetIndex<'a> {
         for kind in &self.kinds {
             let needs = kind.requirements;
             // Many sizes share a selector, so cache the label and taint checks.
-            let key = (&needs.node_selector, &needs.tolerations, needs.shared_cpu);
+            let key = (
+                &needs.node_selector,
+                &needs.tolerations,
+                needs.shared_cpu,
+                &needs.volumes,
+            );
             let eligible = eligible.entry(key).or_insert_with(|| {
                 self.hosts_where(|host| unsuitable(self.host(host), needs).is_none())
             });

@@ -24,9 +24,16 @@ pub(crate) fn fit(context: &Context<'_>, pool: &Pool, hosts: &[Host], leaving: &
     scheduling::fit(desired, observed, pool, &names, hosts, leaving)
 }
 
+/// Returns the machine's pool, restricted to the hosts that can attach its disks.
+pub(crate) fn pool_with_disks(context: &Context<'_>, machine: &MachineView<'_>) -> Option<Pool> {
+    let mut pool = context.desired.pool(&machine.pool)?.clone();
+    pool.requirements.volumes = scheduling::volumes(context.observed, machine);
+    Some(pool)
+}
+
 /// Checks whether the machine fits on a host other than its own.
 pub(crate) fn fit_elsewhere(context: &Context<'_>, machine: &MachineView<'_>) -> Option<Rollout> {
-    let (own, pool) = (machine.host()?, context.desired.pool(&machine.pool)?);
+    let (own, pool) = (machine.host()?, &pool_with_disks(context, machine)?);
     let hosts = context.observed.infra.hosts.iter();
     let others: Vec<Host> = hosts.filter(|host| host.name != own).cloned().collect();
     Some(fit(context, pool, &others, &machine.name))

@@ -35,13 +35,11 @@ use crate::context::{Context, eviction};
 use crate::disruption::DisruptionReason;
 use crate::machines::{MachineView, Phase};
 use crate::observed::Launcher;
+use crate::scheduling::OUT_OF_SERVICE;
 
 pub(crate) use live_migration::MIGRATION_TIMEOUT;
 pub(crate) use remediation::{REMEDIATION_RESET_AFTER, remediations};
 pub(super) use remediation::{backoff_elapsed, report_lost_member, will_replace};
-
-/// Taint that marks a host as fenced (Kubernetes non-graceful node shutdown).
-const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
 /// A machine selected for disruption.
 #[derive(Clone, Copy, Debug)]

@@ -128,6 +128,7 @@ impl<'a> Assembler<'_, 'a> {
             is_cut_off: !control_plane && observed.is_endpoint_down(),
             never_started: false,
         };
+        view.waits_for_host |= scheduling::waits_for_uncordon(observed, &view);
         view.never_started =
             (!self.initialised && self.is_outdated_and_stuck(&view)) || self.is_stranded(&view);
         Some(view)

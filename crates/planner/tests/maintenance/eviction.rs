@@ -12,18 +12,18 @@ use rstest::rstest;
 
 const MAX_TICKS: u32 = 1000;
 
-fn settled(control_plane: i32, workers: i32) -> World {
+pub fn settled(control_plane: i32, workers: i32) -> World {
     let cluster = cluster("prod").control_plane(control_plane);
     let mut world = World::new(7, cluster.workers("general", workers).build());
     assert!(world.run_until_settled(MAX_TICKS), "{}", world.log());
     world
 }
 
-fn host_of(world: &World, machine: &str) -> Option<String> {
+pub fn host_of(world: &World, machine: &str) -> Option<String> {
     world.observe().instances.get(machine)?.host.clone()
 }
 
-fn is_empty(world: &World, host: &str) -> bool {
+pub fn is_empty(world: &World, host: &str) -> bool {
     let observed = world.observe();
     let mut vmis = observed.instances.values();
     vmis.all(|vmi| vmi.host.as_deref() != Some(host))
@@ -34,7 +34,7 @@ fn has_vmis(world: &World, host: &str) -> bool {
 }
 
 /// Runs for five minutes.
-fn run(world: &mut World) {
+pub fn run(world: &mut World) {
     for _ in 0..150 {
         world.reconcile(ReconcileFault::None);
         world.advance(1);

@@ -90,6 +90,7 @@ fn kind(refusal: &Refusal) -> &'static str {
         Refusal::NotForVms(_) => "no VMs",
         Refusal::Label(_) => "label",
         Refusal::Taint(_) => "taint",
+        Refusal::Volume => "volume",
         Refusal::TooSmall { .. } => "too small",
         Refusal::Carries(_) => "anti-affinity",
         Refusal::Full { .. } | Refusal::KeptFor(_) | Refusal::TenantCap { .. } => "others",

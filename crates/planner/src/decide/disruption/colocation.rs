@@ -53,7 +53,7 @@ pub(super) fn next_to_move<'c, 'a>(
             std::cmp::Reverse(m.ordinal),
         )
     })?;
-    let pool = context.desired.pool(&chosen.pool)?;
+    let pool = &capacity::pool_with_disks(context, chosen)?;
     // A migrating machine has a target host already, which its own Pod now occupies.
     if !context.is_migrating(chosen)
         && let Rollout::DeleteFirst { why, .. } | Rollout::Neither { why } =
