@@ -85,6 +85,10 @@ pub mod secret_purpose {
 }
 /// Annotation on a user-data Secret: the ID of its bootstrap token.
 pub const TOKEN_ID: &str = "guestcluster.dev/token-id";
+/// Annotation on a user-data Secret: the ClusterIP that the machine's Service must have.
+pub const SERVICE_IP: &str = "guestcluster.dev/service-ip";
+/// Annotation on a control-plane machine's user-data Secret: the version of its API server.
+pub const API_SERVER_VERSION: &str = "guestcluster.dev/api-server-version";
 /// Annotation on kubeconfig and user-data Secrets: the API endpoint (`host:port`) they point to.
 pub const SERVER: &str = "guestcluster.dev/server";
 /// Annotation on the CA Secret of an orphaned guest: its immutable spec fields, as JSON.

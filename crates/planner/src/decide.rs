@@ -1,6 +1,7 @@
 //! The steps of a plan, in order.
 
 mod addresses;
+mod boot_record;
 mod cleanup;
 mod deletion;
 mod disruption;
@@ -67,6 +68,7 @@ const STEPS: &[Step] = &[
     ownership::step,
     addresses::step,
     join::step,
+    boot_record::step,
     disruption::step,
     preflight,
     prerequisites::certificate_authorities,

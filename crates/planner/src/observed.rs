@@ -230,6 +230,10 @@ pub struct Secret {
     pub token_id: Option<String>,
     /// Keys and tokens have been removed.
     pub scrubbed: bool,
+    /// The Service IP that the machine was bootstrapped with.
+    pub address: Option<String>,
+    /// The version of the machine's API server.
+    pub version: Option<String>,
     /// Renewal time.
     pub renew_at: Option<Timestamp>,
     /// API endpoint that it refers to, as `host:port`.

@@ -3,6 +3,8 @@
 #[path = "support/snapshot.rs"]
 mod snapshot;
 
+#[path = "situations/addresses.rs"]
+mod addresses;
 #[path = "situations/capacity.rs"]
 mod capacity;
 #[path = "situations/deletion.rs"]

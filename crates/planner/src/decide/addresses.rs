@@ -1,13 +1,13 @@
 //! Keeps each machine's address Service pointed at its VMI, and recreates it if deleted.
 //!
 //! Certificates, static Pods and etcd peers all refer to the Service's ClusterIP, so it must never
-//! change. It can be recovered from the etcd member's peer URL.
+//! change. It is recorded on the user-data Secret, and is also in the etcd member's peer URL.
 
-use guestcluster_api::Reason;
 use guestcluster_api::labels::Role;
+use guestcluster_api::{Reason, names};
 
-use super::{Flow, PlanBuilder, disruption};
-use crate::action::Action;
+use super::{Flow, PlanBuilder, disruption, prerequisites};
+use crate::action::{Action, Kind};
 use crate::context::Context;
 use crate::machines::{MachineView, Phase};
 use crate::render;
@@ -34,12 +34,48 @@ pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
         }
     }
     restore_services(context, plan);
-    Flow::Next
+    delete_wrong_services(context, plan)
 }
 
 fn address<'a>(machine: &MachineView<'a>) -> Option<&'a str> {
     let vmi = machine.instance.filter(|vmi| vmi.phase == "Running")?;
     vmi.address.as_deref()
+}
+
+fn recorded_address<'a>(machine: &MachineView<'a>) -> Option<&'a str> {
+    machine.user_data?.address.as_deref()
+}
+
+/// Deletes Services that came back with another ClusterIP, as they do from a backup. The field is
+/// immutable, so a later plan recreates them.
+fn delete_wrong_services(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    let mut delete_unless_at = |name: &str, address: &str| {
+        let service = context.observed.services.get(name);
+        let wrong = service.filter(|service| service.cluster_ip.as_deref() != Some(address));
+        if let Some(service) = wrong {
+            let reason = format!("its ClusterIP must be {address}");
+            plan.delete(Kind::Service, name, &service.meta, &reason);
+        }
+        wrong.is_some()
+    };
+    for machine in context
+        .machines
+        .values()
+        .filter(|m| !m.is_unmanaged() && !m.is_leaving())
+    {
+        if let Some(address) = recorded_address(machine) {
+            delete_unless_at(&machine.name, address);
+        }
+    }
+    let identity = &context.desired.identity;
+    if identity.taken_back_by.is_some()
+        && let Some(address) = prerequisites::previous_cluster_ip(context)
+        && delete_unless_at(&names::endpoint_service(&identity.name), &address)
+    {
+        // Later steps would take the wrong IP for a new endpoint and start a rollout.
+        return Flow::Stop;
+    }
+    Flow::Next
 }
 
 /// Recreates deleted Services. The API server rejects this if the ClusterIP has been reassigned.
@@ -52,9 +88,10 @@ fn restore_services(context: &Context<'_>, plan: &mut PlanBuilder) {
         if skip || plan.block_if_taken(context, name) {
             continue;
         }
-        if let (Some(address), Some(pool)) =
-            (machine.peer_address(), context.desired.pool(&machine.pool))
-        {
+        let Some(pool) = context.desired.pool(&machine.pool) else {
+            continue;
+        };
+        if let Some(address) = recorded_address(machine).or(machine.peer_address()) {
             let service = render::former_address_service(context.desired, pool, name, address);
             plan.push(Action::Create(service));
         } else {
@@ -69,9 +106,11 @@ fn restore_services(context: &Context<'_>, plan: &mut PlanBuilder) {
     }
 }
 
-/// Returns whether a joined machine has lost its Service but still has its disk.
+/// Returns whether a machine has lost the Service it was bootstrapped with, but still has its disk.
 pub(super) fn is_service_missing(machine: &MachineView<'_>) -> bool {
     let has_disk = machine.root_disk.is_some_and(|disk| !disk.meta.deleting);
     let is_native = machine.role == Role::ControlPlane && !machine.adopted;
-    is_native && machine.service.is_none() && machine.joined_before() && has_disk
+    let needs_its_ip =
+        recorded_address(machine).is_some() || (is_native && machine.joined_before());
+    needs_its_ip && machine.service.is_none() && has_disk
 }

@@ -113,7 +113,7 @@ pub(super) fn endpoint(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
 
 /// Returns the ClusterIP that the endpoint Service must keep, if machines and certificates refer to
 /// it.
-fn previous_cluster_ip(context: &Context<'_>) -> Option<String> {
+pub(super) fn previous_cluster_ip(context: &Context<'_>) -> Option<String> {
     let desired = context.desired;
     let endpoint = desired.endpoint();
     let uses_cluster_ip = endpoint.type_ == EndpointType::ClusterIp && endpoint.host.is_none();

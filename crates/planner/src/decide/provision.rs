@@ -10,7 +10,7 @@ use guestcluster_api::spec::DataDisk;
 use guestcluster_api::{Reason, names};
 use k8s_openapi::jiff::SignedDuration;
 
-use super::{Flow, PlanBuilder, addresses, disruption, kubeadm, scale, storage};
+use super::{Flow, PlanBuilder, addresses, boot_record, disruption, kubeadm, scale, storage};
 use crate::action::{Action, FirstBoot, UserData};
 use crate::context::{Context, count};
 use crate::desired::Pool;
@@ -190,8 +190,8 @@ fn create_machine(context: &Context<'_>, plan: &mut PlanBuilder, pool: &Pool, na
                 pool: pool.name.clone(),
                 boot,
                 endpoint,
+                metadata: boot_record::metadata(desired, pool, name, address.as_deref()),
                 address,
-                metadata: render::user_data_metadata(desired, pool, name),
             })));
         }
     }

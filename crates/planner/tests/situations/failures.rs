@@ -181,6 +181,12 @@ fn recreates_address_service_only_with_same_ip() {
         created(&plan.actions, Kind::Service).is_some(),
         "a protected guest keeps serving"
     );
+    // A machine from an earlier release may have no record yet.
+    observed
+        .secrets
+        .get_mut("prod-cp-2-user-data")
+        .unwrap()
+        .address = None;
     observed.etcd = Probe::Unreachable("no answer".to_owned());
     let (plan, _) = world.dry_run_with(&observed);
     assert_eq!(created(&plan.actions, Kind::Service), None);

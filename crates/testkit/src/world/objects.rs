@@ -144,7 +144,8 @@ impl World {
                 );
             }
             Kind::Service => {
-                let cluster_ip = Some(format!("10.98.0.{}", self.next_id()));
+                let cluster_ip = text(&body["spec"]["clusterIP"])
+                    .or_else(|| Some(format!("10.98.0.{}", self.next_id())));
                 let render = text(&body["metadata"]["annotations"][render::RENDER]);
                 let service = Service {
                     meta,
@@ -215,6 +216,8 @@ impl World {
                 token_id: fields.token_id,
                 scrubbed: false,
                 renew_at: None,
+                address: text(&metadata["annotations"][labels::SERVICE_IP]),
+                version: text(&metadata["annotations"][labels::API_SERVER_VERSION]),
                 server: fields.server,
             },
         );

@@ -41,6 +41,8 @@ pub(super) fn secret<K: Resource>(object: &K) -> Secret {
     let annotations = object.annotations();
     Secret {
         meta: meta(object),
+        address: annotations.get(labels::SERVICE_IP).cloned(),
+        version: annotations.get(labels::API_SERVER_VERSION).cloned(),
         token_id: annotations.get(labels::TOKEN_ID).cloned(),
         scrubbed: annotations
             .get(labels::SCRUBBED)

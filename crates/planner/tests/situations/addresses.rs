@@ -1,0 +1,69 @@
+//! Machines keep their Service IPs.
+
+use guestcluster_api::labels;
+use guestcluster_api::spec::EndpointType;
+use guestcluster_planner::Action;
+use guestcluster_planner::observed::Probe;
+use rstest::rstest;
+
+use super::{prod, settled};
+
+#[rstest]
+#[case::member("prod-cp-2")]
+#[case::masqueraded_worker("prod-general-1")]
+fn recreates_service_without_quorum(#[case] name: &str) {
+    let world = settled(prod().migratable().build());
+    let mut observed = world.observe();
+    let address = observed.services.remove(name).unwrap().cluster_ip;
+    observed.guest = Probe::Unreachable("timed out".to_owned());
+    observed.etcd = Probe::Unreachable("no leader".to_owned());
+    observed.quorum_lost = true;
+    let (plan, _) = world.dry_run_with(&observed);
+    let [Action::Create(service)] = &plan.actions[..] else {
+        panic!("{plan:#?}")
+    };
+    assert_eq!(service.name, name);
+    assert_eq!(
+        service.body["spec"]["clusterIP"].as_str(),
+        address.as_deref()
+    );
+}
+
+#[rstest]
+#[case::member("prod-cp-2")]
+#[case::endpoint("prod-api")]
+fn replaces_service_restored_with_another_ip(#[case] name: &str) {
+    let mut world = settled(prod().endpoint(EndpointType::ClusterIp).build());
+    world.edit(|c| {
+        c.status.get_or_insert_default().original_uid = c.metadata.uid.replace("new".to_owned());
+    });
+    let mut observed = world.observe();
+    let service = observed.services.get_mut(name).unwrap();
+    let address = service.cluster_ip.replace("10.98.9.9".to_owned()).unwrap();
+    let (plan, _) = world.dry_run_with(&observed);
+    let actions: Vec<_> = plan.actions.iter().map(Action::describe).collect();
+    assert_eq!(
+        actions,
+        [format!(
+            "Deleted Service {name}: its ClusterIP must be {address}"
+        )]
+    );
+}
+
+#[test]
+fn records_older_machine_only_if_etcd_confirms_its_ip() {
+    let world = settled(prod().build());
+    let mut observed = world.observe();
+    let secret = observed.secrets.get_mut("prod-cp-2-user-data").unwrap();
+    let address = secret.address.take().unwrap();
+    secret.version = None;
+    for (service_ip, expected) in [(&*address, Some(&address)), ("10.98.9.9", None)] {
+        observed.services.get_mut("prod-cp-2").unwrap().cluster_ip = Some(service_ip.to_owned());
+        let (plan, _) = world.dry_run_with(&observed);
+        let [Action::Annotate { annotations, .. }] = &plan.actions[..] else {
+            panic!("{plan:#?}")
+        };
+        assert_eq!(annotations.get(labels::SERVICE_IP), expected);
+        assert_eq!(annotations[labels::API_SERVER_VERSION], "v1.36.3");
+    }
+}
