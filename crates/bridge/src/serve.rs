@@ -43,7 +43,7 @@ pub use eviction::eviction_status;
 pub use observed::{
     ExtraKind, Guest, Infra, Machine, Observed, Refusal, Schema, UserData, infra_secret,
 };
-pub use scheduling::{placement, shares_cpus};
+pub use scheduling::{kept_claims, placement, shares_cpus};
 pub use status::is_progress;
 pub use virtual_machine::requires_anti_affinity;
 

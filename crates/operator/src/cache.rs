@@ -3,7 +3,9 @@
 pub(crate) mod capacity;
 pub mod capi_machines;
 pub(crate) mod capi_stores;
+pub(crate) mod drains;
 pub mod host_pod;
 pub mod stores;
 pub mod sync;
 pub mod views;
+pub(crate) mod volume;

@@ -5,13 +5,14 @@
 //! - It uses at most a tenth of one CPU.
 //! - A guest is enqueued only if its own result changed.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use guestcluster_capacity::{Host, Usage};
 use guestcluster_planner::Desired;
 use guestcluster_planner::desired::Settings;
-use guestcluster_planner::n_plus_one::{Analysis, Feasibility, Fleet, FleetView};
+use guestcluster_planner::n_plus_one::{Analysis, Drains, Feasibility, Fleet, FleetView};
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::monotonic;
 use guestcluster_shell::queue::Queue;
@@ -21,6 +22,7 @@ use tracing::{debug, error};
 
 use crate::cache::capacity::{allocations, hosts, usage};
 use crate::cache::capi_machines::CapiMachines;
+use crate::cache::drains::drains;
 use crate::cache::stores::Stores;
 use crate::mutex::lock;
 
@@ -55,6 +57,7 @@ struct Inputs {
     fleet: Arc<Fleet>,
     hosts: Vec<Host>,
     usage: Usage,
+    drains: Drains,
 }
 
 impl Inputs {
@@ -83,6 +86,7 @@ impl Inputs {
             fleet: Arc::new(fleet),
             hosts: hosts(stores),
             usage: usage(stores),
+            drains: drains(stores, capi),
         }
     }
 }
@@ -98,6 +102,22 @@ impl Analyzer {
         self.result(host, |latest| latest.observed_at >= since)
     }
 
+    /// Like [`Self::result_since`], but only if the analysis saw exactly these drains. An older one
+    /// may have given the same capacity to a drain that has started since.
+    pub(crate) fn drain_result(&self, host: &str, since: Instant, drains: &Drains) -> Feasibility {
+        self.result(host, |latest| {
+            latest.observed_at >= since && latest.inputs.drains == *drains
+        })
+    }
+
+    /// Returns the latest result of each drain, by host.
+    pub(crate) fn drains(&self) -> BTreeMap<String, Feasibility> {
+        let latest = lock(&self.shared.latest).clone();
+        latest
+            .map(|latest| latest.results.drains.clone())
+            .unwrap_or_default()
+    }
+
     /// Returns the latest result for `host`, if it includes Cluster API machines. It lags changes
     /// by seconds.
     pub fn latest_result(&self, host: &str) -> Feasibility {
@@ -110,7 +130,10 @@ impl Analyzer {
         if latest.is_none() {
             self.invalidate();
         }
-        let result = latest.and_then(|latest| latest.results.hosts.get(host).cloned());
+        let result = latest.and_then(|latest| {
+            let Analysis { drains, hosts, .. } = &*latest.results;
+            drains.get(host).or_else(|| hosts.get(host)).cloned()
+        });
         result.unwrap_or_default()
     }
 
@@ -171,7 +194,17 @@ impl Analyzer {
         queue: &Queue<NamespacedName>,
     ) {
         let analyze = move || {
-            let results = inputs.fleet.analyze(&inputs.hosts, &inputs.usage);
+            let Inputs {
+                fleet,
+                hosts,
+                usage,
+                drains,
+                ..
+            } = &inputs;
+            let results = Analysis {
+                drains: drains.analyze(fleet, hosts, usage),
+                ..fleet.analyze(hosts, usage)
+            };
             (inputs, results)
         };
         let (inputs, results) = match tokio::task::spawn_blocking(analyze).await {
@@ -264,6 +297,7 @@ mod tests {
                 fleet: Arc::default(),
                 hosts: Vec::new(),
                 usage: Usage::default(),
+                drains: Drains::default(),
             }),
             results: Arc::new(Analysis {
                 hosts: hosts.into(),
@@ -287,6 +321,22 @@ mod tests {
         );
         analyzer.set(analysis(later, true));
         assert_eq!(analyzer.result_since("host-1", later), Feasibility::Fits);
+    }
+
+    #[test]
+    fn ignores_result_that_missed_a_drain() {
+        let (analyzer, time) = (Analyzer::default(), monotonic());
+        analyzer.set(analysis(time, true));
+        let mut drains = Drains::default();
+        assert_eq!(
+            analyzer.drain_result("host-1", time, &drains),
+            Feasibility::Fits
+        );
+        drains.started.insert("host-2".to_owned());
+        assert_eq!(
+            analyzer.drain_result("host-1", time, &drains),
+            Feasibility::NotAsked
+        );
     }
 
     #[test]

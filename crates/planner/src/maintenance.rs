@@ -14,7 +14,7 @@
 mod machines;
 mod report;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use guestcluster_api::host_maintenance::{
     CapacityPolicy, HostMaintenance, HostMaintenanceStatus, MaintenancePhase,
@@ -23,7 +23,7 @@ use guestcluster_api::labels;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::machines::recorded;
-use crate::n_plus_one::Feasibility;
+use crate::n_plus_one::{Drains, Feasibility};
 
 pub use machines::{EvictionStatus, HostedMachine, eviction_status};
 
@@ -87,7 +87,7 @@ pub struct Observed {
     pub machines: Vec<HostedMachine>,
     /// Number of VMs on the host that belong to no guest cluster.
     pub foreign: usize,
-    /// N+1 result for the host.
+    /// Whether the machines that this drain displaces fit elsewhere.
     pub foresight: Feasibility,
 }
 
@@ -176,6 +176,31 @@ pub fn draining_hosts<'a>(
             )
         })
         .collect()
+}
+
+/// Returns the drains that these maintenances run or request, without volumes.
+pub fn drains<'a>(all: impl Iterator<Item = &'a HostMaintenance>) -> Drains {
+    let mut all: Vec<_> = all.collect();
+    all.sort_by_key(|m| (&m.metadata.creation_timestamp, &m.metadata.name));
+    let (mut drains, mut hosts) = (Drains::default(), BTreeSet::new());
+    for maintenance in all {
+        let (spec, host) = (&maintenance.spec, &maintenance.spec.node_name);
+        if !hosts.insert(host) || maintenance.metadata.deletion_timestamp.is_some() {
+            continue;
+        }
+        // A paused drain keeps its capacity, because it resumes without a new check.
+        if let Some(status) = maintenance.status.as_ref().filter(|s| records_start(s)) {
+            let names = status
+                .machines
+                .iter()
+                .map(|m| format!("{}/{}", m.namespace, m.name));
+            drains.evicted.extend(names);
+            drains.started.insert(host.clone());
+        } else if !spec.paused {
+            drains.requested.push((host.clone(), spec.capacity_policy));
+        }
+    }
+    drains
 }
 
 /// Returns whether a guest has or had a machine on the maintenance's host.
@@ -300,12 +325,13 @@ fn stage(request: &Request, observed: &Observed, previous: &HostMaintenanceStatu
 
 /// Returns whether status or the cordon shows that the drain has started.
 fn has_started(request: &Request, observed: &Observed, previous: &HostMaintenanceStatus) -> bool {
-    let is_recorded = matches!(
-        previous.phase,
-        Some(MaintenancePhase::Draining | MaintenancePhase::Done)
-    );
     let cordoned_by = observed.node.as_ref().and_then(|n| n.cordoned_by.as_ref());
-    is_recorded || !previous.machines.is_empty() || cordoned_by == Some(&request.name)
+    records_start(previous) || cordoned_by == Some(&request.name)
+}
+
+fn records_start(status: &HostMaintenanceStatus) -> bool {
+    let phases = [MaintenancePhase::Draining, MaintenancePhase::Done].map(Some);
+    phases.contains(&status.phase) || !status.machines.is_empty()
 }
 
 /// Keeps a draining host cordoned. A manual cordon is left alone, and one from a finished

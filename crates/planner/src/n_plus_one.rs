@@ -4,11 +4,13 @@
 //! describes the method and its limits.
 
 mod analyze;
+mod drains;
 mod fleet;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+pub use drains::Drains;
 pub(crate) use fleet::guest_name;
 pub use fleet::{Fleet, FleetMachine, machines, unscheduled_machine};
 
@@ -38,6 +40,8 @@ pub enum Feasibility {
 pub struct Analysis {
     /// Results by failed host.
     pub hosts: BTreeMap<String, Feasibility>,
+    /// Results of [`Drains::analyze`].
+    pub drains: BTreeMap<String, Feasibility>,
     /// Results by failed zone. Empty unless a guest asks for them.
     pub zones: BTreeMap<String, Feasibility>,
     /// Results by guest (`namespace/name`), for every guest with a machine that needs a host.
@@ -153,6 +157,7 @@ impl Analysis {
     #[must_use]
     pub fn with_stable_messages(mut self, previous: &Self) -> Self {
         keep_messages(&mut self.hosts, &previous.hosts);
+        keep_messages(&mut self.drains, &previous.drains);
         keep_messages(&mut self.zones, &previous.zones);
         for (guest, analysis) in &mut self.guests {
             let Some(before) = previous.guests.get(guest) else {

@@ -17,7 +17,7 @@ use k8s_openapi::api::core::v1::ResourceQuota;
 use k8s_openapi::jiff::Timestamp;
 
 use crate::cidr::Cidr;
-use crate::n_plus_one::FleetView;
+use crate::n_plus_one::{Feasibility, FleetView};
 
 pub use guest::{Etcd, EtcdMember, Guest, GuestNode, GuestPod};
 
@@ -198,6 +198,8 @@ pub struct Infra {
     pub holdings: Vec<Allocation>,
     /// Hosts under active maintenance, with their capacity policies.
     pub emptied: BTreeMap<String, CapacityPolicy>,
+    /// Capacity results of those hosts, which account for the machines of all guests.
+    pub drains: BTreeMap<String, Feasibility>,
 }
 
 /// The object metadata that the planner uses.

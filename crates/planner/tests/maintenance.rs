@@ -1,5 +1,7 @@
 //! HostMaintenance actions and status.
 
+#[path = "maintenance/capacity.rs"]
+mod capacity;
 #[path = "maintenance/eviction.rs"]
 mod eviction;
 #[path = "maintenance/live_migration.rs"]

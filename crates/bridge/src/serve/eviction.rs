@@ -22,8 +22,8 @@ use super::host_capacity::{self, HostCapacity};
 use super::observed::{Machine, Observed};
 use super::quorum;
 use EvictionState::{Blocked, InProgress, NeedsReplacement, Queued, Uncordoning};
-pub(super) use checks::{HOST_LEFT, is_eviction_reported, needs_eviction};
-use checks::{JOIN_TIMEOUT, has_joined, live_migrates, restart_blocker, within_join_timeout};
+pub(super) use checks::{HOST_LEFT, is_eviction_reported, needs_eviction, restart_blocker};
+use checks::{JOIN_TIMEOUT, has_joined, live_migrates, within_join_timeout};
 
 const DRAIN_POLL: SignedDuration = SignedDuration::from_secs(2);
 const BLOCKED_POLL: SignedDuration = SignedDuration::from_secs(10);

@@ -4,8 +4,9 @@ use guestcluster_api::labels::ZONE;
 use guestcluster_api::spec::Placement;
 use serde::Deserialize;
 
+use super::eviction::restart_blocker;
 use super::observed::Machine;
-use super::virtual_machine::{GUARANTEED, RESOURCE_POLICY};
+use super::virtual_machine::{GUARANTEED, RESOURCE_POLICY, disk_name};
 
 /// Returns the node selector and tolerations. The failure domain is the only affinity considered.
 pub fn placement(machine: &Machine) -> Placement {
@@ -30,4 +31,25 @@ pub fn shares_cpus(machine: &Machine) -> bool {
     }
     spec["template"]["spec"]["domain"]["cpu"]["dedicatedCpuPlacement"] != true
         && machine.template_annotation(RESOURCE_POLICY) != Some(GUARANTEED)
+}
+
+/// Returns the PVCs that an evicted machine needs on its next host: none if it is replaced.
+pub fn kept_claims(machine: &Machine) -> Vec<String> {
+    if restart_blocker(machine).is_some() {
+        return Vec::new();
+    }
+    let spec = &machine.object.spec.virtual_machine_template.spec;
+    let volumes = spec["template"]["spec"]["volumes"].as_array();
+    let claims = volumes.into_iter().flatten().filter_map(|volume| {
+        let pvc = volume["persistentVolumeClaim"]["claimName"].as_str();
+        let name = pvc.or(volume["dataVolume"]["name"].as_str())?;
+        let mut templates = spec["dataVolumeTemplates"].as_array().into_iter().flatten();
+        let is_templated = templates.any(|disk| disk["metadata"]["name"] == name);
+        Some(if is_templated {
+            disk_name(machine.name(), name)
+        } else {
+            name.to_owned()
+        })
+    });
+    claims.collect()
 }

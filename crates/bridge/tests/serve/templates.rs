@@ -130,3 +130,18 @@ fn only_pinned_machines_need_a_host_with_the_cpu_manager() {
         assert_eq!(shares_cpus(world.machine(WORKER)), shares);
     }
 }
+
+#[test]
+fn only_restarted_machines_keep_their_claims() {
+    let mut world = World::settled(Schema::V1Beta1, 1, 1);
+    for (name, expected) in [("c-w-1", vec!["c-w-1-root", "data"]), ("c-cp-1", vec![])] {
+        let machine = world.machine(name);
+        let spec = &mut machine.object.spec.virtual_machine_template.spec;
+        spec["dataVolumeTemplates"] = json!([{ "metadata": { "name": "root" } }]);
+        spec["template"]["spec"]["volumes"] = json!([
+            { "name": "a", "dataVolume": { "name": "root" } },
+            { "name": "b", "persistentVolumeClaim": { "claimName": "data" } },
+        ]);
+        assert_eq!(guestcluster_bridge::serve::kept_claims(machine), expected);
+    }
+}

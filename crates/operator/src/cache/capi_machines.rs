@@ -172,6 +172,34 @@ impl CapiMachines {
         fleet.into_values().collect()
     }
 
+    pub(crate) fn vmis(&self) -> Vec<Arc<VirtualMachineInstance>> {
+        match self.state() {
+            State::Synced(caches) => caches.vmis.all(),
+            State::Absent | State::Syncing => Vec::new(),
+        }
+    }
+
+    /// Lists the PVCs that move with a machine, each with the machine's name.
+    pub(crate) fn kept_claims(&self) -> Vec<(NamespacedName, String)> {
+        let State::Synced(caches) = self.state() else {
+            return Vec::new();
+        };
+        let mut claims = Vec::new();
+        let launchers = caches.launchers.all();
+        for (cluster, name) in launchers.iter().filter_map(|pod| machine_of(pod)) {
+            let Some((mut machine, _)) = caches.machine(&cluster, &name) else {
+                continue;
+            };
+            let key = NamespacedName::new(machine.vm_namespace(), &name);
+            machine.vm = caches.vms.get(&key).map(Arc::unwrap_or_clone);
+            machine.instance = caches.vmis.get(&key).map(Arc::unwrap_or_clone);
+            for pvc in serve::kept_claims(&machine) {
+                claims.push((NamespacedName::new(&key.namespace, &pvc), name.clone()));
+            }
+        }
+        claims
+    }
+
     /// Enqueues the Clusters that have machines on a host.
     pub fn enqueue_clusters_on(&self, host: &str) {
         if let State::Synced(caches) = self.state() {

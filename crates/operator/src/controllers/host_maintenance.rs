@@ -13,10 +13,13 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use guestcluster_api::host_maintenance::{HostMaintenanceStatus, MaintenanceCondition};
+use guestcluster_api::host_maintenance::{
+    HostMaintenanceStatus, MaintenanceCondition, MaintenancePhase,
+};
 use guestcluster_api::{HostMaintenance, labels};
 use guestcluster_foreign::core::HostNode;
 use guestcluster_planner::maintenance::{self, Action, Plan, Request};
+use guestcluster_planner::n_plus_one::Feasibility;
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::apply::{StatusWrite, Writer};
 use guestcluster_shell::clock::{monotonic, now};
@@ -31,6 +34,7 @@ use tokio::time::Instant;
 use tracing::info;
 
 use crate::cache::capi_machines::CapiMachines;
+use crate::cache::drains::drains;
 use crate::cache::stores::{STALE_CACHE_RETRY, Stores, is_behind};
 use crate::controllers::leader::Leader;
 use crate::error::Error;
@@ -108,9 +112,19 @@ impl Context {
             return Ok(Requeue::After(STALE_CACHE_RETRY));
         }
         let first_seen = self.asked.since(key);
-        let analysis = self.forecast.result_since(&request.host, first_seen);
+        let drains = drains(&self.stores, &self.bridged);
+        let analysis = self
+            .forecast
+            .drain_result(&request.host, first_seen, &drains);
         let observed = observe::observe(&self.stores, &self.bridged, analysis, &object, &request);
         let previous = object.status.clone().unwrap_or_default();
+        // A blocked drain keeps its status while the analysis catches up with another drain.
+        let is_blocked = previous.phase == Some(MaintenancePhase::Blocked)
+            && previous.observed_generation == Some(request.generation);
+        let is_stale = observed.foresight == Feasibility::NotAsked && observed.node.is_some();
+        if is_blocked && is_stale && !request.deleting {
+            return Ok(Requeue::After(STALE_CACHE_RETRY));
+        }
         let now = now();
         let plan = maintenance::plan(&request, &observed, &previous, now);
         for action in &plan.actions {

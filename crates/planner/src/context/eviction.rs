@@ -10,6 +10,7 @@ use guestcluster_placement::{Rollout, reasons};
 use super::{Context, capacity, quorum};
 use crate::disruption::{DisruptionReason, may_evict_without_host};
 use crate::machines::MachineView;
+use crate::n_plus_one::Feasibility;
 
 /// Returns whether the machine's eviction is requested and allowed.
 ///
@@ -35,8 +36,23 @@ pub(crate) fn blocker(context: &Context<'_>, machine: &MachineView<'_>) -> Optio
         return None;
     }
     match capacity::fit_elsewhere(context, machine)? {
-        Rollout::Surge { .. } | Rollout::DeleteFirst { .. } => None,
+        Rollout::Surge { .. } | Rollout::DeleteFirst { .. } => contention(context, machine),
         Rollout::Neither { why } => Some(reasons(&why)),
+    }
+}
+
+/// Returns why the capacity that is free now is not available to this machine.
+fn contention(context: &Context<'_>, machine: &MachineView<'_>) -> Option<String> {
+    let name = format!("{}/{}", context.desired.identity.namespace, machine.name);
+    match context.observed.infra.drains.get(machine.host()?)? {
+        // The result's own message may name machines of other tenants.
+        Feasibility::Short { homeless, .. } if homeless.contains(&name) => Some(
+            "other evicted machines need the free capacity, or maxPerHost is reached".to_owned(),
+        ),
+        Feasibility::Fits
+        | Feasibility::Short { .. }
+        | Feasibility::NotKnown
+        | Feasibility::NotAsked => None,
     }
 }
 

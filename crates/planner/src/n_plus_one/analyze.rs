@@ -155,7 +155,7 @@ impl Evaluator<'_> {
     }
 }
 
-fn to_placement(machine: &FleetMachine) -> Machine<'_> {
+pub(super) fn to_placement(machine: &FleetMachine) -> Machine<'_> {
     Machine {
         name: &machine.name,
         hosts: machine.hosts.iter().map(String::as_str).collect(),
@@ -187,7 +187,7 @@ fn losses(
 }
 
 /// Explains why the remaining hosts reject a machine.
-fn explain(what_if: &WhatIf<'_>, shortfall: &Shortfall<'_>, machine: &str) -> String {
+pub(super) fn explain(what_if: &WhatIf<'_>, shortfall: &Shortfall<'_>, machine: &str) -> String {
     let refusals = what_if.explain(shortfall, machine);
     if refusals.is_empty() {
         return "there is no other host".to_owned();

@@ -74,7 +74,7 @@ pub(super) fn is_available(observed: &Observed, machine: &Machine) -> bool {
 }
 
 /// Returns why the machine would not survive a restart, if so.
-pub(super) fn restart_blocker(machine: &Machine) -> Option<&'static str> {
+pub(in crate::serve) fn restart_blocker(machine: &Machine) -> Option<&'static str> {
     if disk::is_ephemeral(machine) {
         return Some("restart with an empty disk and an expired token");
     }

@@ -26,6 +26,7 @@ use kube::{Resource, ResourceExt};
 
 use super::Context;
 use crate::cache::stores::{Stores, cluster_of, of_cluster, policies_of};
+use crate::cache::volume::node_affinity;
 use crate::controllers::guest_cluster::state::ClusterState;
 
 pub(super) use ownership::controller_uid;
@@ -45,6 +46,7 @@ impl Context {
         observed.infra = infra::infra(&self.stores, &self.settings, scope);
         observed.predecessor = ownership::predecessor(&self.stores, scope);
         observed.orphaned = self.probe_orphaned(scope, &observed).await;
+        observed.infra.drains = self.forecast.drains();
         observed.fleet = self.forecast.view(scope.key);
         observed.taken = state.name_conflicts(monotonic());
         observed.rejections = state.failed_writes.rejections(monotonic());
@@ -126,7 +128,7 @@ fn volumes(
         let ours =
             |pvc: &&ClaimRef| *pvc.namespace == *key.namespace && disks.contains_key(&pvc.name);
         if let Some(pvc) = pvc.filter(ours) {
-            let (name, reach) = (volume.name_any(), convert::node_affinity(volume));
+            let (name, reach) = (volume.name_any(), node_affinity(volume));
             found.insert(pvc.name.clone(), Volume { name, reach });
         }
         found

@@ -2,7 +2,6 @@
 
 mod data_volume;
 mod migration;
-mod volume;
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -16,7 +15,6 @@ use kube::{Resource, ResourceExt};
 
 pub(super) use data_volume::disk;
 pub(super) use migration::{migration, migration_policy};
-pub(super) use volume::node_affinity;
 
 use crate::cache::views::SlimSlice;
 

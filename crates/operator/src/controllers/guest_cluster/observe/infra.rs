@@ -65,6 +65,7 @@ pub(super) fn infra(stores: &Stores, settings: &Settings, scope: &Scope<'_>) -> 
         hosts: capacity::hosts(stores),
         usage: usage(stores),
         emptied: maintenance::draining_hosts(stores.maintenances.all().iter().map(AsRef::as_ref)),
+        drains: BTreeMap::new(),
         holdings: allocations(stores, key, uid),
     }
 }

@@ -7,7 +7,7 @@ use guestcluster_planner::observed::{
 use k8s_openapi::api::core::v1::{NodeSelectorRequirement, NodeSelectorTerm};
 
 /// Returns `None` if the affinity is absent or unsupported.
-pub(in super::super) fn node_affinity(volume: &SlimVolume) -> Option<VolumeAffinity> {
+pub fn node_affinity(volume: &SlimVolume) -> Option<VolumeAffinity> {
     let affinity = volume.spec.node_affinity.as_ref()?;
     let terms = affinity.required.as_ref()?.node_selector_terms.iter();
     let terms = terms.map(term).collect::<Option<Vec<_>>>()?;
