@@ -7,6 +7,8 @@ mod snapshot;
 mod addresses;
 #[path = "situations/capacity.rs"]
 mod capacity;
+#[path = "situations/corrected_spec.rs"]
+mod corrected_spec;
 #[path = "situations/deletion.rs"]
 mod deletion;
 #[path = "situations/devices.rs"]

@@ -93,6 +93,8 @@ pub struct World {
     n_plus_one: bool,
     /// PV node affinity by PVC name.
     volume_affinities: BTreeMap<String, VolumeAffinity>,
+    /// Machines whose Node is never ready, although they run.
+    broken_nodes: BTreeSet<String>,
     /// Hung machines.
     frozen: BTreeSet<String>,
     /// The Kubernetes version on each machine's root disk.
@@ -129,6 +131,7 @@ impl World {
             maintenances: BTreeMap::new(),
             n_plus_one: false,
             volume_affinities: BTreeMap::new(),
+            broken_nodes: BTreeSet::new(),
             frozen: BTreeSet::new(),
             images: BTreeMap::new(),
             last_observed: None,
@@ -185,6 +188,11 @@ impl World {
     /// Returns the errors of writes that always fail, by action ID, for editing.
     pub const fn rejections_mut(&mut self) -> &mut BTreeMap<String, String> {
         &mut self.rejections
+    }
+
+    /// Keeps the Node of a present or future machine from being ready.
+    pub fn break_node(&mut self, machine: &str) {
+        self.broken_nodes.insert(machine.to_owned());
     }
 
     /// Marks a Secret as invalid.

@@ -115,6 +115,14 @@ fn is_stranded(machine: &MachineView<'_>, reason: DisruptionReason) -> bool {
     reason.is_temporary() && machine.host_is_dead && machine.waits_for_host
 }
 
+/// Returns whether the machine's API server and etcd member work, but its Node is not ready.
+fn only_node_is_unready(machine: &MachineView<'_>) -> bool {
+    machine.node.is_some_and(|node| !node.ready)
+        && machine.live_vmi().is_some()
+        && machine.vm.is_some_and(|vm| vm.ready)
+        && machine.member.is_some_and(|member| member.healthy)
+}
+
 /// Describes another control-plane machine that is not ready. Moves do not wait for machines that
 /// never joined.
 fn unready_peer(
@@ -126,6 +134,9 @@ fn unready_peer(
         let counts = (!reason.is_temporary() || m.joined_before()) && !is_stranded(m, reason);
         m.role == Role::ControlPlane && m.name != machine.name && !m.is_leaving() && counts
     });
-    let peer = others.find(|m| m.phase() != Phase::Ready)?;
+    // If the old spec keeps all Nodes from becoming ready, only replacing them helps.
+    let is_broken = |m: &MachineView<'_>| context.is_outdated(m) && only_node_is_unready(m);
+    let replaces_broken = !reason.is_temporary() && is_broken(machine);
+    let peer = others.find(|m| !(m.phase() == Phase::Ready || replaces_broken && is_broken(m)))?;
     Some(format!("a ready control plane: {}", peer.state()))
 }

@@ -257,7 +257,7 @@ impl World {
                 && !self.serves(&name);
             let ready = self.powered(&name) && network && !is_lost;
             if let Some(node) = self.guest.nodes.get_mut(&name) {
-                node.ready = ready;
+                node.ready = ready && !self.broken_nodes.contains(&name);
             }
         }
     }

@@ -92,11 +92,19 @@ fn next_in_pool<'c, 'a>(context: &'c Context<'a>, pool: &Pool) -> Option<Disrupt
         (excess, _) if excess > 0 || target.deletes_first => DisruptionReason::Outdated,
         _ => return None,
     };
-    let candidates: Vec<_> = machines
+    let mut candidates: Vec<_> = machines
         .iter()
         .copied()
         .filter(|m| is_removable(m) && (reason == DisruptionReason::Surplus || outdated(m)))
         .collect();
+    // A machine that was selected earlier would wait forever for a replacement from a bad spec.
+    let is_bad_replacement = |m: &&MachineView<'_>| outdated(m) && never_became_ready(m);
+    if reason == DisruptionReason::Outdated
+        && pool.role == Role::ControlPlane
+        && candidates.iter().any(is_bad_replacement)
+    {
+        candidates.retain(is_bad_replacement);
+    }
     let machine = pick_for_removal(&candidates, |m| (!is_displaced(context, m), !outdated(m)))?;
     let reason = match reason {
         DisruptionReason::Outdated if is_displaced(context, machine) => DisruptionReason::Displaced,
@@ -116,6 +124,11 @@ fn next_in_pool<'c, 'a>(context: &'c Context<'a>, pool: &Pool) -> Option<Disrupt
         || pool.role == Role::ControlPlane
         || stays_available(machine);
     ok.then_some(Disruption { machine, reason })
+}
+
+fn never_became_ready(machine: &MachineView<'_>) -> bool {
+    let phase = machine.phase();
+    phase == Phase::Joined || (phase == Phase::Creating && machine.problem().is_some())
 }
 
 fn is_removable(machine: &MachineView<'_>) -> bool {
