@@ -66,9 +66,11 @@ pub fn eviction_status(status: &GuestClusterStatus, machine: &str) -> EvictionSt
         );
     }
     let blocker = with_reason(ConditionType::Remediating, Reason::QuorumLost)
+        .or_else(|| with_reason(ConditionType::Stalled, Reason::InvalidSpec))
+        .or_else(|| with_reason(ConditionType::Stalled, Reason::Protected))
         .or_else(|| {
-            with_reason(ConditionType::Remediating, Reason::HandedOver)
-                .filter(|c| is_about(&c.message))
+            condition(ConditionType::Remediating)
+                .filter(|c| c.reason == Reason::HandedOver.as_str() && is_about(&c.message))
         })
         .or_else(|| {
             with_reason(ConditionType::Reconciling, Reason::NoOtherHost)

@@ -2,10 +2,10 @@
 
 use guestcluster_api::Reason;
 use guestcluster_api::host_maintenance::CapacityPolicy;
-use guestcluster_planner::desired::Settings;
+use guestcluster_planner::desired::{Settings, SpecErrors};
 use guestcluster_planner::maintenance::{EvictionStatus, eviction_status};
 use guestcluster_planner::observed::{GuestPod, Probe};
-use guestcluster_planner::{Action, Desired, plan};
+use guestcluster_planner::{Action, Desired, plan, report};
 use guestcluster_testkit::{ReconcileFault, Step, World, cluster};
 use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;
@@ -319,4 +319,37 @@ fn pending_member_does_not_block_worker_eviction() {
     let drained = world.run_until(MAX_TICKS, |world, _| is_empty(world, &host));
     assert!(drained, "{}", world.log());
     assert!(world.violations().is_empty(), "{:#?}", world.violations());
+}
+
+#[test]
+fn machines_that_will_not_move_are_stuck() {
+    let mut world = settled(1, 1);
+    let mut observed = world.observe();
+    observed.vms.get_mut("prod-general-1").unwrap().unmanaged = true;
+    let (_, unmanaged) = world.dry_run_with(&observed);
+    assert_eq!(
+        eviction_status(&unmanaged, "prod-cp-1"),
+        EvictionStatus::Nothing
+    );
+    let errors = SpecErrors(vec!["invalid".to_owned()]);
+    let invalid = report::invalid(
+        world.cluster().unwrap(),
+        &errors,
+        &world.status(),
+        world.now(),
+    );
+    world.edit(|cluster| cluster.spec.deletion.protected = true);
+    world.delete_cluster();
+    let (_, protected) = world.dry_run();
+    for (status, cause) in [
+        (unmanaged, "unmanaged"),
+        (invalid, "invalid"),
+        (protected, "protected"),
+    ] {
+        let status = eviction_status(&status, "prod-general-1");
+        assert!(
+            matches!(&status, EvictionStatus::Stays(why) if why.contains(cause)),
+            "{status:?}"
+        );
+    }
 }

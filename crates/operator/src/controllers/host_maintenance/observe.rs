@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use guestcluster_api::{HostMaintenance, labels};
 use guestcluster_foreign::core::LauncherPod;
 use guestcluster_planner::inventory;
-use guestcluster_planner::maintenance::{HostedMachine, Node, Observed, Request, eviction_status};
+use guestcluster_planner::maintenance::{
+    EvictionStatus, HostedMachine, Node, Observed, Request, eviction_status,
+};
 use guestcluster_planner::n_plus_one::Feasibility;
 use guestcluster_shell::NamespacedName;
 use kube::ResourceExt;
@@ -107,11 +109,22 @@ fn guest_cluster_machine(stores: &Stores, guest: &NamespacedName, name: &str) ->
     let role = vm.as_ref().and_then(|vm| vm.labels().get(labels::ROLE));
     let cluster = stores.clusters.get(guest);
     let reported = cluster.as_ref().and_then(|cluster| cluster.status.as_ref());
+    // The guest's conditions name only one unmanaged machine.
+    let unmanaged = vm
+        .as_ref()
+        .and_then(|vm| vm.annotations().get(labels::UNMANAGED));
+    let eviction = if unmanaged.is_some_and(|value| value == "true") {
+        let message = format!(
+            "its VM is unmanaged: remove the annotation {}",
+            labels::UNMANAGED
+        );
+        Some(EvictionStatus::Stays(message))
+    } else {
+        reported.map(|status| eviction_status(status, name))
+    };
     MachineView {
         role: role.cloned().unwrap_or_default(),
-        word: reported
-            .map(|status| eviction_status(status, name))
-            .unwrap_or_default(),
+        word: eviction.unwrap_or_default(),
         instance: stores.instances.get(&key),
         vm,
     }
