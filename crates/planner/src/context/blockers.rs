@@ -25,8 +25,8 @@ pub(crate) fn replacement(context: &Context<'_>, pool: &str) -> Option<String> {
     if context.endpoint.is_none() {
         return Some("the endpoint has no address".to_owned());
     }
-    // Without workers, there is no telling whether only the operator's route is broken.
-    if observed.is_endpoint_down() && observed.has_workers() {
+    // Without workers, only the operator's route may be broken, but a wrong guess costs a member.
+    if observed.is_endpoint_down() {
         return Some("the endpoint is unreachable".to_owned());
     }
     let blocker = context

@@ -1,6 +1,7 @@
 //! Machines are kept while no replacement could join.
 
 use guestcluster_api::names::endpoint_service;
+use guestcluster_api::spec::Topology;
 use guestcluster_planner::action::Kind;
 use guestcluster_planner::observed::{Observed, Probe};
 use guestcluster_planner::{Action, Blocker};
@@ -65,6 +66,39 @@ fn keeps_member_until_replacement_can_join() {
         inject(&mut observed);
         assert!(!removes(&observed), "{fault}");
     }
+}
+
+#[rstest]
+fn guest_without_workers_keeps_members_while_endpoint_is_down(
+    #[values(Topology::Converged, Topology::Dedicated)] topology: Topology,
+) {
+    let mut cluster = cluster("prod")
+        .control_plane(3)
+        .with(|spec| spec.topology = topology);
+    if topology == Topology::Dedicated {
+        cluster = cluster.workers("general", 0);
+    }
+    let mut world = world(cluster.build());
+    world.infra_mut().hosts.truncate(3);
+    assert!(world.run_until_settled(MAX_TICKS), "{}", world.log());
+    world.edit(|cluster| cluster.spec.control_plane.machine.cpu = 5);
+    // Checks every step up to the removal of the member.
+    let removed = world.run_until(MAX_TICKS, |world, _| {
+        if world
+            .observe()
+            .etcd
+            .known()
+            .is_some_and(|etcd| etcd.members.len() < 3)
+        {
+            return true;
+        }
+        let mut observed = world.observe();
+        observed.endpoint = Probe::Unreachable("no answer".to_owned());
+        let (plan, _) = world.dry_run_with(&observed);
+        assert!(!plan.actions.iter().any(Action::disruptive), "{plan:#?}");
+        false
+    });
+    assert!(removed, "the rollout proceeds while the endpoint is up");
 }
 
 #[test]
