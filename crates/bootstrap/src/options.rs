@@ -46,6 +46,8 @@ pub struct Options {
     pub api_server: ApiServerOptions,
     /// A ClusterIP of the infrastructure that is known to serve. The machine warns if it cannot connect.
     pub cluster_ip_probe: Option<SocketAddrV4>,
+    /// Fail unless the image's kubeadm has the cluster's minor version.
+    pub require_matching_kubeadm: bool,
 }
 
 /// A file with arbitrary bytes, owned by root.
@@ -120,7 +122,9 @@ impl Options {
         let restart =
             !(self.files.is_empty() && self.proxy.is_empty() && self.trusted_cas.is_empty());
         let restart = restart.then(|| "systemctl try-restart containerd.service".to_owned());
+        let check = self.require_matching_kubeadm.then(|| "true".to_owned());
         let inputs = [
+            ("require-matching-kubeadm", check.as_slice()),
             ("restart-containerd", restart.as_slice()),
             ("preKubeadmCommands", &self.pre_kubeadm_commands),
             ("postKubeadmCommands", &self.post_kubeadm_commands),

@@ -24,8 +24,8 @@ use crate::observed::{Meta, Observed};
 
 pub use crate::context::endpoint;
 pub use crate::context::preflight::{
-    PreflightIssue, TESTED_KUBEVIRT, cdi_ignores_checksums, host_refusals, minor_release,
-    preflight_error,
+    PreflightIssue, TESTED_KUBEVIRT, cdi_ignores_checksums, host_refusals, is_minor_upgrade,
+    minor_release, parse_version, preflight_error,
 };
 pub(crate) use deletion::remaining_objects;
 pub(crate) use disruption::{MIGRATION_TIMEOUT, REMEDIATION_RESET_AFTER, remediations};

@@ -45,6 +45,8 @@ mod settings;
 mod spec;
 #[path = "situations/storage.rs"]
 mod storage;
+#[path = "situations/upgrades.rs"]
+mod upgrades;
 
 use guestcluster_api::GuestCluster;
 use guestcluster_planner::Action;

@@ -106,6 +106,14 @@ if [ -n "$has" ] && [ $((has > wants || (has < 34 && wants >= 34))) -eq 1 ]; the
     exit 1
 fi
 
+# An older kubeadm only warns, and would upgrade the API server irreversibly.
+if [ -e "$inputs/require-matching-kubeadm" ]; then
+    step='kubeadm version'
+    installed=$(kubeadm version -o short)
+    step="the image contains Kubernetes $installed"
+    [ "$(minor "$installed")" = "$wants" ] || exit 1
+fi
+
 check_cluster_ip
 
 step="kubeadm $verb"

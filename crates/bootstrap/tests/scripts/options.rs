@@ -116,6 +116,19 @@ fn failed_command_stops_bootstrap_and_is_reported() {
 }
 
 #[test]
+fn upgrade_requires_matching_kubeadm() {
+    for (installed, joins) in [("v1.35.4", false), ("v1.36.0", true)] {
+        let machine = FakeMachine::new("upgrade");
+        machine.stub("kubeadm", &format!("echo {installed}"));
+        let user_data = worker(|options| options.require_matching_kubeadm = true);
+        assert_eq!(machine.boot(&user_data), joins);
+        assert_eq!(machine.calls().contains("kubeadm join"), joins);
+        let boot = console::read(&machine.console());
+        assert_eq!(boot.mismatched_version(), (!joins).then_some(installed));
+    }
+}
+
+#[test]
 fn rejects_only_incompatible_image_versions() {
     for (installed, fails) in [
         ("v1.37.0", true),

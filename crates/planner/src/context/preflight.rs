@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use guestcluster_api::{GuestClusterStatus, Reason, labels};
+use guestcluster_api::{GuestClusterStatus, Reason, labels, names};
 use guestcluster_placement::{Refusal, refusal};
 use semver::Version;
 
@@ -31,7 +31,7 @@ pub fn preflight_error(
 ) -> Option<PreflightIssue> {
     namespace(desired, observed)
         .or_else(|| kubevirt(observed))
-        .or_else(|| version_skew(desired, status))
+        .or_else(|| version_skew(desired, observed, status))
         .or_else(|| cidr_overlap(desired, observed))
         .or_else(|| storage_classes(desired, observed))
         .or_else(|| image_namespace(desired, observed))
@@ -125,10 +125,17 @@ fn namespace(desired: &Desired, observed: &Observed) -> Option<PreflightIssue> {
 }
 
 /// Kubernetes supports no downgrades, and upgrades only by one minor version at a time.
-fn version_skew(desired: &Desired, status: &GuestClusterStatus) -> Option<PreflightIssue> {
+fn version_skew(
+    desired: &Desired,
+    observed: &Observed,
+    status: &GuestClusterStatus,
+) -> Option<PreflightIssue> {
     let machines = status.control_plane.machines.iter();
     let versions = machines.filter_map(|m| m.version.as_deref());
-    let parsed = versions.filter_map(parse_version);
+    // An API server is newer than its kubelet if only `spec.version` was raised.
+    let joined = observed.secrets.values().filter(|secret| secret.scrubbed);
+    let api_servers = joined.filter_map(|secret| secret.version.as_deref());
+    let parsed = versions.chain(api_servers).filter_map(parse_version);
     let (highest, lowest) = (parsed.clone().max()?, parsed.min()?);
     let target = parse_version(&desired.version)?;
     let message = if target < highest {
@@ -152,10 +159,24 @@ fn version_skew(desired: &Desired, status: &GuestClusterStatus) -> Option<Prefli
     })
 }
 
-/// Parses a Kubernetes release such as `v1.36.3`. Pre-releases and vendor builds yield `None`.
-pub(crate) fn parse_version(version: &str) -> Option<Version> {
+/// Returns whether a control-plane machine runs an older minor version than the spec.
+pub fn is_minor_upgrade(desired: &Desired, observed: &Observed) -> bool {
+    let version = |machine: &String| {
+        let secret = observed.secrets.get(&names::user_data_secret(machine));
+        let recorded = secret.and_then(|secret| secret.version.as_ref());
+        let kubelet = || Some(&observed.guest.known()?.nodes.get(machine)?.kubelet_version);
+        minor_release(recorded.or_else(kubelet)?)
+    };
+    let vms = observed.vms.iter();
+    vms.filter(|(_, vm)| vm.meta.pool.as_deref() == Some(names::CONTROL_PLANE_POOL))
+        .filter_map(|(name, _)| version(name))
+        .any(|minor| Some(minor) < minor_release(&desired.version))
+}
+
+/// Parses a release such as `v1.36.3`, ignoring any pre-release or vendor suffix.
+pub fn parse_version(version: &str) -> Option<Version> {
     let version = Version::parse(version.strip_prefix('v')?).ok()?;
-    (version.pre.is_empty() && version.build.is_empty()).then_some(version)
+    Some(Version::new(version.major, version.minor, version.patch))
 }
 
 fn kubevirt(observed: &Observed) -> Option<PreflightIssue> {

@@ -6,6 +6,7 @@ use guestcluster_bootstrap::{Options, Secrets, TOKEN_LIFETIME, render_with, scru
 use guestcluster_pki::{BootstrapToken, ClusterPki, EncryptionKey, ServiceAccountKeys};
 use guestcluster_planner::action::{CaKind, FirstBoot, UserData, VersionedRef};
 use guestcluster_planner::decide::endpoint::server;
+use guestcluster_planner::decide::is_minor_upgrade;
 use guestcluster_shell::error::{Class, Classify};
 use k8s_openapi::api::core::v1::Secret;
 use kube::core::PartialObjectMeta;
@@ -116,6 +117,8 @@ impl Context {
                 .map_err(|source| Error::DamagedSecret { secret, source })?;
             options.api_server.encryption_key = Some(key);
         }
+        options.require_matching_kubeadm =
+            request.boot == FirstBoot::JoinControlPlane && is_minor_upgrade(desired, run.observed);
         if request.boot != FirstBoot::Init {
             let service = run
                 .observed
