@@ -5,6 +5,7 @@ pub(crate) mod drain;
 mod endpoint;
 mod faults;
 mod host_loss;
+mod kubelet_access;
 pub(crate) mod operator;
 mod pause;
 pub(crate) mod remediation;

@@ -60,7 +60,7 @@ async fn drain(env: &TestEnv) -> anyhow::Result<()> {
 }
 
 /// A spec change replaces the control plane without a failed request. Each old machine is taken out
-/// of the endpoint before it is removed from etcd.
+/// of the endpoint before it is removed from etcd. `kubectl logs` and `exec` work afterwards.
 async fn replace(env: &TestEnv) -> anyhow::Result<()> {
     let cluster = cluster(env);
     let mut launchers = cluster.launchers().await?;
@@ -72,6 +72,7 @@ async fn replace(env: &TestEnv) -> anyhow::Result<()> {
     let mark = Mark::now(env)?;
     let prober = Prober::start(cluster.guest_config().await?);
     let change = json!({ "controlPlane": { "machine": { "memory": "9Gi" } } });
+    cluster.revoke_kubelet_access().await?;
     cluster.edit(&change).await?;
     for (.., machine) in &old {
         until(
@@ -83,6 +84,7 @@ async fn replace(env: &TestEnv) -> anyhow::Result<()> {
     }
     cluster.wait_until_healthy(3, 1).await?;
     let requests = prober.stop().await?;
+    cluster.ensure_kubelet_access().await?;
     let writes = mark.writes(env)?;
     for (member, pod, machine) in &old {
         // The operator patches a launcher Pod only to change its endpoint label.

@@ -10,6 +10,7 @@ mod endpoint;
 mod kubeadm;
 mod nodes;
 mod slim;
+mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -29,6 +29,7 @@ pub async fn upgrade_minor(env: &TestEnv) -> anyhow::Result<()> {
     cluster.deploy_workload("web", 3, Some(2)).await?;
     let before: BTreeSet<String> = cluster.vms().await?.into_keys().collect();
     let (version, image) = env.next_image()?;
+    cluster.revoke_kubelet_access().await?;
     let prober = Prober::start(cluster.guest_config().await?);
     let watcher = Watcher::start(&cluster, "web").await?;
     let (started, mark) = (Instant::now(), Mark::now(env)?);
@@ -45,6 +46,7 @@ pub async fn upgrade_minor(env: &TestEnv) -> anyhow::Result<()> {
     anyhow::ensure!(before.is_disjoint(&after), "not all of {after:?} are new");
     outcome.ensure_none_lost()?;
     check_version(&cluster, &version).await?;
+    cluster.ensure_kubelet_access().await?;
     until("one image is left", Duration::from_secs(60), || async {
         let selector = "guestcluster.dev/disk=golden";
         let images = ["-n", UPGRADE, "get", "dv", "-l", selector, "-o", "name"];

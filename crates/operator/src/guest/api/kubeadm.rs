@@ -1,6 +1,7 @@
 //! Updates a guest's kubeadm-config and add-ons.
 
 use guestcluster_api::labels;
+use guestcluster_planner::decide::parse_version;
 use guestcluster_planner::{Desired, render};
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment};
 use k8s_openapi::api::core::v1::{ConfigMap, PodTemplateSpec};
@@ -57,6 +58,12 @@ impl GuestApi<'_> {
     /// [`upgrade_addons`](Self::upgrade_addons), following `spec.imageRepository` too.
     pub async fn sync_addons(&self, desired: &Desired) -> Result<(), Error> {
         let (_, applied) = self.configuration(&self.client().await?).await?;
+        if let Some(previous) = applied
+            .as_deref()
+            .and_then(|revision| revision.rsplit(':').next())
+        {
+            self.upgrade_addon_settings(previous, desired).await?;
+        }
         // Removing the field restores the default.
         let default = applied
             .filter(|revision| revision.contains(':'))
@@ -137,6 +144,12 @@ fn image_patch(
         let is_named = repository.rsplit('/').next() == Some(name);
         is_named.then_some((index, image))
     })?;
+    let installed = image.rsplit_once(':')?.1;
+    // CoreDNS is versioned separately, and the Corefile may rely on a release that the user chose.
+    let is_older = parse_version(installed).is_some_and(|old| Some(old) < parse_version(tag));
+    if name == "coredns" && installed != tag && !is_older {
+        return None;
+    }
     let desired = match (repository, name) {
         (None, _) => format!("{}:{tag}", image.rsplit_once(':')?.0),
         // kubeadm nests CoreDNS only in its default repository.
@@ -196,6 +209,20 @@ mod tests {
             image(DEFAULT_REPOSITORY),
             "registry.k8s.io/coredns/coredns:v1"
         );
+    }
+
+    #[test]
+    fn never_downgrades_coredns() {
+        for (installed, upgrades) in [
+            ("v1.9.4", true),
+            ("v1.14.10", false),
+            ("v1.14.6-vendor.1", false),
+            ("latest", false),
+        ] {
+            let old = template(&format!("registry.k8s.io/coredns/coredns:{installed}"));
+            let patch = image_patch(Some(&old), "coredns", "v1.14.6", None);
+            assert_eq!(patch.is_some(), upgrades, "{installed}");
+        }
     }
 
     #[test]

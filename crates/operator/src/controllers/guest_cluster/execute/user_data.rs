@@ -51,7 +51,7 @@ impl Context {
             .map_err(|error| render_error(&request.machine, &error))?;
         let joins = request.boot != FirstBoot::Init;
         if joins {
-            self.create_token(run, &token, &request.machine).await?;
+            self.prepare_join(run, &token, request).await?;
         }
         let metadata = secret_metadata(request, token.id());
         let created = self
@@ -158,17 +158,26 @@ impl Context {
         })))
     }
 
-    async fn create_token(
+    /// Creates what a joining machine needs in the guest.
+    async fn prepare_join(
         &self,
         run: &Reconcile<'_>,
         token: &BootstrapToken,
-        machine: &str,
+        request: &UserData,
     ) -> Result<(), Error> {
         self.memories.invalidate(run.scope.key);
         let target = api_client_key(run.scope, run.observed)
             .ok_or_else(|| Error::Gone("the guest no longer has an endpoint".to_owned()))?;
-        self.guest_api(&target)
-            .create_token(token, machine, run.now.as_second() + TOKEN_LIFETIME)
+        let guest = self.guest_api(&target);
+        if request.boot == FirstBoot::JoinControlPlane {
+            guest.ensure_kubelet_access().await?;
+        }
+        guest
+            .create_token(
+                token,
+                &request.machine,
+                run.now.as_second() + TOKEN_LIFETIME,
+            )
             .await
     }
 
