@@ -1,4 +1,4 @@
-# promtool tests for etcd leader alerts; see docs/alerts.md.
+# promtool tests for etcd alerts; see docs/alerts.md.
 rule_files: [../../charts/guestcluster-operator/files/alerts.yaml]
 evaluation_interval: 1m
 tests:
@@ -62,3 +62,29 @@ tests:
       - { eval_time: 6m, alertname: EtcdWithoutLeader, exp_alerts: [] }
       - { eval_time: 7m, alertname: EtcdWithoutLeader, exp_alerts: [] }
       - { eval_time: 20m, alertname: EtcdWithoutLeader, exp_alerts: [] }
+  - name: warns of a growing database, then fires for its alarm
+    interval: 1m
+    input_series:
+      - series: 'guestcluster_operator_etcd_db_size_bytes{namespace="tenant-a", name="prod", machine="prod-cp-1"}'
+        values: '70x15 90x30'
+      - series: 'guestcluster_operator_etcd_db_quota_bytes{namespace="tenant-a", name="prod", machine="prod-cp-1"}'
+        values: '100x45'
+      - series: 'guestcluster_operator_etcd_alarm{namespace="tenant-a", name="prod", alarm="NOSPACE"}'
+        values: '0x35 1x10'
+    alert_rule_test:
+      - { eval_time: 15m, alertname: GuestEtcdNearlyFull, exp_alerts: [] }
+      - { eval_time: 30m, alertname: GuestEtcdAlarm, exp_alerts: [] }
+      - eval_time: 30m
+        alertname: GuestEtcdNearlyFull
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: tenant-a, name: prod }
+            exp_annotations:
+              summary: 'etcd of guest tenant-a/prod uses 90% of its quota.'
+              description: Delete objects in the guest, or raise quota-backend-bytes in spec.controlPlane.etcd.extraArgs.
+      - eval_time: 40m
+        alertname: GuestEtcdAlarm
+        exp_alerts:
+          - exp_labels: { severity: critical, namespace: tenant-a, name: prod, alarm: NOSPACE }
+            exp_annotations:
+              summary: 'etcd of guest tenant-a/prod has a NOSPACE alarm.'
+              description: The guest rejects writes. See its EtcdHealthy condition for the fix.

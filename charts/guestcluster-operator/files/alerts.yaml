@@ -160,6 +160,26 @@ groups:
 
   - name: guestcluster-etcd
     rules:
+      - alert: GuestEtcdAlarm
+        expr: |
+          max by (namespace, name, alarm) (guestcluster_operator_etcd_alarm) > 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'etcd of guest {{ $labels.namespace }}/{{ $labels.name }} has a {{ $labels.alarm }} alarm.'
+          description: The guest rejects writes. See its EtcdHealthy condition for the fix.
+      - alert: GuestEtcdNearlyFull
+        expr: |
+          max by (namespace, name) (
+            guestcluster_operator_etcd_db_size_bytes / guestcluster_operator_etcd_db_quota_bytes
+          ) > 0.8
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'etcd of guest {{ $labels.namespace }}/{{ $labels.name }} uses {{ $value | humanizePercentage }} of its quota.'
+          description: Delete objects in the guest, or raise quota-backend-bytes in spec.controlPlane.etcd.extraArgs.
       # Rolling a three-member control plane causes fewer changes than this.
       - alert: EtcdLeaderChanges
         expr: |

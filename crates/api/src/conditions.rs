@@ -212,6 +212,12 @@ reasons! {
     BootstrapFailed,
     /// etcd has no leader or a member is missing.
     EtcdUnhealthy,
+    /// etcd has a NOSPACE alarm and rejects writes, or its quota is too small for its data.
+    EtcdNoSpace,
+    /// etcd has a CORRUPT alarm and rejects requests.
+    EtcdCorrupt,
+    /// An etcd database is above 80% of its quota.
+    EtcdNearlyFull,
     /// Scaling down: surplus machines are removed one at a time.
     Surplus,
     /// A rollout is replacing outdated machines.

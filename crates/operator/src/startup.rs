@@ -2,6 +2,7 @@
 
 pub mod args;
 mod election;
+mod etcd_gauges;
 pub mod gauges;
 mod tasks;
 pub mod watches;
@@ -51,10 +52,7 @@ pub async fn run(args: Args) -> anyhow::Result<Cause> {
     let client = client().await?;
     let (stop, shutdown) = shutdown::channel();
     let mut tasks = Tasks::new(&stop);
-    let diagnostics = Diagnostics {
-        health: Health::new(),
-        metrics: Metrics::new("guestcluster_operator"),
-    };
+    let diagnostics = Diagnostics::new();
     let watching = diagnostics.register_discovery_check();
     tasks.serve(&args, &diagnostics, &shutdown).await?;
 
@@ -67,6 +65,7 @@ pub async fn run(args: Args) -> anyhow::Result<Cause> {
     let capi = CapiMachines::new(args.capk_provider);
     let watches = Watches::build(&client, &queues, &states, &analyzer, &capi, installed);
     diagnostics.register_stores(&watches, &queues.clusters, &analyzer);
+    etcd_gauges::register(&diagnostics.metrics, states.clone());
     watching.store(true, Ordering::Relaxed);
     let keys = tasks.keys();
     let identity = identity(&args);
@@ -219,6 +218,13 @@ struct Diagnostics {
 }
 
 impl Diagnostics {
+    fn new() -> Self {
+        Self {
+            health: Health::new(),
+            metrics: Metrics::new("guestcluster_operator"),
+        }
+    }
+
     /// Fails readiness until the returned flag is set.
     fn register_discovery_check(&self) -> Arc<AtomicBool> {
         let watching = Arc::new(AtomicBool::new(false));

@@ -2,6 +2,7 @@
 
 mod dependencies;
 mod describe;
+mod etcd;
 
 use guestcluster_api::Reason;
 use guestcluster_api::labels::Role;
@@ -17,6 +18,8 @@ use crate::observed::{GuestPod, Launcher, Meta};
 #[doc(hidden)]
 #[deprecated]
 pub use crate::compat::action::*;
+
+pub use etcd::EtcdOperation;
 
 /// The outcome of planning one reconcile.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -333,6 +336,8 @@ pub enum Action {
         /// The observed Pod.
         pod: Launcher,
     },
+    /// Compact or defragment etcd, or disarm an alarm.
+    MaintainEtcd(EtcdOperation),
     /// Transfer etcd leadership before the leader stops.
     MoveLeader {
         /// Machine of the current leader.

@@ -5,6 +5,7 @@ mod boot_record;
 mod cleanup;
 mod deletion;
 mod disruption;
+mod etcd;
 mod join;
 mod kubeadm;
 mod migration_policy;
@@ -70,6 +71,7 @@ const STEPS: &[Step] = &[
     join::step,
     boot_record::step,
     disruption::step,
+    etcd::step,
     preflight,
     prerequisites::certificate_authorities,
     storage::images,

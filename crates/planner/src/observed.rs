@@ -3,6 +3,7 @@
 //! Infrastructure objects come from watches. Results of network calls are wrapped in [`Probe`], so
 //! that unknown is never mistaken for absent.
 
+mod etcd;
 mod guest;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +20,7 @@ use k8s_openapi::jiff::Timestamp;
 use crate::cidr::Cidr;
 use crate::n_plus_one::{Feasibility, FleetView};
 
+pub use etcd::{AlarmKind, EtcdAlarm, EtcdDatabase, EtcdMaintenance};
 pub use guest::{Etcd, EtcdMember, Guest, GuestNode, GuestPod};
 
 #[doc(hidden)]
@@ -98,6 +100,8 @@ pub struct Observed {
     pub guest: Probe<Guest>,
     /// The guest's etcd.
     pub etcd: Probe<Etcd>,
+    /// Recent etcd maintenance.
+    pub etcd_maintenance: EtcdMaintenance,
     /// Connectivity to the endpoint that users and workers use.
     pub endpoint: Probe<()>,
     /// Known API server certificates, by machine.

@@ -141,6 +141,7 @@ impl Fixture {
         self.observed.etcd = Probe::Known(Etcd {
             members,
             leader: Some(7),
+            ..Etcd::default()
         });
         self
     }

@@ -120,6 +120,16 @@ impl ClientCache {
         Ok(client)
     }
 
+    /// Returns a new client for a request that takes up to `read_timeout`.
+    pub async fn uncached(
+        &self,
+        target: &ClientKey,
+        read_timeout: Duration,
+    ) -> Result<Client, Error> {
+        let config = config(target, self.identity(target).await?)?;
+        limited_client(config, read_timeout).map_err(|error| connection_error(target, &error))
+    }
+
     /// Fetches the server's certificate in a separate TLS handshake.
     pub async fn certificate(&self, target: &ClientKey) -> Result<Certificate, Error> {
         let identity = self.identity(target).await?;
@@ -202,6 +212,10 @@ fn encoded_key(credentials: &ClientCredentials) -> SecretString {
 }
 
 fn connect(target: &ClientKey, identity: Identity) -> Result<Client, Error> {
+    bounded_client(config(target, identity)?).map_err(|error| connection_error(target, &error))
+}
+
+fn config(target: &ClientKey, identity: Identity) -> Result<Config, Error> {
     let url = target
         .url
         .parse()
@@ -214,16 +228,20 @@ fn connect(target: &ClientKey, identity: Identity) -> Result<Client, Error> {
         ..AuthInfo::default()
     };
     config.tls_server_name.clone_from(&target.server_name);
-    bounded_client(config).map_err(|error| connection_error(target, &error))
+    Ok(config)
 }
 
 /// Builds a client with short timeouts and a response size limit. Retries are left to the planner.
 ///
 /// # Errors
 /// If the configuration is invalid.
-pub fn bounded_client(mut config: Config) -> kube::Result<Client> {
+pub fn bounded_client(config: Config) -> kube::Result<Client> {
+    limited_client(config, READ_TIMEOUT)
+}
+
+fn limited_client(mut config: Config, read_timeout: Duration) -> kube::Result<Client> {
     config.connect_timeout = Some(CONNECT_TIMEOUT);
-    config.read_timeout = Some(READ_TIMEOUT);
+    config.read_timeout = Some(read_timeout);
     config.default_retry = false;
     config.disable_compression = true;
     let limited = |response: http::Response<Box<DynBody>>| {

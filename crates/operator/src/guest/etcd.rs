@@ -5,12 +5,18 @@
 //!
 //! # Guarantees
 //! - The member list is a quorum read, so a partitioned member cannot serve it.
-//! - A member is healthy only if it responded and has a leader.
+//! - A member is healthy only if it responded, has a leader and is not corrupt.
 
-use std::collections::BTreeMap;
+mod maintenance;
+mod metrics;
+#[cfg(test)]
+mod real_tests;
+mod status;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use guestcluster_planner::observed::{Etcd, EtcdMember, Probe};
+use guestcluster_planner::observed::{AlarmKind, Etcd, EtcdAlarm, EtcdMember, Probe};
 use guestcluster_shell::apply::Writer;
 use guestcluster_shell::error::Error as CallError;
 use http::Request;
@@ -22,9 +28,12 @@ use tokio::time::timeout;
 
 use crate::error::Error;
 use crate::guest::client_cache::{ClientCache, ClientKey};
+use status::Status;
 
 /// The etcd client port.
 pub const CLIENT_PORT: u16 = 2379;
+/// The guest controls the list, and each member costs memory and metric series.
+const MAX_MEMBERS: usize = 32;
 
 /// A client for one guest's etcd cluster.
 #[derive(Debug)]
@@ -64,21 +73,6 @@ struct Member {
     learner: bool,
 }
 
-/// A member's status response.
-#[derive(Debug, Default, Deserialize, PartialEq, Eq)]
-struct Status {
-    #[serde(default)]
-    header: Header,
-    #[serde(default, deserialize_with = "optional_id")]
-    leader: Option<u64>,
-}
-
-#[derive(Debug, Default, Deserialize, PartialEq, Eq)]
-struct Header {
-    #[serde(default, deserialize_with = "optional_id")]
-    member_id: Option<u64>,
-}
-
 #[derive(Debug, Deserialize)]
 struct Removed {}
 
@@ -92,7 +86,8 @@ impl EtcdClient<'_> {
         if self.members.is_empty() {
             return (Probe::NotAsked, false);
         }
-        let statuses = self.statuses().await;
+        let mut statuses = self.statuses().await;
+        self.fill_quotas(&mut statuses).await;
         let mut reason = "no etcd member is reachable".to_owned();
         for machine in query_order(&statuses) {
             // Otherwise the member returns its local view.
@@ -101,6 +96,9 @@ impl EtcdClient<'_> {
                 .post::<MemberList>(machine, "/v3/cluster/member/list", &body)
                 .await
             {
+                Ok(list) if list.members.len() > MAX_MEMBERS => {
+                    reason = format!("etcd lists more than {MAX_MEMBERS} members");
+                }
                 Ok(list) => return (Probe::Known(assemble(list, &statuses)), false),
                 Err(error) => reason = error.explain(),
             }
@@ -160,27 +158,32 @@ impl EtcdClient<'_> {
             .collect()
     }
 
+    fn target(&self, machine: &str) -> Result<&ClientKey, Error> {
+        let target = self.members.get(machine).map(|member| &member.door);
+        target.ok_or_else(|| Error::Gone(format!("{machine} has no address")))
+    }
+
     async fn post<T: DeserializeOwned>(
         &self,
         machine: &str,
         path: &str,
         body: &Value,
     ) -> Result<T, Error> {
-        let member = self
-            .members
-            .get(machine)
-            .ok_or_else(|| Error::Gone(format!("{machine} has no address")))?;
-        let client: Client = self.doors.get(&member.door).await?;
-        let request = Request::post(path)
-            .header(http::header::CONTENT_TYPE, "application/json")
-            .body(body.to_string().into_bytes())
-            .map_err(|error| Error::Malformed(error.to_string()))?;
+        let client: Client = self.doors.get(self.target(machine)?).await?;
+        let request = post_request(path, body)?;
         let call = format!("POST {path} on {machine}");
         self.calls
             .with_timeout(call, client.request(request))
             .await
             .map_err(Error::Etcd)
     }
+}
+
+fn post_request(path: &str, body: &Value) -> Result<Request<Vec<u8>>, Error> {
+    Request::post(path)
+        .header(http::header::CONTENT_TYPE, "application/json")
+        .body(body.to_string().into_bytes())
+        .map_err(|error| Error::Malformed(error.to_string()))
 }
 
 /// Lists the responding machines. Those with a leader come first: only they serve quorum reads.
@@ -197,13 +200,20 @@ fn query_order(statuses: &BTreeMap<String, Status>) -> impl Iterator<Item = &str
 }
 
 fn assemble(list: MemberList, statuses: &BTreeMap<String, Status>) -> Etcd {
-    let has_leader = |name: &str| {
-        statuses
-            .get(name)
-            .is_some_and(|status| status.leader.is_some())
+    // A member without a leader may have missed that an alarm was disarmed.
+    let current = || statuses.values().filter(|status| status.leader.is_some());
+    let alarms: BTreeSet<_> = current().flat_map(Status::alarms).collect();
+    let is_healthy = |member: &Member| {
+        let corrupt = EtcdAlarm {
+            member: member.id,
+            kind: AlarmKind::Corrupt,
+        };
+        let status = statuses.get(&member.name);
+        status.is_some_and(|status| status.leader.is_some()) && !alarms.contains(&corrupt)
     };
     let members = list.members.into_iter().map(|member| EtcdMember {
-        healthy: has_leader(&member.name),
+        healthy: is_healthy(&member),
+        database: statuses.get(&member.name).and_then(Status::database),
         id: member.id,
         name: member.name,
         peer_urls: member.peer_urls,
@@ -212,6 +222,11 @@ fn assemble(list: MemberList, statuses: &BTreeMap<String, Status>) -> Etcd {
     Etcd {
         members: members.collect(),
         leader: statuses.values().find_map(|status| status.leader),
+        alarms: alarms.into_iter().collect(),
+        revision: current()
+            .filter_map(|status| status.header.revision)
+            .min()
+            .unwrap_or_default(),
     }
 }
 
@@ -279,6 +294,7 @@ mod tests {
                     peer_urls: vec!["https://10.98.0.11:2380".to_owned()],
                     learner: false,
                     healthy: true,
+                    ..EtcdMember::default()
                 },
                 EtcdMember {
                     id: 2,
@@ -286,6 +302,7 @@ mod tests {
                     peer_urls: vec!["https://10.98.0.12:2380".to_owned()],
                     learner: true,
                     healthy: false,
+                    ..EtcdMember::default()
                 },
             ]
         );

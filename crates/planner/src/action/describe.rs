@@ -1,6 +1,6 @@
 //! Describes actions for events, logs and metrics.
 
-use super::{Action, Kind, Object, VersionedRef};
+use super::{Action, EtcdOperation, Kind, Object, VersionedRef};
 
 impl Action {
     /// Returns the action's name for events, metrics and logs.
@@ -29,6 +29,7 @@ impl Action {
             Self::SetServing { .. } => "SetServing",
             Self::RuleOutMigration { .. } => "RuleOutMigration",
             Self::MoveLeader { .. } => "MoveLeader",
+            Self::MaintainEtcd(_) => "MaintainEtcd",
             Self::SetDrain { .. } => "SetDrain",
             Self::Evict { .. } => "Evict",
             Self::DeleteNode { .. } => "DeleteNode",
@@ -92,6 +93,8 @@ impl Action {
                 format!("Live migration of {machine} timed out: restarting it instead")
             }
             Self::MoveLeader { .. } => done("Transferred"),
+            Self::MaintainEtcd(EtcdOperation::Disarm(_)) => done("Disarmed"),
+            Self::MaintainEtcd(_) => done("Started"),
             Self::SetDrain { node, since, .. } => match since {
                 Some(_) => format!("Cordoned guest Node {node}"),
                 None => format!("Uncordoned guest Node {node}"),
@@ -141,6 +144,7 @@ impl Action {
                 None => format!("{machine} (add to endpoint)"),
             },
             Self::RuleOutMigration { machine, .. } => format!("live migration of {machine}"),
+            Self::MaintainEtcd(operation) => operation.to_string(),
             Self::MoveLeader { from, to } => format!("etcd leadership from {from} to {to:x}"),
             Self::SetDrain { node, since, .. } => match since {
                 Some(_) => format!("guest Node {node} (cordon)"),

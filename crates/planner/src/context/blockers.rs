@@ -38,7 +38,9 @@ pub(crate) fn replacement(context: &Context<'_>, pool: &str) -> Option<String> {
 
 /// Returns why no machine can be created in the pool.
 pub(super) fn creation(context: &Context<'_>, pool: &Pool) -> Option<Blocker> {
-    user_data_blocker(context, pool).or_else(|| image_blocker(context, pool))
+    user_data_blocker(context, pool)
+        .or_else(|| super::etcd::creation_blocker(context, pool))
+        .or_else(|| image_blocker(context, pool))
 }
 
 fn user_data_blocker(context: &Context<'_>, pool: &Pool) -> Option<Blocker> {

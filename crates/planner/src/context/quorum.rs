@@ -77,6 +77,12 @@ pub(crate) fn disruption_blocker(
     if machine.member.is_none() && machine.joined_before() {
         return None;
     }
+    if context.observed.etcd_maintenance.running {
+        return Some("etcd maintenance to finish".to_owned());
+    }
+    if let Some(alarm) = etcd.alarms.first().filter(|_| !reason.is_temporary()) {
+        return Some(format!("etcd's {} alarm to clear", alarm.kind.as_str()));
+    }
     let is_own = |m: &EtcdMember| machine.member.is_some_and(|member| member.id == m.id);
     let mut others = etcd.members.iter().filter(|m| !is_own(m));
     if let Some(learner) = others.find(|m| m.learner) {

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::jiff::Timestamp;
 
+use super::{AlarmKind, EtcdAlarm, EtcdDatabase};
+
 /// State read from the guest API.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Guest {
@@ -82,6 +84,21 @@ pub struct Etcd {
     pub members: Vec<EtcdMember>,
     /// ID of the leader.
     pub leader: Option<u64>,
+    /// Active alarms.
+    pub alarms: Vec<EtcdAlarm>,
+    /// Revision of the key-value store.
+    pub revision: u64,
+}
+
+impl Etcd {
+    /// Returns whether any member has this alarm.
+    pub fn has_alarm(&self, kind: AlarmKind) -> bool {
+        self.alarms.iter().any(|alarm| alarm.kind == kind)
+    }
+
+    pub(crate) fn databases(&self) -> impl Iterator<Item = EtcdDatabase> {
+        self.members.iter().filter_map(|member| member.database)
+    }
 }
 
 /// A member of etcd.
@@ -95,6 +112,8 @@ pub struct EtcdMember {
     pub peer_urls: Vec<String>,
     /// Not a voter yet.
     pub learner: bool,
-    /// The member responded to a direct probe.
+    /// The member responded to a direct probe, has a leader and is not corrupt.
     pub healthy: bool,
+    /// Its database, if known.
+    pub database: Option<EtcdDatabase>,
 }

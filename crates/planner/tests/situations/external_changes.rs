@@ -25,7 +25,7 @@ fn with_member(world: &World, name: &str, learner: bool) -> Observed {
             name: name.to_owned(),
             peer_urls: vec!["https://192.0.2.1:2380".to_owned()],
             learner,
-            healthy: false,
+            ..EtcdMember::default()
         });
     }
     observed

@@ -78,6 +78,7 @@ impl World {
             certificates: self.certificates(),
             serving: self.served_addresses(),
             quorum_lost: probed && !self.has(Fault::GuestUnreachable) && self.has_lost_quorum(),
+            ..Observed::default()
         }
     }
 
@@ -214,7 +215,11 @@ impl World {
             .map(|member| self.observe_member(member))
             .collect();
         let leader = self.leader().map(|member| member.id);
-        Probe::Known(Etcd { members, leader })
+        Probe::Known(Etcd {
+            members,
+            leader,
+            ..Etcd::default()
+        })
     }
 
     fn observe_member(&self, member: &Member) -> EtcdMember {
@@ -232,6 +237,7 @@ impl World {
             peer_urls: vec![format!("https://{address}:2380")],
             learner: member.learner,
             healthy: self.etcd_runs(member),
+            ..EtcdMember::default()
         }
     }
 

@@ -136,6 +136,7 @@ impl World {
                 self.reach_guest()?;
                 return self.remove_member(*id);
             }
+            Action::MaintainEtcd(_) => return self.reach_guest(),
             Action::MoveLeader { to, .. } => {
                 self.reach_guest()?;
                 self.guest.leader = Some(*to);

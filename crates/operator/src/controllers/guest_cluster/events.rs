@@ -81,6 +81,7 @@ fn action_event(action: &Action, namespace: &str, observed: &Observed) -> Option
         Action::RecordDeparture { machine, .. } => ("MachineLeaves", vm(machine)),
         Action::RetainDisk { object, .. } => ("DiskRetained", related(Kind::Claim, &object.name)),
         Action::RecordTakeBack(_) => ("TakenBack", None),
+        Action::MaintainEtcd(_) => ("EtcdMaintenance", None),
         Action::MintKubeconfig { .. } => ("KubeconfigCreated", None),
         Action::ApplyCni { .. } => ("PodNetworkApplied", None),
         Action::MoveEndpoint { .. } => ("EndpointMoved", None),

@@ -2,6 +2,7 @@
 
 mod credentials;
 mod disruption;
+mod etcd;
 mod machine_config;
 mod metadata;
 mod objects;
@@ -172,6 +173,7 @@ impl Context {
                 self.set_serving(run, pod, *out_since).await
             }
             Action::RuleOutMigration { pod, .. } => self.rule_out_migration(run, pod).await,
+            Action::MaintainEtcd(operation) => self.maintain_etcd(run, operation, state).await,
             Action::MoveLeader { from, to } => self.move_leader(run, from, *to).await,
             Action::MintAuthority {
                 authority,

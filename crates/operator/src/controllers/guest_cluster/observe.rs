@@ -52,6 +52,8 @@ impl Context {
         observed.rejections = state.failed_writes.rejections(monotonic());
         observed.user_data_errors = self.check_user_data(scope.desired, state).await;
         observed.damaged_secrets = self.validate_ca_secrets(scope, &observed, state).await;
+        self.collect_etcd_maintenance(scope, &mut observed, state)
+            .await;
         Box::pin(self.probe(scope, &mut observed, state)).await;
         observed.consoles = self.read_consoles(scope, &observed, state).await;
         observed

@@ -1,5 +1,7 @@
 //! In-memory state of each GuestCluster, such as probe results. It is safe to lose on restart.
 
+mod etcd;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -10,6 +12,7 @@ use guestcluster_shell::clock::Instant;
 
 use crate::controllers::failed_writes::FailedWrites;
 use crate::mutex::lock;
+pub use etcd::EtcdTasks;
 
 /// How long a name conflict is cached before the create is retried.
 const NAME_CONFLICT_TTL: Duration = Duration::from_secs(30);
@@ -23,6 +26,8 @@ pub const TOLERATED_FAILURES: u32 = 2;
 pub struct ClusterState {
     /// The latest probe results.
     pub probes: Probes,
+    /// Background etcd maintenance.
+    pub etcd_tasks: EtcdTasks,
     /// Name conflicts: the other owner, and the time of detection.
     pub taken: BTreeMap<String, (String, Instant)>,
     /// The resourceVersion and validation error of each CA Secret.
@@ -166,6 +171,8 @@ struct Shared {
     stale: BTreeSet<NamespacedName>,
     /// Clusters with no work in progress.
     settled: BTreeSet<NamespacedName>,
+    /// The last etcd probes, which metrics need even while a reconcile holds the state.
+    etcd: BTreeMap<NamespacedName, Etcd>,
 }
 
 impl ClusterStates {
@@ -179,13 +186,24 @@ impl ClusterStates {
 
     /// Stores the state after a reconcile.
     pub fn put(&self, cluster: &NamespacedName, state: ClusterState) {
-        lock(&self.shared).states.insert(cluster.clone(), state);
+        let mut shared = lock(&self.shared);
+        match state.probes.etcd.answer.known() {
+            Some(etcd) => shared.etcd.insert(cluster.clone(), etcd.clone()),
+            None => shared.etcd.remove(cluster),
+        };
+        shared.states.insert(cluster.clone(), state);
+    }
+
+    /// Returns the etcd state of each reachable guest.
+    pub fn etcd(&self) -> BTreeMap<NamespacedName, Etcd> {
+        lock(&self.shared).etcd.clone()
     }
 
     /// Drops the state of a deleted cluster.
     pub fn forget(&self, cluster: &NamespacedName) {
         let mut shared = lock(&self.shared);
         shared.states.remove(cluster);
+        shared.etcd.remove(cluster);
         shared.stale.remove(cluster);
         shared.settled.remove(cluster);
     }

@@ -6,6 +6,7 @@ use guestcluster_api::spec::Topology;
 
 use super::infrastructure::pluralize;
 use super::{Facts, Verdict, blocked_by, creation_blocker, no, unknown, yes};
+use crate::context::etcd::{alarm, quota_warning};
 use crate::machines::{MachineView, Phase};
 use crate::observed::{Etcd, Probe};
 
@@ -73,15 +74,21 @@ pub(super) fn etcd(facts: &Facts<'_>) -> Verdict {
             return unknown(Reason::Pending, message);
         }
     };
+    if let Some(alarm) = alarm(etcd) {
+        return no(alarm.reason, alarm.message);
+    }
     let unhealthy: Vec<String> = unhealthy_members(etcd)
         .chain(missing_members(facts))
         .collect();
     match (etcd.leader, unhealthy.is_empty()) {
         (None, _) => no(Reason::EtcdUnhealthy, "etcd has no leader"),
-        (Some(_), true) => yes(
-            Reason::Settled,
-            format!("{} healthy", pluralize(etcd.members.len(), "member")),
-        ),
+        (Some(_), true) => match quota_warning(etcd) {
+            Some(warning) => yes(Reason::EtcdNearlyFull, warning),
+            None => yes(
+                Reason::Settled,
+                format!("{} healthy", pluralize(etcd.members.len(), "member")),
+            ),
+        },
         (Some(_), false) => no(Reason::EtcdUnhealthy, unhealthy.join(", ")),
     }
 }

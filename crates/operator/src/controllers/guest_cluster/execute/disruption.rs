@@ -74,12 +74,15 @@ impl Context {
     }
 
     /// Returns the member endpoints, and invalidates the cached probes ahead of a change.
-    fn members(&self, run: &Reconcile<'_>) -> BTreeMap<String, MemberEndpoint> {
+    pub(super) fn members(&self, run: &Reconcile<'_>) -> BTreeMap<String, MemberEndpoint> {
         self.memories.invalidate(run.scope.key);
         etcd_endpoints(run.scope.key, run.observed)
     }
 
-    const fn etcd<'a>(&'a self, members: &'a BTreeMap<String, MemberEndpoint>) -> EtcdClient<'a> {
+    pub(super) const fn etcd<'a>(
+        &'a self,
+        members: &'a BTreeMap<String, MemberEndpoint>,
+    ) -> EtcdClient<'a> {
         EtcdClient {
             doors: &self.doors,
             calls: &self.guest_calls,

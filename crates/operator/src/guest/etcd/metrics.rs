@@ -1,0 +1,35 @@
+//! Reads what a member reports only in its Prometheus metrics.
+
+use std::collections::BTreeMap;
+
+use futures::future::join_all;
+use http::Request;
+
+use super::{EtcdClient, Status};
+
+impl EtcdClient<'_> {
+    /// Adds the quota to the statuses of etcd 3.5 members.
+    pub(super) async fn fill_quotas(&self, statuses: &mut BTreeMap<String, Status>) {
+        let incomplete = statuses
+            .iter_mut()
+            .filter(|(_, s)| s.db_size.is_some() && s.db_size_quota.is_none());
+        let reads = incomplete.map(|(machine, status)| async move {
+            let text = self.metrics(machine).await.unwrap_or_default();
+            let quota = sample(&text, "etcd_server_quota_backend_bytes");
+            status.db_size_quota = quota.map(|quota| format!("{quota:.0}"));
+        });
+        join_all(reads).await;
+    }
+
+    async fn metrics(&self, machine: &str) -> Option<String> {
+        let client = self.doors.get(self.target(machine).ok()?).await.ok()?;
+        let response = client.request_text(Request::get("/metrics").body(Vec::new()).ok()?);
+        let call = format!("GET /metrics on {machine}");
+        self.calls.with_timeout(call, response).await.ok()
+    }
+}
+
+fn sample(text: &str, series: &str) -> Option<f64> {
+    text.lines()
+        .find_map(|line| line.strip_prefix(series)?.strip_prefix(' ')?.parse().ok())
+}

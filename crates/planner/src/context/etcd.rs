@@ -1,0 +1,102 @@
+//! Determines whether etcd's alarms or quota block changes to the guest.
+
+use guestcluster_api::Reason;
+use guestcluster_api::labels::Role;
+
+use super::Context;
+use crate::action::Blocker;
+use crate::desired::Pool;
+use crate::observed::{AlarmKind, Etcd, EtcdDatabase};
+
+/// Share of the quota above which a database is reported as nearly full.
+pub(crate) const NEARLY_FULL_PERCENT: u64 = 80;
+/// Share of the quota above which a NOSPACE alarm stays armed, as it would soon fire again.
+pub(crate) const FULL_PERCENT: u64 = 90;
+
+const DEFAULT_QUOTA: u64 = 2 << 30;
+const QUOTA_FLAG: &str = "quota-backend-bytes";
+
+/// Describes the most severe alarm.
+pub(crate) fn alarm(etcd: &Etcd) -> Option<Blocker> {
+    let alarm = etcd.alarms.iter().max_by_key(|alarm| alarm.kind)?;
+    let (reason, message) = match alarm.kind {
+        AlarmKind::NoSpace => {
+            let quota = etcd.databases().filter_map(|database| database.quota).min();
+            let quota = quota.map(|quota| format!(" of {}", mebibytes(quota)));
+            let message = format!(
+                "etcd reached its quota{} and rejects writes (NOSPACE alarm). Delete objects in \
+                 the guest: the operator reclaims their space and disarms the alarm below \
+                 {FULL_PERCENT}% of the quota. A larger {QUOTA_FLAG} rolls out only after that",
+                quota.unwrap_or_default()
+            );
+            (Reason::EtcdNoSpace, message)
+        }
+        AlarmKind::Corrupt => {
+            let member = etcd.members.iter().find(|m| m.id == alarm.member);
+            let message = format!(
+                "etcd rejects requests because the data of {} ({:x}) is inconsistent (CORRUPT \
+                 alarm). Remove that member with etcdctl, or restore etcd from a snapshot",
+                member.map_or("an unknown member", |member| &member.name),
+                alarm.member
+            );
+            (Reason::EtcdCorrupt, message)
+        }
+    };
+    Some(Blocker {
+        reason,
+        message,
+        needs_person: true,
+    })
+}
+
+/// Describes a database near its quota. Omits the exact size, which would cause status writes.
+pub(crate) fn quota_warning(etcd: &Etcd) -> Option<String> {
+    let database = etcd.databases().find(|d| d.exceeds(NEARLY_FULL_PERCENT))?;
+    Some(format!(
+        "The etcd database is above {NEARLY_FULL_PERCENT}% of its quota of {}: delete objects in \
+         the guest, or raise {QUOTA_FLAG} in spec.controlPlane.etcd.extraArgs",
+        mebibytes(database.quota?)
+    ))
+}
+
+/// Returns why etcd cannot accept a new machine. Every join writes to etcd.
+pub(super) fn creation_blocker(context: &Context<'_>, pool: &Pool) -> Option<Blocker> {
+    let etcd = context.observed.etcd.known()?;
+    alarm(etcd)
+        .or_else(|| quota_too_small(context, etcd).filter(|_| pool.role == Role::ControlPlane))
+}
+
+/// A new member receives a copy of the whole file. If that exceeds its quota, it raises an alarm,
+/// which also blocks the rollout that would revert the quota.
+fn quota_too_small(context: &Context<'_>, etcd: &Etcd) -> Option<Blocker> {
+    let flag = context
+        .desired
+        .control_plane
+        .etcd
+        .extra_args
+        .get(QUOTA_FLAG);
+    let quota = match flag.map_or(Ok(0), |value| value.parse::<u64>()).ok()? {
+        0 => DEFAULT_QUOTA,
+        quota => quota,
+    };
+    let would_be_full = |current: EtcdDatabase| {
+        let copy = EtcdDatabase {
+            quota: Some(quota),
+            ..current
+        };
+        current.quota.is_none_or(|current| quota < current) && copy.exceeds(FULL_PERCENT)
+    };
+    etcd.databases().any(would_be_full).then(|| Blocker {
+        reason: Reason::EtcdNoSpace,
+        message: format!(
+            "The etcd database is too large for the new quota of {}: raise {QUOTA_FLAG} in \
+             spec.controlPlane.etcd.extraArgs",
+            mebibytes(quota)
+        ),
+        needs_person: true,
+    })
+}
+
+fn mebibytes(bytes: u64) -> String {
+    format!("{}Mi", bytes >> 20)
+}
