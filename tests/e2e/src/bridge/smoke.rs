@@ -2,6 +2,7 @@
 //!
 //! The test writes the owner references, labels and status that Cluster API's controllers would.
 
+mod orphan;
 mod user_data;
 
 use anyhow::Context as _;
@@ -72,6 +73,7 @@ pub(crate) async fn capk_provider(env: &TestEnv) -> anyhow::Result<()> {
     let vmi = first(env, "vmi").await?;
     anyhow::ensure!(vmi["status"]["phase"] == "Running", "{}", vmi["status"]);
     user_data::lifecycle(env, &single).await?;
+    orphan::orphan_and_take_back(env, &single.worker()).await?;
     delete(env).await
 }
 
