@@ -3,3 +3,4 @@
 pub mod api;
 pub mod client_cache;
 pub mod etcd;
+pub mod host_monitor;

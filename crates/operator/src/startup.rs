@@ -91,6 +91,7 @@ pub async fn run(args: Args) -> anyhow::Result<Cause> {
         client,
     };
     if wait_until_ready(&context.leader, &watches.gates, &shutdown).await {
+        tasks.monitor_hosts(&context, &queues.clusters);
         tasks.analyze(&context, &queues.clusters, &capi);
         let maintenance = maintenance_context(&context, capi, &identity);
         run_controllers(

@@ -6,6 +6,7 @@ mod cleanup;
 mod deletion;
 mod disruption;
 mod etcd;
+mod failover;
 mod join;
 mod kubeadm;
 mod migration_policy;
@@ -71,6 +72,7 @@ const STEPS: &[Step] = &[
     join::step,
     boot_record::step,
     disruption::step,
+    failover::step,
     etcd::step,
     preflight,
     prerequisites::certificate_authorities,

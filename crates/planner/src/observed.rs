@@ -108,6 +108,8 @@ pub struct Observed {
     pub certificates: BTreeMap<String, Certificate>,
     /// Current backend IPs of the endpoint Service.
     pub serving: BTreeSet<String>,
+    /// Ready control-plane machines on hosts that the operator cannot connect to.
+    pub unreachable: BTreeSet<String>,
     /// Some etcd members respond, but none has a leader.
     pub quorum_lost: bool,
     /// The latest N+1 analysis. `None` until the first run.

@@ -17,6 +17,8 @@ mod devices;
 mod etcd;
 #[path = "situations/external_changes.rs"]
 mod external_changes;
+#[path = "situations/failover.rs"]
+mod failover;
 #[path = "situations/failures.rs"]
 mod failures;
 #[path = "situations/images.rs"]

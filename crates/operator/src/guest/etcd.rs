@@ -213,6 +213,7 @@ fn assemble(list: MemberList, statuses: &BTreeMap<String, Status>) -> Etcd {
     };
     let members = list.members.into_iter().map(|member| EtcdMember {
         healthy: is_healthy(&member),
+        disconnected: false,
         database: statuses.get(&member.name).and_then(Status::database),
         id: member.id,
         name: member.name,

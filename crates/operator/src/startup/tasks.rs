@@ -84,6 +84,16 @@ impl Tasks {
         self.spawn("N+1 analysis", work.map(Ok));
     }
 
+    /// Starts the host monitor.
+    pub fn monitor_hosts(&mut self, context: &Context, queue: &Queue<NamespacedName>) {
+        let (states, queue) = (context.memories.clone(), queue.clone());
+        let work = states.hosts.clone().run_forever(move |cluster| {
+            states.invalidate(&cluster);
+            queue.add(cluster);
+        });
+        self.spawn("host monitor", work.map(Ok));
+    }
+
     fn spawn<F>(&mut self, name: &'static str, task: F)
     where
         F: Future<Output = std::io::Result<()>> + Send + 'static,

@@ -136,7 +136,7 @@ pub(super) fn ensure_drained(
 /// Reverts the preparations for a disruption that was cancelled or has finished.
 fn return_to_service(context: &Context<'_>, plan: &mut PlanBuilder, machine: &MachineView<'_>) {
     live_migration::cancel(context, plan, machine);
-    traffic::add_to_endpoint(plan, machine);
+    traffic::add_to_endpoint(context, plan, machine);
     let is_evicting = eviction::must_leave_host(context, machine);
     let guest = context.observed.guest.known();
     if let (Some(node), Some(_), false) = (machine.node, guest, is_evicting)

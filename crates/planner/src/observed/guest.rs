@@ -114,6 +114,8 @@ pub struct EtcdMember {
     pub learner: bool,
     /// The member responded to a direct probe, has a leader and is not corrupt.
     pub healthy: bool,
+    /// Every healthy member has lost its connection to this one. Probed only during a failover.
+    pub disconnected: bool,
     /// Its database, if known.
     pub database: Option<EtcdDatabase>,
 }

@@ -54,6 +54,10 @@ impl Context {
         observed.damaged_secrets = self.validate_ca_secrets(scope, &observed, state).await;
         self.collect_etcd_maintenance(scope, &mut observed, state)
             .await;
+        observed.unreachable = self
+            .memories
+            .hosts
+            .watch(scope.key, probes::backends(&observed));
         Box::pin(self.probe(scope, &mut observed, state)).await;
         observed.consoles = self.read_consoles(scope, &observed, state).await;
         observed

@@ -11,6 +11,7 @@ use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::Instant;
 
 use crate::controllers::failed_writes::FailedWrites;
+use crate::guest::host_monitor::HostMonitor;
 use crate::mutex::lock;
 pub use etcd::EtcdTasks;
 
@@ -162,6 +163,8 @@ impl ClusterState {
 #[derive(Clone, Debug, Default)]
 pub struct ClusterStates {
     shared: Arc<Mutex<Shared>>,
+    /// Detects failed hosts between reconciles.
+    pub hosts: HostMonitor,
 }
 
 #[derive(Debug, Default)]
@@ -201,6 +204,7 @@ impl ClusterStates {
 
     /// Drops the state of a deleted cluster.
     pub fn forget(&self, cluster: &NamespacedName) {
+        self.hosts.forget(cluster);
         let mut shared = lock(&self.shared);
         shared.states.remove(cluster);
         shared.etcd.remove(cluster);

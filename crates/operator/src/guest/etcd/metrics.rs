@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures::future::join_all;
+use guestcluster_planner::observed::Etcd;
 use http::Request;
 
 use super::{EtcdClient, Status};
@@ -19,6 +20,26 @@ impl EtcdClient<'_> {
             status.db_size_quota = quota.map(|quota| format!("{quota:.0}"));
         });
         join_all(reads).await;
+    }
+
+    /// Marks the unhealthy members that no healthy member is connected to. etcd drops a peer after
+    /// five seconds without a heartbeat.
+    pub async fn mark_disconnected(&self, etcd: &mut Etcd) {
+        let healthy = etcd.members.iter().filter(|member| member.healthy);
+        let reads = healthy.map(|member| async { (member.id, self.metrics(&member.name).await) });
+        let peers = join_all(reads).await;
+        for member in etcd.members.iter_mut().filter(|member| !member.healthy) {
+            let remote = member.id;
+            let has_lost = |(local, text): &(u64, Option<String>)| {
+                let series = format!(
+                    r#"etcd_network_active_peers{{Local="{local:x}",Remote="{remote:x}"}}"#
+                );
+                // The series is absent until the first connection.
+                text.as_ref()
+                    .is_some_and(|text| sample(text, &series).is_none_or(|active| active < 1.0))
+            };
+            member.disconnected = !peers.is_empty() && peers.iter().all(has_lost);
+        }
     }
 
     async fn metrics(&self, machine: &str) -> Option<String> {

@@ -96,6 +96,9 @@ impl Cluster {
             while !last.known().is_some_and(&done) {
                 tokio::time::sleep(Duration::from_millis(100)).await;
                 last = self.client().observe().await.0;
+                if let Probe::Known(etcd) = &mut last {
+                    self.client().mark_disconnected(etcd).await;
+                }
             }
         };
         let result = timeout(HANG_TIMEOUT, Box::pin(poll)).await;
@@ -203,4 +206,22 @@ async fn does_not_defragment_after_member_fails() {
     cluster.processes[2].kill().await.unwrap();
     let error = cluster.client().defragment("m0", &before).await.err();
     assert!(error.unwrap().to_string().contains("no longer healthy"));
+}
+
+#[tokio::test]
+#[ignore = "needs tools"]
+async fn peers_distinguish_dead_from_unreachable_member() {
+    let mut cluster = Cluster::start(3).await;
+    let is_disconnected = |etcd: &Etcd| {
+        etcd.members
+            .iter()
+            .any(|m| m.name == "m2" && m.disconnected)
+    };
+    cluster.members.remove("m2");
+    let etcd = cluster
+        .until(|e| e.members.iter().filter(|m| m.healthy).count() == 2)
+        .await;
+    assert!(!is_disconnected(&etcd));
+    cluster.processes[2].kill().await.unwrap();
+    cluster.until(is_disconnected).await;
 }

@@ -92,7 +92,7 @@ fn run_steps(
     if let Some(blocker) = quorum::disruption_blocker(context, machine, reason) {
         // Keep serving while blocked, as the other machines may be unable to.
         if machine.member.is_some() {
-            traffic::add_to_endpoint(plan, machine);
+            traffic::add_to_endpoint(context, plan, machine);
         }
         return Err(Wait::For(blocker));
     }

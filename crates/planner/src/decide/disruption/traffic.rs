@@ -6,7 +6,7 @@ use k8s_openapi::jiff::SignedDuration;
 use super::Wait;
 use crate::action::Action;
 use crate::context::Context;
-use crate::decide::PlanBuilder;
+use crate::decide::{PlanBuilder, failover};
 use crate::machines::MachineView;
 use crate::observed::EtcdMember;
 use crate::time::after;
@@ -90,7 +90,14 @@ fn transfer_leadership(
 }
 
 /// Adds a machine back to the endpoint.
-pub(super) fn add_to_endpoint(plan: &mut PlanBuilder, machine: &MachineView<'_>) {
+pub(super) fn add_to_endpoint(
+    context: &Context<'_>,
+    plan: &mut PlanBuilder,
+    machine: &MachineView<'_>,
+) {
+    if failover::is_suspect(context, machine) {
+        return;
+    }
     // A terminating VMI would receive requests until its API server stops.
     let launcher = machine.live_vmi().and_then(|vmi| vmi.launcher.as_ref());
     let removed = launcher.filter(|pod| !pod.serving && !pod.meta.deleting);

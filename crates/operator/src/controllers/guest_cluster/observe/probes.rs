@@ -1,6 +1,7 @@
 //! Probes a guest's API server, etcd and endpoint, with caching and backoff.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use guestcluster_api::names;
@@ -17,6 +18,7 @@ use crate::controllers::guest_cluster::state::{ClusterState, Probes, TOLERATED_F
 use crate::guest::api::EVICTION_RETRY;
 use crate::guest::client_cache::ClientKey;
 use crate::guest::etcd::{CLIENT_PORT, EtcdClient, MemberEndpoint};
+use crate::guest::host_monitor::Backend;
 
 /// Probe interval while work is in progress.
 const ACTIVE_INTERVAL: Duration = Duration::from_millis(400);
@@ -162,7 +164,11 @@ impl Context {
             calls: &self.guest_calls,
             members: &members,
         };
-        etcd.observe().await
+        let (mut result, quorum_lost) = etcd.observe().await;
+        if let (Probe::Known(state), false) = (&mut result, observed.unreachable.is_empty()) {
+            etcd.mark_disconnected(state).await;
+        }
+        (result, quorum_lost)
     }
 }
 
@@ -207,6 +213,21 @@ fn control_plane_addresses(observed: &Observed) -> impl Iterator<Item = (&String
     via_service.chain(direct.filter_map(|(name, vmi)| Some((name, vmi.address.as_ref()?))))
 }
 
+/// Returns the API servers that Kubernetes considers ready.
+pub(super) fn backends(observed: &Observed) -> Vec<Backend> {
+    let backend = |(name, address): (&String, &String)| {
+        observed.vms.get(name).filter(|vm| vm.ready)?;
+        Some(Backend {
+            machine: name.clone(),
+            host: observed.instances.get(name)?.host.clone()?,
+            address: SocketAddr::new(address.parse().ok()?, API_SERVER_PORT),
+        })
+    };
+    control_plane_addresses(observed)
+        .filter_map(backend)
+        .collect()
+}
+
 fn is_initialised(scope: &Scope<'_>) -> bool {
     let status = scope.cluster.status.as_ref();
     status.is_some_and(|status| status.initialised)
@@ -233,7 +254,7 @@ fn is_due(probes: &Probes, initialised: bool, settled: bool, time: Instant) -> b
 }
 
 /// Targets the endpoint Service's ClusterIP. Falls back to a running machine if the Service is
-/// missing (during adoption) or has no ready endpoints.
+/// missing (during adoption), has no ready endpoints, or may route to a failed host.
 pub(in crate::controllers::guest_cluster) fn api_client_key(
     scope: &Scope<'_>,
     observed: &Observed,
@@ -241,11 +262,13 @@ pub(in crate::controllers::guest_cluster) fn api_client_key(
     let cluster = &*scope.key.name;
     let service = observed.services.get(&names::endpoint_service(cluster));
     let port = scope.desired.endpoint().port;
-    let is_direct = observed.serving.is_empty() || service.is_none();
-    let (address, port) = match control_plane_addresses(observed)
-        .next()
-        .filter(|_| is_direct)
-    {
+    let is_direct =
+        observed.serving.is_empty() || service.is_none() || !observed.unreachable.is_empty();
+    let machine = control_plane_addresses(observed).min_by_key(|(name, _)| {
+        let is_ready = observed.vms.get(*name).is_some_and(|vm| vm.ready);
+        (observed.unreachable.contains(*name), !is_ready)
+    });
+    let (address, port) = match machine.filter(|_| is_direct) {
         Some((_, address)) => (address, i32::from(API_SERVER_PORT)),
         None => (service?.cluster_ip.as_ref()?, port),
     };
@@ -308,7 +331,7 @@ pub(in crate::controllers::guest_cluster) fn etcd_endpoints(
                 server_name: by_name.then(|| name.clone()),
                 ..target.clone()
             },
-            patience: if is_ready {
+            patience: if is_ready && !observed.unreachable.contains(name) {
                 ETCD_TIMEOUT
             } else {
                 UNREADY_ETCD_TIMEOUT
