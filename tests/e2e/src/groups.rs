@@ -22,6 +22,7 @@ pub fn all() -> Vec<Group> {
             .split_at("host_loss_during_upgrade", 15)
             .split_at("change_endpoint", 15),
         Group::new("layers", crate::layers::scenarios, 16),
+        Group::new("safety", crate::safety::scenarios, 9),
         Group::new("site", crate::site::scenarios, 8),
         Group::new("settings", crate::settings::scenarios, 5),
         // It leaves classes, devices and huge pages behind, so it gets its own infrastructure.

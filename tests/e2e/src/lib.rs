@@ -18,6 +18,7 @@ pub mod install;
 pub mod layers;
 pub mod life;
 pub mod prober;
+pub mod safety;
 pub mod settings;
 pub mod site;
 pub mod smoke;

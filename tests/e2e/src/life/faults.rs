@@ -69,7 +69,7 @@ impl Identities {
 
 impl Cluster<'_> {
     /// Triggers a reconcile. An idle guest is otherwise reconciled once a minute.
-    pub(super) async fn trigger_reconcile(&self) -> anyhow::Result<()> {
+    pub(crate) async fn trigger_reconcile(&self) -> anyhow::Result<()> {
         let machine = self.control_plane().await?.pop().context("no machine")?;
         let stamp = format!("e2e/reconcile={:?}", rand::random::<u64>());
         let arguments = ["annotate", "vm", &machine, &stamp, "--overwrite"];
