@@ -23,6 +23,23 @@ tests:
                 interrupts are confined to reservedSystemCPUs. Until then, drain the host with a HostMaintenance or
                 kubectl drain.
       - { eval_time: 20m, alertname: VirtualMachineCPUDelayed, exp_alerts: [] }
+  - name: treats a control plane on shared CPUs like other VMs
+    interval: 1m
+    input_series:
+      - series: 'kubevirt_vmi_vcpu_delay_seconds_total{namespace="tenant-a", name="prod-cp-1", node="host-1", id="0", kubernetes_vmi_label_guestcluster_dev_role="control-plane", kubernetes_vmi_label_guestcluster_dev_cpu="shared"}'
+        values: '0+18x30'
+    alert_rule_test:
+      - { eval_time: 25m, alertname: GuestControlPlaneCPUDelayed, exp_alerts: [] }
+      - eval_time: 25m
+        alertname: VirtualMachineCPUDelayed
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: tenant-a, name: prod-cp-1, node: host-1 }
+            exp_annotations:
+              summary: 'VM tenant-a/prod-cp-1 has high CPU steal on host host-1.'
+              description: >-
+                A vCPU of tenant-a/prod-cp-1 waited for a host CPU 30% of the time. Host host-1 is overcommitted, or
+                the VM's CPU limit is below its vCPU count. Move VMs off the host, lower KubeVirt's
+                cpuAllocationRatio, or give latency-sensitive VMs dedicated CPUs.
   - name: ignores low control-plane vCPU delay
     interval: 1m
     input_series:

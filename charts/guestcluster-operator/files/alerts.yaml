@@ -9,7 +9,7 @@ groups:
       - alert: GuestControlPlaneCPUDelayed
         expr: |
           max by (namespace, name, node) (
-            rate(kubevirt_vmi_vcpu_delay_seconds_total{kubernetes_vmi_label_guestcluster_dev_role="control-plane"}[5m])
+            rate(kubevirt_vmi_vcpu_delay_seconds_total{kubernetes_vmi_label_guestcluster_dev_role="control-plane", kubernetes_vmi_label_guestcluster_dev_cpu!="shared"}[5m])
           ) > 0.05
         for: 10m
         labels:
@@ -25,6 +25,8 @@ groups:
         expr: |
           max by (namespace, name, node) (
             rate(kubevirt_vmi_vcpu_delay_seconds_total{kubernetes_vmi_label_guestcluster_dev_role!="control-plane"}[5m])
+            or
+            rate(kubevirt_vmi_vcpu_delay_seconds_total{kubernetes_vmi_label_guestcluster_dev_cpu="shared"}[5m])
           ) > 0.2
         for: 15m
         labels:
