@@ -168,6 +168,7 @@ async fn run_controllers(
         ..Limits::default()
     };
     let clusters = Loop::new(queues.clusters, limits, Jitter::from_seed(rand::random()))
+        .fair_by(|key| &key.namespace)
         .heartbeat(diagnostics.health.heartbeat("reconcile", STALL_TIMEOUT))
         .metrics(context.metrics.clone());
     let jitter = Jitter::from_seed(rand::random());

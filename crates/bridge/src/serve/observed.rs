@@ -231,6 +231,12 @@ impl Observed {
         found.map_or(machine.name(), |(name, _)| name)
     }
 
+    /// Returns the names that the machines' Nodes may have.
+    pub fn node_names(&self) -> impl Iterator<Item = &str> {
+        let machines = self.machines.values();
+        machines.flat_map(|machine| machine.node_ref().into_iter().chain([machine.name()]))
+    }
+
     /// Looks up the Node by `nodeRef`, machine name, then provider ID, because
     /// `nodeRegistration.name` can be anything.
     fn find_node(&self, machine: &Machine) -> Option<(&str, &GuestNode)> {

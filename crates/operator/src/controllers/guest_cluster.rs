@@ -119,6 +119,13 @@ impl Context {
             return Ok(Requeue::After(STALE_CACHE_RETRY));
         }
         let mut state = self.memories.take(key);
+        state.timed_out.clear();
+        if Box::pin(self.update_addresses_early(key, &cluster, &state)).await {
+            // The next reconcile probes, even if the slices keep changing.
+            state.probes.duration = Duration::ZERO;
+            self.memories.put(key, state);
+            return Ok(Requeue::After(Duration::ZERO));
+        }
         // Boxed because the future is large and long-lived.
         let outcome = Box::pin(self.plan_and_execute(key, &cluster, &mut state)).await;
         self.memories.put(key, state);

@@ -8,6 +8,7 @@
 mod drain;
 mod endpoint;
 mod kubeadm;
+mod list;
 mod nodes;
 mod slim;
 mod upgrade;
@@ -35,6 +36,8 @@ use serde_json::{Value, json};
 use crate::error::Error;
 use crate::guest::client_cache::{ClientCache, ClientKey};
 use crate::secrets::body::secret_body;
+use list::{Lister, with_probe_timeout};
+pub use nodes::NodeFilter;
 use slim::{SlimNode, SlimToken, TOKEN_PREFIX, node_patch, own_token};
 
 /// An annotation on this DaemonSet records the applied CNI manifests.
@@ -43,6 +46,8 @@ const CNI_NAMESPACE: &str = "kube-flannel";
 
 /// The add-on that `kubeadm init` applies last.
 const LAST_INIT_ADDON: &str = "kube-proxy";
+
+const TOKEN_PAGE_SIZE: u32 = 500;
 
 /// A client for one guest's API server.
 #[derive(Debug)]
@@ -82,19 +87,28 @@ pub type Drains = (
 
 impl GuestApi<'_> {
     /// Probes the guest. `known_tokens` lists our token IDs that kubeadm created without a label.
-    pub async fn observe(&self, known_tokens: &BTreeSet<String>) -> Probe<Guest> {
+    pub async fn observe(
+        &self,
+        known_tokens: &BTreeSet<String>,
+        filter: &NodeFilter,
+    ) -> Probe<Guest> {
         // Boxed because the future is large.
-        match Box::pin(self.read_state(known_tokens)).await {
+        match with_probe_timeout(Box::pin(self.read_state(known_tokens, filter))).await {
             Ok(guest) => Probe::Known(guest),
             Err(error) => Probe::Unreachable(error.explain()),
         }
     }
 
     /// Reads the state needed to drain Nodes.
-    pub async fn drains(&self) -> Result<Drains, Error> {
+    pub async fn drains(&self, filter: &NodeFilter) -> Result<Drains, Error> {
+        with_probe_timeout(Box::pin(self.read_drains(filter))).await
+    }
+
+    async fn read_drains(&self, filter: &NodeFilter) -> Result<Drains, Error> {
         let client = self.client().await?;
-        let (nodes, servers) = futures::try_join!(self.nodes(&client), self.servers(&client))?;
-        let pods = self.pods_to_evict(&client, &nodes).await?;
+        let (nodes, servers) =
+            futures::try_join!(self.nodes(&client, filter), self.servers(&client))?;
+        let pods = self.pods_to_evict(&client, &nodes, filter).await?;
         Ok((nodes, pods, servers))
     }
 
@@ -118,17 +132,21 @@ impl GuestApi<'_> {
         matches!(addon.await, Ok(Some(_)))
     }
 
-    async fn read_state(&self, known_tokens: &BTreeSet<String>) -> Result<Guest, Error> {
+    async fn read_state(
+        &self,
+        known_tokens: &BTreeSet<String>,
+        filter: &NodeFilter,
+    ) -> Result<Guest, Error> {
         let client = self.client().await?;
         let ((), nodes, tokens, cni, (configuration, addons), server) = futures::try_join!(
             self.ready(&client),
-            self.nodes(&client),
+            self.nodes(&client, filter),
             self.tokens(&client, known_tokens),
             self.cni(&client),
             self.configuration(&client),
             self.server(&client),
         )?;
-        let pods = self.pods_to_evict(&client, &nodes).await?;
+        let pods = self.pods_to_evict(&client, &nodes, filter).await?;
         Ok(Guest {
             nodes,
             tokens,
@@ -157,16 +175,23 @@ impl GuestApi<'_> {
         client: &Client,
         known: &BTreeSet<String>,
     ) -> Result<BTreeMap<String, Option<Timestamp>>, Error> {
-        let api = Api::<SlimToken>::namespaced(client.clone(), BOOTSTRAP_TOKEN_NAMESPACE);
+        let api = &Api::<SlimToken>::namespaced(client.clone(), BOOTSTRAP_TOKEN_NAMESPACE);
         let params = ListParams::default().fields(&format!("type={BOOTSTRAP_TOKEN_SECRET_TYPE}"));
-        let tokens = self
-            .calls
-            .with_timeout("list bootstrap tokens".to_owned(), api.list(&params));
-        let tokens = tokens.await.map_err(Error::Guest)?;
-        Ok(tokens
-            .into_iter()
-            .filter_map(|token| own_token(&token, known))
-            .collect())
+        let fetch = |params| async move {
+            let page = api.list(&params).await?;
+            let own = page
+                .items
+                .iter()
+                .filter_map(|token| own_token(token, known));
+            Ok((own.collect(), page.metadata))
+        };
+        let mut lister = Lister::new(self.calls, known.len());
+        let tokens = lister.list_all(
+            "list bootstrap tokens",
+            params.limit(TOKEN_PAGE_SIZE),
+            fetch,
+        );
+        Ok(tokens.await?.into_iter().collect())
     }
 
     async fn cni(&self, client: &Client) -> Result<Option<String>, Error> {

@@ -66,7 +66,7 @@ pub struct Args {
     #[arg(long, value_name = "NAME", env = "POD_NAME")]
     pub identity: Option<String>,
 
-    /// Number of GuestClusters to reconcile concurrently.
+    /// Number of GuestClusters to reconcile concurrently. One namespace may use three quarters.
     #[arg(long, value_name = "NUMBER", default_value = "8")]
     pub concurrency: NonZeroUsize,
 }

@@ -9,6 +9,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tracing::{Instrument, debug, error_span, warn};
 
+use super::schedule::GroupLimit;
 use super::{Limits, Queue, Requeue};
 use crate::backoff::{Backoff, Jitter, jittered};
 use crate::clock::{Instant, monotonic};
@@ -66,6 +67,16 @@ where
     #[must_use]
     pub fn heartbeat(mut self, heartbeat: Heartbeat) -> Self {
         self.heartbeat = Some(heartbeat);
+        self
+    }
+
+    /// Limits each group of keys to three quarters of the slots, so that its slow reconciles do not
+    /// starve other groups.
+    #[must_use]
+    pub fn fair_by(self, group: fn(&Id) -> &str) -> Self {
+        let slots = self.limits.concurrency.get();
+        let max = (slots - slots.div_ceil(4)).max(1);
+        self.queue.schedule().group_limit = Some(GroupLimit { group, max });
         self
     }
 

@@ -11,6 +11,14 @@ pub(super) struct Schedule<Id> {
     order: BTreeSet<(Instant, Id)>,
     /// Running keys, with their next due time if they were added again.
     running: BTreeMap<Id, Option<Instant>>,
+    pub(super) group_limit: Option<GroupLimit<Id>>,
+}
+
+/// Limits how many keys of one group run at once.
+#[derive(Debug)]
+pub(super) struct GroupLimit<Id> {
+    pub(super) group: fn(&Id) -> &str,
+    pub(super) max: usize,
 }
 
 impl<Id> Default for Schedule<Id> {
@@ -19,6 +27,7 @@ impl<Id> Default for Schedule<Id> {
             due: BTreeMap::new(),
             order: BTreeSet::new(),
             running: BTreeMap::new(),
+            group_limit: None,
         }
     }
 }
@@ -43,10 +52,8 @@ impl<Id: Ord + Clone> Schedule<Id> {
 
     /// Takes the most overdue key and marks it running until [`done`](Self::done).
     pub(super) fn take(&mut self, now: Instant) -> Option<Id> {
-        if self.next_due()? > now {
-            return None;
-        }
-        let (_, id) = self.order.pop_first()?;
+        let next = self.next().filter(|(at, _)| *at <= now)?.clone();
+        let (_, id) = self.order.take(&next)?;
         self.due.remove(&id);
         self.running.insert(id.clone(), None);
         Some(id)
@@ -65,7 +72,18 @@ impl<Id: Ord + Clone> Schedule<Id> {
     }
 
     pub(super) fn next_due(&self) -> Option<Instant> {
-        self.order.first().map(|(at, _)| *at)
+        self.next().map(|(at, _)| *at)
+    }
+
+    /// Returns the earliest key whose group is below its limit.
+    fn next(&self) -> Option<&(Instant, Id)> {
+        let Some(GroupLimit { group, max }) = &self.group_limit else {
+            return self.order.first();
+        };
+        self.order.iter().find(|(_, id)| {
+            let running = self.running.keys();
+            running.filter(|other| group(other) == group(id)).count() < *max
+        })
     }
 
     pub(super) fn len(&self) -> usize {

@@ -26,7 +26,7 @@ use super::infra_cluster::InfraCluster;
 use super::state::ClusterState;
 use super::{Context, PROBE_TTL};
 use crate::cache::capi_stores::{cluster_of, of_cluster, owner};
-use crate::guest::api::{Connection, EVICTION_RETRY, GuestApi};
+use crate::guest::api::{Connection, EVICTION_RETRY, GuestApi, NodeFilter};
 
 /// Present on hosts that can run VMs. KubeVirt sets it to `false` while a host is down.
 const SCHEDULABLE_LABEL: &str = "kubevirt.io/schedulable";
@@ -76,7 +76,11 @@ impl Context {
         state.expire(|name| observed.machines.contains_key(name), monotonic());
         self.look_up(key, &mut observed, &mut state.lookups).await;
         if serve::needs_guest_probe(&observed) {
-            observed.guest = self.probe_guest(key, state).await;
+            let filter = NodeFilter {
+                names: observed.node_names().map(str::to_owned).collect(),
+                prefix: None,
+            };
+            observed.guest = self.probe_guest(key, &filter, state).await;
         }
         if serve::needs_extras(&observed) {
             observed.extras = self.extras(key).await;
@@ -207,7 +211,12 @@ impl Context {
     }
 
     /// Reads the guest's Nodes and the Pods to evict, at most once per [`PROBE_TTL`].
-    async fn probe_guest(&self, key: &NamespacedName, state: &mut ClusterState) -> Probe<Guest> {
+    async fn probe_guest(
+        &self,
+        key: &NamespacedName,
+        filter: &NodeFilter,
+        state: &mut ClusterState,
+    ) -> Probe<Guest> {
         let name = names::kubeconfig_secret(&key.name);
         let Some(secret) = self
             .stores
@@ -229,7 +238,7 @@ impl Context {
                     way: Connection::Client(client),
                     calls: &self.guest_calls,
                 };
-                guest.drains().await
+                guest.drains(filter).await
             }
             Err(error) => Err(error),
         };

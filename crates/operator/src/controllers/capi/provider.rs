@@ -167,6 +167,7 @@ async fn wait_for_crds(config: &ProviderConfig, not_ready: &NotReadyReason) -> (
 async fn run_controllers(context: &Context, queues: Queues, health: &Health, shutdown: &Shutdown) {
     let jitter = || Jitter::from_seed(rand::random());
     let clusters = Loop::new(queues.clusters, Limits::default(), jitter())
+        .fair_by(|key| &key.namespace)
         .heartbeat(health.heartbeat("capk-provider", STALL_TIMEOUT));
     let templates = Loop::new(queues.templates, Limits::default(), jitter());
     let reconcile_cluster = |key: NamespacedName| async move { context.reconcile(&key).await };

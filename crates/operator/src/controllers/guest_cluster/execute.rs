@@ -6,6 +6,7 @@ mod etcd;
 mod machine_config;
 mod metadata;
 mod objects;
+mod slow_guest;
 #[cfg(test)]
 mod tests;
 mod user_data;
@@ -214,7 +215,7 @@ impl Context {
             | Action::WriteConfiguration { .. }
             | Action::MoveEndpoint { .. }
             | Action::UpgradeAddons { .. }
-            | Action::ApplyCni { .. } => self.execute_in_guest(run, action, state).await,
+            | Action::ApplyCni { .. } => self.try_in_guest(run, action, state).await,
         }
     }
 

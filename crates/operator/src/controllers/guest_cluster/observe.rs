@@ -64,7 +64,7 @@ impl Context {
     }
 }
 
-fn from_stores(stores: &Stores, scope: &Scope<'_>) -> Observed {
+pub(super) fn from_stores(stores: &Stores, scope: &Scope<'_>) -> Observed {
     let (key, uid) = (scope.key, &*scope.desired.identity.uid);
     let launchers = launchers(stores, key, uid);
     let vmi = |vmi: &VirtualMachineInstance| {

@@ -27,6 +27,8 @@ pub const TOLERATED_FAILURES: u32 = 2;
 pub struct ClusterState {
     /// The latest probe results.
     pub probes: Probes,
+    /// Kinds of guest writes that timed out in this reconcile.
+    pub timed_out: BTreeSet<&'static str>,
     /// Background etcd maintenance.
     pub etcd_tasks: EtcdTasks,
     /// Name conflicts: the other owner, and the time of detection.
@@ -73,6 +75,8 @@ pub struct Probes {
     pub init_finished: bool,
     /// Time of the last probe.
     pub asked: Option<Instant>,
+    /// How long it took.
+    pub duration: Duration,
 }
 
 impl Probes {

@@ -15,15 +15,16 @@ use kube::{Api, Client, Resource, ResourceExt};
 use serde_json::{Value, json};
 
 use super::GuestApi;
-use super::nodes::ListBudget;
+use super::list::Lister;
+use super::nodes::NodeFilter;
 use super::slim::SlimNode;
 use crate::error::Error;
 use crate::json_pointer;
 
 /// Terminated Pods need no eviction.
 const ACTIVE_PODS: &str = "status.phase!=Succeeded,status.phase!=Failed";
-/// A Pod may have 256 KiB of annotations, and responses are limited to 4 MiB.
-const PAGE_SIZE: u32 = 10;
+/// Above the usual maxPods, because only the first page uses the API server's index by Node.
+const PAGE_SIZE: u32 = 256;
 /// Marks the mirror of a static Pod, which only the kubelet can stop.
 const MIRROR_POD_ANNOTATION: &str = "kubernetes.io/config.mirror";
 /// Pods created after the drain began tolerate the cordon and would return after each eviction.
@@ -36,11 +37,14 @@ impl GuestApi<'_> {
         &self,
         client: &Client,
         nodes: &BTreeMap<String, GuestNode>,
+        filter: &NodeFilter,
     ) -> Result<BTreeMap<String, Vec<GuestPod>>, Error> {
         let api = &Api::<Pod>::all(client.clone());
-        let (mut found, mut budget) = (BTreeMap::new(), ListBudget::default());
+        let mut lister = Lister::new(self.calls, filter.names.len());
+        let mut found = BTreeMap::new();
         let drained = nodes
             .iter()
+            .filter(|(name, node)| filter.has_machine(name, node))
             .filter_map(|(name, n)| Some((name, n.drained_since?)));
         for (name, since) in drained {
             let selector = format!("spec.nodeName={name},{ACTIVE_PODS}");
@@ -52,11 +56,7 @@ impl GuestApi<'_> {
                 Ok((evictable.map(guest_pod).collect(), page.metadata))
             };
             let call = format!("list Pods on {name}");
-            let pods = self
-                .calls
-                .with_timeout(call, budget.list_all(params, fetch))
-                .await;
-            found.insert(name.clone(), pods.map_err(Error::Guest)?);
+            found.insert(name.clone(), lister.list_all(&call, params, fetch).await?);
         }
         Ok(found)
     }

@@ -1,81 +1,67 @@
-//! Lists guest Nodes, with pagination and a size limit.
-//!
-//! The limit keeps one guest from exhausting the operator's memory.
+//! Lists the guest Nodes that belong to machines.
 
-use std::collections::BTreeMap;
-use std::fmt::Debug;
+use std::collections::{BTreeMap, BTreeSet};
 
+use guestcluster_api::labels;
 use guestcluster_planner::observed::GuestNode;
-use kube::api::{ListMeta, ListParams};
+use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt};
 
 use super::GuestApi;
+use super::list::Lister;
 use super::slim::{SlimNode, guest_node};
 use crate::error::Error;
 
 /// A Node is 10 to 20 KB, mostly its image list, so a page uses half the response limit.
 const PAGE_SIZE: u32 = 100;
-/// Twice the size of 5,000 Nodes, the most that Kubernetes supports.
-const MAX_LIST_BYTES: usize = 16 << 20;
 
-/// Counts the bytes retained from list responses.
-#[derive(Default)]
-pub(super) struct ListBudget(usize);
+/// Selects the Nodes of a guest's machines. Users may join any number of other Nodes.
+#[derive(Debug, Default)]
+pub struct NodeFilter {
+    /// Names of the machines, and of their Nodes if those differ.
+    pub names: BTreeSet<String>,
+    /// Name prefix of Nodes that may have outlived their machine.
+    pub prefix: Option<String>,
+}
 
-impl ListBudget {
-    /// Collects the items that `fetch` returns for each page.
-    pub(super) async fn list_all<T: Debug, F>(
-        &mut self,
-        mut params: ListParams,
-        fetch: impl Fn(ListParams) -> F,
-    ) -> kube::Result<Vec<T>>
-    where
-        F: Future<Output = kube::Result<(Vec<T>, ListMeta)>>,
-    {
-        let mut all = Vec::new();
-        loop {
-            let (items, page) = fetch(params.clone()).await?;
-            self.add(&items)?;
-            all.extend(items);
-            let next = page.continue_.filter(|next| !next.is_empty());
-            let Some(next) = next else {
-                return Ok(all);
-            };
-            params = params.continue_token(&next);
-        }
+impl NodeFilter {
+    pub(super) fn has_machine(&self, name: &str, node: &GuestNode) -> bool {
+        let vm = node
+            .provider_id
+            .as_ref()
+            .and_then(|id| id.strip_prefix("kubevirt://"));
+        self.names.contains(name) || vm.is_some_and(|vm| self.names.contains(vm))
     }
 
-    fn add(&mut self, items: &impl Debug) -> kube::Result<()> {
-        // The debug text approximates the size in memory.
-        self.0 += format!("{items:?}").len();
-        if self.0 <= MAX_LIST_BYTES {
-            return Ok(());
-        }
-        let reason = "list exceeds the size limit";
-        Err(kube::Error::Service(reason.into()))
+    fn matches(&self, name: &str, node: &GuestNode) -> bool {
+        self.has_machine(name, node)
+            || self
+                .prefix
+                .as_ref()
+                .is_some_and(|prefix| name.starts_with(prefix))
+            || node.labels.contains_key(labels::ADOPTED)
     }
 }
 
 impl GuestApi<'_> {
-    /// Lists Nodes by name. One timeout covers all pages, since a guest could paginate forever.
+    /// Lists the matching Nodes by name.
     pub(super) async fn nodes(
         &self,
         client: &Client,
+        filter: &NodeFilter,
     ) -> Result<BTreeMap<String, GuestNode>, Error> {
         let api = &Api::<SlimNode>::all(client.clone());
         let fetch = |params| async move {
             let page = api.list(&params).await?;
             let nodes = page.items.into_iter();
             let items = nodes.map(|node| (node.name_any(), guest_node(node)));
+            let items = items.filter(|(name, node)| filter.matches(name, node));
             Ok((items.collect(), page.metadata))
         };
-        let mut budget = ListBudget::default();
-        let nodes = Box::pin(budget.list_all(ListParams::default().limit(PAGE_SIZE), fetch));
-        let nodes = self
-            .calls
-            .with_timeout("list Nodes".to_owned(), nodes)
-            .await;
-        Ok(nodes.map_err(Error::Guest)?.into_iter().collect())
+        let mut lister = Lister::new(self.calls, filter.names.len());
+        let params = ListParams::default().limit(PAGE_SIZE);
+        let nodes = lister.list_all("list Nodes", params, fetch).await?;
+        Ok(nodes.into_iter().collect())
     }
 }
 
@@ -92,12 +78,17 @@ mod tests {
 
     use super::*;
     use crate::guest::api::Connection;
+    use crate::guest::api::list::with_probe_timeout;
 
+    /// Each response takes a second.
     fn client(respond: impl Fn(&str) -> Value + Send + 'static) -> Client {
         let service = tower::service_fn(move |request: Request<Body>| {
             let list = respond(request.uri().query().unwrap_or_default());
             let body = Body::from(serde_json::to_vec(&list).unwrap());
-            async move { Ok::<_, Infallible>(Response::new(body)) }
+            async move {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                Ok::<_, Infallible>(Response::new(http_body_util::Limited::new(body, 4 << 20)))
+            }
         });
         Client::new(service, "default")
     }
@@ -108,12 +99,19 @@ mod tests {
     }
 
     fn calls() -> Writer {
-        Writer::new("test", Duration::from_secs(60))
+        Writer::new("test", Duration::from_secs(2))
+    }
+
+    fn filter() -> NodeFilter {
+        NodeFilter {
+            names: ["a", "b", "n"].map(str::to_owned).into(),
+            prefix: Some("prod-".to_owned()),
+        }
     }
 
     async fn names(respond: impl Fn(&str) -> Value + Send + 'static) -> Result<Vec<String>, Error> {
         let client = client(respond);
-        let nodes = guest(&client, &calls()).nodes(&client).await?;
+        let nodes = with_probe_timeout(guest(&client, &calls()).nodes(&client, &filter())).await?;
         Ok(nodes.into_keys().collect())
     }
 
@@ -125,7 +123,7 @@ mod tests {
         })
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn paginates_nodes() {
         let names = names(|query| {
             assert!(query.contains("limit=100"), "{query}");
@@ -138,10 +136,13 @@ mod tests {
         assert_eq!(names.await.unwrap(), ["a", "b"]);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn paginates_pods() {
         let client = client(|query| {
-            assert!(query.split('&').any(|param| param == "limit=10"), "{query}");
+            assert!(
+                query.split('&').any(|param| param == "limit=256"),
+                "{query}"
+            );
             let is_second = query.contains("continue=more");
             let (name, next) = if is_second { ("b", "") } else { ("a", "more") };
             json!({
@@ -153,15 +154,50 @@ mod tests {
             drained_since: Some(Timestamp::UNIX_EPOCH),
             ..GuestNode::default()
         };
-        let nodes = [("n".to_owned(), node)].into();
+        let nodes = ["n", "prod-gone-1"]
+            .map(|name| (name.to_owned(), node.clone()))
+            .into();
         let calls = calls();
         let guest = guest(&client, &calls);
-        let pods = guest.pods_to_evict(&client, &nodes).await.unwrap();
+        let pods = guest
+            .pods_to_evict(&client, &nodes, &filter())
+            .await
+            .unwrap();
+        assert_eq!(pods.len(), 1, "only machines are drained");
         let names: Vec<_> = pods["n"].iter().map(|pod| pod.name.as_str()).collect();
         assert_eq!(names, ["a", "b"]);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
+    async fn lists_slow_guest_with_many_foreign_nodes() {
+        let label = "x".repeat(1 << 20);
+        let names = names(move |query| match query.matches('X').count() {
+            17 => page("prod-gone-1", "", ""),
+            pages => page("foreign", &label, &"X".repeat(pages + 1)),
+        });
+        assert_eq!(names.await.unwrap(), ["prod-gone-1"]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn halves_oversized_pages() {
+        let names = names(|query| {
+            let size = if query.contains("limit=25") {
+                1
+            } else {
+                4 << 20
+            };
+            page("a", &"x".repeat(size), "")
+        });
+        assert_eq!(names.await.unwrap(), ["a"]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn endless_pagination_times_out() {
+        let error = names(|_| page("foreign", "", "more")).await.unwrap_err();
+        assert!(error.to_string().contains("probe the guest"), "{error}");
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn rejects_endless_list() {
         let label = "x".repeat(1 << 20);
         let names = names(move |_| page("a", &label, "more"));

@@ -120,6 +120,25 @@ async fn change_during_reconcile_requeues() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn slow_group_leaves_slots_for_others() {
+    let (queue, log) = (Queue::new(Duration::ZERO), Log::new());
+    let (stop, shutdown) = channel();
+    for name in ["a1", "a2", "a3", "a4", "b1"] {
+        queue.add(name);
+    }
+    let reconcile = |name| {
+        log.write(name);
+        async {
+            seconds(60).await;
+            Ok::<_, Failure>(Requeue::Gone)
+        }
+    };
+    let fair = Loop::new(queue, limits(4), no_jitter()).fair_by(|name| &name[..1]);
+    tokio::join!(fair.run(&shutdown, reconcile), stop_after(stop, 200));
+    assert_eq!(log.lines()[3..], [(0, "b1"), (60, "a4")]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn limits_concurrency() {
     let (queue, log) = (Queue::new(Duration::ZERO), Log::new());
     let (stop, shutdown) = channel();

@@ -2,6 +2,8 @@
 
 mod ownership;
 
+mod slow_guest;
+
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 

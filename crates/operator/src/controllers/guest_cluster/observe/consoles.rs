@@ -21,6 +21,9 @@ use crate::controllers::guest_cluster::state::{ClusterState, Console};
 const CONTAINER: &str = "guest-console-log";
 /// cloud-init and systemd log dozens of lines after bootstrap ends.
 const TAIL_LINES: i64 = 500;
+/// The guest controls the length of its lines.
+const MAX_BYTES: i64 = 256 << 10;
+const MAX_READS_PER_RECONCILE: usize = 16;
 const INITIAL_DELAY: Duration = Duration::from_secs(15);
 const READ_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -58,9 +61,10 @@ impl Context {
             return BTreeMap::new();
         }
         let pods = launchers(&self.stores, scope.key, &scope.desired.identity.uid);
-        let due = state.consoles.iter_mut().filter_map(|(machine, console)| {
-            Some((pods.get(machine)?.last()?.name_any(), console)).filter(|(_, c)| c.is_due(time))
+        let running = state.consoles.iter_mut().filter_map(|(machine, console)| {
+            Some((pods.get(machine)?.last()?.name_any(), console))
         });
+        let due = next_reads(running, time).into_iter();
         // Read concurrently, because each read from a failed host times out.
         let reads = due.map(|(pod, console)| async move {
             console.read = Some(time);
@@ -79,6 +83,7 @@ impl Context {
         let params = LogParams {
             container: Some(CONTAINER.to_owned()),
             tail_lines: Some(TAIL_LINES),
+            limit_bytes: Some(MAX_BYTES),
             ..LogParams::default()
         };
         let call = format!("read the console of {pod}");
@@ -94,6 +99,17 @@ impl Context {
             }
         }
     }
+}
+
+/// Selects the due consoles that have waited longest.
+fn next_reads<'a>(
+    consoles: impl Iterator<Item = (String, &'a mut Console)>,
+    time: Instant,
+) -> Vec<(String, &'a mut Console)> {
+    let mut due: Vec<_> = consoles.filter(|(_, c)| c.is_due(time)).collect();
+    due.sort_by_key(|(_, console)| console.read);
+    due.truncate(MAX_READS_PER_RECONCILE);
+    due
 }
 
 impl Console {
@@ -114,6 +130,23 @@ mod tests {
     use guestcluster_planner::observed::Secret;
 
     use super::*;
+
+    #[test]
+    fn reads_few_consoles_at_once_and_unread_first() {
+        let start = monotonic();
+        let console = |n| Console {
+            instance: String::new(),
+            running_since: start,
+            read: (n < 99).then_some(start),
+            lines: Vec::new(),
+        };
+        let mut consoles: Vec<_> = (0..100).map(console).collect();
+        let due = next_reads(
+            consoles.iter_mut().map(|c| (String::new(), c)),
+            start + INITIAL_DELAY,
+        );
+        assert_eq!((due.len(), due[0].1.read), (MAX_READS_PER_RECONCILE, None));
+    }
 
     #[test]
     fn boot_ends_when_user_data_is_scrubbed() {

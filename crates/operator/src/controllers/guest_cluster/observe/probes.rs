@@ -15,7 +15,7 @@ use guestcluster_shell::clock::{Instant, monotonic};
 use super::Scope;
 use crate::controllers::guest_cluster::Context;
 use crate::controllers::guest_cluster::state::{ClusterState, Probes, TOLERATED_FAILURES};
-use crate::guest::api::EVICTION_RETRY;
+use crate::guest::api::{EVICTION_RETRY, NodeFilter};
 use crate::guest::client_cache::ClientKey;
 use crate::guest::etcd::{CLIENT_PORT, EtcdClient, MemberEndpoint};
 use crate::guest::host_monitor::Backend;
@@ -82,6 +82,7 @@ impl Context {
                     )
                 });
             probes.asked = Some(time);
+            probes.duration = monotonic().saturating_duration_since(time);
             probes.init_finished = finished;
             // The endpoint probe is meaningless if the guest itself is unreachable.
             let endpoint = guest.known().map_or(Probe::NotAsked, |_| endpoint);
@@ -121,7 +122,7 @@ impl Context {
             .values()
             .filter_map(|secret| secret.token_id.clone())
             .collect();
-        guest.observe(&tokens).await
+        guest.observe(&tokens, &node_filter(scope, observed)).await
     }
 
     /// Dials the address that users and workers use. All other probes bypass the load balancer.
@@ -226,6 +227,22 @@ pub(super) fn backends(observed: &Observed) -> Vec<Backend> {
     control_plane_addresses(observed)
         .filter_map(backend)
         .collect()
+}
+
+/// Includes the machines in status, because a machine whose VM was deleted is still drained.
+fn node_filter(scope: &Scope<'_>, observed: &Observed) -> NodeFilter {
+    let recorded = scope
+        .cluster
+        .status
+        .iter()
+        .flat_map(guestcluster_planner::machines::recorded);
+    let names = recorded
+        .map(|machine| &machine.name)
+        .chain(observed.vms.keys());
+    NodeFilter {
+        names: names.cloned().collect(),
+        prefix: Some(format!("{}-", scope.key.name)),
+    }
 }
 
 fn is_initialised(scope: &Scope<'_>) -> bool {

@@ -1,0 +1,94 @@
+//! Reconciles of a guest that does not respond.
+
+use guestcluster_pki::{CertificateAuthority, OPERATOR_LIFETIME, Validity};
+use guestcluster_planner::observed::{Meta, Secret, Service, Slice, Vmi};
+use guestcluster_shell::clock::now;
+
+use super::*;
+use crate::controllers::guest_cluster::Scope;
+use crate::secrets::body::secret_body;
+
+#[rstest]
+#[case::active(false, &[Method::PATCH])]
+#[case::paused(true, &[])]
+#[tokio::test]
+async fn updates_address_without_probing(#[case] paused: bool, #[case] expected: &[Method]) {
+    let slice = json!({ "metadata": { "name": "a-cp-1" }, "addressType": "IPv4", "endpoints": [] });
+    let (client, requests) = client(move |_| (StatusCode::OK, slice.clone()));
+    let (cluster, key) = (&cluster(), &NamespacedName::new("n", "a"));
+    let desired = &mut Desired::parse(cluster, &Settings::default()).unwrap();
+    desired.paused = paused;
+    let name = || "a-cp-1".to_owned();
+    let meta = Meta {
+        machine: Some(name()),
+        pool: Some("cp".to_owned()),
+        ..Meta::default()
+    };
+    let vmi = Vmi {
+        phase: "Running".to_owned(),
+        address: Some("127.0.0.1".to_owned()),
+        ..Vmi::default()
+    };
+    let mut observed = Observed::default();
+    observed.instances.insert(name(), vmi);
+    observed.slices.insert(name(), Slice::default());
+    observed.services.insert(
+        name(),
+        Service {
+            meta,
+            ..Service::default()
+        },
+    );
+    let scope = Scope {
+        key,
+        cluster,
+        desired,
+    };
+    let context = context(&client, Leader::Alone);
+    assert_eq!(context.apply_slices(&scope, &observed).await, !paused);
+    assert_eq!(methods(&requests), expected);
+}
+
+#[tokio::test]
+async fn waits_for_one_timeout_per_kind_of_write() {
+    let validity = Validity::starting(now().as_second(), OPERATOR_LIFETIME);
+    let ca = CertificateAuthority::generate(guestcluster_pki::CaKind::Etcd, validity).unwrap();
+    let secret = json!(secret_body(json!({}), "Opaque", &ca.to_secret()));
+    let (client, _) = client(move |_| (StatusCode::OK, secret.clone()));
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let (mut cluster, key) = (cluster(), &NamespacedName::new("n", "a"));
+    cluster.spec.control_plane.endpoint.port = silent.local_addr().unwrap().port().into();
+    let desired = &Desired::parse(&cluster, &Settings::default()).unwrap();
+    let mut observed = Observed::default();
+    let endpoint = Service {
+        cluster_ip: Some("127.0.0.1".to_owned()),
+        ..Service::default()
+    };
+    observed.services.insert("a-api".to_owned(), endpoint);
+    observed
+        .secrets
+        .insert("a-ca".to_owned(), Secret::default());
+    let run = Reconcile {
+        scope: &Scope {
+            key,
+            cluster: &cluster,
+            desired,
+        },
+        observed: &observed,
+        plan: &Plan::default(),
+        status: &GuestClusterStatus::default(),
+        now: now(),
+    };
+    let (context, mut state) = (context(&client, Leader::Alone), ClusterState::default());
+    for token in ["a", "b", "c"].map(str::to_owned) {
+        let action = Action::DeleteToken { token };
+        assert!(
+            context
+                .execute_with_timeout(&run, &action, &mut state)
+                .await
+                .is_err()
+        );
+    }
+    silent.set_nonblocking(true).unwrap();
+    assert_eq!(silent.incoming().take_while(Result::is_ok).count(), 1);
+}
