@@ -11,5 +11,7 @@ spec:
   reason: firmware update
   # Sets the Overdue condition once passed. Nothing is evicted by force.
   deadline: "2027-01-15T06:00:00Z"
+  # Stop waiting for PodDisruptionBudgets, paused and unreachable guests after 30 minutes.
+  # forceAfterSeconds: 1800
   # Enforce starts only if all machines fit on other hosts. Warn and Ignore start regardless.
   capacityPolicy: Enforce

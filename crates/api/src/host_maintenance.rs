@@ -60,6 +60,13 @@ pub struct HostMaintenanceSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline: Option<Time>,
 
+    /// Seconds after which machines are restarted elsewhere without a Node drain, despite
+    /// PodDisruptionBudgets, a paused guest or an unreachable guest API. etcd quorum and
+    /// `capacityPolicy` still apply. Counted from `status.forceTimerStart`. Default: never.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 31_536_000))]
+    pub force_after_seconds: Option<i32>,
+
     /// Start no further evictions. Machines still on the host return to service, and the host stays
     /// cordoned.
     #[serde(default)]
@@ -109,6 +116,12 @@ pub struct HostMaintenanceStatus {
     /// Number of VMs on the host that belong to no guest cluster. The operator does not evict them.
     #[serde(default)]
     pub foreign: i32,
+    /// When the drain started or resumed, or when `forceAfterSeconds` was added if that is later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub force_timer_start: Option<Time>,
+    /// `forceAfterSeconds` has elapsed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub forced: bool,
 }
 
 /// Phase of the drain: `Pending`, `Blocked` (it cannot start), `Draining`, `Paused` or `Done`.

@@ -3,7 +3,7 @@
 //! Each plan covers a whole Cluster, so that its machines can wait for each other.
 //!
 //! # Guarantees
-//! - A paused Cluster or object gets no writes except the `Paused` condition.
+//! - A paused Cluster or object gets no writes except the `Paused` condition and forced evictions.
 //! - A finalizer stays until the resources created for its object are gone.
 //! - `clusterctl move` deletes no VM or Service.
 //! - A VM is written once. A VM without its KubevirtMachine's labels is never touched.
@@ -58,6 +58,7 @@ pub fn plan(observed: &Observed, now: Timestamp) -> Plan {
     for machine in observed.machines.values() {
         machine::plan(observed, machine, now, &mut plan);
     }
+    eviction::forced::plan(observed, now, &mut plan);
     rejections::report(observed, now, &mut plan);
     plan
 }

@@ -24,6 +24,8 @@ mod evictions;
 mod external_infra;
 #[path = "serve/extras.rs"]
 mod extras;
+#[path = "serve/forced.rs"]
+mod forced;
 #[path = "serve/machines.rs"]
 mod machines;
 #[path = "serve/nodes.rs"]

@@ -65,7 +65,7 @@ impl Inputs {
         let mut fleet = Fleet::default();
         for cluster in stores.clusters.all() {
             let is_live = cluster.metadata.deletion_timestamp.is_none();
-            // Machines of a cluster with an invalid spec are never moved.
+            // Machines of a cluster with an invalid spec move only in a forced drain.
             let Ok(desired) = Desired::parse(&cluster, settings) else {
                 continue;
             };

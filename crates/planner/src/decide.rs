@@ -52,7 +52,8 @@ enum Flow {
 type Step = fn(&Context<'_>, &mut PlanBuilder) -> Flow;
 
 /// Order matters:
-/// - `pause` is first because it forbids all writes.
+/// - `forced` is first because an administrator's time limit overrides a pause.
+/// - `pause` forbids all other writes.
 /// - `deletion` precedes everything that creates objects.
 /// - `finalizer` precedes the first object, so that nothing leaks.
 /// - `ownership` decides which objects are the cluster's, before any is created.
@@ -64,6 +65,7 @@ type Step = fn(&Context<'_>, &mut PlanBuilder) -> Flow;
 /// - `migration_policy` precedes the endpoint so that no machine migrates without it.
 /// - `cleanup` precedes `provision` so that a failed machine is not counted as starting.
 const STEPS: &[Step] = &[
+    disruption::forced::step,
     pause,
     deletion::step,
     finalizer,
@@ -88,7 +90,7 @@ const STEPS: &[Step] = &[
 ];
 
 /// Steps that run even with an invalid spec, so that restarted machines stay reachable.
-const INVALID_SPEC_STEPS: &[Step] = &[pause, addresses::step];
+const INVALID_SPEC_STEPS: &[Step] = &[disruption::forced::step, pause, addresses::step];
 
 /// Plans the next reconcile of a guest cluster.
 pub fn plan(

@@ -53,6 +53,8 @@ pub struct Request {
     pub policy: CapacityPolicy,
     /// When the drain should be complete.
     pub deadline: Option<Timestamp>,
+    /// How long guests may hold the host.
+    pub force_after: Option<SignedDuration>,
     /// The object is being deleted.
     pub deleting: bool,
     /// The object has the operator's finalizer.
@@ -70,6 +72,9 @@ impl From<&HostMaintenance> for Request {
             paused: spec.paused,
             policy: spec.capacity_policy,
             deadline: spec.deadline.as_ref().map(|time| time.0),
+            force_after: spec
+                .force_after_seconds
+                .map(|seconds| SignedDuration::from_secs(seconds.into())),
             deleting: meta.deletion_timestamp.is_some(),
             finalizer: finalizers.iter().any(|name| name == labels::FINALIZER),
         }
@@ -176,6 +181,16 @@ pub fn draining_hosts<'a>(
             )
         })
         .collect()
+}
+
+/// Returns the draining hosts whose `forceAfterSeconds` has elapsed.
+pub fn forced_hosts<'a>(all: impl Iterator<Item = &'a HostMaintenance>) -> BTreeSet<String> {
+    // An edit may have extended or removed the limit.
+    let is_forced = |m: &&HostMaintenance| {
+        let status = m.status.as_ref();
+        status.is_some_and(|s| s.forced && s.observed_generation == m.metadata.generation)
+    };
+    draining_hosts(all.filter(is_forced)).into_keys().collect()
 }
 
 /// Returns the drains that these maintenances run or request, without volumes.

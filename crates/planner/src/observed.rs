@@ -206,6 +206,8 @@ pub struct Infra {
     pub emptied: BTreeMap<String, CapacityPolicy>,
     /// Capacity results of those hosts, which account for the machines of all guests.
     pub drains: BTreeMap<String, Feasibility>,
+    /// Hosts that run or ran a machine of this cluster, and whose drain is now forced.
+    pub forced: BTreeSet<String>,
 }
 
 /// The object metadata that the planner uses.

@@ -4,6 +4,8 @@
 mod capacity;
 #[path = "maintenance/eviction.rs"]
 mod eviction;
+#[path = "maintenance/forced.rs"]
+mod forced;
 #[path = "maintenance/live_migration.rs"]
 mod live_migration;
 #[path = "maintenance/local_disks.rs"]
@@ -389,6 +391,7 @@ fn only_active_maintenance_drains_host(
     let spec = HostMaintenanceSpec {
         node_name: "host-1".to_owned(),
         reason: None,
+        force_after_seconds: None,
         deadline: None,
         paused,
         capacity_policy: CapacityPolicy::Warn,

@@ -7,6 +7,7 @@
 //! reported, because replacing it would lose all data.
 
 mod checks;
+pub(super) mod forced;
 mod queue;
 
 use guestcluster_foreign::capk::KubevirtMachineStatus;

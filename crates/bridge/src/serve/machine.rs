@@ -249,7 +249,7 @@ fn create(observed: &Observed, machine: &Machine, now: Timestamp, plan: &mut Pla
     Report::not_running(verdict)
 }
 
-fn owns_vm(machine: &Machine, vm: &VirtualMachine) -> bool {
+pub(super) fn owns_vm(machine: &Machine, vm: &VirtualMachine) -> bool {
     let namespace = machine.object.metadata.namespace.as_deref();
     vm.labels().get(capi::MACHINE_NAME).map(String::as_str) == Some(machine.name())
         && vm.labels().get(capi::MACHINE_NAMESPACE).map(String::as_str) == namespace

@@ -75,6 +75,8 @@ pub struct Observed {
     pub zones: BTreeSet<String>,
     /// Hosts being drained by a HostMaintenance, with its capacity policy and analysis.
     pub emptied: BTreeMap<String, (CapacityPolicy, Feasibility)>,
+    /// Those hosts whose `forceAfterSeconds` has elapsed.
+    pub forced: BTreeSet<String>,
     /// The guest's state.
     pub guest: Probe<Guest>,
     /// Extra resources that are not yet terminating.

@@ -83,7 +83,7 @@ fn others<'a>(observed: &'a Observed, machine: &'a Machine) -> impl Iterator<Ite
 }
 
 /// KubeadmControlPlane removes the etcd member before the KubevirtMachine is deleted.
-fn is_being_removed(machine: &Machine) -> bool {
+pub(super) fn is_being_removed(machine: &Machine) -> bool {
     let owner = machine.owner.as_ref();
     machine.is_deleting() || owner.is_some_and(|owner| owner.metadata.deletion_timestamp.is_some())
 }

@@ -13,7 +13,7 @@ use super::kinds;
 use super::world::World;
 
 /// Builds a control plane on a Multus network.
-fn world(members: usize) -> World {
+pub fn world(members: usize) -> World {
     let mut world = World::settled(Schema::V1Beta1, members, 0);
     for machine in world.observed.machines.values_mut() {
         let template = &mut machine.object.spec.virtual_machine_template.spec;

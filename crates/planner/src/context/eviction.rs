@@ -22,6 +22,13 @@ pub(crate) fn must_leave_host(context: &Context<'_>, machine: &MachineView<'_>) 
         || (machine.host().is_some_and(is_draining) && blocker(context, machine).is_none())
 }
 
+/// Returns whether the drain of the machine's host no longer waits for the guest.
+pub(crate) fn is_forced(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
+    machine
+        .host()
+        .is_some_and(|host| context.observed.infra.forced.contains(host))
+}
+
 /// Returns why the machine must stay on a host under maintenance: it fits nowhere else, and the
 /// policy allows no downtime.
 pub(crate) fn blocker(context: &Context<'_>, machine: &MachineView<'_>) -> Option<String> {

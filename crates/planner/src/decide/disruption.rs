@@ -15,9 +15,11 @@
 //! 6. A machine that only changes hosts is live-migrated if possible.
 //! 7. Adopted machines are replaced instead of moved.
 //! 8. A HostMaintenance evicts a machine that fits nowhere else only if its policy allows it.
+//! 9. A forced drain needs neither the guest API nor a Node drain, but still needs quorum.
 
 mod colocation;
 mod drain;
+pub(super) mod forced;
 mod live_migration;
 mod remediation;
 mod selection;

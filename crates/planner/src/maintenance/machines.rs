@@ -60,11 +60,6 @@ pub fn eviction_status(status: &GuestClusterStatus, machine: &str) -> EvictionSt
     };
     // Messages start with the machine, or with a verb and the machine.
     let is_about = |message: &str| message.split(' ').take(2).any(|word| word == machine);
-    if with_reason(ConditionType::Paused, Reason::PausedByUser).is_some() {
-        return EvictionStatus::Stays(
-            "its GuestCluster is paused: set spec.paused to false".to_owned(),
-        );
-    }
     let blocker = with_reason(ConditionType::Remediating, Reason::QuorumLost)
         .or_else(|| with_reason(ConditionType::Stalled, Reason::InvalidSpec))
         .or_else(|| with_reason(ConditionType::Stalled, Reason::Protected))
@@ -85,6 +80,10 @@ pub fn eviction_status(status: &GuestClusterStatus, machine: &str) -> EvictionSt
     )
     .or_else(|| with_reason(ConditionType::Reconciling, Reason::EvictionStuck));
     match evicting.filter(|c| is_about(&c.message)) {
+        None if with_reason(ConditionType::Paused, Reason::PausedByUser).is_some() => {
+            let message = "its GuestCluster is paused: set spec.paused to false";
+            EvictionStatus::Stays(message.to_owned())
+        }
         None => EvictionStatus::Nothing,
         Some(condition) => match condition.message.split_once(WAIT_SEPARATOR) {
             Some((_, detail)) => EvictionStatus::Waits(format!("waiting for {detail}")),

@@ -4,7 +4,7 @@ use guestcluster_api::host_maintenance::{
     HostMaintenanceStatus, MaintenanceCondition, MaintenanceMachine, MaintenancePhase,
     MaintenanceReason as Reason, MaintenanceState,
 };
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 
 use super::{Observed, Request, Stage};
@@ -32,7 +32,19 @@ struct Summary {
 }
 
 pub(super) fn status(facts: &Facts<'_>, previous: &HostMaintenanceStatus) -> HostMaintenanceStatus {
-    let summary = summarize(facts);
+    let mut summary = summarize(facts);
+    let is_draining = matches!(facts.stage, Stage::Draining(_));
+    let limit = facts.request.force_after.filter(|_| is_draining);
+    let start = previous
+        .force_timer_start
+        .clone()
+        .unwrap_or(Time(facts.now));
+    // Once forced, a drain stays so, as paused guests still have addresses to update.
+    let applies = previous.forced || summary.phase == MaintenancePhase::Draining;
+    let forced = applies && limit.is_some_and(|limit| facts.now.duration_since(start.0) >= limit);
+    if forced {
+        summary.message.push_str("; forceAfterSeconds has elapsed");
+    }
     let moved = count(facts, |state| {
         matches!(state, MaintenanceState::Moved | MaintenanceState::Gone)
     });
@@ -43,6 +55,8 @@ pub(super) fn status(facts: &Facts<'_>, previous: &HostMaintenanceStatus) -> Hos
         summary: (!facts.machines.is_empty())
             .then(|| format!("{moved}/{} moved", facts.machines.len())),
         machines: facts.machines.to_vec(),
+        force_timer_start: limit.map(|_| start),
+        forced,
         foreign: i32::try_from(facts.observed.foreign).unwrap_or(i32::MAX),
     }
 }

@@ -348,7 +348,9 @@ fn stalled(facts: &Facts<'_>, ready: &Verdict) -> Verdict {
 
 fn reconciling(facts: &Facts<'_>, ready: &Verdict, stalled: &Verdict) -> Verdict {
     if facts.desired.paused {
-        return no(Reason::PausedByUser, "Reconciliation is paused");
+        // A forced host drain continues.
+        return lifecycle::change_in_progress(facts)
+            .unwrap_or_else(|| no(Reason::PausedByUser, "Reconciliation is paused"));
     }
     if stalled.0 == Status::True {
         return no(

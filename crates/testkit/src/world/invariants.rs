@@ -58,7 +58,7 @@ impl World {
         if plan(desired, observed, &previous, self.now) != *actual {
             self.violate("the planner is not deterministic");
         }
-        if desired.paused && !actual.actions.is_empty() {
+        if desired.paused && observed.infra.forced.is_empty() && !actual.actions.is_empty() {
             self.violate("a paused cluster was written to");
         }
         let is_slice_update = |action: &Action| matches!(action, Action::Apply(object) if object.kind == Kind::EndpointSlice);

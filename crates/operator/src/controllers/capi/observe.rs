@@ -62,6 +62,7 @@ impl Context {
                 .values()
                 .map(|object| (object.name_any(), machine(object)))
                 .collect(),
+            forced: maintenance::forced_hosts(self.maintenances.all().iter().map(AsRef::as_ref)),
             emptied: self.hosts_in_maintenance(),
             refused: state.rejections.get("").map(refusal),
             ..Observed::default()

@@ -146,7 +146,10 @@ fn stays_paused(cluster: &GuestCluster, after: &GuestClusterStatus) -> bool {
     let paused = |status: &GuestClusterStatus| {
         let paused =
             |c: &Condition| c.type_ == ConditionType::Paused.as_str() && c.status == "True";
-        status.conditions.iter().any(paused)
+        // A forced host drain reports its progress.
+        let evicting =
+            |c: &Condition| c.type_ == ConditionType::Reconciling.as_str() && c.status == "True";
+        status.conditions.iter().any(paused) && !status.conditions.iter().any(evicting)
     };
     let is_adopting = cluster.labels().contains_key(labels::ADOPTED);
     let same_generation = before.observed_generation == after.observed_generation;

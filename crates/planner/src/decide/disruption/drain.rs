@@ -5,7 +5,7 @@ use k8s_openapi::jiff::SignedDuration;
 
 use super::Wait;
 use crate::action::Action;
-use crate::context::Context;
+use crate::context::{Context, eviction};
 use crate::decide::PlanBuilder;
 use crate::disruption::{DisruptionReason, DrainStep, drain_step};
 use crate::machines::MachineView;
@@ -21,6 +21,9 @@ pub(super) fn step(
     machine: &MachineView<'_>,
     reason: DisruptionReason,
 ) -> Result<(), Wait> {
+    if eviction::is_forced(context, machine) {
+        return Ok(());
+    }
     let Some(guest) = context.observed.guest.known() else {
         return Err(Wait::For("the guest API to become reachable".to_owned()));
     };

@@ -58,7 +58,7 @@ fn etcd_member_removed(context: &Context<'_>, machine: &MachineView<'_>) -> bool
     machine.role == Role::ControlPlane && machine.joined_before() && !is_member
 }
 
-fn is_evicted(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
+pub(super) fn is_evicted(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
     let can_restart = !machine.is_stopped() && !machine.adopted;
     machine.live_vmi().is_some() && can_restart && eviction::must_leave_host(context, machine)
 }

@@ -133,7 +133,7 @@ fn run_steps(
 
 /// Waits until no other machine is stopping, migrating or recovering. Machines on a dead host or
 /// without a feasible host are ignored, as they could block a drain forever.
-fn wait_for_other_disruptions(
+pub(super) fn wait_for_other_disruptions(
     context: &Context<'_>,
     machine: &MachineView<'_>,
 ) -> Result<(), Wait> {
@@ -143,6 +143,7 @@ fn wait_for_other_disruptions(
             || other.instance.is_some_and(|vmi| vmi.meta.deleting);
         let is_recovering = other.role == Role::ControlPlane
             && other.joined_before()
+            && !eviction::is_forced(context, machine)
             && other.vm.is_some()
             && !other.waits_for_host
             && matches!(other.phase(), Phase::Unhealthy | Phase::Joined);

@@ -26,7 +26,7 @@ impl World {
         if desired.identity.deleting || !self.status().initialised {
             return;
         }
-        let unreachable = observed.guest.known().is_none();
+        let unreachable = observed.guest.known().is_none() && observed.infra.forced.is_empty();
         let etcd_unreachable = observed.etcd.known().is_none();
         for action in plan.actions.iter().filter(|action| action.disruptive()) {
             let control_plane = match action {

@@ -66,6 +66,7 @@ pub(super) fn infra(stores: &Stores, settings: &Settings, scope: &Scope<'_>) -> 
         usage: usage(stores),
         emptied: maintenance::draining_hosts(stores.maintenances.all().iter().map(AsRef::as_ref)),
         drains: BTreeMap::new(),
+        forced: forced_hosts(stores, scope),
         holdings: allocations(stores, key, uid),
     }
 }
@@ -77,6 +78,12 @@ fn quotas(stores: &Stores, namespace: &str) -> BTreeMap<String, ResourceQuota> {
         }
         all
     })
+}
+
+fn forced_hosts(stores: &Stores, scope: &Scope<'_>) -> BTreeSet<String> {
+    let (key, mut all) = (scope.key, stores.maintenances.all());
+    all.retain(|m| maintenance::affects_guest(m, &key.namespace, &key.name, None));
+    maintenance::forced_hosts(all.iter().map(AsRef::as_ref))
 }
 
 fn is_true(map: &BTreeMap<String, String>, key: &str) -> bool {

@@ -54,7 +54,7 @@ impl Context {
         // No response is expected while the first machine boots.
         let should_respond = initialised || has_ready_control_plane(observed);
         let stale = self.memories.take_stale(scope.key);
-        let settled = self.memories.is_settled(scope.key);
+        let settled = self.memories.is_settled(scope.key) && observed.infra.forced.is_empty();
         let probes = &mut state.probes;
         if stale || is_due(probes, initialised, settled, time) {
             let init_finished = initialised || probes.init_finished;
@@ -176,7 +176,8 @@ impl Context {
 /// Probing starts when a control-plane VMI runs. It stops on deletion, which needs no probes.
 fn should_probe(scope: &Scope<'_>, observed: &Observed) -> bool {
     let is_running = || control_plane_addresses(observed).next().is_some();
-    !scope.desired.identity.deleting
+    // A forced drain needs etcd's health even if a deletion is blocked.
+    (!scope.desired.identity.deleting || !observed.infra.forced.is_empty())
         && (is_initialised(scope) || has_ready_control_plane(observed) || is_running())
 }
 
