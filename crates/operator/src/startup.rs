@@ -54,7 +54,7 @@ pub async fn run(args: Args) -> anyhow::Result<Cause> {
     let mut tasks = Tasks::new(&stop);
     let diagnostics = Diagnostics::new();
     let watching = diagnostics.register_discovery_check();
-    tasks.serve(&args, &diagnostics, &shutdown).await?;
+    tasks.serve(&args, &client, &diagnostics, &shutdown).await?;
 
     let installed = tokio::select! {
         installed = Installed::discover(&client) => installed,

@@ -48,6 +48,7 @@ use crate::secrets::SecretReader;
 use external_infra::ExternalClusters;
 use guest_clients::GuestClients;
 use infra_cluster::{InfraCluster, Namespaced};
+pub(crate) use provider::require_crds;
 pub use provider::{ProviderConfig, serve};
 use state::{ClusterState, ClusterStates, PendingStatus};
 

@@ -7,12 +7,14 @@ use guestcluster_shell::NamespacedName;
 use guestcluster_shell::queue::Queue;
 use guestcluster_shell::server::Server;
 use guestcluster_shell::shutdown::{Cause, Shutdown, Stop};
+use kube::Client;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tracing::error;
 
 use super::Diagnostics;
 use crate::cache::capi_machines::CapiMachines;
+use crate::controllers::capi::require_crds;
 use crate::controllers::guest_cluster::Context;
 use crate::secrets::key_pool::KeyPool;
 use crate::startup::args::Args;
@@ -35,9 +37,11 @@ impl Tasks {
     pub async fn serve(
         &mut self,
         args: &Args,
+        client: &Client,
         diagnostics: &Diagnostics,
         shutdown: &Shutdown,
     ) -> anyhow::Result<()> {
+        self.check_provider(args, client, diagnostics);
         let listener = TcpListener::bind(args.http_address)
             .await
             .with_context(|| format!("cannot listen on {}", args.http_address))?;
@@ -52,6 +56,15 @@ impl Tasks {
         let signals = self.stop.clone();
         self.spawn("signals", async move { signals.on_signals().await });
         Ok(())
+    }
+
+    /// Keeps the Pod unready while the provider is enabled and its CRDs are missing.
+    fn check_provider(&mut self, args: &Args, client: &Client, diagnostics: &Diagnostics) {
+        if args.capk_provider {
+            // Unlike the other tasks, this one is expected to end.
+            self.set
+                .spawn(require_crds(client.clone(), &diagnostics.health));
+        }
     }
 
     /// Starts the key pool.

@@ -91,7 +91,7 @@ pub async fn serve(config: ProviderConfig, health: &Health, shutdown: &Shutdown)
         blocker.map_or(Ok(()), Err)
     });
     let (schema, contract) = tokio::select! {
-        found = wait_for_crds(&config, &not_ready) => found,
+        found = wait_for_crds(&config.client, &not_ready, |found| config.bridged.set_expected(found)) => found,
         _ = shutdown.requested() => return,
     };
     info!(?schema, ?contract, "serving Cluster API");
@@ -145,12 +145,29 @@ pub async fn serve(config: ProviderConfig, health: &Health, shutdown: &Shutdown)
     }
 }
 
+/// Fails readiness until the returned future has found the CRDs. Every replica needs this, because
+/// only the leader runs [`serve`].
+pub(crate) fn require_crds(client: Client, health: &Health) -> impl Future<Output = ()> + use<> {
+    let not_ready = NotReadyReason::default();
+    not_ready.set(Some("looking for the Cluster API CRDs"));
+    let reason = not_ready.clone();
+    health.check("cluster-api", move || reason.get().map_or(Ok(()), Err));
+    async move {
+        wait_for_crds(&client, &not_ready, |_| ()).await;
+        not_ready.set(None);
+    }
+}
+
 /// Waits for the CAPK CRDs and returns their schema and contract versions.
-async fn wait_for_crds(config: &ProviderConfig, not_ready: &NotReadyReason) -> (Schema, Schema) {
+async fn wait_for_crds(
+    client: &Client,
+    not_ready: &NotReadyReason,
+    on_result: impl Fn(bool),
+) -> (Schema, Schema) {
     loop {
-        let found = discover_schemas(&config.client).await;
+        let found = discover_schemas(client).await;
         if let Ok(found) = &found {
-            config.bridged.set_expected(found.is_ok());
+            on_result(found.is_ok());
         }
         match found {
             Ok(Ok(found)) => return found,
