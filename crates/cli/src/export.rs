@@ -1,17 +1,19 @@
 //! `kubectl guestcluster export`: converts a GuestCluster to Cluster API manifests.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Context as _, anyhow, bail};
 use clap::{Args, ValueEnum};
 use guestcluster_api::{GuestCluster, names};
 use guestcluster_bridge::export::{self, ApiVersion, Export, Handling};
+use guestcluster_shell::NamespacedName;
 use guestcluster_shell::error::is_absent;
 use k8s_openapi::api::core::v1::Secret;
-use kube::{Api, Client};
-use serde_json::{Value, json};
+use kube::{Api, Client, ResourceExt};
+use serde_json::json;
 
 use crate::connection::Connection;
+use crate::manifests;
 
 /// Print a GuestCluster as Cluster API manifests.
 ///
@@ -30,9 +32,10 @@ pub struct Options {
     /// It must differ from the guest's namespace, where Cluster API would take over the CA Secrets.
     #[arg(long, value_name = "NAME", conflicts_with = "filename")]
     to_namespace: Option<String>,
-    /// Read one GuestCluster from a YAML or JSON file, or from stdin (`-`). Needs no cluster.
+    /// Export every GuestCluster in a YAML or JSON file, a directory or stdin (`-`). Repeatable.
+    /// Needs no cluster.
     #[arg(short, long, value_name = "FILE", conflicts_with_all = ["name", "with_pki"])]
-    filename: Option<PathBuf>,
+    filename: Vec<PathBuf>,
     /// API version of the Cluster API objects; v1beta1 is for older tools.
     #[arg(long, value_name = "VERSION", default_value = "v1beta2")]
     api_version: Version,
@@ -61,13 +64,16 @@ enum Output {
 
 /// Runs the subcommand.
 pub async fn run(connection: &Connection, options: &Options) -> anyhow::Result<()> {
-    let (cluster, cas) = match (&options.filename, &options.name) {
-        (Some(file), _) => (from_file(file, options.namespace.as_deref())?, None),
-        (None, Some(name)) => {
-            let (client, default_namespace) = connection.open().await?;
-            from_cluster(client, &default_namespace, options, name).await?
-        }
-        (None, None) => bail!("specify a GuestCluster name, or a file with -f"),
+    let (clusters, cas) = if let Some(name) = &options.name {
+        let (client, default_namespace) = connection.open().await?;
+        let (cluster, cas) = from_cluster(client, &default_namespace, options, name).await?;
+        (vec![cluster], cas)
+    } else {
+        let namespace = options.namespace.as_deref();
+        (
+            manifests::guest_clusters(&options.filename, namespace)?,
+            None,
+        )
     };
     let export_options = export::Options {
         api_version: match options.api_version {
@@ -76,8 +82,22 @@ pub async fn run(connection: &Connection, options: &Options) -> anyhow::Result<(
         },
         authorities: cas.as_deref(),
     };
-    let export = export::export(&cluster, &export_options)?;
-    print!("{}", render(&export, options.output)?);
+    let mut exports = Vec::new();
+    for cluster in &clusters {
+        let export = export::export(cluster, &export_options);
+        exports.push(export.with_context(|| format!("cannot export {}", cluster.name_any()))?);
+    }
+    print!("{}", render(&exports, options.output)?);
+    for (cluster, export) in clusters.iter().zip(&exports) {
+        if clusters.len() > 1 {
+            eprintln!("# GuestCluster {}", NamespacedName::of(cluster));
+        }
+        print_notes(export);
+    }
+    Ok(())
+}
+
+fn print_notes(export: &Export) {
     for setting in &export.unmapped {
         let prefix = match setting.fate {
             Handling::Annotation => "not exported",
@@ -85,36 +105,6 @@ pub async fn run(connection: &Connection, options: &Options) -> anyhow::Result<(
         };
         eprintln!("# {prefix}: {setting}");
     }
-    Ok(())
-}
-
-fn from_file(file: &Path, namespace: Option<&str>) -> anyhow::Result<GuestCluster> {
-    let text = if file == Path::new("-") {
-        std::io::read_to_string(std::io::stdin())
-    } else {
-        std::fs::read_to_string(file)
-    };
-    let text = text.with_context(|| format!("read {}", file.display()))?;
-    let cluster = parse(&text);
-    let mut cluster = cluster.with_context(|| format!("cannot export {}", file.display()))?;
-    if let Some(namespace) = namespace {
-        cluster.metadata.namespace = Some(namespace.to_owned());
-    }
-    if cluster.metadata.namespace.is_none() {
-        bail!(
-            "{} has no metadata.namespace: set one with -n",
-            file.display()
-        );
-    }
-    Ok(cluster)
-}
-
-fn parse(text: &str) -> anyhow::Result<GuestCluster> {
-    let value: Value = serde_saphyr::from_str(text)?;
-    if value["kind"] != "GuestCluster" {
-        bail!("expected a single object of kind GuestCluster");
-    }
-    Ok(serde_json::from_value(value)?)
 }
 
 async fn from_cluster(
@@ -180,12 +170,14 @@ fn explain(error: kube::Error, object: &str, namespace: &str) -> anyhow::Error {
 }
 
 /// CA Secrets come first, because KubeadmControlPlane generates any that are missing.
-fn render(export: &Export, output: Output) -> anyhow::Result<String> {
+fn render(exports: &[Export], output: Output) -> anyhow::Result<String> {
     let mut objects = Vec::new();
-    for secret in &export.secrets {
-        objects.push(serde_json::to_value(secret)?);
+    for export in exports {
+        for secret in &export.secrets {
+            objects.push(serde_json::to_value(secret)?);
+        }
+        objects.extend(export.objects.iter().cloned());
     }
-    objects.extend(export.objects.iter().cloned());
     if output == Output::Json {
         let list = json!({ "apiVersion": "v1", "kind": "List", "items": objects });
         return Ok(format!("{list:#}\n"));
@@ -200,11 +192,18 @@ fn render(export: &Export, output: Output) -> anyhow::Result<String> {
 
 #[cfg(test)]
 mod tests {
+    use std::slice::from_ref;
+
     use clap::FromArgMatches as _;
     use http::StatusCode;
+    use serde_json::Value;
 
     use super::*;
     use crate::connection::fake;
+
+    fn parse(text: &str) -> Option<GuestCluster> {
+        serde_saphyr::from_str(text).ok()
+    }
 
     fn options(arguments: &[&str]) -> Options {
         let command = Options::augment_args(clap::Command::new("export").no_binary_name(true));
@@ -241,7 +240,8 @@ mod tests {
             ..export::Options::default()
         };
         let export = export::export(&cluster, &export_options).unwrap();
-        let list: Value = serde_json::from_str(&render(&export, Output::Json).unwrap()).unwrap();
+        let list: Value =
+            serde_json::from_str(&render(from_ref(&export), Output::Json).unwrap()).unwrap();
         let objects = list["items"].as_array().unwrap();
         assert!(objects.len() > 8);
         for object in objects {
@@ -279,22 +279,17 @@ mod tests {
     #[test]
     fn output_round_trips() {
         let export = example();
-        let yaml = render(&export, Output::Yaml).unwrap();
+        let yaml = render(from_ref(&export), Output::Yaml).unwrap();
         assert_eq!(documents(&yaml), export.objects);
-        let json: Value = serde_json::from_str(&render(&export, Output::Json).unwrap()).unwrap();
+        let json: Value =
+            serde_json::from_str(&render(from_ref(&export), Output::Json).unwrap()).unwrap();
         assert_eq!(json["items"], json!(export.objects));
     }
 
     #[test]
     fn omits_secrets_by_default() {
         let export = example();
-        let yaml = render(&export, Output::Yaml).unwrap();
+        let yaml = render(from_ref(&export), Output::Yaml).unwrap();
         assert!(!yaml.contains("kind: Secret"));
-    }
-
-    #[test]
-    fn rejects_other_kinds() {
-        let error = parse("kind: Pod\n").unwrap_err().to_string();
-        assert_eq!(error, "expected a single object of kind GuestCluster");
     }
 }

@@ -5,6 +5,7 @@ mod check;
 mod columns;
 mod connection;
 mod export;
+mod manifests;
 mod map;
 
 use std::process::ExitCode;
