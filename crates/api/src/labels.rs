@@ -21,6 +21,8 @@ pub const MACHINE: &str = "guestcluster.dev/machine";
 pub const TEMPLATE_HASH: &str = "guestcluster.dev/template-hash";
 /// VM annotation: while `true`, the machine is not updated, replaced or reported as unhealthy.
 pub const UNMANAGED: &str = "guestcluster.dev/unmanaged";
+/// Annotation on a VM or guest Node, with any value: remove this machine first when scaling down.
+pub const DELETE_MACHINE: &str = "cluster.x-k8s.io/delete-machine";
 /// Marks the objects of an adoption from Cluster API:
 /// - VM, VMI, launcher Pod, user-data Secret: the machine was adopted while running.
 /// - GuestCluster: it is paused for an adoption or its undo.

@@ -320,6 +320,8 @@ pub struct Vm {
     pub failure: Option<String>,
     /// A user marked the machine as unmanaged.
     pub unmanaged: bool,
+    /// It has the annotation `cluster.x-k8s.io/delete-machine`.
+    pub delete_first: bool,
 }
 
 /// A VirtualMachineInstance.

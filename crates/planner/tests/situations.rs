@@ -43,6 +43,8 @@ mod rejections;
 mod replacement;
 #[path = "situations/safeguards.rs"]
 mod safeguards;
+#[path = "situations/scale_down.rs"]
+mod scale_down;
 #[path = "situations/settings.rs"]
 mod settings;
 #[path = "support/spec.rs"]

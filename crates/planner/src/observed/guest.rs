@@ -75,6 +75,8 @@ pub struct GuestNode {
     pub drained_since: Option<Timestamp>,
     /// `spec.providerID`.
     pub provider_id: Option<String>,
+    /// It has the annotation `cluster.x-k8s.io/delete-machine`.
+    pub delete_first: bool,
 }
 
 /// The guest's etcd.

@@ -84,6 +84,11 @@ pub(super) enum Stage {
 }
 
 impl World {
+    /// Returns a guest Node for editing.
+    pub fn node_mut(&mut self, name: &str) -> Option<&mut GuestNode> {
+        self.guest.nodes.get_mut(name)
+    }
+
     pub(super) fn power_on(&mut self, name: &str) {
         let now = self.now;
         let machine = self.machines.entry(name.to_owned()).or_insert(Machine {

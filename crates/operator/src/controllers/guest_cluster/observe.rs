@@ -42,6 +42,11 @@ pub(super) struct Scope<'a> {
 impl Context {
     /// Observes a cluster. Never fails: unreadable state is reported as unknown.
     pub(super) async fn observe(&self, scope: &Scope<'_>, state: &mut ClusterState) -> Observed {
+        // An edit often follows a change in the guest, such as a drain before scaling down.
+        let generation = scope.desired.identity.generation;
+        if std::mem::replace(&mut state.generation, generation) != generation {
+            self.memories.invalidate(scope.key);
+        }
         let mut observed = from_stores(&self.stores, scope);
         observed.infra = infra::infra(&self.stores, &self.settings, scope);
         observed.predecessor = ownership::predecessor(&self.stores, scope);

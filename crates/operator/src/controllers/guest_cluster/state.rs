@@ -49,6 +49,8 @@ pub struct ClusterState {
     pub refusals: BTreeMap<String, EvictionDenial>,
     /// Time of the last status write.
     pub status_written: Option<Instant>,
+    /// The generation of the spec at the last reconcile.
+    pub generation: i64,
 }
 
 /// An eviction that the guest denied.

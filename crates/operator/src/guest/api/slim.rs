@@ -92,6 +92,7 @@ pub(super) fn guest_node(node: SlimNode) -> GuestNode {
     let ready = ready_condition.is_some_and(|condition| condition.status == "True");
     let drain = node.annotations().get(labels::NODE_DRAIN);
     GuestNode {
+        delete_first: node.annotations().contains_key(labels::DELETE_MACHINE),
         drained_since: drain.and_then(|time| time.parse().ok()),
         unschedulable: node.spec.unschedulable,
         provider_id: node.spec.provider_id,
@@ -224,6 +225,7 @@ mod tests {
                 unschedulable: true,
                 drained_since: "2026-12-01T00:00:00Z".parse().ok(),
                 provider_id: Some("kubevirt://a-cp-1".to_owned()),
+                ..GuestNode::default()
             }
         );
     }

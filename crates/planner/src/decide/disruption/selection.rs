@@ -105,7 +105,14 @@ fn next_in_pool<'c, 'a>(context: &'c Context<'a>, pool: &Pool) -> Option<Disrupt
     {
         candidates.retain(is_bad_replacement);
     }
-    let machine = pick_for_removal(&candidates, |m| (!is_displaced(context, m), !outdated(m)))?;
+    // Otherwise unready machines go first: quorum or `maxUnavailable` could block a ready one.
+    if reason == DisruptionReason::Surplus && pool.role == Role::Worker {
+        let first = candidates.iter().map(|m| preference(m)).min();
+        candidates.retain(|m| m.removal_reason().is_some() || Some(preference(m)) == first);
+    }
+    let machine = pick_for_removal(&candidates, |m| {
+        (!is_displaced(context, m), preference(m), !outdated(m))
+    })?;
     let reason = match reason {
         DisruptionReason::Outdated if is_displaced(context, machine) => DisruptionReason::Displaced,
         reason => reason,
@@ -129,6 +136,25 @@ fn next_in_pool<'c, 'a>(context: &'c Context<'a>, pool: &Pool) -> Option<Disrupt
 fn never_became_ready(machine: &MachineView<'_>) -> bool {
     let phase = machine.phase();
     phase == Phase::Joined || (phase == Phase::Creating && machine.problem().is_some())
+}
+
+/// Which machines the user wants removed, in order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Preference {
+    Marked,
+    Cordoned,
+    None,
+}
+
+fn preference(machine: &MachineView<'_>) -> Preference {
+    match (machine.vm, machine.node) {
+        (Some(vm), _) if vm.delete_first => Preference::Marked,
+        (_, Some(node)) if node.delete_first => Preference::Marked,
+        (_, Some(node)) if node.unschedulable && node.drained_since.is_none() => {
+            Preference::Cordoned
+        }
+        _ => Preference::None,
+    }
 }
 
 fn is_removable(machine: &MachineView<'_>) -> bool {

@@ -98,6 +98,7 @@ pub(super) fn vm(object: &VirtualMachine) -> Vm {
         printable_status: status.and_then(|status| status.printable_status.clone()),
         ready: status.is_some_and(|status| status.ready),
         failure: failure.and_then(|condition| condition.message.clone()),
+        delete_first: object.annotations().contains_key(labels::DELETE_MACHINE),
         unmanaged: object
             .annotations()
             .get(labels::UNMANAGED)
@@ -272,6 +273,14 @@ mod tests {
             (None, Some("10.77.0.9"))
         );
         assert_eq!(observed.host.as_deref(), Some("host-1"));
+    }
+
+    #[test]
+    fn cache_keeps_delete_machine_annotation() {
+        let metadata = json!({ "annotations": { labels::DELETE_MACHINE: "" } });
+        let mut marked: VirtualMachine = object(json!({ "metadata": metadata, "spec": {} }));
+        crate::cache::views::slim(&mut marked);
+        assert!(vm(&marked).delete_first);
     }
 
     #[test]
