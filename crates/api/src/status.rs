@@ -1,5 +1,7 @@
 //! The GuestCluster status.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::KubeSchema;
 use schemars::JsonSchema;
@@ -46,6 +48,10 @@ pub struct GuestClusterStatus {
     /// `ready/desired` workers across all pools.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub workers_summary: Option<String>,
+    /// Maps template hashes in use to the hash of their canonical spelling, so that an edit such as
+    /// `4096Mi` to `4Gi` replaces no machine.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub template_aliases: BTreeMap<String, String>,
 }
 
 /// Result of the N+1 analysis.

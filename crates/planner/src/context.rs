@@ -12,7 +12,7 @@ pub(crate) mod quorum;
 pub(crate) mod quota;
 pub(crate) mod rollout;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use guestcluster_api::{GuestClusterStatus, names};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -42,7 +42,7 @@ pub(crate) struct Context<'a> {
     pub(crate) creation_blockers: BTreeMap<String, Blocker>,
     /// Why a machine must be replaced, by machine.
     pub(crate) outdated: BTreeMap<String, rollout::Cause>,
-    template_hashes: BTreeMap<String, String>,
+    template_hashes: BTreeMap<String, BTreeSet<String>>,
     rollouts: BTreeMap<String, rollout::Target>,
 }
 
@@ -62,7 +62,7 @@ impl<'a> Context<'a> {
             initialised: initialised(previous, &machines),
             endpoint: endpoint::in_use(desired, observed, previous, &machines),
             preflight_error: preflight::preflight_error(desired, observed, previous),
-            template_hashes: by_pool(desired, |pool| Some(render::template_hash(desired, pool))),
+            template_hashes: by_pool(desired, |pool| Some(render::template_hashes(desired, pool))),
             machines,
             old_control_plane_version: None,
             creation_blockers: BTreeMap::new(),
@@ -88,7 +88,8 @@ impl<'a> Context<'a> {
 
     /// Returns whether the machine's VM has the current template hash, if that is known.
     pub(crate) fn matches_template(&self, machine: &MachineView<'_>) -> Option<bool> {
-        Some(machine.vm?.template_hash.as_ref()? == self.template_hashes.get(&machine.pool)?)
+        let current = self.template_hashes.get(&machine.pool)?;
+        Some(current.contains(machine.vm?.template_hash.as_ref()?))
     }
 
     /// Returns whether the state of the cluster allows replacing machines.

@@ -3,6 +3,8 @@
 mod pool;
 mod validation;
 
+use std::collections::BTreeMap;
+
 use guestcluster_api::GuestCluster;
 use guestcluster_api::labels::{self, Role};
 use guestcluster_api::names;
@@ -89,6 +91,8 @@ pub struct Desired {
     pub paused: bool,
     /// Operator settings.
     pub settings: Settings,
+    /// `status.templateAliases`.
+    pub template_aliases: BTreeMap<String, String>,
 }
 
 /// Metadata of a GuestCluster.
@@ -112,6 +116,13 @@ pub struct Identity {
     pub finalizer: bool,
     /// Creation time.
     pub created: Option<Timestamp>,
+}
+
+fn template_aliases(cluster: &GuestCluster) -> BTreeMap<String, String> {
+    let status = cluster.status.as_ref();
+    status
+        .map(|status| status.template_aliases.clone())
+        .unwrap_or_default()
 }
 
 /// Validation errors of a spec.
@@ -186,6 +197,7 @@ impl Desired {
             co_location: spec.repair.co_location,
             migration_bandwidth: spec.maintenance.migration.bandwidth_per_migration.clone(),
             paused: spec.paused,
+            template_aliases: template_aliases(cluster),
             settings: settings.clone(),
         };
         // An invalid spec must not block deletion.

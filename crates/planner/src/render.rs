@@ -1,6 +1,7 @@
 //! Renders the managed objects as JSON. A machine's objects depend only on the spec, never on
 //! observed hosts or the operator's version.
 
+mod canonical;
 mod disk;
 mod flannel;
 mod hash;
@@ -12,7 +13,8 @@ mod service;
 
 pub use disk::{etcd_disk, machine_disks, retained_labels, root_disk};
 pub use flannel::{cni_digest, flannel};
-pub use hash::{configuration_digest, template_hash};
+pub(crate) use hash::template_aliases;
+pub use hash::{configuration_digest, template_hash, template_hashes};
 pub(crate) use image::local_pvc;
 pub use image::{golden, golden_for, golden_name, golden_name_for, golden_names};
 pub use machine::{firmware_uuid, virtual_machine};

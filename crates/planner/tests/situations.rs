@@ -49,6 +49,8 @@ mod scale_down;
 mod settings;
 #[path = "support/spec.rs"]
 mod spec;
+#[path = "situations/spelling.rs"]
+mod spelling;
 #[path = "situations/storage.rs"]
 mod storage;
 #[path = "situations/upgrades.rs"]

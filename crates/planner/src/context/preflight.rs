@@ -65,11 +65,13 @@ fn older_image(desired: &Desired, observed: &Observed) -> Option<PreflightIssue>
                 return None;
             }
             let vm = observed.vms.get(name)?;
-            let current = render::template_hash(desired, desired.pool(vm.meta.pool.as_ref()?)?);
-            (vm.template_hash == Some(current)).then(|| PreflightIssue {
-                reason: Reason::ImageVersionMismatch,
-                message: version_mismatch(desired, name, &node.kubelet_version),
-            })
+            let current = render::template_hashes(desired, desired.pool(vm.meta.pool.as_ref()?)?);
+            current
+                .contains(vm.template_hash.as_ref()?)
+                .then(|| PreflightIssue {
+                    reason: Reason::ImageVersionMismatch,
+                    message: version_mismatch(desired, name, &node.kubelet_version),
+                })
         })
 }
 

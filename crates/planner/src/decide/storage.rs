@@ -93,10 +93,10 @@ pub(super) fn delete_outdated_disks(
     if machine.user_data.is_some() || machine.joined_before() || !is_recorded {
         return false;
     }
-    let current = render::template_hash(context.desired, pool);
+    let current = render::template_hashes(context.desired, pool);
     let mut found = false;
     for (name, disk) in &machine.disks {
-        if matches!(&disk.template_hash, Some(hash) if *hash != current) {
+        if matches!(&disk.template_hash, Some(hash) if !current.contains(hash)) {
             plan.delete(Kind::DataVolume, name, &disk.meta, "spec changed");
             found = true;
         }

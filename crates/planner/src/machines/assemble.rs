@@ -159,7 +159,8 @@ impl<'a> Assembler<'_, 'a> {
         };
         let is_silent =
             machine.boot_age > SILENT_BOOT_TIMEOUT && machine.boot() == Boot::Silent && !vm.ready;
-        let is_outdated = |hash: &String| *hash != render::template_hash(self.desired, pool);
+        let is_outdated =
+            |hash: &String| !render::template_hashes(self.desired, pool).contains(hash);
         (!has_run(machine) || is_silent) && vm.template_hash.as_ref().is_some_and(is_outdated)
     }
 

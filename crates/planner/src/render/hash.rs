@@ -1,15 +1,55 @@
 //! Hashes that decide when machines and kubeadm's configuration are outdated.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use guestcluster_api::labels::Role;
 use guestcluster_api::spec::{Image, NodeConfig, Profile, PullMethod, Topology};
 use serde_json::{Value, json};
 
-use super::digest;
+use super::{canonical, digest};
 use crate::desired::{Desired, Pool};
+use crate::observed::Observed;
 
 /// Returns the hash of a pool's machine template. It covers the spec rather than the rendered
 /// objects, so that an operator upgrade with new defaults triggers no rollout.
 pub fn template_hash(desired: &Desired, pool: &Pool) -> String {
+    digest(&template(desired, pool).to_string(), 16)
+}
+
+/// Returns the hashes that an up-to-date machine may have: one for each known spelling of the
+/// pool's template.
+pub fn template_hashes(desired: &Desired, pool: &Pool) -> BTreeSet<String> {
+    let (literal, canonical) = literal_and_canonical(desired, pool);
+    let mut aliases = desired.template_aliases.clone();
+    aliases.retain(|_, target| *target == canonical);
+    aliases.into_keys().chain([literal, canonical]).collect()
+}
+
+/// Returns the next `status.templateAliases`. A hash cannot be canonicalized once the spec has
+/// changed, so the result is kept while a VM or disk has that hash.
+pub(crate) fn template_aliases(desired: &Desired, observed: &Observed) -> BTreeMap<String, String> {
+    let mut aliases = desired.template_aliases.clone();
+    aliases.retain(|alias, _| {
+        let of_vms = observed.vms.values().map(|vm| &vm.template_hash);
+        let of_disks = observed.disks.values().map(|disk| &disk.template_hash);
+        of_vms.chain(of_disks).flatten().any(|hash| hash == alias)
+    });
+    let current = desired
+        .pools
+        .iter()
+        .map(|pool| literal_and_canonical(desired, pool));
+    aliases.extend(current.filter(|(literal, canonical)| literal != canonical));
+    aliases
+}
+
+fn literal_and_canonical(desired: &Desired, pool: &Pool) -> (String, String) {
+    let mut template = template(desired, pool);
+    let literal = digest(&template.to_string(), 16);
+    canonical::template(&mut template, &desired.identity.namespace);
+    (literal, digest(&template.to_string(), 16))
+}
+
+fn template(desired: &Desired, pool: &Pool) -> Value {
     // How the image is fetched makes no difference to a machine.
     let image = Image {
         pull_secret: None,
@@ -48,7 +88,7 @@ pub fn template_hash(desired: &Desired, pool: &Pool) -> String {
             template["profile"] = json!(desired.profile);
         }
     }
-    digest(&template.to_string(), 16)
+    template
 }
 
 /// Returns the digest of the inputs of kubeadm-config.

@@ -10,8 +10,8 @@ use guestcluster_api::{labels, names};
 use guestcluster_capacity::Quantity;
 use serde_json::{Value, json};
 
-use super::digest;
 use super::disk::data_volume;
+use super::{canonical, digest};
 use crate::action::Object;
 use crate::desired::{Desired, Pool};
 
@@ -27,12 +27,12 @@ pub(crate) fn local_pvc(desired: &Desired) -> Option<&str> {
 
 /// Returns the name of the PVC that a pool's root disks are cloned from.
 pub fn golden_name_for(desired: &Desired, pool: &Pool) -> String {
-    name(desired, disk_for(desired, pool))
+    name(desired, &disk_for(desired, pool))
 }
 
 /// Renders a pool's golden image. The namespace's guests share it, so it has no owner.
 pub fn golden_for(desired: &Desired, pool: &Pool) -> Object {
-    render(desired, disk_for(desired, pool))
+    render(desired, &disk_for(desired, pool))
 }
 
 /// Returns the name of [`golden`].
@@ -61,13 +61,17 @@ fn common_disk(desired: &Desired) -> Disk {
     }
 }
 
-fn disk_for<'a>(desired: &'a Desired, pool: &Pool) -> &'a Disk {
+fn disk_for(desired: &Desired, pool: &Pool) -> Disk {
     let own = &pool.machine.root_disk;
-    smallest_root(desired, |disk| {
+    let smallest = smallest_root(desired, |disk| {
         disk.storage_class_name == own.storage_class_name
             && disk.access_mode == own.access_mode
             && disk.volume_mode == own.volume_mode
-    })
+    });
+    Disk {
+        size: canonical::quantity(&smallest.size),
+        ..smallest.clone()
+    }
 }
 
 /// A clone may be larger than its source, never smaller.

@@ -48,16 +48,16 @@ pub fn bootstrap_options(desired: &Desired, pool: &Pool, endpoint_host: Option<&
 
 /// Combines a file from the spec with its content.
 pub fn node_file(file: &spec::NodeFile, content: Vec<u8>) -> NodeFile {
-    let default = if file.secret_key_ref.is_some() {
-        "0600"
-    } else {
-        "0644"
-    };
+    let default = default_mode(file.secret_key_ref.is_some());
     NodeFile::new(
         &file.path,
         file.permissions.as_deref().unwrap_or(default),
         content,
     )
+}
+
+pub(super) const fn default_mode(is_secret: bool) -> &'static str {
+    if is_secret { "0600" } else { "0644" }
 }
 
 fn proxy_variables(

@@ -43,10 +43,10 @@ pub(super) fn up_to_date(facts: &Facts<'_>) -> Verdict {
     }
     let vms = || facts.machines.values().filter_map(|m| Some((m, m.vm?)));
     let outdated = facts.desired.pools.iter().map(|pool| {
-        let current = render::template_hash(facts.desired, pool);
+        let current = render::template_hashes(facts.desired, pool);
         let of_pool = vms().filter(|(machine, _)| machine.pool == pool.name);
         let hashes = of_pool.filter_map(|(_, vm)| vm.template_hash.as_ref());
-        hashes.filter(|hash| **hash != current).count()
+        hashes.filter(|hash| !current.contains(*hash)).count()
     });
     match (vms().count(), outdated.sum::<usize>()) {
         (0, _) => unknown(Reason::Pending, "No VMs created yet"),
