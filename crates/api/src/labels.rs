@@ -118,6 +118,10 @@ pub const NODE_VM: &str = "guestcluster.dev/vm";
 /// On a guest Node: its pool.
 pub const NODE_POOL: &str = "guestcluster.dev/pool";
 
+/// Annotation with the label keys and taints that a worker got from its pool, comma-separated. It is
+/// on the user-data Secret, and on the guest Node once they have changed.
+pub const FROM_POOL: &str = "guestcluster.dev/from-pool";
+
 /// The standard zone label, on hosts and guest Nodes.
 pub const ZONE: &str = "topology.kubernetes.io/zone";
 

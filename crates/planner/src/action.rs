@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 
 use crate::desired::Desired;
 use crate::disruption::DisruptionReason;
+use crate::node_update::NodeUpdate;
 use crate::observed::{GuestPod, Launcher, Meta};
 
 #[doc(hidden)]
@@ -306,6 +307,8 @@ pub enum Action {
         /// Also add the control-plane taint, which an interrupted join leaves out.
         taint_control_plane: bool,
     },
+    /// Apply an edit of a pool's labels and taints to a guest Node.
+    UpdateNode(NodeUpdate),
     /// Apply the CNI manifests in the guest.
     ApplyCni {
         /// Digest of the manifests.

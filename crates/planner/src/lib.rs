@@ -26,6 +26,7 @@ pub mod inventory;
 pub mod machines;
 pub mod maintenance;
 pub mod n_plus_one;
+pub mod node_update;
 pub mod observed;
 pub mod ordinals;
 pub mod permissions;

@@ -248,6 +248,8 @@ pub struct Secret {
     pub renew_at: Option<Timestamp>,
     /// API endpoint that it refers to, as `host:port`.
     pub server: Option<String>,
+    /// Value of the `guestcluster.dev/from-pool` annotation.
+    pub from_pool: Option<String>,
 }
 
 /// A managed Service.

@@ -120,7 +120,11 @@ pub fn user_data_metadata(desired: &Desired, pool: &Pool, machine: &str) -> Valu
         labels::SECRET.to_owned(),
         labels::secret_purpose::USER_DATA.to_owned(),
     );
-    metadata(desired, &names::user_data_secret(machine), &labels)
+    let mut metadata = metadata(desired, &names::user_data_secret(machine), &labels);
+    if pool.role == Role::Worker {
+        metadata["annotations"][labels::FROM_POOL] = json!(crate::node_update::from_pool(pool));
+    }
+    metadata
 }
 
 /// Builds the selector for a cluster's Pods of one role.

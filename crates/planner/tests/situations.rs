@@ -27,6 +27,8 @@ mod images;
 mod infrastructure;
 #[path = "situations/migration_policy.rs"]
 mod migration_policy;
+#[path = "situations/node_updates.rs"]
+mod node_updates;
 #[path = "situations/orphaning.rs"]
 mod orphaning;
 #[path = "situations/preflight.rs"]

@@ -9,6 +9,7 @@ mod drain;
 mod endpoint;
 mod kubeadm;
 mod list;
+mod node_update;
 mod nodes;
 mod slim;
 mod upgrade;

@@ -21,6 +21,7 @@ impl Action {
             Self::ExtendToken { .. } => "ExtendToken",
             Self::DeleteToken { .. } => "DeleteToken",
             Self::LabelNode { .. } => "LabelNode",
+            Self::UpdateNode(_) => "UpdateNode",
             Self::ApplyCni { .. } => "ApplyCni",
             Self::WriteConfiguration { .. } => "WriteConfiguration",
             Self::MoveEndpoint { .. } => "MoveEndpoint",
@@ -80,6 +81,7 @@ impl Action {
             Self::DeleteToken { .. } | Self::DeleteNode { .. } => done("Deleted"),
             Self::Delete { why, .. } => format!("Deleted {}: {why}", self.subject()),
             Self::LabelNode { .. } => done("Labelled"),
+            Self::UpdateNode(_) => done("Updated the labels and taints of"),
             Self::WriteConfiguration { .. } | Self::UpgradeAddons { .. } => done("Updated"),
             Self::MoveEndpoint { .. } => done("Switched joins and kube-proxy to"),
             Self::RecordDeparture { machine, why } => why.message(machine, why.description()),
@@ -129,6 +131,7 @@ impl Action {
             Self::LabelNode { node, .. } | Self::DeleteNode { node, .. } => {
                 format!("guest Node {node}")
             }
+            Self::UpdateNode(update) => format!("guest Node {}", update.node),
             Self::ApplyCni { .. } => "CNI manifests".to_owned(),
             Self::WriteConfiguration { .. } => "guest ConfigMap kubeadm-config".to_owned(),
             Self::MoveEndpoint { server } => format!("endpoint {server}"),

@@ -12,6 +12,7 @@ use crate::action::{Action, Kind, VersionedRef};
 use crate::context::Context;
 use crate::desired::Pool;
 use crate::machines::{MachineView, Phase};
+use crate::node_update;
 use crate::observed::{Guest, GuestNode};
 use crate::time::after;
 
@@ -44,6 +45,9 @@ fn finish_join(
     if let (Some(pool), Some(node)) = (context.desired.pool(&machine.pool), machine.node)
         && !machine.is_leaving()
     {
+        if let Some(update) = node_update::update(pool, machine) {
+            plan.push(Action::UpdateNode(update));
+        }
         let topology = context.desired.topology;
         let zone = zone(context, machine);
         let labels = label_changes(machine, pool, node, topology, zone);

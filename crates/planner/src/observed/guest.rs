@@ -77,6 +77,10 @@ pub struct GuestNode {
     pub provider_id: Option<String>,
     /// It has the annotation `cluster.x-k8s.io/delete-machine`.
     pub delete_first: bool,
+    /// Its taints, as `key=value:effect`.
+    pub full_taints: BTreeSet<String>,
+    /// Value of the `guestcluster.dev/from-pool` annotation.
+    pub from_pool: Option<String>,
 }
 
 /// The guest's etcd.

@@ -231,6 +231,7 @@ impl World {
                 .get(name)
                 .map_or_else(String::new, |machine| machine.version.clone()),
             labels: self.kubelet_labels(name),
+            full_taints: self.kubelet_taints(name),
             ..GuestNode::default()
         };
         let pods = ["web", "dns"].map(|pod| GuestPod {

@@ -187,6 +187,7 @@ fn write_vm(name: &str, vm: &Vm, hasher: &mut impl Hasher) {
 
 fn write_node(name: &str, node: &GuestNode, hasher: &mut impl Hasher) {
     (name, node.ready, &node.kubelet_version, &node.labels).hash(hasher);
+    (&node.from_pool, &node.full_taints).hash(hasher);
     let drained = node.drained_since.is_some();
     (&node.taints, node.unschedulable, drained).hash(hasher);
 }

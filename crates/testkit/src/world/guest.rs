@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use guestcluster_api::labels::Role;
 use guestcluster_api::spec::Cni;
 use guestcluster_planner::action::FirstBoot;
+use guestcluster_planner::node_update::{NodeUpdate, format_taint, parse_taint};
 use guestcluster_planner::observed::{GuestNode, GuestPod};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
@@ -87,6 +88,31 @@ impl World {
     /// Returns a guest Node for editing.
     pub fn node_mut(&mut self, name: &str) -> Option<&mut GuestNode> {
         self.guest.nodes.get_mut(name)
+    }
+
+    pub(super) fn update_node(&mut self, update: &NodeUpdate) -> Result<(), String> {
+        let node = self.node_mut(&update.node).ok_or("no such Node")?;
+        node.labels
+            .retain(|key, _| !update.remove_labels.contains(key));
+        let taints = &mut node.full_taints;
+        taints.retain(|text| parse_taint(text).is_some_and(|t| !update.drops(&t.key, &t.effect)));
+        taints.extend(update.set_taints.iter().map(format_taint));
+        node.from_pool = Some(update.from_pool.clone());
+        Ok(())
+    }
+
+    /// Returns the taints that the kubelet registers its Node with.
+    pub(super) fn kubelet_taints(&self, name: &str) -> BTreeSet<String> {
+        let secret = self
+            .objects
+            .secrets
+            .get(&guestcluster_api::names::user_data_secret(name));
+        let from_pool = secret.and_then(|secret| secret.from_pool.as_deref());
+        let entries = from_pool.unwrap_or_default().split(',');
+        entries
+            .filter(|entry| entry.contains(':'))
+            .map(str::to_owned)
+            .collect()
     }
 
     pub(super) fn power_on(&mut self, name: &str) {

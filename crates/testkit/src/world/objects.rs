@@ -214,6 +214,7 @@ impl World {
             Secret {
                 meta,
                 token_id: fields.token_id,
+                from_pool: text(&metadata["annotations"][labels::FROM_POOL]),
                 scrubbed: false,
                 renew_at: None,
                 address: text(&metadata["annotations"][labels::SERVICE_IP]),

@@ -150,6 +150,7 @@ impl World {
             Action::ExtendToken { .. }
             | Action::DeleteToken { .. }
             | Action::LabelNode { .. }
+            | Action::UpdateNode(_)
             | Action::WriteConfiguration { .. }
             | Action::MoveEndpoint { .. }
             | Action::UpgradeAddons { .. }
@@ -207,6 +208,7 @@ impl World {
                     };
                 }
             }
+            Action::UpdateNode(update) => self.update_node(update)?,
             Action::ApplyCni { digest, .. } => self.guest.cni = Some(digest.clone()),
             Action::WriteConfiguration {
                 digest,

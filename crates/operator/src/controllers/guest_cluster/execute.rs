@@ -209,6 +209,7 @@ impl Context {
             Action::ExtendToken { .. }
             | Action::DeleteToken { .. }
             | Action::LabelNode { .. }
+            | Action::UpdateNode(_)
             | Action::SetDrain { .. }
             | Action::Evict { .. }
             | Action::DeleteNode { .. }
@@ -241,6 +242,7 @@ impl Context {
                 labels,
                 taint_control_plane,
             } => guest.label_node(node, labels, *taint_control_plane).await,
+            Action::UpdateNode(update) => guest.update_node(update).await,
             Action::ApplyCni { digest: _, objects } => guest.apply(objects).await,
             Action::WriteConfiguration {
                 digest,

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use guestcluster_api::labels;
+use guestcluster_planner::node_update::format_taint;
 use guestcluster_planner::observed::GuestNode;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{Node, Secret, Taint};
@@ -93,6 +94,8 @@ pub(super) fn guest_node(node: SlimNode) -> GuestNode {
     let drain = node.annotations().get(labels::NODE_DRAIN);
     GuestNode {
         delete_first: node.annotations().contains_key(labels::DELETE_MACHINE),
+        from_pool: node.annotations().get(labels::FROM_POOL).cloned(),
+        full_taints: node.spec.taints.iter().map(full_taint).collect(),
         drained_since: drain.and_then(|time| time.parse().ok()),
         unschedulable: node.spec.unschedulable,
         provider_id: node.spec.provider_id,
@@ -108,6 +111,13 @@ pub(super) fn guest_node(node: SlimNode) -> GuestNode {
             .map(|taint| taint.key)
             .collect(),
     }
+}
+
+fn full_taint(taint: &Taint) -> String {
+    let Taint {
+        key, value, effect, ..
+    } = taint.clone();
+    format_taint(&guestcluster_api::spec::Taint { key, value, effect })
 }
 
 /// Falls back to the reason if the message may contain a time, which would cause a status write on
@@ -222,6 +232,7 @@ mod tests {
                 kubelet_version: "v1.36.3".to_owned(),
                 labels: [("l".to_owned(), "v".to_owned())].into(),
                 taints: ["t".to_owned()].into(),
+                full_taints: ["t=:NoSchedule".to_owned()].into(),
                 unschedulable: true,
                 drained_since: "2026-12-01T00:00:00Z".parse().ok(),
                 provider_id: Some("kubevirt://a-cp-1".to_owned()),

@@ -3,6 +3,7 @@
 use guestcluster_api::Reason;
 
 use super::{Facts, Verdict, blocked_by, creation_blocker, no, unknown, yes};
+use crate::action::Action;
 use crate::render;
 
 /// Blocker reasons that indicate a change in progress.
@@ -40,6 +41,11 @@ fn with_blocker(facts: &Facts<'_>, (status, reason, message): Verdict) -> Verdic
 pub(super) fn up_to_date(facts: &Facts<'_>) -> Verdict {
     if let Some(verdict) = blocked_by(facts, &[Reason::VersionSkew, Reason::Outdated]) {
         return with_blocker(facts, verdict);
+    }
+    let mut actions = facts.plan.actions.iter();
+    if let Some(update) = actions.find(|action| matches!(action, Action::UpdateNode(_))) {
+        let message = format!("Updating the labels and taints of {}", update.subject());
+        return no(Reason::Outdated, message);
     }
     let vms = || facts.machines.values().filter_map(|m| Some((m, m.vm?)));
     let outdated = facts.desired.pools.iter().map(|pool| {

@@ -1,0 +1,92 @@
+//! Applies edits of a pool's labels and taints to its existing Nodes.
+//!
+//! Only the difference from what the Node last got is applied. This spares labels and taints that
+//! others added, and does not bring back a startup taint that its agent removed.
+
+use std::collections::BTreeSet;
+
+use guestcluster_api::labels::Role;
+use guestcluster_api::spec::Taint;
+
+use crate::desired::Pool;
+use crate::machines::MachineView;
+
+/// A change to one guest Node.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct NodeUpdate {
+    /// Name of the Node.
+    pub node: String,
+    /// Keys of the labels to remove.
+    pub remove_labels: Vec<String>,
+    /// Taints to remove, whatever their value.
+    pub remove_taints: Vec<Taint>,
+    /// Taints to add, or to give a new value.
+    pub set_taints: Vec<Taint>,
+    /// New value of the `guestcluster.dev/from-pool` annotation.
+    pub from_pool: String,
+}
+
+impl NodeUpdate {
+    /// Returns whether an existing taint is removed or overwritten.
+    pub fn drops(&self, key: &str, effect: &str) -> bool {
+        let mut changed = self.remove_taints.iter().chain(&self.set_taints);
+        changed.any(|taint| taint.key == key && taint.effect == effect)
+    }
+}
+
+/// Formats a taint as `key=value:effect`.
+pub fn format_taint(taint: &Taint) -> String {
+    let value = taint.value.as_deref().unwrap_or_default();
+    format!("{}={value}:{}", taint.key, taint.effect)
+}
+
+/// Reverses [`format_taint`]. Returns `None` for a label key.
+pub fn parse_taint(text: &str) -> Option<Taint> {
+    let (key, rest) = text.split_once('=')?;
+    let (value, effect) = rest.split_once(':')?;
+    Some(Taint {
+        key: key.to_owned(),
+        value: (!value.is_empty()).then(|| value.to_owned()),
+        effect: effect.to_owned(),
+    })
+}
+
+/// Returns the `guestcluster.dev/from-pool` annotation of an up-to-date worker.
+pub(crate) fn from_pool(pool: &Pool) -> String {
+    let taints = pool.node_taints.iter().map(format_taint);
+    let entries: BTreeSet<_> = pool.node_labels.keys().cloned().chain(taints).collect();
+    Vec::from_iter(entries).join(",")
+}
+
+/// Returns the update that a worker's Node needs, if any.
+pub(crate) fn update(pool: &Pool, machine: &MachineView<'_>) -> Option<NodeUpdate> {
+    let node = machine.node.filter(|_| pool.role == Role::Worker)?;
+    let at_boot = || machine.user_data?.from_pool.as_deref();
+    let recorded = node.from_pool.as_deref().or_else(at_boot);
+    let current = from_pool(pool);
+    if recorded == Some(&current) {
+        return None;
+    }
+    // Machines of an older operator have no record. Their Nodes are only annotated, because a
+    // `NoExecute` taint that was never applied would evict Pods.
+    let (old, new) = (entries(recorded.unwrap_or(&current)), entries(&current));
+    let removed = || old.difference(&new).copied();
+    Some(NodeUpdate {
+        node: machine.name.clone(),
+        remove_labels: removed()
+            .filter(|key| node.labels.contains_key(*key))
+            .map(str::to_owned)
+            .collect(),
+        remove_taints: removed().filter_map(parse_taint).collect(),
+        set_taints: new
+            .difference(&old)
+            .copied()
+            .filter_map(parse_taint)
+            .collect(),
+        from_pool: current.clone(),
+    })
+}
+
+fn entries(annotation: &str) -> BTreeSet<&str> {
+    annotation.split_terminator(',').collect()
+}
