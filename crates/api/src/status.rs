@@ -168,6 +168,10 @@ pub struct MachineStatus {
     /// When the machine became unhealthy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unhealthy_since: Option<Time>,
+    /// Digest of `certSANs` and `certificateValidityPeriod` when this control-plane machine was
+    /// first seen. An edit of either replaces the machine.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate_settings: Option<String>,
 }
 
 #[allow(

@@ -13,7 +13,7 @@ mod service;
 
 pub use disk::{etcd_disk, machine_disks, retained_labels, root_disk};
 pub use flannel::{cni_digest, flannel};
-pub(crate) use hash::template_aliases;
+pub(crate) use hash::{certificate_digest, template_aliases};
 pub use hash::{configuration_digest, template_hash, template_hashes};
 pub(crate) use image::local_pvc;
 pub use image::{golden, golden_for, golden_name, golden_name_for, golden_names};

@@ -234,6 +234,12 @@ impl Pools<'_> {
             boot_instance: previous
                 .and_then(|p| p.boot_instance.clone())
                 .or_else(|| running.map(|vmi| vmi.meta.uid.clone())),
+            certificate_settings: previous
+                .and_then(|p| p.certificate_settings.clone())
+                .or_else(|| {
+                    let is_issued = machine.role == Role::ControlPlane && machine.vm.is_some();
+                    is_issued.then(|| crate::render::certificate_digest(self.desired))
+                }),
             phase: machine.phase().as_str().to_owned(),
             leaving: leaving.map(|reason| reason.as_str().to_owned()),
             unhealthy_since: machine.unhealthy_since(self.now).map(Time),

@@ -122,8 +122,7 @@ pub struct Endpoint {
     #[serde(default = "api_port")]
     #[schemars(range(min = 1, max = 65535))]
     pub port: i32,
-    /// Extra SANs for the API server certificate. Adding one replaces the control-plane machines;
-    /// removing one takes effect at their next replacement.
+    /// Extra SANs for the API server certificate. A change replaces the control-plane machines.
     #[serde(rename = "certSANs", default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32), inner(length(min = 1, max = 253)))]
     #[x_kube(validation = Rule::new("self.all(n, isIP(n) || (n.matches('^([*][.])?[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$') && !n.matches('^[0-9.]*$')))")

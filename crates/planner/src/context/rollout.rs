@@ -42,6 +42,8 @@ pub(crate) enum Cause {
     Expiring,
     /// Its certificate lacks this SAN.
     MissingSan(String),
+    /// `certSANs` or `certificateValidityPeriod` was edited.
+    CertificateSettings,
     /// It uses this previous endpoint.
     StaleEndpoint(String),
     /// It was adopted, and has to move or has restarted.
@@ -54,6 +56,7 @@ impl Cause {
         match self {
             Self::Template => "spec changed".to_owned(),
             Self::Requested => "created before spec.rolloutAfter".to_owned(),
+            Self::CertificateSettings => "certificate settings changed".to_owned(),
             Self::Expiring => "certificates expire soon".to_owned(),
             Self::MissingSan(name) => format!("certificate lacks SAN {name}"),
             Self::StaleEndpoint(server) => format!("still using endpoint {server}"),
@@ -84,7 +87,17 @@ fn cause(context: &Context<'_>, machine: &MachineView<'_>) -> Option<Cause> {
     let stale = || endpoint::stale_server(context, machine);
     missing_san
         .or_else(|| stale().map(|server| Cause::StaleEndpoint(server.to_owned())))
+        .or_else(|| {
+            has_old_certificate_settings(context, machine).then_some(Cause::CertificateSettings)
+        })
         .or_else(|| eviction::is_displaced(context, machine).then_some(Cause::Displaced))
+}
+
+fn has_old_certificate_settings(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
+    let recorded = machine
+        .previous
+        .and_then(|p| p.certificate_settings.as_ref());
+    recorded.is_some_and(|digest| *digest != crate::render::certificate_digest(context.desired))
 }
 
 /// A VM can be recreated on its old disk, so the machine dates from its user-data.

@@ -7,6 +7,7 @@ use guestcluster_api::spec::{Image, NodeConfig, Profile, PullMethod, Topology};
 use serde_json::{Value, json};
 
 use super::{canonical, digest};
+use crate::context::endpoint;
 use crate::desired::{Desired, Pool};
 use crate::observed::Observed;
 
@@ -89,6 +90,16 @@ fn template(desired: &Desired, pool: &Pool) -> Value {
         }
     }
     template
+}
+
+/// Returns the digest of the certificate settings, which stored template hashes do not cover.
+pub(crate) fn certificate_digest(desired: &Desired) -> String {
+    let sans = desired.endpoint().cert_sans.iter();
+    let sans: BTreeSet<_> = sans.map(|name| endpoint::canonical(name)).collect();
+    digest(
+        &json!([sans, desired.certificate_life.as_secs()]).to_string(),
+        8,
+    )
 }
 
 /// Returns the digest of the inputs of kubeadm-config.
