@@ -37,11 +37,13 @@ pub enum ConditionType {
     Paused,
     /// The cluster is being deleted.
     Deleting,
+    /// No managed object was deleted or altered by others. Does not affect Ready.
+    InSync,
 }
 
 impl ConditionType {
     /// All types, in status order.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::Ready,
         Self::Reconciling,
         Self::Stalled,
@@ -56,6 +58,7 @@ impl ConditionType {
         Self::EtcdHealthy,
         Self::WorkersAvailable,
         Self::UpToDate,
+        Self::InSync,
         Self::Remediating,
         Self::Paused,
         Self::Deleting,
@@ -78,6 +81,7 @@ impl ConditionType {
             Self::EtcdHealthy => "EtcdHealthy",
             Self::WorkersAvailable => "WorkersAvailable",
             Self::UpToDate => "UpToDate",
+            Self::InSync => "InSync",
             Self::Remediating => "Remediating",
             Self::Paused => "Paused",
             Self::Deleting => "Deleting",
@@ -105,6 +109,7 @@ impl ConditionType {
             Self::ControlPlaneAvailable => "Enough of the guest's API servers are healthy.",
             Self::EtcdHealthy => "Every etcd member has started and there is a leader.",
             Self::WorkersAvailable => "All worker Nodes are Ready.",
+            Self::InSync => "No managed object was deleted or altered. Does not affect Ready.",
             Self::UpToDate => "Every machine matches the current spec.",
             Self::Remediating => "A failed machine is being replaced, or is waiting to be.",
             Self::Paused => "Reconciliation is paused by spec.paused.",
@@ -272,6 +277,8 @@ reasons! {
     ImageVersionMismatch,
     /// User-data cannot be rendered: a file's Secret or ConfigMap is missing or unlabelled, or the files are too large.
     UserDataInvalid,
+    /// A managed object differs from the spec. The message names the object and the fix.
+    Drifted,
     /// The infrastructure cluster or the guest keeps rejecting a write. The message quotes the error.
     WriteRejected,
 }

@@ -23,6 +23,8 @@ pub const TEMPLATE_HASH: &str = "guestcluster.dev/template-hash";
 pub const UNMANAGED: &str = "guestcluster.dev/unmanaged";
 /// Annotation on a VM or guest Node, with any value: remove this machine first when scaling down.
 pub const DELETE_MACHINE: &str = "cluster.x-k8s.io/delete-machine";
+/// GuestCluster annotation: while `true`, drift that predates an operator upgrade is repaired too.
+pub const REPAIR_DRIFT: &str = "guestcluster.dev/repair-drift";
 /// Marks the objects of an adoption from Cluster API:
 /// - VM, VMI, launcher Pod, user-data Secret: the machine was adopted while running.
 /// - GuestCluster: it is paused for an adoption or its undo.
@@ -127,6 +129,8 @@ pub const ZONE: &str = "topology.kubernetes.io/zone";
 
 /// Annotation on the guest's `kubeadm-config`: the version that the add-ons were upgraded to.
 pub const ADDONS: &str = "guestcluster.dev/addons";
+/// Annotation on the guest's `kubeadm-config`: the digest of the text that the operator wrote.
+pub const CONTENT: &str = "guestcluster.dev/content";
 /// Annotation on a guest Node that we cordoned: when its drain started (RFC 3339).
 pub const NODE_DRAIN: &str = "guestcluster.dev/drain-began";
 

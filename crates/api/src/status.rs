@@ -52,6 +52,9 @@ pub struct GuestClusterStatus {
     /// `4096Mi` to `4Gi` replaces no machine.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub template_aliases: BTreeMap<String, String>,
+    /// Managed objects that have matched the spec, and are therefore repaired when they drift.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub enforced: Vec<String>,
 }
 
 /// Result of the N+1 analysis.

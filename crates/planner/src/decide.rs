@@ -5,6 +5,7 @@ mod boot_record;
 mod cleanup;
 mod deletion;
 mod disruption;
+mod drift;
 mod etcd;
 mod failover;
 mod join;
@@ -78,6 +79,7 @@ const STEPS: &[Step] = &[
     etcd::step,
     preflight,
     prerequisites::certificate_authorities,
+    drift::step,
     storage::images,
     migration_policy::step,
     prerequisites::endpoint,

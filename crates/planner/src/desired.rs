@@ -97,6 +97,7 @@ pub struct Desired {
 
 /// Metadata of a GuestCluster.
 #[derive(Clone, Debug, Default, PartialEq)]
+#[allow(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct Identity {
     /// Name.
     pub name: String,
@@ -116,6 +117,8 @@ pub struct Identity {
     pub finalizer: bool,
     /// Creation time.
     pub created: Option<Timestamp>,
+    /// Annotated with `guestcluster.dev/repair-drift=true`.
+    pub repair_drift: bool,
 }
 
 fn template_aliases(cluster: &GuestCluster) -> BTreeMap<String, String> {
@@ -265,6 +268,11 @@ impl Identity {
             taken_back_by: original.and(meta.uid.clone()),
             orphaning: meta.finalizers.iter().flatten().any(|f| f == "orphan"),
             generation: meta.generation.unwrap_or_default(),
+            repair_drift: meta
+                .annotations
+                .iter()
+                .flatten()
+                .any(|(key, value)| key == labels::REPAIR_DRIFT && value == "true"),
             deleting: meta.deletion_timestamp.is_some(),
             finalizer: meta
                 .finalizers

@@ -22,6 +22,7 @@ mod context;
 pub mod decide;
 pub mod desired;
 pub mod disruption;
+pub mod drift;
 pub mod inventory;
 pub mod machines;
 pub mod maintenance;

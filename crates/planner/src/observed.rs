@@ -18,6 +18,7 @@ use k8s_openapi::api::core::v1::ResourceQuota;
 use k8s_openapi::jiff::Timestamp;
 
 use crate::cidr::Cidr;
+use crate::drift::{Finding, Managed};
 use crate::n_plus_one::{Feasibility, FleetView};
 
 pub use etcd::{AlarmKind, EtcdAlarm, EtcdDatabase, EtcdMaintenance};
@@ -116,6 +117,8 @@ pub struct Observed {
     pub fleet: Option<FleetView>,
     /// Last console lines of bootstrapping machines, by machine.
     pub consoles: BTreeMap<String, Vec<String>>,
+    /// How the managed objects compare with their manifests.
+    pub drift: BTreeMap<Managed, Finding>,
 }
 
 impl Observed {
@@ -324,6 +327,8 @@ pub struct Vm {
     pub unmanaged: bool,
     /// It has the annotation `cluster.x-k8s.io/delete-machine`.
     pub delete_first: bool,
+    /// `metadata.generation`.
+    pub generation: i64,
 }
 
 /// A VirtualMachineInstance.

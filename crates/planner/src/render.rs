@@ -137,7 +137,7 @@ pub(crate) fn role_selector(desired: &Desired, role: Role) -> Value {
 }
 
 /// Returns the first `length` hex digits of the SHA-256 of `text`.
-pub(crate) fn digest(text: &str, length: usize) -> String {
+pub fn digest(text: &str, length: usize) -> String {
     let mut digits = String::with_capacity(64);
     for byte in Sha256::digest(text.as_bytes()) {
         // Writing to a String cannot fail.

@@ -48,6 +48,7 @@ pub fn status(
     let mut status = GuestClusterStatus {
         observed_generation: Some(desired.identity.generation),
         conditions: Vec::new(),
+        enforced: crate::drift::enforced(observed, previous),
         template_aliases: crate::render::template_aliases(desired, observed),
         original_uid: original_uid(plan, previous),
         endpoint: endpoint::in_use(desired, observed, previous, &machines)

@@ -13,6 +13,8 @@ mod corrected_spec;
 mod deletion;
 #[path = "situations/devices.rs"]
 mod devices;
+#[path = "situations/drift.rs"]
+mod drift;
 #[path = "situations/etcd.rs"]
 mod etcd;
 #[path = "situations/external_changes.rs"]

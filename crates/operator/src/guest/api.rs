@@ -314,7 +314,10 @@ impl GuestApi<'_> {
 }
 
 /// Returns the dynamic API for an object, and the object's name.
-fn dynamic(client: &Client, object: &Value) -> Result<(Api<DynamicObject>, String), Error> {
+pub(crate) fn dynamic(
+    client: &Client,
+    object: &Value,
+) -> Result<(Api<DynamicObject>, String), Error> {
     let text = |path: &str| object.pointer(path).and_then(Value::as_str);
     let (Some(version), Some(kind), Some(name)) =
         (text("/apiVersion"), text("/kind"), text("/metadata/name"))

@@ -8,6 +8,7 @@
 //!
 //! The kubeconfig Secret records the endpoint in use, so the switch is a single write.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use guestcluster_api::GuestClusterStatus;
@@ -16,6 +17,7 @@ use guestcluster_api::names::{endpoint_service, secrets};
 use guestcluster_api::spec::EndpointType;
 
 use super::Context;
+use crate::cidr::Cidr;
 use crate::desired::Desired;
 use crate::machines::MachineView;
 use crate::observed::Observed;
@@ -131,6 +133,32 @@ pub(crate) fn cert_sans(context: &Context<'_>, endpoint: &(String, u16)) -> Vec<
     hosts.retain(|host| !names.contains(host));
     names.extend(hosts);
     names
+}
+
+/// Returns the spec with the machines' IPs added to `sourceRanges`: kubelets and flannel use the
+/// endpoint too. This exposes nothing new, because Pods can reach the Service's ClusterIP anyway.
+pub(crate) fn with_machine_source_ranges<'a>(
+    desired: &'a Desired,
+    observed: &Observed,
+) -> Cow<'a, Desired> {
+    let mut ranges = desired.endpoint().source_ranges.clone().unwrap_or_default();
+    if ranges.is_empty() {
+        return Cow::Borrowed(desired);
+    }
+    let mut cidrs = observed.infra.pod_ranges.clone();
+    cidrs.extend(&desired.settings.infra_pod_ranges);
+    // A CNI with its own IPAM may assign addresses outside the known CIDRs.
+    for address in observed.instances.values().flat_map(|vmi| &vmi.address) {
+        cidrs.extend(format!("{address}/32").parse::<Cidr>());
+    }
+    for cidr in Cidr::aggregate(cidrs).iter().map(Cidr::to_string) {
+        if !ranges.contains(&cidr) {
+            ranges.push(cidr);
+        }
+    }
+    let mut desired = desired.clone();
+    desired.control_plane.endpoint.source_ranges = Some(ranges);
+    Cow::Owned(desired)
 }
 
 /// Formats an endpoint as `host:port`.

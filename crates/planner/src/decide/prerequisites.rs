@@ -1,16 +1,13 @@
 //! Creates the cluster-wide objects: CAs, endpoint Service, kubeconfig and CNI.
 
-use std::borrow::Cow;
-
 use guestcluster_api::labels::secret_purpose;
 use guestcluster_api::spec::{Cni, EndpointType};
 use guestcluster_api::{Reason, names};
 
 use super::{Flow, PlanBuilder};
 use crate::action::{Action, CaKind, Kind, VersionedRef};
-use crate::cidr::Cidr;
 use crate::context::{Context, endpoint};
-use crate::desired::Desired;
+use crate::drift::Managed;
 use crate::render;
 
 /// Generates missing CAs, but only before any machine exists. A new CA would not match existing
@@ -55,43 +52,27 @@ pub(super) fn certificate_authorities(context: &Context<'_>, plan: &mut PlanBuil
     Flow::Next
 }
 
-/// Returns the spec with the machines' IPs added to `sourceRanges`: kubelets and flannel use the
-/// endpoint too. This exposes nothing new, because Pods can reach the Service's ClusterIP anyway.
-fn with_machine_source_ranges<'a>(context: &Context<'a>) -> Cow<'a, Desired> {
-    let (desired, observed) = (context.desired, context.observed);
-    let mut ranges = desired.endpoint().source_ranges.clone().unwrap_or_default();
-    if ranges.is_empty() {
-        return Cow::Borrowed(desired);
-    }
-    let mut cidrs = observed.infra.pod_ranges.clone();
-    cidrs.extend(&desired.settings.infra_pod_ranges);
-    // A CNI with its own IPAM may assign addresses outside the known CIDRs.
-    for address in observed.instances.values().flat_map(|vmi| &vmi.address) {
-        cidrs.extend(format!("{address}/32").parse::<Cidr>());
-    }
-    for cidr in Cidr::aggregate(cidrs).iter().map(Cidr::to_string) {
-        if !ranges.contains(&cidr) {
-            ranges.push(cidr);
-        }
-    }
-    let mut desired = desired.clone();
-    desired.control_plane.endpoint.source_ranges = Some(ranges);
-    Cow::Owned(desired)
-}
-
 pub(super) fn endpoint(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     let name = names::endpoint_service(&context.desired.identity.name);
     if plan.block_if_taken(context, &name) {
         return Flow::Stop;
     }
     let service = context.observed.services.get(&name);
-    let desired = with_machine_source_ranges(context);
+    let desired = endpoint::with_machine_source_ranges(context.desired, context.observed);
     let digest = render::endpoint_digest(&desired);
     if let Some(address) = previous_cluster_ip(context).filter(|_| service.is_none()) {
         let service = render::former_endpoint_service(context.desired, &address);
         plan.push(Action::Create(service));
     } else if service.and_then(|service| service.render.as_ref()) != Some(&digest) {
-        plan.push(Action::Apply(render::endpoint_service(&desired)));
+        let mut object = render::endpoint_service(&desired);
+        // Workers and kubeconfigs use the node port that a deleted Service was allocated.
+        if service.is_none()
+            && desired.endpoint().type_ == EndpointType::NodePort
+            && let Some((_, port)) = endpoint::in_kubeconfig(&desired, context.observed)
+        {
+            object.body["spec"]["ports"][0]["nodePort"] = port.into();
+        }
+        plan.push(Action::Apply(object));
     }
     if context.endpoint.is_some() {
         return Flow::Next;
@@ -116,9 +97,9 @@ pub(super) fn endpoint(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
 pub(super) fn previous_cluster_ip(context: &Context<'_>) -> Option<String> {
     let desired = context.desired;
     let endpoint = desired.endpoint();
-    let uses_cluster_ip = endpoint.type_ == EndpointType::ClusterIp && endpoint.host.is_none();
+    let uses_cluster_ip = endpoint.type_ == EndpointType::ClusterIp;
     let (host, _) = endpoint::in_kubeconfig(desired, context.observed)?;
-    uses_cluster_ip.then_some(host)
+    (uses_cluster_ip && host.parse::<std::net::IpAddr>().is_ok()).then_some(host)
 }
 
 pub(super) fn kubeconfig(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
@@ -128,10 +109,12 @@ pub(super) fn kubeconfig(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow 
     let ready = context.observed.secrets.contains_key(&ca);
     let endpoint = context.endpoint.clone().filter(|_| ready);
     let existing = context.observed.secrets.get(&name);
+    let has_drifted = super::drift::repairs(context)
+        .any(|object| matches!(object, Managed::Kubeconfig | Managed::KubeconfigRole));
     let is_current = |server: &str| {
         existing.is_some_and(|existing| {
             let is_fresh = existing.renew_at.is_none_or(|at| context.now < at);
-            is_fresh && existing.server.as_deref() == Some(server)
+            is_fresh && !has_drifted && existing.server.as_deref() == Some(server)
         })
     };
     let endpoint = endpoint.filter(|endpoint| !is_current(&endpoint::server(endpoint)));

@@ -3,6 +3,7 @@
 mod blocked;
 mod capacity;
 mod devices;
+mod drift;
 mod guest;
 mod infrastructure;
 mod lifecycle;
@@ -217,6 +218,7 @@ fn evaluate(type_: ConditionType, facts: &Facts<'_>) -> Option<Verdict> {
         ConditionType::ControlPlaneAvailable => Some(guest::control_plane(facts)),
         ConditionType::EtcdHealthy => Some(guest::etcd(facts)),
         ConditionType::WorkersAvailable => Some(guest::workers(facts)),
+        ConditionType::InSync => Some(drift::in_sync(facts)),
         ConditionType::UpToDate => Some(lifecycle::up_to_date(facts)),
         ConditionType::Remediating => Some(lifecycle::remediating(facts)),
         ConditionType::Paused => Some(paused(facts)),

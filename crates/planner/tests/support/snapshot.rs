@@ -18,7 +18,10 @@ pub fn render(world: &World) -> String {
             host.unwrap_or_default()
         )
     });
-    let conditions = status.conditions.iter();
+    let conditions = status
+        .conditions
+        .iter()
+        .filter(|c| c.type_ != "InSync" || c.status == "False");
     let conditions =
         conditions.map(|c| format!("{}: {} {}: {}", c.type_, c.status, c.reason, c.message));
     [

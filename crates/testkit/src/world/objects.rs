@@ -148,6 +148,7 @@ impl World {
                     .or_else(|| Some(format!("10.98.0.{}", self.next_id())));
                 let render = text(&body["metadata"]["annotations"][render::RENDER]);
                 let service = Service {
+                    node_port: (body["spec"]["type"] == "NodePort").then_some(30_443),
                     meta,
                     cluster_ip,
                     render,
@@ -156,13 +157,8 @@ impl World {
                 self.objects.services.insert(name, service);
             }
             Kind::EndpointSlice => {
-                self.objects.slices.insert(
-                    name,
-                    Slice {
-                        meta,
-                        addresses: addresses(body),
-                    },
-                );
+                let addresses = addresses(body);
+                self.objects.slices.insert(name, Slice { meta, addresses });
             }
             Kind::Migration => {
                 let state = MigrationState::new(&name, meta);

@@ -56,6 +56,7 @@ impl World {
             migration_policies: (!self.has(Fault::NoMigrationPolicies))
                 .then(|| objects.migration_policies.clone()),
             image_shared: self.image_shared,
+            drift: BTreeMap::new(),
             stale_images: BTreeMap::new(),
             orphaned: Probe::NotAsked,
             predecessor: None,

@@ -127,8 +127,8 @@ fn transition_event(before: &[Condition], after: &Condition) -> Option<EventReco
         // These two only summarize the other conditions.
         ConditionType::Reconciling | ConditionType::Stalled => return None,
         ConditionType::Remediating if after.status == "True" => Severity::Warning,
-        // Disks are placed at creation, so this can be False without ever having been True.
-        ConditionType::StorageSpread => match (was, &*after.status) {
+        // These can be False without ever having been True.
+        ConditionType::StorageSpread | ConditionType::InSync => match (was, &*after.status) {
             (_, "False") => Severity::Warning,
             ("False", "True") => Severity::Normal,
             _ => return None,

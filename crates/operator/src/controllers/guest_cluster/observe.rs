@@ -4,6 +4,7 @@ mod ca_secrets;
 mod certificates;
 mod consoles;
 mod convert;
+mod drift;
 mod infra;
 mod ownership;
 mod probes;
@@ -64,6 +65,7 @@ impl Context {
             .hosts
             .watch(scope.key, probes::backends(&observed));
         Box::pin(self.probe(scope, &mut observed, state)).await;
+        observed.drift = Box::pin(self.check_drift(scope, &observed, state)).await;
         observed.consoles = self.read_consoles(scope, &observed, state).await;
         observed
     }

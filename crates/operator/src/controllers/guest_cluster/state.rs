@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use guestcluster_planner::drift::{Managed, State};
 use guestcluster_planner::observed::{Certificate, Etcd, Guest, GuestPod, Probe};
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::Instant;
@@ -51,6 +52,21 @@ pub struct ClusterState {
     pub status_written: Option<Instant>,
     /// The generation of the spec at the last reconcile.
     pub generation: i64,
+    /// The latest drift check of each managed object.
+    pub drift: BTreeMap<Managed, DriftCheck>,
+}
+
+/// The latest comparison of a managed object with its manifest.
+#[derive(Debug, Default)]
+pub struct DriftCheck {
+    /// The result.
+    pub state: State,
+    /// The spec's generation and the object's version at that time.
+    pub inputs: (i64, Option<String>),
+    /// When to read the object again even if the inputs are the same.
+    pub expires: Option<Instant>,
+    /// When a repair was last allowed.
+    pub repaired: Option<Instant>,
 }
 
 /// An eviction that the guest denied.

@@ -35,16 +35,22 @@ impl GuestApi<'_> {
         &self,
         client: &Client,
     ) -> Result<(Option<String>, Option<String>), Error> {
-        let api = Api::<PartialObjectMeta<ConfigMap>>::namespaced(client.clone(), NAMESPACE);
+        let api = Api::<ConfigMap>::namespaced(client.clone(), NAMESPACE);
         let found = self.calls.read(&api, KUBEADM_CONFIG).await;
         let found = found.map_err(Error::Guest)?;
         let annotation = |key: &str| found.as_ref()?.annotations().get(key).cloned();
-        Ok((annotation(render::RENDER), annotation(labels::ADDONS)))
+        let is_intact = found.as_ref().is_some_and(is_intact);
+        Ok((
+            annotation(render::RENDER).filter(|_| is_intact),
+            annotation(labels::ADDONS),
+        ))
     }
 
     /// Writes the ClusterConfiguration that control-plane joins read.
     pub async fn write_configuration(&self, digest: &str, text: &str) -> Result<(), Error> {
         let mut map = kubeadm_config(render::RENDER, digest);
+        map.annotations_mut()
+            .insert(labels::CONTENT.to_owned(), render::digest(text, 16));
         map.data = Some([("ClusterConfiguration".to_owned(), text.to_owned())].into());
         self.apply_configuration(labels::managers::GUEST, map).await
     }
@@ -118,6 +124,16 @@ impl GuestApi<'_> {
     }
 }
 
+/// Returns whether the configuration is as the operator wrote it. Older releases left no digest.
+fn is_intact(map: &ConfigMap) -> bool {
+    let text = map
+        .data
+        .as_ref()
+        .and_then(|data| data.get("ClusterConfiguration"));
+    let written = map.annotations().get(labels::CONTENT);
+    text.is_some_and(|text| written.is_none_or(|digest| *digest == render::digest(text, 16)))
+}
+
 fn kubeadm_config(annotation: &str, value: &str) -> ConfigMap {
     ConfigMap {
         metadata: ObjectMeta {
@@ -174,6 +190,16 @@ mod tests {
     fn template(image: &str) -> PodTemplateSpec {
         let container = json!({ "name": "c", "image": image });
         serde_json::from_value(json!({ "spec": { "containers": [container] } })).unwrap()
+    }
+
+    #[test]
+    fn detects_edited_configuration() {
+        let mut map = kubeadm_config(labels::CONTENT, &render::digest("ours", 16));
+        assert!(!is_intact(&map));
+        for (text, expected) in [("ours", true), ("edited", false)] {
+            map.data = Some([("ClusterConfiguration".to_owned(), text.to_owned())].into());
+            assert_eq!(is_intact(&map), expected);
+        }
     }
 
     #[test]

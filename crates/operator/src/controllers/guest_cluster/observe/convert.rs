@@ -100,6 +100,7 @@ pub(super) fn vm(object: &VirtualMachine) -> Vm {
         ready: status.is_some_and(|status| status.ready),
         failure: failure.and_then(|condition| condition.message.clone()),
         delete_first: object.annotations().contains_key(labels::DELETE_MACHINE),
+        generation: object.metadata.generation.unwrap_or_default(),
         unmanaged: object
             .annotations()
             .get(labels::UNMANAGED)

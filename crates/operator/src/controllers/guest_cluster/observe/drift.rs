@@ -1,0 +1,148 @@
+//! Reads managed objects and compares them with their manifests.
+//!
+//! The stores hold only part of each object, so a watched object is read whenever it changes. The
+//! others are polled. Only the results are kept.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use guestcluster_api::names;
+use guestcluster_pki::KubeconfigFacts;
+use guestcluster_planner::Observed;
+use guestcluster_planner::drift::{Finding, Managed, State, compare, managed};
+use guestcluster_shell::clock::{Instant, monotonic};
+use serde_json::json;
+use tracing::debug;
+
+use super::{Scope, api_client_key};
+use crate::controllers::guest_cluster::Context;
+use crate::controllers::guest_cluster::state::{ClusterState, DriftCheck};
+use crate::error::Error;
+use crate::guest::api::dynamic;
+
+/// Time between polls of a guest, and between repairs of one object. Just below the shortest
+/// requeue delay of a settled cluster.
+const INTERVAL: Duration = Duration::from_secs(45);
+/// All guests share the infrastructure API server.
+const INFRA_POLL_INTERVAL: Duration = Duration::from_secs(300);
+/// Reads that would start later than this are left to the next reconcile.
+const BUDGET: Duration = Duration::from_secs(1);
+
+impl Context {
+    /// Returns the state of each managed object of a running guest.
+    pub(super) async fn check_drift(
+        &self,
+        scope: &Scope<'_>,
+        observed: &Observed,
+        state: &mut ClusterState,
+    ) -> BTreeMap<Managed, Finding> {
+        let (identity, mut findings) = (&scope.desired.identity, BTreeMap::new());
+        let initialised = scope
+            .cluster
+            .status
+            .as_ref()
+            .is_some_and(|status| status.initialised);
+        if identity.deleting || !(initialised || state.probes.init_finished) {
+            return findings;
+        }
+        let started = monotonic();
+        let mut objects = managed(scope.desired, observed);
+        // Longest overdue first, so that the budget starves none.
+        objects.sort_by_key(|(object, _)| state.drift.get(object).and_then(|check| check.expires));
+        for (object, version) in objects {
+            let check = state.drift.entry(object.clone()).or_default();
+            let inputs = (identity.generation, version);
+            let is_stale = check.inputs != inputs || check.expires.is_some_and(|at| at <= started);
+            let is_reachable = !object.is_in_guest() || state.probes.guest.failures == 0;
+            let mut due = false;
+            if is_stale && is_reachable && monotonic() < started + BUDGET {
+                let result = self.read_drift(scope, observed, &object).await;
+                let result =
+                    result.inspect_err(|error| debug!(%error, ?object, "cannot check for drift"));
+                check.inputs = inputs;
+                due = record(check, &object, result.ok(), started);
+            }
+            let state = check.state.clone();
+            findings.insert(object, Finding { state, due });
+        }
+        state
+            .drift
+            .retain(|object, _| findings.contains_key(object));
+        findings
+    }
+
+    async fn read_drift(
+        &self,
+        scope: &Scope<'_>,
+        observed: &Observed,
+        object: &Managed,
+    ) -> Result<State, Error> {
+        if *object == Managed::Kubeconfig {
+            return self.kubeconfig_drift(scope, observed).await;
+        }
+        let Some(manifest) = object.manifest(scope.desired, observed) else {
+            return Ok(State::Matches);
+        };
+        let (client, calls) = match (object.is_in_guest(), api_client_key(scope, observed)) {
+            (false, _) => (self.client.clone(), &self.writer),
+            (true, Some(target)) => (self.doors.get(&target).await?, &self.guest_calls),
+            (true, None) => return Ok(State::Unknown),
+        };
+        let (api, name) = dynamic(&client, &manifest)?;
+        let live = calls
+            .with_timeout(format!("get {name}"), api.get_opt(&name))
+            .await?;
+        Ok(compare(&manifest, live.map(|live| json!(live)).as_ref()))
+    }
+
+    async fn kubeconfig_drift(
+        &self,
+        scope: &Scope<'_>,
+        observed: &Observed,
+    ) -> Result<State, Error> {
+        let name = names::secrets::kubeconfig(&scope.key.name);
+        let data = self.secrets.read(&scope.key.namespace, &name).await?;
+        let server = observed
+            .secrets
+            .get(&name)
+            .and_then(|secret| secret.server.as_deref());
+        Ok(match KubeconfigFacts::from_secret(&data) {
+            Ok(facts) if facts.server.strip_prefix("https://") == server => State::Matches,
+            _ => State::Altered(".data.value".to_owned()),
+        })
+    }
+}
+
+/// Records a read, which is `None` if it failed. Returns whether a repair is due.
+fn record(check: &mut DriftCheck, object: &Managed, result: Option<State>, time: Instant) -> bool {
+    check.expires = Some(time + INTERVAL);
+    let Some(state) = result else {
+        return false;
+    };
+    let due = state.has_drifted() && check.repaired.is_none_or(|at| at + INTERVAL <= time);
+    if due {
+        // The next reconcile verifies the repair.
+        (check.repaired, check.expires) = (Some(time), Some(time));
+    } else if state == State::Matches && !object.is_in_guest() {
+        let is_watched = check.inputs.1.is_some();
+        check.expires = (!is_watched).then_some(time + INFRA_POLL_INTERVAL);
+    }
+    check.state = state;
+    due
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn limits_repairs_and_never_repairs_after_a_failed_read() {
+        let (mut check, start) = (DriftCheck::default(), monotonic());
+        let mut is_due = |result, time| record(&mut check, &Managed::Endpoint, result, time);
+        assert!(is_due(Some(State::Missing), start));
+        assert!(!is_due(Some(State::Matches), start));
+        assert!(!is_due(Some(State::Missing), start + INTERVAL / 2));
+        assert!(!is_due(None, start + INTERVAL));
+        assert!(is_due(Some(State::Missing), start + INTERVAL));
+    }
+}

@@ -1,0 +1,50 @@
+//! Repairs managed objects that others deleted or altered.
+
+use super::{Flow, PlanBuilder, kubeadm};
+use crate::action::{Action, Object};
+use crate::context::Context;
+use crate::drift::{Managed, is_enforced};
+
+/// Returns the objects to repair now.
+pub(super) fn repairs<'a>(context: &'a Context<'_>) -> impl Iterator<Item = &'a Managed> {
+    context
+        .observed
+        .drift
+        .iter()
+        .filter_map(|(object, finding)| {
+            let is_repairable =
+                finding.state.has_drifted() && object.manual_fix(&finding.state).is_none();
+            (finding.due && is_repairable && is_enforced(object, context.desired, context.previous))
+                .then_some(object)
+        })
+}
+
+/// The kubeconfig and its Role are repaired by the step that issues them.
+pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    let (desired, observed) = (context.desired, context.observed);
+    let mut objects = Vec::new();
+    for object in repairs(context) {
+        if let Managed::Flannel(_) = object {
+            objects.extend(object.manifest(desired, observed));
+        } else if *object == Managed::KubeadmConfig {
+            kubeadm::ensure_config(context, plan);
+        } else if let Some(object) = object.applied(desired, observed)
+            && !is_planned(plan, &object)
+        {
+            plan.push(Action::Apply(object));
+        }
+    }
+    if !objects.is_empty()
+        && let Some(digest) = observed.guest.known().and_then(|guest| guest.cni.clone())
+    {
+        plan.push(Action::ApplyCni { digest, objects });
+    }
+    Flow::Next
+}
+
+/// An earlier step may have a newer version, such as an EndpointSlice with a new address.
+fn is_planned(plan: &PlanBuilder, object: &Object) -> bool {
+    plan.inner.actions.iter().any(|action| {
+matches!(action, Action::Apply(other) if other.kind == object.kind && other.name == object.name)
+})
+}
