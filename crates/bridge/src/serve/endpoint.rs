@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use guestcluster_api::labels::{self, Role};
 use guestcluster_foreign::capk::{Endpoint, KubevirtCluster};
 use guestcluster_foreign::core::SlimService;
+use guestcluster_planner::render::{RENDER, digest};
 use kube::ResourceExt;
 use serde_json::{Value, json};
 
@@ -246,6 +247,10 @@ fn service(observed: &Observed, infra: &KubevirtCluster) -> Value {
     let mut all_labels = template.labels.clone().unwrap_or_default();
     all_labels.insert(capi::CLUSTER_NAME.to_owned(), observed.name.clone());
     all_labels.insert(labels::NAMESPACE.to_owned(), observed.namespace.clone());
+    // Shows that a key was removed from the template, which comparing the remaining ones cannot.
+    let keys = [&template.labels, &template.annotations]
+        .map(|map| map.iter().flat_map(BTreeMap::keys).collect::<Vec<_>>());
+    all_labels.insert(RENDER.to_owned(), digest(&json!(keys).to_string(), 16));
     let type_ = type_of(infra);
     let mut port = json!({ "port": API_PORT, "targetPort": API_PORT, "protocol": "TCP" });
     if let Some(number) = node_port(observed, infra).filter(|_| type_ == "NodePort") {
@@ -284,7 +289,16 @@ fn is_up_to_date(live: &SlimService, desired: &Value) -> bool {
     let metadata = &desired["metadata"];
     let node_port = desired["spec"]["ports"][0]["nodePort"].as_i64();
     let mut ports = live.spec.ports.iter();
-    covers(Some(live.labels()), &metadata["labels"])
+    let mut labels = metadata["labels"].clone();
+    if live.labels().contains_key(RENDER) {
+        if !has_same_backends(live, desired) {
+            return false;
+        }
+    } else {
+        // Taking over a Service from CAPK or an older release must not revert manual changes.
+        labels[RENDER] = Value::Null;
+    }
+    covers(Some(live.labels()), &labels)
         && covers(Some(live.annotations()), &metadata["annotations"])
         && covers(live.spec.selector.as_ref(), &desired["spec"]["selector"])
         && live.spec.type_.as_deref() == desired["spec"]["type"].as_str()
@@ -292,6 +306,12 @@ fn is_up_to_date(live: &SlimService, desired: &Value) -> bool {
             live.port == API_PORT
                 && node_port.is_none_or(|expected| live.node_port.map(i64::from) == Some(expected))
         })
+}
+
+fn has_same_backends(live: &SlimService, desired: &Value) -> bool {
+    let mut ports = live.spec.ports.iter();
+    json!(live.spec.selector) == desired["spec"]["selector"]
+        && ports.any(|port| port.port == API_PORT && json!(port.target_port) == API_PORT)
 }
 
 fn covers(live: Option<&BTreeMap<String, String>>, desired: &Value) -> bool {

@@ -143,7 +143,7 @@ fn keeps_extra_service_ports() {
     let ports = &mut world.observed.service.as_mut().unwrap().spec.ports;
     let port = SlimServicePort {
         port: 8132,
-        node_port: None,
+        ..SlimServicePort::default()
     };
     ports.insert(0, port);
     assert_eq!(world.step(), []);
@@ -290,4 +290,45 @@ fn a_user_supplied_endpoint_does_not_wait_for_the_load_balancer() {
     assert_ne!(world.cluster_reason(), "", "the Service comes first");
     assert_eq!(world.step(), []);
     assert!(world.observed.infra.unwrap().status.unwrap().ready);
+}
+
+#[test]
+fn removes_annotation_that_left_the_template() {
+    let mut world = World::settled(Schema::V1Beta1, 0, 0);
+    for annotations in [Some([("a".to_owned(), "b".to_owned())].into()), None] {
+        let spec = &mut world.observed.infra.as_mut().unwrap().spec;
+        spec.control_plane_service_template
+            .metadata
+            .annotations
+            .clone_from(&annotations);
+        world.step();
+        assert_eq!(
+            world
+                .observed
+                .service
+                .as_ref()
+                .unwrap()
+                .metadata
+                .annotations,
+            annotations
+        );
+    }
+}
+
+#[test]
+fn repairs_backends_unless_an_older_release_wrote_the_service() {
+    let edits = [("/spec/ports/0", "targetPort"), ("/spec/selector", "extra")];
+    for (parent, key) in edits {
+        for is_older in [false, true] {
+            let mut world = World::settled(Schema::V1Beta1, 0, 0);
+            let mut service = json!(world.observed.service);
+            service.pointer_mut(parent).unwrap()[key] = json!("other");
+            if is_older {
+                let labels = service["metadata"]["labels"].as_object_mut().unwrap();
+                labels.remove(guestcluster_planner::render::RENDER);
+            }
+            world.observed.service = serde_json::from_value(service).unwrap();
+            assert_eq!(world.step().is_empty(), is_older, "{key}");
+        }
+    }
 }

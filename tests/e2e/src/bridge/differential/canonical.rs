@@ -53,6 +53,10 @@ pub(super) fn canonical(mut object: Value, names: &Names, bootstrap: Option<&[u8
     if let Some(Value::Object(metadata)) = object.get_mut("metadata") {
         metadata.retain(|key, _| !SERVER_FIELDS.contains(&key.as_str()));
     }
+    // A digest of the Service template, whose fields are compared themselves.
+    if let Some(Value::Object(labels)) = object.pointer_mut("/metadata/labels") {
+        labels.remove(guestcluster_planner::render::RENDER);
+    }
     if object["kind"] == "Secret" {
         decode_secret(&mut object, bootstrap);
     }
