@@ -1,5 +1,6 @@
 //! Group `compat`: a guest created by the released operator survives `helm upgrade` to this tree.
 
+mod edits;
 mod release;
 
 use std::collections::BTreeMap;
@@ -7,8 +8,8 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use guestcluster_infra::progress::Progress;
-use k8s_openapi::api::core::v1::Secret;
-use kube::api::PostParams;
+use k8s_openapi::api::core::v1::{Node, Secret};
+use kube::api::{Patch, PatchParams, PostParams};
 use kube::{Api, ResourceExt};
 use serde_json::json;
 
@@ -17,16 +18,22 @@ use crate::cluster::{Cluster, READY_TIMEOUT};
 use crate::env::{SYSTEM, TestEnv};
 use crate::suite::Scenario;
 use crate::wait::until;
-use crate::{guest, install, scenario};
+use crate::{guest, install, scenario, site};
 
 const NAME: &str = "compat";
+const IMAGE: &str = "node-image";
 const DATA: &str = "written before the upgrade";
 
 /// The scenarios, in order.
 pub fn scenarios() -> Vec<Scenario> {
     vec![
         scenario!(create_with_release, faults, prerequisite),
+        scenario!(edits::diverge_under_release, faults, prerequisite),
         scenario!(upgrade_touches_no_vm, faults, prerequisite),
+        scenario!(edits::differences_are_reported_and_kept, faults),
+        scenario!(edits::respelling_replaces_nothing, faults),
+        scenario!(edits::taints_and_labels_change_in_place, faults),
+        scenario!(edits::drift_is_repaired, faults),
         scenario!(scale, faults),
         scenario!(delete, faults),
     ]
@@ -44,10 +51,14 @@ async fn create_with_release(env: &TestEnv) -> anyhow::Result<()> {
     let tag = format!("--set=image.tag={}", release::COMMIT);
     install::install_chart(env, &release.chart.to_string_lossy(), &[&tag]).await?;
     let cluster = Cluster::new(env, NAME, NAME);
-    let control_plane = json!({ "replicas": 1, "machine": { "etcdDisk": {} } });
-    cluster
-        .apply(1, &json!({ "controlPlane": control_plane }))
-        .await?;
+    cluster.create_namespace().await?;
+    import_image(env).await?;
+    let spec = json!({
+        "tenant": "not-the-namespace",
+        "image": { "registry": null, "pvc": { "name": IMAGE } },
+        "controlPlane": { "replicas": 1, "machine": { "memory": "4096Mi", "etcdDisk": {} } },
+    });
+    cluster.apply(1, &spec).await?;
     cluster.wait_until_healthy(1, 1).await?;
     let secret = json!({ "metadata": { "name": NAME }, "stringData": { NAME: DATA } });
     let secret = serde_json::from_value(secret)?;
@@ -56,6 +67,23 @@ async fn create_with_release(env: &TestEnv) -> anyhow::Result<()> {
         .create(&PostParams::default(), &secret)
         .await?;
     cluster.deploy_workload("web", 1, None).await
+}
+
+/// Creates an ordinary PVC that holds the node image and has none of our labels.
+async fn import_image(env: &TestEnv) -> anyhow::Result<()> {
+    let import = json!({
+        "apiVersion": "cdi.kubevirt.io/v1beta1", "kind": "DataVolume",
+        "metadata": { "name": IMAGE, "namespace": NAME },
+        "spec": {
+            "source": { "registry": { "url": format!("docker://{}", env.image()?) } },
+            "storage": { "resources": { "requests": { "storage": "10Gi" } } },
+        },
+    });
+    site::apply(env, &import).await?;
+    let wait = format!(
+        "-n {NAME} wait dv/{IMAGE} --for=jsonpath={{.status.phase}}=Succeeded --timeout=300s"
+    );
+    site::kubectl(env, &wait).await.map(drop)
 }
 
 async fn upgrade_touches_no_vm(env: &TestEnv) -> anyhow::Result<()> {
@@ -90,7 +118,7 @@ async fn upgrade_touches_no_vm(env: &TestEnv) -> anyhow::Result<()> {
     ensure_intact(&cluster, &before).await
 }
 
-/// New machines join the released ones, which keep running. Then a worker is removed.
+/// New machines join the released ones, which keep running. Then the cordoned worker is removed.
 async fn scale(env: &TestEnv) -> anyhow::Result<()> {
     let cluster = Cluster::new(env, NAME, NAME);
     let before = identities(&cluster).await?;
@@ -101,8 +129,14 @@ async fn scale(env: &TestEnv) -> anyhow::Result<()> {
     cluster.edit(&size(2)).await?;
     cluster.wait_until_healthy(3, 2).await?;
     ensure_intact(&cluster, &before).await?;
+    let cordon = Patch::Merge(json!({ "spec": { "unschedulable": true } }));
+    let nodes = Api::<Node>::all(cluster.guest().await?);
+    nodes
+        .patch("compat-general-2", &PatchParams::default(), &cordon)
+        .await?;
     cluster.edit(&size(1)).await?;
-    cluster.wait_until_healthy(3, 1).await
+    cluster.wait_until_healthy(3, 1).await?;
+    ensure_intact(&cluster, &before).await
 }
 
 async fn delete(env: &TestEnv) -> anyhow::Result<()> {

@@ -12,7 +12,7 @@ pub fn all() -> Vec<Group> {
         Group::new("smoke", crate::smoke::scenarios, 7)
             .installs_operator()
             .timeout(20),
-        Group::new("compat", crate::compat::scenarios, 5)
+        Group::new("compat", crate::compat::scenarios, 8)
             .installs_operator()
             .prepare(crate::compat::prepare),
         Group::new("dist", crate::dist::scenarios, 4).installs_operator(),
