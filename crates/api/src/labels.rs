@@ -47,6 +47,14 @@ pub const GUESTS_NAMESPACE: &str = "guestcluster.dev/guests";
 pub const SHARED_IMAGES: &str = "guestcluster.dev/shared-images";
 /// On a Secret or ConfigMap: `true` lets the namespace's guests copy its content to their nodes.
 pub const NODE_FILES: &str = "guestcluster.dev/node-files";
+/// On a Secret or PVC: `true` lets the namespace's guests use it for backups.
+pub const BACKUP_STORAGE: &str = "guestcluster.dev/backup-storage";
+/// On a GuestClusterBackup that the operator created: `schedule` or `upgrade`.
+pub const BACKUP_TRIGGER: &str = "guestcluster.dev/backup-trigger";
+/// On a backup Pod: the name of the GuestCluster.
+pub const BACKUP_OF: &str = "guestcluster.dev/backup-of";
+/// On a backup Pod: `save`, `rehearse` or `prune`.
+pub const BACKUP_TASK: &str = "guestcluster.dev/backup-task";
 /// `shared` on VMs without dedicated CPUs. The admission policy requires it of such control planes.
 pub const CPU: &str = "guestcluster.dev/cpu";
 /// Value of [`CPU`].

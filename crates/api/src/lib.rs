@@ -1,5 +1,6 @@
 //! The `GuestCluster` and `HostMaintenance` CRDs, with their conditions, labels and object names.
 
+pub mod backup;
 pub mod conditions;
 pub mod host_maintenance;
 pub mod labels;
@@ -8,6 +9,7 @@ pub mod reserved_args;
 pub mod spec;
 pub mod status;
 
+pub use backup::GuestClusterBackup;
 pub use conditions::{ConditionType, Reason};
 pub use host_maintenance::{HostMaintenance, HostMaintenanceSpec, HostMaintenanceStatus};
 pub use spec::{GuestCluster, GuestClusterSpec};

@@ -18,7 +18,7 @@ mod maintenance;
 mod network;
 mod node;
 mod rollout;
-mod schema;
+pub(crate) mod schema;
 
 use std::collections::BTreeMap;
 
@@ -142,6 +142,10 @@ pub struct GuestClusterSpec {
     /// Add-ons that the operator installs and maintains in the guest.
     #[serde(default)]
     pub addons: Addons,
+
+    /// Encrypted backups of etcd, the CAs and this spec. Default: no backups.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<crate::backup::BackupPolicy>,
 
     /// Deletion protection and disk retention.
     #[serde(default)]

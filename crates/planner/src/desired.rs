@@ -6,6 +6,7 @@ mod validation;
 use std::collections::BTreeMap;
 
 use guestcluster_api::GuestCluster;
+use guestcluster_api::backup::BackupPolicy;
 use guestcluster_api::labels::{self, Role};
 use guestcluster_api::names;
 use guestcluster_api::spec::{
@@ -89,6 +90,8 @@ pub struct Desired {
     pub migration_bandwidth: Option<String>,
     /// Reconciliation is paused.
     pub paused: bool,
+    /// The backup policy.
+    pub backup: Option<BackupPolicy>,
     /// Operator settings.
     pub settings: Settings,
     /// `status.templateAliases`.
@@ -200,6 +203,7 @@ impl Desired {
             co_location: spec.repair.co_location,
             migration_bandwidth: spec.maintenance.migration.bandwidth_per_migration.clone(),
             paused: spec.paused,
+            backup: spec.backup.clone(),
             template_aliases: template_aliases(cluster),
             settings: settings.clone(),
         };

@@ -283,6 +283,11 @@ fn matches(pattern: &str, path: &str) -> bool {
 /// Caveats by path pattern. The first match wins.
 const REASONS: &[Caveat<'_>] = &[
     (
+        "/backup",
+        "Cluster API takes no etcd backups",
+        "run etcdctl snapshot save from a CronJob in the guest",
+    ),
+    (
         "/image/registry",
         "a reference with both tag and digest is rejected, so only the digest is exported",
         "nothing; the digest identifies the image",

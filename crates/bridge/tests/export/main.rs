@@ -68,7 +68,8 @@ fn round_trips() {
 }
 
 /// Fields that exclude each other, which have a test of their own, and fields that the CRD forbids.
-const SKIPPED: [&str; 6] = [
+const SKIPPED: [&str; 7] = [
+    "/backup/",
     "/image/pvc/",
     "/image/http/",
     "/image/dataSource/",
@@ -365,4 +366,21 @@ fn small_pools_allow_remediation() {
         "a percentage would round down to zero"
     );
     assert_eq!(max_unhealthy("prod-general"), json!("40%"));
+}
+
+#[test]
+fn backup_policy_is_listed_and_survives_import() {
+    let mut spec = full();
+    spec["backup"] = json!({ "keySecret": "key", "destination": { "pvc": { "claimName": "b" } } });
+    let export = exported(&cluster(&spec), ApiVersion::V1Beta2);
+    assert!(
+        export
+            .unmapped
+            .iter()
+            .any(|item| item.why.contains("no etcd backups"))
+    );
+    assert_eq!(
+        import(&export.objects).unwrap().cluster.spec,
+        cluster(&spec).spec
+    );
 }

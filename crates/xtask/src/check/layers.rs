@@ -59,10 +59,12 @@ const LAYERS: &[Layer] = &[
         &["api", "bootstrap", "capacity", "foreign", "planner"],
     ),
     with_io("shell", &[]),
+    with_io("backup", &["api"]),
     with_io(
         "operator",
         &[
             "api",
+            "backup",
             "bootstrap",
             "bridge",
             "capacity",
@@ -77,6 +79,7 @@ const LAYERS: &[Layer] = &[
         "cli",
         &[
             "api",
+            "backup",
             "bridge",
             "capacity",
             "foreign",

@@ -1,0 +1,293 @@
+//! `spec.backup` of a GuestCluster, and the `GuestClusterBackup` CRD.
+
+#![allow(
+    clippy::duplicated_attributes,
+    reason = "several printer columns have the same type"
+)]
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::{CustomResource, KubeSchema};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::spec::schema::OBJECT_NAME;
+
+/// Key of the age identity in the key Secret.
+pub const IDENTITY_KEY: &str = "identity";
+/// Key of the access key ID in the S3 Secret.
+pub const ACCESS_KEY_ID: &str = "accessKeyId";
+/// Key of the secret access key in the S3 Secret.
+pub const SECRET_KEY: &str = "secretKey";
+/// Key of the optional CA bundle in the S3 Secret.
+pub const CA_KEY: &str = "ca.crt";
+/// Suffix of every backup file.
+pub const FILE_SUFFIX: &str = ".tar.gz.age";
+
+/// Mount paths in the Pods that read and write backups.
+pub mod mounts {
+    /// The key Secret.
+    pub const KEY: &str = "/backup/key";
+    /// The PVC, or the S3 Secret.
+    pub const DESTINATION: &str = "/backup/destination";
+    /// The etcd client certificate and `resources.json`.
+    pub const INPUT: &str = "/backup/input";
+    /// Scratch space of a rehearsal.
+    pub const SCRATCH: &str = "/scratch";
+}
+
+/// No segment starts with a dot, so the path cannot leave its root.
+const RELATIVE_PATH: &str = "^[A-Za-z0-9_][-A-Za-z0-9_.]*(/[A-Za-z0-9_][-A-Za-z0-9_.]*)*/?$";
+const CRON_RULE: &str = "self.matches('^(@(yearly|annually|monthly|weekly|daily|midnight|hourly)|[-0-9A-Za-z*?,/]+( +[-0-9A-Za-z*?,/]+){4})$')";
+const CRON_MESSAGE: &str = "write five cron fields, such as '0 3 * * *', or a macro such as @daily";
+
+/// Backups of a guest's etcd, CAs and spec.
+#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct BackupPolicy {
+    /// Where new backups are stored: exactly one of `pvc` and `s3`.
+    pub destination: Destination,
+    /// Secret with the output of `age-keygen` under the key `identity`, labelled
+    /// `guestcluster.dev/backup-storage=true`. Keep a copy outside the cluster.
+    #[schemars(length(max = 253), pattern(OBJECT_NAME))]
+    pub key_secret: String,
+    /// When to take backups, in CronJob syntax and UTC.
+    #[serde(default = "default_schedule")]
+    #[schemars(length(max = 100))]
+    #[x_kube(validation = Rule::new(CRON_RULE).message(CRON_MESSAGE))]
+    pub schedule: String,
+    /// When to restore the newest backup into a scratch etcd, in CronJob syntax and UTC.
+    #[serde(default = "default_rehearsal_schedule")]
+    #[schemars(length(max = 100))]
+    #[x_kube(validation = Rule::new(CRON_RULE).message(CRON_MESSAGE))]
+    pub rehearsal_schedule: String,
+    /// Number of scheduled backups to keep. The newest that passed a rehearsal is always kept.
+    #[serde(default = "default_keep")]
+    #[schemars(range(min = 1, max = 200))]
+    pub keep: u32,
+    /// Stop scheduled backups and retention. Other backups and rehearsals still run.
+    #[serde(default)]
+    pub suspend: bool,
+    /// Start a Kubernetes upgrade only after a new backup has completed.
+    #[serde(default = "default_before_upgrade")]
+    pub before_upgrade: bool,
+}
+
+fn default_schedule() -> String {
+    "0 */6 * * *".to_owned()
+}
+
+fn default_rehearsal_schedule() -> String {
+    "30 0 * * *".to_owned()
+}
+
+const fn default_keep() -> u32 {
+    12
+}
+
+const fn default_before_upgrade() -> bool {
+    true
+}
+
+/// Where backups are stored.
+#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
+#[x_kube(validation = Rule::new("has(self.pvc) != has(self.s3)")
+    .message("a destination needs exactly one of pvc and s3"))]
+pub struct Destination {
+    /// A PVC in the guest's namespace.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pvc: Option<PvcDestination>,
+    /// An S3-compatible bucket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub s3: Option<S3Destination>,
+}
+
+/// A PVC that holds backups.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct PvcDestination {
+    /// Name of a filesystem PVC labelled `guestcluster.dev/backup-storage=true`.
+    #[schemars(length(max = 253), pattern(OBJECT_NAME))]
+    pub claim_name: String,
+}
+
+/// An S3-compatible bucket that holds backups.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct S3Destination {
+    /// URL of the service without the bucket, such as `https://s3.eu-west-1.amazonaws.com`.
+    #[schemars(length(max = 300), pattern(r"^https?://[-A-Za-z0-9.:\[\]]+/?$"))]
+    pub endpoint: String,
+    /// Name of an existing bucket.
+    #[schemars(length(min = 3, max = 63), pattern(OBJECT_NAME))]
+    pub bucket: String,
+    /// Path in the bucket under which backups are stored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 253), pattern(RELATIVE_PATH))]
+    pub prefix: Option<String>,
+    /// Region for request signatures.
+    #[serde(default = "default_region")]
+    #[schemars(length(max = 63), pattern("^[-A-Za-z0-9_]+$"))]
+    pub region: String,
+    /// Put the bucket in the hostname instead of the path.
+    #[serde(default)]
+    pub virtual_hosted_style: bool,
+    /// Secret with `accessKeyId`, `secretKey` and, for a private CA, `ca.crt`, labelled
+    /// `guestcluster.dev/backup-storage=true`.
+    #[schemars(length(max = 253), pattern(OBJECT_NAME))]
+    pub credentials_secret: String,
+}
+
+fn default_region() -> String {
+    "us-east-1".to_owned()
+}
+
+/// A backup file and the key that opens it.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct BackupLocation {
+    /// The PVC or bucket.
+    pub destination: Destination,
+    /// Secret with the age identity.
+    #[schemars(length(max = 253), pattern(OBJECT_NAME))]
+    pub key_secret: String,
+    /// Path of the file, relative to the PVC's root or the S3 prefix.
+    #[schemars(length(max = 500), pattern(RELATIVE_PATH))]
+    pub file: String,
+}
+
+/// One backup of a guest cluster.
+#[derive(CustomResource, KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+#[kube(
+    group = "guestcluster.dev",
+    version = "v1alpha1",
+    kind = "GuestClusterBackup",
+    plural = "guestclusterbackups",
+    shortname = "gcb",
+    category = "guestcluster",
+    namespaced,
+    status = "GuestClusterBackupStatus",
+    derive = "PartialEq",
+    doc = "One backup of a guest cluster. It outlives the guest, and its file outlives this object.",
+    printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.clusterName"),
+    printcolumn(name = "Phase", type_ = "string", json_path = ".status.phase"),
+    printcolumn(name = "Version", type_ = "string", json_path = ".status.kubernetesVersion"),
+    printcolumn(name = "Bytes", type_ = "integer", json_path = ".status.result.size"),
+    printcolumn(name = "Rehearsal Passed", type_ = "boolean", json_path = ".status.rehearsal.passed"),
+    printcolumn(name = "Message", type_ = "string", json_path = ".status.message", priority = 1),
+    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
+    validation = Rule::new("self.metadata.name.size() <= 100")
+        .message("the name is used in a file name: it must have at most 100 characters"),
+)]
+#[x_kube(validation = Rule::new("self.clusterName == oldSelf.clusterName && has(self.machine) == has(oldSelf.machine) && (!has(self.machine) || self.machine == oldSelf.machine)")
+    .message("clusterName and machine are immutable: create another backup"))]
+#[serde(rename_all = "camelCase")]
+pub struct GuestClusterBackupSpec {
+    /// The GuestCluster in this namespace. Its `spec.backup` gives the destination and key. Immutable.
+    #[schemars(length(max = 30), pattern("^[a-z]([-a-z0-9]*[a-z0-9])?$"))]
+    pub cluster_name: String,
+    /// Take the snapshot from this control-plane machine, even if etcd has lost quorum. Default:
+    /// any healthy member. Immutable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 63), pattern(OBJECT_NAME))]
+    pub machine: Option<String>,
+    /// Delete the backup's file, and then this object.
+    #[serde(default)]
+    pub expire: bool,
+}
+
+/// Observed state of the GuestClusterBackup.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct GuestClusterBackupStatus {
+    /// `Pending`, `Running`, `Completed` or `Failed`.
+    #[serde(default)]
+    pub phase: BackupPhase,
+    /// Why the backup is waiting, has failed or cannot be deleted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 1024))]
+    pub message: Option<String>,
+    /// Where the backup is stored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub location: Option<BackupLocation>,
+    /// UID of the guest, which distinguishes guests with the same name.
+    #[serde(
+        default,
+        rename = "clusterUID",
+        skip_serializing_if = "Option::is_none"
+    )]
+    #[schemars(length(max = 63))]
+    pub cluster_uid: Option<String>,
+    /// The guest's `metadata.generation` when the backup started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster_generation: Option<i64>,
+    /// Kubernetes version that the guest was running.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 256))]
+    pub kubernetes_version: Option<String>,
+    /// The operator image that took the backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 1024))]
+    pub image: Option<String>,
+    /// When the backup started. It contains all earlier writes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start_time: Option<Time>,
+    /// When the backup completed or failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub completion_time: Option<Time>,
+    /// What a completed backup contains.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub result: Option<BackupResult>,
+    /// The last rehearsal of this backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rehearsal: Option<Rehearsal>,
+    /// When deleting the file last failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deletion_failure_time: Option<Time>,
+}
+
+/// Phase of a backup.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum BackupPhase {
+    /// The backup has not started.
+    #[default]
+    Pending,
+    /// The snapshot is being stored.
+    Running,
+    /// The file is stored.
+    Completed,
+    /// The backup failed. The message says why.
+    Failed,
+}
+
+/// What a completed backup contains.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct BackupResult {
+    /// SHA-256 of the encrypted file.
+    #[schemars(length(max = 64))]
+    pub sha256: String,
+    /// Size of the encrypted file in bytes.
+    pub size: i64,
+    /// Size of the etcd snapshot in bytes.
+    pub snapshot_size: i64,
+    /// etcd's revision just before the snapshot.
+    pub revision: i64,
+    /// Version of the etcd member.
+    #[schemars(length(max = 32))]
+    pub etcd_version: String,
+    /// The machine that served the snapshot.
+    #[schemars(length(max = 253))]
+    pub machine: String,
+}
+
+/// The result of restoring a backup into a scratch etcd.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq)]
+pub struct Rehearsal {
+    /// When the rehearsal started.
+    pub time: Time,
+    /// Whether the backup was restored and read.
+    pub passed: bool,
+    /// What was read, or why the rehearsal failed.
+    #[schemars(length(max = 1024))]
+    pub message: String,
+}

@@ -1,0 +1,58 @@
+//! Streams etcd snapshots into encrypted archives on a volume or in S3, and back.
+//!
+//! All functions block: call them with `spawn_blocking` from async code.
+//!
+//! # Guarantees
+//! - Memory use does not depend on the size of the snapshot.
+//! - A file appears under its name only when it is complete and etcd's digest has matched.
+//! - Errors contain no keys, signed URLs or guest data.
+
+pub mod archive;
+mod digest;
+pub mod etcd;
+mod keys;
+pub mod rehearsal;
+mod store;
+pub mod task;
+mod transport;
+
+use std::fmt::Display;
+use std::io;
+use std::path::Path;
+
+pub use digest::Hashed;
+pub use keys::Keys;
+pub use store::{S3Credentials, Store, StoredFile};
+
+/// Why a backup cannot be written or read.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The key is malformed.
+    #[error("the backup key is invalid: use the output of age-keygen (AGE-SECRET-KEY-1…)")]
+    InvalidKey,
+    /// None of the keys opens the backup.
+    #[error(
+        "the backup was encrypted with another key: use the age identity that it was taken with"
+    )]
+    WrongKey,
+    /// The file is truncated, altered or not a backup.
+    #[error("the backup is damaged: {0}")]
+    Damaged(String),
+    /// The file was written by a newer release.
+    #[error(
+        "the backup has format version {0}, which this release cannot read: use a newer release"
+    )]
+    UnsupportedVersion(u64),
+    /// etcd, the destination or a local file failed. The message says which.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+/// Returns a function that prefixes an error with what was attempted.
+fn failed<E: Display>(action: impl Display) -> impl Fn(E) -> io::Error {
+    move |error| io::Error::other(format!("cannot {action}: {error}"))
+}
+
+fn read_text(path: &Path) -> io::Result<String> {
+    std::fs::read_to_string(path).map_err(failed(format!("read {}", path.display())))
+}

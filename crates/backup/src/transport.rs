@@ -1,0 +1,147 @@
+//! A blocking HTTP client. It follows no redirects and uses no proxy.
+
+use std::io::{self, BufRead, Read};
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use http::{Method, Request, Response};
+use http_body_util::{BodyExt, Full};
+use hyper::body::{Buf, Bytes, Incoming};
+use hyper_rustls::HttpsConnector;
+use hyper_util::client::legacy::{self, connect::HttpConnector};
+use hyper_util::rt::TokioExecutor;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ClientConfig, RootCertStore};
+use tokio::runtime::{Builder, Runtime};
+
+use crate::failed;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
+const MAX_TEXT_BYTES: u64 = 4 << 20;
+
+static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
+    Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build()
+});
+
+fn wait<T>(limit: Duration, future: impl Future<Output = T>) -> io::Result<T> {
+    let runtime = RUNTIME.as_ref().map_err(failed("start the HTTP client"))?;
+    let result = runtime.block_on(async { tokio::time::timeout(limit, future).await });
+    result.map_err(|_| io::Error::other(format!("no response for {limit:?}")))
+}
+
+/// hyper's own messages, such as "client error", omit the cause.
+fn root_cause(mut error: &dyn std::error::Error) -> io::Error {
+    while let Some(source) = error.source() {
+        error = source;
+    }
+    io::Error::other(error.to_string())
+}
+
+pub(crate) struct Client(legacy::Client<HttpsConnector<HttpConnector>, Full<Bytes>>);
+
+impl Client {
+    /// Trusts `ca`, or else the public CAs. `identity` is a certificate and key. All are PEM.
+    pub fn new(ca: Option<&[u8]>, identity: Option<(&[u8], &[u8])>) -> io::Result<Self> {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(match ca {
+            Some(pem) => certificates(pem),
+            None => webpki_root_certs::TLS_SERVER_ROOT_CERTS.to_vec(),
+        });
+        if roots.is_empty() {
+            return Err(io::Error::other("ca.crt contains no PEM certificate"));
+        }
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let tls = ClientConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .map_err(failed("configure TLS"))?
+            .with_root_certificates(roots);
+        let tls = match identity {
+            Some((certificate, key)) => {
+                let key = PrivateKeyDer::from_pem_slice(key).map_err(failed("parse tls.key"))?;
+                tls.with_client_auth_cert(certificates(certificate), key)
+                    .map_err(failed("use tls.crt"))?
+            }
+            None => tls.with_no_client_auth(),
+        };
+        let mut tcp = HttpConnector::new();
+        tcp.enforce_http(false);
+        tcp.set_nodelay(true);
+        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
+        let connector = HttpsConnector::from((tcp, tls));
+        Ok(Self(
+            legacy::Client::builder(TokioExecutor::new()).build(connector),
+        ))
+    }
+
+    /// Sends a request and waits up to `limit` for the response headers.
+    pub fn send(
+        &self,
+        method: Method,
+        url: &str,
+        body: Bytes,
+        limit: Duration,
+    ) -> io::Result<Response<Body>> {
+        let mut request = Request::builder().uri(url);
+        // hyper omits the length of an empty body, and some S3 services then answer 411.
+        if method == Method::POST {
+            request = request.header(http::header::CONTENT_LENGTH, body.len());
+        }
+        let request = request
+            .method(method)
+            .body(Full::new(body))
+            .map_err(io::Error::other)?;
+        let response = wait(limit, self.0.request(request))?.map_err(|error| root_cause(&error))?;
+        Ok(response.map(|incoming| Body {
+            incoming,
+            chunk: Bytes::new(),
+        }))
+    }
+}
+
+fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {
+    CertificateDer::pem_slice_iter(pem)
+        .map_while(Result::ok)
+        .collect()
+}
+
+/// A streamed response body.
+pub(crate) struct Body {
+    incoming: Incoming,
+    chunk: Bytes,
+}
+
+impl Body {
+    pub fn text(self) -> io::Result<String> {
+        io::read_to_string(self.take(MAX_TEXT_BYTES))
+    }
+}
+
+impl BufRead for Body {
+    fn fill_buf(&mut self) -> io::Result<&[u8]> {
+        while self.chunk.is_empty() {
+            let Some(frame) = wait(READ_TIMEOUT, self.incoming.frame())? else {
+                break;
+            };
+            let frame = frame.map_err(|error| failed("finish the download")(root_cause(&error)))?;
+            self.chunk = frame.into_data().unwrap_or_default();
+        }
+        Ok(&self.chunk)
+    }
+
+    fn consume(&mut self, count: usize) {
+        self.chunk.advance(count);
+    }
+}
+
+impl Read for Body {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.fill_buf()?.read(buffer)?;
+        self.consume(count);
+        Ok(count)
+    }
+}
