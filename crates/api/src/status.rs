@@ -168,6 +168,9 @@ pub struct MachineStatus {
     /// Why the machine is being removed: `Lost`, `Unhealthy`, `Outdated`, `Displaced` or `Surplus`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leaving: Option<String>,
+    /// Node settings that did not take effect, such as failed `postKubeadmCommands`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bootstrap_warning: Option<String>,
     /// When the machine became unhealthy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unhealthy_since: Option<Time>,

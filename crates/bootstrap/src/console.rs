@@ -52,6 +52,21 @@ pub fn warning(line: &str) -> Option<&str> {
     line.split_once(PREFIX)?.1.strip_prefix(WARNING)
 }
 
+/// Returns the warnings about node settings, which still apply after the machine has joined.
+pub fn settings_warning(lines: &[String]) -> Option<String> {
+    // The guest controls its console, and the result is stored for each machine.
+    const MAX_CHARS: usize = 300;
+    let lasts = |text: &&str| {
+        text.starts_with("postKubeadmCommands") || text.starts_with("registryMirrors")
+    };
+    let all: Vec<&str> = lines
+        .iter()
+        .filter_map(|line| warning(line))
+        .filter(lasts)
+        .collect();
+    (!all.is_empty()).then(|| all.join("; ").chars().take(MAX_CHARS).collect())
+}
+
 /// Returns the scripts' last lines, or the tail of the log if they never ran. A plain tail would
 /// miss them, because cloud-init and systemd keep logging.
 pub fn excerpt(log: &str) -> Vec<String> {

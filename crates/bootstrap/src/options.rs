@@ -123,11 +123,13 @@ impl Options {
             !(self.files.is_empty() && self.proxy.is_empty() && self.trusted_cas.is_empty());
         let restart = restart.then(|| "systemctl try-restart containerd.service".to_owned());
         let check = self.require_matching_kubeadm.then(|| "true".to_owned());
+        let registries: Vec<_> = self.registry_mirrors.keys().cloned().collect();
         let inputs = [
             ("require-matching-kubeadm", check.as_slice()),
             ("restart-containerd", restart.as_slice()),
             ("preKubeadmCommands", &self.pre_kubeadm_commands),
             ("postKubeadmCommands", &self.post_kubeadm_commands),
+            ("registry-mirrors", &registries),
             ("cluster-ip", probe.as_slice()),
         ];
         for (name, lines) in inputs.into_iter().filter(|(_, lines)| !lines.is_empty()) {

@@ -333,7 +333,9 @@ impl MachineView<'_> {
         self.vm
             .and_then(|vm| vm.failure.as_deref())
             .or(disk.as_deref())
+            .or_else(|| self.instance?.failure.as_deref())
             .or_else(|| self.instance.and_then(|i| i.unschedulable.as_deref()))
+            .or_else(|| self.instance?.warning.as_deref())
             .or_else(|| status.filter(|status| ERROR_STATUSES.contains(status)))
             .or_else(|| self.node.and_then(|node| node.trouble.as_deref()))
             .or_else(|| self.console.iter().find_map(|line| console::warning(line)))
@@ -348,6 +350,17 @@ impl MachineView<'_> {
         let phase = self.phase().as_str().to_lowercase();
         let problem = self.problem().map(|reason| format!(" ({reason})"));
         format!("{} is {phase}{}", self.name, problem.unwrap_or_default())
+    }
+
+    /// Returns why KubeVirt cannot create the launcher Pod.
+    pub(crate) fn pod_rejection(&self) -> Option<&str> {
+        let vmi = self.live_vmi().filter(|vmi| vmi.launcher.is_none())?;
+        // While a disk is pending, KubeVirt only complains that its PVC is missing.
+        let waits_for_disk = self
+            .disks
+            .iter()
+            .any(|(_, disk)| !disk.is_populated() && disk.message.is_some());
+        vmi.failure.as_deref().filter(|_| !waits_for_disk)
     }
 
     /// Returns the VMI unless it is terminating.

@@ -86,6 +86,8 @@ pub struct Observed {
     pub taken: BTreeMap<String, String>,
     /// Errors of writes that keep failing, by [`Action::id`](crate::Action::id).
     pub rejections: BTreeMap<String, String>,
+    /// Why a system component of the guest does not start.
+    pub component_failure: Option<String>,
     /// Why user-data cannot be rendered, by pool.
     pub user_data_errors: BTreeMap<String, String>,
     /// Machines with retained disks, from earlier clusters of the same name.
@@ -352,6 +354,10 @@ pub struct Vmi {
     pub evicted_since: Option<Timestamp>,
     /// Its launcher Pod.
     pub launcher: Option<Launcher>,
+    /// Why KubeVirt cannot create its launcher Pod or start it.
+    pub failure: Option<String>,
+    /// The latest warning event, while it waits to start or to migrate.
+    pub warning: Option<String>,
     /// Its PriorityClass.
     pub priority_class: Option<String>,
     /// Whether it is live-migratable.

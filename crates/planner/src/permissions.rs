@@ -189,6 +189,12 @@ pub const RULES: &[Rule] = &[
         WATCH,
         "check that a surge or a live migration fits",
     ),
+    rule(
+        "",
+        &["events"],
+        &["list"],
+        "report why a Pod or PVC does not start",
+    ),
     rule("", &["namespaces"], WATCH, "read namespace labels"),
     rule(
         "storage.k8s.io",

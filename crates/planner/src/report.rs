@@ -9,6 +9,7 @@ use guestcluster_api::names;
 use guestcluster_api::spec::Topology;
 use guestcluster_api::status::{ControlPlaneStatus, MachineStatus, PoolStatus};
 use guestcluster_api::{GuestCluster, GuestClusterStatus};
+use guestcluster_bootstrap::console;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
@@ -241,6 +242,8 @@ impl Pools<'_> {
                     let is_issued = machine.role == Role::ControlPlane && machine.vm.is_some();
                     is_issued.then(|| crate::render::certificate_digest(self.desired))
                 }),
+            bootstrap_warning: console::settings_warning(machine.console)
+                .or_else(|| previous?.bootstrap_warning.clone()),
             phase: machine.phase().as_str().to_owned(),
             leaving: leaving.map(|reason| reason.as_str().to_owned()),
             unhealthy_since: machine.unhealthy_since(self.now).map(Time),

@@ -55,6 +55,8 @@ mod settings;
 mod spec;
 #[path = "situations/spelling.rs"]
 mod spelling;
+#[path = "situations/start_failures.rs"]
+mod start_failures;
 #[path = "situations/storage.rs"]
 mod storage;
 #[path = "situations/upgrades.rs"]

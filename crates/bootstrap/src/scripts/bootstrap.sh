@@ -13,11 +13,14 @@ step='preparing the machine'
 
 # The last lines of kubeadm's output. It prints no keys; whatever has the form of a token, of a
 # certificate key or of a digest is taken out all the same.
-tell_output() {
+last_output() {
     [ -s "$log" ] || return 0
-    tail -n 20 "$log" | tr -cd '\11\12\40-\176' | cut -c 1-400 |
-        sed -E -e 's/[a-z0-9]{6}\.[a-z0-9]{16}/<token>/g' -e 's/[0-9a-f]{64}/<digest>/g' |
-        while IFS= read -r line; do say "| $line"; done
+    tail -n "$1" "$log" | tr -cd '\11\12\40-\176' | cut -c 1-400 |
+        sed -E -e 's/[a-z0-9]{6}\.[a-z0-9]{16}/<token>/g' -e 's/[0-9a-f]{64}/<digest>/g'
+}
+
+tell_output() {
+    last_output 20 | while IFS= read -r line; do say "| $line"; done
 }
 
 # cloud-init keeps copies of the user-data, which scrubbing its Secret does not reach.
@@ -50,11 +53,33 @@ check_cluster_ip() {
     say "warning: the VM cannot connect to ClusterIP $address. With Cilium, set socketLB.hostNamespaceOnly=true"
 }
 
+# containerd 1.x reads certs.d only if config_path names it. Current releases default to it, unless
+# the configuration has inline mirrors.
+check_mirrors() {
+    [ -e "$inputs/registry-mirrors" ] || return 0
+    settings=$(containerd config dump 2>/dev/null) || return 0
+    case $settings in *containerd/certs.d*) return 0 ;; esac
+    if containerd --version | grep -Eq ' v?(1|2[.][01])[.]' ||
+        echo "$settings" | grep -Eq '^ *config_path = ./|registry[.]mirrors[.]'; then
+        say "warning: registryMirrors may be ignored: set containerd's registry config_path to /etc/containerd/certs.d"
+    fi
+}
+
+# kubeadm reports only that a component is not healthy. The cause is in the container's log.
+log_exited_containers() {
+    export CONTAINER_RUNTIME_ENDPOINT=unix:///run/containerd/containerd.sock
+    for name in etcd kube-apiserver kube-controller-manager kube-scheduler; do
+        id=$(crictl ps --quiet --state exited --name "^$name\$" 2>/dev/null | head -n 1)
+        [ -z "$id" ] || echo "$name exited: $(crictl logs --tail 2 "$id" 2>&1)" >>"$log"
+    done
+}
+
 finish() {
     status=$?
     trap - EXIT
     remove_secrets
     if [ "$status" -ne 0 ]; then
+        case $step in kubeadm*) log_exited_containers || true ;; esac
         tell_output
         say "bootstrap failed: $step"
     fi
@@ -115,6 +140,7 @@ if [ -e "$inputs/require-matching-kubeadm" ]; then
 fi
 
 check_cluster_ip
+check_mirrors
 
 step="kubeadm $verb"
 say "$step started"
@@ -136,6 +162,6 @@ fi
 mark_success
 if ! run_commands postKubeadmCommands; then
     tell_output
-    say 'warning: postKubeadmCommands failed'
+    say "warning: postKubeadmCommands failed; last output: $(last_output 1)"
 fi
 say 'bootstrap succeeded'

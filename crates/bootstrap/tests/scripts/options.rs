@@ -236,3 +236,60 @@ fn etcd_gets_the_flag_name_of_its_release() {
         );
     }
 }
+
+fn settings_warning(machine: &FakeMachine) -> Option<String> {
+    console::settings_warning(&console::excerpt(&machine.console()))
+}
+
+#[test]
+fn warns_if_containerd_does_not_read_the_mirrors() {
+    for (version, path, warns) in [
+        ("v1.7.27", "", true),
+        ("v1.7.27", "/etc/containerd/certs.d", false),
+        ("v2.4.2", "", false),
+        ("v2.4.2", "/opt/hosts", true),
+    ] {
+        let machine = FakeMachine::new("mirrors");
+        machine.stub(
+            "containerd",
+            &format!("echo containerd {version}; echo \"  config_path = '{path}'\""),
+        );
+        let mirrors = [(
+            "example.com".to_owned(),
+            vec!["https://mirror.invalid".to_owned()],
+        )];
+        assert!(machine.boot(&worker(|options| options.registry_mirrors = mirrors.into())));
+        assert_eq!(
+            settings_warning(&machine).is_some(),
+            warns,
+            "{version} {path}"
+        );
+    }
+}
+
+#[test]
+fn failed_post_command_is_quoted() {
+    let machine = FakeMachine::new("post-command");
+    let commands = vec!["echo no such unit; false".to_owned()];
+    assert!(machine.boot(&worker(|options| options.post_kubeadm_commands = commands)));
+    assert_eq!(
+        settings_warning(&machine).unwrap(),
+        "postKubeadmCommands failed; last output: no such unit"
+    );
+}
+
+#[test]
+fn failed_kubeadm_quotes_the_exited_container() {
+    let machine = FakeMachine::new("exited");
+    machine.stub("kubeadm", "exit 1");
+    machine.stub(
+        "crictl",
+        "case $* in *apiserver*) echo 1a ;; logs*1a) echo unknown flag ;; esac",
+    );
+    assert!(!machine.boot(&worker(|_| {})));
+    assert!(
+        machine
+            .console()
+            .contains("kube-apiserver exited: unknown flag")
+    );
+}

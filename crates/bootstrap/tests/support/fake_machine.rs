@@ -27,7 +27,14 @@ impl FakeMachine {
             fs::create_dir_all(root.join(dir)).unwrap();
         }
         let machine = Self { root };
-        for binary in ["systemctl", "modprobe", "sysctl", "kubeadm"] {
+        for binary in [
+            "systemctl",
+            "modprobe",
+            "sysctl",
+            "kubeadm",
+            "crictl",
+            "containerd",
+        ] {
             machine.stub(binary, "exit 0");
         }
         machine.stub("kubelet", "echo Kubernetes v1.36.3");

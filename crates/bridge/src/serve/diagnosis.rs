@@ -63,9 +63,12 @@ pub(super) fn why_not_running(machine: &Machine, vm: &VirtualMachine) -> Verdict
         .unwrap_or("waiting for KubeVirt to observe the VM");
     let import = stalled_import(machine);
     let cannot_pull = import.as_ref().is_some_and(|(cannot_pull, _)| *cannot_pull);
-    let detail = import
-        .map(|(_, message)| message)
-        .or_else(|| status.conditions.iter().find_map(failure_message));
+    let detail = import.map(|(_, message)| message).or_else(|| {
+        // `Ready` comes first, but says only that there is no Pod or VMI.
+        let mut conditions: Vec<_> = status.conditions.iter().collect();
+        conditions.sort_by_key(|condition| condition.type_ == "Ready");
+        conditions.into_iter().find_map(failure_message)
+    });
     let message = |summary: &str| match &detail {
         Some(detail) => format!("{summary}: {detail}"),
         None => summary.to_owned(),
@@ -120,11 +123,18 @@ fn stalled_import(machine: &Machine) -> Option<(bool, String)> {
             .status
             .as_ref()
             .filter(|s| s.phase.as_deref() != Some("Succeeded"))?;
-        let mut conditions = status.conditions.iter();
-        let running = conditions
-            .find(|condition| condition.type_ == "Running" && condition.status == "False")?;
-        let message = running.message.as_ref().filter(|text| !text.is_empty())?;
-        let cannot_pull = running.reason.as_deref() == Some("ImagePullFailed");
+        // `Bound` has the error if CDI could not create the PVC.
+        let (failed, message) = ["Running", "Bound"].into_iter().find_map(|type_| {
+            let condition = status
+                .conditions
+                .iter()
+                .find(|c| c.type_ == type_ && c.status != "True")?;
+            Some((
+                condition,
+                condition.message.as_ref().filter(|text| !text.is_empty())?,
+            ))
+        })?;
+        let cannot_pull = failed.reason.as_deref() == Some("ImagePullFailed");
         Some((
             cannot_pull,
             format!("DataVolume {}: {message}", disk.name_any()),

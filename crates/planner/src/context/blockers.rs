@@ -6,6 +6,7 @@ use super::Context;
 use super::preflight::cdi_ignores_checksums;
 use crate::action::{Blocker, CaKind};
 use crate::desired::Pool;
+use crate::machines::MachineView;
 use crate::observed::Disk;
 use crate::{priority, render};
 
@@ -28,6 +29,14 @@ pub(crate) fn replacement(context: &Context<'_>, pool: &str) -> Option<String> {
     // Without workers, only the operator's route may be broken, but a wrong guess costs a member.
     if observed.is_endpoint_down() {
         return Some("the endpoint is unreachable".to_owned());
+    }
+    // A replacement would be rejected too, unless this machine is new and waits for quota that a
+    // removal would free.
+    let is_rejected = |m: &&MachineView<'_>| {
+        m.pod_rejection().is_some() && m.joined_before() && !context.is_outdated(m)
+    };
+    if let Some(machine) = context.active_machines(pool).into_iter().find(is_rejected) {
+        return Some(machine.state());
     }
     let blocker = context
         .creation_blockers

@@ -70,6 +70,7 @@ pub(super) fn conditions(
     let mut ready = ready(facts, &verdicts);
     let stalled = stalled(facts, &ready);
     let mut reconciling = reconciling(facts, &ready, &stalled);
+    blocked::add_warnings(facts, &mut ready);
     blocked::add_rejections(facts, &mut ready, &mut reconciling);
     verdicts.insert(ConditionType::Ready, ready);
     verdicts.insert(ConditionType::Stalled, stalled);

@@ -32,6 +32,7 @@ impl World {
         let fleet = self.fleet_view(&infra);
         let probed = self.should_probe();
         Observed {
+            component_failure: None,
             rejections: self.rejections.clone(),
             user_data_errors: BTreeMap::new(),
             retained: self

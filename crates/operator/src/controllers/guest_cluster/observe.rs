@@ -4,6 +4,7 @@ mod ca_secrets;
 mod certificates;
 mod consoles;
 mod convert;
+mod diagnostics;
 mod drift;
 mod infra;
 mod ownership;
@@ -66,6 +67,7 @@ impl Context {
             .watch(scope.key, probes::backends(&observed));
         Box::pin(self.probe(scope, &mut observed, state)).await;
         observed.drift = Box::pin(self.check_drift(scope, &observed, state)).await;
+        Box::pin(self.diagnose(scope, &mut observed, &mut state.diagnostics)).await;
         observed.consoles = self.read_consoles(scope, &observed, state).await;
         observed
     }

@@ -36,6 +36,8 @@ pub struct ClusterState {
     pub taken: BTreeMap<String, (String, Instant)>,
     /// The resourceVersion and validation error of each CA Secret.
     pub authorities: BTreeMap<String, (String, Option<String>)>,
+    /// Why machines and guest components do not start.
+    pub diagnostics: Diagnostics,
     /// Writes that failed.
     pub failed_writes: FailedWrites,
     /// Why user-data cannot be rendered, by pool.
@@ -67,6 +69,17 @@ pub struct DriftCheck {
     pub expires: Option<Instant>,
     /// When a repair was last allowed.
     pub repaired: Option<Instant>,
+}
+
+/// Errors that no watched object carries.
+#[derive(Debug, Default)]
+pub struct Diagnostics {
+    /// Time of the last read.
+    pub read: Option<Instant>,
+    /// The latest warning event of waiting VMIs and DataVolumes, by UID.
+    pub warnings: BTreeMap<String, String>,
+    /// Why a system component of the guest does not start.
+    pub component_failure: Option<String>,
 }
 
 /// An eviction that the guest denied.

@@ -115,7 +115,14 @@ fn monitor(
         return Err(Wait::Acting);
     };
     plan.requeue_at(deadline, "migration timeout");
-    Err(Wait::For("the live migration to finish".to_owned()))
+    let detail = warning(machine);
+    Err(Wait::For(format!("the live migration to finish{detail}")))
+}
+
+/// Returns KubeVirt's warning about the machine's migration in parentheses, or nothing.
+pub(super) fn warning(machine: &MachineView<'_>) -> String {
+    let warning = machine.instance.and_then(|vmi| vmi.warning.as_ref());
+    warning.map(|text| format!(" ({text})")).unwrap_or_default()
 }
 
 /// Cancels the operator's migration of a machine that no longer needs to move.

@@ -150,7 +150,7 @@ pub(super) fn wait_for_other_disruptions(
         let event = if is_stopping {
             "shut down"
         } else if live_migration::is_on_two_hosts(context, other) || context.is_migrating(other) {
-            "finish migrating"
+            &format!("finish migrating{}", live_migration::warning(other))
         } else if is_recovering && machine.role == Role::Worker {
             // Between control-plane machines, the quorum checks cover recovery.
             "become ready"

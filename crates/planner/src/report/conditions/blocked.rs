@@ -3,6 +3,7 @@
 use guestcluster_api::Reason;
 
 use super::{Facts, Status, Verdict, yes};
+use crate::machines::recorded;
 
 /// Reports planned writes that keep failing. A guest that is serving stays Ready.
 pub(super) fn add_rejections(facts: &Facts<'_>, ready: &mut Verdict, reconciling: &mut Verdict) {
@@ -24,5 +25,22 @@ pub(super) fn add_rejections(facts: &Facts<'_>, ready: &mut Verdict, reconciling
         *reconciling = yes(Reason::WriteRejected, message);
     } else {
         reconciling.2 = format!("{}. {message}", reconciling.2);
+    }
+}
+
+/// Reports a failing system Pod and a bootstrap warning. Neither changes the status of Ready.
+pub(super) fn add_warnings(facts: &Facts<'_>, ready: &mut Verdict) {
+    let bootstrap = recorded(facts.status).find_map(|machine| {
+        Some(format!(
+            "{}: {}",
+            machine.name,
+            machine.bootstrap_warning.as_ref()?
+        ))
+    });
+    if let Some(failure) = &facts.observed.component_failure {
+        ready.2 = format!("{failure}. {}", ready.2);
+    }
+    if let Some(warning) = bootstrap {
+        ready.2 = format!("{}. {warning}", ready.2);
     }
 }

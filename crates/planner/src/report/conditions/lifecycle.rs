@@ -4,6 +4,7 @@ use guestcluster_api::Reason;
 
 use super::{Facts, Verdict, blocked_by, creation_blocker, no, unknown, yes};
 use crate::action::Action;
+use crate::machines::{MachineView, Phase};
 use crate::render;
 
 /// Blocker reasons that indicate a change in progress.
@@ -30,8 +31,20 @@ pub(super) fn change_in_progress(facts: &Facts<'_>) -> Option<Verdict> {
 
 /// Adds what a rollout waits for.
 fn with_blocker(facts: &Facts<'_>, (status, reason, message): Verdict) -> Verdict {
-    match creation_blocker(facts) {
-        Some((_, _, blocker)) if !message.contains(&blocker) => {
+    // A surge machine is not needed for availability, so no other condition describes it.
+    let starting = || {
+        let is_stuck = |m: &&MachineView<'_>| m.phase() == Phase::Creating && m.problem().is_some();
+        facts
+            .machines
+            .values()
+            .find(is_stuck)
+            .map(MachineView::state)
+    };
+    match creation_blocker(facts)
+        .map(|verdict| verdict.2)
+        .or_else(starting)
+    {
+        Some(blocker) if !message.contains(&blocker) => {
             (status, reason, format!("{message}. {blocker}"))
         }
         _ => (status, reason, message),

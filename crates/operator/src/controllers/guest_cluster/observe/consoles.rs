@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use guestcluster_api::names;
 use guestcluster_bootstrap::console;
-use guestcluster_planner::Observed;
 use guestcluster_planner::observed::Vmi;
-use guestcluster_shell::clock::{Instant, monotonic};
+use guestcluster_planner::{Desired, Observed};
+use guestcluster_shell::clock::{Instant, monotonic, now};
 use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::api::LogParams;
 use kube::{Api, ResourceExt};
 use tracing::debug;
@@ -24,6 +25,8 @@ const TAIL_LINES: i64 = 500;
 /// The guest controls the length of its lines.
 const MAX_BYTES: i64 = 256 << 10;
 const MAX_READS_PER_RECONCILE: usize = 16;
+/// How long after a machine starts its `postKubeadmCommands` are watched.
+const WARNING_PERIOD: SignedDuration = SignedDuration::from_mins(30);
 const INITIAL_DELAY: Duration = Duration::from_secs(15);
 const READ_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -39,7 +42,9 @@ impl Context {
         let booting: BTreeMap<&String, &Vmi> = observed
             .instances
             .iter()
-            .filter(|(name, i)| is_booting(observed, name, i))
+            .filter(|(name, i)| {
+                is_booting(observed, name, i) || may_still_warn(scope.desired, i, now())
+            })
             .collect();
         state.consoles.retain(|machine, console| {
             booting
@@ -116,8 +121,20 @@ impl Console {
     fn is_due(&self, time: Instant) -> bool {
         let since = |then: Instant| time.saturating_duration_since(then);
         since(self.running_since) >= INITIAL_DELAY
+            && console::read(&self.lines.join("\n")) != console::Boot::Succeeded
             && self.read.is_none_or(|read| since(read) >= READ_INTERVAL)
     }
+}
+
+/// A machine joins before its `postKubeadmCommands` end, and may join before its console is read.
+fn may_still_warn(desired: &Desired, vmi: &Vmi, now: Timestamp) -> bool {
+    let pool = vmi.meta.pool.as_ref().and_then(|pool| desired.pool(pool));
+    pool.is_some_and(|pool| {
+        !(pool.node.post_kubeadm_commands.is_empty() && pool.node.registry_mirrors.is_empty())
+    }) && vmi.phase == "Running"
+        && vmi
+            .placed
+            .is_some_and(|placed| now.duration_since(placed) < WARNING_PERIOD)
 }
 
 fn is_booting(observed: &Observed, machine: &str, vmi: &Vmi) -> bool {

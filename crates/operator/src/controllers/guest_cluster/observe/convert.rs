@@ -116,6 +116,10 @@ pub(super) fn to_vmi(object: &VirtualMachineInstance, launcher: Option<&Launcher
         .iter()
         .find(|c| c.type_ == "PodScheduled" && c.status == "False")
         .and_then(|condition| condition.message.clone());
+    let failure = status
+        .conditions
+        .iter()
+        .find(|c| c.type_ == "Synchronized" && c.status == "False");
     let mut phases = status.phase_transition_timestamps.iter();
     let scheduled = phases.find(|reached| reached.phase == "Scheduled");
     let scheduled = scheduled.and_then(|reached| reached.phase_transition_timestamp.clone());
@@ -132,6 +136,8 @@ pub(super) fn to_vmi(object: &VirtualMachineInstance, launcher: Option<&Launcher
             unscheduled.or_else(|| launcher.and_then(unschedulable))
         },
         priority_class: object.spec.priority_class_name.clone(),
+        failure: failure.and_then(|condition| condition.message.clone()),
+        warning: None,
         migratable: migration::migratable(&status.conditions),
         evicted_since: migration::evicted_since(&status.conditions),
         phase: status.phase.unwrap_or_default(),
@@ -283,6 +289,17 @@ mod tests {
         let mut marked: VirtualMachine = object(json!({ "metadata": metadata, "spec": {} }));
         crate::cache::views::slim(&mut marked);
         assert!(vm(&marked).delete_first);
+    }
+
+    #[test]
+    fn reads_rejected_launcher_pod() {
+        let condition =
+            json!({ "type": "Synchronized", "status": "False", "message": "exceeded quota" });
+        let vmi = json!({ "metadata": {}, "spec": {}, "status": { "conditions": [condition] } });
+        assert_eq!(
+            to_vmi(&object(vmi), None).failure.unwrap(),
+            "exceeded quota"
+        );
     }
 
     #[test]

@@ -1,0 +1,194 @@
+//! Finds out why a Pod, PVC, migration or guest component does not start. The results appear only
+//! in messages, so a failed read keeps the previous ones.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use guestcluster_api::spec::Cni;
+use guestcluster_planner::Observed;
+use guestcluster_planner::observed::{Meta, Progress, Vmi};
+use guestcluster_shell::clock::monotonic;
+use k8s_openapi::api::core::v1::Event;
+use tracing::debug;
+
+use super::{Scope, api_client_key};
+use crate::controllers::guest_cluster::Context;
+use crate::controllers::guest_cluster::state::Diagnostics;
+use crate::warning_events;
+
+const READ_INTERVAL: Duration = Duration::from_secs(10);
+
+impl Context {
+    pub(super) async fn diagnose(
+        &self,
+        scope: &Scope<'_>,
+        observed: &mut Observed,
+        state: &mut Diagnostics,
+    ) {
+        let time = monotonic();
+        if state
+            .read
+            .is_none_or(|read| time.saturating_duration_since(read) >= READ_INTERVAL)
+        {
+            state.read = Some(time);
+            self.read_diagnostics(scope, observed, state).await;
+        }
+        for vmi in observed.instances.values_mut() {
+            vmi.warning = state.warnings.get(&vmi.meta.uid).cloned();
+        }
+        for disk in observed.disks.values_mut() {
+            if let Some(warning) = state.warnings.get(&disk.meta.uid) {
+                let own = disk.message.as_ref();
+                disk.message =
+                    Some(own.map_or_else(|| warning.clone(), |own| format!("{own}; {warning}")));
+            }
+        }
+        observed.component_failure = observed.guest.known().and(state.component_failure.clone());
+    }
+
+    async fn read_diagnostics(
+        &self,
+        scope: &Scope<'_>,
+        observed: &Observed,
+        state: &mut Diagnostics,
+    ) {
+        let is_waiting = observed.disks.values().any(|disk| !disk.is_populated())
+            || observed
+                .instances
+                .values()
+                .any(|vmi| pending(observed, vmi).is_some());
+        if is_waiting {
+            match warning_events::list(&self.client, &self.guest_calls, &scope.key.namespace).await
+            {
+                Ok(events) => state.warnings = warnings(observed, &events),
+                Err(error) => debug!(%error, "cannot read events"),
+            }
+        } else {
+            state.warnings.clear();
+        }
+        if let (Some(guest), Some(target)) =
+            (observed.guest.known(), api_client_key(scope, observed))
+        {
+            let has_flannel = scope.desired.cni == Cni::Flannel;
+            match self
+                .guest_api(&target)
+                .component_failure(guest, has_flannel)
+                .await
+            {
+                Ok(failure) => state.component_failure = failure,
+                Err(error) => debug!(%error, "cannot read the guest's system Pods"),
+            }
+        }
+    }
+}
+
+/// Returns the VMI if it is starting, or else its unfinished migration.
+fn pending<'a>(observed: &'a Observed, vmi: &'a Vmi) -> Option<&'a Meta> {
+    if vmi.phase != "Running" {
+        return Some(&vmi.meta);
+    }
+    let mut migrations = observed.migrations.values();
+    let migration =
+        migrations.find(|m| m.progress == Progress::Moves && m.meta.machine == vmi.meta.machine);
+    migration.map(|migration| &migration.meta)
+}
+
+/// Returns the latest warning of each waiting VMI and DataVolume, by UID.
+fn warnings(observed: &Observed, events: &[Event]) -> BTreeMap<String, String> {
+    let latest = |objects: &[(&str, &str)], since: &Meta| {
+        let event = events.iter().find(|event| {
+            let about = &event.involved_object;
+            let object = about.kind.as_deref().zip(about.name.as_deref());
+            object.is_some_and(|object| objects.contains(&object))
+                && event.last_timestamp.as_ref().map(|time| time.0) >= since.created
+        });
+        event?.message.clone()
+    };
+    let vmis = observed.instances.iter().filter_map(|(name, vmi)| {
+        // KubeVirt reports a rejected migration target Pod on the VMI.
+        let mut objects = vec![("VirtualMachineInstance", name.as_str())];
+        objects.extend(vmi.launcher.as_ref().map(|pod| ("Pod", pod.name.as_str())));
+        Some((
+            vmi.meta.uid.clone(),
+            latest(&objects, pending(observed, vmi)?)?,
+        ))
+    });
+    let disks = observed
+        .disks
+        .iter()
+        .filter(|(_, disk)| !disk.is_populated());
+    let disks = disks.filter_map(|(name, disk)| {
+        // CDI provisions a temporary PVC in place of one that it populates.
+        let uid = observed.claims.get(name).map_or("", |pvc| &pvc.uid);
+        let names = [
+            name.clone(),
+            format!("prime-{uid}"),
+            format!("tmp-pvc-{uid}"),
+        ];
+        let objects = names
+            .each_ref()
+            .map(|name| ("PersistentVolumeClaim", name.as_str()));
+        Some((disk.meta.uid.clone(), latest(&objects, &disk.meta)?))
+    });
+    vmis.chain(disks).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use guestcluster_planner::observed::Launcher;
+    use rstest::rstest;
+    use serde_json::json;
+
+    use super::*;
+
+    #[rstest]
+    #[case::failed_mount("Pod", "Scheduling", None, true)]
+    #[case::started_since("Pod", "Running", None, false)]
+    #[case::failed_provisioning("PersistentVolumeClaim", "Running", None, true)]
+    #[case::other_kind("Service", "Scheduling", None, false)]
+    #[case::rejected_target(
+        "VirtualMachineInstance",
+        "Running",
+        Some("2026-01-01T00:00:00Z"),
+        true
+    )]
+    #[case::before_migration(
+        "VirtualMachineInstance",
+        "Running",
+        Some("2026-01-01T00:02:00Z"),
+        false
+    )]
+    fn reports_events_only_of_waiting_objects(
+        #[case] kind: &str,
+        #[case] phase: &str,
+        #[case] migration: Option<&str>,
+        #[case] is_reported: bool,
+    ) {
+        let (mut observed, name) = (Observed::default(), || "a".to_owned());
+        observed.disks.entry(name()).or_default();
+        let launcher = Some(Launcher {
+            name: name(),
+            ..Launcher::default()
+        });
+        observed.instances.insert(
+            name(),
+            Vmi {
+                phase: phase.to_owned(),
+                launcher,
+                ..Vmi::default()
+            },
+        );
+        if let Some(created) = migration {
+            observed.migrations.entry(name()).or_default().meta.created = created.parse().ok();
+        }
+        let event = json!({
+            "involvedObject": { "kind": kind, "name": "a" },
+            "lastTimestamp": "2026-01-01T00:01:00Z", "message": "denied",
+        });
+        let found = warnings(&observed, &[serde_json::from_value(event).unwrap()]);
+        assert_eq!(
+            found.values().any(|message| message == "denied"),
+            is_reported
+        );
+    }
+}

@@ -1,0 +1,172 @@
+//! Finds a system component of the guest that does not start.
+
+use guestcluster_planner::observed::Guest;
+use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodStatus};
+use kube::api::{ListParams, LogParams, ObjectMeta};
+use kube::{Api, Client, Resource, ResourceExt};
+use serde::Deserialize;
+
+use super::GuestApi;
+use crate::error::Error;
+use crate::warning_events;
+
+const SYSTEM: &str = "kube-system";
+const FLANNEL: &str = "kube-flannel";
+/// Namespaces and label selectors. Each component needs the ones before it.
+const COMPONENTS: [(&str, &str); 4] = [
+    (SYSTEM, "tier=control-plane"),
+    (FLANNEL, ""),
+    (SYSTEM, "k8s-app=kube-proxy"),
+    (SYSTEM, "k8s-app=kube-dns"),
+];
+/// A sample is enough, because a bad image or setting fails on every Node.
+const MAX_PODS: u32 = 30;
+const MAX_MESSAGE_CHARS: usize = 600;
+
+#[derive(Resource, Deserialize, Clone, Debug)]
+#[resource(inherit = Pod)]
+struct SystemPod {
+    metadata: ObjectMeta,
+    #[serde(default)]
+    status: PodStatus,
+}
+
+impl GuestApi<'_> {
+    /// Describes the first component whose Pods fail or cannot be created.
+    pub(crate) async fn component_failure(
+        &self,
+        guest: &Guest,
+        has_flannel: bool,
+    ) -> Result<Option<String>, Error> {
+        let client = self.client().await?;
+        let managed = COMPONENTS
+            .into_iter()
+            .filter(|(namespace, _)| has_flannel || *namespace != FLANNEL);
+        let reads =
+            managed.map(|(namespace, selector)| self.pod_failure(&client, namespace, selector));
+        let mut failure = futures::future::try_join_all(reads)
+            .await?
+            .into_iter()
+            .flatten()
+            .next();
+        if failure.is_none() && has_flannel && guest.nodes.values().any(|node| !node.ready) {
+            let events = warning_events::list(&client, self.calls, FLANNEL)
+                .await
+                .map_err(Error::Guest)?;
+            let rejected = events
+                .into_iter()
+                .find(|event| event.reason.as_deref() == Some("FailedCreate"));
+            failure = rejected
+                .and_then(|event| Some(format!("Guest DaemonSet {FLANNEL}: {}", event.message?)));
+        }
+        Ok(failure.map(|text| text.chars().take(MAX_MESSAGE_CHARS).collect()))
+    }
+
+    async fn pod_failure(
+        &self,
+        client: &Client,
+        namespace: &str,
+        selector: &str,
+    ) -> Result<Option<String>, Error> {
+        let api = Api::<SystemPod>::namespaced(client.clone(), namespace);
+        let params = ListParams::default().labels(selector).limit(MAX_PODS);
+        let pods = self
+            .calls
+            .with_timeout("list Pods".to_owned(), api.list(&params))
+            .await
+            .map_err(Error::Guest)?;
+        let mut live = pods
+            .iter()
+            .filter(|pod| pod.metadata.deletion_timestamp.is_none());
+        let failing = live.find_map(|pod| {
+            let lists = [
+                &pod.status.init_container_statuses,
+                &pod.status.container_statuses,
+            ];
+            let mut containers = lists.into_iter().flatten().flatten();
+            containers
+                .find_map(|container| Some((pod.name_any(), &container.name, cause(container)?)))
+        });
+        let Some((pod, container, cause)) = failing else {
+            return Ok(None);
+        };
+        let api = Api::<Pod>::namespaced(client.clone(), namespace);
+        let params = LogParams {
+            container: Some(container.clone()),
+            tail_lines: Some(1),
+            ..LogParams::default()
+        };
+        // A container that never ran has no log.
+        let log = self
+            .calls
+            .with_timeout(format!("read the log of {pod}"), api.logs(&pod, &params))
+            .await;
+        let log = log
+            .map(|line| format!(": {}", line.trim()))
+            .unwrap_or_default();
+        Ok(Some(format!("Guest Pod {namespace}/{pod} {cause}{log}")))
+    }
+}
+
+/// Returns why a container is not running, unless it is only starting or has completed.
+fn cause(container: &ContainerStatus) -> Option<String> {
+    let state = container.state.as_ref()?;
+    let exited = match &state.waiting {
+        Some(waiting) if waiting.reason.as_deref() == Some("CrashLoopBackOff") => {
+            container.last_state.as_ref()?
+        }
+        Some(waiting) => return Some(format!("cannot start: {}", waiting.message.as_ref()?)),
+        None => state,
+    };
+    let code = exited.terminated.as_ref()?.exit_code;
+    (code != 0).then(|| format!("exited with code {code}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+    use std::time::Duration;
+
+    use guestcluster_shell::apply::Writer;
+    use http::{Request, Response};
+    use kube::client::Body;
+    use rstest::rstest;
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::guest::api::Connection;
+
+    #[rstest]
+    #[case::crash(json!({ "reason": "CrashLoopBackOff" }), "Guest Pod kube-flannel/p exited with code 1: no br_netfilter")]
+    #[case::pull(json!({ "message": "no such image" }), "Guest Pod kube-flannel/p cannot start: no such image")]
+    #[case::rejected(json!({ "reason": "PodInitializing" }), "Guest DaemonSet kube-flannel: denied")]
+    #[tokio::test]
+    async fn quotes_the_component(#[case] waiting: Value, #[case] expected: &str) {
+        let container = json!({ "state": { "waiting": waiting }, "lastState": { "terminated": { "exitCode": 1 } } });
+        let pod =
+            json!({ "metadata": { "name": "p" }, "status": { "containerStatuses": [container] } });
+        let service = tower::service_fn(move |request: Request<Body>| {
+            let list = |items: Value| json!({ "metadata": {}, "items": items }).to_string();
+            let body = match request
+                .uri()
+                .path()
+                .strip_prefix("/api/v1/namespaces/kube-flannel/")
+            {
+                Some("pods") => list(json!([pod])),
+                Some("events") => list(json!([{ "reason": "FailedCreate", "message": "denied" }])),
+                Some(_) => "no br_netfilter\n".to_owned(),
+                None => list(json!([])),
+            };
+            async move { Ok::<_, Infallible>(Response::new(Body::from(body.into_bytes()))) }
+        });
+        let api = GuestApi {
+            way: Connection::Client(Client::new(service, "default")),
+            calls: &Writer::new("test", Duration::from_secs(60)),
+        };
+        let mut guest = Guest::default();
+        guest.nodes.entry("not-ready".to_owned()).or_default();
+        let failure = api.component_failure(&guest, true).await.unwrap().unwrap();
+        assert!(failure.starts_with(expected), "{failure}");
+        assert_eq!(api.component_failure(&guest, false).await.unwrap(), None);
+    }
+}
