@@ -2,6 +2,7 @@
 
 mod failover;
 mod full_etcd;
+mod preemption;
 
 use serde_json::{Value, json};
 
@@ -19,6 +20,7 @@ const ETCD_QUOTA: u64 = 16 << 20;
 pub fn scenarios() -> Vec<Scenario> {
     vec![
         scenario!(create_shared_guest, prerequisite),
+        scenario!(preemption::preemption, faults),
         scenario!(full_etcd::recover_full_etcd, faults),
         scenario!(failover::endpoint_failover, faults),
         scenario!(full_etcd::raise_quota_of_full_etcd, faults, long),

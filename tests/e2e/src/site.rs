@@ -2,6 +2,7 @@
 //!
 //! Scenarios whose outcome is decided before a machine boots use fake guests.
 
+mod blocked;
 mod hosts;
 mod images;
 mod source_ranges;
@@ -29,6 +30,8 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(images::unsupported_checksum, faults),
         scenario!(storage::empty_storage_profile, faults),
         scenario!(storage::default_virt_class, faults),
+        scenario!(blocked::rejected_objects, faults),
+        scenario!(blocked::missing_priority_class, faults),
         scenario!(hosts::newer_kubevirt, faults),
         scenario!(storage::host_local_storage, faults),
         scenario!(images::image_version_mismatch, faults),
