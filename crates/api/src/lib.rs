@@ -8,6 +8,7 @@ pub mod names;
 pub mod reserved_args;
 pub mod spec;
 pub mod status;
+pub mod updates;
 
 pub use backup::GuestClusterBackup;
 pub use conditions::{ConditionType, Reason};

@@ -283,7 +283,8 @@ fn label_value() -> serde_json::Value {
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Addons {
-    /// CNI of the guest: `Flannel` (VXLAN), or `None` to install your own.
+    /// CNI of the guest: `Flannel` (VXLAN), or `None` to install your own. Changing to `None`
+    /// leaves flannel installed but unmanaged.
     #[serde(default)]
     pub cni: Cni,
     /// Overrides the flannel image, for example with a mirror. A change is applied in place.

@@ -53,6 +53,14 @@ impl World {
     }
 
     fn image_imported(&self) -> bool {
+        // A source PVC needs no import.
+        if self
+            .cluster
+            .as_ref()
+            .is_some_and(|c| c.spec.image.pvc.is_some())
+        {
+            return true;
+        }
         let mut images = self
             .objects
             .disks

@@ -4,6 +4,7 @@ use std::fmt::Write;
 
 use anyhow::{Context, Result};
 use guestcluster_api::host_maintenance::{MaintenanceCondition, MaintenanceReason};
+use guestcluster_api::updates::Effect;
 use guestcluster_api::{ConditionType, Reason};
 use serde_json::Value;
 
@@ -17,7 +18,17 @@ pub fn guest_cluster(crd: &Value) -> Result<String> {
     let head = "# GuestCluster\n\n`guestcluster.dev/v1alpha1`, namespaced, short name `gc`.\n";
     let conditions = ConditionType::ALL.map(|c| (c.as_str(), c.meaning()));
     let reasons = Reason::ALL.iter().map(|r| (r.as_str(), r.meaning()));
-    page(crd, head, conditions.into(), reasons.collect())
+    let mut page = page(crd, head, conditions.into(), reasons.collect())?;
+    page.push_str(
+        "\n## Updates\n\nWhat setting, changing or removing a field does to a running guest.\n",
+    );
+    page.push_str("\n| path | effect |\n|---|---|\n");
+    for effect in Effect::ALL {
+        for field in effect.fields() {
+            writeln!(page, "| `spec.{field}` | {} |", effect.meaning())?;
+        }
+    }
+    Ok(page)
 }
 
 /// Renders the HostMaintenance reference page.

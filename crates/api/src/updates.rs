@@ -1,0 +1,121 @@
+//! What setting, changing or removing each spec field does to a running guest.
+//!
+//! The reference page is generated from these lists. `crates/operator/tests/spec_updates` checks
+//! them against every field of the CRD.
+
+/// The effect of an edit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// Objects are updated, and no machine is replaced.
+    InPlace,
+    /// Later decisions follow the new value.
+    Policy,
+    /// Machines are replaced.
+    Rollout,
+    /// The API server rejects the edit.
+    Immutable,
+}
+
+impl Effect {
+    /// All effects, in the order of the reference page.
+    pub const ALL: [Self; 4] = [Self::InPlace, Self::Policy, Self::Rollout, Self::Immutable];
+
+    /// Returns the effect for a path below `spec`, such as `workers[].machine.cpu`.
+    pub fn of(path: &str) -> Option<Self> {
+        let covers = |field: &&str| {
+            let rest = path.strip_prefix(field);
+            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
+        };
+        Self::ALL
+            .into_iter()
+            .find(|effect| effect.fields().iter().any(covers))
+    }
+
+    /// Returns the description for the reference page.
+    pub const fn meaning(self) -> &'static str {
+        match self {
+            Self::InPlace => "applied in place",
+            Self::Policy => "applied in place: governs what the operator does from then on",
+            Self::Rollout => "replaces the affected machines",
+            Self::Immutable => "refused",
+        }
+    }
+
+    /// Returns the fields with this effect. Each includes its descendants.
+    pub const fn fields(self) -> &'static [&'static str] {
+        match self {
+            Self::InPlace => IN_PLACE,
+            Self::Policy => POLICY,
+            Self::Rollout => ROLLOUT,
+            Self::Immutable => IMMUTABLE,
+        }
+    }
+}
+
+const IN_PLACE: &[&str] = &[
+    "addons.flannelImage",
+    "controlPlane.endpoint.annotations",
+    "controlPlane.endpoint.sourceRanges",
+    "controlPlane.replicas",
+    "image.caConfigMap",
+    "image.pullMethod",
+    "image.pullSecret",
+    "maintenance.migration",
+    "workers[].labels",
+    "workers[].replicas",
+    "workers[].taints",
+];
+
+const POLICY: &[&str] = &[
+    "addons.cni",
+    "backup",
+    "capacityPolicy",
+    "capacityScope",
+    "controlPlane.drainTimeoutSeconds",
+    "deletion",
+    "paused",
+    "repair",
+    "rolloutAfter",
+    "workers[].drainTimeoutSeconds",
+    "workers[].maxPerHost",
+    "workers[].rollout",
+];
+
+const ROLLOUT: &[&str] = &[
+    "controlPlane.apiServer",
+    "controlPlane.audit",
+    "controlPlane.certificateValidityPeriod",
+    "controlPlane.controllerManager",
+    "controlPlane.endpoint.certSANs",
+    "controlPlane.endpoint.host",
+    "controlPlane.etcd",
+    "controlPlane.machine",
+    "controlPlane.node",
+    "controlPlane.oidc",
+    "controlPlane.placement",
+    "controlPlane.scheduler",
+    "image.dataSource",
+    "image.http",
+    "image.pvc",
+    "image.registry",
+    "imageRepository",
+    "node",
+    "profile",
+    "version",
+    "workers[].devices",
+    "workers[].machine",
+    "workers[].name",
+    "workers[].node",
+    "workers[].placement",
+];
+
+const IMMUTABLE: &[&str] = &[
+    "controlPlane.encryptionAtRest",
+    "controlPlane.endpoint.loadBalancerClass",
+    "controlPlane.endpoint.port",
+    "controlPlane.endpoint.type",
+    "network",
+    "restore",
+    "tenant",
+    "topology",
+];

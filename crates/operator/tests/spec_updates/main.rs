@@ -1,0 +1,190 @@
+//! Sets, changes and removes every field of the CRD, and checks the effect that the reference gives.
+//!
+//! A real API server decides whether an edit is refused, and the simulator shows what it does.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod fields;
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use guestcluster_api::updates::Effect;
+use guestcluster_api::{GuestCluster, GuestClusterSpec, Reason};
+use guestcluster_planner::Desired;
+use guestcluster_planner::desired::Settings;
+use guestcluster_planner::observed::Quantity;
+use guestcluster_real::{Server, tools};
+use guestcluster_testkit::{World, cluster};
+use kube::api::{ApiResource, DynamicObject, ListParams, PostParams};
+use kube::{Api, CustomResourceExt};
+use serde_json::{Value, json};
+
+use fields::{Field, Samples};
+
+fn spec_fields(samples: &Samples) -> Vec<Field> {
+    let crd = json!(GuestCluster::crd());
+    let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"];
+    let base = json!({
+        "version": "v1.36.3",
+        "image": { "registry": "example.com/node:1" },
+        "controlPlane": { "replicas": 1 },
+        "workers": [{ "name": "w", "replicas": 1 }],
+    });
+    samples.fields("spec", schema, &base)
+}
+
+#[tokio::test]
+#[ignore = "needs tools"]
+async fn every_field_has_its_documented_effect() {
+    let server = Server::start(&tools(), Path::new(env!("CARGO_TARGET_TMPDIR"))).await;
+    let crds = Api::all(server.admin());
+    crds.create(&PostParams::default(), &GuestCluster::crd())
+        .await
+        .unwrap();
+    let api = Api::namespaced_with(
+        server.admin(),
+        "default",
+        &ApiResource::erase::<GuestCluster>(&()),
+    );
+    let served = async {
+        while api.list(&ListParams::default()).await.is_err() {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(300), served)
+        .await
+        .unwrap();
+
+    let (samples, mut failures) = (Samples::load(), Vec::new());
+    let fields = spec_fields(&samples);
+    for field in &fields {
+        if samples
+            .forbidden
+            .iter()
+            .any(|path| field.path.contains(path))
+        {
+            assert!(
+                create(&api, &field.variants[1]).await.is_err(),
+                "{}",
+                field.path
+            );
+        } else if let Err(error) = Box::pin(check(&api, field)).await {
+            failures.push(format!("{}: {error:#}", field.path));
+        }
+    }
+    for listed in Effect::ALL.into_iter().flat_map(Effect::fields) {
+        if !fields
+            .iter()
+            .any(|field| field.path.starts_with(&format!("spec.{listed}")))
+        {
+            failures.push(format!("spec.{listed} is not in the CRD"));
+        }
+    }
+    println!("{} fields", fields.len());
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+async fn check(api: &Api<DynamicObject>, field: &Field) -> Result<()> {
+    let expected =
+        Effect::of(field.path.trim_start_matches("spec.")).context("not listed in updates.rs")?;
+    let [unset, first, second] = &field.variants;
+    let first = create(api, first).await.context("see samples.yaml")?;
+    let second = create(api, second).await.context("see samples.yaml")?;
+    let mut edits = vec![("change", &first, &second)];
+    // Removing a required field is refused.
+    let unset = create(api, unset).await;
+    if let Ok(unset) = &unset {
+        edits.extend([("set", unset, &first), ("remove", &first, unset)]);
+    }
+    edits.retain(|(_, before, after)| spec(before) != spec(after));
+    ensure!(!edits.is_empty(), "the samples are equal");
+    for (verb, before, after) in edits {
+        let edited = before.clone().data(after.data.clone());
+        let dry_run = PostParams {
+            dry_run: true,
+            ..PostParams::default()
+        };
+        let name = before.metadata.name.as_ref().unwrap();
+        let actual = match api.replace(name, &dry_run, &edited).await {
+            Ok(_) => simulate(spec(before), spec(after), expected).context(verb)?,
+            Err(kube::Error::Api(status)) if status.code == 422 => Effect::Immutable,
+            Err(error) => bail!(error),
+        };
+        ensure!(
+            actual == expected,
+            "{verb}: {actual:?}, expected {expected:?}"
+        );
+    }
+    Ok(())
+}
+
+async fn create(api: &Api<DynamicObject>, spec: &Value) -> Result<DynamicObject> {
+    let object = serde_json::from_value(json!({
+        "apiVersion": "guestcluster.dev/v1alpha1", "kind": "GuestCluster",
+        "metadata": { "generateName": "g" }, "spec": spec,
+    }))?;
+    Ok(api.create(&PostParams::default(), &object).await?)
+}
+
+fn spec(object: &DynamicObject) -> GuestClusterSpec {
+    serde_json::from_value(object.data["spec"].clone()).unwrap()
+}
+
+/// Returns the effect of an edit on a settled guest.
+fn simulate(before: GuestClusterSpec, after: GuestClusterSpec, expected: Effect) -> Result<Effect> {
+    let [before, after] =
+        [before, after].map(|new| cluster("prod").with(|spec| *spec = new).build());
+    let parse = |cluster| Desired::parse(cluster, &Settings::default());
+    ensure!(
+        parse(&before)? != parse(&after)?,
+        "the planner ignores the field"
+    );
+    let renames_pool = before.spec.workers[0].name != after.spec.workers[0].name;
+    let mut world = settled(before)?;
+    world.edit(|cluster| cluster.spec = after.spec);
+    let (plan, _) = world.dry_run();
+    let removes = plan.departures.is_some_and(|machines| !machines.is_empty());
+    if plan
+        .holds
+        .iter()
+        .any(|hold| hold.reason == Reason::Outdated)
+        || (renames_pool && removes)
+    {
+        Ok(Effect::Rollout)
+    } else if matches!(expected, Effect::Policy | Effect::Request) {
+        // These need not act right away. Their own tests cover what follows.
+        Ok(expected)
+    } else if plan.actions.is_empty() {
+        Ok(Effect::Policy)
+    } else {
+        Ok(Effect::InPlace)
+    }
+}
+
+/// Runs a guest on an infrastructure that offers everything that the samples ask for.
+fn settled(mut cluster: GuestCluster) -> Result<World> {
+    cluster.spec.paused = false;
+    cluster.spec.restore = None;
+    let mut world = World::new(7, cluster);
+    let infra = world.infra_mut();
+    infra.image_namespace_shared = true;
+    infra.storage_classes.extend(["a", "b"].map(str::to_owned));
+    for host in &mut infra.hosts {
+        let resources = [
+            "hugepages-2Mi",
+            "hugepages-1Gi",
+            "example.com/a",
+            "example.com/b",
+        ];
+        host.allocatable
+            .extend(resources.map(|name| (name.to_owned(), Quantity::units(64 << 30))));
+    }
+    ensure!(
+        world.run_until_settled(200),
+        "not settled: {:?}",
+        world.status().conditions.first()
+    );
+    Ok(world)
+}

@@ -1,0 +1,72 @@
+# Keys are path suffixes; the longest match applies.
+
+# Two valid values, where the type's generic ones are not. The first is not the default.
+# An object that is listed here counts as one field.
+values:
+  spec.version: [v1.36.3, v1.36.4]
+  rolloutAfter: ["2040-01-01T00:00:00Z", "2041-01-01T00:00:00Z"]
+  image.registry: ["example.com/a:1", "example.com/a:2"]
+  url: &urls ["https://a.example.com", "https://b.example.com"]
+  issuerURL: *urls
+  httpProxy: *urls
+  httpsProxy: *urls
+  endpoints[]: *urls
+  checksum:
+    - sha256:aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa
+    - sha256:bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb
+  controlPlane.replicas: [1, 3]
+  certificateValidityPeriod: [100h, 200h]
+  ca: [FIRST_CA, SECOND_CA]
+  trustedCAs[]: [FIRST_CA, SECOND_CA]
+  host: [a.example.com, b.example.com]
+  sourceRanges[]: &cidrs [10.10.0.0/16, 10.11.0.0/16]
+  podCIDR: *cidrs
+  serviceCIDR: *cidrs
+  memory: &sizes [2Gi, 4Gi]
+  size: *sizes
+  bandwidthPerMigration: *sizes
+  hugepages: [2Mi, 1Gi]
+  dedicatedCPU: [false, true]
+  cpuModel: [host-model, host-passthrough]
+  deviceName: [example.com/a, example.com/b]
+  nodeSelector: [{cpumanager: "true"}, {kubevirt.io/schedulable: "true"}]
+  operator: [Exists, Equal]
+  effect: [NoSchedule, NoExecute]
+  path: [/a, /b]
+  permissions: ["0400", "0755"]
+  sshAuthorizedKeys[]: [ssh-rsa AAAAa, ssh-rsa AAAAb]
+  audit.policy: [{rules: [{level: Metadata}]}, {rules: [{level: Request}]}]
+  schedule: &schedules ["@daily", "@weekly"]
+  rehearsalSchedule: *schedules
+  beforeUpgrade: [false, true]
+  s3.endpoint: *urls
+  bucket: [first, second]
+  maxPods: [20, 30]
+  kubeReserved: &reserved [{cpu: 100m}, {cpu: 200m}]
+  systemReserved: *reserved
+  evictionHard: [{memory.available: 200Mi}, {memory.available: 300Mi}]
+
+# What a field needs next to it, as a merge patch of its parent.
+siblings:
+  topology: {workers: []}
+  maintenance:
+    network: {machine: {binding: Masquerade}}
+    controlPlane: {machine: {rootDisk: {accessMode: ReadWriteMany}}}
+  image.dataSource: {registry: null}
+  image.http: {registry: null}
+  image.pvc: {registry: null}
+  spec.backup: {backup: {keySecret: a, destination: {pvc: {claimName: a}}}}
+  destination.s3: {pvc: null}
+  endpoint.type: {host: a.example.com}
+  cpuOvercommit: {dedicatedCPU: false}
+  numa: {hugepages: 2Mi}
+  files[].path: {content: a}
+  files[].permissions: {content: a}
+  tolerations[].effect: {key: a}
+  tolerations[].operator: {key: a}
+  tolerations[].value: {key: a}
+
+# Fields of shared types that are invalid in this position.
+forbidden:
+  - controlPlane.machine.cpuOvercommit
+  - workers[].machine.etcdDisk
