@@ -2,6 +2,7 @@
 
 mod failover;
 mod full_etcd;
+mod orphan;
 mod preemption;
 
 use serde_json::{Value, json};
@@ -21,6 +22,7 @@ pub fn scenarios() -> Vec<Scenario> {
     vec![
         scenario!(create_shared_guest, prerequisite),
         scenario!(preemption::preemption, faults),
+        scenario!(orphan::orphan_and_take_back),
         scenario!(full_etcd::recover_full_etcd, faults),
         scenario!(failover::endpoint_failover, faults),
         scenario!(full_etcd::raise_quota_of_full_etcd, faults, long),
