@@ -198,6 +198,7 @@ pub struct GuestClusterBackupSpec {
 /// Observed state of the GuestClusterBackup.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
+#[schemars(transform = crate::limits::status)]
 pub struct GuestClusterBackupStatus {
     /// `Pending`, `Running`, `Completed` or `Failed`.
     #[serde(default)]

@@ -48,6 +48,7 @@ pub struct HostMaintenanceSpec {
     #[schemars(length(min = 1, max = 253))]
     #[x_kube(validation = Rule::new("self == oldSelf")
         .message("nodeName is immutable: delete this HostMaintenance and create one for the other host"))]
+    #[schemars(transform = crate::rules::object_name)]
     pub node_name: String,
 
     /// Free-form description of the maintenance.
@@ -58,6 +59,7 @@ pub struct HostMaintenanceSpec {
     /// Time (RFC 3339) by which the drain should finish. After it, the `Overdue` condition is True;
     /// nothing is forced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(transform = crate::rules::time)]
     pub deadline: Option<Time>,
 
     /// Seconds after which machines are restarted elsewhere without a Node drain, despite
@@ -94,6 +96,7 @@ pub enum CapacityPolicy {
 /// Observed state of the HostMaintenance.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
+#[schemars(transform = crate::limits::status)]
 pub struct HostMaintenanceStatus {
     /// The `metadata.generation` that this status reflects.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -3,6 +3,21 @@
 /// The API group of our CRDs, and the prefix of our keys.
 pub const GROUP: &str = "guestcluster.dev";
 
+/// Label and annotation domains that steer the operator, KubeVirt or the infrastructure's network, or
+/// that run code in the launcher Pod.
+pub const RESERVED_DOMAINS: [&str; 10] = [
+    GROUP,
+    "kubevirt.io",
+    "cluster.x-k8s.io",
+    "cni.cncf.io",
+    "multus-cni.io",
+    "cni.projectcalico.org",
+    "k8s.ovn.org",
+    "security.beta.kubernetes.io",
+    "hook.backup.velero.io",
+    "hook.restore.velero.io",
+];
+
 /// Name of the GuestCluster that an object belongs to.
 pub const CLUSTER: &str = "guestcluster.dev/cluster";
 /// UID of the GuestCluster that created the guest, which distinguishes guests with the same name.

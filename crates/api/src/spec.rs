@@ -72,6 +72,9 @@ use schema::{is_default, without_default_replicas};
          profile: Production"))]
 #[serde(rename_all = "camelCase", remote = "Self")]
 #[schemars(!remote, rename = "GuestClusterSpec")]
+#[schemars(transform = crate::rules::machine_counts)]
+#[x_kube(validation = Rule::new("has(self.tenant) ? has(oldSelf.tenant) && self.tenant == oldSelf.tenant : !has(oldSelf.tenant)")
+    .message("tenant is immutable, because it is a label on every machine"))]
 pub struct GuestClusterSpec {
     /// Tenant that owns the cluster, used for labels, quotas and policies. Default: the namespace.
     /// Immutable.
@@ -80,8 +83,6 @@ pub struct GuestClusterSpec {
     #[x_kube(validation = Rule::new("self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')")
         .message("tenant must consist of lowercase letters, digits or '-', and start and end with a \
              letter or digit"))]
-    #[x_kube(validation = Rule::new("self == oldSelf")
-        .message("tenant is immutable, because it is a label on every machine"))]
     pub tenant: Option<String>,
 
     /// Kubernetes version of the guest, such as `v1.36.3`. Supported: v1.31 to v1.37.
@@ -109,6 +110,7 @@ pub struct GuestClusterSpec {
 
     /// Once this time (RFC 3339) has passed, machines created before it are replaced in a rollout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(transform = crate::rules::time)]
     pub rollout_after: Option<Time>,
 
     /// Where workloads run. `Dedicated`: on worker machines. `Converged`: on the control-plane
@@ -252,14 +254,12 @@ pub struct WorkerPool {
     pub max_per_host: Option<i32>,
     /// Labels for the pool's Nodes.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(extend("maxProperties" = 32, "additionalProperties" = label_value()))]
-    #[x_kube(validation = Rule::new("self.all(k, self[k].matches('^(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?$'))")
-        .message("label values must consist of letters, digits, '-', '_' or '.', and start and end \
-             with a letter or digit, such as team-a"))]
+    #[schemars(transform = crate::rules::labels)]
     pub labels: BTreeMap<String, String>,
     /// Taints for the pool's Nodes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
+    #[schemars(transform = crate::rules::taints)]
     pub taints: Vec<Taint>,
     /// Hosts that the pool's VMs may be scheduled on.
     #[serde(default)]
@@ -272,11 +272,6 @@ pub struct WorkerPool {
     #[serde(default)]
     #[schemars(range(min = 0, max = 86_400))]
     pub drain_timeout_seconds: i32,
-}
-
-/// Without `maxLength`, a CEL rule over all values exceeds the cost budget.
-fn label_value() -> serde_json::Value {
-    serde_json::json!({ "type": "string", "maxLength": 63 })
 }
 
 /// Add-ons that the operator installs and maintains in the guest.

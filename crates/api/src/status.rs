@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 /// Observed state of the GuestCluster.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
+#[schemars(transform = crate::limits::status)]
 pub struct GuestClusterStatus {
     /// The `metadata.generation` that this status reflects.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -103,7 +103,7 @@ impl FromStr for Quantity {
     type Err = NotAQuantity;
 
     fn from_str(text: &str) -> Result<Self, NotAQuantity> {
-        parse(text)
+        parse(text.strip_prefix('+').unwrap_or(text))
             .map(Self)
             .ok_or_else(|| NotAQuantity(text.to_owned()))
     }
@@ -167,6 +167,7 @@ mod tests {
         let q = |text: &str| text.parse::<Quantity>().unwrap();
         assert_eq!(q("8Gi"), q("8192Mi"));
         assert_eq!(q("1e3"), q("1k"));
+        assert_eq!(q("+8Gi"), q("8Gi"));
         assert_eq!(q("0.5"), q("500m"));
         assert_eq!(q("1.5Gi").ceil(), 1_610_612_736);
         assert!(q("1G") < q("1Gi"));

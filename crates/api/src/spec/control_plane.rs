@@ -6,7 +6,7 @@ use kube::KubeSchema;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
-use super::schema::is_default;
+use super::schema::{PEM_CERTIFICATE, is_default};
 use super::{Endpoint, Machine, NodeConfig, Placement};
 use crate::reserved_args;
 
@@ -15,6 +15,9 @@ use crate::reserved_args;
 #[x_kube(validation = Rule::new("(has(self.encryptionAtRest) && self.encryptionAtRest) == (has(oldSelf.encryptionAtRest) && oldSelf.encryptionAtRest)")
     .message("encryptionAtRest is immutable, because API servers without the key could not read Secrets during the rollout: create a new cluster"))]
 #[serde(rename_all = "camelCase")]
+#[x_kube(validation = conflict("has(self.audit)", "audit", "audit-policy-file"))]
+#[x_kube(validation = conflict("has(self.oidc)", "oidc", "authentication-config"))]
+#[x_kube(validation = conflict("has(self.encryptionAtRest) && self.encryptionAtRest", "encryptionAtRest", "encryption-provider-config"))]
 pub struct ControlPlane {
     /// Number of control-plane machines: 1, 3 or 5, each on a different host. Default: 3, or 1 with
     /// `profile: Lab`.
@@ -68,6 +71,8 @@ pub struct ControlPlane {
     /// Extra arguments of kube-apiserver.
     #[serde(default)]
     #[x_kube(validation = reserved_args::API_SERVER.rule())]
+    #[x_kube(validation = Rule::new("!has(self.extraArgs) || !['anonymous-auth', 'enable-bootstrap-token-auth'].exists(k, k in self.extraArgs && !(self.extraArgs[k] in ['true', 'True', 'TRUE', 't', 'T', '1']))")
+        .message("readiness probes and kubeadm join need anonymous-auth and enable-bootstrap-token-auth: remove them from extraArgs"))]
     pub api_server: Component,
     /// Extra arguments of kube-controller-manager.
     #[serde(default)]
@@ -79,6 +84,9 @@ pub struct ControlPlane {
     /// Extra arguments of etcd.
     #[serde(default)]
     #[x_kube(validation = reserved_args::ETCD.rule())]
+    // Not in `reserved_args`, which would invalidate stored specs that have it.
+    #[x_kube(validation = Rule::new("!has(self.extraArgs) || !('experimental-peer-skip-client-san-verification' in self.extraArgs)")
+        .message("the operator manages experimental-peer-skip-client-san-verification: remove it from extraArgs"))]
     pub etcd: Component,
 
     /// Maximum time to wait for a guest Node to drain, in seconds. With 0, PodDisruptionBudgets can
@@ -115,9 +123,7 @@ impl Default for ControlPlane {
 pub struct Component {
     /// Arguments by name, without leading dashes.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(extend("maxProperties" = 64))]
-    #[x_kube(validation = Rule::new("!self.exists(k, k.startsWith('-'))")
-        .message("extraArgs keys must not have leading dashes: use v instead of --v"))]
+    #[schemars(transform = crate::rules::extra_args)]
     pub extra_args: BTreeMap<String, String>,
 }
 
@@ -129,37 +135,64 @@ pub struct Audit {
     pub policy: serde_json::Map<String, serde_json::Value>,
 }
 
-/// Catches the usual mistakes that would keep kube-apiserver from starting.
+/// Rejects an API server flag while `field` is in use.
+fn conflict(is_set: &str, field: &str, flag: &str) -> kube::core::Rule {
+    let rule = format!(
+        "!({is_set} && has(self.apiServer.extraArgs) && '{flag}' in self.apiServer.extraArgs)"
+    );
+    let message = format!("{flag} conflicts with {field}: remove it from apiServer.extraArgs");
+    kube::core::Rule::new(rule).message(message.as_str())
+}
+
+/// Lists every field, so that the policy is bounded and a typo is caught at admission.
 fn audit_policy(_: &mut SchemaGenerator) -> Schema {
-    let stages = json_schema!({
-        "description": "Stages for which no event is logged.",
-        "type": "array",
-        "items": { "type": "string", "enum": ["RequestReceived", "ResponseStarted", "ResponseComplete", "Panic"] },
-    });
-    let level = json_schema!({
-        "description": "How much of a matching request is logged.",
-        "type": "string",
-        "enum": ["None", "Metadata", "Request", "RequestResponse"],
-    });
-    json_schema!({
-        "type": "object",
-        "x-kubernetes-preserve-unknown-fields": true,
-        "required": ["rules"],
-        "properties": {
-            "omitStages": stages,
-            "rules": {
-                "description": "Audit rules. The first match applies.",
-                "type": "array",
-                "minItems": 1,
-                "items": {
-                    "type": "object",
-                    "x-kubernetes-preserve-unknown-fields": true,
-                    "required": ["level"],
-                    "properties": { "level": level, "omitStages": stages },
-                },
-            },
+    let text = |description: &str| json_schema!({ "description": description, "type": "string", "maxLength": 253 });
+    let one_of = |description: &str, values: &[&str]| json_schema!({ "description": description, "type": "string", "enum": values });
+    let list = |description: &str, items: Schema| json_schema!({ "description": description, "type": "array", "maxItems": 32, "items": items });
+    let names = |description| {
+        list(
+            description,
+            json_schema!({ "type": "string", "maxLength": 253 }),
+        )
+    };
+    let stage = one_of(
+        "A stage.",
+        &[
+            "RequestReceived",
+            "ResponseStarted",
+            "ResponseComplete",
+            "Panic",
+        ],
+    );
+    let stages = list("Stages for which no event is logged.", stage);
+    let omit = json_schema!({ "description": "Do not log managed fields.", "type": "boolean" });
+    let resources = json_schema!({ "type": "object", "properties": {
+        "group": text("API group."),
+        "resources": names("Resources in the group."),
+        "resourceNames": names("Object names."),
+    }});
+    let rule = json_schema!({ "type": "object", "required": ["level"], "properties": {
+        "level": one_of("How much of a request is logged.", &["None", "Metadata", "Request", "RequestResponse"]),
+        "users": names("Users to match."),
+        "userGroups": names("Groups to match."),
+        "verbs": names("Verbs to match."),
+        "namespaces": names("Namespaces to match."),
+        "nonResourceURLs": names("URL paths to match."),
+        "resources": list("Resources to match.", resources),
+        "omitStages": stages,
+        "omitManagedFields": omit,
+    }});
+    json_schema!({ "type": "object", "required": ["rules"], "properties": {
+        "apiVersion": one_of("Optional.", &["audit.k8s.io/v1"]),
+        "kind": one_of("Optional.", &["Policy"]),
+        "metadata": { "description": "Ignored.", "type": "object", "properties": { "name": text("Ignored.") } },
+        "omitStages": stages,
+        "omitManagedFields": omit,
+        "rules": {
+            "description": "Audit rules. The first match applies.",
+            "type": "array", "minItems": 1, "maxItems": 64, "items": rule,
         },
-    })
+    }})
 }
 
 /// An OpenID Connect provider.
@@ -192,7 +225,7 @@ pub struct Oidc {
     pub groups_prefix: Option<String>,
     /// PEM certificates of the provider's CA. Default: the machine's trust store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 65536))]
+    #[schemars(length(max = 65536), pattern(PEM_CERTIFICATE))]
     pub ca: Option<String>,
 }
 

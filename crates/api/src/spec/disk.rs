@@ -17,6 +17,7 @@ pub struct Disk {
     /// StorageClass of the PVC. Default: the infrastructure cluster's default class.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
+    #[schemars(transform = crate::rules::object_name)]
     pub storage_class_name: Option<String>,
     /// Access mode of the PVC.
     #[serde(default, skip_serializing_if = "Option::is_none")]

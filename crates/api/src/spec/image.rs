@@ -21,6 +21,8 @@ pub struct Image {
     #[schemars(length(min = 1, max = 500))]
     #[x_kube(validation = Rule::new("self.matches('^[^@]+@sha256:[0-9a-f]{64}$') || self.matches('^[^@]*/[^/:@]+:[A-Za-z0-9_][A-Za-z0-9_.-]*$')")
         .message("image.registry needs a registry and a tag or digest, such as registry.example.com/guest/node:v1.36.3@sha256:<64 hexadecimal digits>"))]
+    #[x_kube(validation = Rule::new("self.matches('^[!-~]+$') && !self.contains('//')")
+        .message("image.registry must have no scheme or spaces, such as registry.example.com/guest/node:v1.36.3"))]
     pub registry: Option<String>,
     /// A PVC that holds the disk.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -83,6 +85,7 @@ pub struct ImageDataSource {
 #[serde(rename_all = "camelCase")]
 pub struct ImagePvc {
     /// Name of the PVC.
+    #[schemars(transform = crate::rules::object_name)]
     #[schemars(length(min = 1, max = 253))]
     pub name: String,
     /// Namespace of the PVC. Default: the GuestCluster's namespace. Any other needs the label
@@ -98,8 +101,8 @@ pub struct ImagePvc {
 pub struct ImageHttp {
     /// HTTP or HTTPS URL of the disk image.
     #[schemars(length(min = 1, max = 1000))]
-    #[x_kube(validation = Rule::new("self.startsWith('https://') || self.startsWith('http://')")
-        .message("image.http.url must start with https:// or http://"))]
+    #[x_kube(validation = Rule::new("self.matches('^https?://[^/[:space:]]+(/|$)')")
+        .message("image.http.url must start with https:// or http:// and a host"))]
     pub url: String,
     /// Checksum of the file, as `sha256:<64 hexadecimal digits>`.
     #[schemars(length(max = 71))]

@@ -18,6 +18,8 @@ use super::{DataDisk, Disk};
 #[x_kube(validation = Rule::new("!has(self.cpuOvercommit) || (has(self.dedicatedCPU) && !self.dedicatedCPU)")
     .message("dedicated CPUs cannot be overcommitted: set dedicatedCPU: false, or remove cpuOvercommit"))]
 #[serde(rename_all = "camelCase")]
+#[x_kube(validation = Rule::new("!has(self.hugepages) || !isQuantity(self.memory) || int(quantity(self.memory).asApproximateFloat() + 0.5) % (self.hugepages == '1Gi' ? 1073741824 : 2097152) == 0")
+    .message("memory must be a multiple of the hugepages size, such as 8Gi"))]
 pub struct Machine {
     /// Number of vCPUs, as `4` or `"4"`.
     #[serde(default = "four", deserialize_with = "int_or_digits")]
@@ -85,14 +87,15 @@ pub struct Machine {
     /// `guestcluster-control-plane`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
+    #[schemars(transform = crate::rules::object_name)]
     pub priority_class_name: Option<String>,
     /// Extra labels on the VM, the VMI and the launcher Pod.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(extend("maxProperties" = 32))]
+    #[schemars(transform = crate::rules::labels, transform = crate::rules::unreserved_keys)]
     pub labels: BTreeMap<String, String>,
     /// Extra annotations on the VM, the VMI and the launcher Pod.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(extend("maxProperties" = 32, "additionalProperties" = { "type": "string", "maxLength": 4096 }))]
+    #[schemars(transform = crate::rules::annotations, transform = crate::rules::unreserved_keys)]
     pub annotations: BTreeMap<String, String>,
 }
 
@@ -165,9 +168,11 @@ pub enum Numa {
 pub struct Placement {
     /// Labels that a host must have.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(transform = crate::rules::labels)]
     pub node_selector: BTreeMap<String, String>,
     /// Tolerations for host taints.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(transform = crate::rules::tolerations)]
     pub tolerations: Vec<Toleration>,
 }
 
@@ -177,15 +182,19 @@ pub struct Placement {
 pub struct Toleration {
     /// Taint key to match. Empty with operator `Exists` matches all taints.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 317))]
     pub key: Option<String>,
     /// `Exists` or `Equal` (default).
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 20))]
     pub operator: Option<String>,
     /// Taint value to match with operator `Equal`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 63))]
     pub value: Option<String>,
     /// Taint effect to match. Empty matches all effects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 20))]
     pub effect: Option<String>,
 }
 

@@ -16,6 +16,8 @@ use serde::{Deserialize, Serialize};
     .message("binding Masquerade gives every VM the address 10.0.2.2: use a podCIDR and serviceCIDR \
          outside 10.0.2.0/24"))]
 #[serde(rename_all = "camelCase")]
+#[x_kube(validation = Rule::new("(!isCIDR(self.podCIDR) || cidr(self.podCIDR).ip().isGlobalUnicast()) && (!isCIDR(self.serviceCIDR) || cidr(self.serviceCIDR).ip().isGlobalUnicast())")
+    .message("podCIDR and serviceCIDR must not be loopback, link-local or multicast: use private CIDRs, such as 10.200.0.0/16"))]
 pub struct GuestNetwork {
     /// IPv4 CIDR of the guest's Pods, from /8 to /20. It must not overlap the infrastructure
     /// cluster's CIDRs.
@@ -36,6 +38,7 @@ pub struct GuestNetwork {
     #[schemars(length(max = 100))]
     #[x_kube(validation = Rule::new("self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')")
         .message("dnsDomain must be a DNS name such as cluster.local"))]
+    #[schemars(transform = crate::rules::dns_name)]
     pub dns_domain: String,
     /// How VMs attach to the infrastructure cluster's pod network.
     #[serde(default)]
@@ -117,6 +120,9 @@ pub struct Endpoint {
     #[schemars(length(min = 1, max = 253))]
     #[x_kube(validation = Rule::new("isIP(self) || (self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$') && !self.matches('^[0-9.]*$'))")
         .message("endpoint.host must be an IP address or a DNS name, without scheme and port"))]
+    #[schemars(transform = crate::rules::dns_name)]
+    #[x_kube(validation = Rule::new("isIP(self) ? ip(self).family() == 4 && ip(self).isGlobalUnicast() : !self.matches('(^|[.])localhost$')")
+        .message("endpoint.host must be reachable from the machines: use a DNS name or an IPv4 address that is not loopback, link-local or multicast"))]
     pub host: Option<String>,
     /// Port that clients connect to. Immutable.
     #[serde(default = "api_port")]
@@ -125,15 +131,17 @@ pub struct Endpoint {
     /// Extra SANs for the API server certificate. A change replaces the control-plane machines.
     #[serde(rename = "certSANs", default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32), inner(length(min = 1, max = 253)))]
-    #[x_kube(validation = Rule::new("self.all(n, isIP(n) || (n.matches('^([*][.])?[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$') && !n.matches('^[0-9.]*$')))")
+    #[x_kube(validation = Rule::new("self.all(n, isIP(n) || (n.matches('^([*][.])?[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$') && !n.matches('^[0-9.*]*$|[^.]{64}')))")
         .message("certSANs must be IP addresses or lowercase DNS names, such as api.example.com or *.example.com"))]
     pub cert_sans: Vec<String>,
     /// Annotations of the Service, for the load balancer.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(transform = crate::rules::annotations)]
     pub annotations: BTreeMap<String, String>,
     /// `loadBalancerClass` of the Service. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 316))]
+    #[schemars(transform = crate::rules::qualified_name)]
     pub load_balancer_class: Option<String>,
     /// Client CIDRs that may reach the API (`loadBalancerSourceRanges`). The operator adds the
     /// infrastructure's pod CIDRs, because the guest's machines use the endpoint too.

@@ -6,13 +6,13 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::schema::{OBJECT_NAME, is_default};
+use super::schema::{OBJECT_NAME, PEM_CERTIFICATE, is_default};
 
 /// No quotes, backslashes or spaces: these URLs are written into TOML and environment files.
 const HTTP_URL: &str = "^https?://[-A-Za-z0-9._~:/@%+=!*,]+$";
 
 /// Operating system and kubelet settings, applied at first boot.
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
+#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeConfig {
     /// Public keys that may log in as the user `guestcluster`, who has sudo. Without keys the user is
@@ -26,23 +26,28 @@ pub struct NodeConfig {
     /// Files to write before any command runs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["path".to_string()]))]
     pub files: Vec<NodeFile>,
     /// Lines of one `sh -e` script that runs as root before kubeadm. A failure fails the bootstrap.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 64))]
+    #[schemars(length(max = 64), inner(length(max = 65_536)))]
     pub pre_kubeadm_commands: Vec<String>,
     /// Lines of one `sh -e` script that runs as root after kubeadm. A failure is logged to the serial
     /// console; the Node has joined by then and stays.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 64))]
+    #[schemars(length(max = 64), inner(length(max = 65_536)))]
     pub post_kubeadm_commands: Vec<String>,
     /// Mirrors that containerd tries before a registry.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["registry".to_string()]))]
     pub registry_mirrors: Vec<RegistryMirror>,
     /// PEM certificates to add to the operating system's trust store.
     #[serde(rename = "trustedCAs", default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 16))]
+    #[schemars(
+        length(max = 16),
+        inner(length(max = 524_288), pattern(PEM_CERTIFICATE))
+    )]
     pub trusted_cas: Vec<String>,
     /// HTTP proxy for containerd and for the commands.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -56,6 +61,7 @@ pub struct NodeConfig {
     pub ntp_servers: Vec<String>,
     /// Kubelet settings.
     #[serde(default, skip_serializing_if = "is_default")]
+    #[x_kube(validation = crate::reserved_args::KUBELET.rule())]
     pub kubelet: Kubelet,
 }
 
@@ -101,6 +107,7 @@ pub struct NodeFile {
     pub path: String,
     /// Inline content.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 524_288))]
     pub content: Option<String>,
     /// Content from a Secret.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -110,7 +117,7 @@ pub struct NodeFile {
     pub config_map_key_ref: Option<KeyRef>,
     /// Octal mode, quoted. Default: `"0600"` for content from a Secret, otherwise `"0644"`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(pattern("^[0-7]{3,4}$"))]
+    #[schemars(length(max = 4), pattern("^[0-7]{3,4}$"))]
     pub permissions: Option<String>,
 }
 
@@ -171,18 +178,32 @@ pub struct Kubelet {
     pub max_pods: Option<i32>,
     /// Resources reserved for Kubernetes daemons. Overrides the computed reservation by key.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(extend("maxProperties" = 4))]
+    #[schemars(transform = crate::rules::reservations)]
     pub kube_reserved: BTreeMap<String, String>,
     /// Resources reserved for the operating system.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(extend("maxProperties" = 4))]
+    #[schemars(transform = crate::rules::reservations)]
     pub system_reserved: BTreeMap<String, String>,
     /// Hard eviction thresholds, such as `memory.available: 500Mi`. Other signals keep their defaults.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(extend("maxProperties" = 8))]
+    #[schemars(transform = crate::rules::eviction_thresholds)]
     pub eviction_hard: BTreeMap<String, String>,
     /// Flags by name, without leading dashes.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(extend("maxProperties" = 64))]
+    #[schemars(transform = crate::rules::extra_args)]
     pub extra_args: BTreeMap<String, String>,
+}
+
+impl Kubelet {
+    /// Keys of `kubeReserved` and `systemReserved`.
+    pub const RESERVABLE: [&str; 4] = ["cpu", "memory", "ephemeral-storage", "pid"];
+    /// Keys of `evictionHard`.
+    pub const EVICTION_SIGNALS: [&str; 6] = [
+        "memory.available",
+        "nodefs.available",
+        "nodefs.inodesFree",
+        "imagefs.available",
+        "imagefs.inodesFree",
+        "pid.available",
+    ];
 }

@@ -80,6 +80,7 @@ fn count_or_percent(_: &mut SchemaGenerator) -> Schema {
         "nullable": false,
         "minimum": 0,
         "maximum": 500,
+        "maxLength": 4,
         "pattern": "^(100|[1-9]?[0-9])%$",
     })
 }

@@ -4,6 +4,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use schemars::{Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, de};
 
+pub(super) const PEM_CERTIFICATE: &str = "-----BEGIN CERTIFICATE-----";
 pub(crate) const OBJECT_NAME: &str = "^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$";
 
 /// Template hashes cover the serialized spec, so a new field must be omitted at its default.
@@ -13,7 +14,7 @@ pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 
 pub(super) fn cpu_count(_: &mut SchemaGenerator) -> Schema {
     // kube would make it nullable, and then null would no longer get the default.
-    json_schema!({ "x-kubernetes-int-or-string": true, "nullable": false, "pattern": "^[0-9]{1,3}$" })
+    json_schema!({ "x-kubernetes-int-or-string": true, "nullable": false, "maxLength": 8, "pattern": "^[0-9]{1,3}$" })
 }
 
 pub(super) fn int_or_digits<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i32, D::Error> {

@@ -141,16 +141,21 @@ pub fn customized_without(path: &str) -> Value {
         .and_then(|parent| parent.as_object_mut()?.remove(key));
     let old = old.unwrap_or_else(|| panic!("{path} needs a value in customized()"));
     if serde_json::from_value::<GuestClusterSpec>(spec.clone()).is_err() {
-        spec.pointer_mut(parent).unwrap()[key] = old
-            .as_str()
-            .map_or(json!([]), |text| json!(format!("{text}2")));
+        spec.pointer_mut(parent).unwrap()[key] = match old {
+            Value::String(text) => json!(format!("{text}2")),
+            Value::Object(_) => json!({}),
+            _ => json!([]),
+        };
     }
     spec
 }
 
 /// Collects the paths of all fields in the schema.
 pub fn fields(schema: &Value, path: &str, found: &mut BTreeSet<String>) {
-    if let Some(properties) = schema["properties"].as_object() {
+    // The audit policy is exported as one file.
+    if let Some(properties) = schema["properties"].as_object()
+        && !path.ends_with("/audit/policy")
+    {
         for (name, schema) in properties {
             fields(schema, &format!("{path}/{name}"), found);
         }

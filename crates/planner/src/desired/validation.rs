@@ -12,31 +12,6 @@ use guestcluster_bootstrap::{is_domain, node_label, validate_arg};
 use guestcluster_capacity::Quantity;
 use guestcluster_pki::Certificate;
 
-/// Label and annotation domains that steer the operator, KubeVirt or the infrastructure's network, or
-/// that run code in the launcher Pod.
-const RESERVED_DOMAINS: [&str; 10] = [
-    labels::GROUP,
-    "kubevirt.io",
-    "cluster.x-k8s.io",
-    "cni.cncf.io",
-    "multus-cni.io",
-    "cni.projectcalico.org",
-    "k8s.ovn.org",
-    "security.beta.kubernetes.io",
-    "hook.backup.velero.io",
-    "hook.restore.velero.io",
-];
-
-const RESERVABLE: [&str; 4] = ["cpu", "memory", "ephemeral-storage", "pid"];
-const EVICTION_SIGNALS: [&str; 6] = [
-    "memory.available",
-    "nodefs.available",
-    "nodefs.inodesFree",
-    "imagefs.available",
-    "imagefs.inodesFree",
-    "pid.available",
-];
-
 pub(super) fn check(spec: &GuestClusterSpec, errors: &mut Vec<String>) {
     let control_plane = &spec.control_plane;
     check_sans(&control_plane.endpoint, errors);
@@ -93,7 +68,7 @@ fn check_metadata(path: &str, machine: &Machine, errors: &mut Vec<String>) {
         let is_within = |reserved: &&str| domain.ends_with(&format!(".{reserved}"));
         if let Err(error) = node_label(key, value) {
             errors.push(format!("{path}.machine.{field}: {error}"));
-        } else if key == labels::MANAGED_BY || RESERVED_DOMAINS.iter().any(is_within) {
+        } else if key == labels::MANAGED_BY || labels::RESERVED_DOMAINS.iter().any(is_within) {
             errors.push(format!(
                 "{path}.machine.{field}: the key {key} is reserved: remove it"
             ));
@@ -126,9 +101,21 @@ fn check_kubelet(path: &str, kubelet: &Kubelet, errors: &mut Vec<String>) {
         }
     }
     for (field, amounts, keys) in [
-        ("kubeReserved", &kubelet.kube_reserved, &RESERVABLE[..]),
-        ("systemReserved", &kubelet.system_reserved, &RESERVABLE),
-        ("evictionHard", &kubelet.eviction_hard, &EVICTION_SIGNALS),
+        (
+            "kubeReserved",
+            &kubelet.kube_reserved,
+            &Kubelet::RESERVABLE[..],
+        ),
+        (
+            "systemReserved",
+            &kubelet.system_reserved,
+            &Kubelet::RESERVABLE,
+        ),
+        (
+            "evictionHard",
+            &kubelet.eviction_hard,
+            &Kubelet::EVICTION_SIGNALS,
+        ),
     ] {
         for (key, value) in amounts {
             let is_valid = match value.strip_suffix('%').filter(|_| field == "evictionHard") {

@@ -49,7 +49,8 @@ fn page(
     let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
     let mut page = format!("{HEADER}{head}");
     page.push_str(
-        "\n## spec\n\nBold fields are required when their parent is set.\n\n| path | type | \
+        "\n## spec\n\nBold fields are required when their parent is set. (≤N) is the maximum \
+         number of characters or entries.\n\n| path | type | \
          default | meaning |\n|---|---|---|---|\n",
     );
     let spec = Field::root("spec", schema);
@@ -168,14 +169,25 @@ fn type_of(schema: &Value) -> String {
             .collect();
         return values.join(", ");
     }
+    let limit = |keyword: &str| {
+        schema
+            .get(keyword)
+            .map(|max| format!(" (≤{max})"))
+            .unwrap_or_default()
+    };
     if schema["x-kubernetes-int-or-string"] == true {
-        return "integer or string".to_owned();
+        return format!("integer or string{}", limit("maxLength"));
     }
     let name = schema["type"].as_str().unwrap_or("any");
     match name {
-        "array" => format!("list of {}", plural(&type_of(&schema["items"]))),
+        "string" => format!("string{}", limit("maxLength")),
+        "array" => format!("list{} of {}", limit("maxItems"), type_of(&schema["items"])),
         "object" if schema["additionalProperties"].is_object() => {
-            format!("map to {}", type_of(&schema["additionalProperties"]))
+            format!(
+                "map{} to {}",
+                limit("maxProperties"),
+                type_of(&schema["additionalProperties"])
+            )
         }
         _ if schema["maximum"].is_number() => {
             // Schema bounds are floats; whole numbers print without a fraction.
@@ -186,10 +198,6 @@ fn type_of(schema: &Value) -> String {
     }
 }
 
-fn plural(name: &str) -> String {
-    format!("{name}s")
-}
-
 /// Writes a table row for each CEL rule at or below `path`.
 fn rules(path: &str, schema: &Value, page: &mut String) -> Result<()> {
     for rule in schema["x-kubernetes-validations"]
@@ -197,6 +205,10 @@ fn rules(path: &str, schema: &Value, page: &mut String) -> Result<()> {
         .into_iter()
         .flatten()
     {
+        // Such a rule has a twin for updates, with the same message.
+        if rule["optionalOldSelf"] == true {
+            continue;
+        }
         let message = rule["message"]
             .as_str()
             .with_context(|| format!("a rule at `{path}` has no message"))?;
