@@ -40,17 +40,31 @@ controlPlanePriorityClass:
 
 admission:
   # Install the ValidatingAdmissionPolicies: deletion protection for GuestClusters with
-  # spec.deletion.protected and their namespaces, and the VM policy below.
+  # spec.deletion.protected and their namespaces, and the policies below.
   enabled: true
   # Policy for all VMs in namespaces labelled guestcluster.dev/guests=true. Every VM needs tenant,
   # cluster and role labels. Control-plane VMs also need host anti-affinity, dedicated CPUs,
   # Guaranteed resources, persistent disks and a reachable IP. Enforce rejects violations, Audit warns
   # and records them in the audit log, and Off disables the policy.
   guests: Enforce
+  # Confine the operator's writes to guest namespaces and its own: Enforce, Audit or Off.
+  operator: Enforce
+  # Reserve for administrators the settings that affect other tenants: Enforce, Audit or Off.
+  tenants: Enforce
+  tenantLimits:
+    # Highest value of a PriorityClass that a tenant may name. The default is just below that of
+    # guest control planes.
+    maxPriority: 99999999
+    # A guest's bandwidthPerMigration overrides KubeVirt's. If you set KubeVirt's, match it here.
+    maxMigrationBandwidth: 1Gi
+    # Each certificate renewal replaces the control plane.
+    minCertificateValidity: 24h
 
 rbac:
   # Create the ClusterRole guestcluster-tenant, for RoleBindings in tenant namespaces.
   tenantRole: true
+  # Create the ClusterRoles guestcluster-privileged and guestcluster-vm-access.
+  adminRoles: true
 
 serviceAccount:
   annotations: {}

@@ -156,18 +156,8 @@ spec:
     {{- include "operator.guests.variables" $rules }}
   validations:
     {{- include "operator.guests.validations" $rules }}
-{{- $labels := include "operator.labels" . }}
-{{- $audit := eq .Values.admission.guests "Audit" }}
 {{- range list $name (printf "%s-instances" $name) }}
 ---
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: {{ . }}
-  labels:
-    {{- $labels | nindent 4 }}
-spec:
-  policyName: {{ . }}
-  validationActions: {{ ternary "[Audit, Warn]" "[Deny]" $audit }}
+{{ include "operator.binding" (dict "root" $ "name" . "mode" $.Values.admission.guests) }}
 {{- end }}
 {{- end }}

@@ -34,8 +34,8 @@ pub struct Image {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_source: Option<ImageDataSource>,
     /// Secret with the credentials for `registry` or `http`, in CDI's format: the keys `accessKeyId`
-    /// (user) and `secretKey` (password). Anyone who can edit a GuestCluster can use any such Secret in
-    /// its namespace. Changing it replaces no machine.
+    /// (user) and `secretKey` (password). Setting it, or changing the image's server, needs permission
+    /// to get the Secret. Changing it replaces no machine.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), pattern(OBJECT_NAME))]
     pub pull_secret: Option<String>,

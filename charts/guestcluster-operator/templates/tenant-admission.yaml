@@ -1,0 +1,105 @@
+{{- /* `helm upgrade --reuse-values` does not add new values, so they have defaults here too. */}}
+{{- $mode := dig "tenants" "Enforce" .Values.admission }}
+{{- if and .Values.admission.enabled (ne $mode "Off") }}
+{{- $name := printf "%s-tenants" (include "operator.name" .) }}
+{{- $priority := dig "tenantLimits" "maxPriority" 99999999 .Values.admission | int64 }}
+{{- $bandwidth := dig "tenantLimits" "maxMigrationBandwidth" "1Gi" .Values.admission }}
+{{- $validity := dig "tenantLimits" "minCertificateValidity" "24h" .Values.admission }}
+# Reserves for administrators the settings that affect other tenants. Unchanged values always pass.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: {{ $name }}
+  labels:
+    {{- include "operator.labels" . | nindent 4 }}
+spec:
+  {{- include "operator.tenants.match" . }}
+    - name: bandwidth
+      expression: {{ include "operator.celString" "variables.spec.?maintenance.?migration.?bandwidthPerMigration" }}
+    - name: validity
+      expression: variables.spec.?controlPlane.?certificateValidityPeriod.orValue('')
+    - name: pullSecret
+      expression: {{ include "operator.celString" "variables.spec.?image.?pullSecret" }}
+    # The servers that receive the pull Secret after and before the change.
+    - name: imageServers
+      expression: >-
+        [variables.spec, variables.oldSpec].map(spec,
+        {{ include "operator.celString" "spec.?image.?registry" }}.find('^[^/]*') +
+        spec.?image.?http.?url.orValue('').find('^[a-z]+://[^/]*'))
+  validations:
+    - expression: >-
+        variables.pools.all(pool,
+        variables.oldPools.exists(old, old.?name == pool.?name && old.?placement == pool.?placement) ||
+        pool.?placement.?tolerations.orValue([]).all(toleration,
+        !{{ include "operator.celString" "toleration.?key" }}.matches(
+        '^(|CriticalAddonsOnly|kubevirt.io/drain|node.kubernetes.io/(unschedulable|out-of-service)|node-role.kubernetes.io/(control-plane|master))$') ||
+        variables.oldPools.exists(old, old.?name == pool.?name && toleration in old.?placement.?tolerations.orValue([])))) ||
+        variables.privileged
+      reason: Forbidden
+      message: >-
+        only an administrator may tolerate all taints, or those of cordoned, fenced or control-plane hosts: name the
+        key of your hosts' taint
+    - expression: >-
+        variables.bandwidth == '' ||
+        variables.bandwidth == variables.oldSpec.?maintenance.?migration.?bandwidthPerMigration.orValue('') ||
+        !quantity(variables.bandwidth).isGreaterThan(quantity('{{ $bandwidth }}')) || variables.privileged
+      reason: Forbidden
+      message: "only an administrator may set bandwidthPerMigration above {{ $bandwidth }}: lower or remove it"
+    - expression: >-
+        variables.validity == variables.oldSpec.?controlPlane.?certificateValidityPeriod.orValue('') ||
+        duration(variables.validity) >= duration('{{ $validity }}') || variables.privileged
+      reason: Forbidden
+      message: "only an administrator may set certificateValidityPeriod below {{ $validity }}: raise or remove it"
+    # Matching by name also covers retained disks and those that do not exist yet.
+    - expression: >-
+        !variables.spec.?image.?pvc.?name.orValue('').matches('^[a-z][^.]*-[a-z][^.]*-[1-9][0-9]*-(root|etcd|data-.+)$') ||
+        variables.spec.?image.?pvc == variables.oldSpec.?image.?pvc || variables.privileged
+      reason: Forbidden
+      message: >-
+        only an administrator may use a machine's disk as an image: set image.pvc to a PVC that is not named
+        CLUSTER-POOL-N-root, -etcd or -data-NAME
+    - expression: >-
+        variables.pullSecret == '' ||
+        (variables.pullSecret == variables.oldSpec.?image.?pullSecret.orValue('') &&
+        variables.imageServers[0] == variables.imageServers[1]) ||
+        authorizer.group('').resource('secrets').namespace(request.namespace).name(variables.pullSecret).check('get').allowed()
+      reason: Forbidden
+      message: >-
+        image.pullSecret is sent to the image's server, so changing either needs permission to get that Secret: ask an
+        administrator
+---
+{{ include "operator.binding" (dict "root" . "name" $name "mode" $mode) }}
+---
+# Runs once for each PriorityClass.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: {{ $name }}-priority
+  labels:
+    {{- include "operator.labels" . | nindent 4 }}
+spec:
+  paramKind:
+    apiVersion: scheduling.k8s.io/v1
+    kind: PriorityClass
+  {{- include "operator.tenants.match" . }}
+    - name: class
+      expression: params.metadata.name
+    - name: isControlPlaneClass
+      expression: variables.class == 'guestcluster-control-plane'
+  validations:
+    - expression: >-
+        (params.value <= {{ $priority }} && !variables.isControlPlaneClass) ||
+        variables.pools.all(pool, pool.?machine.?priorityClassName.orValue('') != variables.class ||
+        (variables.isControlPlaneClass && object.kind == 'GuestCluster' && !has(pool.name)) ||
+        variables.oldPools.exists(old, old.?name == pool.?name &&
+        old.?machine.?priorityClassName.orValue('') == variables.class)) || variables.privileged
+      reason: Forbidden
+      messageExpression: >-
+        "only an administrator may use PriorityClass " + string(variables.class) + " here: remove priorityClassName, or
+        choose another class with a value of at most {{ $priority }}"
+---
+{{ include "operator.binding" (dict "root" . "name" (printf "%s-priority" $name) "mode" $mode) }}
+  paramRef:
+    selector: {}
+    parameterNotFoundAction: Allow
+{{- end }}
