@@ -49,12 +49,22 @@ impl Server {
     /// # Panics
     /// If they fail to start. The logs are kept.
     pub async fn start(tools: &Path, scratch: &Path) -> Self {
+        Self::start_with(tools, scratch, &[]).await
+    }
+
+    /// Like [`Self::start`], with extra flags for the API server.
+    ///
+    /// # Panics
+    /// If it fails to start.
+    pub async fn start_with(tools: &Path, scratch: &Path, flags: &[String]) -> Self {
         let number = STARTED.fetch_add(1, Ordering::Relaxed);
         let dir = scratch.join(format!("real-api-{}-{number}", std::process::id()));
         std::fs::create_dir_all(&dir).unwrap();
         let [client, peer, api] = free_ports();
         let etcd = etcd(tools, &dir, client, peer);
-        let apiserver = apiserver(tools, &dir, client, api);
+        let mut command = apiserver(tools, &dir, client, api);
+        command.args(flags);
+        let apiserver = spawn(command, &dir.join("kube-apiserver.log"));
         let url = format!("https://127.0.0.1:{api}").parse().unwrap();
         let server = Self {
             url,
@@ -156,7 +166,7 @@ fn etcd(tools: &Path, dir: &Path, client: u16, peer: u16) -> Child {
     spawn(command, &dir.join("etcd.log"))
 }
 
-fn apiserver(tools: &Path, dir: &Path, etcd: u16, port: u16) -> Child {
+fn apiserver(tools: &Path, dir: &Path, etcd: u16, port: u16) -> Command {
     let file = |name: &str, content: &str| {
         let path = dir.join(name);
         std::fs::write(&path, content).unwrap();
@@ -191,7 +201,7 @@ fn apiserver(tools: &Path, dir: &Path, etcd: u16, port: u16) -> Child {
         .arg(file("tokens.csv", TOKENS))
         .arg("--cert-dir")
         .arg(dir.join("certs"));
-    spawn(command, &dir.join("kube-apiserver.log"))
+    command
 }
 
 /// Returns ports that were free a moment ago.

@@ -89,7 +89,7 @@ const LAYERS: &[Layer] = &[
         ],
     ),
     with_io("testkit", &["api", "foreign", "planner"]),
-    with_io("real", &["capacity", "placement"]),
+    with_io("real", &["api", "capacity", "placement", "planner"]),
     with_io("infra", &["api", "foreign"]),
     with_io("paper", &["api", "infra", "pki"]),
     with_io(

@@ -1,0 +1,15 @@
+//! The generated CRDs and the chart's admission policies, on a real API server.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::panic,
+    reason = "a test fails by panicking"
+)]
+
+mod cluster;
+mod generated_specs;
+mod least_privilege;
+mod limits;
+mod orphaning;
+mod rules;
+mod tenants;
