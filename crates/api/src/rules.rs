@@ -253,6 +253,32 @@ pub(crate) fn machine_counts(schema: &mut Schema) {
     );
 }
 
+/// Limits the text in `spec.node`, which every reconcile hashes once for each pool.
+pub(crate) fn common_node_size(schema: &mut Schema) {
+    let sizes = [
+        (
+            "files",
+            "size(x.path) + (has(x.content) ? size(x.content) : 0)",
+        ),
+        ("preKubeadmCommands", "size(x)"),
+        ("postKubeadmCommands", "size(x)"),
+        ("trustedCAs", "size(x)"),
+        ("sshAuthorizedKeys", "size(x)"),
+    ]
+    .map(|(list, size)| {
+        format!("(has(self.node.{list}) ? self.node.{list}.map(x, {size}).sum() : 0)")
+    });
+    rule(
+        schema,
+        &format!(
+            "!has(self.node) || ({}) * size(self.workers) <= 4194304",
+            sizes.join(" + ")
+        ),
+        "the files, commands, CAs and keys in spec.node, times the number of pools, must not exceed 4 MiB: \
+         move large files to a ConfigMap and use configMapKeyRef",
+    );
+}
+
 /// Rejects a positive `excess`, but lets a stored object keep or reduce the one it has. This takes two
 /// rules, because the API server cannot estimate the cost of iterating over an optional `oldSelf`.
 fn no_excess(schema: &mut Schema, excess: &str, message: &str) {

@@ -72,7 +72,7 @@ use schema::{is_default, without_default_replicas};
          profile: Production"))]
 #[serde(rename_all = "camelCase", remote = "Self")]
 #[schemars(!remote, rename = "GuestClusterSpec")]
-#[schemars(transform = crate::rules::machine_counts)]
+#[schemars(transform = crate::rules::machine_counts, transform = crate::rules::common_node_size)]
 #[x_kube(validation = Rule::new("has(self.tenant) ? has(oldSelf.tenant) && self.tenant == oldSelf.tenant : !has(oldSelf.tenant)")
     .message("tenant is immutable, because it is a label on every machine"))]
 pub struct GuestClusterSpec {
@@ -246,7 +246,7 @@ pub struct WorkerPool {
     #[x_kube(validation = Rule::new("self.all(d, self.exists_one(o, o.deviceName == d.deviceName))")
         .message("deviceName must be unique within a pool: use count to request several"))]
     pub devices: Vec<Device>,
-    /// Maximum number of the tenant's machines on one host, across all guests and roles. The lowest
+    /// Maximum number of the tenant's machines on one host, across the namespace's guests. The lowest
     /// value among the tenant's pools applies. The scheduler does not enforce it: violations are
     /// reported in `PlacementHealthy`, and the N+1 analysis respects the limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -17,7 +17,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::cidr::Cidr;
 
-pub use pool::{Pool, placement_requirements};
+pub use pool::{NodeSettings, Pool, placement_requirements};
 
 /// Settings of the operator that a plan depends on.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use drains::Drains;
-pub(crate) use fleet::guest_name;
 pub use fleet::{Fleet, FleetMachine, machines, unscheduled_machine};
+pub(crate) use fleet::{guest_name, machine_builder};
 
 /// Whether all machines still fit without a given host or zone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

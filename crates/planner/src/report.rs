@@ -23,6 +23,9 @@ use crate::machines::{MachineView, Phase, machines};
 use crate::observed::Observed;
 use crate::ordinals::Ordinals;
 
+/// Keeps status from growing without limit when pools are renamed.
+const MAX_PAST_POOLS: usize = 500;
+
 /// Returns the status of a cluster with a valid spec.
 pub fn status(
     desired: &Desired,
@@ -149,7 +152,7 @@ fn workers(facts: &Pools<'_>) -> Vec<PoolStatus> {
     let past = facts.ordinals.previous.workers.iter();
     let past = past.filter(|p| p.last_ordinal > 0).map(|p| &p.name);
     let mut names: Vec<&String> = Vec::new();
-    for name in desired.chain(existing).chain(past) {
+    for name in desired.chain(existing).chain(past.take(MAX_PAST_POOLS)) {
         if !names.contains(&name) {
             names.push(name);
         }
@@ -227,7 +230,8 @@ impl Pools<'_> {
             host: machine.host().map(str::to_owned),
             version: machine
                 .node
-                .map(|node| node.kubelet_version.clone())
+                // A guest's administrator can put anything here.
+                .map(|node| format!("{:.64}", node.kubelet_version))
                 .or_else(|| previous.and_then(|p| p.version.clone())),
             etcd_member: machine
                 .member

@@ -59,6 +59,8 @@ mod spelling;
 mod start_failures;
 #[path = "situations/storage.rs"]
 mod storage;
+#[path = "situations/tenancy.rs"]
+mod tenancy;
 #[path = "situations/upgrades.rs"]
 mod upgrades;
 

@@ -105,7 +105,7 @@ impl Node {
                 description,
             );
         }
-        for file in &pool.node.files {
+        for file in &pool.node.merged().files {
             let target = render::node_file(file, Vec::new());
             if let Some(source) = &file.secret_key_ref {
                 node.add_from_secret(&target, source, "a copy from the guest's Secret");

@@ -163,6 +163,7 @@ impl CapiMachines {
                 hosts: Vec::new(),
                 requests,
                 requirements,
+                pool_requirements: None,
                 apart: serve::requires_anti_affinity(&machine).then(|| guest.clone()),
                 tenant: machine.object.namespace().unwrap_or_default(),
                 guest,

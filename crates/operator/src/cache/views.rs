@@ -60,7 +60,7 @@ pub struct SlimServiceCidrSpec {
 /// Strips metadata to our own keys, the controller and the delete preconditions, to save memory.
 pub fn slim<K: Resource>(object: &mut K) {
     let ours = |key: &String, _: &mut String| {
-        key.starts_with(labels::GROUP) || key == labels::DELETE_MACHINE
+        key.split('/').next() == Some(labels::GROUP) || key == labels::DELETE_MACHINE
     };
     let meta = object.meta_mut();
     let is_managed = meta

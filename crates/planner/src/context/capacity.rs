@@ -11,8 +11,7 @@ use super::{Context, count};
 use crate::desired::Pool;
 use crate::machines::MachineView;
 use crate::n_plus_one::{
-    Feasibility, Fleet, FleetMachine, guest_name, shortfall_message, unscheduled_machine,
-    zone_label,
+    Feasibility, Fleet, FleetMachine, guest_name, machine_builder, shortfall_message, zone_label,
 };
 use crate::scheduling;
 
@@ -145,7 +144,6 @@ fn new_machines(context: &Context<'_>, pool: &Pool, extra: u32) -> Vec<FleetMach
     let last = context.ordinals().last(&pool.name);
     let cluster = &context.desired.identity.name;
     let names = (1..=extra).map(|number| names::machine(cluster, &pool.name, last + number));
-    names
-        .map(|name| unscheduled_machine(context.desired, pool, &name))
-        .collect()
+    let build = machine_builder(context.desired, pool);
+    names.map(|name| build(&name)).collect()
 }

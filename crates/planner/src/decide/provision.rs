@@ -18,6 +18,9 @@ use crate::machines::{MachineView, Phase};
 use crate::observed::Probe;
 use crate::{priority, render};
 
+/// Number of workers whose manifests one plan may hold. The next reconcile follows immediately.
+const WORKERS_PER_PLAN: usize = 32;
+
 pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     let pools = context
         .desired
@@ -40,13 +43,32 @@ pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
         .collect::<Vec<_>>();
     match init_machine(context, &machines) {
         Some((pool, name)) => create_machine(context, plan, pool, name),
-        None => machines
-            .into_iter()
-            .for_each(|(pool, name)| create_machine(context, plan, pool, name)),
+        None => {
+            for (pool, names) in &pools {
+                create_batch(context, plan, pool, &names.all);
+            }
+        }
     }
     let has_new = pools.iter().any(|(_, names)| names.has_new);
     plan.requeue_at(context.now + poll_interval(context, has_new), "machines");
     Flow::Next
+}
+
+/// Creates a pool's next machines. Each pool has its own share of the plan, so that a pool whose
+/// objects are rejected holds up no other.
+fn create_batch(context: &Context<'_>, plan: &mut PlanBuilder, pool: &Pool, names: &[String]) {
+    let mut remaining = match pool.role {
+        Role::ControlPlane => names.len(),
+        Role::Worker => WORKERS_PER_PLAN.div_ceil(context.desired.pools.len() - 1),
+    };
+    for name in names {
+        let planned = plan.inner.actions.len();
+        create_machine(context, plan, pool, name);
+        remaining -= usize::from(plan.inner.actions.len() > planned);
+        if remaining == 0 {
+            break;
+        }
+    }
 }
 
 /// Returns the machine that will run `kubeadm init`, while no VM exists. It is created alone so

@@ -1,9 +1,11 @@
 //! Machine pools and their scheduling requirements.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use guestcluster_api::GuestClusterSpec;
 use guestcluster_api::labels::Role;
+use guestcluster_api::limits::{MAX_KEY, MAX_LABEL_VALUE, MAX_PLACEMENT_TERMS};
 use guestcluster_api::names;
 use guestcluster_api::spec::{Device, Machine, NodeConfig, Placement, Taint, WorkerPool};
 use guestcluster_bootstrap::{Size, node_label, node_taint};
@@ -22,8 +24,8 @@ pub struct Pool {
     pub replicas: u32,
     /// Size and disks.
     pub machine: Machine,
-    /// `spec.node` merged with the pool's own settings.
-    pub node: NodeConfig,
+    /// Operating system and kubelet settings.
+    pub node: NodeSettings,
     /// Host devices passed through to each machine.
     pub devices: Vec<Device>,
     /// Node selector and tolerations.
@@ -42,6 +44,21 @@ pub struct Pool {
     pub max_unavailable: u32,
     /// Drain timeout. `None` waits for PodDisruptionBudgets indefinitely.
     pub drain_timeout: Option<SignedDuration>,
+}
+
+/// `spec.node` and a pool's own settings. They are merged on demand, because `spec.node` can be
+/// too large to copy for every pool.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct NodeSettings {
+    common: Arc<NodeConfig>,
+    own: NodeConfig,
+}
+
+impl NodeSettings {
+    /// Returns the settings that apply to the pool's machines.
+    pub fn merged(&self) -> NodeConfig {
+        self.common.merged(&self.own)
+    }
 }
 
 impl Pool {
@@ -88,6 +105,11 @@ impl Pool {
 /// Builds all pools, control plane first.
 pub(super) fn pools(spec: &GuestClusterSpec, errors: &mut Vec<String>) -> Vec<Pool> {
     let control_plane = &spec.control_plane;
+    let common = Arc::new(spec.node.clone());
+    let node = |own: &NodeConfig| NodeSettings {
+        common: Arc::clone(&common),
+        own: own.clone(),
+    };
     let mut pools = vec![Pool {
         name: names::CONTROL_PLANE_POOL.to_owned(),
         role: Role::ControlPlane,
@@ -100,7 +122,7 @@ pub(super) fn pools(spec: &GuestClusterSpec, errors: &mut Vec<String>) -> Vec<Po
             errors,
         ),
         machine: control_plane.machine.clone(),
-        node: spec.node.merged(&control_plane.node),
+        node: node(&control_plane.node),
         devices: Vec::new(),
         placement: control_plane.placement.clone(),
         node_labels: BTreeMap::new(),
@@ -126,7 +148,7 @@ pub(super) fn pools(spec: &GuestClusterSpec, errors: &mut Vec<String>) -> Vec<Po
                 errors,
             ),
             machine: worker.machine.clone(),
-            node: spec.node.merged(&worker.node),
+            node: node(&worker.node),
             devices: worker.devices.clone(),
             placement: worker.placement.clone(),
             node_labels: worker.labels.clone(),
@@ -235,19 +257,39 @@ fn requirements(
 }
 
 /// Converts a placement to scheduling requirements, without resources.
+///
+/// CAPK templates and stored specs have no size limits, so oversized input is cut. A string that is cut
+/// stays too long to match any host.
 pub fn placement_requirements(placement: &Placement) -> Requirements {
+    let limit = 2 * MAX_PLACEMENT_TERMS;
+    let selector = placement.node_selector.iter().take(limit);
     Requirements {
-        node_selector: placement.node_selector.clone(),
-        tolerations: placement.tolerations.iter().map(toleration).collect(),
+        node_selector: selector
+            .map(|(key, value)| (cut(key, MAX_KEY), cut(value, MAX_LABEL_VALUE)))
+            .collect(),
+        tolerations: placement
+            .tolerations
+            .iter()
+            .take(limit)
+            .map(toleration)
+            .collect(),
         ..Requirements::default()
     }
 }
 
+fn cut(text: &str, max_valid: usize) -> String {
+    text.chars().take(max_valid + 1).collect()
+}
+
 fn toleration(spec: &guestcluster_api::spec::Toleration) -> Toleration {
+    let field = |text: Option<&str>| {
+        text.filter(|text| !text.is_empty())
+            .map(|text| cut(text, MAX_KEY))
+    };
     Toleration {
-        key: spec.key.clone().filter(|key| !key.is_empty()),
+        key: field(spec.key.as_deref()),
         exists: spec.operator.as_deref() == Some("Exists"),
-        value: spec.value.clone().unwrap_or_default(),
-        effect: spec.effect.clone().filter(|effect| !effect.is_empty()),
+        value: field(spec.value.as_deref()).unwrap_or_default(),
+        effect: field(spec.effect.as_deref()),
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use guestcluster_api::limits::MAX_WORKERS;
 use guestcluster_api::reserved_args::{API_SERVER, CONTROLLER_MANAGER, ETCD, KUBELET, SCHEDULER};
 use guestcluster_api::spec::{
     ControlPlane, Endpoint, Kubelet, Machine, NodeConfig, Profile, Topology,
@@ -11,6 +12,9 @@ use guestcluster_api::{GuestClusterSpec, labels};
 use guestcluster_bootstrap::{is_domain, node_label, validate_arg};
 use guestcluster_capacity::Quantity;
 use guestcluster_pki::Certificate;
+
+/// Kubernetes' limit on Nodes. Admission allows fewer, but stored specs keep working up to here.
+const MAX_STORED_WORKERS: i64 = 5000;
 
 pub(super) fn check(spec: &GuestClusterSpec, errors: &mut Vec<String>) {
     let control_plane = &spec.control_plane;
@@ -182,6 +186,17 @@ fn check_topology(spec: &GuestClusterSpec, errors: &mut Vec<String>) {
             errors.push(message.to_owned());
         }
     };
+    let workers: i64 = spec
+        .workers
+        .iter()
+        .map(|pool| i64::from(pool.replicas))
+        .sum();
+    reject(
+        workers > MAX_STORED_WORKERS,
+        &format!(
+            "spec.workers: {workers} workers are too many: lower replicas to {MAX_WORKERS} in total"
+        ),
+    );
     let replicas = spec.control_plane.replicas;
     reject(
         ![1, 3, 5].contains(&replicas),

@@ -160,7 +160,10 @@ pub(super) fn to_placement(machine: &FleetMachine) -> Machine<'_> {
         name: &machine.name,
         hosts: machine.hosts.iter().map(String::as_str).collect(),
         requests: &machine.requests,
-        requirements: &machine.requirements,
+        requirements: machine
+            .pool_requirements
+            .as_deref()
+            .unwrap_or(&machine.requirements),
         apart: machine.apart.as_deref(),
         tenant: Some(&machine.tenant),
     }

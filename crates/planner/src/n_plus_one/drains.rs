@@ -10,6 +10,7 @@ use guestcluster_capacity::{Host, Usage};
 use guestcluster_placement::{Outcome, VolumeAffinity, WhatIf};
 
 use super::analyze::{explain, to_placement};
+use super::fleet::with_own_requirements;
 use super::{Feasibility, Fleet, FleetMachine};
 
 /// Running and requested drains. Machines are named `namespace/name`.
@@ -75,8 +76,14 @@ impl Drains {
     fn machines(&self, fleet: &Fleet) -> BTreeMap<String, FleetMachine> {
         let counts = |m: &&FleetMachine| !m.hosts.is_empty() || self.evicted.contains(&m.name);
         let with_disks = |mut machine: FleetMachine| {
-            machine.requirements.volumes =
-                self.volumes.get(&machine.name).cloned().unwrap_or_default();
+            if let Some(volumes) = self
+                .volumes
+                .get(&machine.name)
+                .filter(|all| !all.is_empty())
+            {
+                machine = with_own_requirements(machine);
+                machine.requirements.volumes.clone_from(volumes);
+            }
             (machine.name.clone(), machine)
         };
         fleet

@@ -1,12 +1,12 @@
 //! Input of the N+1 analysis: the machines of all guests that need a host.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use guestcluster_api::GuestClusterStatus;
 use guestcluster_api::labels::Role;
 use guestcluster_api::names;
 use guestcluster_api::spec::{CapacityPolicy, CapacityScope, Profile};
-use guestcluster_api::status::MachineStatus;
 use guestcluster_capacity::{Allocation, Requests};
 use guestcluster_placement::Requirements;
 
@@ -24,11 +24,13 @@ pub struct FleetMachine {
     pub hosts: Vec<String>,
     /// Resource requests of its launcher Pod.
     pub requests: Requests,
-    /// Scheduling requirements.
+    /// Scheduling requirements, unless `pool_requirements` is set.
     pub requirements: Requirements,
+    /// Scheduling requirements that a pool's machines share, to save memory.
+    pub pool_requirements: Option<Arc<Requirements>>,
     /// Anti-affinity group. No two of its machines share a host.
     pub apart: Option<String>,
-    /// Tenant.
+    /// Its key in [`Fleet::caps`].
     pub tenant: String,
 }
 
@@ -44,16 +46,17 @@ pub struct Fleet {
 }
 
 impl Fleet {
-    /// Adds a guest's machines. The lowest `maxPerHost` of a tenant applies.
+    /// Adds a guest's machines. The lowest `maxPerHost` of its tenant and namespace applies.
     pub fn add(&mut self, desired: &Desired, status: &GuestClusterStatus, holdings: &[Allocation]) {
-        self.machines.extend(machines(desired, status, holdings));
+        self.machines
+            .extend(recorded_machines(desired, status, holdings));
         let checks_zones = desired.capacity_policy != CapacityPolicy::Ignore
             && desired.capacity_scope == CapacityScope::Zone;
         self.zones_asked_by
             .extend(checks_zones.then(|| guest_name(desired)));
         let caps = desired.pools.iter().filter_map(|pool| pool.max_per_host);
         if let Some(cap) = caps.min() {
-            let lowest = self.caps.entry(desired.tenant.clone()).or_insert(cap);
+            let lowest = self.caps.entry(tenant(desired)).or_insert(cap);
             *lowest = cap.min(*lowest);
         }
     }
@@ -65,33 +68,63 @@ pub fn machines(
     status: &GuestClusterStatus,
     holdings: &[Allocation],
 ) -> Vec<FleetMachine> {
-    let control_plane = status.control_plane.machines.iter();
-    let control_plane = control_plane.map(|machine| (names::CONTROL_PLANE_POOL, machine));
-    let workers = status.workers.iter();
-    let workers = workers.flat_map(|pool| pool.machines.iter().map(|m| (&*pool.name, m)));
-    let machine = |(pool, machine): (&str, &MachineStatus)| {
-        let excluded = [Phase::Leaving, Phase::Stopped].map(Phase::as_str);
-        let pool = desired.pool(pool)?;
-        (!excluded.contains(&&*machine.phase))
-            .then(|| existing_machine(desired, pool, &machine.name, holdings))
-    };
-    control_plane.chain(workers).filter_map(machine).collect()
+    let machines = recorded_machines(desired, status, holdings);
+    machines.into_iter().map(with_own_requirements).collect()
 }
 
-fn existing_machine(
+fn recorded_machines(
     desired: &Desired,
-    pool: &Pool,
-    name: &str,
+    status: &GuestClusterStatus,
     holdings: &[Allocation],
-) -> FleetMachine {
-    let own = || holdings.iter().filter(|holding| holding.machine == name);
-    let base = unscheduled_machine(desired, pool, name);
-    FleetMachine {
-        hosts: own().map(|holding| holding.host.clone()).collect(),
-        requests: own()
-            .next()
-            .map_or(base.requests, |holding| holding.requests.clone()),
-        ..base
+) -> Vec<FleetMachine> {
+    let control_plane = (names::CONTROL_PLANE_POOL, &status.control_plane.machines);
+    let workers = status
+        .workers
+        .iter()
+        .map(|pool| (&*pool.name, &pool.machines));
+    let excluded = [Phase::Leaving, Phase::Stopped].map(Phase::as_str);
+    let mut all = Vec::new();
+    for (pool, recorded) in std::iter::once(control_plane).chain(workers) {
+        let Some(pool) = desired.pool(pool) else {
+            continue;
+        };
+        let build = machine_builder(desired, pool);
+        for entry in recorded
+            .iter()
+            .filter(|entry| !excluded.contains(&&*entry.phase))
+        {
+            let own = || {
+                holdings
+                    .iter()
+                    .filter(|holding| holding.machine == entry.name)
+            };
+            let base = build(&entry.name);
+            all.push(FleetMachine {
+                hosts: own().map(|holding| holding.host.clone()).collect(),
+                requests: own()
+                    .next()
+                    .map_or(base.requests, |holding| holding.requests.clone()),
+                ..base
+            });
+        }
+    }
+    all
+}
+
+pub(super) fn with_own_requirements(mut machine: FleetMachine) -> FleetMachine {
+    if let Some(shared) = machine.pool_requirements.take() {
+        machine.requirements = Arc::unwrap_or_clone(shared);
+    }
+    machine
+}
+
+/// Anyone can claim any `spec.tenant`, so it counts only within the namespace.
+fn tenant(desired: &Desired) -> String {
+    let (tenant, namespace) = (&desired.tenant, &desired.identity.namespace);
+    if tenant == namespace {
+        tenant.clone()
+    } else {
+        format!("{tenant} in namespace {namespace}")
     }
 }
 
@@ -102,17 +135,24 @@ pub(crate) fn guest_name(desired: &Desired) -> String {
 
 /// Builds a machine of `pool` that has no host yet.
 pub fn unscheduled_machine(desired: &Desired, pool: &Pool, name: &str) -> FleetMachine {
+    with_own_requirements(machine_builder(desired, pool)(name))
+}
+
+/// Returns a function that builds unscheduled machines with shared requirements.
+pub(crate) fn machine_builder(desired: &Desired, pool: &Pool) -> impl Fn(&str) -> FleetMachine {
+    let requirements = Arc::new(pool.requirements.clone());
     let identity = &desired.identity;
     let guest = guest_name(desired);
     let has_anti_affinity =
         pool.role == Role::ControlPlane && desired.profile == Profile::Production;
-    FleetMachine {
+    move |name| FleetMachine {
         name: format!("{}/{name}", identity.namespace),
         hosts: Vec::new(),
         requests: pool.requests(),
-        requirements: pool.requirements.clone(),
+        requirements: Requirements::default(),
+        pool_requirements: Some(Arc::clone(&requirements)),
         apart: has_anti_affinity.then(|| guest.clone()),
-        tenant: desired.tenant.clone(),
-        guest,
+        tenant: tenant(desired),
+        guest: guest.clone(),
     }
 }

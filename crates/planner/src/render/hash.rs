@@ -69,8 +69,9 @@ fn template(desired: &Desired, pool: &Pool) -> Value {
     if pool.has_devices() {
         template["devices"] = json!(pool.devices);
     }
-    if pool.node != NodeConfig::default() {
-        template["node"] = json!(pool.node);
+    let node = pool.node.merged();
+    if node != NodeConfig::default() {
+        template["node"] = json!(node);
     }
     if pool.role == Role::ControlPlane {
         let control_plane = &desired.control_plane;

@@ -11,7 +11,7 @@ use crate::desired::{Desired, Pool};
 /// Returns the options that follow from the spec. The caller adds files from Secrets and
 /// ConfigMaps, and the encryption key.
 pub fn bootstrap_options(desired: &Desired, pool: &Pool, endpoint_host: Option<&str>) -> Options {
-    let node = pool.node.clone();
+    let node = pool.node.merged();
     let inline = |file: &spec::NodeFile| Some(node_file(file, file.content.clone()?.into_bytes()));
     let mirrors = node.registry_mirrors.into_iter();
     let proxy = node

@@ -72,6 +72,15 @@ Duplicate | node: {files: [{path: /a, content: a}, {path: /a, content: b}]}",
     ) {
         assert_response(admin.edit("stored-0", &edit).await, expected, &edit);
     }
+    let pools: Vec<_> = (0..9)
+        .map(|n| json!({ "name": format!("p{n}"), "replicas": 0 }))
+        .collect();
+    let large = json!({ "node": { "files": [{ "path": "/a", "content": "a".repeat(500_000) }] }, "workers": pools });
+    assert_response(
+        admin.edit("stored-0", &large).await,
+        "use configMapKeyRef",
+        &large,
+    );
     for (index, (expected, spec)) in specs.iter().enumerate() {
         assert_response(
             admin.dry_run(GUESTS, &guest("new", spec)).await,

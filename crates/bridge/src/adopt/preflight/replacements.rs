@@ -98,8 +98,9 @@ fn file_secrets(input: &Input<'_>, verdict: &mut Verdict) {
         .desired
         .iter()
         .flat_map(|desired| &desired.pools);
-    let files = pools.flat_map(|pool| &pool.node.files);
+    let files: Vec<_> = pools.flat_map(|pool| pool.node.merged().files).collect();
     let names: BTreeSet<_> = files
+        .iter()
         .filter_map(|file| Some(&file.secret_key_ref.as_ref()?.name))
         .collect();
     for name in names {

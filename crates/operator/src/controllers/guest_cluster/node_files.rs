@@ -57,7 +57,13 @@ impl Context {
         endpoint_host: Option<&str>,
     ) -> Result<Checked<Options>, Error> {
         let mut options = render::bootstrap_options(desired, pool, endpoint_host);
-        for file in pool.node.files.iter().filter(|file| file.content.is_none()) {
+        for file in pool
+            .node
+            .merged()
+            .files
+            .iter()
+            .filter(|file| file.content.is_none())
+        {
             match self.read_file(&desired.identity.namespace, file).await? {
                 Ok(content) => options.files.push(render::node_file(file, content)),
                 Err(reason) => return Ok(Err(format!("file {}: {reason}", file.path))),

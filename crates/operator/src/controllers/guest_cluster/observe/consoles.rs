@@ -128,13 +128,13 @@ impl Console {
 
 /// A machine joins before its `postKubeadmCommands` end, and may join before its console is read.
 fn may_still_warn(desired: &Desired, vmi: &Vmi, now: Timestamp) -> bool {
+    let age = vmi.placed.map(|placed| now.duration_since(placed));
+    let is_new = vmi.phase == "Running" && age.is_some_and(|age| age < WARNING_PERIOD);
     let pool = vmi.meta.pool.as_ref().and_then(|pool| desired.pool(pool));
-    pool.is_some_and(|pool| {
-        !(pool.node.post_kubeadm_commands.is_empty() && pool.node.registry_mirrors.is_empty())
-    }) && vmi.phase == "Running"
-        && vmi
-            .placed
-            .is_some_and(|placed| now.duration_since(placed) < WARNING_PERIOD)
+    let node = pool.filter(|_| is_new).map(|pool| pool.node.merged());
+    node.is_some_and(|node| {
+        !(node.post_kubeadm_commands.is_empty() && node.registry_mirrors.is_empty())
+    })
 }
 
 fn is_booting(observed: &Observed, machine: &str, vmi: &Vmi) -> bool {
@@ -144,7 +144,9 @@ fn is_booting(observed: &Observed, machine: &str, vmi: &Vmi) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use guestcluster_planner::desired::Settings;
     use guestcluster_planner::observed::Secret;
+    use serde_json::json;
 
     use super::*;
 
@@ -163,6 +165,27 @@ mod tests {
             start + INITIAL_DELAY,
         );
         assert_eq!((due.len(), due[0].1.read), (MAX_READS_PER_RECONCILE, None));
+    }
+
+    #[test]
+    fn post_commands_are_watched_after_the_join() {
+        let watches = |commands: &[&str], age| {
+            let node = json!({ "postKubeadmCommands": commands });
+            let spec =
+                json!({ "version": "v1.36.3", "image": { "pvc": { "name": "a" } }, "node": node });
+            let cluster = serde_json::from_value(json!({ "metadata": {}, "spec": spec })).unwrap();
+            let (desired, _) = Desired::parse_partial(&cluster, &Settings::default());
+            let mut vmi = Vmi {
+                phase: "Running".to_owned(),
+                placed: Some(Timestamp::UNIX_EPOCH),
+                ..Vmi::default()
+            };
+            vmi.meta.pool = Some(names::CONTROL_PLANE_POOL.to_owned());
+            may_still_warn(&desired, &vmi, Timestamp::UNIX_EPOCH + age)
+        };
+        assert!(watches(&["false"], WARNING_PERIOD / 2));
+        assert!(!watches(&["false"], WARNING_PERIOD));
+        assert!(!watches(&[], WARNING_PERIOD / 2));
     }
 
     #[test]
