@@ -10,6 +10,7 @@
 //!   [`IDLE_TIMEOUT`], and at most [`MAX_CLIENTS`] are kept.
 
 use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -133,9 +134,15 @@ impl ClientCache {
     /// Fetches the server's certificate in a separate TLS handshake.
     pub async fn certificate(&self, target: &ClientKey) -> Result<Certificate, Error> {
         let identity = self.identity(target).await?;
-        let presented = handshake(target, identity.root);
+        let presented = handshake(target, identity.root, |_| true);
         let presented = tokio::time::timeout(CONNECT_TIMEOUT, presented).await;
         presented.map_err(|_elapsed| connection_error(target, &"TLS handshake timed out"))?
+    }
+
+    /// Checks that a tenant's endpoint leads to its guest. The tenant chooses the address and reads the
+    /// error, so the cause is only logged.
+    pub async fn check_endpoint(&self, target: &ClientKey) -> Result<(), Error> {
+        check_endpoint(target, self.identity(target).await?.root).await
     }
 
     /// Drops the clients and credentials of a deleted cluster.
@@ -251,7 +258,35 @@ fn limited_client(mut config: Config, read_timeout: Duration) -> kube::Result<Cl
     Ok(builder.with_layer(&MapResponseLayer::new(limited)).build())
 }
 
-async fn handshake(target: &ClientKey, root: Vec<u8>) -> Result<Certificate, Error> {
+async fn check_endpoint(target: &ClientKey, root: Vec<u8>) -> Result<(), Error> {
+    let cause =
+        match tokio::time::timeout(CONNECT_TIMEOUT, handshake(target, root, is_remote)).await {
+            Ok(Ok(_)) => return Ok(()),
+            Ok(Err(error)) => error.to_string(),
+            Err(elapsed) => elapsed.to_string(),
+        };
+    tracing::debug!(cluster = %target.cluster, cause, "endpoint probe failed");
+    Err(connection_error(
+        target,
+        &"no TLS handshake with the guest's API server",
+    ))
+}
+
+/// Excludes the operator's own Pod and link-local services.
+fn is_remote(address: &SocketAddr) -> bool {
+    let ip = address.ip().to_canonical();
+    let is_link_local = match ip {
+        IpAddr::V4(ip) => ip.is_link_local(),
+        IpAddr::V6(ip) => ip.is_unicast_link_local(),
+    };
+    !(is_link_local || ip.is_loopback() || ip.is_unspecified())
+}
+
+async fn handshake(
+    target: &ClientKey,
+    root: Vec<u8>,
+    may_dial: fn(&SocketAddr) -> bool,
+) -> Result<Certificate, Error> {
     let connection_error = |error: &dyn std::fmt::Display| connection_error(target, error);
     let mut roots = rustls::RootCertStore::empty();
     roots
@@ -267,7 +302,12 @@ async fn handshake(target: &ClientKey, root: Vec<u8>) -> Result<Certificate, Err
     let (host, port) = (url.host().unwrap_or_default(), url.port_u16());
     let name = ServerName::try_from(target.server_name.as_deref().unwrap_or(host).to_owned())
         .map_err(|error| connection_error(&error))?;
-    let stream = tokio::net::TcpStream::connect((host, port.unwrap_or(443)))
+    let addresses: Vec<_> = tokio::net::lookup_host((host, port.unwrap_or(443)))
+        .await
+        .map_err(|error| connection_error(&error))?
+        .filter(may_dial)
+        .collect();
+    let stream = tokio::net::TcpStream::connect(&*addresses)
         .await
         .map_err(|error| connection_error(&error))?;
     let connector = tokio_rustls::TlsConnector::from(std::sync::Arc::new(config));
@@ -295,6 +335,40 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
+
+    #[test]
+    fn local_addresses_are_not_remote() {
+        for address in [
+            "0.0.0.0:1",
+            "169.254.0.7:1",
+            "[fe80::1]:1",
+            "[::ffff:127.0.0.1]:1",
+        ] {
+            assert!(!is_remote(&address.parse().unwrap()), "{address}");
+        }
+        assert!(is_remote(&"10.1.2.3:1".parse().unwrap()));
+    }
+
+    #[tokio::test]
+    async fn endpoint_probe_does_not_dial_loopback() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        listener.set_nonblocking(true).unwrap();
+        let target = ClientKey {
+            cluster: NamespacedName::new("tenant-a", "prod"),
+            authority: CaKind::Kubernetes,
+            secret_version: String::new(),
+            url: format!("https://{}", listener.local_addr().unwrap()),
+            server_name: None,
+        };
+        let pem = include_bytes!("../../../pki/tests/fixtures/authority-p256.crt");
+        let root = CertificateDer::from_pem_slice(pem).unwrap().to_vec();
+        let error = check_endpoint(&target, root).await.unwrap_err();
+        assert!(
+            error.to_string().ends_with("the guest's API server"),
+            "{error}"
+        );
+        assert!(listener.accept().is_err());
+    }
 
     #[tokio::test]
     async fn rejects_oversized_response() {

@@ -135,8 +135,8 @@ impl Context {
         let Some(target) = external_client_key(scope, observed).filter(|_| initialised) else {
             return Probe::NotAsked;
         };
-        match self.doors.certificate(&target).await {
-            Ok(_) => Probe::Known(()),
+        match self.doors.check_endpoint(&target).await {
+            Ok(()) => Probe::Known(()),
             Err(error) => Probe::Unreachable(error.explain()),
         }
     }
