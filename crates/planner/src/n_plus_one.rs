@@ -121,6 +121,13 @@ pub fn shortfall_message(
     format!("If {lost} fails, no host fits {names}{more}: {reason}{remedy}")
 }
 
+/// Returns whether two `namespace/name`s share the namespace. A tenant sees no names from another.
+pub fn same_namespace(one: &str, other: &str) -> bool {
+    let [one, other] =
+        [one, other].map(|name| name.split_once('/').map(|(namespace, _)| namespace));
+    one == other
+}
+
 /// Formats a zone for messages.
 pub(crate) fn zone_label(name: &str) -> String {
     format!("zone {name}")

@@ -2,7 +2,7 @@
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_planner::disruption::may_evict_without_host;
-use guestcluster_planner::n_plus_one::Feasibility;
+use guestcluster_planner::n_plus_one::{Feasibility, same_namespace};
 
 use super::observed::{Machine, Observed};
 use super::quorum;
@@ -30,7 +30,15 @@ pub(super) fn check(observed: &Observed, machine: &Machine) -> HostCapacity {
     match analysis {
         _ if may_evict_without_host(*policy, is_redundant) => HostCapacity::Sufficient,
         Feasibility::Short { homeless, why, .. } if homeless.contains(&name) => {
-            HostCapacity::Insufficient(why.clone())
+            // The explanation is about the first machine, which may be another tenant's.
+            let is_own = homeless
+                .first()
+                .is_some_and(|first| same_namespace(first, &name));
+            HostCapacity::Insufficient(if is_own {
+                why.clone()
+            } else {
+                "the other hosts lack capacity".to_owned()
+            })
         }
         Feasibility::Fits | Feasibility::Short { .. } => HostCapacity::Sufficient,
         Feasibility::NotAsked => HostCapacity::Pending,

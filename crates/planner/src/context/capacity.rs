@@ -11,7 +11,8 @@ use super::{Context, count};
 use crate::desired::Pool;
 use crate::machines::MachineView;
 use crate::n_plus_one::{
-    Feasibility, Fleet, FleetMachine, guest_name, machine_builder, shortfall_message, zone_label,
+    Feasibility, Fleet, FleetMachine, Loss, guest_name, machine_builder, shortfall_message,
+    zone_label,
 };
 use crate::scheduling;
 
@@ -73,21 +74,27 @@ pub(crate) fn refusal(
     }
     let before = before.analyze(&infra.hosts, &infra.usage);
     let reason = Reason::HostLossNotSurvived;
-    let host = regression(reason, str::to_owned, &before.hosts, &after.hosts);
+    let own = after.guests.get(&guest_name(context.desired));
+    let losses = own.map(|own| &own.losses);
+    let host = regression(reason, str::to_owned, (&before.hosts, &after.hosts), losses);
     let zone = || {
         let reason = Reason::ZoneLossNotSurvived;
-        regression(reason, zone_label, &before.zones, &after.zones)
+        let losses = own.and_then(|own| Some(&own.zones.as_ref()?.losses));
+        regression(reason, zone_label, (&before.zones, &after.zones), losses)
     };
     host.or_else(|| checks_zones.then(zone).flatten())
 }
 
 /// Returns the first failure that leaves more machines unplaced than before, or becomes
-/// inconclusive.
+/// inconclusive. Only the guest's `own` machines are named.
 fn regression(
     reason: Reason,
     label: fn(&str) -> String,
-    before: &BTreeMap<String, Feasibility>,
-    after: &BTreeMap<String, Feasibility>,
+    (before, after): (
+        &BTreeMap<String, Feasibility>,
+        &BTreeMap<String, Feasibility>,
+    ),
+    own: Option<&BTreeMap<String, Loss>>,
 ) -> Option<(Reason, String)> {
     let unplaced_before = |lost: &str| match before.get(lost) {
         Some(Feasibility::Short { homeless, .. }) => homeless.len(),
@@ -97,11 +104,21 @@ fn regression(
     for (lost, result) in after {
         match result {
             Feasibility::Short {
-                homeless: unplaced,
-                why,
-                cure,
+                homeless: unplaced, ..
             } if unplaced.len() > unplaced_before(lost) => {
-                let message = shortfall_message(&label(lost), unplaced, why, cure.as_deref());
+                let message = match own.and_then(|own| own.get(lost)) {
+                    Some(loss) => shortfall_message(
+                        &label(lost),
+                        &loss.homeless,
+                        &loss.why,
+                        loss.cure.as_deref(),
+                    ),
+                    None => format!(
+                        "If {} fails, no host fits {} of the other guests' machines",
+                        label(lost),
+                        unplaced.len()
+                    ),
+                };
                 return Some((reason, message));
             }
             Feasibility::NotKnown if before.get(lost) == Some(&Feasibility::Fits) => {

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use guestcluster_api::labels;
 use guestcluster_capacity::{Host, Usage};
-use guestcluster_placement::{Machine, Outcome, Shortfall, WhatIf};
+use guestcluster_placement::{Machine, Outcome, Recommendation, Refusal, Shortfall, WhatIf};
 
 use super::{
     Analysis, Feasibility, Fleet, FleetMachine, GuestAnalysis, Loss, TenantCapViolation, Zones,
+    same_namespace,
 };
 
 /// Number of failures for which a remedy is computed. That costs more than the check itself.
@@ -140,16 +141,15 @@ impl Evaluator<'_> {
         };
         let remedy = (self.remedies_left > 0).then(|| self.what_if.recommend(&shortfall));
         self.remedies_left = self.remedies_left.saturating_sub(1);
-        let is_useful = |remedy: &guestcluster_placement::Recommendation<'_>| {
-            !remedy.hosts.is_empty() || !remedy.capped.is_empty()
-        };
-        let remedy = remedy.filter(is_useful).map(|remedy| remedy.to_string());
+        let is_useful =
+            |remedy: &Recommendation<'_>| !remedy.hosts.is_empty() || !remedy.capped.is_empty();
+        let remedy = remedy.filter(is_useful);
         let losses = losses(self.what_if, &shortfall, remedy.as_ref(), &self.guest_of);
         let first = shortfall.homeless.first().copied().unwrap_or_default();
         let feasibility = Feasibility::Short {
             why: explain(self.what_if, &shortfall, first),
             homeless: shortfall.homeless.iter().map(|m| (*m).to_owned()).collect(),
-            cure: remedy,
+            cure: remedy.map(describe),
         };
         (feasibility, losses)
     }
@@ -173,7 +173,7 @@ pub(super) fn to_placement(machine: &FleetMachine) -> Machine<'_> {
 fn losses(
     what_if: &WhatIf<'_>,
     shortfall: &Shortfall<'_>,
-    remedy: Option<&String>,
+    remedy: Option<&Recommendation<'_>>,
     guest_of: &BTreeMap<&str, &str>,
 ) -> BTreeMap<String, Loss> {
     let mut losses = BTreeMap::<String, Loss>::new();
@@ -182,16 +182,41 @@ fn losses(
         let loss = losses.entry(guest.to_owned()).or_insert_with(|| Loss {
             homeless: Vec::new(),
             why: explain(what_if, shortfall, machine),
-            cure: remedy.cloned(),
+            cure: remedy.and_then(|remedy| own_remedy(remedy, machine)),
         });
         loss.homeless.push((*machine).to_owned());
     }
     losses
 }
 
+/// Returns the part of a remedy that concerns the namespace of `machine`.
+fn own_remedy(remedy: &Recommendation<'_>, machine: &str) -> Option<String> {
+    let mut own = remedy.clone();
+    own.capped.retain(|other| same_namespace(other, machine));
+    own.hosts.retain_mut(|host| {
+        host.takes.retain(|other| same_namespace(other, machine));
+        !host.takes.is_empty()
+    });
+    (!own.hosts.is_empty() || !own.capped.is_empty()).then(|| describe(own))
+}
+
+/// Formats a remedy, which may list a host for every machine, at the length of a condition message.
+pub(super) fn describe(mut remedy: Recommendation<'_>) -> String {
+    // More hosts would not fit into the text.
+    remedy.hosts.truncate(64);
+    format!("{:.2000}", remedy.to_string())
+}
+
 /// Explains why the remaining hosts reject a machine.
 pub(super) fn explain(what_if: &WhatIf<'_>, shortfall: &Shortfall<'_>, machine: &str) -> String {
-    let refusals = what_if.explain(shortfall, machine);
+    let mut refusals = what_if.explain(shortfall, machine);
+    for (_, refusal) in &mut refusals {
+        if let Refusal::KeptFor(other) = refusal
+            && !same_namespace(other, machine)
+        {
+            "a machine in another namespace".clone_into(other);
+        }
+    }
     if refusals.is_empty() {
         return "there is no other host".to_owned();
     }

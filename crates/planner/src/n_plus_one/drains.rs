@@ -9,7 +9,7 @@ use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_capacity::{Host, Usage};
 use guestcluster_placement::{Outcome, VolumeAffinity, WhatIf};
 
-use super::analyze::{explain, to_placement};
+use super::analyze::{describe, explain, to_placement};
 use super::fleet::with_own_requirements;
 use super::{Feasibility, Fleet, FleetMachine};
 
@@ -179,7 +179,7 @@ impl Simulation<'_> {
             let is_portable = all().all(|machine| machine.requirements.volumes.is_empty());
             Feasibility::Short {
                 why: explain(what_if, best, first),
-                cure: is_portable.then(|| what_if.recommend(best).to_string()),
+                cure: is_portable.then(|| describe(what_if.recommend(best))),
                 homeless: unplaced,
             }
         })

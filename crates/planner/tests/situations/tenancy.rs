@@ -7,7 +7,7 @@ use std::sync::Arc;
 use guestcluster_api::GuestCluster;
 use guestcluster_planner::Desired;
 use guestcluster_planner::desired::Settings;
-use guestcluster_planner::n_plus_one::Fleet;
+use guestcluster_planner::n_plus_one::{Fleet, FleetView, unscheduled_machine};
 use guestcluster_testkit::{ReconcileFault, cluster, guest_infra};
 use serde_json::json;
 
@@ -105,4 +105,32 @@ fn status_cuts_the_kubelet_version() {
         status.control_plane.machines[0].version,
         Some("v".repeat(64))
     );
+}
+
+#[test]
+fn capacity_messages_name_no_other_tenant() {
+    for cpu in [2, 17, 30] {
+        let mut world = settled(cluster("prod").build());
+        let mut other = guest(
+            &json!({ "workers": [{ "name": "a", "replicas": 4, "machine": { "cpu": 20 } }] }),
+        );
+        other.metadata.namespace = Some("secret".to_owned());
+        let other = desired(&other);
+        let machines =
+            (1..=6).map(|n| unscheduled_machine(&other, &other.pools[1], &format!("secret-{n}")));
+        let fleet = Arc::new(Fleet {
+            machines: machines.collect(),
+            ..Fleet::default()
+        });
+        let growth = json!({ "capacityPolicy": "Enforce", "workers": [{ "name": "a", "replicas": 40, "machine": { "cpu": cpu } }] });
+        world.edit(|cluster| super::spec::merge(cluster, &growth));
+        let mut observed = world.observe();
+        observed.fleet = Some(FleetView {
+            outlook: None,
+            fleet,
+        });
+        let message = condition(&world.dry_run_with(&observed).1, "CapacityAvailable");
+        assert_has(&message, "no host fits");
+        assert!(!message.contains("secret"), "{message}");
+    }
 }
