@@ -165,9 +165,9 @@ fn eviction_waits_for_quorum_with_cancel_hint(#[case] age: i64, #[case] reason: 
     let EvictionStatus::Waits(detail) = &progress else {
         panic!("{progress:?}");
     };
-    assert!(detail.starts_with("waiting for its drain"), "{detail}");
+    assert!(detail.starts_with("waiting for etcd member"), "{detail}");
     assert_eq!(
-        eviction_status(&status, "prod-cp-1"),
+        eviction_status(&status, "prod-cp-3"),
         EvictionStatus::Nothing
     );
 }
