@@ -60,11 +60,10 @@ pub fn converged_files(size: Size) -> Vec<PlainFile> {
 /// Returns the first-boot files that hold no secrets.
 pub(crate) fn machine(config: &MachineConfig, options: &Options) -> Vec<File> {
     let mut files = restart();
-    files.push(File::public(
-        BOOTSTRAP,
-        &include_str!("scripts/bootstrap.sh")
-            .replace("SPEC_VERSION", &config.cluster.version.to_string()),
-    ));
+    let mut bootstrap = include_str!("scripts/bootstrap.sh")
+        .replace("SPEC_VERSION", &config.cluster.version.to_string());
+    files.extend(crate::restore::add_step(&mut bootstrap, config, options));
+    files.push(File::public(BOOTSTRAP, &bootstrap));
     files.push(unit(
         "guestcluster-restart.service",
         include_str!("units/restart.service"),

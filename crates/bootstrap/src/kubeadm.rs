@@ -138,6 +138,9 @@ fn init(config: &MachineConfig, options: &Options, token: &BootstrapToken) -> Va
     if config.converged.is_some() {
         skip_mark_control_plane(&mut document, "mark-control-plane");
     }
+    if options.snapshot_server.is_some() {
+        crate::restore::keep_restored_data(&mut document);
+    }
     document
 }
 

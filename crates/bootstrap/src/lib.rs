@@ -26,6 +26,7 @@ mod kubeadm;
 mod options;
 mod patches;
 mod reservation;
+mod restore;
 mod validation;
 mod version;
 
@@ -44,6 +45,7 @@ pub use kubeadm::{
 pub use options::{MAX_OPTIONS_BYTES, NodeFile, Options, PROXY_ENV, SSH_USER};
 pub use patches::{DIRECTORY as PATCHES, KubeletOptions};
 pub use reservation::{Amount, Reservation, Size};
+pub use restore::SNAPSHOT_SERVER_NAME;
 pub use validation::{argument, is_domain, is_kubelet_label, node_label, node_taint, validate_arg};
 pub use version::Version;
 

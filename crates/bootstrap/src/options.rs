@@ -48,6 +48,8 @@ pub struct Options {
     pub cluster_ip_probe: Option<SocketAddrV4>,
     /// Fail unless the image's kubeadm has the cluster's minor version.
     pub require_matching_kubeadm: bool,
+    /// Where the first machine downloads an etcd snapshot to start from.
+    pub snapshot_server: Option<SocketAddrV4>,
 }
 
 /// A file with arbitrary bytes, owned by root.

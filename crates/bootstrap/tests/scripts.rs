@@ -9,6 +9,8 @@ mod guest;
 mod fake_machine;
 #[path = "scripts/options.rs"]
 mod options;
+#[path = "scripts/restore.rs"]
+mod restore;
 
 use std::fs;
 

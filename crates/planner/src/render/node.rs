@@ -42,6 +42,7 @@ pub fn bootstrap_options(desired: &Desired, pool: &Pool, endpoint_host: Option<&
             Role::Worker => ApiServerOptions::default(),
         },
         cluster_ip_probe: None,
+        snapshot_server: None,
         require_matching_kubeadm: false,
     }
 }
