@@ -24,6 +24,10 @@ infra:
   podCIDRs: []
   serviceCIDRs: []
 
+backup:
+  # Repository of the etcd images that rehearse backups, if not registry.k8s.io/etcd.
+  etcdRepository: ""
+
 capkProvider:
   # Act as the Cluster API infrastructure provider for KubeVirt. CAPK's CRDs must be installed, and
   # its controller manager must not run.

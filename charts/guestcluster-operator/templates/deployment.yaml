@@ -55,6 +55,9 @@ spec:
             {{- if .Values.capkProvider.enabled }}
             - --capk-provider
             {{- end }}
+            {{- with (.Values.backup).etcdRepository }}
+            - --etcd-repository={{ . }}
+            {{- end }}
             {{- range .Values.infra.podCIDRs }}
             - --infra-pod-cidr={{ . }}
             {{- end }}

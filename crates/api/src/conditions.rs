@@ -37,13 +37,15 @@ pub enum ConditionType {
     Paused,
     /// The cluster is being deleted.
     Deleting,
+    /// Backups and their rehearsals succeed on time. Does not affect Ready.
+    BackupHealthy,
     /// No managed object was deleted or altered by others. Does not affect Ready.
     InSync,
 }
 
 impl ConditionType {
     /// All types, in status order.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 19] = [
         Self::Ready,
         Self::Reconciling,
         Self::Stalled,
@@ -62,6 +64,7 @@ impl ConditionType {
         Self::Remediating,
         Self::Paused,
         Self::Deleting,
+        Self::BackupHealthy,
     ];
 
     /// Returns the value of the condition's `type`.
@@ -85,6 +88,7 @@ impl ConditionType {
             Self::Remediating => "Remediating",
             Self::Paused => "Paused",
             Self::Deleting => "Deleting",
+            Self::BackupHealthy => "BackupHealthy",
         }
     }
 
@@ -113,6 +117,9 @@ impl ConditionType {
             Self::UpToDate => "Every machine matches the current spec.",
             Self::Remediating => "A failed machine is being replaced, or is waiting to be.",
             Self::Paused => "Reconciliation is paused by spec.paused.",
+            Self::BackupHealthy => {
+                "Backups and their rehearsals succeed on time. Does not affect Ready."
+            }
             Self::Deleting => "The cluster is being deleted.",
         }
     }
@@ -277,6 +284,20 @@ reasons! {
     ImageVersionMismatch,
     /// User-data cannot be rendered: a file's Secret or ConfigMap is missing or unlabelled, or the files are too large.
     UserDataInvalid,
+    /// `spec.backup` is not set.
+    BackupNotConfigured,
+    /// The last backup and the last rehearsal succeeded. The message has their times.
+    BackupVerified,
+    /// The last backup failed.
+    BackupFailed,
+    /// A scheduled backup or rehearsal is more than an hour late.
+    BackupOverdue,
+    /// A backup could not be restored into a scratch etcd.
+    RehearsalFailed,
+    /// A schedule in `spec.backup` is not a valid cron expression.
+    InvalidSchedule,
+    /// A Kubernetes upgrade is waiting for its backup.
+    AwaitingBackup,
     /// A managed object differs from the spec. The message names the object and the fix.
     Drifted,
     /// The infrastructure cluster or the guest keeps rejecting a write. The message quotes the error.

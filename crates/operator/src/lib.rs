@@ -13,6 +13,7 @@ mod mutex;
 pub mod n_plus_one;
 pub mod secrets;
 pub mod startup;
+pub mod subcommands;
 mod warning_events;
 
 pub use error::Error;

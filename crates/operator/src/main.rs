@@ -5,6 +5,7 @@ use std::process::{ExitCode, Termination};
 use clap::Parser;
 use guestcluster_operator::startup::args::{Args, LogFormat};
 use guestcluster_operator::startup::run;
+use guestcluster_operator::subcommands;
 use guestcluster_shell::telemetry::{self, Format};
 use tracing::error;
 
@@ -24,6 +25,9 @@ fn main() -> ExitCode {
 }
 
 fn start(args: Args) -> anyhow::Result<ExitCode> {
+    if let Some(command) = args.command {
+        return Ok(subcommands::run(command));
+    }
     let format = match args.log_format {
         LogFormat::Json => Format::Json,
         LogFormat::Text => Format::Text,

@@ -1,6 +1,7 @@
 //! Starts the watches, leader election and controllers, and runs them until shutdown.
 
 pub mod args;
+mod backups;
 mod election;
 mod etcd_gauges;
 pub mod gauges;
@@ -60,6 +61,7 @@ pub async fn run(args: Args) -> anyhow::Result<Cause> {
         installed = Installed::discover(&client) => installed,
         cause = shutdown.requested() => return Ok(cause),
     };
+    let args = backups::with_own_image(args, &client).await?;
     let (queues, states) = (queues(), ClusterStates::default());
     let analyzer = Analyzer::default();
     let capi = CapiMachines::new(args.capk_provider);
@@ -93,16 +95,12 @@ pub async fn run(args: Args) -> anyhow::Result<Cause> {
     if wait_until_ready(&context.leader, &watches.gates, &shutdown).await {
         tasks.monitor_hosts(&context, &queues.clusters);
         tasks.analyze(&context, &queues.clusters, &capi);
-        let maintenance = maintenance_context(&context, capi, &identity);
-        run_controllers(
-            &args,
-            &diagnostics,
-            queues,
-            &context,
-            &maintenance,
-            &shutdown,
-        )
-        .await;
+        let hosts = maintenance_context(&context, capi, &identity);
+        let health = &diagnostics.health;
+        tokio::join!(
+            run_controllers(&args, &diagnostics, queues, &context, &hosts, &shutdown),
+            backups::run(&args, &context, watches.backups, health, &shutdown),
+        );
     }
     let cause = shutdown.requested().await;
     election.release().await;

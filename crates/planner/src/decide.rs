@@ -78,6 +78,7 @@ const STEPS: &[Step] = &[
     failover::step,
     etcd::step,
     preflight,
+    request_backup,
     prerequisites::certificate_authorities,
     drift::step,
     storage::images,
@@ -216,6 +217,15 @@ fn finalizer(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     }
     plan.push(Action::AddFinalizer);
     Flow::Stop
+}
+
+/// The backup controller takes a backup when this blocker appears in status.
+fn request_backup(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    let mut blockers = context.creation_blockers.values();
+    if let Some(blocker) = blockers.find(|blocker| blocker.reason == Reason::AwaitingBackup) {
+        plan.block_once(blocker.clone());
+    }
+    Flow::Next
 }
 
 fn preflight(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {

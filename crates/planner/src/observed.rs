@@ -17,6 +17,7 @@ pub use guestcluster_placement::{
 use k8s_openapi::api::core::v1::ResourceQuota;
 use k8s_openapi::jiff::Timestamp;
 
+use crate::backup::BackupState;
 use crate::cidr::Cidr;
 use crate::drift::{Finding, Managed};
 use crate::n_plus_one::{Feasibility, FleetView};
@@ -115,6 +116,8 @@ pub struct Observed {
     pub unreachable: BTreeSet<String>,
     /// Some etcd members respond, but none has a leader.
     pub quorum_lost: bool,
+    /// The guest's backups. `None` without `spec.backup`, or until they are listed.
+    pub backups: Option<BackupState>,
     /// The latest N+1 analysis. `None` until the first run.
     pub fleet: Option<FleetView>,
     /// Last console lines of bootstrapping machines, by machine.

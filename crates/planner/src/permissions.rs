@@ -64,6 +64,18 @@ pub const RULES: &[Rule] = &[
         "update status",
     ),
     rule(
+        "guestcluster.dev",
+        &["guestclusterbackups"],
+        &["get", "list", "watch", "create", "delete"],
+        "schedule backups, apply retention",
+    ),
+    rule(
+        "guestcluster.dev",
+        &["guestclusterbackups/status"],
+        &["patch"],
+        "update status",
+    ),
+    rule(
         "kubevirt.io",
         &["virtualmachines"],
         &["get", "list", "watch", "create", "patch", "delete"],
@@ -164,6 +176,12 @@ pub const RULES: &[Rule] = &[
         &["pods"],
         &["get", "list", "watch", "patch"],
         "read scheduling failures and host usage, remove a VM from the endpoint",
+    ),
+    rule(
+        "",
+        &["pods"],
+        &["create", "delete"],
+        "run backups, rehearsals and restores",
     ),
     rule(
         "",

@@ -35,6 +35,7 @@ fn from_chart(project: &Project) -> Result<Vec<Generated>> {
 
 fn from_code(project: &Project) -> Result<Vec<Generated>> {
     let crd = crd::guest_cluster()?;
+    let backup = crd::backup()?;
     let maintenance = crd::host_maintenance()?;
     Ok(vec![
         Generated {
@@ -52,6 +53,18 @@ fn from_code(project: &Project) -> Result<Vec<Generated>> {
         Generated {
             path: "charts/guestcluster-operator/templates/crd-hostmaintenances.yaml",
             content: crd::chart_template(&maintenance)?,
+        },
+        Generated {
+            path: "config/crd/guestcluster.dev_guestclusterbackups.yaml",
+            content: crd::plain(&backup)?,
+        },
+        Generated {
+            path: "charts/guestcluster-operator/templates/crd-guestclusterbackups.yaml",
+            content: crd::chart_template(&backup)?,
+        },
+        Generated {
+            path: "docs/reference/guestclusterbackup.md",
+            content: reference::backup(&backup)?,
         },
         Generated {
             path: "charts/guestcluster-operator/templates/roles.yaml",

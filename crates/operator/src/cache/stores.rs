@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use guestcluster_api::{GuestCluster, HostMaintenance, labels};
+use guestcluster_api::{GuestCluster, GuestClusterBackup, HostMaintenance, labels};
 use guestcluster_foreign::cdi::{Cdi, DataVolume, StorageProfile};
 use guestcluster_foreign::core::{HostNode, LauncherPod, SlimService, SlimVolume};
 use guestcluster_foreign::kubevirt::{
@@ -14,7 +14,7 @@ use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::monotonic;
 use guestcluster_shell::expectations::Expectations;
 use guestcluster_shell::store::{Store, Unreadable};
-use k8s_openapi::api::core::v1::{Namespace, PersistentVolumeClaim, ResourceQuota, Secret};
+use k8s_openapi::api::core::v1::{Namespace, PersistentVolumeClaim, Pod, ResourceQuota, Secret};
 use k8s_openapi::api::scheduling::v1::PriorityClass;
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::core::PartialObjectMeta;
@@ -31,6 +31,10 @@ pub struct Stores {
     pub clusters: Store<GuestCluster>,
     /// HostMaintenances.
     pub maintenances: Store<HostMaintenance>,
+    /// GuestClusterBackups. Not ready while the CRD is missing.
+    pub backups: Store<GuestClusterBackup>,
+    /// Backup Pods without their specs, indexed by guest name.
+    pub backup_pods: Store<Pod>,
     /// VirtualMachines.
     pub vms: Store<VirtualMachine>,
     /// VMIs.

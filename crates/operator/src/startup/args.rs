@@ -69,6 +69,22 @@ pub struct Args {
     /// Number of GuestClusters to reconcile concurrently. One namespace may use three quarters.
     #[arg(long, value_name = "NUMBER", default_value = "8")]
     pub concurrency: NonZeroUsize,
+
+    /// Image of backup and restore Pods. Defaults to the image of the operator's own Pod.
+    #[arg(long, value_name = "IMAGE")]
+    pub image: Option<String>,
+
+    /// Repository of the etcd images that rehearse backups.
+    #[arg(
+        long,
+        value_name = "REPOSITORY",
+        default_value = "registry.k8s.io/etcd"
+    )]
+    pub etcd_repository: String,
+
+    /// Run one task instead of the controllers.
+    #[command(subcommand)]
+    pub command: Option<crate::subcommands::Command>,
 }
 
 /// Log format.

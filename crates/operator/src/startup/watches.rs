@@ -4,6 +4,8 @@
 //! |---|---|---|
 //! | GuestCluster | full | itself, maintenances |
 //! | HostMaintenance | full | maintenances, GuestClusters and Clusters with machines on the host |
+//! | GuestClusterBackup | full | its guest and that guest's backups |
+//! | backup Pod | status | its guest's backups |
 //! | VirtualMachine, VMI | partial, owned | owner (invalidating its probes), maintenances |
 //! | Service, EndpointSlice, migration, MigrationPolicy | partial, owned | owner |
 //! | DataVolume | partial, owned | owner, or the whole namespace for a golden image |
@@ -32,6 +34,7 @@ use guestcluster_shell::NamespacedName;
 use guestcluster_shell::error::is_absent;
 use guestcluster_shell::queue::Queue;
 use guestcluster_shell::store::{Store, Watch};
+use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, Client, Resource};
 use serde::de::DeserializeOwned;
 use tracing::warn;
@@ -41,6 +44,7 @@ use crate::cache::host_pod::{self, HostPod};
 use crate::cache::stores::Stores;
 use crate::cache::sync::SyncGate;
 use crate::cache::views::{slim, slim_volume};
+use crate::controllers::DEBOUNCE;
 use crate::controllers::guest_cluster::state::ClusterStates;
 use crate::n_plus_one::Analyzer;
 use triggers::{HostChanges, Triggers};
@@ -55,6 +59,8 @@ pub struct Watches {
     pub feeds: Vec<BoxFuture<'static, ()>>,
     /// Stores that must sync before reconciling.
     pub gates: Vec<SyncGate>,
+    /// Guests whose backups need a reconcile.
+    pub backups: Queue<NamespacedName>,
 }
 
 impl Debug for Watches {
@@ -141,6 +147,7 @@ impl Watches {
         let maintenances = Watch::new(Api::<HostMaintenance>::all(client.clone()));
         let (maintenances, maintenances_feed) = maintenances.split();
         let triggers = Triggers {
+            backups: Queue::new(DEBOUNCE),
             queues: queues.clone(),
             maintenances: maintenances.clone(),
             states: states.clone(),
@@ -174,6 +181,7 @@ impl Watches {
             stores,
             feeds: builder.feeds,
             gates: builder.gates,
+            backups: builder.triggers.backups,
         }
     }
 }
@@ -196,6 +204,8 @@ impl Builder<'_> {
         Stores {
             clusters,
             maintenances,
+            backups: self.add(Watch::new(self.all()), false, Triggers::backup),
+            backup_pods: self.backup_pods(),
             vms: self.owned(Triggers::machine, installed.kubevirt),
             instances: self.owned(Triggers::machine, installed.kubevirt),
             migrations: self.owned(Triggers::child, installed.kubevirt),
@@ -232,6 +242,14 @@ impl Builder<'_> {
             .indexed_by(labels::CLUSTER_UID)
             .slim(slim);
         self.add(watch, must_sync, on_change)
+    }
+
+    fn backup_pods(&mut self) -> Store<Pod> {
+        let watch = Watch::new(self.all::<Pod>())
+            .labels(labels::BACKUP_TASK)
+            .indexed_by(labels::BACKUP_OF)
+            .slim(|pod| pod.spec = None);
+        self.add(watch, false, Triggers::backup_pod)
     }
 
     fn launchers(&mut self) -> Store<LauncherPod> {

@@ -118,6 +118,8 @@ fn is_stable(context: &Context<'_>, plan: &PlanBuilder, etcd: &Etcd) -> bool {
         .all(is_serving)
         && etcd.members.iter().all(|m| m.healthy && !m.learner)
         && !plan.inner.actions.iter().any(withdraws)
+        // Defragmentation would block the member until the snapshot ends.
+&& !context.observed.backups.as_ref().is_some_and(|state| state.running)
 }
 
 fn defragment_next(context: &Context<'_>, etcd: &Etcd) -> Option<Action> {

@@ -1,5 +1,6 @@
 //! Computes the conditions. Every type is set from the first reconcile on.
 
+mod backup;
 mod blocked;
 mod capacity;
 mod devices;
@@ -141,6 +142,10 @@ fn keep_during_startup(
             let is_healthy = verdict.0 == Status::True;
             facts.observed.fleet.is_none() && is_healthy && before.1 == Reason::TenantCapExceeded
         }
+        ConditionType::BackupHealthy => {
+            let is_unlisted = facts.desired.backup.is_some() && facts.observed.backups.is_none();
+            is_unlisted && before.0 != Status::Unknown
+        }
         ConditionType::StorageSpread => facts.observed.volumes.is_none(),
         _ => false,
     };
@@ -222,6 +227,7 @@ fn evaluate(type_: ConditionType, facts: &Facts<'_>) -> Option<Verdict> {
         ConditionType::InSync => Some(drift::in_sync(facts)),
         ConditionType::UpToDate => Some(lifecycle::up_to_date(facts)),
         ConditionType::Remediating => Some(lifecycle::remediating(facts)),
+        ConditionType::BackupHealthy => Some(backup::healthy(facts)),
         ConditionType::Paused => Some(paused(facts)),
         ConditionType::Deleting => Some(deleting(facts)),
     }

@@ -56,6 +56,7 @@ impl World {
                 .collect(),
             migration_policies: (!self.has(Fault::NoMigrationPolicies))
                 .then(|| objects.migration_policies.clone()),
+            backups: None,
             image_shared: self.image_shared,
             drift: BTreeMap::new(),
             stale_images: BTreeMap::new(),

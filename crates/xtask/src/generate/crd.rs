@@ -1,7 +1,7 @@
 //! Generates the CRDs as plain manifests and as chart templates.
 
 use anyhow::{Context, Result};
-use guestcluster_api::{GuestCluster, HostMaintenance};
+use guestcluster_api::{GuestCluster, GuestClusterBackup, HostMaintenance};
 use kube::CustomResourceExt;
 use serde_json::{Value, json};
 
@@ -15,6 +15,11 @@ pub fn guest_cluster() -> Result<Value> {
 /// Returns the HostMaintenance CRD.
 pub fn host_maintenance() -> Result<Value> {
     serde_json::to_value(HostMaintenance::crd()).context("serialize the HostMaintenance CRD")
+}
+
+/// Returns the GuestClusterBackup CRD.
+pub fn backup() -> Result<Value> {
+    serde_json::to_value(GuestClusterBackup::crd()).context("serialize the GuestClusterBackup CRD")
 }
 
 /// Renders a CRD as a plain manifest.

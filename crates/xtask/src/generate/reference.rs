@@ -31,6 +31,13 @@ pub fn guest_cluster(crd: &Value) -> Result<String> {
     Ok(page)
 }
 
+/// Renders the GuestClusterBackup reference page.
+pub fn backup(crd: &Value) -> Result<String> {
+    let head =
+        "# GuestClusterBackup\n\n`guestcluster.dev/v1alpha1`, namespaced, short name `gcb`.\n";
+    page(crd, head, Vec::new(), Vec::new())
+}
+
 /// Renders the HostMaintenance reference page.
 pub fn host_maintenance(crd: &Value) -> Result<String> {
     let head =
@@ -62,6 +69,9 @@ fn page(
     rules("", schema, &mut page)?;
     page.push_str("\n## status\n\n| path | type | meaning |\n|---|---|---|\n");
     Field::root("status", schema).rows(&mut page, false)?;
+    if conditions.is_empty() {
+        return Ok(page);
+    }
     page.push_str(
         "\n## Conditions\n\nEvery condition is set on the first reconcile and is `Unknown` until \
          observed.\n\n| type | meaning |\n|---|---|\n",

@@ -42,6 +42,29 @@ pub(super) struct Scope<'a> {
 }
 
 impl Context {
+    /// Returns the running etcd members and their URLs, those of ready VMs first.
+    pub(crate) fn etcd_urls(
+        &self,
+        cluster: &GuestCluster,
+        desired: &Desired,
+    ) -> Vec<(String, String)> {
+        let key = &NamespacedName::of(cluster);
+        let observed = from_stores(
+            &self.stores,
+            &Scope {
+                key,
+                cluster,
+                desired,
+            },
+        );
+        let members = etcd_endpoints(key, &observed).into_iter();
+        let mut urls: Vec<_> = members
+            .map(|(machine, member)| (machine, member.door.url))
+            .collect();
+        urls.sort_by_key(|(machine, _)| !observed.vms.get(machine).is_some_and(|vm| vm.ready));
+        urls
+    }
+
     /// Observes a cluster. Never fails: unreadable state is reported as unknown.
     pub(super) async fn observe(&self, scope: &Scope<'_>, state: &mut ClusterState) -> Observed {
         // An edit often follows a change in the guest, such as a drain before scaling down.
@@ -54,6 +77,7 @@ impl Context {
         observed.predecessor = ownership::predecessor(&self.stores, scope);
         observed.orphaned = self.probe_orphaned(scope, &observed).await;
         observed.infra.drains = self.forecast.drains();
+        observed.backups = self.stores.backup_state(scope.cluster);
         observed.fleet = self.forecast.view(scope.key);
         observed.taken = state.name_conflicts(monotonic());
         observed.rejections = state.failed_writes.rejections(monotonic());

@@ -4,16 +4,18 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
-use guestcluster_api::{GuestCluster, HostMaintenance};
+use guestcluster_api::{GuestCluster, GuestClusterBackup, HostMaintenance};
 use guestcluster_foreign::cdi::DataVolume;
 use guestcluster_foreign::core::{HostNode, LauncherPod};
 use guestcluster_planner::maintenance;
 use guestcluster_shell::NamespacedName;
+use guestcluster_shell::queue::Queue;
 use guestcluster_shell::store::Store;
-use k8s_openapi::api::core::v1::ResourceQuota;
+use k8s_openapi::api::core::v1::{Pod, ResourceQuota};
 use kube::{Resource, ResourceExt};
 
 use super::Queues;
+use crate::cache::backups::{guest_of, guest_of_pod};
 use crate::cache::capi_machines::CapiMachines;
 use crate::cache::stores::cluster_of;
 use crate::controllers::guest_cluster::state::ClusterStates;
@@ -28,6 +30,7 @@ const SETTLED_JITTER: Duration = Duration::from_secs(30);
 #[derive(Clone, Debug)]
 pub(super) struct Triggers {
     pub(super) queues: Queues,
+    pub(super) backups: Queue<NamespacedName>,
     pub(super) states: ClusterStates,
     pub(super) analyzer: Analyzer,
     pub(super) capi_machines: CapiMachines,
@@ -40,6 +43,7 @@ impl Triggers {
         self.analyzer.invalidate();
         self.all_maintenances();
         self.queues.clusters.add(NamespacedName::of(cluster));
+        self.backups.add(NamespacedName::of(cluster));
     }
 
     /// Enqueues all maintenances, and the clusters that have or had machines on the host.
@@ -66,6 +70,17 @@ impl Triggers {
             let key = NamespacedName::of(maintenance.as_ref());
             self.queues.maintenances.add_after(key, DEBOUNCE);
         });
+    }
+
+    pub(super) fn backup(&self, backup: &GuestClusterBackup) {
+        self.backups.add(guest_of(backup));
+        self.queues.clusters.add(guest_of(backup));
+    }
+
+    pub(super) fn backup_pod(&self, pod: &Pod) {
+        if let Some(guest) = guest_of_pod(pod) {
+            self.backups.add(guest);
+        }
     }
 
     pub(super) fn launcher(&self, pod: &LauncherPod) {

@@ -52,6 +52,9 @@ fn with_blocker(facts: &Facts<'_>, (status, reason, message): Verdict) -> Verdic
 }
 
 pub(super) fn up_to_date(facts: &Facts<'_>) -> Verdict {
+    if let Some(verdict) = blocked_by(facts, &[Reason::AwaitingBackup]) {
+        return verdict;
+    }
     if let Some(verdict) = blocked_by(facts, &[Reason::VersionSkew, Reason::Outdated]) {
         return with_blocker(facts, verdict);
     }

@@ -1,0 +1,280 @@
+//! The backup controller. Its queue holds guests, and each reconcile takes one step.
+
+mod input;
+mod storage;
+
+use std::fmt::Debug;
+use std::sync::Arc;
+use std::time::Duration;
+
+use guestcluster_api::backup::{BackupPhase, GuestClusterBackupStatus};
+use guestcluster_api::{GuestClusterBackup, labels};
+use guestcluster_planner::backup::pod::Pods;
+use guestcluster_planner::backup::{Input, Step, Task, TaskPod, next_step, record};
+use guestcluster_shell::NamespacedName;
+use guestcluster_shell::apply::{Deleted, StatusWrite, Target};
+use guestcluster_shell::clock::{monotonic, now};
+use guestcluster_shell::error::{Class, Classify};
+use guestcluster_shell::expectations::Expectations;
+use guestcluster_shell::queue::Requeue;
+use k8s_openapi::NamespaceResourceScope;
+use k8s_openapi::api::core::v1::{Pod, Secret};
+use kube::api::PropagationPolicy;
+use kube::{Api, Resource, ResourceExt};
+use serde::de::DeserializeOwned;
+use tracing::info;
+
+use crate::cache::backups::guest_of_pod;
+use crate::cache::stores::{STALE_CACHE_RETRY, is_behind};
+use crate::controllers::guest_cluster::Context;
+use crate::error::Error;
+pub(crate) use storage::check_storage;
+
+/// A namespaced kind.
+trait Object:
+    Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned
+{
+}
+
+impl<K> Object for K where
+    K: Resource<DynamicType = (), Scope = NamespaceResourceScope>
+        + Clone
+        + Debug
+        + DeserializeOwned
+{
+}
+
+/// One reconcile of a guest's backups.
+pub(crate) struct Reconcile<'a> {
+    pub context: &'a Context,
+    /// This controller's writes that the stores may not reflect yet.
+    pub expectations: &'a Expectations,
+    pub image: Option<&'a str>,
+    pub etcd_repository: &'a str,
+    pub guest: NamespacedName,
+}
+
+impl Reconcile<'_> {
+    pub async fn run(self) -> Result<Requeue, Error> {
+        let stores = &self.context.stores;
+        if is_behind(self.expectations, &self.guest) {
+            return Ok(Requeue::After(STALE_CACHE_RETRY));
+        }
+        // Read first: a store that becomes ready later may have been empty here.
+        let is_listed = stores.backups.is_ready() && stores.backup_pods.is_ready();
+        let (cluster, backups) = (
+            stores.clusters.get(&self.guest),
+            stores.backups_of(&self.guest),
+        );
+        let mut pods = stores.backup_pods.labelled(&self.guest.name);
+        pods.retain(|pod| guest_of_pod(pod).as_ref() == Some(&self.guest));
+        let has_policy = cluster
+            .as_ref()
+            .is_some_and(|cluster| cluster.spec.backup.is_some());
+        if !has_policy && backups.is_empty() && pods.is_empty() {
+            self.expectations.forget(&self.guest);
+            return Ok(Requeue::Gone);
+        }
+        if !is_listed {
+            return Ok(Requeue::After(STALE_CACHE_RETRY));
+        }
+        let backups: Vec<_> = backups.iter().map(AsRef::as_ref).collect();
+        let tasks: Vec<_> = pods.iter().filter_map(|pod| TaskPod::of(pod)).collect();
+        let input = Input {
+            cluster: cluster.as_deref(),
+            backups: &backups,
+            pods: &tasks,
+            image: self.image,
+            now: now(),
+        };
+        let Some(step) = next_step(&input) else {
+            let to_next_minute = 60 - input.now.as_second().unsigned_abs() % 60;
+            return Ok(Requeue::After(Duration::from_secs(to_next_minute)));
+        };
+        Box::pin(self.execute(step, &pods)).await?;
+        Ok(Requeue::After(STALE_CACHE_RETRY))
+    }
+
+    async fn execute(&self, step: Step<'_>, pods: &[Arc<Pod>]) -> Result<(), Error> {
+        // With a stale cache, a finished backup could be taken again and its file overwritten.
+        if let Step::SetStatus(backup, _) | Step::Start(backup, _) = &step {
+            let live: Option<GuestClusterBackup> = self.read(&backup.name_any()).await?;
+            if live.and_then(|live| live.resource_version()) != backup.resource_version() {
+                return Ok(());
+            }
+        }
+        match step {
+            Step::Create(backup) => {
+                self.create::<GuestClusterBackup>(&serde_json::json!(backup))
+                    .await
+            }
+            Step::SetStatus(backup, status) => self.set_status(backup, &status).await,
+            Step::Start(backup, task) => self.start_or_fail(backup, task).await,
+            Step::Delete(backup) => self.delete_cached(backup).await,
+            Step::DeletePod(task) => {
+                if task.task == Task::Save {
+                    self.delete_input(&task.name, &task.owner).await?;
+                }
+                match pods.iter().find(|pod| pod.name_any() == task.name) {
+                    Some(pod) => self.delete_cached(pod.as_ref()).await,
+                    None => Ok(()),
+                }
+            }
+        }
+    }
+
+    /// Retries outages, and records any other error in the backup's status.
+    async fn start_or_fail(&self, backup: &GuestClusterBackup, task: Task) -> Result<(), Error> {
+        let Err(error) = self.start(backup, task).await else {
+            return Ok(());
+        };
+        let is_missing = matches!(error, Error::Gone(_) | Error::NoSecret(_));
+        if !is_missing && matches!(error.class(), Class::Transient | Class::Conflict) {
+            return Err(error);
+        }
+        let mut status = backup.status.clone().unwrap_or_default();
+        record(&mut status, task, Err(error.to_string()), now());
+        self.set_status(backup, &status).await
+    }
+
+    async fn start(&self, backup: &GuestClusterBackup, task: Task) -> Result<(), Error> {
+        let missing = |message: &str| Error::Gone(message.to_owned());
+        let status = backup.status.clone().unwrap_or_default();
+        let pods = Pods {
+            backup,
+            location: status
+                .location
+                .as_ref()
+                .ok_or_else(|| missing("status.location is not set"))?,
+            image: self.image.ok_or_else(|| {
+                missing("the operator does not run in a Pod: start it with --image")
+            })?,
+        };
+        let Context {
+            client,
+            writer,
+            stores,
+            ..
+        } = self.context;
+        let namespace = stores
+            .namespaces
+            .get(&NamespacedName::new("", &self.guest.namespace));
+        if !namespace
+            .is_some_and(|namespace| has_label(namespace.as_ref(), labels::GUESTS_NAMESPACE))
+        {
+            return Err(Error::Gone(format!(
+                "the namespace lacks the label {}=true",
+                labels::GUESTS_NAMESPACE
+            )));
+        }
+        check_storage(client, writer, &self.guest.namespace, pods.location)
+            .await?
+            .map_err(Error::Gone)?;
+        let pod = match task {
+            Task::Save => self.prepare_save(pods, &status).await?,
+            Task::Prune => pods.prune(),
+            Task::Rehearse => {
+                let result = status
+                    .result
+                    .as_ref()
+                    .ok_or_else(|| missing("status.result is not set"))?;
+                pods.rehearse(result, self.etcd_repository)
+            }
+        };
+        self.create::<Pod>(&pod).await
+    }
+
+    async fn set_status(
+        &self,
+        backup: &GuestClusterBackup,
+        status: &GuestClusterBackupStatus,
+    ) -> Result<(), Error> {
+        // A failed backup may have no Pod whose deletion would remove the input.
+        if status.phase == BackupPhase::Failed {
+            self.delete_input(
+                &Task::Save.pod_name(backup),
+                &backup.uid().unwrap_or_default(),
+            )
+            .await?;
+        }
+        self.context.leader.check()?;
+        let written = self
+            .context
+            .status_writer
+            .apply_status(&self.api(), backup, status)
+            .await?;
+        if let StatusWrite::Written(written) = written {
+            self.expectations
+                .wrote(&self.guest, written.as_ref(), monotonic());
+            info!(cluster = %self.guest, backup = backup.name_any(), phase = ?status.phase, detail = status.message, "updated backup");
+        }
+        Ok(())
+    }
+
+    async fn create<K: Object>(&self, manifest: &serde_json::Value) -> Result<(), Error> {
+        self.context.leader.check()?;
+        let created: K = self
+            .context
+            .writer
+            .create(&self.api(), manifest)
+            .await?
+            .into_object();
+        self.expectations.wrote(&self.guest, &created, monotonic());
+        info!(cluster = %self.guest, kind = %K::kind(&()), name = created.name_any(), "created object");
+        Ok(())
+    }
+
+    async fn delete_input(&self, name: &str, backup_uid: &str) -> Result<(), Error> {
+        let is_ours = |secret: &Secret| {
+            secret
+                .owner_references()
+                .iter()
+                .any(|owner| owner.uid == backup_uid)
+        };
+        match self.read(name).await?.filter(is_ours) {
+            Some(secret) => self.delete(&secret).await.map(drop),
+            None => Ok(()),
+        }
+    }
+
+    async fn delete_cached<K: Object>(&self, object: &K) -> Result<(), Error> {
+        match self.delete(object).await? {
+            // A finished Pod is returned as terminating although it is already gone.
+            Deleted::Terminating(rest) if rest.meta().deletion_grace_period_seconds != Some(0) => {
+                self.expectations
+                    .wrote(&self.guest, rest.as_ref(), monotonic());
+            }
+            Deleted::Terminating(_) | Deleted::Gone => {
+                self.expectations.removed(&self.guest, object, monotonic());
+            }
+        }
+        info!(cluster = %self.guest, kind = %K::kind(&()), name = object.name_any(), "deleted object");
+        Ok(())
+    }
+
+    async fn delete<K: Object>(&self, object: &K) -> Result<Deleted<K>, Error> {
+        self.context.leader.check()?;
+        let target = Target {
+            name: &object.name_any(),
+            uid: &object.uid().unwrap_or_default(),
+            resource_version: None,
+            propagation: PropagationPolicy::Background,
+        };
+        Ok(self.context.writer.delete(&self.api(), target).await?)
+    }
+
+    async fn read<K: Object>(&self, name: &str) -> Result<Option<K>, Error> {
+        Ok(self.context.writer.read(&self.api(), name).await?)
+    }
+
+    fn api<K: Object>(&self) -> Api<K> {
+        Api::namespaced(self.context.client.clone(), &self.guest.namespace)
+    }
+}
+
+fn has_label(object: &impl Resource, label: &str) -> bool {
+    object
+        .labels()
+        .get(label)
+        .is_some_and(|value| value == "true")
+}

@@ -1,0 +1,226 @@
+//! Collects what a backup Pod needs: etcd's members, a client certificate and the objects to save.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use guestcluster_api::backup::GuestClusterBackupStatus;
+use guestcluster_api::{GuestCluster, GuestClusterSpec, labels, names};
+use guestcluster_backup::archive::{Manifest, RESOURCES};
+use guestcluster_pki::{CertificateAuthority, ClientProfile, Validity};
+use guestcluster_planner::Desired;
+use guestcluster_planner::action::CaKind;
+use guestcluster_planner::backup::TIMEOUT;
+use guestcluster_planner::backup::pod::Pods;
+use guestcluster_shell::clock::now;
+use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+use serde_json::{Value, json};
+
+use super::Reconcile;
+use crate::error::Error;
+
+impl Reconcile<'_> {
+    /// Creates the input Secret and returns the Pod.
+    pub(super) async fn prepare_save(
+        &self,
+        pods: Pods<'_>,
+        status: &GuestClusterBackupStatus,
+    ) -> Result<Value, Error> {
+        let cluster = self.context.stores.clusters.get(&self.guest);
+        let cluster = cluster.ok_or_else(|| Error::Gone("the guest was deleted".to_owned()))?;
+        let (desired, _) = Desired::parse_partial(&cluster, &self.context.settings);
+        let manifest = Manifest {
+            cluster: desired.identity.name.clone(),
+            namespace: desired.identity.namespace.clone(),
+            created_at: format!(
+                "{:.0}",
+                status.start_time.as_ref().map_or_else(now, |time| time.0)
+            ),
+            kubernetes_version: status.kubernetes_version.clone().unwrap_or_default(),
+            ..Manifest::default()
+        };
+        let members = self.context.etcd_urls(&cluster, &desired);
+        let mut args = member_args(members, pods.backup.spec.machine.as_deref())?;
+        args.push(format!("--manifest={}", json!(manifest)));
+        let pod = pods.save(&args);
+        let mut data = self.client_certificate().await?;
+        data[RESOURCES] = Value::Array(self.resources(&cluster, &desired).await?)
+            .to_string()
+            .into();
+        let secret = json!({ "apiVersion": "v1", "kind": "Secret", "metadata": pod["metadata"], "stringData": data });
+        self.context.leader.check()?;
+        self.context
+            .writer
+            .create(&self.api::<Secret>(), &secret)
+            .await?;
+        Ok(pod)
+    }
+
+    async fn client_certificate(&self) -> Result<Value, Error> {
+        let secret = names::secrets::etcd(&self.guest.name);
+        let data = self
+            .context
+            .secrets
+            .read(&self.guest.namespace, &secret)
+            .await?;
+        let invalid = |source| Error::DamagedSecret {
+            secret: secret.clone(),
+            source,
+        };
+        let ca = CertificateAuthority::from_secret(&data).map_err(invalid)?;
+        // A replacement Pod reuses the Secret.
+        let validity = Validity::starting(now().as_second(), 2 * TIMEOUT.as_secs());
+        let client = ca
+            .issue_client(ClientProfile::Etcd, validity)
+            .map_err(invalid)?;
+        Ok(json!({
+            "ca.crt": ca.certificate().pem(),
+            "tls.crt": client.certificate.pem(),
+            "tls.key": client.key.expose_pem(),
+        }))
+    }
+
+    async fn resources(
+        &self,
+        cluster: &GuestCluster,
+        desired: &Desired,
+    ) -> Result<Vec<Value>, Error> {
+        let mut objects = vec![json!(cluster)];
+        for name in CaKind::required(desired).map(|kind| kind.secret(&self.guest.name)) {
+            let secret: Option<Secret> = self.read(&name).await?;
+            objects.push(json!(secret.ok_or(Error::NoSecret(name))?));
+        }
+        // A missing reference must not prevent the backup of etcd.
+        let (secrets, config_maps) = references(&cluster.spec);
+        for (name, usage) in secrets {
+            objects.extend(usage.select(json!(self.read::<Secret>(name).await?)));
+        }
+        for (name, usage) in config_maps {
+            objects.extend(usage.select(json!(self.read::<ConfigMap>(name).await?)));
+        }
+        for object in &mut objects {
+            if let Some(metadata) = object["metadata"].as_object_mut() {
+                metadata.retain(|key, _| key == "name" || key == "labels");
+            }
+        }
+        Ok(objects)
+    }
+}
+
+fn member_args(
+    mut members: Vec<(String, String)>,
+    only: Option<&str>,
+) -> Result<Vec<String>, Error> {
+    members.retain(|(machine, _)| only.is_none_or(|only| only == machine));
+    if members.is_empty() {
+        return Err(Error::Gone(match only {
+            Some(machine) => format!("{machine} is not a running control-plane machine"),
+            None => "no control-plane machine is running".to_owned(),
+        }));
+    }
+    let args = members
+        .iter()
+        .map(|member| format!("--member={}", json!(member)));
+    Ok(args
+        .chain(only.map(|_| "--allow-unhealthy".to_owned()))
+        .collect())
+}
+
+/// How the spec uses a Secret or ConfigMap. Only those keys are saved, because a tenant can name
+/// any object.
+#[derive(Default)]
+struct Usage<'a> {
+    node_files: BTreeSet<&'a str>,
+    image_credentials: bool,
+    image_ca: bool,
+}
+
+type Usages<'a> = BTreeMap<&'a str, Usage<'a>>;
+
+/// Returns the Secrets and the ConfigMaps that the spec refers to.
+fn references(spec: &GuestClusterSpec) -> (Usages<'_>, Usages<'_>) {
+    let (mut secrets, mut maps) = (Usages::new(), Usages::new());
+    let nodes = spec
+        .workers
+        .iter()
+        .map(|pool| &pool.node)
+        .chain([&spec.node, &spec.control_plane.node]);
+    for file in nodes.flat_map(|node| &node.files) {
+        for (usages, source) in [
+            (&mut secrets, &file.secret_key_ref),
+            (&mut maps, &file.config_map_key_ref),
+        ] {
+            if let Some(source) = source {
+                usages
+                    .entry(&source.name)
+                    .or_default()
+                    .node_files
+                    .insert(&source.key);
+            }
+        }
+    }
+    if let Some(name) = &spec.image.pull_secret {
+        secrets.entry(name).or_default().image_credentials = true;
+    }
+    if let Some(name) = &spec.image.ca_config_map {
+        maps.entry(name).or_default().image_ca = true;
+    }
+    (secrets, maps)
+}
+
+impl Usage<'_> {
+    /// Reduces an object to the keys that the guest may use. Returns `None` if there are none.
+    fn select(&self, mut object: Value) -> Option<Value> {
+        let shares_files = object["metadata"]["labels"][labels::NODE_FILES] == "true";
+        let mut is_used = false;
+        for field in ["data", "binaryData"] {
+            let Some(Value::Object(data)) = object.get_mut(field) else {
+                continue;
+            };
+            data.retain(|key, value| {
+                (shares_files && self.node_files.contains(key.as_str()))
+                    || (self.image_credentials && (key == "accessKeyId" || key == "secretKey"))
+                    || (self.image_ca
+                        && value
+                            .as_str()
+                            .is_some_and(|text| text.contains("BEGIN CERTIFICATE")))
+            });
+            is_used |= !data.is_empty();
+        }
+        is_used.then_some(object)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+
+    #[test]
+    fn saves_only_keys_that_the_guest_may_use() {
+        let spec = json!({
+            "version": "v1.36.3",
+            "image": { "registry": "r/n:1", "pullSecret": "pull", "caConfigMap": "ca" },
+            "node": { "files": [{ "path": "/a", "secretKeyRef": { "name": "files", "key": "a" } }] },
+        });
+        let spec = serde_json::from_value(spec).unwrap();
+        let (secrets, maps) = references(&spec);
+        let saved = |usage: &Usage<'_>, label: &str| {
+            let data =
+                json!({ "a": "", "secretKey": "", "tls.key": "", "ca": "-----BEGIN CERTIFICATE" });
+            let object = usage.select(
+                json!({ "metadata": { "labels": { labels::NODE_FILES: label } }, "data": data }),
+            )?;
+            Some(
+                object["data"]
+                    .as_object()?
+                    .keys()
+                    .cloned()
+                    .collect::<String>(),
+            )
+        };
+        assert_eq!(saved(&secrets["files"], "true").unwrap(), "a");
+        assert_eq!(saved(&secrets["files"], "false"), None);
+        assert_eq!(saved(&secrets["pull"], "true").unwrap(), "secretKey");
+        assert_eq!(saved(&maps["ca"], "true").unwrap(), "ca");
+        assert_eq!(secrets["pull"].select(Value::Null), None);
+    }
+}

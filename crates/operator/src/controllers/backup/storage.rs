@@ -1,0 +1,94 @@
+//! Checks the Secrets and the PVC of a backup before a Pod mounts them.
+
+use guestcluster_api::backup::{ACCESS_KEY_ID, BackupLocation, IDENTITY_KEY, SECRET_KEY};
+use guestcluster_api::labels::BACKUP_STORAGE;
+use guestcluster_shell::apply::Writer;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
+use kube::{Api, Client};
+
+use super::{Object, has_label};
+use crate::error::Error;
+
+/// The inner error says what the user must fix.
+pub(crate) async fn check_storage(
+    client: &Client,
+    calls: &Writer,
+    namespace: &str,
+    location: &BackupLocation,
+) -> Result<Result<(), String>, Error> {
+    let secrets = Api::namespaced(client.clone(), namespace);
+    let name = &location.key_secret;
+    let mut result = check_secret(calls.read(&secrets, name).await?, name, &[IDENTITY_KEY]);
+    if let Some(s3) = &location.destination.s3 {
+        let name = &s3.credentials_secret;
+        result = result.and(check_secret(
+            calls.read(&secrets, name).await?,
+            name,
+            &[ACCESS_KEY_ID, SECRET_KEY],
+        ));
+    }
+    if let Some(pvc) = &location.destination.pvc {
+        let (pvcs, name) = (Api::namespaced(client.clone(), namespace), &pvc.claim_name);
+        result = result.and(check_pvc(calls.read(&pvcs, name).await?, name));
+    }
+    Ok(result)
+}
+
+/// Without the label, a tenant could mount any Secret or disk of the namespace. Missing and
+/// unlabelled objects get the same message, so that status reveals no names.
+fn opted_in<K: Object>(object: Option<K>, name: &str) -> Result<K, String> {
+    object
+        .filter(|object| has_label(object, BACKUP_STORAGE))
+        .ok_or_else(|| {
+            format!(
+                "{} {name} does not exist or lacks the label {BACKUP_STORAGE}=true",
+                K::kind(&())
+            )
+        })
+}
+
+fn check_secret(secret: Option<Secret>, name: &str, keys: &[&str]) -> Result<(), String> {
+    let data = opted_in(secret, name)?.data.unwrap_or_default();
+    let missing = keys.iter().find(|key| !data.contains_key(**key));
+    missing.map_or(Ok(()), |key| Err(format!("Secret {name} has no key {key}")))
+}
+
+fn check_pvc(pvc: Option<PersistentVolumeClaim>, name: &str) -> Result<(), String> {
+    match opted_in(pvc, name)?
+        .spec
+        .and_then(|spec| spec.volume_mode)
+        .as_deref()
+    {
+        Some("Block") => Err(format!(
+            "PVC {name} is a block volume: use volumeMode Filesystem"
+        )),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn storage_must_opt_in_and_be_usable() {
+        let object = |label: &str| {
+            json!({
+                "metadata": { "labels": { BACKUP_STORAGE: label } },
+                "data": { "a": "" }, "spec": { "volumeMode": "Block" },
+            })
+        };
+        let secret = |label, key| check_secret(from_value(object(label)).unwrap(), "s", &[key]);
+        assert_eq!(secret("true", "a"), Ok(()));
+        assert_eq!(secret("true", "b").unwrap_err(), "Secret s has no key b");
+        assert_eq!(
+            secret("false", "a").unwrap_err(),
+            check_secret(None, "s", &[]).unwrap_err()
+        );
+        let pvc = |label| check_pvc(from_value(object(label)).unwrap(), "p").unwrap_err();
+        assert!(pvc("false").contains("lacks the label"));
+        assert!(pvc("true").contains("block volume"));
+    }
+}

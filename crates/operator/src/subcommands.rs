@@ -1,0 +1,156 @@
+//! Subcommands that the operator runs in Pods of its own image. They are not a stable interface.
+
+use std::net::{Ipv4Addr, Ipv6Addr, TcpListener};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use anyhow::Context as _;
+use clap::{Args, Subcommand};
+use guestcluster_api::backup::{BackupLocation, IDENTITY_KEY, mounts};
+use guestcluster_backup::archive::{Header, Manifest, RESOURCES};
+use guestcluster_backup::etcd::Tls;
+use guestcluster_backup::task::{self, Source};
+use guestcluster_backup::{Keys, Store, rehearsal};
+use guestcluster_planner::backup::pod::DOWNLOAD_PORT;
+use serde::de::DeserializeOwned;
+
+const TERMINATION_LOG: &str = "/dev/termination-log";
+
+/// The work of one container.
+#[derive(Clone, Debug, Subcommand)]
+pub enum Command {
+    /// Take a backup.
+    #[command(hide = true)]
+    BackupSave(Box<Save>),
+    /// Verify a backup and unpack it for a rehearsal.
+    #[command(hide = true)]
+    BackupFetch(KnownFile),
+    /// Read the etcd of a rehearsal.
+    #[command(hide = true)]
+    BackupVerify {
+        /// etcd's client URL.
+        url: String,
+    },
+    /// Delete a backup's file.
+    #[command(hide = true)]
+    BackupDelete(File),
+    /// Serve a backup's encrypted file once.
+    #[command(hide = true)]
+    BackupDownload(KnownFile),
+}
+
+/// A backup file.
+#[derive(Clone, Debug, Args)]
+pub struct File {
+    #[arg(long, value_parser = json::<BackupLocation>)]
+    location: BackupLocation,
+    #[arg(long, default_value = mounts::DESTINATION)]
+    destination_dir: PathBuf,
+}
+
+impl File {
+    fn store(&self) -> anyhow::Result<Store> {
+        Ok(task::open_store(
+            &self.location.destination,
+            &self.destination_dir,
+        )?)
+    }
+}
+
+/// A backup file and its digest.
+#[derive(Clone, Debug, Args)]
+pub struct KnownFile {
+    #[command(flatten)]
+    file: File,
+    #[arg(long)]
+    sha256: String,
+}
+
+/// What to back up.
+#[derive(Clone, Debug, Args)]
+pub struct Save {
+    #[command(flatten)]
+    file: File,
+    #[arg(long, value_parser = json::<Manifest>)]
+    manifest: Manifest,
+    /// `["MACHINE", "URL"]`, in order of preference.
+    #[arg(long, required = true, value_parser = json::<(String, String)>)]
+    member: Vec<(String, String)>,
+    #[arg(long)]
+    allow_unhealthy: bool,
+    #[arg(long, default_value = mounts::INPUT)]
+    input_dir: PathBuf,
+    #[arg(long, default_value = mounts::KEY)]
+    key_dir: PathBuf,
+}
+
+pub(crate) fn json<T: DeserializeOwned>(text: &str) -> serde_json::Result<T> {
+    serde_json::from_str(text)
+}
+
+/// Runs a subcommand. Its result or error becomes the container's termination message.
+pub fn run(command: Command) -> ExitCode {
+    let (message, code) = match execute(command) {
+        Ok(result) => (result, ExitCode::SUCCESS),
+        Err(error) => (format!("{error:#}"), ExitCode::FAILURE),
+    };
+    println!("{message}");
+    if Path::new(TERMINATION_LOG).exists()
+        && let Err(error) = std::fs::write(TERMINATION_LOG, message)
+    {
+        eprintln!("cannot write {TERMINATION_LOG}: {error}");
+        return ExitCode::FAILURE;
+    }
+    code
+}
+
+fn execute(command: Command) -> anyhow::Result<String> {
+    let scratch = Path::new(mounts::SCRATCH);
+    match command {
+        Command::BackupSave(options) => save(*options),
+        Command::BackupFetch(KnownFile { file, sha256 }) => {
+            let keys = Keys::read(&Path::new(mounts::KEY).join(IDENTITY_KEY))?;
+            rehearsal::fetch(
+                file.store()?.get(&file.location.file)?,
+                &keys,
+                &sha256,
+                scratch,
+            )?;
+            Ok("Verified the file".to_owned())
+        }
+        Command::BackupVerify { url } => Ok(rehearsal::verify(&url, scratch)?),
+        Command::BackupDelete(file) => {
+            file.store()?.delete(&file.location.file)?;
+            Ok("Deleted the file".to_owned())
+        }
+        Command::BackupDownload(KnownFile { file, sha256 }) => {
+            let content = file.store()?.get(&file.location.file)?;
+            let listener = TcpListener::bind((Ipv6Addr::UNSPECIFIED, DOWNLOAD_PORT))
+                .or_else(|_| TcpListener::bind((Ipv4Addr::UNSPECIFIED, DOWNLOAD_PORT)))?;
+            task::serve_once(&listener, &sha256, content)?;
+            Ok("Sent the file".to_owned())
+        }
+    }
+}
+
+fn save(options: Save) -> anyhow::Result<String> {
+    let resources =
+        std::fs::read(options.input_dir.join(RESOURCES)).context("cannot read the input")?;
+    let header = Header {
+        manifest: options.manifest,
+        resources: serde_json::from_slice(&resources)?,
+    };
+    let source = Source {
+        members: options.member,
+        tls: Some(Tls::read(&options.input_dir)?),
+        allow_unhealthy: options.allow_unhealthy,
+    };
+    let keys = Keys::read(&options.key_dir.join(IDENTITY_KEY))?;
+    let result = source.save(
+        header,
+        &keys,
+        &options.file.store()?,
+        &options.file.location.file,
+    )?;
+    Ok(serde_json::to_string(&result)?)
+}
