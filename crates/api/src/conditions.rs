@@ -302,4 +302,8 @@ reasons! {
     Drifted,
     /// The infrastructure cluster or the guest keeps rejecting a write. The message quotes the error.
     WriteRejected,
+    /// A restore is in progress. The message names the current step.
+    Restoring,
+    /// The guest has no control plane, and its restore failed or was cancelled.
+    RestoreFailed,
 }

@@ -97,6 +97,8 @@ pub const DISK: &str = "guestcluster.dev/disk";
 pub const DISK_GOLDEN: &str = "golden";
 /// On a PVC that outlived its cluster because of `deletion.disks: Retain`.
 pub const RETAINED: &str = "guestcluster.dev/retained";
+/// On the Pod and PVC that hold a restore's snapshot: their name.
+pub const RESTORE: &str = "guestcluster.dev/restore";
 /// Purpose of a Secret: see [`secret_purpose`].
 pub const SECRET: &str = "guestcluster.dev/secret";
 /// Values of [`SECRET`].
@@ -107,6 +109,8 @@ pub mod secret_purpose {
     pub const KUBECONFIG: &str = "kubeconfig";
     /// A machine's user-data.
     pub const USER_DATA: &str = "user-data";
+    /// The certificate of a restore's Pod.
+    pub const RESTORE: &str = "restore";
     /// The backup for undoing an adoption.
     pub const ADOPTION: &str = "adoption";
 }

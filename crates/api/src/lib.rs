@@ -7,6 +7,7 @@ pub mod labels;
 pub mod limits;
 pub mod names;
 pub mod reserved_args;
+pub mod restore;
 mod rules;
 pub mod spec;
 pub mod status;

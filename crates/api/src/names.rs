@@ -35,6 +35,17 @@ pub fn migration_policy(namespace: &str, cluster: &str) -> String {
     format!("{namespace}.{cluster}")
 }
 
+/// The Pod that serves a restore's snapshot, with its Secret, Service and PVC.
+pub fn snapshot_server(cluster: &str, restore: u32) -> String {
+    format!("{cluster}-restore-{restore}-snapshot")
+}
+
+/// Returns whether `name` is a [`snapshot_server`] of this cluster.
+pub fn is_snapshot_server(cluster: &str, name: &str) -> bool {
+    name.strip_suffix("-snapshot")
+        .is_some_and(|name| ordinal(cluster, "restore", name).is_some())
+}
+
 /// A machine's user-data Secret.
 pub fn user_data_secret(machine: &str) -> String {
     format!("{machine}-user-data")

@@ -173,6 +173,10 @@ pub struct GuestClusterSpec {
     #[serde(default)]
     pub maintenance: Maintenance,
 
+    /// Restore etcd from a backup or a surviving member. `kubectl guestcluster restore` sets this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore: Option<crate::restore::RestoreRequest>,
+
     /// Pause reconciliation of this cluster. The guest keeps running.
     #[serde(default)]
     pub paused: bool,

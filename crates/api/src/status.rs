@@ -33,9 +33,12 @@ pub struct GuestClusterStatus {
     /// Lowest Kubernetes version that a control-plane machine runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// True once the first API server has responded. Never reset.
+    /// True once the first API server has responded. Only a restore resets it.
     #[serde(default)]
     pub initialised: bool,
+    /// The current or last restore.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore: Option<crate::restore::RestoreStatus>,
     /// Status of the control plane.
     #[serde(default)]
     pub control_plane: ControlPlaneStatus,

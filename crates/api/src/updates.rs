@@ -12,13 +12,21 @@ pub enum Effect {
     Policy,
     /// Machines are replaced.
     Rollout,
+    /// The field requests an operation.
+    Request,
     /// The API server rejects the edit.
     Immutable,
 }
 
 impl Effect {
     /// All effects, in the order of the reference page.
-    pub const ALL: [Self; 4] = [Self::InPlace, Self::Policy, Self::Rollout, Self::Immutable];
+    pub const ALL: [Self; 5] = [
+        Self::InPlace,
+        Self::Policy,
+        Self::Rollout,
+        Self::Request,
+        Self::Immutable,
+    ];
 
     /// Returns the effect for a path below `spec`, such as `workers[].machine.cpu`.
     pub fn of(path: &str) -> Option<Self> {
@@ -37,6 +45,7 @@ impl Effect {
             Self::InPlace => "applied in place",
             Self::Policy => "applied in place: governs what the operator does from then on",
             Self::Rollout => "replaces the affected machines",
+            Self::Request => "requests an operation that replaces machines; see the field",
             Self::Immutable => "refused",
         }
     }
@@ -47,6 +56,7 @@ impl Effect {
             Self::InPlace => IN_PLACE,
             Self::Policy => POLICY,
             Self::Rollout => ROLLOUT,
+            Self::Request => &["restore", "rolloutAfter"],
             Self::Immutable => IMMUTABLE,
         }
     }
@@ -75,7 +85,6 @@ const POLICY: &[&str] = &[
     "deletion",
     "paused",
     "repair",
-    "rolloutAfter",
     "workers[].drainTimeoutSeconds",
     "workers[].maxPerHost",
     "workers[].rollout",
@@ -115,7 +124,6 @@ const IMMUTABLE: &[&str] = &[
     "controlPlane.endpoint.port",
     "controlPlane.endpoint.type",
     "network",
-    "restore",
     "tenant",
     "topology",
 ];

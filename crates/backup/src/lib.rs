@@ -12,6 +12,7 @@ mod digest;
 pub mod etcd;
 mod keys;
 pub mod rehearsal;
+pub mod restore;
 mod store;
 pub mod task;
 mod transport;

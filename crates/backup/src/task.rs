@@ -1,7 +1,7 @@
 //! The work of backup Pods.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpListener;
 use std::path::Path;
 use std::time::Duration;
 
@@ -108,6 +108,7 @@ pub fn serve_once(listener: &TcpListener, sha256: &str, mut file: impl Read) -> 
     let expected = format!("GET /{sha256} HTTP/1.1");
     loop {
         let (mut stream, _) = listener.accept()?;
+        stream.set_read_timeout(Some(Duration::from_secs(5)))?;
         if request_line(&stream).as_ref() == Some(&expected) {
             stream
                 .write_all(b"HTTP/1.0 200 OK\r\nContent-Type: application/octet-stream\r\n\r\n")?;
@@ -118,8 +119,7 @@ pub fn serve_once(listener: &TcpListener, sha256: &str, mut file: impl Read) -> 
 }
 
 /// Also consumes the headers, because closing a socket with unread data resets it.
-fn request_line(stream: &TcpStream) -> Option<String> {
-    stream.set_read_timeout(Some(Duration::from_secs(5))).ok()?;
+pub(crate) fn request_line(stream: impl Read) -> Option<String> {
     let mut lines = BufReader::new(stream.take(64 << 10))
         .lines()
         .map_while(Result::ok);

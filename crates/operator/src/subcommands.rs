@@ -7,11 +7,13 @@ use std::process::ExitCode;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use guestcluster_api::backup::{BackupLocation, IDENTITY_KEY, mounts};
+use guestcluster_api::restore::{KEY_DIGESTS, SNAPSHOT_PORT, SnapshotTask};
 use guestcluster_backup::archive::{Header, Manifest, RESOURCES};
 use guestcluster_backup::etcd::Tls;
 use guestcluster_backup::task::{self, Source};
-use guestcluster_backup::{Keys, Store, rehearsal};
+use guestcluster_backup::{Keys, Store, rehearsal, restore};
 use guestcluster_planner::backup::pod::DOWNLOAD_PORT;
+use guestcluster_shell::clock::now;
 use serde::de::DeserializeOwned;
 
 const TERMINATION_LOG: &str = "/dev/termination-log";
@@ -37,6 +39,13 @@ pub enum Command {
     /// Serve a backup's encrypted file once.
     #[command(hide = true)]
     BackupDownload(KnownFile),
+    /// Verify the snapshot of a restore and serve it.
+    #[command(hide = true)]
+    ServeSnapshot {
+        /// What to restore.
+        #[arg(long, value_parser = json::<Box<SnapshotTask>>)]
+        task: Box<SnapshotTask>,
+    },
 }
 
 /// A backup file.
@@ -107,6 +116,7 @@ pub fn run(command: Command) -> ExitCode {
 fn execute(command: Command) -> anyhow::Result<String> {
     let scratch = Path::new(mounts::SCRATCH);
     match command {
+        Command::ServeSnapshot { task } => serve_snapshot(&task),
         Command::BackupSave(options) => save(*options),
         Command::BackupFetch(KnownFile { file, sha256 }) => {
             let keys = Keys::read(&Path::new(mounts::KEY).join(IDENTITY_KEY))?;
@@ -131,6 +141,23 @@ fn execute(command: Command) -> anyhow::Result<String> {
             Ok("Sent the file".to_owned())
         }
     }
+}
+
+fn serve_snapshot(task: &SnapshotTask) -> anyhow::Result<String> {
+    let (input, scratch) = (Path::new(mounts::INPUT), Path::new(mounts::SCRATCH));
+    let tls = Tls::read(input)?;
+    let digests = json(&std::fs::read_to_string(input.join(KEY_DIGESTS))?)?;
+    let revision = restore::fetch(task, &digests, &tls, scratch)?;
+    // The open port makes the Pod ready, which tells the operator that the snapshot is verified.
+    let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, SNAPSHOT_PORT))?;
+    let bump = || restore::revision_bump(revision, now().as_second());
+    restore::serve(
+        listener.incoming().map_while(Result::ok),
+        &tls,
+        scratch,
+        &bump,
+    )?;
+    anyhow::bail!("cannot accept connections")
 }
 
 fn save(options: Save) -> anyhow::Result<String> {

@@ -3,6 +3,7 @@
 mod dependencies;
 mod describe;
 mod etcd;
+mod restore;
 
 use guestcluster_api::Reason;
 use guestcluster_api::labels::Role;
@@ -21,6 +22,7 @@ use crate::observed::{GuestPod, Launcher, Meta};
 pub use crate::compat::action::*;
 
 pub use etcd::EtcdOperation;
+pub use restore::RestoreAction;
 
 /// The outcome of planning one reconcile.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -341,6 +343,8 @@ pub enum Action {
     },
     /// Compact or defragment etcd, or disarm an alarm.
     MaintainEtcd(EtcdOperation),
+    /// Advance a restore.
+    Restore(RestoreAction),
     /// Transfer etcd leadership before the leader stops.
     MoveLeader {
         /// Machine of the current leader.

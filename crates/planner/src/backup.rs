@@ -15,6 +15,7 @@ use guestcluster_api::backup::{
     BackupLocation, BackupPhase, BackupPolicy, FILE_SUFFIX, GuestClusterBackupSpec,
     GuestClusterBackupStatus,
 };
+use guestcluster_api::restore::RestorePhase;
 use guestcluster_api::{ConditionType, GuestCluster, GuestClusterBackup, Reason, labels};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -98,6 +99,12 @@ fn on_hold(cluster: &GuestCluster) -> Option<&'static str> {
         return Some("The guest is being deleted");
     }
     let status = cluster.status.as_ref();
+    if status
+        .and_then(crate::restore::phase)
+        .is_some_and(RestorePhase::needs_snapshot)
+    {
+        return Some("The guest is being restored");
+    }
     let is_running = status.is_some_and(|status| status.initialised && status.version.is_some());
     (!is_running).then_some("Waiting for the guest's first control-plane machine")
 }

@@ -28,6 +28,8 @@ use crate::render;
 pub(crate) struct Context<'a> {
     pub(crate) desired: &'a Desired,
     pub(crate) observed: &'a Observed,
+    /// `observed` including the machines that a restore replaces.
+    pub(crate) unfiltered: &'a Observed,
     pub(crate) previous: &'a GuestClusterStatus,
     pub(crate) now: Timestamp,
     pub(crate) machines: BTreeMap<String, MachineView<'a>>,
@@ -56,6 +58,7 @@ impl<'a> Context<'a> {
         let machines = crate::machines::machines(desired, observed, previous, now);
         let mut context = Self {
             desired,
+            unfiltered: observed,
             observed,
             previous,
             now,

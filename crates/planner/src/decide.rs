@@ -14,6 +14,7 @@ mod migration_policy;
 mod ownership;
 mod prerequisites;
 mod provision;
+mod restore;
 mod scale;
 mod storage;
 
@@ -59,6 +60,7 @@ type Step = fn(&Context<'_>, &mut PlanBuilder) -> Flow;
 /// - `finalizer` precedes the first object, so that nothing leaks.
 /// - `ownership` decides which objects are the cluster's, before any is created.
 /// - `addresses` and `join` maintain existing machines and must not wait for what new ones need.
+/// - `restore` stops the later steps while one control plane makes way for another.
 /// - `disruption` precedes `preflight` because host drains wait for it. It checks the pool's
 ///   replacement blocker instead.
 /// - `preflight` guards all later steps.
@@ -72,6 +74,7 @@ const STEPS: &[Step] = &[
     finalizer,
     ownership::step,
     addresses::step,
+    restore::step,
     join::step,
     boot_record::step,
     disruption::step,
@@ -102,7 +105,10 @@ pub fn plan(
     previous: &GuestClusterStatus,
     now: Timestamp,
 ) -> Plan {
-    run(STEPS, &Context::new(desired, observed, previous, now))
+    let visible = crate::restore::visible(desired, observed, previous);
+    let mut context = Context::new(desired, &visible, previous, now);
+    context.unfiltered = observed;
+    run(STEPS, &context)
 }
 
 /// Plans the minimum that keeps a guest running while its spec is invalid.

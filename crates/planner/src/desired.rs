@@ -29,6 +29,8 @@ pub struct Settings {
     /// How long a machine may be unhealthy before it is replaced; `None` means
     /// [`Settings::UNHEALTHY_AFTER`].
     pub unhealthy_after: Option<SignedDuration>,
+    /// The operator's image, which a restore's Pod runs.
+    pub image: Option<String>,
 }
 
 impl Settings {
@@ -88,6 +90,8 @@ pub struct Desired {
     pub co_location: CoLocation,
     /// Bandwidth limit per migration in bytes per second, unparsed.
     pub migration_bandwidth: Option<String>,
+    /// The requested restore.
+    pub restore: Option<guestcluster_api::restore::RestoreRequest>,
     /// Reconciliation is paused.
     pub paused: bool,
     /// The backup policy.
@@ -169,13 +173,7 @@ impl Desired {
         validation::check(spec, &mut errors);
         let pools = pool::pools(spec, &mut errors);
         let identity = Identity::of(cluster);
-        if identity.name.len() > names::MAX_CLUSTER || identity.name.contains('.') {
-            errors.push(format!(
-                "metadata.name: {:?} cannot be used in hostnames: use at most {} characters and no dots",
-                identity.name,
-                names::MAX_CLUSTER
-            ));
-        }
+        identity.check_name(&mut errors);
         let desired = Self {
             tenant: spec
                 .tenant
@@ -202,6 +200,7 @@ impl Desired {
             capacity_scope: spec.capacity_scope,
             co_location: spec.repair.co_location,
             migration_bandwidth: spec.maintenance.migration.bandwidth_per_migration.clone(),
+            restore: spec.restore.clone(),
             paused: spec.paused,
             backup: spec.backup.clone(),
             template_aliases: template_aliases(cluster),
@@ -258,6 +257,16 @@ impl Desired {
 }
 
 impl Identity {
+    fn check_name(&self, errors: &mut Vec<String>) {
+        if self.name.len() > names::MAX_CLUSTER || self.name.contains('.') {
+            errors.push(format!(
+                "metadata.name: {:?} cannot be used in hostnames: use at most {} characters and no dots",
+                self.name,
+                names::MAX_CLUSTER
+            ));
+        }
+    }
+
     /// Reads the identity of a GuestCluster.
     pub fn of(cluster: &GuestCluster) -> Self {
         let meta = &cluster.metadata;

@@ -8,7 +8,7 @@
 //! 1. The same input yields the same plan.
 //! 2. A plan has at most one disruptive action, except during deletion.
 //! 3. Nothing is deleted because something is unreachable or a user deleted a related object. The
-//!    operator never costs etcd its quorum.
+//!    operator never costs etcd its quorum, unless a user requests a restore.
 //! 4. A machine's name is recorded in status before its first object is created, and never reused.
 //! 5. A joined machine is removed only after status records why. A stopped machine stays stopped,
 //!    unless it has permanently left etcd.
@@ -35,6 +35,7 @@ pub mod permissions;
 mod priority;
 pub mod render;
 pub mod report;
+pub mod restore;
 mod scheduling;
 pub mod time;
 

@@ -104,6 +104,8 @@ pub struct Observed {
     pub guest: Probe<Guest>,
     /// The guest's etcd.
     pub etcd: Probe<Etcd>,
+    /// The Pod of a restore. Probed only while its snapshot is needed.
+    pub snapshot_server: Probe<crate::restore::server::SnapshotServer>,
     /// Recent etcd maintenance.
     pub etcd_maintenance: EtcdMaintenance,
     /// Connectivity to the endpoint that users and workers use.

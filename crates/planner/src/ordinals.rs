@@ -41,6 +41,12 @@ impl Ordinals<'_> {
         let in_guest = in_guest.filter(|ordinal| *ordinal <= MAX_ORDINAL);
         used.chain(in_guest)
             .chain([recorded])
+            .chain(
+                self.previous
+                    .restore
+                    .as_ref()
+                    .map(|restore| restore.request.last_ordinal),
+            )
             .max()
             .unwrap_or_default()
     }

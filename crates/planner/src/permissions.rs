@@ -132,8 +132,8 @@ pub const RULES: &[Rule] = &[
     rule(
         "",
         &["persistentvolumeclaims"],
-        &["get", "list", "watch", "patch"],
-        "find volumes, wait for deletion, label retained PVCs",
+        &["get", "list", "watch", "create", "patch"],
+        "find volumes, wait for deletion, label retained PVCs, hold a restore's snapshot",
     ),
     rule(
         "",

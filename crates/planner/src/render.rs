@@ -85,7 +85,7 @@ pub fn owner(identity: &Identity) -> Value {
     })
 }
 
-fn object(kind: Kind, metadata: &Value, spec: &Value) -> Object {
+pub(crate) fn object(kind: Kind, metadata: &Value, spec: &Value) -> Object {
     let name = metadata["name"].as_str().unwrap_or_default().to_owned();
     let body = json!({
         "apiVersion": kind.api_version(),

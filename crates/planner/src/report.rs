@@ -34,6 +34,7 @@ pub fn status(
     previous: &GuestClusterStatus,
     now: Timestamp,
 ) -> GuestClusterStatus {
+    let observed = &*crate::restore::visible(desired, observed, previous);
     let machines = machines(desired, observed, previous, now);
     let facts = Pools {
         desired,
@@ -54,6 +55,7 @@ pub fn status(
         conditions: Vec::new(),
         enforced: crate::drift::enforced(observed, previous),
         template_aliases: crate::render::template_aliases(desired, observed),
+        restore: previous.restore.clone(),
         original_uid: original_uid(plan, previous),
         endpoint: endpoint::in_use(desired, observed, previous, &machines)
             .as_ref()
@@ -66,6 +68,7 @@ pub fn status(
         workers_summary: (desired.topology == Topology::Dedicated)
             .then(|| format!("{ready_workers}/{}", desired.worker_count())),
     };
+    crate::restore::update_status(&mut status, plan);
     let facts = conditions::Facts {
         desired,
         observed,

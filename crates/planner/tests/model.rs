@@ -7,6 +7,7 @@
 //! For larger clusters and two faults: `cargo test -p guestcluster-planner --test model --
 //! --ignored`.
 
+use guestcluster_api::restore::RestorePhase;
 use guestcluster_testkit::model::{Bounds, explore};
 use guestcluster_testkit::{Step, Transition, World, cluster, guest_infra};
 
@@ -174,6 +175,33 @@ fn host_failure() {
         &[Transition::HostFails("host-1".to_owned())],
         1,
     );
+}
+
+fn restoring(machines: i32) -> World {
+    let mut world = settled(machines, 4);
+    world.take_backup();
+    world.request_restore(None);
+    world
+}
+
+#[test]
+fn restore_single_machine() {
+    check("restore of 1", restoring(1), &[], 1);
+}
+
+#[test]
+fn restore_after_quorum_loss() {
+    let lost = ["prod-cp-1", "prod-cp-2"].map(|name| Transition::Freeze(name.to_owned()));
+    check("restore of 3", restoring(3), &lost, 1);
+}
+
+#[test]
+fn cancel_restore() {
+    let mut world = restoring(1);
+    assert!(world.run_until(600, |world, _| world.restore_phase()
+        == Some(RestorePhase::Joining)));
+    world.cancel_restore();
+    check("cancelled restore", world.single_step(), &[], 1);
 }
 
 #[test]

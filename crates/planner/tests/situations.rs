@@ -45,6 +45,8 @@ mod quota;
 mod rejections;
 #[path = "situations/replacement.rs"]
 mod replacement;
+#[path = "situations/restore.rs"]
+mod restore;
 #[path = "situations/safeguards.rs"]
 mod safeguards;
 #[path = "situations/scale_down.rs"]

@@ -16,6 +16,7 @@ mod maintenance;
 mod objects;
 mod observe;
 mod operator;
+mod restore;
 mod steps;
 mod transitions;
 mod volumes;
@@ -59,6 +60,8 @@ pub enum Fault {
     GuestUnreachable,
     /// The operator cannot list PVs.
     VolumesHidden,
+    /// A restore's Pod cannot read the backup.
+    BackupUnreadable,
 }
 
 /// A simulated GuestCluster and its environment.
@@ -84,6 +87,7 @@ pub struct World {
     retained: BTreeMap<String, BTreeMap<String, String>>,
     machines: BTreeMap<String, Machine>,
     guest: Guest,
+    restores: restore::Restores,
     hosts_down: BTreeSet<String>,
     /// Hosts that are cordoned and being drained.
     draining: BTreeSet<String>,
@@ -126,6 +130,7 @@ impl World {
             retained: BTreeMap::new(),
             machines: BTreeMap::new(),
             guest: Guest::default(),
+            restores: restore::Restores::default(),
             hosts_down: BTreeSet::new(),
             draining: BTreeSet::new(),
             maintenances: BTreeMap::new(),

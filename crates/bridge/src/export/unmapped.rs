@@ -283,6 +283,11 @@ fn matches(pattern: &str, path: &str) -> bool {
 /// Caveats by path pattern. The first match wins.
 const REASONS: &[Caveat<'_>] = &[
     (
+        "/restore",
+        "a restore request applies only to its GuestCluster",
+        "nothing; remove the field once the restore has ended",
+    ),
+    (
         "/backup",
         "Cluster API takes no etcd backups",
         "run etcdctl snapshot save from a CronJob in the guest",

@@ -68,7 +68,8 @@ fn round_trips() {
 }
 
 /// Fields that exclude each other, which have a test of their own, and fields that the CRD forbids.
-const SKIPPED: [&str; 7] = [
+const SKIPPED: [&str; 8] = [
+    "/restore/",
     "/backup/",
     "/image/pvc/",
     "/image/http/",

@@ -31,6 +31,7 @@ impl Action {
             Self::RuleOutMigration { .. } => "RuleOutMigration",
             Self::MoveLeader { .. } => "MoveLeader",
             Self::MaintainEtcd(_) => "MaintainEtcd",
+            Self::Restore(_) => "Restore",
             Self::SetDrain { .. } => "SetDrain",
             Self::Evict { .. } => "Evict",
             Self::DeleteNode { .. } => "DeleteNode",
@@ -97,6 +98,7 @@ impl Action {
             Self::MoveLeader { .. } => done("Transferred"),
             Self::MaintainEtcd(EtcdOperation::Disarm(_)) => done("Disarmed"),
             Self::MaintainEtcd(_) => done("Started"),
+            Self::Restore(action) => action.describe(),
             Self::SetDrain { node, since, .. } => match since {
                 Some(_) => format!("Cordoned guest Node {node}"),
                 None => format!("Uncordoned guest Node {node}"),
@@ -148,6 +150,7 @@ impl Action {
             },
             Self::RuleOutMigration { machine, .. } => format!("live migration of {machine}"),
             Self::MaintainEtcd(operation) => operation.to_string(),
+            Self::Restore(action) => action.subject(),
             Self::MoveLeader { from, to } => format!("etcd leadership from {from} to {to:x}"),
             Self::SetDrain { node, since, .. } => match since {
                 Some(_) => format!("guest Node {node} (cordon)"),

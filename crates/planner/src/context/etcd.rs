@@ -35,7 +35,7 @@ pub(crate) fn alarm(etcd: &Etcd) -> Option<Blocker> {
             let member = etcd.members.iter().find(|m| m.id == alarm.member);
             let message = format!(
                 "etcd rejects requests because the data of {} ({:x}) is inconsistent (CORRUPT \
-                 alarm). Remove that member with etcdctl, or restore etcd from a snapshot",
+                 alarm). Remove that member with etcdctl, or run `kubectl guestcluster restore`",
                 member.map_or("an unknown member", |member| &member.name),
                 alarm.member
             );

@@ -238,7 +238,10 @@ fn remove_member(plan: &mut PlanBuilder, member: &EtcdMember, machine: &str) {
 }
 
 /// Returns a machine's remaining objects in deletion order, with the Service last.
-fn leftovers<'a>(observed: &'a Observed, machine: &str) -> Vec<(Kind, &'a String, &'a Meta)> {
+pub(super) fn leftovers<'a>(
+    observed: &'a Observed,
+    machine: &str,
+) -> Vec<(Kind, &'a String, &'a Meta)> {
     let mut objects = Vec::new();
     for (name, disk) in &observed.disks {
         objects.push((Kind::DataVolume, name, &disk.meta));

@@ -157,8 +157,11 @@ fn report_lost_quorum(context: &Context<'_>, plan: &mut PlanBuilder) {
     if context.observed.quorum_lost {
         plan.block_on_user(
             Reason::QuorumLost,
-            "etcd has lost quorum, so no machine is changed. Recover the hosts of the missing \
-             members. If their disks are lost, restore etcd from a snapshot",
+            format!(
+                "etcd has lost quorum, so no machine is changed. Recover the hosts of the missing \
+                 members. If their disks are lost, do not restart the surviving member, and run {}",
+                crate::restore::command(context.desired)
+            ),
         );
     }
 }

@@ -175,7 +175,8 @@ fn create_machine(context: &Context<'_>, plan: &mut PlanBuilder, pool: &Pool, na
             || addresses::is_service_missing(m)
             || disruption::will_replace(context, m)
     };
-    if machine.is_some_and(|machine| must_skip(machine) || !check_root_disk(plan, machine)) {
+    if machine.is_some_and(|machine| must_skip(machine) || !check_root_disk(context, plan, machine))
+    {
         return;
     }
     let desired = context.desired;
@@ -262,17 +263,21 @@ fn is_abandoned(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
 
 /// Returns whether the root disk still exists. On an empty disk, etcd would start a new member
 /// under the old name.
-fn check_root_disk(plan: &mut PlanBuilder, machine: &MachineView<'_>) -> bool {
+fn check_root_disk(
+    context: &Context<'_>,
+    plan: &mut PlanBuilder,
+    machine: &MachineView<'_>,
+) -> bool {
     if !machine.has_lost_disk() {
         return true;
     }
     plan.block_on_user(
         Reason::Degraded,
         format!(
-            "{} cannot start because its root disk was deleted: restore DataVolume {}, or delete \
-             the cluster",
+            "{} cannot start because its root disk was deleted: restore DataVolume {}, or run {}",
             machine.name,
-            names::root_disk(&machine.name)
+            names::root_disk(&machine.name),
+            crate::restore::command(context.desired)
         ),
     );
     false

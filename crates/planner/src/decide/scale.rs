@@ -109,7 +109,10 @@ fn admitted_size(
     size: u32,
 ) -> u32 {
     let committed = existing.saturating_add(count(pending_replacements(context, pool)));
-    if context.desired.capacity_policy != CapacityPolicy::Enforce || size <= committed {
+    if context.desired.capacity_policy != CapacityPolicy::Enforce
+        || size <= committed
+        || crate::restore::is_rebuilding(context.previous)
+    {
         return size;
     }
     plan.requeue_at(context.now + RECHECK_INTERVAL, "N+1 check");

@@ -13,8 +13,7 @@ use crate::machines::{MachineView, Phase};
 use crate::observed::Disk;
 use crate::render;
 
-/// Imports the missing golden images and deletes the unused ones.
-pub(super) fn images(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+pub(super) fn import_images(context: &Context<'_>, plan: &mut PlanBuilder) {
     let (desired, observed) = (context.desired, context.observed);
     if render::local_pvc(desired).is_none() && unverifying_cdi(context).is_none() {
         let mut created = BTreeSet::new();
@@ -25,6 +24,12 @@ pub(super) fn images(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
             }
         }
     }
+}
+
+/// Imports the missing golden images and deletes the unused ones.
+pub(super) fn images(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    import_images(context, plan);
+    let observed = context.observed;
     // A clone in progress needs its source, whatever the spec says by now.
     // A running guest also keeps its old image until the new one is imported.
     let is_pending =

@@ -128,6 +128,9 @@ impl<'a> Assembler<'_, 'a> {
             is_cut_off: !control_plane && observed.is_endpoint_down(),
             never_started: false,
         };
+        // Workers outlive the control plane during a restore, and their state is unknown.
+        view.asked &=
+            self.initialised || self.previous.restore.is_none() || !view.is_bootstrapped();
         view.waits_for_host |= scheduling::waits_for_uncordon(observed, &view);
         view.never_started =
             (!self.initialised && self.is_outdated_and_stuck(&view)) || self.is_stranded(&view);

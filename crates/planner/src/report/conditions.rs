@@ -311,6 +311,9 @@ fn ready(facts: &Facts<'_>, parts: &BTreeMap<ConditionType, Verdict>) -> Verdict
         return blocked_by(facts, &[Reason::Protected])
             .unwrap_or_else(|| no(Reason::DeletingObjects, "The cluster is being deleted"));
     }
+    if let Some(verdict) = lifecycle::restore_outage(facts) {
+        return verdict;
+    }
     // Report False before Unknown, as it is usually the cause.
     let is_endpoint_down = facts.observed.is_endpoint_down();
     let counts =

@@ -110,13 +110,17 @@ impl World {
                     learner: false,
                     started: true,
                 };
-                self.guest = Guest {
+                let empty = Guest {
                     epoch,
                     members: vec![member],
                     sans: names,
                     server,
                     ..Guest::default()
                 };
+                let Some(guest) = self.restored_or(empty) else {
+                    return;
+                };
+                self.guest = guest;
                 self.enter_epoch(name);
                 self.set_stage(name, Stage::Voter);
             }

@@ -40,6 +40,7 @@ impl World {
         self.write_spec_and_status(&mut hasher);
         self.write_objects(&mut hasher);
         self.write_guest(&mut hasher);
+        self.write_restore(&mut hasher);
         self.invariants.hash(&mut hasher);
         (u128::from(hasher.0.finish()) << 64) | u128::from(hasher.1.finish())
     }

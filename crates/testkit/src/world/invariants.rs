@@ -87,6 +87,9 @@ impl World {
 
     /// Checks an action just before it is executed.
     pub(super) fn check_action(&mut self, desired: &Desired, observed: &Observed, action: &Action) {
+        if self.is_restore_cleanup(action) {
+            return;
+        }
         if !desired.identity.deleting {
             self.check_disruption(observed, action);
         }
@@ -371,7 +374,9 @@ impl World {
     /// Only one guest may ever serve the endpoint.
     pub(super) fn check_init(&mut self, name: &str) {
         let other = |(other, machine): (&String, &super::guest::Machine)| {
-            let serves = machine.stage >= Stage::Voter && self.powered(other);
+            let serves = machine.stage >= Stage::Voter
+                && self.powered(other)
+                && role_of(other) == Role::ControlPlane;
             (other != name && serves).then(|| other.clone())
         };
         let other = self.machines.iter().find_map(other);

@@ -32,9 +32,7 @@ impl World {
         let fleet = self.fleet_view(&infra);
         let probed = self.should_probe();
         Observed {
-            component_failure: None,
             rejections: self.rejections.clone(),
-            user_data_errors: BTreeMap::new(),
             retained: self
                 .retained
                 .values()
@@ -56,12 +54,8 @@ impl World {
                 .collect(),
             migration_policies: (!self.has(Fault::NoMigrationPolicies))
                 .then(|| objects.migration_policies.clone()),
-            backups: None,
             image_shared: self.image_shared,
-            drift: BTreeMap::new(),
-            stale_images: BTreeMap::new(),
-            orphaned: Probe::NotAsked,
-            predecessor: None,
+            snapshot_server: self.snapshot_server(),
             damaged_secrets: self.damaged.clone(),
             taken: self.taken.clone(),
             init_unfinished: probed && !self.guest.complete,

@@ -121,11 +121,7 @@ impl World {
             Action::Apply(object) => self.apply(object),
             Action::WriteUserData(config) => return self.write_user_data(config),
             Action::ScrubUserData { secret, .. } => return self.scrub(secret),
-            Action::Delete { object, .. } => match self.is_unchanged(object) {
-                None => {}
-                Some(true) => self.delete(object.kind, &object.name),
-                Some(false) => return Err("conflict".to_owned()),
-            },
+            Action::Delete { object, .. } => return self.delete_if_unchanged(object),
             Action::RetainDisk { object, labels } => {
                 if self.objects.pvcs.remove(&object.name).is_some() {
                     self.retained.insert(object.name.clone(), labels.clone());
@@ -136,6 +132,7 @@ impl World {
                 self.reach_guest()?;
                 return self.remove_member(*id);
             }
+            Action::Restore(action) => self.act_on_restore(action, status),
             Action::MaintainEtcd(_) => return self.reach_guest(),
             Action::MoveLeader { to, .. } => {
                 self.reach_guest()?;
@@ -158,6 +155,15 @@ impl World {
             | Action::Evict { .. }
             | Action::DeleteNode { .. }
             | Action::ApplyCni { .. } => return self.act_in_guest(action),
+        }
+        Ok(())
+    }
+
+    fn delete_if_unchanged(&mut self, object: &VersionedRef) -> Result<(), String> {
+        match self.is_unchanged(object) {
+            None => {}
+            Some(true) => self.delete(object.kind, &object.name),
+            Some(false) => return Err("conflict".to_owned()),
         }
         Ok(())
     }

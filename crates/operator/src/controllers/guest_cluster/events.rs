@@ -1,7 +1,7 @@
 //! Publishes events for actions, failures and condition transitions.
 
 use guestcluster_api::{ConditionType, GuestCluster, GuestClusterStatus, Reason};
-use guestcluster_planner::action::Kind;
+use guestcluster_planner::action::{Kind, RestoreAction};
 use guestcluster_planner::{Action, Observed};
 use guestcluster_shell::error::{Class, Classify};
 use guestcluster_shell::events::{EventRecord, Severity};
@@ -81,6 +81,10 @@ fn action_event(action: &Action, namespace: &str, observed: &Observed) -> Option
         Action::RecordDeparture { machine, .. } => ("MachineLeaves", vm(machine)),
         Action::RetainDisk { object, .. } => ("DiskRetained", related(Kind::Claim, &object.name)),
         Action::RecordTakeBack(_) => ("TakenBack", None),
+        Action::Restore(RestoreAction::Record(restore)) if restore.message.is_some() => {
+            ("RestoreFailed", None)
+        }
+        Action::Restore(RestoreAction::Record(_)) => ("Restore", None),
         Action::MaintainEtcd(_) => ("EtcdMaintenance", None),
         Action::MintKubeconfig { .. } => ("KubeconfigCreated", None),
         Action::ApplyCni { .. } => ("PodNetworkApplied", None),
@@ -92,6 +96,9 @@ fn action_event(action: &Action, namespace: &str, observed: &Observed) -> Option
         _ => return None,
     };
     let severity = match action {
+        Action::Restore(RestoreAction::Record(restore)) if restore.message.is_some() => {
+            Severity::Warning
+        }
         Action::RemoveEtcdMember { .. } => Severity::Warning,
         _ => Severity::Normal,
     };

@@ -6,6 +6,7 @@ mod etcd;
 mod machine_config;
 mod metadata;
 mod objects;
+mod restore;
 mod slow_guest;
 #[cfg(test)]
 mod tests;
@@ -174,6 +175,7 @@ impl Context {
                 self.set_serving(run, pod, *out_since).await
             }
             Action::RuleOutMigration { pod, .. } => self.rule_out_migration(run, pod).await,
+            Action::Restore(action) => self.execute_restore(run, action, state).await,
             Action::MaintainEtcd(operation) => self.maintain_etcd(run, operation, state).await,
             Action::MoveLeader { from, to } => self.move_leader(run, from, *to).await,
             Action::MintAuthority {
@@ -253,7 +255,13 @@ impl Context {
                 guest.write_configuration(digest, &text).await
             }
             Action::MoveEndpoint { server } => guest.move_endpoint(server).await,
-            Action::UpgradeAddons { .. } => guest.sync_addons(run.scope.desired).await,
+            Action::UpgradeAddons { .. } => {
+                // A restore can move to a newer patch version without any join.
+                if run.status.restore.is_some() {
+                    guest.ensure_kubelet_access().await?;
+                }
+                guest.sync_addons(run.scope.desired).await
+            }
             Action::SetDrain { node, uid, since } => guest.set_drain(node, uid, *since).await,
             Action::DeleteNode { node, uid } => guest.delete_node(node, uid).await,
             Action::Evict { pods, .. } => evict(&guest, pods, state).await,

@@ -9,6 +9,7 @@ mod drift;
 mod infra;
 mod ownership;
 mod probes;
+mod restore;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -92,6 +93,7 @@ impl Context {
         Box::pin(self.probe(scope, &mut observed, state)).await;
         observed.drift = Box::pin(self.check_drift(scope, &observed, state)).await;
         Box::pin(self.diagnose(scope, &mut observed, &mut state.diagnostics)).await;
+        observed.snapshot_server = self.probe_snapshot_server(scope, &observed).await;
         observed.consoles = self.read_consoles(scope, &observed, state).await;
         observed
     }

@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use guestcluster_api::{ConditionType, GuestCluster, GuestClusterStatus, labels};
-use guestcluster_planner::Action;
+use guestcluster_planner::action::{Action, RestoreAction};
 use guestcluster_shell::apply::{StatusWrite, TIMESTAMP_FIELDS, equal_ignoring};
 use guestcluster_shell::clock::monotonic;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -59,7 +59,8 @@ impl Context {
         if executed(|action| {
             matches!(
                 action,
-                Action::RecordTakeBack(_)
+                Action::Restore(RestoreAction::Record(_))
+                    | Action::RecordTakeBack(_)
                     | Action::RecordOrdinals(_)
                     | Action::RecordDeparture { .. }
             )

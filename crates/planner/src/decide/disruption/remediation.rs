@@ -127,8 +127,9 @@ fn may_remediate(context: &Context<'_>, plan: &mut PlanBuilder, machine: &Machin
             Reason::Unhealthy,
             format!(
                 "{} is unhealthy, but holds the only copy of etcd and is never replaced: check \
-                 its console, or restore from a snapshot",
-                machine.name
+                 its console, or restore a backup with {}",
+                machine.name,
+                crate::restore::command(context.desired)
             ),
         );
         return false;
@@ -200,8 +201,9 @@ pub(in crate::decide) fn report_lost_member(
         Reason::Lost,
         format!(
             "Adopted machine {} {cause}, so its etcd member cannot recover. Replacing it requires \
-             quorum: recover the other members, or restore etcd from a snapshot",
-            machine.name
+             quorum: recover the other members, or run {}",
+            machine.name,
+            crate::restore::command(context.desired)
         ),
     );
 }

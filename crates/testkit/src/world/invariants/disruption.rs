@@ -29,6 +29,9 @@ impl World {
         let unreachable = observed.guest.known().is_none() && observed.infra.forced.is_empty();
         let etcd_unreachable = observed.etcd.known().is_none();
         for action in plan.actions.iter().filter(|action| action.disruptive()) {
+            if self.is_restore_cleanup(action) {
+                continue;
+            }
             let control_plane = match action {
                 Action::Delete { object, .. } => role_of(&object.name) == Role::ControlPlane,
                 _ => true,

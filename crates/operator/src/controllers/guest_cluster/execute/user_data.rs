@@ -117,6 +117,7 @@ impl Context {
                 .map_err(|source| Error::DamagedSecret { secret, source })?;
             options.api_server.encryption_key = Some(key);
         }
+        options.snapshot_server = super::restore::snapshot_address(run)?;
         options.require_matching_kubeadm =
             request.boot == FirstBoot::JoinControlPlane && is_minor_upgrade(desired, run.observed);
         if request.boot != FirstBoot::Init {

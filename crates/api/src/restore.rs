@@ -1,0 +1,133 @@
+//! `spec.restore` and `status.restore` of a GuestCluster.
+
+use std::collections::BTreeMap;
+
+use kube::KubeSchema;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::backup::BackupLocation;
+use crate::spec::schema::OBJECT_NAME;
+
+/// The port on which a restore's Pod serves the snapshot.
+pub const SNAPSHOT_PORT: u16 = 8443;
+/// Key in a restore's Secret: the digests of the guest's keys, by Secret name and data key.
+pub const KEY_DIGESTS: &str = "key-digests.json";
+
+/// A request to replace the guest's etcd data and control-plane machines.
+#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
+#[x_kube(validation = Rule::new("has(self.location) != has(self.machine)")
+    .message("a restore needs exactly one of location and machine"))]
+#[serde(rename_all = "camelCase")]
+pub struct RestoreRequest {
+    /// The restore runs once, and only if this is higher than `status.restore.request.id`.
+    #[schemars(range(min = 1, max = 999_999))]
+    pub id: u32,
+    /// `metadata.uid` of this GuestCluster. Required if the guest has machines, so that a copied
+    /// or recreated manifest cannot overwrite it.
+    #[serde(
+        default,
+        rename = "clusterUID",
+        skip_serializing_if = "Option::is_none"
+    )]
+    #[schemars(length(max = 63))]
+    pub cluster_uid: Option<String>,
+    /// The backup, as in `status.location` of a GuestClusterBackup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub location: Option<BackupLocation>,
+    /// Expected SHA-256 of the backup file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64), pattern("^[0-9a-f]{64}$"))]
+    pub sha256: Option<String>,
+    /// After quorum loss: the surviving control-plane machine to take the data from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 63), pattern(OBJECT_NAME))]
+    pub machine: Option<String>,
+    /// For a recreated GuestCluster: the highest machine ordinal in the backup. New machines are
+    /// numbered above it, so that none meets a restored Node of the same name.
+    #[serde(default)]
+    #[schemars(range(max = 99_999))]
+    pub last_ordinal: u32,
+    /// Abandon the restore: delete the new control-plane machines and start the old ones.
+    #[serde(default)]
+    pub cancel: bool,
+}
+
+/// The current or last restore.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct RestoreStatus {
+    /// The request as it was accepted. Of later edits, only `cancel` has an effect.
+    pub request: RestoreRequest,
+    /// `spec.version` at that time.
+    #[schemars(length(max = 20))]
+    pub version: String,
+    /// `Verifying`, `Stopping`, `Restoring`, `Joining`, `CleaningUp`, `Completed`, `Failed`,
+    /// `Cancelling` or `Cancelled`. The `Reconciling` condition has the details.
+    pub phase: RestorePhase,
+    /// Why the restore failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 1024))]
+    pub message: Option<String>,
+    /// Machines that are stopped, and kept with their disks until the restored guest is ready.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 30_000), inner(length(max = 253)))]
+    pub replaced_machines: Vec<String>,
+}
+
+/// Phase of a restore.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum RestorePhase {
+    /// The snapshot is being fetched and checked. The guest is untouched.
+    #[default]
+    Verifying,
+    /// The old control plane is being stopped.
+    Stopping,
+    /// A new machine is starting from the snapshot.
+    Restoring,
+    /// The API serves the restored data, and the other machines are joining.
+    Joining,
+    /// The guest is ready, and the old machines are being deleted.
+    CleaningUp,
+    /// The restore is done.
+    Completed,
+    /// The request was refused. The guest is untouched.
+    Failed,
+    /// The new machines are being deleted and the old ones started.
+    Cancelling,
+    /// The restore was abandoned.
+    Cancelled,
+}
+
+impl RestorePhase {
+    /// Returns whether the restore has ended.
+    pub const fn is_finished(self) -> bool {
+        matches!(self, Self::Completed | Self::Failed | Self::Cancelled)
+    }
+
+    /// Returns whether the snapshot may still be needed.
+    pub const fn needs_snapshot(self) -> bool {
+        matches!(self, Self::Verifying | Self::Stopping | Self::Restoring)
+    }
+
+    /// Returns whether the restore can be cancelled.
+    pub const fn is_cancellable(self) -> bool {
+        self.needs_snapshot() || matches!(self, Self::Joining)
+    }
+}
+
+/// The argument of a restore's Pod: where the snapshot is, and what a backup must match.
+#[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct SnapshotTask {
+    /// The request.
+    pub request: RestoreRequest,
+    /// Client URL of the surviving etcd member.
+    pub member_url: Option<String>,
+    /// Kubernetes version of the new machines.
+    pub version: String,
+    /// Spec fields that the data depends on, by path.
+    pub spec: BTreeMap<String, String>,
+    /// The highest ordinal that each pool has used.
+    pub last_ordinals: BTreeMap<String, u32>,
+}

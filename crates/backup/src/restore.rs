@@ -1,0 +1,224 @@
+//! Fetches and verifies the snapshot of a restore, and serves it to the new machine.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, BufWriter, Write};
+use std::net::TcpStream;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use guestcluster_api::restore::SnapshotTask;
+use guestcluster_api::{GuestCluster, names};
+use rustls::pki_types::PrivateKeyDer;
+use rustls::pki_types::pem::PemObject;
+use rustls::server::WebPkiClientVerifier;
+use rustls::{RootCertStore, ServerConfig, ServerConnection, StreamOwned};
+use serde_json::json;
+
+use crate::archive::{self, Header, SNAPSHOT};
+use crate::etcd::{Member, Tls};
+use crate::transport::certificates;
+use crate::{Error, failed, task};
+
+/// Written after the snapshot, so it marks that as complete.
+const REVISION: &str = "revision";
+/// More than etcd can write. Revisions stay below 2^53, which JSON clients need, until year 4800.
+const REVISIONS_PER_SECOND: i64 = 100_000;
+const BUFFER_BYTES: usize = 256 << 10;
+const IO_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The [`key_digest`]s that a backup must contain, by Secret name and data key.
+pub type KeyDigests = BTreeMap<String, BTreeMap<String, String>>;
+
+/// Identifies a private key without revealing it.
+pub fn key_digest(key: &[u8]) -> String {
+    STANDARD.encode(ring::digest::digest(&ring::digest::SHA256, key))
+}
+
+/// Returns the GuestCluster in a backup.
+pub fn saved_cluster(header: &Header) -> Result<GuestCluster, Error> {
+    let saved = header
+        .object("GuestCluster", &header.manifest.cluster)
+        .cloned();
+    serde_json::from_value(saved.unwrap_or_default())
+        .map_err(|error| Error::Damaged(format!("its GuestCluster is invalid: {error}")))
+}
+
+/// Returns the highest ordinal that each pool has used.
+pub fn last_ordinals(cluster: &GuestCluster) -> BTreeMap<String, u32> {
+    let status = cluster.status.clone().unwrap_or_default();
+    let workers = status
+        .workers
+        .into_iter()
+        .map(|pool| (pool.name, pool.last_ordinal));
+    workers
+        .chain([(
+            names::CONTROL_PLANE_POOL.to_owned(),
+            status.control_plane.last_ordinal,
+        )])
+        .collect()
+}
+
+/// Stores the verified snapshot in `dir`, unless an earlier Pod has. Returns its revision.
+pub fn fetch(
+    task: &SnapshotTask,
+    digests: &KeyDigests,
+    tls: &Tls,
+    dir: &Path,
+) -> Result<i64, Error> {
+    if let Ok(Ok(revision)) = fs::read_to_string(dir.join(REVISION)).map(|text| text.parse()) {
+        return Ok(revision);
+    }
+    let file = File::create(dir.join(SNAPSHOT)).map_err(failed("store the snapshot"))?;
+    let mut output = BufWriter::with_capacity(BUFFER_BYTES, &file);
+    if let Some(location) = &task.request.location {
+        let (store, keys) = task::open(location)?;
+        let input = store.get(&location.file)?;
+        let header =
+            archive::extract(input, &keys, task.request.sha256.as_deref(), &mut output)?.header;
+        check(&header, task, digests).map_err(io::Error::other)?;
+        return Ok(header.manifest.revision);
+    }
+    let url = task
+        .member_url
+        .as_ref()
+        .ok_or_else(|| io::Error::other("the surviving member has no address"))?;
+    let member = Member::new(url, Some(tls))?;
+    let revision = member.status()?.revision;
+    io::copy(&mut member.snapshot()?, &mut output)?;
+    output.flush()?;
+    file.sync_all()?;
+    fs::write(dir.join(REVISION), revision.to_string())?;
+    File::open(dir.join(REVISION))?.sync_all()?;
+    File::open(dir)?.sync_all()?;
+    Ok(revision)
+}
+
+/// Checks that the backup belongs to the guest and fits its spec.
+fn check(header: &Header, task: &SnapshotTask, digests: &KeyDigests) -> Result<(), String> {
+    // First, so that no message describes another guest.
+    for (secret, keys) in digests {
+        let saved = |key: &str| {
+            let value = header.object("Secret", secret)?["data"][key].as_str()?;
+            Some(key_digest(&STANDARD.decode(value).ok()?))
+        };
+        if keys
+            .iter()
+            .any(|(key, digest)| saved(key).as_ref() != Some(digest))
+        {
+            return Err(format!(
+                "the backup belongs to another guest: it does not match Secret {secret}"
+            ));
+        }
+    }
+    let version = &header.manifest.kubernetes_version;
+    if version
+        .split('.')
+        .take(2)
+        .ne(task.version.split('.').take(2))
+    {
+        return Err(format!(
+            "the backup is of Kubernetes {version}, but spec.version is {}: set spec.version and \
+             spec.image to the backup's minor version",
+            task.version
+        ));
+    }
+    let saved = saved_cluster(header).map_err(|error| error.to_string())?;
+    let encryption = names::secrets::encryption(&header.manifest.cluster);
+    if saved.spec.control_plane.encryption_at_rest && !digests.contains_key(&encryption) {
+        return Err("the backup needs spec.controlPlane.encryptionAtRest: true".to_owned());
+    }
+    let spec = json!(saved.spec);
+    for (path, value) in &task.spec {
+        let saved = path.split('.').fold(&spec, |value, key| &value[key]);
+        if saved != value {
+            return Err(format!("the backup needs spec.{path}: {saved}"));
+        }
+    }
+    let is_ahead = |(pool, saved): &(String, u32)| {
+        task.last_ordinals
+            .get(pool)
+            .is_some_and(|last| last < saved)
+    };
+    match last_ordinals(&saved)
+        .into_iter()
+        .filter(is_ahead)
+        .map(|(_, saved)| saved)
+        .max()
+    {
+        Some(last) => Err(format!(
+            "new machines would reuse names in the backup: set spec.restore.lastOrdinal to {last}"
+        )),
+        None => Ok(()),
+    }
+}
+
+/// Returns the bump that moves `revision` past any that the guest has reached by `now`, in Unix
+/// seconds. With a fixed bump, a second restore of the same backup would go back.
+pub fn revision_bump(revision: i64, now: i64) -> i64 {
+    (now * REVISIONS_PER_SECOND).saturating_sub(revision).max(1)
+}
+
+/// Serves `/snapshot.db` and `/revision-bump` to clients with a certificate from the etcd CA.
+pub fn serve(
+    connections: impl Iterator<Item = TcpStream>,
+    tls: &Tls,
+    dir: &Path,
+    bump: &(impl Fn() -> i64 + Sync),
+) -> Result<(), Error> {
+    let config = &Arc::new(server_config(tls).map_err(failed("configure TLS"))?);
+    std::thread::scope(|scope| {
+        for stream in connections {
+            // Clients report their own errors, and every readiness probe causes one.
+            scope.spawn(move || respond(stream, config, dir, bump()).ok());
+        }
+    });
+    Ok(())
+}
+
+fn server_config(tls: &Tls) -> Result<ServerConfig, Box<dyn std::error::Error>> {
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(certificates(&tls.ca));
+    let clients =
+        WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone()).build()?;
+    Ok(ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()?
+        .with_client_cert_verifier(clients)
+        .with_single_cert(
+            certificates(&tls.certificate),
+            PrivateKeyDer::from_pem_slice(&tls.key)?,
+        )?)
+}
+
+fn respond(stream: TcpStream, config: &Arc<ServerConfig>, dir: &Path, bump: i64) -> io::Result<()> {
+    stream.set_read_timeout(Some(IO_TIMEOUT))?;
+    stream.set_write_timeout(Some(IO_TIMEOUT))?;
+    let connection = ServerConnection::new(config.clone()).map_err(io::Error::other)?;
+    let mut stream = StreamOwned::new(connection, stream);
+    let request = task::request_line(&mut stream).ok_or(io::ErrorKind::InvalidData)?;
+    let mut output = BufWriter::with_capacity(BUFFER_BYTES, stream);
+    let head = |status: &str, length: u64| {
+        format!("HTTP/1.0 {status}\r\nContent-Length: {length}\r\n\r\n")
+    };
+    match request.split(' ').nth(1) {
+        Some("/snapshot.db") => {
+            let mut file = File::open(dir.join(SNAPSHOT))?;
+            output.write_all(head("200 OK", file.metadata()?.len()).as_bytes())?;
+            io::copy(&mut file, &mut output)?;
+        }
+        Some("/revision-bump") => write!(
+            output,
+            "{}{bump}",
+            head("200 OK", bump.to_string().len() as u64)
+        )?,
+        _ => output.write_all(head("404 Not Found", 0).as_bytes())?,
+    }
+    output.flush()
+}

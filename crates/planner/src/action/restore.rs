@@ -1,0 +1,49 @@
+//! The actions of a restore.
+
+use guestcluster_api::restore::{RestoreStatus, SnapshotTask};
+use serde_json::Value;
+
+use super::VersionedRef;
+
+/// An action of a restore.
+#[derive(Clone, Debug, PartialEq)]
+pub enum RestoreAction {
+    /// Write `status.restore`.
+    Record(Box<RestoreStatus>),
+    /// Create the snapshot server's Secret with this metadata.
+    CreateSecret(Value),
+    /// Create the snapshot server's Pod.
+    StartServer(Box<SnapshotTask>),
+    /// Delete the snapshot server's Pod with this UID.
+    DeleteServer(String),
+    /// Set a VM's `runStrategy`. Only its UID is a precondition.
+    SetRunStrategy(VersionedRef, &'static str),
+}
+
+impl RestoreAction {
+    pub(super) fn subject(&self) -> String {
+        match self {
+            Self::Record(restore) => format!("status of restore {}", restore.request.id),
+            Self::CreateSecret(_) => "Secret of the snapshot server".to_owned(),
+            Self::StartServer(_) | Self::DeleteServer(_) => "Pod of the snapshot server".to_owned(),
+            Self::SetRunStrategy(vm, _) => format!("VirtualMachine {}", vm.name),
+        }
+    }
+
+    pub(super) fn describe(&self) -> String {
+        match self {
+            Self::Record(restore) => match &restore.message {
+                Some(error) => format!("Restore {} failed: {error}", restore.request.id),
+                None => format!(
+                    "Restore {} is in phase {:?}",
+                    restore.request.id, restore.phase
+                ),
+            },
+            Self::CreateSecret(_) | Self::StartServer(_) => {
+                format!("Created the {}", self.subject())
+            }
+            Self::DeleteServer(_) => format!("Deleted the {}", self.subject()),
+            Self::SetRunStrategy(_, strategy) => format!("Set {} to {strategy}", self.subject()),
+        }
+    }
+}

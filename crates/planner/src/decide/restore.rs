@@ -1,0 +1,322 @@
+//! Replaces the control plane with one that starts from an etcd snapshot.
+//!
+//! Invariants:
+//! 1. A request runs at most once. Status records each phase before its first action.
+//! 2. Nothing is stopped until the snapshot is verified.
+//! 3. The old and the new control plane never run together, because they share CAs and endpoint.
+//! 4. Old machines are only stopped. They are deleted once the restored guest is ready.
+
+mod snapshot;
+mod verify;
+
+use guestcluster_api::Reason;
+use guestcluster_api::labels::Role;
+use guestcluster_api::restore::{RestorePhase, RestoreStatus};
+
+use super::{Flow, PlanBuilder, cleanup};
+use crate::action::{Action, Kind, RestoreAction, VersionedRef};
+use crate::context::{Context, count};
+use crate::machines::{MachineView, Phase};
+use crate::scheduling::OUT_OF_SERVICE;
+
+const HALTED: &str = "Halted";
+const MAX_MESSAGE_CHARS: usize = 1000;
+
+pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    if let Some(status) = &new_request(context) {
+        return Restore {
+            context,
+            plan,
+            status,
+        }
+        .enter(RestorePhase::Verifying);
+    }
+    let Some(status) = &context.previous.restore else {
+        return Flow::Next;
+    };
+    let mut restore = Restore {
+        context,
+        plan,
+        status,
+    };
+    restore.delete_unused_servers();
+    let request = context
+        .desired
+        .restore
+        .as_ref()
+        .filter(|request| request.id == status.request.id);
+    let is_cancelled = request.is_some_and(|request| request.cancel);
+    match status.phase {
+        RestorePhase::Verifying if is_cancelled || request.is_none() => {
+            restore.enter(RestorePhase::Cancelled)
+        }
+        phase if is_cancelled && phase.is_cancellable() => restore.enter(RestorePhase::Cancelling),
+        RestorePhase::Verifying => restore.verify(),
+        RestorePhase::Stopping => restore.stop_old_machines(),
+        RestorePhase::Restoring => restore.start_first_machine(),
+        RestorePhase::Joining => restore.join(),
+        RestorePhase::CleaningUp => restore.clean_up(),
+        RestorePhase::Cancelling => restore.cancel(),
+        RestorePhase::Failed | RestorePhase::Cancelled => restore.prevent_empty_guest(),
+        RestorePhase::Completed => Flow::Next,
+    }
+}
+
+fn new_request(context: &Context<'_>) -> Option<RestoreStatus> {
+    let request = context.desired.restore.as_ref()?;
+    let last = context.previous.restore.as_ref();
+    let is_new = last.is_none_or(|last| last.phase.is_finished() && last.request.id < request.id);
+    is_new.then(|| RestoreStatus {
+        request: request.clone(),
+        version: context.desired.version.clone(),
+        ..RestoreStatus::default()
+    })
+}
+
+struct Restore<'a> {
+    context: &'a Context<'a>,
+    plan: &'a mut PlanBuilder,
+    status: &'a RestoreStatus,
+}
+
+impl Restore<'_> {
+    fn stop_old_machines(&mut self) -> Flow {
+        self.set_run_strategy(HALTED);
+        if self.are_off(&self.status.replaced_machines) {
+            return self.enter(RestorePhase::Restoring);
+        }
+        Flow::Stop
+    }
+
+    /// `provision` creates the machine, because the guest is not initialised.
+    fn start_first_machine(&mut self) -> Flow {
+        self.set_run_strategy(HALTED);
+        if self.context.initialised {
+            return self.enter(RestorePhase::Joining);
+        }
+        if let Some(error) = self.version_change() {
+            self.plan.block_on_user(Reason::Restoring, error);
+            return Flow::Stop;
+        }
+        if !self.keep_server_running() {
+            return Flow::Stop;
+        }
+        let mut machines = self.context.machines.values();
+        let first = machines.find(|m| m.role == Role::ControlPlane && m.vm.is_some());
+        let state = first.map_or("creating a machine".to_owned(), MachineView::state);
+        self.report(&format!("restoring etcd: {state}"));
+        Flow::Next
+    }
+
+    fn join(&mut self) -> Flow {
+        self.set_run_strategy(HALTED);
+        let context = self.context;
+        // A worker that joined after the snapshot has no Node, and its Pod CIDR counts as free.
+        let is_unknown = |m: &&MachineView<'_>| {
+            m.role == Role::Worker
+                && m.asked
+                && m.is_bootstrapped()
+                && m.node.is_none()
+                && !m.is_unmanaged()
+                && !m.is_leaving()
+        };
+        let mut status = self.status.clone();
+        status.replaced_machines.extend(
+            context
+                .machines
+                .values()
+                .filter(is_unknown)
+                .map(|m| m.name.clone()),
+        );
+        if status != *self.status {
+            return self.record(status);
+        }
+        let is_ready =
+            |m: &&MachineView<'_>| m.asked && m.is_bootstrapped() && m.phase() == Phase::Ready;
+        let (mut ready, mut desired) = (0, 0);
+        for pool in &context.desired.pools {
+            let machines = context.active_machines(&pool.name).into_iter();
+            ready += count(machines.filter(is_ready).count()).min(pool.replicas);
+            desired += pool.replicas;
+        }
+        let is_etcd_healthy = context.observed.etcd.known().is_some_and(|etcd| {
+            etcd.alarms.is_empty() && etcd.members.iter().all(|m| m.healthy && !m.learner)
+        });
+        if ready == desired && is_etcd_healthy {
+            return self.enter(RestorePhase::CleaningUp);
+        }
+        self.report(&format!(
+            "etcd is restored, and {ready} of {desired} machines are ready"
+        ));
+        Flow::Next
+    }
+
+    fn clean_up(&mut self) -> Flow {
+        let machines = &self.status.replaced_machines;
+        if self.delete_machines(machines, "replaced by a restore") {
+            return self.enter(RestorePhase::Completed);
+        }
+        self.report(&format!("deleting {}", machines.join(", ")));
+        // The later steps may plan a disruption of their own.
+        if self.plan.has_disruption() {
+            Flow::Stop
+        } else {
+            Flow::Next
+        }
+    }
+
+    fn cancel(&mut self) -> Flow {
+        let machines = self
+            .context
+            .machines
+            .values()
+            .filter(|m| m.role == Role::ControlPlane);
+        let new: Vec<String> = machines.map(|m| m.name.clone()).collect();
+        if self.delete_machines(&new, "the restore was cancelled")
+            && self.set_run_strategy("Always")
+        {
+            return self.enter(RestorePhase::Cancelled);
+        }
+        if self.are_off(&new) {
+            self.report("cancelling");
+        }
+        Flow::Stop
+    }
+
+    fn prevent_empty_guest(&mut self) -> Flow {
+        if self.has_guest() || self.context.desired.restore.is_none() {
+            return Flow::Next;
+        }
+        self.plan.block_on_user(
+            Reason::RestoreFailed,
+            format!(
+                "Restore {} did not complete: {}. Run {} again, or remove spec.restore to create an \
+                 empty guest",
+                self.status.request.id,
+                self.status.message.as_deref().unwrap_or("it was cancelled"),
+                crate::restore::command(self.context.desired)
+            ),
+        );
+        Flow::Stop
+    }
+
+    fn has_guest(&self) -> bool {
+        let mut machines = self.context.machines.values();
+        self.context.initialised || machines.any(|m| m.role == Role::ControlPlane)
+    }
+
+    /// Returns whether all replaced VMs have this strategy already.
+    fn set_run_strategy(&mut self, strategy: &'static str) -> bool {
+        let mut done = true;
+        for name in &self.status.replaced_machines {
+            let vm = self.context.unfiltered.vms.get(name);
+            if let Some(vm) =
+                vm.filter(|vm| !vm.meta.deleting && vm.run_strategy.as_deref() != Some(strategy))
+            {
+                let vm = VersionedRef::new(Kind::VirtualMachine, name, &vm.meta);
+                self.push(RestoreAction::SetRunStrategy(vm, strategy));
+                done = false;
+            }
+        }
+        done
+    }
+
+    /// Returns whether the machines are off and stay off. Otherwise reports what to wait for.
+    fn are_off(&mut self, machines: &[String]) -> bool {
+        let observed = self.context.unfiltered;
+        let may_run = |name: &&String| {
+            let vm = observed.vms.get(*name);
+            observed.instances.contains_key(*name)
+                || vm.is_some_and(|vm| vm.ready || vm.run_strategy.as_deref() != Some(HALTED))
+        };
+        let Some(name) = machines.iter().find(may_run) else {
+            return true;
+        };
+        let vmi = observed.instances.get(name);
+        if let Some(vmi) =
+            vmi.filter(|_| !observed.vms.contains_key(name) && !self.plan.has_disruption())
+        {
+            self.plan
+                .delete(Kind::Instance, name, &vmi.meta, "its VM is gone");
+        }
+        let is_dead = |host: &&String| {
+            !observed
+                .infra
+                .hosts
+                .iter()
+                .any(|h| h.name == **host && h.ready)
+        };
+        self.report(&match vmi.and_then(|vmi| vmi.host.as_ref()).filter(is_dead) {
+            None => format!("waiting for {name} to stop"),
+            Some(host) => format!(
+                "{name} may still be running on unreachable host {host}. If the host is certainly \
+                 powered off, fence it: `kubectl taint node {host} \
+                 {OUT_OF_SERVICE}=nodeshutdown:NoExecute`"
+            ),
+        });
+        false
+    }
+
+    /// Returns whether the machines have no objects left.
+    fn delete_machines(&mut self, machines: &[String], reason: &str) -> bool {
+        let observed = self.context.unfiltered;
+        let mut done = true;
+        for name in machines {
+            let vm = observed
+                .vms
+                .get(name)
+                .map(|vm| (Kind::VirtualMachine, name, &vm.meta));
+            let vmi = observed
+                .instances
+                .get(name)
+                .map(|vmi| (Kind::Instance, name, &vmi.meta));
+            let objects = vm
+                .or(vmi)
+                .map_or_else(|| cleanup::leftovers(observed, name), |object| vec![object]);
+            for (kind, name, meta) in objects {
+                done = false;
+                if !self.plan.has_disruption() {
+                    self.plan.delete(kind, name, meta, reason);
+                }
+            }
+        }
+        done
+    }
+
+    fn enter(&mut self, phase: RestorePhase) -> Flow {
+        self.record(RestoreStatus {
+            phase,
+            ..self.status.clone()
+        })
+    }
+
+    fn fail(&mut self, error: &str) -> Flow {
+        let message = Some(error.chars().take(MAX_MESSAGE_CHARS).collect());
+        self.record(RestoreStatus {
+            phase: RestorePhase::Failed,
+            message,
+            ..self.status.clone()
+        })
+    }
+
+    fn record(&mut self, mut status: RestoreStatus) -> Flow {
+        if status.phase.is_finished() {
+            status.replaced_machines.clear();
+        }
+        self.report(&format!("entering phase {:?}", status.phase));
+        self.push(RestoreAction::Record(Box::new(status)));
+        Flow::Stop
+    }
+
+    fn report(&mut self, progress: &str) {
+        self.plan.block(
+            Reason::Restoring,
+            format!("Restore {}: {progress}", self.status.request.id),
+        );
+        self.plan.requeue_at(self.context.in_seconds(1), "restore");
+    }
+
+    fn push(&mut self, action: RestoreAction) {
+        self.plan.push(Action::Restore(action));
+    }
+}

@@ -1,0 +1,127 @@
+//! Creates and deletes the objects of the snapshot server.
+
+use guestcluster_api::labels::secret_purpose;
+use guestcluster_api::names;
+use guestcluster_api::restore::SnapshotTask;
+use k8s_openapi::jiff::SignedDuration;
+
+use super::Restore;
+use crate::action::{Action, Kind, RestoreAction};
+use crate::observed::Probe;
+use crate::render;
+use crate::restore::server::{self, SnapshotServer};
+
+const RETRY_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
+
+impl Restore<'_> {
+    fn server_name(&self) -> String {
+        names::snapshot_server(&self.context.desired.identity.name, self.status.request.id)
+    }
+
+    /// Returns whether the snapshot can be downloaded, or why the server failed.
+    pub(super) fn ensure_server(&mut self) -> Result<bool, String> {
+        let (desired, observed, name) = (
+            self.context.desired,
+            self.context.observed,
+            self.server_name(),
+        );
+        if let Some(owner) = observed.taken.get(&name) {
+            return Err(format!("the name {name} is taken by {owner}"));
+        }
+        let mut detail = None;
+        match &observed.snapshot_server {
+            Probe::Known(
+                SnapshotServer::Refused(message) | SnapshotServer::Failed { message, .. },
+            ) => return Err(message.clone()),
+            _ if !observed.services.contains_key(&name) => self
+                .plan
+                .push(Action::Create(server::service(desired, &name))),
+            _ if !observed.secrets.contains_key(&name) => {
+                self.push(RestoreAction::CreateSecret(render::secret_metadata(
+                    desired,
+                    &name,
+                    secret_purpose::RESTORE,
+                )));
+            }
+            Probe::Known(SnapshotServer::Ready) => return Ok(true),
+            Probe::Known(SnapshotServer::Absent) => {
+                self.push(RestoreAction::StartServer(Box::new(self.task())));
+            }
+            Probe::Known(SnapshotServer::Starting(Some(cause))) | Probe::Unreachable(cause) => {
+                detail = Some(format!(": {cause}"));
+            }
+            Probe::Known(SnapshotServer::Starting(None)) | Probe::NotAsked => {}
+        }
+        self.report(&format!(
+            "waiting for Pod {name} to verify the snapshot{}",
+            detail.unwrap_or_default()
+        ));
+        Ok(false)
+    }
+
+    /// Like [`Self::ensure_server`], but retries, because the old control plane is stopped by now.
+    pub(super) fn keep_server_running(&mut self) -> bool {
+        if let Some(SnapshotServer::Failed { uid, created, .. }) =
+            self.context.observed.snapshot_server.known()
+            && self.context.now.duration_since(*created) >= RETRY_INTERVAL
+        {
+            self.push(RestoreAction::DeleteServer(uid.clone()));
+        }
+        self.ensure_server().unwrap_or_else(|error| {
+            self.report(&format!("retrying to fetch the snapshot: {error}"));
+            false
+        })
+    }
+
+    pub(super) fn delete_unused_servers(&mut self) {
+        let (cluster, observed) = (&self.context.desired.identity.name, self.context.observed);
+        let needed = self
+            .status
+            .phase
+            .needs_snapshot()
+            .then(|| self.server_name());
+        let secrets = observed
+            .secrets
+            .iter()
+            .map(|(name, o)| (Kind::Secret, name, &o.meta));
+        let services = observed
+            .services
+            .iter()
+            .map(|(name, o)| (Kind::Service, name, &o.meta));
+        for (kind, name, meta) in secrets.chain(services) {
+            if names::is_snapshot_server(cluster, name) && needed.as_ref() != Some(name) {
+                self.plan
+                    .delete(kind, name, meta, "the snapshot is no longer needed");
+            }
+        }
+    }
+
+    fn task(&self) -> SnapshotTask {
+        let (context, request) = (self.context, self.status.request.clone());
+        let member_url = request.machine.as_ref().and_then(|name| {
+            let address = match context.unfiltered.services.get(name) {
+                Some(service) => &service.cluster_ip,
+                None => &context.unfiltered.instances.get(name)?.address,
+            };
+            Some(format!("https://{}:2379", address.as_ref()?))
+        });
+        let network = &context.desired.network;
+        let spec = [
+            ("network.podCIDR", &network.pod_cidr),
+            ("network.serviceCIDR", &network.service_cidr),
+            ("network.dnsDomain", &network.dns_domain),
+        ];
+        let pools = context.desired.pools.iter();
+        SnapshotTask {
+            request,
+            member_url,
+            version: self.status.version.clone(),
+            spec: spec
+                .map(|(path, value)| (path.to_owned(), value.clone()))
+                .into(),
+            last_ordinals: pools
+                .map(|pool| (pool.name.clone(), context.ordinals().last(&pool.name)))
+                .collect(),
+        }
+    }
+}

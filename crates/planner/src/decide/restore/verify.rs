@@ -1,0 +1,147 @@
+//! Checks that a restore can succeed, before anything is stopped.
+
+use guestcluster_api::labels::Role;
+use guestcluster_api::names;
+use guestcluster_api::restore::{RestorePhase, RestoreStatus};
+
+use super::Restore;
+use crate::action::CaKind;
+use crate::context::preflight::minor_release;
+use crate::context::{Context, endpoint};
+use crate::decide::{Flow, storage};
+use crate::machines::MachineView;
+use crate::restore::{forget_probes, without};
+
+impl Restore<'_> {
+    pub(super) fn verify(&mut self) -> Flow {
+        let context = self.context;
+        if let Some(error) = self.refusal() {
+            return self.fail(&error);
+        }
+        let replaced = context
+            .machines
+            .values()
+            .filter(|m| must_replace(context, m));
+        let replaced_machines: Vec<String> = replaced.map(|m| m.name.clone()).collect();
+
+        // Without the old machines, going back to the version of a backup is no downgrade.
+        let mut observed = without(context.observed, &replaced_machines);
+        forget_probes(&mut observed);
+        let mut status = context.previous.clone();
+        status.initialised = false;
+        status.control_plane.machines.clear();
+        let after = Context::new(context.desired, &observed, &status, context.now);
+        if let Some(error) = &after.preflight_error {
+            return self.fail(&error.message);
+        }
+        storage::import_images(&after, self.plan);
+
+        if let Some(blocker) = self.blocker(&after, &replaced_machines) {
+            self.report(&blocker);
+        } else {
+            match self.ensure_server() {
+                Err(error) => return self.fail(&error),
+                Ok(false) => {}
+                Ok(true) => {
+                    return self.record(RestoreStatus {
+                        phase: RestorePhase::Stopping,
+                        replaced_machines,
+                        ..self.status.clone()
+                    });
+                }
+            }
+        }
+        if self.has_guest() {
+            Flow::Next
+        } else {
+            Flow::Stop
+        }
+    }
+
+    fn refusal(&self) -> Option<String> {
+        let (request, uid) = (
+            &self.status.request,
+            self.context.desired.identity.owner_uid(),
+        );
+        if self.has_guest() && request.cluster_uid.as_deref() != Some(uid) {
+            return Some(format!(
+                "the request is not for this GuestCluster. To overwrite its data, set \
+                 spec.restore.clusterUID to {uid} and raise spec.restore.id"
+            ));
+        }
+        self.version_change()
+            .or_else(|| self.member_refusal(request.machine.as_ref()?))
+    }
+
+    pub(super) fn version_change(&self) -> Option<String> {
+        let version = &self.status.version;
+        (minor_release(version) != minor_release(&self.context.desired.version))
+            .then(|| format!("spec.version changed during the restore: set it back to {version}"))
+    }
+
+    fn member_refusal(&self, name: &str) -> Option<String> {
+        let is_member = |m: &&MachineView<'_>| {
+            m.role == Role::ControlPlane && m.joined_before() && m.live_vmi().is_some()
+        };
+        let Some(machine) = self.context.machines.get(name).filter(is_member) else {
+            return Some(format!(
+                "{name} is not a running control-plane machine of this guest"
+            ));
+        };
+        if self
+            .context
+            .observed
+            .etcd
+            .known()
+            .is_some_and(|etcd| etcd.leader.is_some())
+        {
+            return Some(
+                "etcd has quorum, so restoring from a member would only lose writes".to_owned(),
+            );
+        }
+        let version = version_of(machine)?;
+        (minor_release(version) != minor_release(&self.status.version))
+            .then(|| format!("{name} runs Kubernetes {version}: set spec.version and spec.image to that minor version"))
+    }
+
+    fn blocker(&self, after: &Context<'_>, replaced: &[String]) -> Option<String> {
+        let observed = after.observed;
+        let mut secrets =
+            CaKind::required(after.desired).map(|ca| ca.secret(&after.desired.identity.name));
+        if let Some(name) = secrets.find(|name| {
+            !observed.secrets.contains_key(name) || observed.damaged_secrets.contains_key(name)
+        }) {
+            return Some(format!(
+                "Secret {name} is missing or invalid: recreate it from resources.json in the backup"
+            ));
+        }
+        if let Some(name) = replaced
+            .iter()
+            .find(|name| self.context.machines[*name].is_unmanaged())
+        {
+            return Some(format!(
+                "{name} must be replaced, but is annotated as unmanaged"
+            ));
+        }
+        let blocker = after.creation_blockers.get(names::CONTROL_PLANE_POOL)?;
+        Some(blocker.message.clone())
+    }
+}
+
+/// Workers keep running unless they could not use the new control plane.
+fn must_replace(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
+    let server =
+        endpoint::requested(context.desired, context.observed).map(|to| endpoint::server(&to));
+    let configured = machine.user_data.and_then(|secret| secret.server.clone());
+    machine.role == Role::ControlPlane
+        || !machine.is_bootstrapped()
+        || version_of(machine).and_then(minor_release) > minor_release(&context.desired.version)
+        || server.zip(configured).is_some_and(|(new, old)| new != old)
+}
+
+fn version_of<'a>(machine: &MachineView<'a>) -> Option<&'a str> {
+    let api_server = machine
+        .user_data
+        .and_then(|secret| secret.version.as_deref());
+    api_server.or_else(|| machine.previous?.version.as_deref())
+}

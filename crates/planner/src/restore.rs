@@ -1,0 +1,99 @@
+//! Hides the machines that a restore replaces, so that the usual steps build a new control plane.
+
+pub mod server;
+
+use std::borrow::Cow;
+
+use guestcluster_api::GuestClusterStatus;
+use guestcluster_api::restore::RestorePhase;
+
+use crate::action::{Action, Plan, RestoreAction};
+use crate::desired::Desired;
+use crate::observed::{Meta, Observed, Probe};
+
+/// Returns the phase of the current or last restore.
+pub fn phase(status: &GuestClusterStatus) -> Option<RestorePhase> {
+    status.restore.as_ref().map(|restore| restore.phase)
+}
+
+/// Returns whether one control plane is being stopped to make way for another.
+fn is_switching(status: &GuestClusterStatus) -> bool {
+    matches!(
+        phase(status),
+        Some(RestorePhase::Stopping | RestorePhase::Cancelling)
+    )
+}
+
+/// Returns whether the restored guest's machines are being created.
+pub(crate) fn is_rebuilding(status: &GuestClusterStatus) -> bool {
+    matches!(
+        phase(status),
+        Some(RestorePhase::Restoring | RestorePhase::Joining)
+    )
+}
+
+/// Returns the restore command for messages.
+pub(crate) fn command(desired: &Desired) -> String {
+    format!(
+        "`kubectl guestcluster restore {} -n {}`",
+        desired.identity.name, desired.identity.namespace
+    )
+}
+
+/// Returns the state that plans and status are based on. A deletion sees everything.
+pub(crate) fn visible<'a>(
+    desired: &Desired,
+    observed: &'a Observed,
+    status: &GuestClusterStatus,
+) -> Cow<'a, Observed> {
+    match &status.restore {
+        Some(restore) if !restore.replaced_machines.is_empty() && !desired.identity.deleting => {
+            let mut visible = without(observed, &restore.replaced_machines);
+            if is_switching(status) {
+                forget_probes(&mut visible);
+            }
+            Cow::Owned(visible)
+        }
+        _ => Cow::Borrowed(observed),
+    }
+}
+
+pub(crate) fn without(observed: &Observed, machines: &[String]) -> Observed {
+    let keeps = |meta: &Meta| {
+        meta.machine
+            .as_ref()
+            .is_none_or(|name| !machines.contains(name))
+    };
+    let mut rest = observed.clone();
+    rest.secrets.retain(|_, secret| keeps(&secret.meta));
+    rest.services.retain(|_, service| keeps(&service.meta));
+    rest.slices.retain(|_, slice| keeps(&slice.meta));
+    rest.disks.retain(|_, disk| keeps(&disk.meta));
+    rest.claims.retain(|_, meta| keeps(meta));
+    rest.vms.retain(|_, vm| keeps(&vm.meta));
+    rest.instances.retain(|_, vmi| keeps(&vmi.meta));
+    rest.certificates.retain(|name, _| !machines.contains(name));
+    rest
+}
+
+pub(crate) fn forget_probes(observed: &mut Observed) {
+    observed.guest = Probe::NotAsked;
+    observed.etcd = Probe::NotAsked;
+    observed.endpoint = Probe::NotAsked;
+    observed.quorum_lost = false;
+}
+
+/// Adds the phase change of a plan to the new status.
+pub(crate) fn update_status(status: &mut GuestClusterStatus, plan: &Plan) {
+    let was_switching = is_switching(status);
+    for action in &plan.actions {
+        if let Action::Restore(RestoreAction::Record(restore)) = action {
+            status.restore = Some((**restore).clone());
+        }
+    }
+    if was_switching || is_switching(status) {
+        status.initialised = false;
+        status.control_plane.repairs = 0;
+        status.control_plane.last_repair = None;
+    }
+}

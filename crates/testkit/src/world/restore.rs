@@ -1,0 +1,230 @@
+//! Simulates backups and the snapshot server, and checks the invariants of a restore.
+
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+
+use guestcluster_api::backup::BackupLocation;
+use guestcluster_api::labels::Role;
+use guestcluster_api::restore::{RestorePhase, RestoreRequest, RestoreStatus};
+use guestcluster_api::{GuestClusterStatus, names};
+use guestcluster_planner::action::{Action, CaKind, RestoreAction};
+use guestcluster_planner::observed::Probe;
+use guestcluster_planner::restore::server::SnapshotServer;
+
+use super::guest::Guest;
+use super::kubevirt::role_of;
+use super::objects::SecretFields;
+use super::{Fault, World};
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Restores {
+    backup: Option<Arc<Guest>>,
+    /// The data on the disks of the stopped control plane.
+    stopped: Option<Arc<Guest>>,
+    /// The Pod and the name of the Secret that owns it.
+    server: Option<(String, SnapshotServer)>,
+}
+
+impl World {
+    /// Saves the guest's data.
+    pub fn take_backup(&mut self) {
+        self.restores.backup = Some(Arc::new(self.guest.clone()));
+    }
+
+    /// Requests a restore from a surviving machine, or else from the backup.
+    pub fn request_restore(&mut self, machine: Option<&str>) {
+        let id = self.restore().map_or(0, |restore| restore.request.id) + 1;
+        self.record(format!("a user requests restore {id}"));
+        self.edit(|cluster| {
+            cluster.spec.restore = Some(RestoreRequest {
+                id,
+                cluster_uid: cluster.metadata.uid.clone(),
+                location: machine.is_none().then(BackupLocation::default),
+                machine: machine.map(str::to_owned),
+                ..RestoreRequest::default()
+            });
+        });
+    }
+
+    /// Cancels the requested restore.
+    pub fn cancel_restore(&mut self) {
+        self.edit(|cluster| {
+            cluster
+                .spec
+                .restore
+                .iter_mut()
+                .for_each(|request| request.cancel = true);
+        });
+    }
+
+    /// Returns a new infrastructure cluster with only the backup, its CAs and the spec.
+    pub fn rebuilt_from_backup(&self) -> Option<Self> {
+        let mut cluster = self.cluster.clone()?;
+        cluster.status = None;
+        let cas =
+            CaKind::ALL.map(|ca| ca.secret(cluster.metadata.name.as_deref().unwrap_or_default()));
+        let mut world = Self::new(self.ids, cluster);
+        world.ids = self.ids;
+        world.restores.backup.clone_from(&self.restores.backup);
+        world.objects.secrets = self.objects.secrets.clone();
+        world.objects.secrets.retain(|name, _| cas.contains(name));
+        Some(world)
+    }
+
+    /// Deletes the snapshot server's Pod.
+    pub fn evict_snapshot_server(&mut self) {
+        self.restores.server = None;
+    }
+
+    /// Returns the phase of the current or last restore.
+    pub fn restore_phase(&self) -> Option<RestorePhase> {
+        self.restore().map(|restore| restore.phase)
+    }
+
+    fn restore(&self) -> Option<&RestoreStatus> {
+        self.cluster.as_ref()?.status.as_ref()?.restore.as_ref()
+    }
+
+    fn cluster_name(&self) -> &str {
+        self.cluster
+            .as_ref()
+            .and_then(|cluster| cluster.metadata.name.as_deref())
+            .unwrap_or_default()
+    }
+
+    pub(super) fn snapshot_server(&self) -> Probe<SnapshotServer> {
+        Probe::Known(match &self.restores.server {
+            Some((owner, state)) if self.objects.secrets.contains_key(owner) => state.clone(),
+            _ => SnapshotServer::Absent,
+        })
+    }
+
+    fn serves_snapshot(&self) -> bool {
+        self.snapshot_server() == Probe::Known(SnapshotServer::Ready)
+    }
+
+    /// Returns the data that `kubeadm init` starts with, or `None` while it cannot be downloaded.
+    pub(super) fn restored_or(&mut self, empty: Guest) -> Option<Guest> {
+        if self.restore_phase() != Some(RestorePhase::Restoring) {
+            return Some(empty);
+        }
+        let data = self
+            .restores
+            .backup
+            .clone()
+            .filter(|_| self.serves_snapshot())?;
+        self.restores
+            .stopped
+            .get_or_insert_with(|| Arc::new(self.guest.clone()));
+        Some(Guest {
+            epoch: empty.epoch,
+            members: empty.members,
+            sans: empty.sans,
+            ..Guest::clone(&data)
+        })
+    }
+
+    pub(super) fn act_on_restore(&mut self, action: &RestoreAction, status: &GuestClusterStatus) {
+        match action {
+            RestoreAction::Record(restore) => {
+                self.record(format!("the restore is {:?}", restore.phase));
+                if restore.phase == RestorePhase::Stopping && !self.serves_snapshot() {
+                    self.invariants
+                        .violate("the restore began without a verified snapshot");
+                }
+                if restore.phase == RestorePhase::Cancelled
+                    && self.restore_phase() == Some(RestorePhase::Cancelling)
+                {
+                    self.return_to_old_data();
+                }
+                if let Some(cluster) = &mut self.cluster {
+                    cluster.status = Some(status.clone());
+                }
+            }
+            RestoreAction::CreateSecret(metadata) => {
+                self.restores.stopped = None;
+                self.create_secret(metadata, SecretFields::default());
+            }
+            RestoreAction::StartServer(task) => {
+                if task.request.machine.is_some()
+                    && self.restore_phase() == Some(RestorePhase::Verifying)
+                {
+                    self.take_backup();
+                }
+                let state = if self.has(Fault::BackupUnreadable) || self.restores.backup.is_none() {
+                    SnapshotServer::Failed {
+                        uid: String::new(),
+                        created: self.now,
+                        message: "the backup is unreadable".to_owned(),
+                    }
+                } else {
+                    SnapshotServer::Ready
+                };
+                self.restores.server = Some((
+                    names::snapshot_server(self.cluster_name(), task.request.id),
+                    state,
+                ));
+            }
+            RestoreAction::DeleteServer(_) => self.evict_snapshot_server(),
+            RestoreAction::SetRunStrategy(vm, strategy) => {
+                if !self.is_replaced(&vm.name) {
+                    self.invariants.violate(format!(
+                        "{} was set to {strategy} before status recorded it",
+                        vm.name
+                    ));
+                }
+                if *strategy == "Always" {
+                    self.return_to_old_data();
+                }
+                self.set_strategy(&vm.name, strategy);
+            }
+        }
+    }
+
+    fn return_to_old_data(&mut self) {
+        if self
+            .objects
+            .vmis
+            .keys()
+            .any(|name| role_of(name) == Role::ControlPlane && !self.is_replaced(name))
+        {
+            self.invariants
+                .violate("the old control plane was started beside the new one");
+        }
+        if let Some(data) = self.restores.stopped.take() {
+            self.guest = Arc::unwrap_or_clone(data);
+        }
+    }
+
+    fn is_replaced(&self, object: &str) -> bool {
+        let mut machines = self
+            .restore()
+            .into_iter()
+            .flat_map(|restore| &restore.replaced_machines);
+        machines.any(|name| object == name || object.starts_with(&format!("{name}-")))
+    }
+
+    /// Whether the current phase of a restore justifies this deletion.
+    pub(super) fn is_restore_cleanup(&self, action: &Action) -> bool {
+        let (Action::Delete { object, .. }, Some(phase)) = (action, self.restore_phase()) else {
+            return false;
+        };
+        names::is_snapshot_server(self.cluster_name(), &object.name)
+            || match phase {
+                RestorePhase::CleaningUp => self.is_replaced(&object.name),
+                RestorePhase::Cancelling => !self.is_replaced(&object.name),
+                _ => false,
+            }
+    }
+
+    pub(super) fn write_restore(&self, hasher: &mut impl Hasher) {
+        if let Some(restore) = self.restore() {
+            (
+                restore.phase,
+                &restore.replaced_machines,
+                self.serves_snapshot(),
+            )
+                .hash(hasher);
+        }
+    }
+}
