@@ -52,7 +52,7 @@ spec:
                 properties:
                   cni:
                     default: Flannel
-                    description: "CNI of the guest: `Flannel` (VXLAN), or `None` to install your own."
+                    description: "CNI of the guest: `Flannel` (VXLAN), or `None` to install your own. Changing to `None`\nleaves flannel installed but unmanaged."
                     enum:
                     - Flannel
                     - None
@@ -63,6 +63,110 @@ spec:
                     nullable: true
                     pattern: ^[-A-Za-z0-9._:/@]+$
                     type: string
+                type: object
+              backup:
+                description: "Encrypted backups of etcd, the CAs and this spec. Default: no backups."
+                nullable: true
+                properties:
+                  beforeUpgrade:
+                    default: true
+                    description: Start a Kubernetes upgrade only after a new backup has completed.
+                    type: boolean
+                  destination:
+                    description: "Where new backups are stored: exactly one of `pvc` and `s3`."
+                    properties:
+                      pvc:
+                        description: A PVC in the guest's namespace.
+                        nullable: true
+                        properties:
+                          claimName:
+                            description: Name of a filesystem PVC labelled `guestcluster.dev/backup-storage=true`.
+                            maxLength: 253
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                        required:
+                        - claimName
+                        type: object
+                      s3:
+                        description: An S3-compatible bucket.
+                        nullable: true
+                        properties:
+                          bucket:
+                            description: Name of an existing bucket.
+                            maxLength: 63
+                            minLength: 3
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                          credentialsSecret:
+                            description: "Secret with `accessKeyId`, `secretKey` and, for a private CA, `ca.crt`, labelled\n`guestcluster.dev/backup-storage=true`."
+                            maxLength: 253
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                          endpoint:
+                            description: URL of the service without the bucket, such as `https://s3.eu-west-1.amazonaws.com`.
+                            maxLength: 300
+                            pattern: ^https?://[-A-Za-z0-9.:\[\]]+/?$
+                            type: string
+                          prefix:
+                            description: Path in the bucket under which backups are stored.
+                            maxLength: 253
+                            nullable: true
+                            pattern: ^[A-Za-z0-9_][-A-Za-z0-9_.]*(/[A-Za-z0-9_][-A-Za-z0-9_.]*)*/?$
+                            type: string
+                          region:
+                            default: us-east-1
+                            description: Region for request signatures.
+                            maxLength: 63
+                            pattern: ^[-A-Za-z0-9_]+$
+                            type: string
+                          virtualHostedStyle:
+                            default: false
+                            description: Put the bucket in the hostname instead of the path.
+                            type: boolean
+                        required:
+                        - bucket
+                        - credentialsSecret
+                        - endpoint
+                        type: object
+                    type: object
+                    x-kubernetes-validations:
+                    - message: a destination needs exactly one of pvc and s3
+                      rule: has(self.pvc) != has(self.s3)
+                  keep:
+                    default: 12
+                    description: Number of scheduled backups to keep. The newest that passed a rehearsal is always kept.
+                    format: uint32
+                    maximum: 200.0
+                    minimum: 1.0
+                    type: integer
+                  keySecret:
+                    description: "Secret with the output of `age-keygen` under the key `identity`, labelled\n`guestcluster.dev/backup-storage=true`. Keep a copy outside the cluster."
+                    maxLength: 253
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    type: string
+                  rehearsalSchedule:
+                    default: 30 0 * * *
+                    description: When to restore the newest backup into a scratch etcd, in CronJob syntax and UTC.
+                    maxLength: 100
+                    type: string
+                    x-kubernetes-validations:
+                    - message: write five cron fields, such as '0 3 * * *', or a macro such as @daily
+                      rule: self.matches('^(@(yearly|annually|monthly|weekly|daily|midnight|hourly)|[-0-9A-Za-z*?,/]+( +[-0-9A-Za-z*?,/]+){4})$')
+                  schedule:
+                    default: 0 */6 * * *
+                    description: When to take backups, in CronJob syntax and UTC.
+                    maxLength: 100
+                    type: string
+                    x-kubernetes-validations:
+                    - message: write five cron fields, such as '0 3 * * *', or a macro such as @daily
+                      rule: self.matches('^(@(yearly|annually|monthly|weekly|daily|midnight|hourly)|[-0-9A-Za-z*?,/]+( +[-0-9A-Za-z*?,/]+){4})$')
+                  suspend:
+                    default: false
+                    description: Stop scheduled backups and retention. Other backups and rehearsals still run.
+                    type: boolean
+                required:
+                - destination
+                - keySecret
                 type: object
               capacityPolicy:
                 default: Warn
@@ -105,17 +209,21 @@ spec:
                     properties:
                       extraArgs:
                         additionalProperties:
+                          maxLength: 4096
+                          pattern: ^[^\x00-\x1f\x7f-\x9f]*$
                           type: string
                         description: Arguments by name, without leading dashes.
                         maxProperties: 64
                         type: object
                         x-kubernetes-validations:
-                        - message: "extraArgs keys must not have leading dashes: use v instead of --v"
-                          rule: "!self.exists(k, k.startsWith('-'))"
+                        - message: "extraArgs keys must not have leading dashes, and must have at most 128 lowercase letters, digits, '-' or '.': use v instead of --v"
+                          rule: size(self) > 64 || self.all(x, size(x) <= 128 && x.matches('^[a-z0-9][-a-z0-9.]*$'))
                     type: object
                     x-kubernetes-validations:
                     - message: "the operator manages these arguments, remove them from extraArgs: advertise-address, bind-address, etcd-servers, secure-port, service-cluster-ip-range"
                       rule: "!has(self.extraArgs) || !self.extraArgs.exists(k, k in ['advertise-address', 'bind-address', 'etcd-servers', 'secure-port', 'service-cluster-ip-range'])"
+                    - message: "readiness probes and kubeadm join need anonymous-auth and enable-bootstrap-token-auth: remove them from extraArgs"
+                      rule: "!has(self.extraArgs) || !['anonymous-auth', 'enable-bootstrap-token-auth'].exists(k, k in self.extraArgs && !(self.extraArgs[k] in ['true', 'True', 'TRUE', 't', 'T', '1']))"
                   audit:
                     description: Audit logging to `/var/log/kubernetes/audit/audit.log` on each control-plane machine.
                     nullable: true
@@ -123,48 +231,135 @@ spec:
                       policy:
                         description: An `audit.k8s.io/v1` Policy. `apiVersion` and `kind` may be omitted.
                         properties:
+                          apiVersion:
+                            description: Optional.
+                            enum:
+                            - audit.k8s.io/v1
+                            type: string
+                          kind:
+                            description: Optional.
+                            enum:
+                            - Policy
+                            type: string
+                          metadata:
+                            description: Ignored.
+                            properties:
+                              name:
+                                description: Ignored.
+                                maxLength: 253
+                                type: string
+                            type: object
+                          omitManagedFields:
+                            description: Do not log managed fields.
+                            type: boolean
                           omitStages:
                             description: Stages for which no event is logged.
                             items:
+                              description: A stage.
                               enum:
                               - RequestReceived
                               - ResponseStarted
                               - ResponseComplete
                               - Panic
                               type: string
+                            maxItems: 32
                             type: array
                           rules:
                             description: Audit rules. The first match applies.
                             items:
                               properties:
                                 level:
-                                  description: How much of a matching request is logged.
+                                  description: How much of a request is logged.
                                   enum:
                                   - None
                                   - Metadata
                                   - Request
                                   - RequestResponse
                                   type: string
+                                namespaces:
+                                  description: Namespaces to match.
+                                  items:
+                                    maxLength: 253
+                                    type: string
+                                  maxItems: 32
+                                  type: array
+                                nonResourceURLs:
+                                  description: URL paths to match.
+                                  items:
+                                    maxLength: 253
+                                    type: string
+                                  maxItems: 32
+                                  type: array
+                                omitManagedFields:
+                                  description: Do not log managed fields.
+                                  type: boolean
                                 omitStages:
                                   description: Stages for which no event is logged.
                                   items:
+                                    description: A stage.
                                     enum:
                                     - RequestReceived
                                     - ResponseStarted
                                     - ResponseComplete
                                     - Panic
                                     type: string
+                                  maxItems: 32
+                                  type: array
+                                resources:
+                                  description: Resources to match.
+                                  items:
+                                    properties:
+                                      group:
+                                        description: API group.
+                                        maxLength: 253
+                                        type: string
+                                      resourceNames:
+                                        description: Object names.
+                                        items:
+                                          maxLength: 253
+                                          type: string
+                                        maxItems: 32
+                                        type: array
+                                      resources:
+                                        description: Resources in the group.
+                                        items:
+                                          maxLength: 253
+                                          type: string
+                                        maxItems: 32
+                                        type: array
+                                    type: object
+                                  maxItems: 32
+                                  type: array
+                                userGroups:
+                                  description: Groups to match.
+                                  items:
+                                    maxLength: 253
+                                    type: string
+                                  maxItems: 32
+                                  type: array
+                                users:
+                                  description: Users to match.
+                                  items:
+                                    maxLength: 253
+                                    type: string
+                                  maxItems: 32
+                                  type: array
+                                verbs:
+                                  description: Verbs to match.
+                                  items:
+                                    maxLength: 253
+                                    type: string
+                                  maxItems: 32
                                   type: array
                               required:
                               - level
                               type: object
-                              x-kubernetes-preserve-unknown-fields: true
+                            maxItems: 64
                             minItems: 1
                             type: array
                         required:
                         - rules
                         type: object
-                        x-kubernetes-preserve-unknown-fields: true
                     required:
                     - policy
                     type: object
@@ -182,13 +377,15 @@ spec:
                     properties:
                       extraArgs:
                         additionalProperties:
+                          maxLength: 4096
+                          pattern: ^[^\x00-\x1f\x7f-\x9f]*$
                           type: string
                         description: Arguments by name, without leading dashes.
                         maxProperties: 64
                         type: object
                         x-kubernetes-validations:
-                        - message: "extraArgs keys must not have leading dashes: use v instead of --v"
-                          rule: "!self.exists(k, k.startsWith('-'))"
+                        - message: "extraArgs keys must not have leading dashes, and must have at most 128 lowercase letters, digits, '-' or '.': use v instead of --v"
+                          rule: size(self) > 64 || self.all(x, size(x) <= 128 && x.matches('^[a-z0-9][-a-z0-9.]*$'))
                     type: object
                     x-kubernetes-validations:
                     - message: "the operator manages these arguments, remove them from extraArgs: allocate-node-cidrs, cluster-cidr, service-cluster-ip-range"
@@ -211,11 +408,16 @@ spec:
                     properties:
                       annotations:
                         additionalProperties:
+                          maxLength: 4096
                           type: string
                         description: Annotations of the Service, for the load balancer.
+                        maxProperties: 48
                         type: object
+                        x-kubernetes-validations:
+                        - message: annotation keys must have at most 63 letters, digits, '-', '_' or '.' after an optional DNS prefix, such as example.com/team
+                          rule: size(self) > 48 || self.all(x, size(x) <= 317 && !format.qualifiedName().validate(x).hasValue())
                       certSANs:
-                        description: "Extra SANs for the API server certificate. Adding one replaces the control-plane machines;\nremoving one takes effect at their next replacement."
+                        description: Extra SANs for the API server certificate. A change replaces the control-plane machines.
                         items:
                           maxLength: 253
                           minLength: 1
@@ -224,7 +426,7 @@ spec:
                         type: array
                         x-kubernetes-validations:
                         - message: certSANs must be IP addresses or lowercase DNS names, such as api.example.com or *.example.com
-                          rule: self.all(n, isIP(n) || (n.matches('^([*][.])?[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$') && !n.matches('^[0-9.]*$')))
+                          rule: self.all(n, isIP(n) || (n.matches('^([*][.])?[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$') && !n.matches('^[0-9.*]*$|[^.]{64}')))
                       host:
                         description: "DNS name or IP address that clients connect to. Required for `External` and `NodePort`; for\n`LoadBalancer`, an optional DNS name that points to it. After a change, both the old and the\nnew host must work until every machine has been replaced."
                         maxLength: 253
@@ -232,14 +434,21 @@ spec:
                         nullable: true
                         type: string
                         x-kubernetes-validations:
+                        - message: each part of a DNS name must have at most 63 characters
+                          rule: "!self.matches('[^.]{64}')"
                         - message: endpoint.host must be an IP address or a DNS name, without scheme and port
                           rule: isIP(self) || (self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$') && !self.matches('^[0-9.]*$'))
+                        - message: "endpoint.host must be reachable from the machines: use a DNS name or an IPv4 address that is not loopback, link-local or multicast"
+                          rule: "isIP(self) ? ip(self).family() == 4 && ip(self).isGlobalUnicast() : !self.matches('(^|[.])localhost$')"
                       loadBalancerClass:
                         description: "`loadBalancerClass` of the Service. Immutable."
                         maxLength: 316
                         minLength: 1
                         nullable: true
                         type: string
+                        x-kubernetes-validations:
+                        - message: must have at most 63 letters, digits, '-', '_' or '.' after an optional DNS prefix, such as example.com/team
+                          rule: size(self) <= 317 && !format.qualifiedName().validate(self).hasValue()
                       port:
                         default: 6443
                         description: Port that clients connect to. Immutable.
@@ -287,17 +496,21 @@ spec:
                     properties:
                       extraArgs:
                         additionalProperties:
+                          maxLength: 4096
+                          pattern: ^[^\x00-\x1f\x7f-\x9f]*$
                           type: string
                         description: Arguments by name, without leading dashes.
                         maxProperties: 64
                         type: object
                         x-kubernetes-validations:
-                        - message: "extraArgs keys must not have leading dashes: use v instead of --v"
-                          rule: "!self.exists(k, k.startsWith('-'))"
+                        - message: "extraArgs keys must not have leading dashes, and must have at most 128 lowercase letters, digits, '-' or '.': use v instead of --v"
+                          rule: size(self) > 64 || self.all(x, size(x) <= 128 && x.matches('^[a-z0-9][-a-z0-9.]*$'))
                     type: object
                     x-kubernetes-validations:
                     - message: "the operator manages these arguments, remove them from extraArgs: client-cert-auth, peer-client-cert-auth, listen-client-urls, listen-peer-urls, advertise-client-urls, initial-advertise-peer-urls, initial-cluster, initial-cluster-state, name, data-dir, peer-skip-client-san-verification, peer-client-cert-file, peer-client-key-file"
                       rule: "!has(self.extraArgs) || !self.extraArgs.exists(k, k in ['client-cert-auth', 'peer-client-cert-auth', 'listen-client-urls', 'listen-peer-urls', 'advertise-client-urls', 'initial-advertise-peer-urls', 'initial-cluster', 'initial-cluster-state', 'name', 'data-dir', 'peer-skip-client-san-verification', 'peer-client-cert-file', 'peer-client-key-file'])"
+                    - message: "the operator manages experimental-peer-skip-client-san-verification: remove it from extraArgs"
+                      rule: "!has(self.extraArgs) || !('experimental-peer-skip-client-san-verification' in self.extraArgs)"
                   machine:
                     default:
                       cpu: 4
@@ -312,11 +525,17 @@ spec:
                           maxLength: 4096
                           type: string
                         description: Extra annotations on the VM, the VMI and the launcher Pod.
-                        maxProperties: 32
+                        maxProperties: 48
                         type: object
+                        x-kubernetes-validations:
+                        - message: annotation keys must have at most 63 letters, digits, '-', '_' or '.' after an optional DNS prefix, such as example.com/team
+                          rule: size(self) > 48 || self.all(x, size(x) <= 317 && !format.qualifiedName().validate(x).hasValue())
+                        - message: "remove the reserved keys: app.kubernetes.io/managed-by and those under guestcluster.dev, kubevirt.io, cluster.x-k8s.io, cni.cncf.io, multus-cni.io, cni.projectcalico.org, k8s.ovn.org, security.beta.kubernetes.io, hook.backup.velero.io, hook.restore.velero.io"
+                          rule: size(self) > 48 || self.all(x, x != 'app.kubernetes.io/managed-by' && !x.matches('^([^/]*[.])?(guestcluster[.]dev|kubevirt[.]io|cluster[.]x-k8s[.]io|cni[.]cncf[.]io|multus-cni[.]io|cni[.]projectcalico[.]org|k8s[.]ovn[.]org|security[.]beta[.]kubernetes[.]io|hook[.]backup[.]velero[.]io|hook[.]restore[.]velero[.]io)(/|$)'))
                       cpu:
                         default: 4
                         description: Number of vCPUs, as `4` or `"4"`.
+                        maxLength: 8
                         nullable: false
                         pattern: ^[0-9]{1,3}$
                         x-kubernetes-int-or-string: true
@@ -367,6 +586,9 @@ spec:
                               minLength: 1
                               nullable: true
                               type: string
+                              x-kubernetes-validations:
+                              - message: must be an object name of lowercase letters, digits, '-' or '.'
+                                rule: "!format.dns1123Subdomain().validate(self).hasValue()"
                             volumeMode:
                               description: "Volume mode of the PVC. Default: from the class's CDI StorageProfile."
                               enum:
@@ -413,6 +635,9 @@ spec:
                             minLength: 1
                             nullable: true
                             type: string
+                            x-kubernetes-validations:
+                            - message: must be an object name of lowercase letters, digits, '-' or '.'
+                              rule: "!format.dns1123Subdomain().validate(self).hasValue()"
                           volumeMode:
                             description: "Volume mode of the PVC. Default: from the class's CDI StorageProfile."
                             enum:
@@ -441,10 +666,18 @@ spec:
                         type: boolean
                       labels:
                         additionalProperties:
+                          maxLength: 63
                           type: string
                         description: Extra labels on the VM, the VMI and the launcher Pod.
                         maxProperties: 32
                         type: object
+                        x-kubernetes-validations:
+                        - message: label keys must have at most 63 letters, digits, '-', '_' or '.' after an optional DNS prefix, such as example.com/team
+                          rule: size(self) > 32 || self.all(x, size(x) <= 317 && !format.qualifiedName().validate(x).hasValue())
+                        - message: label values must have at most 63 letters, digits, '-', '_' or '.', and start and end with a letter or digit, such as team-a
+                          rule: size(self) > 32 || self.all(x, size(self[x]) <= 63 && !format.labelValue().validate(self[x]).hasValue())
+                        - message: "remove the reserved keys: app.kubernetes.io/managed-by and those under guestcluster.dev, kubevirt.io, cluster.x-k8s.io, cni.cncf.io, multus-cni.io, cni.projectcalico.org, k8s.ovn.org, security.beta.kubernetes.io, hook.backup.velero.io, hook.restore.velero.io"
+                          rule: size(self) > 32 || self.all(x, x != 'app.kubernetes.io/managed-by' && !x.matches('^([^/]*[.])?(guestcluster[.]dev|kubevirt[.]io|cluster[.]x-k8s[.]io|cni[.]cncf[.]io|multus-cni[.]io|cni[.]projectcalico[.]org|k8s[.]ovn[.]org|security[.]beta[.]kubernetes[.]io|hook[.]backup[.]velero[.]io|hook[.]restore[.]velero[.]io)(/|$)'))
                       memory:
                         default: 8Gi
                         description: Memory, such as `8Gi`.
@@ -463,11 +696,14 @@ spec:
                         nullable: true
                         type: string
                       priorityClassName:
-                        description: PriorityClass of the machine's launcher Pod.
+                        description: "PriorityClass of the machine's launcher Pod. Default for the control plane:\n`guestcluster-control-plane`."
                         maxLength: 253
                         minLength: 1
                         nullable: true
                         type: string
+                        x-kubernetes-validations:
+                        - message: must be an object name of lowercase letters, digits, '-' or '.'
+                          rule: "!format.dns1123Subdomain().validate(self).hasValue()"
                       rootDisk:
                         default:
                           size: 20Gi
@@ -494,6 +730,9 @@ spec:
                             minLength: 1
                             nullable: true
                             type: string
+                            x-kubernetes-validations:
+                            - message: must be an object name of lowercase letters, digits, '-' or '.'
+                              rule: "!format.dns1123Subdomain().validate(self).hasValue()"
                           volumeMode:
                             description: "Volume mode of the PVC. Default: from the class's CDI StorageProfile."
                             enum:
@@ -510,6 +749,8 @@ spec:
                       rule: "!has(self.dedicatedCPU) || self.dedicatedCPU || !(has(self.numa) || self.isolateEmulatorThread)"
                     - message: "dedicated CPUs cannot be overcommitted: set dedicatedCPU: false, or remove cpuOvercommit"
                       rule: "!has(self.cpuOvercommit) || (has(self.dedicatedCPU) && !self.dedicatedCPU)"
+                    - message: memory must be a multiple of the hugepages size, such as 8Gi
+                      rule: "!has(self.hugepages) || !isQuantity(self.memory) || int(quantity(self.memory).asApproximateFloat() + 0.5) % (self.hugepages == '1Gi' ? 1073741824 : 2097152) == 0"
                     - message: "the machine is too small for kubeadm: give a control plane at least 2 CPUs and 2Gi of memory"
                       rule: int(self.cpu) >= 2 && (!isQuantity(self.memory) || quantity(self.memory).compareTo(quantity('1750Mi')) >= 0)
                     - message: "control-plane machines are always Guaranteed: remove cpuOvercommit"
@@ -543,6 +784,7 @@ spec:
                               type: object
                             content:
                               description: Inline content.
+                              maxLength: 524288
                               nullable: true
                               type: string
                             path:
@@ -552,6 +794,7 @@ spec:
                               type: string
                             permissions:
                               description: "Octal mode, quoted. Default: `\"0600\"` for content from a Secret, otherwise `\"0644\"`."
+                              maxLength: 4
                               nullable: true
                               pattern: ^[0-7]{3,4}$
                               type: string
@@ -582,27 +825,47 @@ spec:
                             rule: "(has(self.content) ? 1 : 0) + (has(self.secretKeyRef) ? 1 : 0) + (has(self.configMapKeyRef) ? 1 : 0) == 1"
                         maxItems: 64
                         type: array
+                        x-kubernetes-list-map-keys:
+                        - path
+                        x-kubernetes-list-type: map
                       kubelet:
                         description: Kubelet settings.
                         properties:
                           evictionHard:
                             additionalProperties:
+                              maxLength: 20
                               type: string
                             description: "Hard eviction thresholds, such as `memory.available: 500Mi`. Other signals keep their defaults."
-                            maxProperties: 8
+                            maxProperties: 6
                             type: object
+                            x-kubernetes-validations:
+                            - message: keys must be one of memory.available, nodefs.available, nodefs.inodesFree, imagefs.available, imagefs.inodesFree, pid.available
+                              rule: size(self) > 6 || self.all(x, x in ['memory.available', 'nodefs.available', 'nodefs.inodesFree', 'imagefs.available', 'imagefs.inodesFree', 'pid.available'])
+                            - message: values must be quantities such as 500Mi or 10%
+                              rule: size(self) > 6 || self.all(x, self[x].matches('^([0-9]{1,15}([.][0-9]{1,6})?([KMGT]i|[mkMGT]|e[0-9])?|100%|[0-9][0-9]?([.][0-9]+)?%)$'))
                           extraArgs:
                             additionalProperties:
+                              maxLength: 4096
+                              pattern: ^[^\x00-\x1f\x7f-\x9f]*$
                               type: string
                             description: Flags by name, without leading dashes.
                             maxProperties: 64
                             type: object
+                            x-kubernetes-validations:
+                            - message: "extraArgs keys must not have leading dashes, and must have at most 128 lowercase letters, digits, '-' or '.': use v instead of --v"
+                              rule: size(self) > 64 || self.all(x, size(x) <= 128 && x.matches('^[a-z0-9][-a-z0-9.]*$'))
                           kubeReserved:
                             additionalProperties:
+                              maxLength: 20
                               type: string
                             description: Resources reserved for Kubernetes daemons. Overrides the computed reservation by key.
                             maxProperties: 4
                             type: object
+                            x-kubernetes-validations:
+                            - message: keys must be one of cpu, memory, ephemeral-storage, pid
+                              rule: size(self) > 4 || self.all(x, x in ['cpu', 'memory', 'ephemeral-storage', 'pid'])
+                            - message: values must be quantities such as 500Mi
+                              rule: size(self) > 4 || self.all(x, self[x].matches('^([0-9]{1,15}([.][0-9]{1,6})?([KMGT]i|[mkMGT]|e[0-9])?)$'))
                           maxPods:
                             description: Maximum number of Pods on a Node. Each Node has a /24 for its Pods.
                             format: int32
@@ -612,11 +875,20 @@ spec:
                             type: integer
                           systemReserved:
                             additionalProperties:
+                              maxLength: 20
                               type: string
                             description: Resources reserved for the operating system.
                             maxProperties: 4
                             type: object
+                            x-kubernetes-validations:
+                            - message: keys must be one of cpu, memory, ephemeral-storage, pid
+                              rule: size(self) > 4 || self.all(x, x in ['cpu', 'memory', 'ephemeral-storage', 'pid'])
+                            - message: values must be quantities such as 500Mi
+                              rule: size(self) > 4 || self.all(x, self[x].matches('^([0-9]{1,15}([.][0-9]{1,6})?([KMGT]i|[mkMGT]|e[0-9])?)$'))
                         type: object
+                        x-kubernetes-validations:
+                        - message: "the operator manages these arguments, remove them from extraArgs: bootstrap-kubeconfig, config, hostname-override, kubeconfig, node-ip, node-labels, provider-id, register-with-taints"
+                          rule: "!has(self.extraArgs) || !self.extraArgs.exists(k, k in ['bootstrap-kubeconfig', 'config', 'hostname-override', 'kubeconfig', 'node-ip', 'node-labels', 'provider-id', 'register-with-taints'])"
                       ntpServers:
                         description: "NTP servers. Default: those of the image."
                         items:
@@ -628,12 +900,14 @@ spec:
                       postKubeadmCommands:
                         description: "Lines of one `sh -e` script that runs as root after kubeadm. A failure is logged to the serial\nconsole; the Node has joined by then and stays."
                         items:
+                          maxLength: 65536
                           type: string
                         maxItems: 64
                         type: array
                       preKubeadmCommands:
                         description: Lines of one `sh -e` script that runs as root before kubeadm. A failure fails the bootstrap.
                         items:
+                          maxLength: 65536
                           type: string
                         maxItems: 64
                         type: array
@@ -687,6 +961,9 @@ spec:
                           type: object
                         maxItems: 32
                         type: array
+                        x-kubernetes-list-map-keys:
+                        - registry
+                        x-kubernetes-list-type: map
                       sshAuthorizedKeys:
                         description: "Public keys that may log in as the user `guestcluster`, who has sudo. Without keys the user is\nnot created."
                         items:
@@ -698,6 +975,8 @@ spec:
                       trustedCAs:
                         description: PEM certificates to add to the operating system's trust store.
                         items:
+                          maxLength: 524288
+                          pattern: -----BEGIN CERTIFICATE-----
                           type: string
                         maxItems: 16
                         type: array
@@ -710,6 +989,7 @@ spec:
                         description: "PEM certificates of the provider's CA. Default: the machine's trust store."
                         maxLength: 65536
                         nullable: true
+                        pattern: -----BEGIN CERTIFICATE-----
                         type: string
                       clientID:
                         description: The audience that tokens must have.
@@ -755,9 +1035,16 @@ spec:
                     properties:
                       nodeSelector:
                         additionalProperties:
+                          maxLength: 63
                           type: string
                         description: Labels that a host must have.
+                        maxProperties: 32
                         type: object
+                        x-kubernetes-validations:
+                        - message: label keys must have at most 63 letters, digits, '-', '_' or '.' after an optional DNS prefix, such as example.com/team
+                          rule: size(self) > 32 || self.all(x, size(x) <= 317 && !format.qualifiedName().validate(x).hasValue())
+                        - message: label values must have at most 63 letters, digits, '-', '_' or '.', and start and end with a letter or digit, such as team-a
+                          rule: size(self) > 32 || self.all(x, size(self[x]) <= 63 && !format.labelValue().validate(self[x]).hasValue())
                       tolerations:
                         description: Tolerations for host taints.
                         items:
@@ -765,22 +1052,38 @@ spec:
                           properties:
                             effect:
                               description: Taint effect to match. Empty matches all effects.
+                              maxLength: 20
                               nullable: true
                               type: string
                             key:
                               description: Taint key to match. Empty with operator `Exists` matches all taints.
+                              maxLength: 317
                               nullable: true
                               type: string
                             operator:
                               description: "`Exists` or `Equal` (default)."
+                              maxLength: 20
                               nullable: true
                               type: string
                             value:
                               description: Taint value to match with operator `Equal`.
+                              maxLength: 63
                               nullable: true
                               type: string
                           type: object
+                        maxItems: 32
                         type: array
+                        x-kubernetes-validations:
+                        - message: toleration keys must have at most 63 letters, digits, '-', '_' or '.' after an optional DNS prefix, such as example.com/team
+                          rule: size(self) > 32 || self.all(x, !has(x.key) || x.key == '' || size(x.key) <= 317 && !format.qualifiedName().validate(x.key).hasValue())
+                        - message: toleration values must have at most 63 letters, digits, '-', '_' or '.', and start and end with a letter or digit, such as team-a
+                          rule: size(self) > 32 || self.all(x, !has(x.value) || size(x.value) <= 63 && !format.labelValue().validate(x.value).hasValue())
+                        - message: operator must be Equal or Exists
+                          rule: size(self) > 32 || self.all(x, !has(x.operator) || x.operator in ['', 'Equal', 'Exists'])
+                        - message: a toleration needs operator Exists and no value, or operator Equal and a key
+                          rule: "size(self) > 32 || self.all(x, has(x.operator) && x.operator == 'Exists' ? !has(x.value) || x.value == '' : has(x.key) && x.key != '')"
+                        - message: effect must be NoSchedule, PreferNoSchedule or NoExecute, or be omitted
+                          rule: size(self) > 32 || self.all(x, !has(x.effect) || x.effect in ['', 'NoSchedule', 'PreferNoSchedule', 'NoExecute'])
                     type: object
                   replicas:
                     description: "Number of control-plane machines: 1, 3 or 5, each on a different host. Default: 3, or 1 with\n`profile: Lab`."
@@ -795,18 +1098,26 @@ spec:
                     properties:
                       extraArgs:
                         additionalProperties:
+                          maxLength: 4096
+                          pattern: ^[^\x00-\x1f\x7f-\x9f]*$
                           type: string
                         description: Arguments by name, without leading dashes.
                         maxProperties: 64
                         type: object
                         x-kubernetes-validations:
-                        - message: "extraArgs keys must not have leading dashes: use v instead of --v"
-                          rule: "!self.exists(k, k.startsWith('-'))"
+                        - message: "extraArgs keys must not have leading dashes, and must have at most 128 lowercase letters, digits, '-' or '.': use v instead of --v"
+                          rule: size(self) > 64 || self.all(x, size(x) <= 128 && x.matches('^[a-z0-9][-a-z0-9.]*$'))
                     type: object
                 type: object
                 x-kubernetes-validations:
                 - message: "encryptionAtRest is immutable, because API servers without the key could not read Secrets during the rollout: create a new cluster"
                   rule: (has(self.encryptionAtRest) && self.encryptionAtRest) == (has(oldSelf.encryptionAtRest) && oldSelf.encryptionAtRest)
+                - message: "audit-policy-file conflicts with audit: remove it from apiServer.extraArgs"
+                  rule: "!(has(self.audit) && has(self.apiServer.extraArgs) && 'audit-policy-file' in self.apiServer.extraArgs)"
+                - message: "authentication-config conflicts with oidc: remove it from apiServer.extraArgs"
+                  rule: "!(has(self.oidc) && has(self.apiServer.extraArgs) && 'authentication-config' in self.apiServer.extraArgs)"
+                - message: "encryption-provider-config conflicts with encryptionAtRest: remove it from apiServer.extraArgs"
+                  rule: "!(has(self.encryptionAtRest) && self.encryptionAtRest && has(self.apiServer.extraArgs) && 'encryption-provider-config' in self.apiServer.extraArgs)"
               deletion:
                 default:
                   disks: Delete
@@ -872,8 +1183,8 @@ spec:
                         minLength: 1
                         type: string
                         x-kubernetes-validations:
-                        - message: image.http.url must start with https:// or http://
-                          rule: self.startsWith('https://') || self.startsWith('http://')
+                        - message: image.http.url must start with https:// or http:// and a host
+                          rule: self.matches('^https?://[^/[:space:]]+(/|$)')
                     required:
                     - checksum
                     - url
@@ -885,7 +1196,7 @@ spec:
                     - Node
                     type: string
                   pullSecret:
-                    description: "Secret with the credentials for `registry` or `http`, in CDI's format: the keys `accessKeyId`\n(user) and `secretKey` (password). Anyone who can edit a GuestCluster can use any such Secret in\nits namespace. Changing it replaces no machine."
+                    description: "Secret with the credentials for `registry` or `http`, in CDI's format: the keys `accessKeyId`\n(user) and `secretKey` (password). Setting it, or changing the image's server, needs permission\nto get the Secret. Changing it replaces no machine."
                     maxLength: 253
                     minLength: 1
                     nullable: true
@@ -900,6 +1211,9 @@ spec:
                         maxLength: 253
                         minLength: 1
                         type: string
+                        x-kubernetes-validations:
+                        - message: must be an object name of lowercase letters, digits, '-' or '.'
+                          rule: "!format.dns1123Subdomain().validate(self).hasValue()"
                       namespace:
                         description: "Namespace of the PVC. Default: the GuestCluster's namespace. Any other needs the label\n`guestcluster.dev/shared-images=true`."
                         maxLength: 253
@@ -919,6 +1233,8 @@ spec:
                     x-kubernetes-validations:
                     - message: image.registry needs a registry and a tag or digest, such as registry.example.com/guest/node:v1.36.3@sha256:<64 hexadecimal digits>
                       rule: self.matches('^[^@]+@sha256:[0-9a-f]{64}$') || self.matches('^[^@]*/[^/:@]+:[A-Za-z0-9_][A-Za-z0-9_.-]*$')
+                    - message: image.registry must have no scheme or spaces, such as registry.example.com/guest/node:v1.36.3
+                      rule: self.matches('^[!-~]+$') && !self.contains('//')
                 type: object
                 x-kubernetes-validations:
                 - message: "image needs exactly one source: set registry, http, pvc or dataSource"
@@ -967,6 +1283,8 @@ spec:
                     maxLength: 100
                     type: string
                     x-kubernetes-validations:
+                    - message: each part of a DNS name must have at most 63 characters
+                      rule: "!self.matches('[^.]{64}')"
                     - message: dnsDomain must be a DNS name such as cluster.local
                       rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
                   machine:
@@ -1006,6 +1324,8 @@ spec:
                   rule: "!isCIDR(self.podCIDR) || !isCIDR(self.serviceCIDR) || (!cidr(self.podCIDR).containsIP(cidr(self.serviceCIDR).ip()) && !cidr(self.serviceCIDR).containsIP(cidr(self.podCIDR).ip()))"
                 - message: "binding Masquerade gives every VM the address 10.0.2.2: use a podCIDR and serviceCIDR outside 10.0.2.0/24"
                   rule: self.machine.binding != 'Masquerade' || [self.podCIDR, self.serviceCIDR].all(r, !isCIDR(r) || !cidr(r).containsIP('10.0.2.2'))
+                - message: "podCIDR and serviceCIDR must not be loopback, link-local or multicast: use private CIDRs, such as 10.200.0.0/16"
+                  rule: (!isCIDR(self.podCIDR) || cidr(self.podCIDR).ip().isGlobalUnicast()) && (!isCIDR(self.serviceCIDR) || cidr(self.serviceCIDR).ip().isGlobalUnicast())
               node:
                 description: Operating system and kubelet settings of all machines. A change replaces them.
                 properties:
@@ -1035,6 +1355,7 @@ spec:
                           type: object
                         content:
                           description: Inline content.
+                          maxLength: 524288
                           nullable: true
                           type: string
                         path:
@@ -1044,6 +1365,7 @@ spec:
                           type: string
                         permissions:
                           description: "Octal mode, quoted. Default: `\"0600\"` for content from a Secret, otherwise `\"0644\"`."
+                          maxLength: 4
                           nullable: true
                           pattern: ^[0-7]{3,4}$
                           type: string
@@ -1074,27 +1396,47 @@ spec:
                         rule: "(has(self.content) ? 1 : 0) + (has(self.secretKeyRef) ? 1 : 0) + (has(self.configMapKeyRef) ? 1 : 0) == 1"
                     maxItems: 64
                     type: array
+                    x-kubernetes-list-map-keys:
+                    - path
+                    x-kubernetes-list-type: map
                   kubelet:
                     description: Kubelet settings.
                     properties:
                       evictionHard:
                         additionalProperties:
+                          maxLength: 20
                           type: string
                         description: "Hard eviction thresholds, such as `memory.available: 500Mi`. Other signals keep their defaults."
-                        maxProperties: 8
+                        maxProperties: 6
                         type: object
+                        x-kubernetes-validations:
+                        - message: keys must be one of memory.available, nodefs.available, nodefs.inodesFree, imagefs.available, imagefs.inodesFree, pid.available
+                          rule: size(self) > 6 || self.all(x, x in ['memory.available', 'nodefs.available', 'nodefs.inodesFree', 'imagefs.available', 'imagefs.inodesFree', 'pid.available'])
+                        - message: values must be quantities such as 500Mi or 10%
+                          rule: size(self) > 6 || self.all(x, self[x].matches('^([0-9]{1,15}([.][0-9]{1,6})?([KMGT]i|[mkMGT]|e[0-9])?|100%|[0-9][0-9]?([.][0-9]+)?%)$'))
                       extraArgs:
                         additionalProperties:
+                          maxLength: 4096
+                          pattern: ^[^\x00-\x1f\x7f-\x9f]*$
                           type: string
                         description: Flags by name, without leading dashes.
                         maxProperties: 64
                         type: object
+                        x-kubernetes-validations:
+                        - message: "extraArgs keys must not have leading dashes, and must have at most 128 lowercase letters, digits, '-' or '.': use v instead of --v"
+                          rule: size(self) > 64 || self.all(x, size(x) <= 128 && x.matches('^[a-z0-9][-a-z0-9.]*$'))
                       kubeReserved:
                         additionalProperties:
+                          maxLength: 20
                           type: string
                         description: Resources reserved for Kubernetes daemons. Overrides the computed reservation by key.
                         maxProperties: 4
                         type: object
+                        x-kubernetes-validations:
+                        - message: keys must be one of cpu, memory, ephemeral-storage, pid
+                          rule: size(self) > 4 || self.all(x, x in ['cpu', 'memory', 'ephemeral-storage', 'pid'])
+                        - message: values must be quantities such as 500Mi
+                          rule: size(self) > 4 || self.all(x, self[x].matches('^([0-9]{1,15}([.][0-9]{1,6})?([KMGT]i|[mkMGT]|e[0-9])?)$'))
                       maxPods:
                         description: Maximum number of Pods on a Node. Each Node has a /24 for its Pods.
                         format: int32
@@ -1104,11 +1446,20 @@ spec:
                         type: integer
                       systemReserved:
                         additionalProperties:
+                          maxLength: 20
                           type: string
                         description: Resources reserved for the operating system.
                         maxProperties: 4
                         type: object
+                        x-kubernetes-validations:
+                        - message: keys must be one of cpu, memory, ephemeral-storage, pid
+                          rule: size(self) > 4 || self.all(x, x in ['cpu', 'memory', 'ephemeral-storage', 'pid'])
+                        - message: values must be quantities such as 500Mi
+                          rule: size(self) > 4 || self.all(x, self[x].matches('^([0-9]{1,15}([.][0-9]{1,6})?([KMGT]i|[mkMGT]|e[0-9])?)$'))
                     type: object
+                    x-kubernetes-validations:
+                    - message: "the operator manages these arguments, remove them from extraArgs: bootstrap-kubeconfig, config, hostname-override, kubeconfig, node-ip, node-labels, provider-id, register-with-taints"
+                      rule: "!has(self.extraArgs) || !self.extraArgs.exists(k, k in ['bootstrap-kubeconfig', 'config', 'hostname-override', 'kubeconfig', 'node-ip', 'node-labels', 'provider-id', 'register-with-taints'])"
                   ntpServers:
                     description: "NTP servers. Default: those of the image."
                     items:
@@ -1120,12 +1471,14 @@ spec:
                   postKubeadmCommands:
                     description: "Lines of one `sh -e` script that runs as root after kubeadm. A failure is logged to the serial\nconsole; the Node has joined by then and stays."
                     items:
+                      maxLength: 65536
                       type: string
                     maxItems: 64
                     type: array
                   preKubeadmCommands:
                     description: Lines of one `sh -e` script that runs as root before kubeadm. A failure fails the bootstrap.
                     items:
+                      maxLength: 65536
                       type: string
                     maxItems: 64
                     type: array
@@ -1179,6 +1532,9 @@ spec:
                       type: object
                     maxItems: 32
                     type: array
+                    x-kubernetes-list-map-keys:
+                    - registry
+                    x-kubernetes-list-type: map
                   sshAuthorizedKeys:
                     description: "Public keys that may log in as the user `guestcluster`, who has sudo. Without keys the user is\nnot created."
                     items:
@@ -1190,6 +1546,8 @@ spec:
                   trustedCAs:
                     description: PEM certificates to add to the operating system's trust store.
                     items:
+                      maxLength: 524288
+                      pattern: -----BEGIN CERTIFICATE-----
                       type: string
                     maxItems: 16
                     type: array
@@ -1221,7 +1579,9 @@ spec:
               rolloutAfter:
                 description: Once this time (RFC 3339) has passed, machines created before it are replaced in a rollout.
                 format: date-time
+                maxLength: 35
                 nullable: true
+                pattern: ^[0-8][-0-9]{9}[Tt][0-9:]{8}([.][0-9]{1,9})?([Zz]|[-+][01][0-9]:[0-5][0-9])$
                 type: string
               tenant:
                 description: "Tenant that owns the cluster, used for labels, quotas and policies. Default: the namespace.\nImmutable."
@@ -1232,8 +1592,6 @@ spec:
                 x-kubernetes-validations:
                 - message: tenant must consist of lowercase letters, digits or '-', and start and end with a letter or digit
                   rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
-                - message: tenant is immutable, because it is a label on every machine
-                  rule: self == oldSelf
               topology:
                 default: Dedicated
                 description: "Where workloads run. `Dedicated`: on worker machines. `Converged`: on the control-plane\nmachines, with resources reserved for the API server and etcd. Immutable."
@@ -1311,8 +1669,10 @@ spec:
                       maxProperties: 32
                       type: object
                       x-kubernetes-validations:
-                      - message: label values must consist of letters, digits, '-', '_' or '.', and start and end with a letter or digit, such as team-a
-                        rule: self.all(k, self[k].matches('^(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?$'))
+                      - message: label keys must have at most 63 letters, digits, '-', '_' or '.' after an optional DNS prefix, such as example.com/team
+                        rule: size(self) > 32 || self.all(x, size(x) <= 317 && !format.qualifiedName().validate(x).hasValue())
+                      - message: label values must have at most 63 letters, digits, '-', '_' or '.', and start and end with a letter or digit, such as team-a
+                        rule: size(self) > 32 || self.all(x, size(self[x]) <= 63 && !format.labelValue().validate(self[x]).hasValue())
                     machine:
                       default:
                         cpu: 4
@@ -1327,11 +1687,17 @@ spec:
                             maxLength: 4096
                             type: string
                           description: Extra annotations on the VM, the VMI and the launcher Pod.
-                          maxProperties: 32
+                          maxProperties: 48
                           type: object
+                          x-kubernetes-validations:
+                          - message: annotation keys must have at most 63 letters, digits, '-', '_' or '.' after an optional DNS prefix, such as example.com/team
+                            rule: size(self) > 48 || self.all(x, size(x) <= 317 && !format.qualifiedName().validate(x).hasValue())
+                          - message: "remove the reserved keys: app.kubernetes.io/managed-by and those under guestcluster.dev, kubevirt.io, cluster.x-k8s.io, cni.cncf.io, multus-cni.io, cni.projectcalico.org, k8s.ovn.org, security.beta.kubernetes.io, hook.backup.velero.io, hook.restore.velero.io"
+                            rule: size(self) > 48 || self.all(x, x != 'app.kubernetes.io/managed-by' && !x.matches('^([^/]*[.])?(guestcluster[.]dev|kubevirt[.]io|cluster[.]x-k8s[.]io|cni[.]cncf[.]io|multus-cni[.]io|cni[.]projectcalico[.]org|k8s[.]ovn[.]org|security[.]beta[.]kubernetes[.]io|hook[.]backup[.]velero[.]io|hook[.]restore[.]velero[.]io)(/|$)'))
                         cpu:
                           default: 4
                           description: Number of vCPUs, as `4` or `"4"`.
+                          maxLength: 8
                           nullable: false
                           pattern: ^[0-9]{1,3}$
                           x-kubernetes-int-or-string: true
@@ -1382,6 +1748,9 @@ spec:
                                 minLength: 1
                                 nullable: true
                                 type: string
+                                x-kubernetes-validations:
+                                - message: must be an object name of lowercase letters, digits, '-' or '.'
+                                  rule: "!format.dns1123Subdomain().validate(self).hasValue()"
                               volumeMode:
                                 description: "Volume mode of the PVC. Default: from the class's CDI StorageProfile."
                                 enum:
@@ -1428,6 +1797,9 @@ spec:
                               minLength: 1
                               nullable: true
                               type: string
+                              x-kubernetes-validations:
+                              - message: must be an object name of lowercase letters, digits, '-' or '.'
+                                rule: "!format.dns1123Subdomain().validate(self).hasValue()"
                             volumeMode:
                               description: "Volume mode of the PVC. Default: from the class's CDI StorageProfile."
                               enum:
@@ -1456,10 +1828,18 @@ spec:
                           type: boolean
                         labels:
                           additionalProperties:
+                            maxLength: 63
                             type: string
                           description: Extra labels on the VM, the VMI and the launcher Pod.
                           maxProperties: 32
                           type: object
+                          x-kubernetes-validations:
+                          - message: label keys must have at most 63 letters, digits, '-', '_' or '.' after an optional DNS prefix, such as example.com/team
+                            rule: size(self) > 32 || self.all(x, size(x) <= 317 && !format.qualifiedName().validate(x).hasValue())
+                          - message: label values must have at most 63 letters, digits, '-', '_' or '.', and start and end with a letter or digit, such as team-a
+                            rule: size(self) > 32 || self.all(x, size(self[x]) <= 63 && !format.labelValue().validate(self[x]).hasValue())
+                          - message: "remove the reserved keys: app.kubernetes.io/managed-by and those under guestcluster.dev, kubevirt.io, cluster.x-k8s.io, cni.cncf.io, multus-cni.io, cni.projectcalico.org, k8s.ovn.org, security.beta.kubernetes.io, hook.backup.velero.io, hook.restore.velero.io"
+                            rule: size(self) > 32 || self.all(x, x != 'app.kubernetes.io/managed-by' && !x.matches('^([^/]*[.])?(guestcluster[.]dev|kubevirt[.]io|cluster[.]x-k8s[.]io|cni[.]cncf[.]io|multus-cni[.]io|cni[.]projectcalico[.]org|k8s[.]ovn[.]org|security[.]beta[.]kubernetes[.]io|hook[.]backup[.]velero[.]io|hook[.]restore[.]velero[.]io)(/|$)'))
                         memory:
                           default: 8Gi
                           description: Memory, such as `8Gi`.
@@ -1478,11 +1858,14 @@ spec:
                           nullable: true
                           type: string
                         priorityClassName:
-                          description: PriorityClass of the machine's launcher Pod.
+                          description: "PriorityClass of the machine's launcher Pod. Default for the control plane:\n`guestcluster-control-plane`."
                           maxLength: 253
                           minLength: 1
                           nullable: true
                           type: string
+                          x-kubernetes-validations:
+                          - message: must be an object name of lowercase letters, digits, '-' or '.'
+                            rule: "!format.dns1123Subdomain().validate(self).hasValue()"
                         rootDisk:
                           default:
                             size: 20Gi
@@ -1509,6 +1892,9 @@ spec:
                               minLength: 1
                               nullable: true
                               type: string
+                              x-kubernetes-validations:
+                              - message: must be an object name of lowercase letters, digits, '-' or '.'
+                                rule: "!format.dns1123Subdomain().validate(self).hasValue()"
                             volumeMode:
                               description: "Volume mode of the PVC. Default: from the class's CDI StorageProfile."
                               enum:
@@ -1525,10 +1911,12 @@ spec:
                         rule: "!has(self.dedicatedCPU) || self.dedicatedCPU || !(has(self.numa) || self.isolateEmulatorThread)"
                       - message: "dedicated CPUs cannot be overcommitted: set dedicatedCPU: false, or remove cpuOvercommit"
                         rule: "!has(self.cpuOvercommit) || (has(self.dedicatedCPU) && !self.dedicatedCPU)"
+                      - message: memory must be a multiple of the hugepages size, such as 8Gi
+                        rule: "!has(self.hugepages) || !isQuantity(self.memory) || int(quantity(self.memory).asApproximateFloat() + 0.5) % (self.hugepages == '1Gi' ? 1073741824 : 2097152) == 0"
                       - message: "workers have no etcd: remove etcdDisk"
                         rule: "!has(self.etcdDisk)"
                     maxPerHost:
-                      description: "Maximum number of the tenant's machines on one host, across all guests and roles. The lowest\nvalue among the tenant's pools applies. The scheduler does not enforce it: violations are\nreported in `PlacementHealthy`, and the N+1 analysis respects the limit."
+                      description: "Maximum number of the tenant's machines on one host, across the namespace's guests. The lowest\nvalue among the tenant's pools applies. The scheduler does not enforce it: violations are\nreported in `PlacementHealthy`, and the N+1 analysis respects the limit."
                       format: int32
                       maximum: 500.0
                       minimum: 1.0
@@ -1571,6 +1959,7 @@ spec:
                                 type: object
                               content:
                                 description: Inline content.
+                                maxLength: 524288
                                 nullable: true
                                 type: string
                               path:
@@ -1580,6 +1969,7 @@ spec:
                                 type: string
                               permissions:
                                 description: "Octal mode, quoted. Default: `\"0600\"` for content from a Secret, otherwise `\"0644\"`."
+                                maxLength: 4
                                 nullable: true
                                 pattern: ^[0-7]{3,4}$
                                 type: string
@@ -1610,27 +2000,47 @@ spec:
                               rule: "(has(self.content) ? 1 : 0) + (has(self.secretKeyRef) ? 1 : 0) + (has(self.configMapKeyRef) ? 1 : 0) == 1"
                           maxItems: 64
                           type: array
+                          x-kubernetes-list-map-keys:
+                          - path
+                          x-kubernetes-list-type: map
                         kubelet:
                           description: Kubelet settings.
                           properties:
                             evictionHard:
                               additionalProperties:
+                                maxLength: 20
                                 type: string
                               description: "Hard eviction thresholds, such as `memory.available: 500Mi`. Other signals keep their defaults."
-                              maxProperties: 8
+                              maxProperties: 6
                               type: object
+                              x-kubernetes-validations:
+                              - message: keys must be one of memory.available, nodefs.available, nodefs.inodesFree, imagefs.available, imagefs.inodesFree, pid.available
+                                rule: size(self) > 6 || self.all(x, x in ['memory.available', 'nodefs.available', 'nodefs.inodesFree', 'imagefs.available', 'imagefs.inodesFree', 'pid.available'])
+                              - message: values must be quantities such as 500Mi or 10%
+                                rule: size(self) > 6 || self.all(x, self[x].matches('^([0-9]{1,15}([.][0-9]{1,6})?([KMGT]i|[mkMGT]|e[0-9])?|100%|[0-9][0-9]?([.][0-9]+)?%)$'))
                             extraArgs:
                               additionalProperties:
+                                maxLength: 4096
+                                pattern: ^[^\x00-\x1f\x7f-\x9f]*$
                                 type: string
                               description: Flags by name, without leading dashes.
                               maxProperties: 64
                               type: object
+                              x-kubernetes-validations:
+                              - message: "extraArgs keys must not have leading dashes, and must have at most 128 lowercase letters, digits, '-' or '.': use v instead of --v"
+                                rule: size(self) > 64 || self.all(x, size(x) <= 128 && x.matches('^[a-z0-9][-a-z0-9.]*$'))
                             kubeReserved:
                               additionalProperties:
+                                maxLength: 20
                                 type: string
                               description: Resources reserved for Kubernetes daemons. Overrides the computed reservation by key.
                               maxProperties: 4
                               type: object
+                              x-kubernetes-validations:
+                              - message: keys must be one of cpu, memory, ephemeral-storage, pid
+                                rule: size(self) > 4 || self.all(x, x in ['cpu', 'memory', 'ephemeral-storage', 'pid'])
+                              - message: values must be quantities such as 500Mi
+                                rule: size(self) > 4 || self.all(x, self[x].matches('^([0-9]{1,15}([.][0-9]{1,6})?([KMGT]i|[mkMGT]|e[0-9])?)$'))
                             maxPods:
                               description: Maximum number of Pods on a Node. Each Node has a /24 for its Pods.
                               format: int32
@@ -1640,11 +2050,20 @@ spec:
                               type: integer
                             systemReserved:
                               additionalProperties:
+                                maxLength: 20
                                 type: string
                               description: Resources reserved for the operating system.
                               maxProperties: 4
                               type: object
+                              x-kubernetes-validations:
+                              - message: keys must be one of cpu, memory, ephemeral-storage, pid
+                                rule: size(self) > 4 || self.all(x, x in ['cpu', 'memory', 'ephemeral-storage', 'pid'])
+                              - message: values must be quantities such as 500Mi
+                                rule: size(self) > 4 || self.all(x, self[x].matches('^([0-9]{1,15}([.][0-9]{1,6})?([KMGT]i|[mkMGT]|e[0-9])?)$'))
                           type: object
+                          x-kubernetes-validations:
+                          - message: "the operator manages these arguments, remove them from extraArgs: bootstrap-kubeconfig, config, hostname-override, kubeconfig, node-ip, node-labels, provider-id, register-with-taints"
+                            rule: "!has(self.extraArgs) || !self.extraArgs.exists(k, k in ['bootstrap-kubeconfig', 'config', 'hostname-override', 'kubeconfig', 'node-ip', 'node-labels', 'provider-id', 'register-with-taints'])"
                         ntpServers:
                           description: "NTP servers. Default: those of the image."
                           items:
@@ -1656,12 +2075,14 @@ spec:
                         postKubeadmCommands:
                           description: "Lines of one `sh -e` script that runs as root after kubeadm. A failure is logged to the serial\nconsole; the Node has joined by then and stays."
                           items:
+                            maxLength: 65536
                             type: string
                           maxItems: 64
                           type: array
                         preKubeadmCommands:
                           description: Lines of one `sh -e` script that runs as root before kubeadm. A failure fails the bootstrap.
                           items:
+                            maxLength: 65536
                             type: string
                           maxItems: 64
                           type: array
@@ -1715,6 +2136,9 @@ spec:
                             type: object
                           maxItems: 32
                           type: array
+                          x-kubernetes-list-map-keys:
+                          - registry
+                          x-kubernetes-list-type: map
                         sshAuthorizedKeys:
                           description: "Public keys that may log in as the user `guestcluster`, who has sudo. Without keys the user is\nnot created."
                           items:
@@ -1726,6 +2150,8 @@ spec:
                         trustedCAs:
                           description: PEM certificates to add to the operating system's trust store.
                           items:
+                            maxLength: 524288
+                            pattern: -----BEGIN CERTIFICATE-----
                             type: string
                           maxItems: 16
                           type: array
@@ -1736,9 +2162,16 @@ spec:
                       properties:
                         nodeSelector:
                           additionalProperties:
+                            maxLength: 63
                             type: string
                           description: Labels that a host must have.
+                          maxProperties: 32
                           type: object
+                          x-kubernetes-validations:
+                          - message: label keys must have at most 63 letters, digits, '-', '_' or '.' after an optional DNS prefix, such as example.com/team
+                            rule: size(self) > 32 || self.all(x, size(x) <= 317 && !format.qualifiedName().validate(x).hasValue())
+                          - message: label values must have at most 63 letters, digits, '-', '_' or '.', and start and end with a letter or digit, such as team-a
+                            rule: size(self) > 32 || self.all(x, size(self[x]) <= 63 && !format.labelValue().validate(self[x]).hasValue())
                         tolerations:
                           description: Tolerations for host taints.
                           items:
@@ -1746,22 +2179,38 @@ spec:
                             properties:
                               effect:
                                 description: Taint effect to match. Empty matches all effects.
+                                maxLength: 20
                                 nullable: true
                                 type: string
                               key:
                                 description: Taint key to match. Empty with operator `Exists` matches all taints.
+                                maxLength: 317
                                 nullable: true
                                 type: string
                               operator:
                                 description: "`Exists` or `Equal` (default)."
+                                maxLength: 20
                                 nullable: true
                                 type: string
                               value:
                                 description: Taint value to match with operator `Equal`.
+                                maxLength: 63
                                 nullable: true
                                 type: string
                             type: object
+                          maxItems: 32
                           type: array
+                          x-kubernetes-validations:
+                          - message: toleration keys must have at most 63 letters, digits, '-', '_' or '.' after an optional DNS prefix, such as example.com/team
+                            rule: size(self) > 32 || self.all(x, !has(x.key) || x.key == '' || size(x.key) <= 317 && !format.qualifiedName().validate(x.key).hasValue())
+                          - message: toleration values must have at most 63 letters, digits, '-', '_' or '.', and start and end with a letter or digit, such as team-a
+                            rule: size(self) > 32 || self.all(x, !has(x.value) || size(x.value) <= 63 && !format.labelValue().validate(x.value).hasValue())
+                          - message: operator must be Equal or Exists
+                            rule: size(self) > 32 || self.all(x, !has(x.operator) || x.operator in ['', 'Equal', 'Exists'])
+                          - message: a toleration needs operator Exists and no value, or operator Equal and a key
+                            rule: "size(self) > 32 || self.all(x, has(x.operator) && x.operator == 'Exists' ? !has(x.value) || x.value == '' : has(x.key) && x.key != '')"
+                          - message: effect must be NoSchedule, PreferNoSchedule or NoExecute, or be omitted
+                            rule: size(self) > 32 || self.all(x, !has(x.effect) || x.effect in ['', 'NoSchedule', 'PreferNoSchedule', 'NoExecute'])
                       type: object
                     replicas:
                       description: Number of machines.
@@ -1778,6 +2227,7 @@ spec:
                         maxSurge:
                           default: 1
                           description: "Machines that may exist beyond `replicas`: a number, or a percentage such as `25%` (rounded up)."
+                          maxLength: 4
                           maximum: 500.0
                           minimum: 0.0
                           nullable: false
@@ -1786,6 +2236,7 @@ spec:
                         maxUnavailable:
                           default: 0
                           description: "Machines that may be missing from `replicas`: a number, or a percentage (rounded down)."
+                          maxLength: 4
                           maximum: 500.0
                           minimum: 0.0
                           nullable: false
@@ -1823,6 +2274,13 @@ spec:
                         type: object
                       maxItems: 16
                       type: array
+                      x-kubernetes-validations:
+                      - message: taint keys must have at most 63 letters, digits, '-', '_' or '.' after an optional DNS prefix, such as example.com/team
+                        rule: size(self) > 16 || self.all(x, size(x.key) <= 317 && !format.qualifiedName().validate(x.key).hasValue())
+                      - message: taint values must have at most 63 letters, digits, '-', '_' or '.', and start and end with a letter or digit, such as team-a
+                        rule: size(self) > 16 || self.all(x, !has(x.value) || size(x.value) <= 63 && !format.labelValue().validate(x.value).hasValue())
+                      - message: "taints must differ in key or effect: remove the duplicate"
+                        rule: size(self) > 16 || self.all(x, self.exists_one(y, y.key == x.key && y.effect == x.effect))
                   required:
                   - name
                   - replicas
@@ -1837,12 +2295,24 @@ spec:
             - version
             type: object
             x-kubernetes-validations:
+            - message: "a guest can have at most 1000 workers: lower replicas"
+              optionalOldSelf: true
+              rule: oldSelf.hasValue() || (self.workers.map(w, w.replicas).sum() - 1000) <= 0
+            - message: "a guest can have at most 1000 workers: lower replicas"
+              rule: (self.workers.map(w, w.replicas).sum() - 1000) <= [0, oldSelf.workers.map(w, w.replicas).sum() - 1000].max()
+            - message: "network.podCIDR is too small: each machine needs a /24, including each pool's maxSurge and one extra control-plane machine. Lower replicas or maxSurge, or create the cluster with a larger podCIDR (/20 holds 16 machines, /16 holds 256, /14 holds 1024)"
+              optionalOldSelf: true
+              rule: "oldSelf.hasValue() || (self.addons.cni == 'Flannel' && isCIDR(self.network.podCIDR) && self.network.podCIDR.matches('/(1[3-9]|20)$') && !(has(self.controlPlane.controllerManager.extraArgs) && ['node-cidr-mask-size', 'node-cidr-mask-size-ipv4'].exists(k, k in self.controlPlane.controllerManager.extraArgs)) ? (has(self.controlPlane.replicas) ? self.controlPlane.replicas : self.profile == 'Lab' ? 1 : 3) + self.workers.map(w, w.replicas).sum() + 1 + self.workers.map(w, type(w.rollout.maxSurge) == int ? (int(w.rollout.maxSurge) < w.replicas ? int(w.rollout.maxSurge) : w.replicas) : (int(w.rollout.maxSurge.replace('%', '')) * w.replicas + 99) / 100).sum() - [2048, 1024, 512, 256, 128, 64, 32, 16][cidr(self.network.podCIDR).prefixLength() - 13] : 0) <= 0"
+            - message: "network.podCIDR is too small: each machine needs a /24, including each pool's maxSurge and one extra control-plane machine. Lower replicas or maxSurge, or create the cluster with a larger podCIDR (/20 holds 16 machines, /16 holds 256, /14 holds 1024)"
+              rule: "(self.addons.cni == 'Flannel' && isCIDR(self.network.podCIDR) && self.network.podCIDR.matches('/(1[3-9]|20)$') && !(has(self.controlPlane.controllerManager.extraArgs) && ['node-cidr-mask-size', 'node-cidr-mask-size-ipv4'].exists(k, k in self.controlPlane.controllerManager.extraArgs)) ? (has(self.controlPlane.replicas) ? self.controlPlane.replicas : self.profile == 'Lab' ? 1 : 3) + self.workers.map(w, w.replicas).sum() + 1 + self.workers.map(w, type(w.rollout.maxSurge) == int ? (int(w.rollout.maxSurge) < w.replicas ? int(w.rollout.maxSurge) : w.replicas) : (int(w.rollout.maxSurge.replace('%', '')) * w.replicas + 99) / 100).sum() - [2048, 1024, 512, 256, 128, 64, 32, 16][cidr(self.network.podCIDR).prefixLength() - 13] : 0) <= [0, oldSelf.addons.cni == 'Flannel' && isCIDR(oldSelf.network.podCIDR) && oldSelf.network.podCIDR.matches('/(1[3-9]|20)$') && !(has(oldSelf.controlPlane.controllerManager.extraArgs) && ['node-cidr-mask-size', 'node-cidr-mask-size-ipv4'].exists(k, k in oldSelf.controlPlane.controllerManager.extraArgs)) ? (has(oldSelf.controlPlane.replicas) ? oldSelf.controlPlane.replicas : oldSelf.profile == 'Lab' ? 1 : 3) + oldSelf.workers.map(w, w.replicas).sum() + 1 + oldSelf.workers.map(w, type(w.rollout.maxSurge) == int ? (int(w.rollout.maxSurge) < w.replicas ? int(w.rollout.maxSurge) : w.replicas) : (int(w.rollout.maxSurge.replace('%', '')) * w.replicas + 99) / 100).sum() - [2048, 1024, 512, 256, 128, 64, 32, 16][cidr(oldSelf.network.podCIDR).prefixLength() - 13] : 0].max()"
             - message: worker pool names must be unique
               rule: self.workers.all(w, self.workers.exists_one(o, o.name == w.name))
             - message: "topology Converged cannot have worker pools: remove workers, or set topology: Dedicated"
               rule: self.topology != 'Converged' || self.workers.size() == 0
             - message: "profile Lab allows only one control-plane machine: set controlPlane.replicas: 1, or profile: Production"
               rule: self.profile != 'Lab' || !has(self.controlPlane.replicas) || self.controlPlane.replicas == 1
+            - message: tenant is immutable, because it is a label on every machine
+              rule: "has(self.tenant) ? has(oldSelf.tenant) && self.tenant == oldSelf.tenant : !has(oldSelf.tenant)"
           status:
             description: Observed state of the GuestCluster.
             nullable: true
@@ -1860,10 +2330,12 @@ spec:
                     type: boolean
                   worstHost:
                     description: The host whose failure would leave the most machines unschedulable.
+                    maxLength: 32768
                     nullable: true
                     type: string
                   worstZone:
                     description: The zone whose failure would leave the most machines unschedulable.
+                    maxLength: 32768
                     nullable: true
                     type: string
                 type: object
@@ -1876,9 +2348,11 @@ spec:
                     lastTransitionTime:
                       description: lastTransitionTime is the last time the condition transitioned from one status to another. This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
                       format: date-time
+                      maxLength: 32768
                       type: string
                     message:
                       description: message is a human readable message indicating details about the transition. This may be an empty string.
+                      maxLength: 32768
                       type: string
                     observedGeneration:
                       description: observedGeneration represents the .metadata.generation that the condition was set based upon. For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date with respect to the current state of the instance.
@@ -1886,12 +2360,15 @@ spec:
                       type: integer
                     reason:
                       description: reason contains a programmatic identifier indicating the reason for the condition's last transition. Producers of specific condition types may define expected values and meanings for this field, and whether the values are considered a guaranteed API. The value should be a CamelCase string. This field may not be empty.
+                      maxLength: 32768
                       type: string
                     status:
                       description: status of the condition, one of True, False, Unknown.
+                      maxLength: 32768
                       type: string
                     type:
                       description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      maxLength: 32768
                       type: string
                   required:
                   - lastTransitionTime
@@ -1900,6 +2377,7 @@ spec:
                   - status
                   - type
                   type: object
+                maxItems: 10000
                 type: array
                 x-kubernetes-list-map-keys:
                 - type
@@ -1915,6 +2393,7 @@ spec:
                   certificatesExpire:
                     description: Earliest expiry of a control-plane machine's certificates.
                     format: date-time
+                    maxLength: 32768
                     nullable: true
                     type: string
                   disksSharingStorage:
@@ -1931,6 +2410,7 @@ spec:
                   lastRepair:
                     description: Time of the last remediation.
                     format: date-time
+                    maxLength: 32768
                     nullable: true
                     type: string
                   machines:
@@ -1941,39 +2421,58 @@ spec:
                       properties:
                         bootInstance:
                           description: UID of the machine's first VMI. Used to detect a restart during bootstrap.
+                          maxLength: 32768
+                          nullable: true
+                          type: string
+                        bootstrapWarning:
+                          description: Node settings that did not take effect, such as failed `postKubeadmCommands`.
+                          maxLength: 32768
+                          nullable: true
+                          type: string
+                        certificateSettings:
+                          description: "Digest of `certSANs` and `certificateValidityPeriod` when this control-plane machine was\nfirst seen. An edit of either replaces the machine."
+                          maxLength: 32768
                           nullable: true
                           type: string
                         etcdMember:
                           description: etcd member ID, in hexadecimal as etcdctl prints it.
+                          maxLength: 32768
                           nullable: true
                           type: string
                         host:
                           description: Host that runs the VM.
+                          maxLength: 32768
                           nullable: true
                           type: string
                         leaving:
                           description: "Why the machine is being removed: `Lost`, `Unhealthy`, `Outdated`, `Displaced` or `Surplus`."
+                          maxLength: 32768
                           nullable: true
                           type: string
                         name:
                           description: Name of the machine, its VM and its Node.
+                          maxLength: 32768
                           type: string
                         phase:
                           description: "Lifecycle phase: `Wanted` (name reserved), `Creating`, `Booting`, `Joined`, `Ready`,\n`Unhealthy`, `Stopped`, `Failed` or `Leaving`."
+                          maxLength: 32768
                           type: string
                         unhealthySince:
                           description: When the machine became unhealthy.
                           format: date-time
+                          maxLength: 32768
                           nullable: true
                           type: string
                         version:
                           description: Kubelet version.
+                          maxLength: 32768
                           nullable: true
                           type: string
                       required:
                       - name
                       - phase
                       type: object
+                    maxItems: 10000
                     type: array
                     x-kubernetes-list-map-keys:
                     - name
@@ -1995,13 +2494,22 @@ spec:
                     type: integer
                   summary:
                     description: "`ready/desired` machines."
+                    maxLength: 32768
                     nullable: true
                     type: string
                 type: object
               endpoint:
                 description: "`host:port` of the guest's API."
+                maxLength: 32768
                 nullable: true
                 type: string
+              enforced:
+                description: Managed objects that have matched the spec, and are therefore repaired when they drift.
+                items:
+                  maxLength: 32768
+                  type: string
+                maxItems: 10000
+                type: array
               initialised:
                 default: false
                 description: True once the first API server has responded. Never reset.
@@ -2011,8 +2519,21 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              originalUID:
+                description: "UID of the earlier GuestCluster whose machines this one took back. The label\n`guestcluster.dev/cluster-uid` keeps this value."
+                maxLength: 32768
+                nullable: true
+                type: string
+              templateAliases:
+                additionalProperties:
+                  maxLength: 32768
+                  type: string
+                description: "Maps template hashes in use to the hash of their canonical spelling, so that an edit such as\n`4096Mi` to `4Gi` replaces no machine."
+                maxProperties: 10000
+                type: object
               version:
                 description: Lowest Kubernetes version that a control-plane machine runs.
+                maxLength: 32768
                 nullable: true
                 type: string
               workers:
@@ -2030,6 +2551,7 @@ spec:
                     lastRepair:
                       description: Time of the last remediation.
                       format: date-time
+                      maxLength: 32768
                       nullable: true
                       type: string
                     machines:
@@ -2040,45 +2562,65 @@ spec:
                         properties:
                           bootInstance:
                             description: UID of the machine's first VMI. Used to detect a restart during bootstrap.
+                            maxLength: 32768
+                            nullable: true
+                            type: string
+                          bootstrapWarning:
+                            description: Node settings that did not take effect, such as failed `postKubeadmCommands`.
+                            maxLength: 32768
+                            nullable: true
+                            type: string
+                          certificateSettings:
+                            description: "Digest of `certSANs` and `certificateValidityPeriod` when this control-plane machine was\nfirst seen. An edit of either replaces the machine."
+                            maxLength: 32768
                             nullable: true
                             type: string
                           etcdMember:
                             description: etcd member ID, in hexadecimal as etcdctl prints it.
+                            maxLength: 32768
                             nullable: true
                             type: string
                           host:
                             description: Host that runs the VM.
+                            maxLength: 32768
                             nullable: true
                             type: string
                           leaving:
                             description: "Why the machine is being removed: `Lost`, `Unhealthy`, `Outdated`, `Displaced` or `Surplus`."
+                            maxLength: 32768
                             nullable: true
                             type: string
                           name:
                             description: Name of the machine, its VM and its Node.
+                            maxLength: 32768
                             type: string
                           phase:
                             description: "Lifecycle phase: `Wanted` (name reserved), `Creating`, `Booting`, `Joined`, `Ready`,\n`Unhealthy`, `Stopped`, `Failed` or `Leaving`."
+                            maxLength: 32768
                             type: string
                           unhealthySince:
                             description: When the machine became unhealthy.
                             format: date-time
+                            maxLength: 32768
                             nullable: true
                             type: string
                           version:
                             description: Kubelet version.
+                            maxLength: 32768
                             nullable: true
                             type: string
                         required:
                         - name
                         - phase
                         type: object
+                      maxItems: 10000
                       type: array
                       x-kubernetes-list-map-keys:
                       - name
                       x-kubernetes-list-type: map
                     name:
                       description: Name of the pool.
+                      maxLength: 32768
                       type: string
                     ready:
                       default: 0
@@ -2098,12 +2640,14 @@ spec:
                   required:
                   - name
                   type: object
+                maxItems: 10000
                 type: array
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
               workersSummary:
                 description: "`ready/desired` workers across all pools."
+                maxLength: 32768
                 nullable: true
                 type: string
             type: object

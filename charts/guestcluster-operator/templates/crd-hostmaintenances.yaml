@@ -57,14 +57,25 @@ spec:
               deadline:
                 description: "Time (RFC 3339) by which the drain should finish. After it, the `Overdue` condition is True;\nnothing is forced."
                 format: date-time
+                maxLength: 35
                 nullable: true
+                pattern: ^[0-8][-0-9]{9}[Tt][0-9:]{8}([.][0-9]{1,9})?([Zz]|[-+][01][0-9]:[0-5][0-9])$
                 type: string
+              forceAfterSeconds:
+                description: "Seconds after which machines are restarted elsewhere without a Node drain, despite\nPodDisruptionBudgets, a paused guest or an unreachable guest API. etcd quorum and\n`capacityPolicy` still apply. Counted from `status.forceTimerStart`. Default: never."
+                format: int32
+                maximum: 31536000.0
+                minimum: 0.0
+                nullable: true
+                type: integer
               nodeName:
                 description: Name of the Node to drain. Immutable.
                 maxLength: 253
                 minLength: 1
                 type: string
                 x-kubernetes-validations:
+                - message: must be an object name of lowercase letters, digits, '-' or '.'
+                  rule: "!format.dns1123Subdomain().validate(self).hasValue()"
                 - message: "nodeName is immutable: delete this HostMaintenance and create one for the other host"
                   rule: self == oldSelf
               paused:
@@ -92,9 +103,11 @@ spec:
                     lastTransitionTime:
                       description: lastTransitionTime is the last time the condition transitioned from one status to another. This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
                       format: date-time
+                      maxLength: 32768
                       type: string
                     message:
                       description: message is a human readable message indicating details about the transition. This may be an empty string.
+                      maxLength: 32768
                       type: string
                     observedGeneration:
                       description: observedGeneration represents the .metadata.generation that the condition was set based upon. For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date with respect to the current state of the instance.
@@ -102,12 +115,15 @@ spec:
                       type: integer
                     reason:
                       description: reason contains a programmatic identifier indicating the reason for the condition's last transition. Producers of specific condition types may define expected values and meanings for this field, and whether the values are considered a guaranteed API. The value should be a CamelCase string. This field may not be empty.
+                      maxLength: 32768
                       type: string
                     status:
                       description: status of the condition, one of True, False, Unknown.
+                      maxLength: 32768
                       type: string
                     type:
                       description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      maxLength: 32768
                       type: string
                   required:
                   - lastTransitionTime
@@ -116,10 +132,20 @@ spec:
                   - status
                   - type
                   type: object
+                maxItems: 10000
                 type: array
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              forceTimerStart:
+                description: When the drain started or resumed, or when `forceAfterSeconds` was added if that is later.
+                format: date-time
+                maxLength: 32768
+                nullable: true
+                type: string
+              forced:
+                description: "`forceAfterSeconds` has elapsed."
+                type: boolean
               foreign:
                 default: 0
                 description: Number of VMs on the host that belong to no guest cluster. The operator does not evict them.
@@ -133,19 +159,24 @@ spec:
                   properties:
                     guest:
                       description: Name of the GuestCluster.
+                      maxLength: 32768
                       type: string
                     message:
                       description: What the eviction is waiting for.
+                      maxLength: 32768
                       nullable: true
                       type: string
                     name:
                       description: Name of the machine.
+                      maxLength: 32768
                       type: string
                     namespace:
                       description: Namespace of the GuestCluster.
+                      maxLength: 32768
                       type: string
                     role:
                       description: "`control-plane` or `worker`."
+                      maxLength: 32768
                       type: string
                     state:
                       description: "Eviction state: `Waiting` (queued), `Leaving` (being evicted), `Stuck` (blocked; see\n`message`), `Starting` (evicted, not running yet), `NoHost` (evicted, unschedulable),\n`Moved` or `Gone` (deleted)."
@@ -160,6 +191,7 @@ spec:
                       type: string
                     to:
                       description: Host that the machine now runs on.
+                      maxLength: 32768
                       nullable: true
                       type: string
                   required:
@@ -169,6 +201,7 @@ spec:
                   - role
                   - state
                   type: object
+                maxItems: 10000
                 type: array
                 x-kubernetes-list-map-keys:
                 - namespace
@@ -191,6 +224,7 @@ spec:
                 type: string
               summary:
                 description: Progress, such as `3/7 moved`.
+                maxLength: 32768
                 nullable: true
                 type: string
             type: object

@@ -29,7 +29,7 @@ rules:
   # manage VMs
   - apiGroups: ["kubevirt.io"]
     resources: ["virtualmachines"]
-    verbs: ["get", "list", "watch", "create", "delete"]
+    verbs: ["get", "list", "watch", "create", "patch", "delete"]
   # read hosts and IPs, restart a VM on another host
   - apiGroups: ["kubevirt.io"]
     resources: ["virtualmachineinstances"]
@@ -74,10 +74,10 @@ rules:
   - apiGroups: [""]
     resources: ["secrets"]
     verbs: ["get", "list", "watch", "create", "patch", "delete"]
-  # create the Role that lets a tenant read its kubeconfig
+  # manage the Role that lets a tenant read its kubeconfig
   - apiGroups: ["rbac.authorization.k8s.io"]
     resources: ["roles"]
-    verbs: ["get", "create"]
+    verbs: ["get", "create", "patch", "delete"]
   # manage the endpoint and address Services
   - apiGroups: [""]
     resources: ["services"]
@@ -102,6 +102,18 @@ rules:
   - apiGroups: [""]
     resources: ["nodes"]
     verbs: ["get", "list", "watch", "patch"]
+  # check that PriorityClasses exist
+  - apiGroups: ["scheduling.k8s.io"]
+    resources: ["priorityclasses"]
+    verbs: ["get", "list", "watch"]
+  # check that a surge or a live migration fits
+  - apiGroups: [""]
+    resources: ["resourcequotas"]
+    verbs: ["get", "list", "watch"]
+  # report why a Pod or PVC does not start
+  - apiGroups: [""]
+    resources: ["events"]
+    verbs: ["list"]
   # read namespace labels
   - apiGroups: [""]
     resources: ["namespaces"]
