@@ -109,6 +109,7 @@ impl Installer<'_> {
             let local_image = Image {
                 entry_point: ENTRY_POINT.to_owned(),
                 binary: options.bin.join(component),
+                siblings: &[],
             };
             images.set(image, local_image);
         });

@@ -86,6 +86,7 @@ impl InfraContext {
     ) -> Arc<Self> {
         let vmis = Api::all_with(clients.handler.clone(), &vmi_resource());
         let mut images = Images::default();
+        images.set_etcd(options.binary("etcd"));
         if let Some(binary) = &options.operator_binary {
             images.set_operator(binary);
         }

@@ -11,7 +11,7 @@ use std::process::Command;
 use anyhow::Result;
 use guestcluster_infra::cache::{Cache, KeyBuilder};
 use guestcluster_infra::progress::Progress;
-use guestcluster_infra::{host_packages, node_image, tools};
+use guestcluster_infra::{conda, host_packages, node_image, servers, tools};
 
 use crate::process;
 use crate::project::Project;
@@ -44,7 +44,8 @@ fn provide(need: &str, full: bool, tests: &mut Command) -> Result<bool> {
     let progress = Progress::detect();
     let is_root = host_packages::require_root("run tests").is_ok();
     if let Some(minor) = need.strip_prefix("kubeadm v1.").filter(|_| full) {
-        let installed = kubeadm(minor, &progress)
+        // Building each from source would take minutes.
+        let installed = conda::binary(&format!("kubernetes-node=1.{minor}"), "kubeadm", &progress)
             .map(|path| tests.env(format!("GUESTCLUSTER_KUBEADM_1_{minor}"), path))
             .inspect_err(|error| eprintln!("cannot install {need}: {error:#}"));
         return Ok(installed.is_ok());
@@ -55,6 +56,10 @@ fn provide(need: &str, full: bool, tests: &mut Command) -> Result<bool> {
             tests.env("GUESTCLUSTER_TOOLS", &binaries.bin);
             tests.env("GUESTCLUSTER_KUBEADM", binaries.path("kubeadm"));
             true
+        }
+        "backup tools" if is_root => {
+            let installed = servers::install(&progress).inspect_err(|error| eprintln!("{error:#}"));
+            installed.is_ok() && provide("tools", full, tests)?
         }
         "root" => is_root,
         "machines" => is_root && full,
@@ -90,26 +95,4 @@ fn cloud_init(progress: &Progress) -> Result<PathBuf> {
         )?)
     })?;
     Ok(dir.join("cloud-init"))
-}
-
-/// The kubeadm of an older minor, from conda-forge. Building each from source would take minutes.
-fn kubeadm(minor: &str, progress: &Progress) -> Result<PathBuf> {
-    let package = format!("kubernetes-node=1.{minor}");
-    let key = KeyBuilder::default().input("package", &package).key();
-    let dir = Cache::open()?.ensure("kubeadm", &key, progress, |dir| {
-        let scratch = dir.join("scratch");
-        let mut install = Command::new("micromamba");
-        install.env("CONDA_PKGS_DIRS", scratch.join("packages"));
-        install.args([
-            "create",
-            "--yes",
-            "--no-deps",
-            "--channel=conda-forge",
-            &package,
-        ]);
-        process::quiet(install.arg("--prefix").arg(scratch.join("env")))?;
-        std::fs::copy(scratch.join("env/bin/kubeadm"), dir.join("kubeadm"))?;
-        Ok(std::fs::remove_dir_all(scratch)?)
-    })?;
-    Ok(dir.join("kubeadm"))
 }

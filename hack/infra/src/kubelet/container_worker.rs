@@ -1,7 +1,8 @@
 //! Starts, probes, restarts and stops one container process.
 
-use std::fs::File;
+use std::fs::{File, Permissions};
 use std::net::Ipv4Addr;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::container::ContainerConfig;
+use super::container::{ContainerConfig, Mount};
 use super::images::Images;
 use super::now;
 use super::pod_status::{ContainerView, RunState};
@@ -92,6 +93,7 @@ impl ContainerJob {
             view.started = false;
             if exit.stopped || !self.policy.should_restart(exit.code) {
                 view.state = terminated;
+                view.message = self.termination_message(exit.code);
                 self.report(&view, &reports);
                 return;
             }
@@ -166,11 +168,28 @@ impl ContainerJob {
             .config
             .root
             .join(image.entry_point.trim_start_matches('/'));
+        std::fs::create_dir_all(destination.with_file_name(""))?;
+        for name in image.siblings {
+            std::fs::copy(
+                image.binary.with_file_name(name),
+                destination.with_file_name(name),
+            )?;
+        }
         // Copy the binary, because the original may be rebuilt while the container runs.
         std::fs::copy(&image.binary, &destination)
             .with_context(|| format!("copy {}", image.binary.display()))?;
+        let mut config = self.config.clone();
+        if let Some(target) = &self.spec.termination_message_path {
+            let source = self.termination_file();
+            File::create(&source)?.set_permissions(Permissions::from_mode(0o666))?;
+            config.mounts.push(Mount {
+                source,
+                target: target.into(),
+                read_only: false,
+            });
+        }
         let file = self.dir.join(format!("{}.json", self.spec.name));
-        std::fs::write(&file, serde_json::to_vec(&self.config)?)?;
+        std::fs::write(&file, serde_json::to_vec(&config)?)?;
         let log = log_file(&self.dir, &self.spec.name, false);
         if log.exists() {
             std::fs::rename(&log, log_file(&self.dir, &self.spec.name, true))?;
@@ -185,6 +204,23 @@ impl ContainerJob {
             .kill_on_drop(true)
             .spawn()
             .context("start the container")
+    }
+
+    fn termination_file(&self) -> PathBuf {
+        self.dir.join(format!("{}.termination", self.spec.name))
+    }
+
+    fn termination_message(&self, code: i32) -> Option<String> {
+        let tail = |file: PathBuf, limit: usize| {
+            let bytes = std::fs::read(file).ok().filter(|bytes| !bytes.is_empty())?;
+            Some(String::from_utf8_lossy(&bytes[bytes.len().saturating_sub(limit)..]).into_owned())
+        };
+        let policy = self.spec.termination_message_policy.as_deref();
+        let message = tail(self.termination_file(), 4096);
+        if message.is_none() && code != 0 && policy == Some("FallbackToLogsOnError") {
+            return tail(log_file(&self.dir, &self.spec.name, false), 2048);
+        }
+        message
     }
 
     /// Sends SIGTERM, then SIGKILL after the grace period.

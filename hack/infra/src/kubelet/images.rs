@@ -1,4 +1,4 @@
-//! Images available to the fake kubelet. Each consists of one static binary.
+//! Images available to the fake kubelet. They contain only static binaries.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -13,6 +13,8 @@ pub struct Image {
     pub entry_point: String,
     /// Local path of the binary.
     pub binary: PathBuf,
+    /// Other binaries, beside it both locally and in the image.
+    pub siblings: &'static [&'static str],
 }
 
 /// Images by repository. Tags are ignored.
@@ -25,8 +27,19 @@ impl Images {
         let image = Image {
             entry_point: OPERATOR_ENTRY_POINT.to_owned(),
             binary: binary.to_owned(),
+            siblings: &[],
         };
         self.set(OPERATOR_REPOSITORY, image);
+    }
+
+    /// Registers the etcd image that rehearses backups.
+    pub fn set_etcd(&mut self, binary: PathBuf) {
+        let image = Image {
+            entry_point: "/usr/local/bin/etcd".to_owned(),
+            binary,
+            siblings: &["etcdutl"],
+        };
+        self.set("registry.k8s.io/etcd", image);
     }
 
     /// Registers `image` under `reference`.
@@ -84,6 +97,7 @@ mod tests {
         let other = Image {
             entry_point: "/manager".to_owned(),
             binary: "/other".into(),
+            siblings: &[],
         };
         images.set("r/other:1", other.clone());
         assert_eq!(images.find("r/other:2"), Some(&other));

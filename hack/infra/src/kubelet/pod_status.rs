@@ -43,6 +43,8 @@ pub struct ContainerView {
     pub ready: bool,
     /// Restart count.
     pub restarts: i32,
+    /// Termination message.
+    pub message: Option<String>,
 }
 
 impl ContainerView {
@@ -54,6 +56,7 @@ impl ContainerView {
             started: false,
             ready: false,
             restarts: 0,
+            message: None,
         }
     }
 
@@ -69,6 +72,7 @@ impl ContainerView {
             started: true,
             ready: false,
             restarts: 0,
+            message: None,
         }
     }
 }
@@ -113,6 +117,20 @@ pub struct PodView {
     pub containers: Vec<ContainerView>,
     /// The init containers, in the order of the spec.
     pub init_containers: Vec<ContainerView>,
+}
+
+impl PodView {
+    /// Updates a container. Init containers are counted first.
+    pub fn set_container(&mut self, index: usize, view: ContainerView) {
+        if let Some(container) = self
+            .init_containers
+            .iter_mut()
+            .chain(&mut self.containers)
+            .nth(index)
+        {
+            *container = view;
+        }
+    }
 }
 
 /// Builds the status of `pod`.
@@ -238,15 +256,15 @@ fn statuses(containers: &[Container], views: &[ContainerView]) -> Vec<ContainerS
                 ready: view.ready,
                 started: Some(view.started && matches!(view.state, RunState::Running(_))),
                 restart_count: view.restarts,
-                state: Some(container_state(&view.state)),
-                last_state: view.last.as_ref().map(container_state),
+                state: Some(container_state(&view.state, view.message.clone())),
+                last_state: view.last.as_ref().map(|last| container_state(last, None)),
                 ..ContainerStatus::default()
             }
         })
         .collect()
 }
 
-fn container_state(state: &RunState) -> ContainerState {
+fn container_state(state: &RunState, message: Option<String>) -> ContainerState {
     match state {
         RunState::Waiting(reason, message) => ContainerState {
             waiting: Some(ContainerStateWaiting {
@@ -268,6 +286,7 @@ fn container_state(state: &RunState) -> ContainerState {
         } => ContainerState {
             terminated: Some(ContainerStateTerminated {
                 exit_code: *code,
+                message,
                 reason: Some(if *code == 0 { "Completed" } else { "Error" }.to_owned()),
                 started_at: Some(Time(*started)),
                 finished_at: Some(Time(*finished)),

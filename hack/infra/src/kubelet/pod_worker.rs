@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -50,7 +51,10 @@ pub(super) async fn run(mut state: PodState) {
     state.sync_status().await;
     let sandbox = Sandbox::new(&state, address, starts);
     if let Some(resources) = sandbox.set_up(&mut state).await {
-        run_containers(&mut state, &sandbox, resources).await;
+        let phase = run_stages(&mut state, &sandbox, &resources).await;
+        if let Some(phase) = phase {
+            state.set_phase(phase);
+        }
     }
     sandbox.remove(&state).await;
     let ended = matches!(state.view.phase, Phase::Succeeded | Phase::Failed);
@@ -84,8 +88,18 @@ async fn wait_for_images(state: &mut PodState) -> bool {
     true
 }
 
+/// Lists the init containers, then the others.
+fn all_containers(pod: &Pod) -> impl Iterator<Item = &Container> {
+    pod.spec.iter().flat_map(|spec| {
+        spec.init_containers
+            .iter()
+            .flatten()
+            .chain(&spec.containers)
+    })
+}
+
 fn has_all_images(images: &Images, pod: &Pod) -> bool {
-    let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
+    let containers = all_containers(pod);
     let mut required = containers.filter_map(|container| container.image.as_deref());
     required.all(|image| images.find(image).is_some())
 }
@@ -147,7 +161,7 @@ impl Sandbox {
         std::fs::create_dir_all(&self.dir)?;
         let volumes = VolumeManager {
             pod: &pod,
-            client: &state.ctx.clients.kubelet,
+            ctx: &state.ctx,
             references: &references,
             dir: &self.dir.join("volumes"),
         }
@@ -224,7 +238,12 @@ impl Sandbox {
             dir: self.dir.clone(),
             address: self.address,
             restarts: self.starts.get(&container.name).copied().unwrap_or(0),
-            policy: RestartPolicy::parse(spec.restart_policy.as_deref()),
+            policy: match RestartPolicy::parse(spec.restart_policy.as_deref()) {
+                RestartPolicy::Always if index < state.view.init_containers.len() => {
+                    RestartPolicy::OnFailure
+                }
+                policy => policy,
+            },
             grace: Duration::from_secs(grace.try_into().unwrap_or(0)),
             images: state.ctx.images.subscribe(),
         })
@@ -237,29 +256,54 @@ fn remove_dir(dir: &Path) {
     }
 }
 
-/// Runs the containers until all have terminated or the Pod is deleted.
-async fn run_containers(state: &mut PodState, sandbox: &Sandbox, resources: PodResources) {
+/// Runs each init container, then the others together. Returns `None` if the Pod is deleted early.
+async fn run_stages(
+    state: &mut PodState,
+    sandbox: &Sandbox,
+    resources: &PodResources,
+) -> Option<Phase> {
+    let inits = state.view.init_containers.len();
+    for index in 0..inits {
+        run_containers(state, sandbox, resources, index..index + 1).await?;
+        if state.is_terminating()
+            || final_phase(&state.view.init_containers[..=index]) == Phase::Failed
+        {
+            return Some(Phase::Failed);
+        }
+    }
+    state.set_phase(Phase::Running);
+    run_containers(state, sandbox, resources, inits..usize::MAX).await?;
+    Some(final_phase(&state.view.containers))
+}
+
+/// Runs a range of [`all_containers`] until they have terminated or the Pod is deleted.
+async fn run_containers(
+    state: &mut PodState,
+    sandbox: &Sandbox,
+    resources: &PodResources,
+    stage: Range<usize>,
+) -> Option<()> {
     let (stop, stopped) = watch::channel(false);
     let (reports, mut reported) = mpsc::unbounded_channel();
     let mut containers = JoinSet::new();
     let pod = state.pod();
-    let spec = pod.spec.clone().unwrap_or_default();
-    for (index, container) in spec.containers.iter().enumerate() {
-        match sandbox.job(state, &resources, index, container) {
+    for (index, container) in all_containers(&pod)
+        .enumerate()
+        .take(stage.end)
+        .skip(stage.start)
+    {
+        match sandbox.job(state, resources, index, container) {
             Ok(job) => drop(containers.spawn(job.run(reports.clone(), stopped.clone()))),
             Err(error) => {
                 let view =
                     ContainerView::waiting("CreateContainerConfigError", format!("{error:#}"));
-                if let Some(container) = state.view.containers.get_mut(index) {
-                    *container = view;
-                }
+                state.view.set_container(index, view);
             }
         }
     }
-    state.set_phase(Phase::Running);
     let manager = VolumeManager {
         pod: &pod,
-        client: &state.ctx.clients.kubelet.clone(),
+        ctx: &state.ctx.clone(),
         references: &resources.references,
         dir: &sandbox.dir.join("volumes"),
     };
@@ -271,18 +315,13 @@ async fn run_containers(state: &mut PodState, sandbox: &Sandbox, resources: PodR
             stop.send_replace(true);
         }
         tokio::select! {
-            Some((index, view)) = reported.recv() => {
-                if let Some(container) = state.view.containers.get_mut(index) {
-                    *container = view;
-                }
-            }
+            Some((index, view)) = reported.recv() => state.view.set_container(index, view),
             ended = containers.join_next(), if reported.is_empty() => if ended.is_none() {
-                state.set_phase(final_phase(&state.view.containers));
-                return;
+                return Some(());
             },
             changed = state.updates.changed() => if changed.is_err() {
                 // Force-deleted. Dropping the tasks kills the containers.
-                return;
+                return None;
             },
             () = &mut refresh => {}
             () = tokio::time::sleep(RETRY_INTERVAL), if !written => {}

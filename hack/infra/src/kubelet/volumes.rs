@@ -12,17 +12,18 @@ use k8s_openapi::api::core::v1::{
     KeyToPath, Pod, ProjectedVolumeSource, ServiceAccount, ServiceAccountTokenProjection, Volume,
 };
 use kube::api::PostParams;
-use kube::{Api, Client, ResourceExt};
+use kube::{Api, ResourceExt};
 
 use super::environment::{EnvSources, field_value};
 use super::references::References;
+use crate::context::InfraContext;
 
 /// Creates and refreshes the volumes of one Pod.
 pub struct VolumeManager<'a> {
     /// The Pod.
     pub pod: &'a Pod,
-    /// A client that may request tokens.
-    pub client: &'a Client,
+    /// The infrastructure.
+    pub ctx: &'a InfraContext,
     /// The referenced ConfigMaps and Secrets.
     pub references: &'a References,
     /// Parent directory of the volumes.
@@ -39,6 +40,14 @@ impl VolumeManager<'_> {
         let mut dirs = BTreeMap::new();
         let spec = self.pod.spec.clone().unwrap_or_default();
         for volume in spec.volumes.iter().flatten() {
+            if let Some(claim) = &volume.persistent_volume_claim {
+                let group = spec
+                    .security_context
+                    .as_ref()
+                    .and_then(|context| context.fs_group);
+                dirs.insert(volume.name.clone(), self.claim(&claim.claim_name, group)?);
+                continue;
+            }
             let dir = self.dir.join(&volume.name);
             fs::create_dir_all(&dir)?;
             self.fill(volume, &dir)
@@ -47,6 +56,24 @@ impl VolumeManager<'_> {
             dirs.insert(volume.name.clone(), dir);
         }
         Ok(dirs)
+    }
+
+    /// Returns a PVC's directory. Only root and the Pod's `fsGroup` can write to it.
+    fn claim(&self, name: &str, group: Option<i64>) -> anyhow::Result<PathBuf> {
+        let pvc = self
+            .ctx
+            .pvcs
+            .find(&self.pod.namespace().unwrap_or_default(), name);
+        let volume = pvc.and_then(|pvc| pvc.spec.as_ref()?.volume_name.clone());
+        let dir = self
+            .ctx
+            .run
+            .disk(&volume.with_context(|| format!("PVC {name} is not bound"))?);
+        if let Some(group) = group {
+            std::os::unix::fs::chown(&dir, None, Some(group.try_into()?))?;
+            fs::set_permissions(&dir, fs::Permissions::from_mode(0o2775))?;
+        }
+        Ok(dir)
     }
 
     /// Renews the Pod's tokens before they expire. Never returns.
@@ -149,7 +176,8 @@ impl VolumeManager<'_> {
             .spec
             .as_ref()
             .and_then(|spec| spec.service_account_name.clone());
-        let accounts: Api<ServiceAccount> = Api::namespaced(self.client.clone(), &namespace);
+        let accounts: Api<ServiceAccount> =
+            Api::namespaced(self.ctx.clients.kubelet.clone(), &namespace);
         let request = TokenRequest {
             spec: TokenRequestSpec {
                 audiences: token.audience.iter().cloned().collect(),

@@ -1,0 +1,31 @@
+//! Installs single binaries from conda-forge.
+
+use std::path::PathBuf;
+
+use anyhow::{Context, Result};
+
+use crate::build_command::{child_command, run};
+use crate::cache::{Cache, KeyBuilder};
+use crate::progress::Progress;
+
+/// Returns the cached `binary` of `package` (`NAME=VERSION`), installing it with micromamba.
+pub fn binary(package: &str, binary: &str, progress: &Progress) -> Result<PathBuf> {
+    let key = KeyBuilder::default().input("package", package).key();
+    let dir = Cache::open()?.ensure(binary, &key, progress, |dir| {
+        let scratch = dir.join("scratch");
+        let mut install = child_command("micromamba");
+        install.env("CONDA_PKGS_DIRS", scratch.join("packages"));
+        install.args([
+            "create",
+            "--yes",
+            "--no-deps",
+            "--channel=conda-forge",
+            package,
+        ]);
+        run(install.arg("--prefix").arg(scratch.join("env")))
+            .with_context(|| format!("cannot install {package}: is micromamba in PATH?"))?;
+        std::fs::copy(scratch.join("env/bin").join(binary), dir.join(binary))?;
+        Ok(std::fs::remove_dir_all(scratch)?)
+    })?;
+    Ok(dir.join(binary))
+}
