@@ -1,6 +1,7 @@
 //! The `kubectl guestcluster` plugin, with one module per subcommand.
 
 mod adopt;
+mod backup;
 mod check;
 mod columns;
 mod connection;
@@ -31,6 +32,7 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Command {
     Adopt(adopt::Options),
+    Backup(backup::Options),
     Check(check::Options),
     Export(export::Options),
     Map(map::Options),
@@ -55,6 +57,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
     runtime.block_on(async {
         match &arguments.command {
             Command::Adopt(options) => adopt::run(&arguments.connection, options).await,
+            Command::Backup(options) => backup::run(&arguments.connection, options).await,
             Command::Check(options) => check::run(&arguments.connection, options).await,
             Command::Export(options) => export::run(&arguments.connection, options).await,
             Command::Map(options) => map::run(&arguments.connection, options).await,

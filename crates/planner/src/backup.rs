@@ -26,7 +26,7 @@ use crate::time::after;
 pub use health::{BackupState, state};
 pub use history::{Entry, History};
 use schedule::Schedule;
-pub use task::{Outcome, TIMEOUT, Task, TaskPod, record};
+pub use task::{Outcome, TIMEOUT, Task, TaskPod, blocked, outcome, record};
 
 /// Delay before a failed backup, rehearsal or deletion is repeated.
 const RETRY_AFTER: SignedDuration = SignedDuration::from_mins(15);

@@ -121,8 +121,8 @@ fn containers(status: &PodStatus) -> impl Iterator<Item = (&str, &ContainerState
     all.filter_map(|container| Some((container.name.as_str(), container.state.as_ref()?)))
 }
 
-/// The main container decides, because a rehearsal's etcd never exits.
-fn outcome(status: &PodStatus) -> Option<Outcome> {
+/// Returns a Pod's result. The main container decides, because a rehearsal's etcd never exits.
+pub fn outcome(status: &PodStatus) -> Option<Outcome> {
     let exits =
         || containers(status).filter_map(|(name, state)| Some((name, state.terminated.as_ref()?)));
     if let Some((_, exit)) = exits().find(|(name, exit)| *name == MAIN && exit.exit_code == 0) {
@@ -153,7 +153,8 @@ fn outcome(status: &PodStatus) -> Option<Outcome> {
     eviction.or(crash).map(Err)
 }
 
-fn blocked(status: &PodStatus) -> Option<String> {
+/// Returns why a Pod is not running.
+pub fn blocked(status: &PodStatus) -> Option<String> {
     let mut conditions = status.conditions.iter().flatten();
     let unscheduled = conditions.find(|c| c.type_ == "PodScheduled" && c.status == "False");
     let nothing_ran = containers(status).all(|(_, state)| state.waiting.is_some());

@@ -1,0 +1,112 @@
+//! Downloads a backup through a Pod, because only the cluster can reach a PVC or an internal bucket.
+
+use std::io::{IsTerminal, Write};
+use std::path::Path;
+
+use anyhow::{Context as _, bail, ensure};
+use guestcluster_api::GuestClusterBackup;
+use guestcluster_api::backup::BackupResult;
+use guestcluster_backup::Hashed;
+use guestcluster_planner::backup::pod::{DOWNLOAD_PORT, Pods};
+use guestcluster_planner::backup::{blocked, outcome};
+use http_body_util::BodyExt;
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{DeleteParams, PostParams};
+use kube::client::Body;
+use kube::{Api, Client, ResourceExt};
+use tempfile::NamedTempFile;
+
+use super::{POLL_INTERVAL, mebibytes};
+
+/// Five minutes.
+const MAX_START_POLLS: usize = 600;
+
+/// Saves the encrypted file as `path`, which must not exist, and verifies its digest.
+pub async fn to_file(
+    client: &Client,
+    backup: &GuestClusterBackup,
+    image: Option<&str>,
+    path: &Path,
+) -> anyhow::Result<()> {
+    let status = backup.status.clone().unwrap_or_default();
+    let (Some(location), Some(result)) = (&status.location, &status.result) else {
+        bail!(
+            "backup {} is {:?} and has no file",
+            backup.name_any(),
+            status.phase
+        );
+    };
+    let image = image
+        .or(status.image.as_deref())
+        .context("the backup names no image: set --image")?;
+    ensure!(!path.exists(), "{} already exists", path.display());
+    let mut file = NamedTempFile::new_in(path.parent().unwrap_or(path))
+        .with_context(|| format!("cannot create {}", path.display()))?;
+    let pods = Api::<Pod>::namespaced(client.clone(), &backup.namespace().unwrap_or_default());
+    let pod = serde_json::from_value(
+        Pods {
+            backup,
+            location,
+            image,
+        }
+        .download(result),
+    )?;
+    let name = pods.create(&PostParams::default(), &pod).await?.name_any();
+    eprintln!("Downloading {} through Pod {name}", mebibytes(result.size));
+    let copied =
+        async { copy(connect(&pods, &name, result).await?, result, &mut file).await }.await;
+    if let Err(error) = pods.delete(&name, &DeleteParams::default()).await {
+        eprintln!("warning: cannot delete Pod {name}: {error}");
+    }
+    copied?;
+    file.persist_noclobber(path)?;
+    Ok(())
+}
+
+async fn connect(pods: &Api<Pod>, name: &str, result: &BackupResult) -> anyhow::Result<Body> {
+    let url = format!(
+        "{}/{name}:{DOWNLOAD_PORT}/proxy/{}",
+        pods.resource_url(),
+        result.sha256
+    );
+    let (client, mut cause) = (pods.clone().into_client(), String::new());
+    for _ in 0..MAX_START_POLLS {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let status = pods.get(name).await?.status.unwrap_or_default();
+        if let Some(Err(error)) = outcome(&status) {
+            bail!("Pod {name} failed: {error}");
+        }
+        if let Some(waiting) = blocked(&status) {
+            cause = waiting;
+            continue;
+        }
+        let response = client
+            .send(http::Request::get(&url).body(Body::empty())?)
+            .await;
+        let response =
+            response.context("the API server cannot reach the Pod: check NetworkPolicies")?;
+        match response.status() {
+            http::StatusCode::OK => return Ok(response.into_body()),
+            http::StatusCode::FORBIDDEN => bail!("downloading needs permission to get pods/proxy"),
+            other => cause = format!("the API server's proxy returned {other}"),
+        }
+    }
+    bail!("Pod {name} did not serve the file: {cause}")
+}
+
+async fn copy(mut body: Body, result: &BackupResult, file: impl Write) -> anyhow::Result<()> {
+    let (mut file, show_progress) = (Hashed::new(file), std::io::stderr().is_terminal());
+    while let Some(frame) = body.frame().await {
+        file.write_all(&frame?.into_data().unwrap_or_default())?;
+        if show_progress {
+            eprint!("{}\r", mebibytes(file.size().cast_signed()));
+        }
+    }
+    ensure!(
+        file.sha256() == result.sha256,
+        "the file is incomplete or altered: received {} of {} bytes, with another SHA-256",
+        file.size(),
+        result.size
+    );
+    Ok(())
+}
