@@ -5,6 +5,8 @@ mod snapshot;
 
 #[path = "situations/addresses.rs"]
 mod addresses;
+#[path = "situations/backups.rs"]
+mod backups;
 #[path = "situations/capacity.rs"]
 mod capacity;
 #[path = "situations/corrected_spec.rs"]

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::Context as _;
 use clap::Parser;
-use guestcluster_e2e::bench::{Results, fleet, guest, life};
+use guestcluster_e2e::bench::{Results, backup, fleet, guest, life};
 use guestcluster_e2e::bridge::bench::{self as bridge, Stack};
 use guestcluster_e2e::env::{Backend, TestEnv};
 use guestcluster_e2e::install::install_operator;
@@ -37,6 +37,8 @@ struct Arguments {
 /// Benchmarks that share an infrastructure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Group {
+    /// Backups of a standalone etcd, against stock tools. Needs no infrastructure.
+    BackupSave,
     /// Time to a Ready guest, against a baseline without the operator.
     Guest,
     /// Upgrades, remediation and scaling, against baseline joins.
@@ -51,7 +53,8 @@ enum Group {
 }
 
 impl Group {
-    const ALL: [Self; 6] = [
+    const ALL: [Self; 7] = [
+        Self::BackupSave,
         Self::Guest,
         Self::Life,
         Self::Fleet,
@@ -62,6 +65,7 @@ impl Group {
 
     fn name(self) -> String {
         match self {
+            Self::BackupSave => "backup/save".to_owned(),
             Self::Guest => "guest".to_owned(),
             Self::Life => "life".to_owned(),
             Self::Fleet => "fleet".to_owned(),
@@ -88,6 +92,7 @@ impl Group {
         match self {
             Self::Guest | Self::BridgeGuest => 4,
             Self::Life => 5,
+            Self::BackupSave => 0,
             Self::Fleet => 100,
             Self::BridgeFleet(_) => 30,
         }
@@ -104,7 +109,7 @@ impl Group {
     /// The default number of samples. A Cluster API guest takes minutes.
     const fn rounds(self) -> usize {
         match self {
-            Self::Guest | Self::Life => 3,
+            Self::BackupSave | Self::Guest | Self::Life => 3,
             Self::Fleet | Self::BridgeGuest | Self::BridgeFleet(_) => 1,
         }
     }
@@ -151,6 +156,12 @@ async fn main() -> anyhow::Result<()> {
 
 /// Starts the group's infrastructure, runs the group in its network namespace, and tears it down.
 async fn enter(arguments: &Arguments, group: Group) -> anyhow::Result<Results> {
+    if group == Group::BackupSave {
+        return backup::run(
+            &arguments.operator,
+            arguments.rounds.unwrap_or(group.rounds()),
+        );
+    }
     let options = UpOptions {
         name: group.infra(),
         hosts: group.hosts(),
@@ -184,6 +195,7 @@ async fn measure(arguments: &Arguments, group: Group) -> anyhow::Result<()> {
         install_operator(&env).await?;
     }
     match group {
+        Group::BackupSave => anyhow::bail!("backup/save runs without an infrastructure"),
         Group::Guest => guest::run(&env, &mut results, rounds).await?,
         Group::Life => life::run(&env, &mut results, rounds).await?,
         Group::Fleet => fleet::run(&env, &mut results).await?,
