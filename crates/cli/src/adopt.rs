@@ -1,6 +1,6 @@
 //! `kubectl guestcluster adopt`: converts a running Cluster API cluster to a GuestCluster.
 
-mod execute;
+pub mod execute;
 mod read;
 mod text;
 

@@ -8,6 +8,7 @@ mod connection;
 mod export;
 mod manifests;
 mod map;
+mod restore;
 
 use std::process::ExitCode;
 
@@ -36,6 +37,7 @@ enum Command {
     Check(check::Options),
     Export(export::Options),
     Map(map::Options),
+    Restore(Box<restore::Options>),
 }
 
 fn main() -> ExitCode {
@@ -60,6 +62,9 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
             Command::Backup(options) => backup::run(&arguments.connection, options).await,
             Command::Check(options) => check::run(&arguments.connection, options).await,
             Command::Export(options) => export::run(&arguments.connection, options).await,
+            Command::Restore(options) => {
+                Box::pin(restore::run(&arguments.connection, options)).await
+            }
             Command::Map(options) => map::run(&arguments.connection, options).await,
         }
     })

@@ -1,0 +1,320 @@
+//! `kubectl guestcluster restore`: requests a restore and follows its progress.
+
+mod recreate;
+mod source;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use anyhow::{Context as _, bail, ensure};
+use clap::Args;
+use guestcluster_api::restore::{RestorePhase, RestoreRequest, RestoreStatus};
+use guestcluster_api::{ConditionType, GuestCluster, Reason};
+use kube::api::{Patch, PatchParams};
+use kube::{Api, Client, ResourceExt};
+use serde_json::{Value, json};
+
+use crate::adopt::execute::prompt;
+use crate::connection::Connection;
+use source::Source;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const MAX_POLL_FAILURES: u32 = 20;
+
+/// Restore a guest from a backup or a surviving etcd member.
+///
+/// The default is the newest backup that has not failed a rehearsal. If the GuestCluster no longer
+/// exists, it is recreated from the backup, with its CAs. Interrupting the command does not stop
+/// the restore.
+#[derive(Args)]
+#[allow(
+    clippy::struct_excessive_bools,
+    reason = "independent command-line flags"
+)]
+pub struct Options {
+    /// Name of the GuestCluster.
+    #[arg(value_name = "NAME")]
+    name: String,
+    /// Its namespace; default: the context's namespace.
+    #[arg(short, long, value_name = "NAME")]
+    namespace: Option<String>,
+    /// Restore this GuestClusterBackup.
+    #[arg(long, value_name = "NAME", group = "mode")]
+    backup: Option<String>,
+    /// After quorum loss: take the data from this surviving control-plane machine.
+    #[arg(long, value_name = "MACHINE", group = "mode")]
+    from_member: Option<String>,
+    /// Restore this file from the bucket, or from the guest's backup destination.
+    #[arg(long, value_name = "PATH", group = "mode")]
+    file: Option<String>,
+    #[command(flatten)]
+    bucket: source::Bucket,
+    /// Also change the GuestCluster with this JSON merge patch.
+    #[arg(long, value_name = "JSON", value_parser = parse_patch, conflicts_with_all = ["cancel", "follow"])]
+    patch: Option<Value>,
+    /// Abandon the restore in progress, and return to the old machines.
+    #[arg(long, group = "mode")]
+    cancel: bool,
+    /// Only show the progress of the current restore.
+    #[arg(long, group = "mode")]
+    follow: bool,
+    /// Print what would be lost and what would be written, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Skip the confirmation.
+    #[arg(short, long)]
+    yes: bool,
+}
+
+fn parse_patch(text: &str) -> anyhow::Result<Value> {
+    let patch: Value = serde_json::from_str(text)?;
+    let has_only_spec =
+        patch.as_object().is_some_and(|fields| fields.len() == 1) && patch["spec"].is_object();
+    ensure!(has_only_spec, r#"expected {{"spec": {{...}}}}"#);
+    Ok(patch)
+}
+
+struct Command<'a> {
+    options: &'a Options,
+    client: Client,
+    namespace: String,
+}
+
+pub async fn run(connection: &Connection, options: &Options) -> anyhow::Result<()> {
+    let (client, default) = connection.open().await?;
+    Command {
+        options,
+        client,
+        namespace: options.namespace.clone().unwrap_or(default),
+    }
+    .run()
+    .await
+}
+
+impl Command<'_> {
+    fn clusters(&self) -> Api<GuestCluster> {
+        Api::namespaced(self.client.clone(), &self.namespace)
+    }
+
+    async fn run(&self) -> anyhow::Result<()> {
+        let options = self.options;
+        let cluster = self
+            .clusters()
+            .get_opt(&options.name)
+            .await
+            .context("cannot read the GuestCluster")?;
+        let id = match cluster {
+            Some(cluster) if options.follow => {
+                last_id(&cluster).context("no restore was requested")?
+            }
+            Some(cluster) if options.cancel => self.cancel(&cluster).await?,
+            Some(cluster) => self.request(&cluster).await?,
+            None if options.follow || options.cancel || options.from_member.is_some() => {
+                bail!(
+                    "GuestCluster {}/{} does not exist",
+                    self.namespace,
+                    options.name
+                )
+            }
+            None => Box::pin(self.recreate()).await?,
+        };
+        if options.dry_run {
+            Ok(())
+        } else {
+            self.follow(id).await
+        }
+    }
+
+    async fn request(&self, cluster: &GuestCluster) -> anyhow::Result<u32> {
+        ensure!(
+            !cluster.spec.paused,
+            "the guest is paused: set spec.paused to false first"
+        );
+        ensure!(
+            cluster.metadata.deletion_timestamp.is_none(),
+            "the guest is being deleted"
+        );
+        let last = status(cluster);
+        if let Some(last) = last.filter(|last| !last.phase.is_finished()) {
+            bail!(
+                "restore {} is in progress: use --follow or --cancel",
+                last.request.id
+            );
+        }
+        let source = self.source(Some(cluster)).await?;
+        let request = RestoreRequest {
+            id: last_id(cluster).unwrap_or_default() + 1,
+            cluster_uid: cluster.uid(),
+            last_ordinal: last.map_or(0, |last| last.request.last_ordinal),
+            ..source.request.clone()
+        };
+        self.submit(cluster, &request, &consequences(cluster, &source))
+            .await
+    }
+
+    async fn cancel(&self, cluster: &GuestCluster) -> anyhow::Result<u32> {
+        let restore = status(cluster).filter(|restore| restore.phase.is_cancellable());
+        let restore = restore.context("there is no restore that can be cancelled")?;
+        let warning = match (restore.phase, &restore.request.machine) {
+            (RestorePhase::Verifying, _) => "The guest has not been changed yet.",
+            (_, None) => "Everything written to the restored guest will be lost.",
+            (_, Some(_)) => {
+                "The snapshot will be lost. Once restarted, a member without quorum gives no other."
+            }
+        };
+        self.submit(
+            cluster,
+            &RestoreRequest {
+                cancel: true,
+                ..restore.request.clone()
+            },
+            warning,
+        )
+        .await
+    }
+
+    async fn submit(
+        &self,
+        cluster: &GuestCluster,
+        request: &RestoreRequest,
+        warning: &str,
+    ) -> anyhow::Result<u32> {
+        let mut patch = self.options.patch.clone().unwrap_or_default();
+        patch["metadata"]["uid"] = json!(cluster.uid());
+        patch["spec"]["restore"] = replacing(&json!(cluster.spec.restore), json!(request));
+        if self.confirm(warning, &patch)? {
+            let params = PatchParams::default().validation_strict();
+            self.clusters()
+                .patch(&self.options.name, &params, &Patch::Merge(patch))
+                .await?;
+        }
+        Ok(request.id)
+    }
+
+    /// Returns whether to write `change`.
+    fn confirm(&self, warning: &str, change: &Value) -> anyhow::Result<bool> {
+        if self.options.dry_run {
+            eprintln!("{warning}");
+            println!("{change:#}");
+        } else if self.options.yes {
+            println!("{warning}");
+        } else {
+            prompt(warning)?;
+        }
+        Ok(!self.options.dry_run)
+    }
+
+    async fn follow(&self, id: u32) -> anyhow::Result<()> {
+        let (mut shown, mut failures) = (String::new(), 0);
+        loop {
+            match self.clusters().get(&self.options.name).await {
+                Ok(cluster) => {
+                    let (line, is_done) = progress(&cluster, id, self.options.cancel)?;
+                    if line != shown {
+                        println!("{line}");
+                    }
+                    if is_done {
+                        return Ok(());
+                    }
+                    (shown, failures) = (line, 0);
+                }
+                Err(_) if failures < MAX_POLL_FAILURES => failures += 1,
+                Err(error) => return Err(error).context("cannot read the progress: try --follow"),
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+fn status(cluster: &GuestCluster) -> Option<&RestoreStatus> {
+    cluster.status.as_ref()?.restore.as_ref()
+}
+
+fn last_id(cluster: &GuestCluster) -> Option<u32> {
+    let accepted = status(cluster).map(|restore| &restore.request);
+    cluster
+        .spec
+        .restore
+        .iter()
+        .chain(accepted)
+        .map(|request| request.id)
+        .max()
+}
+
+/// Returns the merge patch that turns `old` into `new`.
+fn replacing(old: &Value, mut new: Value) -> Value {
+    if let (Some(old), true) = (old.as_object(), new.is_object()) {
+        for (key, value) in old {
+            new[key] = replacing(value, new[key].take());
+        }
+    }
+    new
+}
+
+/// Returns the line to show, and whether the restore has ended.
+fn progress(
+    cluster: &GuestCluster,
+    id: u32,
+    is_cancelling: bool,
+) -> anyhow::Result<(String, bool)> {
+    ensure!(
+        last_id(cluster) == Some(id),
+        "spec.restore was removed or replaced by someone else"
+    );
+    let restore = status(cluster).filter(|restore| restore.request.id == id);
+    match restore.map(|restore| (restore.phase, restore.message.as_deref())) {
+        Some((RestorePhase::Completed, _)) if is_cancelling => {
+            bail!("restore {id} had already completed")
+        }
+        Some((RestorePhase::Completed, _)) => return Ok((format!("Restore {id} completed"), true)),
+        Some((RestorePhase::Cancelled, _)) if is_cancelling => {
+            return Ok((format!("Restore {id} was cancelled"), true));
+        }
+        Some((RestorePhase::Cancelled, _)) => bail!("restore {id} was cancelled"),
+        Some((RestorePhase::Failed, error)) => bail!(
+            "restore {id} failed before any machine was changed: {}",
+            error.unwrap_or_default()
+        ),
+        _ => {}
+    }
+    let conditions = cluster.status.iter().flat_map(|status| &status.conditions);
+    let mut current = conditions.filter(|c| {
+        let is_progress = c.type_ == ConditionType::Reconciling.as_str()
+            || c.type_ == ConditionType::Stalled.as_str();
+        is_progress && c.status == "True" && c.observed_generation == cluster.metadata.generation
+    });
+    Ok((
+        current
+            .next()
+            .map_or("Waiting for the operator".to_owned(), |c| c.message.clone()),
+        false,
+    ))
+}
+
+/// Says what a restore in place destroys.
+fn consequences(cluster: &GuestCluster, source: &Source) -> String {
+    let status = cluster.status.clone().unwrap_or_default();
+    let machines: Vec<&str> = status
+        .control_plane
+        .machines
+        .iter()
+        .map(|m| m.name.as_str())
+        .collect();
+    let has_survivor = status
+        .conditions
+        .iter()
+        .any(|c| c.reason == Reason::QuorumLost.as_str());
+    let alternative = if has_survivor && source.request.machine.is_none() {
+        "\nAn etcd member is still running, probably with newer data: consider --from-member."
+    } else {
+        ""
+    };
+    format!(
+        "{}\nThe API is down until the first new machine is up. Once the guest is ready, these are \
+         deleted with their disks:\n  the control-plane machines {}\n  workers that are newer than \
+         the restored data{alternative}",
+        source.summary,
+        machines.join(", ")
+    )
+}

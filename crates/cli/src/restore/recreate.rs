@@ -1,0 +1,153 @@
+//! Recreates a lost GuestCluster from the objects in its backup.
+//!
+//! The objects are created with the user's permissions. The operator never imports a CA, so a
+//! tenant who can name a backup cannot take over its guest.
+
+use anyhow::{Context as _, ensure};
+use guestcluster_api::GuestCluster;
+use guestcluster_api::backup::IDENTITY_KEY;
+use guestcluster_api::restore::RestoreRequest;
+use guestcluster_backup::Keys;
+use guestcluster_backup::archive::{Header, read_header};
+use guestcluster_backup::restore::{last_ordinals, saved_cluster};
+use guestcluster_planner::decide::minor_release;
+use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+use kube::api::{ApiResource, DynamicObject, Patch, PatchParams, PostParams};
+use kube::{Api, ResourceExt};
+use serde_json::{Value, json};
+
+use super::Command;
+use super::source::{Source, value};
+use crate::backup::download;
+
+const FIRST_ID: u32 = 1;
+
+impl Command<'_> {
+    pub(super) async fn recreate(&self) -> anyhow::Result<u32> {
+        let source = self.source(None).await?;
+        let header = self.header(&source).await?;
+        let (name, origin) = (&header.manifest.cluster, &header.manifest.namespace);
+        ensure!(
+            *name == self.options.name,
+            "the file is a backup of {name}, and a guest cannot be renamed"
+        );
+        let original = Api::<GuestCluster>::namespaced(self.client.clone(), origin);
+        ensure!(
+            original.get_metadata_opt(name).await?.is_none(),
+            "GuestCluster {origin}/{name} still exists, and a copy would share its credentials"
+        );
+        let manifest = manifest(&header, source.request, self.options.patch.as_ref())?;
+        let params = PatchParams::apply("kubectl-guestcluster")
+            .validation_strict()
+            .dry_run();
+        let checked = self
+            .clusters()
+            .patch(name, &params, &Patch::Apply(&manifest))
+            .await;
+        checked.context("the GuestCluster would be rejected")?;
+        let warning = format!(
+            "{}\nThe guest is recreated on new machines. Data on its old disks and volumes is not \
+             restored.\nThe original must not be running anywhere: both would accept the same \
+             credentials and run the same jobs.",
+            source.summary
+        );
+        if self.confirm(&warning, &manifest)? {
+            self.create_dependencies(&header).await?;
+            self.clusters()
+                .create(&PostParams::default(), &serde_json::from_value(manifest)?)
+                .await?;
+            println!("Created GuestCluster {name}");
+        }
+        Ok(FIRST_ID)
+    }
+
+    async fn header(&self, source: &Source) -> anyhow::Result<Header> {
+        let location = source
+            .request
+            .location
+            .clone()
+            .context("the backup has no location")?;
+        let key = value(&self.secret(&location.key_secret).await?, IDENTITY_KEY)?;
+        if let Some(backup) = &source.backup {
+            let dir = tempfile::tempdir()?;
+            let file = dir.path().join("backup");
+            download::to_file(&self.client, backup, None, &file).await?;
+            return Ok(read_header(
+                std::fs::File::open(file)?,
+                &Keys::parse(&key)?,
+            )?);
+        }
+        let store = self
+            .store(
+                &location
+                    .destination
+                    .s3
+                    .context("the file is not in a bucket")?,
+            )
+            .await?;
+        let read = move || read_header(store.get(&location.file)?, &Keys::parse(&key)?);
+        Ok(tokio::task::spawn_blocking(read).await??)
+    }
+
+    /// The CA Secrets keep the old guest's UID label, so the new GuestCluster takes them back.
+    async fn create_dependencies(&self, header: &Header) -> anyhow::Result<()> {
+        for resource in [
+            ApiResource::erase::<Secret>(&()),
+            ApiResource::erase::<ConfigMap>(&()),
+        ] {
+            let api = Api::<DynamicObject>::namespaced_with(
+                self.client.clone(),
+                &self.namespace,
+                &resource,
+            );
+            for saved in header
+                .resources
+                .iter()
+                .filter(|object| object["kind"] == resource.kind)
+            {
+                let object: DynamicObject = serde_json::from_value(saved.clone())?;
+                let subject = format!("{} {}", resource.kind, object.name_any());
+                match api.create(&PostParams::default(), &object).await {
+                    Ok(_) => println!("Created {subject}"),
+                    Err(kube::Error::Api(status)) if status.code == 409 => {
+                        println!("Kept the existing {subject}");
+                    }
+                    Err(error) => return Err(error).context(format!("cannot create {subject}")),
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn manifest(
+    header: &Header,
+    request: RestoreRequest,
+    patch: Option<&Value>,
+) -> anyhow::Result<Value> {
+    let mut cluster = saved_cluster(header)?;
+    let last_ordinal = last_ordinals(&cluster)
+        .into_values()
+        .max()
+        .unwrap_or_default();
+    cluster.spec.restore = Some(RestoreRequest {
+        id: FIRST_ID,
+        last_ordinal,
+        ..request
+    });
+    cluster.status = None;
+    let mut manifest = json!(cluster);
+    if let Some(patch) = patch {
+        json_patch::merge(&mut manifest, patch);
+    }
+    // A backup taken before an upgrade has the new spec and the old data.
+    let (data, spec) = (
+        &header.manifest.kubernetes_version,
+        manifest["spec"]["version"].as_str().unwrap_or_default(),
+    );
+    ensure!(
+        minor_release(data) == minor_release(spec),
+        "the backup is of Kubernetes {data}, but spec.version is {spec}: set spec.version and spec.image with --patch"
+    );
+    Ok(manifest)
+}

@@ -1,0 +1,153 @@
+use clap::Parser;
+use guestcluster_backup::archive::{Header, Manifest};
+use http::StatusCode;
+
+use super::*;
+use crate::connection::fake;
+
+#[derive(Parser)]
+struct Line {
+    #[command(flatten)]
+    options: Options,
+}
+
+fn cluster(phase: &str) -> Value {
+    json!({
+        "apiVersion": "guestcluster.dev/v1alpha1", "kind": "GuestCluster",
+        "metadata": { "name": "prod", "uid": "own" },
+        "spec": { "version": "v1.36.3", "image": { "registry": "node" } },
+        "status": {
+            "controlPlane": { "lastOrdinal": 7, "machines": [{ "name": "prod-cp-7", "phase": "Ready" }] },
+            "restore": { "request": { "id": 4 }, "version": "v1.36.3", "phase": phase, "message": "cause" },
+        },
+    })
+}
+
+fn backup(day: u8, uid: &str, passed: bool) -> Value {
+    let time = format!("2026-01-0{day}T00:00:00Z");
+    json!({
+        "metadata": { "name": format!("day-{day}") },
+        "spec": { "clusterName": "prod" },
+        "status": {
+            "clusterUID": uid, "startTime": time,
+            "result": guestcluster_api::backup::BackupResult::default(),
+            "rehearsal": { "time": time, "passed": passed, "message": "" },
+        },
+    })
+}
+
+fn command<'a>(options: &'a Options, phase: &'static str) -> (Command<'a>, fake::Requests) {
+    let items = [
+        backup(1, "own", true),
+        backup(2, "own", true),
+        backup(3, "own", false),
+        backup(4, "earlier", true),
+    ];
+    let (client, requests) = fake::client(move |line| {
+        let list = json!({ "metadata": {}, "items": items });
+        (
+            StatusCode::OK,
+            if line.contains("backups") {
+                list
+            } else {
+                cluster(phase)
+            },
+        )
+    });
+    (
+        Command {
+            options,
+            client,
+            namespace: "a".to_owned(),
+        },
+        requests,
+    )
+}
+
+#[tokio::test]
+async fn picks_newest_good_backup_and_says_what_is_lost() {
+    let options = Line::parse_from(["restore", "prod"]).options;
+    let cluster = serde_json::from_value(cluster("Completed")).unwrap();
+    let source = command(&options, "Completed")
+        .0
+        .source(Some(&cluster))
+        .await
+        .unwrap();
+    let text = consequences(&cluster, &source);
+    for expected in [
+        "backup day-2",
+        "since 2026-01-02T00:00:00Z will be lost",
+        "prod-cp-7",
+    ] {
+        assert!(text.contains(expected), "{text}");
+    }
+}
+
+#[tokio::test]
+async fn dry_runs_and_refusals_write_nothing() {
+    for (flag, phase, error) in [
+        ("--dry-run", "Completed", ""),
+        (
+            "--backup=day-1",
+            "Joining",
+            "restore 4 is in progress: use --follow or --cancel",
+        ),
+        (
+            "--cancel",
+            "CleaningUp",
+            "there is no restore that can be cancelled",
+        ),
+        (
+            "--follow",
+            "Failed",
+            "restore 4 failed before any machine was changed: cause",
+        ),
+    ] {
+        let options = Line::parse_from(["restore", "prod", "--yes", flag]).options;
+        let (command, requests) = command(&options, phase);
+        assert_eq!(
+            Box::pin(command.run())
+                .await
+                .err()
+                .map(|e| e.to_string())
+                .unwrap_or_default(),
+            error
+        );
+        assert!(
+            requests
+                .lock()
+                .unwrap()
+                .iter()
+                .all(|line| line.starts_with("GET"))
+        );
+    }
+}
+
+#[test]
+fn request_keeps_nothing_of_the_previous_one() {
+    let mut stored = json!({ "sha256": "a", "location": { "destination": { "pvc": {} } } });
+    let new = json!({ "location": { "destination": { "s3": {} } } });
+    let patch = replacing(&stored, new.clone());
+    json_patch::merge(&mut stored, &patch);
+    assert_eq!(stored, new);
+}
+
+#[test]
+fn recreates_with_the_version_of_the_data() {
+    let manifest = Manifest {
+        cluster: "prod".to_owned(),
+        kubernetes_version: "v1.35.2".to_owned(),
+        ..Manifest::default()
+    };
+    let header = Header {
+        manifest,
+        resources: vec![cluster("Completed")],
+    };
+    let build = |patch| recreate::manifest(&header, RestoreRequest::default(), patch);
+    assert!(build(None).unwrap_err().to_string().contains("--patch"));
+    let patch = json!({ "spec": { "version": "v1.35.2" } });
+    assert_eq!(
+        build(Some(&patch)).unwrap()["spec"]["restore"]["lastOrdinal"],
+        7
+    );
+}
