@@ -4,23 +4,28 @@ use std::io::{Read, Write};
 use std::path::Path;
 
 use age::stream::{StreamReader, StreamWriter};
-use age::x25519::Identity;
-use age::{DecryptError, Decryptor, Encryptor};
+use age::{DecryptError, Decryptor, Encryptor, Identity, IdentityFile};
 
 use crate::{Error, read_text};
 
 /// The identities of an age key file. The first encrypts, and all decrypt.
-pub struct Keys(Vec<Identity>);
+pub struct Keys {
+    first: String,
+    identities: Vec<Box<dyn Identity + Send + Sync>>,
+}
 
 impl Keys {
     /// Parses the output of one or more runs of `age-keygen`.
     pub fn parse(text: &str) -> Result<Self, Error> {
         let lines = text.lines().map(str::trim);
         let keys = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
-        match keys.map(str::parse).collect::<Result<Vec<Identity>, _>>() {
-            Ok(identities) if !identities.is_empty() => Ok(Self(identities)),
-            _ => Err(Error::InvalidKey),
-        }
+        let keys: Vec<_> = keys.collect();
+        let file =
+            IdentityFile::from_buffer(keys.join("\n").as_bytes()).map_err(|_| Error::InvalidKey)?;
+        Ok(Self {
+            first: (*keys.first().ok_or(Error::InvalidKey)?).to_owned(),
+            identities: file.into_identities().map_err(|_| Error::InvalidKey)?,
+        })
     }
 
     /// Reads a key file.
@@ -29,8 +34,10 @@ impl Keys {
     }
 
     pub(crate) fn encrypt<W: Write>(&self, output: W) -> Result<StreamWriter<W>, Error> {
-        let recipient = self.0.first().ok_or(Error::InvalidKey)?.to_public();
-        let encryptor = Encryptor::with_recipients(std::iter::once(&recipient as _));
+        let recipients = IdentityFile::from_buffer(self.first.as_bytes())?
+            .to_recipients()
+            .map_err(|_| Error::InvalidKey)?;
+        let encryptor = Encryptor::with_recipients(recipients.iter().map(|key| &**key as _));
         Ok(encryptor
             .map_err(|_| Error::InvalidKey)?
             .wrap_output(output)?)
@@ -38,7 +45,7 @@ impl Keys {
 
     pub(crate) fn decrypt<R: Read>(&self, input: R) -> Result<StreamReader<R>, Error> {
         Decryptor::new(input)
-            .and_then(|decryptor| decryptor.decrypt(self.0.iter().map(|key| key as _)))
+            .and_then(|decryptor| decryptor.decrypt(self.identities.iter().map(|key| &**key as _)))
             .map_err(|error| match error {
                 DecryptError::NoMatchingKeys => Error::WrongKey,
                 _ => Error::Damaged("it has no valid age header".to_owned()),

@@ -29,7 +29,7 @@ pub use store::{S3Credentials, Store, StoredFile};
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The key is malformed.
-    #[error("the backup key is invalid: use the output of age-keygen (AGE-SECRET-KEY-1…)")]
+    #[error("the backup key is invalid: use the output of age-keygen (AGE-SECRET-KEY-…)")]
     InvalidKey,
     /// None of the keys opens the backup.
     #[error(

@@ -69,13 +69,18 @@ fn io_failures_are_not_reported_as_damage() {
 #[test]
 fn needs_the_right_key_among_the_identities() {
     let file = pack(&header(), &snapshot());
-    let other = age::x25519::Identity::generate().to_string();
+    let other = age::pq::Identity::generate().to_string();
     let open = |text: &str| archive::read_header(&*file, &Keys::parse(text)?);
     assert_fails(open(other.expose_secret()), "another key");
     assert_fails(open("# nothing"), "age-keygen");
     assert_fails(open("hunter2"), "age-keygen");
     let rotated = open(&format!("{}\r\n{IDENTITY}", other.expose_secret())).unwrap();
     assert!(rotated.object("Secret", "g-ca").is_some());
+    let (both, mut newer) = (format!("{}\n{IDENTITY}", other.expose_secret()), Vec::new());
+    let both = Keys::parse(&both).unwrap();
+    archive::write(&mut newer, &both, &header(), (io::empty(), 0)).unwrap();
+    assert!(archive::read_header(&*newer, &both).is_ok());
+    assert_fails(archive::read_header(&*newer, &keys()), "another key");
 }
 
 #[test]
