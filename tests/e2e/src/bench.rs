@@ -7,6 +7,7 @@ pub mod fleet;
 pub mod guest;
 pub mod life;
 mod operator;
+pub mod restore;
 pub mod results;
 
 pub use results::Results;

@@ -81,12 +81,14 @@ pub async fn run(
         schedule::quick()
     };
     schedules.retain(|schedule| schedule.covers(columns));
-    // Record a baseline for the operation that short runs skip.
-    if schedules
-        .iter()
-        .any(|schedule| schedule.operations == Operation::LONG)
-    {
-        schedules.insert(0, Schedule::fault_free(Operation::LONG));
+    // Record a baseline for the operations that short runs skip.
+    for operations in [Operation::LONG, Operation::RESTORE] {
+        if schedules
+            .iter()
+            .any(|schedule| schedule.operations == operations)
+        {
+            schedules.insert(0, Schedule::fault_free(operations));
+        }
     }
     for (number, schedule) in schedules.iter().enumerate() {
         let name = format!("c{number}");

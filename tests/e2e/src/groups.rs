@@ -23,6 +23,9 @@ pub fn all() -> Vec<Group> {
             .split_at("change_endpoint", 15),
         Group::new("layers", crate::layers::scenarios, 16),
         Group::new("safety", crate::safety::scenarios, 9),
+        Group::new("backup", crate::backup::scenarios, 18)
+            .prepare(crate::backup::storage::prepare)
+            .timeout(20),
         Group::new("site", crate::site::scenarios, 8),
         Group::new("settings", crate::settings::scenarios, 5),
         // It leaves classes, devices and huge pages behind, so it gets its own infrastructure.

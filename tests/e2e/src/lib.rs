@@ -2,6 +2,7 @@
 //! cluster. A group's scenarios run in order and may share a guest.
 
 pub mod audit;
+pub mod backup;
 pub mod bench;
 pub mod bridge;
 pub mod cluster;

@@ -95,6 +95,15 @@ impl World {
     fn init(&mut self, machine: Machine<'_>, cluster: &Value, now: Instant) -> Outcome {
         let (namespace, name) = machine.key;
         let ca = machine.boot.ca_hash.clone();
+        // A restore takes over the objects of a guest whose members have all stopped.
+        let is_stopped = |id: &u64| self.guests[id].ca_hash == ca && self.connected(*id).is_empty();
+        let stopped = self
+            .guests
+            .keys()
+            .copied()
+            .find(is_stopped)
+            .filter(|_| machine.boot.restores);
+        let restored = stopped.and_then(|id| self.guests.remove(&id));
         let exists = self.guests.values().any(|guest| guest.ca_hash == ca);
         if exists {
             self.violations.push(format!(
@@ -116,7 +125,26 @@ impl World {
             heartbeats: BTreeMap::new(),
             last_sync: now,
         };
-        guest.init(cluster, machine.boot);
+        match restored {
+            Some(restored) => guest.objects = restored.objects,
+            None => guest.init(cluster, machine.boot),
+        }
+        let follows = |run: &RunningMachine| {
+            stopped.is_some()
+                && self
+                    .disks
+                    .get(&run.disk)
+                    .is_some_and(|disk| disk.guest == stopped)
+        };
+        let workers: Vec<Key> = self
+            .running
+            .iter()
+            .filter(|(_, run)| follows(run))
+            .map(|(key, _)| key.clone())
+            .collect();
+        for worker in &workers {
+            self.assign_to_guest(worker, id);
+        }
         self.guests.insert(id, guest);
         self.assign_to_guest(machine.key, id);
         Outcome::Reached(Stage::Voter)

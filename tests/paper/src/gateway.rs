@@ -3,7 +3,10 @@
 
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
+use sha2::{Digest, Sha256};
 
 use crate::etcd::{Environment, Etcd, GrpcError, Member, TIMED_OUT, UNSUPPORTED_FOR_LEARNER};
 use crate::reply::Reply;
@@ -22,6 +25,15 @@ pub fn handle(
 ) -> Reply {
     if path == "/v3/maintenance/status" {
         return Reply::Json(200, status(etcd, local));
+    }
+    if path == "/v3/maintenance/snapshot" {
+        // A placeholder and its digest. A restored fake machine copies the objects in memory.
+        let data = etcd.cluster_id.to_be_bytes();
+        let line = |blob: &[u8]| json!({ "result": { "blob": STANDARD.encode(blob) } });
+        return Reply::Text(
+            200,
+            format!("{}\n{}\n", line(&data), line(&Sha256::digest(data))),
+        );
     }
     let outcome = if local.learner {
         Err(UNSUPPORTED_FOR_LEARNER)

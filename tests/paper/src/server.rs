@@ -156,7 +156,9 @@ async fn execute_write(
 
 /// etcd reads use POST too.
 fn is_write(port: u16, request: &Request) -> bool {
-    let is_read = request.path.ends_with("/list") || request.path.ends_with("/status");
+    let is_read = ["/list", "/status", "/snapshot"]
+        .iter()
+        .any(|end| request.path.ends_with(end));
     request.is_write() && !(port == ETCD_PORT && is_read)
 }
 

@@ -34,6 +34,8 @@ pub struct FirstBoot {
     pub taints: Value,
     /// Whether the `mark-control-plane` phase runs.
     pub mark_control_plane: bool,
+    /// Whether etcd starts from a snapshot.
+    pub restores: bool,
     /// The token, `<id>.<secret>`.
     pub token: String,
     /// Hash of the CA's public key, `sha256:…`.
@@ -137,7 +139,10 @@ fn first_boot(documents: &[Value], ca: Option<&str>) -> anyhow::Result<FirstBoot
         advertise,
         labels: labels(&registration["kubeletExtraArgs"]),
         taints: registration["taints"].clone(),
-        mark_control_plane: document["skipPhases"].is_null(),
+        mark_control_plane: !document["skipPhases"]
+            .to_string()
+            .contains("mark-control-plane"),
+        restores: registration["ignorePreflightErrors"].is_array(),
         token: token.context("no token")?,
         ca_hash: ca.context("no CA hash")?,
         endpoint: endpoint.context("no endpoint")?,

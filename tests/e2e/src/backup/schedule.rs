@@ -197,7 +197,7 @@ async fn wait_for_health(cluster: &Cluster<'_>, reason: &str, fragment: &str) ->
     .await
 }
 
-async fn path(cluster: &Cluster<'_>, backup: &GuestClusterBackup) -> Result<PathBuf> {
+pub(super) async fn path(cluster: &Cluster<'_>, backup: &GuestClusterBackup) -> Result<PathBuf> {
     let location = backup
         .status
         .clone()
@@ -237,7 +237,7 @@ async fn download(cluster: &Cluster<'_>, name: &str) -> Result<Vec<u8>> {
     Ok(std::fs::read(file)?)
 }
 
-fn ensure_fails<T>(result: Result<T>, fragment: &str) -> Result<()> {
+pub(super) fn ensure_fails<T>(result: Result<T>, fragment: &str) -> Result<()> {
     let error = result
         .err()
         .with_context(|| format!("expected an error with {fragment:?}"))?;

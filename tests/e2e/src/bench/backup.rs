@@ -18,7 +18,7 @@ use serde_json::json;
 use super::Results;
 use super::results::median;
 
-const SIZES_MIB: [usize; 2] = [100, 1024];
+pub(super) const SIZES_MIB: [usize; 2] = [100, 1024];
 
 /// Backs up a standalone etcd to S3, both on loopback with TLS.
 pub fn run(operator: &Path, rounds: usize) -> Result<Results> {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::Context as _;
 use clap::Parser;
-use guestcluster_e2e::bench::{Results, backup, fleet, guest, life};
+use guestcluster_e2e::bench::{Results, backup, fleet, guest, life, restore};
 use guestcluster_e2e::bridge::bench::{self as bridge, Stack};
 use guestcluster_e2e::env::{Backend, TestEnv};
 use guestcluster_e2e::install::install_operator;
@@ -39,6 +39,8 @@ struct Arguments {
 enum Group {
     /// Backups of a standalone etcd, against stock tools. Needs no infrastructure.
     BackupSave,
+    /// Restores of a one-machine guest, against its creation plus etcdutl.
+    BackupRestore,
     /// Time to a Ready guest, against a baseline without the operator.
     Guest,
     /// Upgrades, remediation and scaling, against baseline joins.
@@ -53,8 +55,9 @@ enum Group {
 }
 
 impl Group {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 8] = [
         Self::BackupSave,
+        Self::BackupRestore,
         Self::Guest,
         Self::Life,
         Self::Fleet,
@@ -66,6 +69,7 @@ impl Group {
     fn name(self) -> String {
         match self {
             Self::BackupSave => "backup/save".to_owned(),
+            Self::BackupRestore => "backup/restore".to_owned(),
             Self::Guest => "guest".to_owned(),
             Self::Life => "life".to_owned(),
             Self::Fleet => "fleet".to_owned(),
@@ -90,7 +94,7 @@ impl Group {
     /// Five etcd members need five hosts, and fake VMs consume capacity too.
     const fn hosts(self) -> u8 {
         match self {
-            Self::Guest | Self::BridgeGuest => 4,
+            Self::Guest | Self::BackupRestore | Self::BridgeGuest => 4,
             Self::Life => 5,
             Self::BackupSave => 0,
             Self::Fleet => 100,
@@ -109,7 +113,7 @@ impl Group {
     /// The default number of samples. A Cluster API guest takes minutes.
     const fn rounds(self) -> usize {
         match self {
-            Self::BackupSave | Self::Guest | Self::Life => 3,
+            Self::BackupRestore | Self::BackupSave | Self::Guest | Self::Life => 3,
             Self::Fleet | Self::BridgeGuest | Self::BridgeFleet(_) => 1,
         }
     }
@@ -191,11 +195,15 @@ async fn measure(arguments: &Arguments, group: Group) -> anyhow::Result<()> {
     let env = TestEnv::connect(Backend::Local(Box::new(infra)), &arguments.project, false).await?;
     let rounds = arguments.rounds.unwrap_or(group.rounds());
     let mut results = Results::default();
-    if matches!(group, Group::Guest | Group::Life | Group::Fleet) {
+    if matches!(
+        group,
+        Group::BackupRestore | Group::Guest | Group::Life | Group::Fleet
+    ) {
         install_operator(&env).await?;
     }
     match group {
         Group::BackupSave => anyhow::bail!("backup/save runs without an infrastructure"),
+        Group::BackupRestore => Box::pin(restore::run(&env, &mut results, rounds)).await?,
         Group::Guest => guest::run(&env, &mut results, rounds).await?,
         Group::Life => life::run(&env, &mut results, rounds).await?,
         Group::Fleet => fleet::run(&env, &mut results).await?,

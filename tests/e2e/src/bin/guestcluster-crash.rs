@@ -65,6 +65,7 @@ async fn enter(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         name: arguments.infra.clone(),
         hosts: 5,
         paper: true,
+        operator_binary: Some(arguments.operator.clone()),
         ..UpOptions::default()
     };
     let infra = up(options, &Progress::detect()).await?;

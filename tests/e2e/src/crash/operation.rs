@@ -28,19 +28,22 @@ pub enum Operation {
     RollControlPlane,
     /// Scales the control plane to one.
     ScaleDown,
+    /// Stops two of three etcd members, and restores from the third.
+    Restore,
     /// Deletes the cluster.
     Delete,
 }
 
 impl Operation {
     /// Every operation.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Create,
         Self::ScaleUp,
         Self::Remediate,
         Self::RollWorker,
         Self::RollControlPlane,
         Self::ScaleDown,
+        Self::Restore,
         Self::Delete,
     ];
 
@@ -64,6 +67,9 @@ impl Operation {
         Self::Delete,
     ];
 
+    /// Includes a restore.
+    pub const RESTORE: &[Self] = &[Self::Create, Self::ScaleUp, Self::Restore, Self::Delete];
+
     /// Omits the slow operations.
     pub const BRIEF: &[Self] = &[Self::Create, Self::ScaleUp, Self::Remediate, Self::Delete];
 
@@ -76,6 +82,7 @@ impl Operation {
             Self::Remediate => "remediate",
             Self::RollControlPlane => "roll 3 of 3",
             Self::ScaleDown => "scale 3 to 1",
+            Self::Restore => "restore",
             Self::Delete => "delete",
         }
     }
@@ -84,7 +91,11 @@ impl Operation {
     const fn machines(self) -> usize {
         match self {
             Self::Create | Self::ScaleDown => 2,
-            Self::ScaleUp | Self::RollWorker | Self::Remediate | Self::RollControlPlane => 4,
+            Self::ScaleUp
+            | Self::RollWorker
+            | Self::Remediate
+            | Self::Restore
+            | Self::RollControlPlane => 4,
             Self::Delete => 0,
         }
     }
@@ -122,6 +133,11 @@ impl Operation {
                 edit(json!({ "controlPlane": { "machine": machine("3Gi") } })).await
             }
             Self::ScaleDown => edit(json!({ "controlPlane": { "replicas": 1 } })).await,
+            Self::Restore => {
+                let (machine, _) = crate::backup::restore::lose_quorum(cluster).await?;
+                let uid = cluster.get().await?.metadata.uid;
+                edit(json!({ "restore": { "id": 1, "clusterUID": uid, "machine": machine } })).await
+            }
             Self::Remediate => delete_vm(cluster).await,
             Self::Delete => {
                 let api = Api::<guestcluster_api::GuestCluster>::namespaced(

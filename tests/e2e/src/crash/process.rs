@@ -157,6 +157,7 @@ impl OperatorConfig {
             .arg(format!("--identity={index}"))
             .arg("--http-address=127.0.0.1:0")
             .arg("--log-format=text")
+            .arg("--image=registry.local/guestcluster/operator")
             .arg(format!("--infra-pod-cidr={POD_CIDR}"))
             .env("KUBECONFIG", &self.kubeconfig)
             .stdin(Stdio::null())

@@ -101,6 +101,12 @@ pub fn quick() -> Vec<Schedule> {
             Trigger::Every(1, 2),
             &[Fault::LostResponse],
         ),
+        Schedule::new(Operation::RESTORE, Trigger::Every(1, 2), &[Fault::Crash]),
+        Schedule::new(
+            Operation::RESTORE,
+            Trigger::Every(1, 2),
+            &[Fault::LostResponse],
+        ),
         Schedule::new(Operation::BRIEF, Trigger::Every(2, 7), &rejections),
         Schedule::new(Operation::SHORT, Trigger::Every(3, 16), &timeouts),
         Schedule::new(Operation::SHORT, Trigger::Every(2, 4), &caches),
@@ -127,7 +133,27 @@ pub fn exhaustive(table: &Table) -> Vec<Schedule> {
             schedules
         }
     };
-    KINDS.into_iter().flat_map(for_fault).collect()
+    let restores = KINDS
+        .into_iter()
+        .filter(|fault| *fault != Fault::Freeze)
+        .flat_map(|fault| {
+            let period = if matches!(
+                fault,
+                Fault::LateResponse | Fault::LostRequest | Fault::LateRequest
+            ) {
+                16
+            } else {
+                7
+            };
+            (1..=period).map(move |first| {
+                Schedule::new(Operation::RESTORE, Trigger::Every(first, period), &[fault])
+            })
+        });
+    KINDS
+        .into_iter()
+        .flat_map(for_fault)
+        .chain(restores)
+        .collect()
 }
 
 fn every_seventh_write(fault: Fault) -> Vec<Schedule> {

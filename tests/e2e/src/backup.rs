@@ -1,0 +1,63 @@
+//! Group `backup`: backups, rehearsals and restores, on one shared guest.
+
+mod refusals;
+pub(crate) mod restore;
+mod schedule;
+pub(crate) mod storage;
+
+use anyhow::Result;
+use serde_json::json;
+
+use crate::cluster::Cluster;
+use crate::env::TestEnv;
+use crate::scenario;
+use crate::suite::Scenario;
+
+/// Namespace and name of the shared guest.
+const NAME: &str = "backup";
+
+/// The scenarios, in order.
+pub fn scenarios() -> Vec<Scenario> {
+    vec![
+        scenario!(create_shared_guest, prerequisite),
+        scenario!(schedule_on_pvc, faults),
+        scenario!(schedule_on_s3, faults),
+        scenario!(refusals::refuse_bad_restores, faults),
+        scenario!(restore::restore_in_place, faults),
+        scenario!(restore::cancel_restore, faults),
+        scenario!(restore::restore_from_bucket, faults),
+        scenario!(restore::restore_from_member, faults),
+        scenario!(delete_shared_guest),
+    ]
+}
+
+/// Returns the shared guest with its workload, creating it if needed.
+async fn guest(env: &TestEnv) -> Result<Cluster<'_>> {
+    let cluster = Cluster::new(env, NAME, NAME);
+    if cluster.get().await.is_err() {
+        let control_plane = json!({ "replicas": 1, "encryptionAtRest": true, "machine": { "etcdDisk": { "size": "2Gi" } } });
+        cluster
+            .apply(1, &json!({ "controlPlane": control_plane }))
+            .await?;
+        cluster.wait_until_healthy(1, 1).await?;
+        cluster.deploy_workload("web", 1, None).await?;
+    }
+    Ok(cluster)
+}
+
+async fn create_shared_guest(env: &TestEnv) -> Result<()> {
+    guest(env).await.map(drop)
+}
+
+async fn schedule_on_pvc(env: &TestEnv) -> Result<()> {
+    Box::pin(schedule::on_pvc(&guest(env).await?)).await
+}
+
+async fn schedule_on_s3(env: &TestEnv) -> Result<()> {
+    Box::pin(schedule::on_s3(&guest(env).await?)).await
+}
+
+async fn delete_shared_guest(env: &TestEnv) -> Result<()> {
+    Cluster::new(env, NAME, NAME).delete().await?;
+    env.kubectl(&["delete", "namespace", NAME]).await.map(drop)
+}
