@@ -330,6 +330,25 @@ groups:
             rollout that renews it is blocked: see the UpToDate condition. Paused guests (spec.paused) and machines
             under manual control are not renewed.
 
+  - name: guestcluster-backups
+    rules:
+      - alert: GuestBackupUnhealthy
+        expr: max by (namespace, name) (guestcluster_operator_backup_healthy) == 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Backups or rehearsals of guest {{ $labels.namespace }}/{{ $labels.name }} are failing or overdue.'
+          description: 'For the cause, see the BackupHealthy condition in kubectl -n {{ $labels.namespace }} describe gc {{ $labels.name }}.'
+      - alert: GuestBackupRehearsalFailed
+        expr: max by (namespace, name) (guestcluster_operator_backup_rehearsal_failed) == 1
+        for: 30m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'The newest backup of guest {{ $labels.namespace }}/{{ $labels.name }} failed its rehearsal.'
+          description: 'For the cause, see the BackupHealthy condition in kubectl -n {{ $labels.namespace }} describe gc {{ $labels.name }}.'
+
   - name: guestcluster-operator
     rules:
       - alert: HostMaintenanceStuck
