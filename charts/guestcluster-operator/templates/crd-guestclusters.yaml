@@ -1579,6 +1579,129 @@ spec:
                     - Report
                     type: string
                 type: object
+              restore:
+                description: Restore etcd from a backup or a surviving member. `kubectl guestcluster restore` sets this.
+                nullable: true
+                properties:
+                  cancel:
+                    default: false
+                    description: "Abandon the restore: delete the new control-plane machines and start the old ones."
+                    type: boolean
+                  clusterUID:
+                    description: "`metadata.uid` of this GuestCluster. Required if the guest has machines, so that a copied\nor recreated manifest cannot overwrite it."
+                    maxLength: 63
+                    nullable: true
+                    type: string
+                  id:
+                    description: The restore runs once, and only if this is higher than `status.restore.request.id`.
+                    format: uint32
+                    maximum: 999999.0
+                    minimum: 1.0
+                    type: integer
+                  lastOrdinal:
+                    default: 0
+                    description: "For a recreated GuestCluster: the highest machine ordinal in the backup. New machines are\nnumbered above it, so that none meets a restored Node of the same name."
+                    format: uint32
+                    maximum: 99999.0
+                    minimum: 0.0
+                    type: integer
+                  location:
+                    description: The backup, as in `status.location` of a GuestClusterBackup.
+                    nullable: true
+                    properties:
+                      destination:
+                        description: The PVC or bucket.
+                        properties:
+                          pvc:
+                            description: A PVC in the guest's namespace.
+                            nullable: true
+                            properties:
+                              claimName:
+                                description: Name of a filesystem PVC labelled `guestcluster.dev/backup-storage=true`.
+                                maxLength: 253
+                                pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                                type: string
+                            required:
+                            - claimName
+                            type: object
+                          s3:
+                            description: An S3-compatible bucket.
+                            nullable: true
+                            properties:
+                              bucket:
+                                description: Name of an existing bucket.
+                                maxLength: 63
+                                minLength: 3
+                                pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                                type: string
+                              credentialsSecret:
+                                description: "Secret with `accessKeyId`, `secretKey` and, for a private CA, `ca.crt`, labelled\n`guestcluster.dev/backup-storage=true`."
+                                maxLength: 253
+                                pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                                type: string
+                              endpoint:
+                                description: URL of the service without the bucket, such as `https://s3.eu-west-1.amazonaws.com`.
+                                maxLength: 300
+                                pattern: ^https?://[-A-Za-z0-9.:\[\]]+/?$
+                                type: string
+                              prefix:
+                                description: Path in the bucket under which backups are stored.
+                                maxLength: 253
+                                nullable: true
+                                pattern: ^[A-Za-z0-9_][-A-Za-z0-9_.]*(/[A-Za-z0-9_][-A-Za-z0-9_.]*)*/?$
+                                type: string
+                              region:
+                                default: us-east-1
+                                description: Region for request signatures.
+                                maxLength: 63
+                                pattern: ^[-A-Za-z0-9_]+$
+                                type: string
+                              virtualHostedStyle:
+                                default: false
+                                description: Put the bucket in the hostname instead of the path.
+                                type: boolean
+                            required:
+                            - bucket
+                            - credentialsSecret
+                            - endpoint
+                            type: object
+                        type: object
+                        x-kubernetes-validations:
+                        - message: a destination needs exactly one of pvc and s3
+                          rule: has(self.pvc) != has(self.s3)
+                      file:
+                        description: Path of the file, relative to the PVC's root or the S3 prefix.
+                        maxLength: 500
+                        pattern: ^[A-Za-z0-9_][-A-Za-z0-9_.]*(/[A-Za-z0-9_][-A-Za-z0-9_.]*)*/?$
+                        type: string
+                      keySecret:
+                        description: Secret with the age identity.
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                        type: string
+                    required:
+                    - destination
+                    - file
+                    - keySecret
+                    type: object
+                  machine:
+                    description: "After quorum loss: the surviving control-plane machine to take the data from."
+                    maxLength: 63
+                    nullable: true
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    type: string
+                  sha256:
+                    description: Expected SHA-256 of the backup file.
+                    maxLength: 64
+                    nullable: true
+                    pattern: ^[0-9a-f]{64}$
+                    type: string
+                required:
+                - id
+                type: object
+                x-kubernetes-validations:
+                - message: a restore needs exactly one of location and machine
+                  rule: has(self.location) != has(self.machine)
               rolloutAfter:
                 description: Once this time (RFC 3339) has passed, machines created before it are replaced in a rollout.
                 format: date-time
@@ -2308,6 +2431,8 @@ spec:
               rule: "oldSelf.hasValue() || (self.addons.cni == 'Flannel' && isCIDR(self.network.podCIDR) && self.network.podCIDR.matches('/(1[3-9]|20)$') && !(has(self.controlPlane.controllerManager.extraArgs) && ['node-cidr-mask-size', 'node-cidr-mask-size-ipv4'].exists(k, k in self.controlPlane.controllerManager.extraArgs)) ? (has(self.controlPlane.replicas) ? self.controlPlane.replicas : self.profile == 'Lab' ? 1 : 3) + self.workers.map(w, w.replicas).sum() + 1 + self.workers.map(w, type(w.rollout.maxSurge) == int ? (int(w.rollout.maxSurge) < w.replicas ? int(w.rollout.maxSurge) : w.replicas) : (int(w.rollout.maxSurge.replace('%', '')) * w.replicas + 99) / 100).sum() - [2048, 1024, 512, 256, 128, 64, 32, 16][cidr(self.network.podCIDR).prefixLength() - 13] : 0) <= 0"
             - message: "network.podCIDR is too small: each machine needs a /24, including each pool's maxSurge and one extra control-plane machine. Lower replicas or maxSurge, or create the cluster with a larger podCIDR (/20 holds 16 machines, /16 holds 256, /14 holds 1024)"
               rule: "(self.addons.cni == 'Flannel' && isCIDR(self.network.podCIDR) && self.network.podCIDR.matches('/(1[3-9]|20)$') && !(has(self.controlPlane.controllerManager.extraArgs) && ['node-cidr-mask-size', 'node-cidr-mask-size-ipv4'].exists(k, k in self.controlPlane.controllerManager.extraArgs)) ? (has(self.controlPlane.replicas) ? self.controlPlane.replicas : self.profile == 'Lab' ? 1 : 3) + self.workers.map(w, w.replicas).sum() + 1 + self.workers.map(w, type(w.rollout.maxSurge) == int ? (int(w.rollout.maxSurge) < w.replicas ? int(w.rollout.maxSurge) : w.replicas) : (int(w.rollout.maxSurge.replace('%', '')) * w.replicas + 99) / 100).sum() - [2048, 1024, 512, 256, 128, 64, 32, 16][cidr(self.network.podCIDR).prefixLength() - 13] : 0) <= [0, oldSelf.addons.cni == 'Flannel' && isCIDR(oldSelf.network.podCIDR) && oldSelf.network.podCIDR.matches('/(1[3-9]|20)$') && !(has(oldSelf.controlPlane.controllerManager.extraArgs) && ['node-cidr-mask-size', 'node-cidr-mask-size-ipv4'].exists(k, k in oldSelf.controlPlane.controllerManager.extraArgs)) ? (has(oldSelf.controlPlane.replicas) ? oldSelf.controlPlane.replicas : oldSelf.profile == 'Lab' ? 1 : 3) + oldSelf.workers.map(w, w.replicas).sum() + 1 + oldSelf.workers.map(w, type(w.rollout.maxSurge) == int ? (int(w.rollout.maxSurge) < w.replicas ? int(w.rollout.maxSurge) : w.replicas) : (int(w.rollout.maxSurge.replace('%', '')) * w.replicas + 99) / 100).sum() - [2048, 1024, 512, 256, 128, 64, 32, 16][cidr(oldSelf.network.podCIDR).prefixLength() - 13] : 0].max()"
+            - message: "the files, commands, CAs and keys in spec.node, times the number of pools, must not exceed 4 MiB: move large files to a ConfigMap and use configMapKeyRef"
+              rule: "!has(self.node) || ((has(self.node.files) ? self.node.files.map(x, size(x.path) + (has(x.content) ? size(x.content) : 0)).sum() : 0) + (has(self.node.preKubeadmCommands) ? self.node.preKubeadmCommands.map(x, size(x)).sum() : 0) + (has(self.node.postKubeadmCommands) ? self.node.postKubeadmCommands.map(x, size(x)).sum() : 0) + (has(self.node.trustedCAs) ? self.node.trustedCAs.map(x, size(x)).sum() : 0) + (has(self.node.sshAuthorizedKeys) ? self.node.sshAuthorizedKeys.map(x, size(x)).sum() : 0)) * size(self.workers) <= 4194304"
             - message: worker pool names must be unique
               rule: self.workers.all(w, self.workers.exists_one(o, o.name == w.name))
             - message: "topology Converged cannot have worker pools: remove workers, or set topology: Dedicated"
@@ -2515,7 +2640,7 @@ spec:
                 type: array
               initialised:
                 default: false
-                description: True once the first API server has responded. Never reset.
+                description: True once the first API server has responded. Only a restore resets it.
                 type: boolean
               observedGeneration:
                 description: The `metadata.generation` that this status reflects.
@@ -2527,6 +2652,166 @@ spec:
                 maxLength: 32768
                 nullable: true
                 type: string
+              restore:
+                description: The current or last restore.
+                nullable: true
+                properties:
+                  message:
+                    description: Why the restore failed.
+                    maxLength: 1024
+                    nullable: true
+                    type: string
+                  phase:
+                    description: "`Verifying`, `Stopping`, `Restoring`, `Joining`, `CleaningUp`, `Completed`, `Failed`,\n`Cancelling` or `Cancelled`. The `Reconciling` condition has the details."
+                    enum:
+                    - Verifying
+                    - Stopping
+                    - Restoring
+                    - Joining
+                    - CleaningUp
+                    - Completed
+                    - Failed
+                    - Cancelling
+                    - Cancelled
+                    type: string
+                  replacedMachines:
+                    description: Machines that are stopped, and kept with their disks until the restored guest is ready.
+                    items:
+                      maxLength: 253
+                      type: string
+                    maxItems: 30000
+                    type: array
+                  request:
+                    description: The request as it was accepted. Of later edits, only `cancel` has an effect.
+                    properties:
+                      cancel:
+                        default: false
+                        description: "Abandon the restore: delete the new control-plane machines and start the old ones."
+                        type: boolean
+                      clusterUID:
+                        description: "`metadata.uid` of this GuestCluster. Required if the guest has machines, so that a copied\nor recreated manifest cannot overwrite it."
+                        maxLength: 63
+                        nullable: true
+                        type: string
+                      id:
+                        description: The restore runs once, and only if this is higher than `status.restore.request.id`.
+                        format: uint32
+                        maximum: 999999.0
+                        minimum: 1.0
+                        type: integer
+                      lastOrdinal:
+                        default: 0
+                        description: "For a recreated GuestCluster: the highest machine ordinal in the backup. New machines are\nnumbered above it, so that none meets a restored Node of the same name."
+                        format: uint32
+                        maximum: 99999.0
+                        minimum: 0.0
+                        type: integer
+                      location:
+                        description: The backup, as in `status.location` of a GuestClusterBackup.
+                        nullable: true
+                        properties:
+                          destination:
+                            description: The PVC or bucket.
+                            properties:
+                              pvc:
+                                description: A PVC in the guest's namespace.
+                                nullable: true
+                                properties:
+                                  claimName:
+                                    description: Name of a filesystem PVC labelled `guestcluster.dev/backup-storage=true`.
+                                    maxLength: 253
+                                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                                    type: string
+                                required:
+                                - claimName
+                                type: object
+                              s3:
+                                description: An S3-compatible bucket.
+                                nullable: true
+                                properties:
+                                  bucket:
+                                    description: Name of an existing bucket.
+                                    maxLength: 63
+                                    minLength: 3
+                                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                                    type: string
+                                  credentialsSecret:
+                                    description: "Secret with `accessKeyId`, `secretKey` and, for a private CA, `ca.crt`, labelled\n`guestcluster.dev/backup-storage=true`."
+                                    maxLength: 253
+                                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                                    type: string
+                                  endpoint:
+                                    description: URL of the service without the bucket, such as `https://s3.eu-west-1.amazonaws.com`.
+                                    maxLength: 300
+                                    pattern: ^https?://[-A-Za-z0-9.:\[\]]+/?$
+                                    type: string
+                                  prefix:
+                                    description: Path in the bucket under which backups are stored.
+                                    maxLength: 253
+                                    nullable: true
+                                    pattern: ^[A-Za-z0-9_][-A-Za-z0-9_.]*(/[A-Za-z0-9_][-A-Za-z0-9_.]*)*/?$
+                                    type: string
+                                  region:
+                                    default: us-east-1
+                                    description: Region for request signatures.
+                                    maxLength: 63
+                                    pattern: ^[-A-Za-z0-9_]+$
+                                    type: string
+                                  virtualHostedStyle:
+                                    default: false
+                                    description: Put the bucket in the hostname instead of the path.
+                                    type: boolean
+                                required:
+                                - bucket
+                                - credentialsSecret
+                                - endpoint
+                                type: object
+                            type: object
+                            x-kubernetes-validations:
+                            - message: a destination needs exactly one of pvc and s3
+                              rule: has(self.pvc) != has(self.s3)
+                          file:
+                            description: Path of the file, relative to the PVC's root or the S3 prefix.
+                            maxLength: 500
+                            pattern: ^[A-Za-z0-9_][-A-Za-z0-9_.]*(/[A-Za-z0-9_][-A-Za-z0-9_.]*)*/?$
+                            type: string
+                          keySecret:
+                            description: Secret with the age identity.
+                            maxLength: 253
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                        required:
+                        - destination
+                        - file
+                        - keySecret
+                        type: object
+                      machine:
+                        description: "After quorum loss: the surviving control-plane machine to take the data from."
+                        maxLength: 63
+                        nullable: true
+                        pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                        type: string
+                      sha256:
+                        description: Expected SHA-256 of the backup file.
+                        maxLength: 64
+                        nullable: true
+                        pattern: ^[0-9a-f]{64}$
+                        type: string
+                    required:
+                    - id
+                    type: object
+                    x-kubernetes-validations:
+                    - message: a restore needs exactly one of location and machine
+                      rule: has(self.location) != has(self.machine)
+                  version:
+                    description: "`spec.version` at that time."
+                    maxLength: 20
+                    type: string
+                required:
+                - phase
+                - request
+                - version
+                type: object
               templateAliases:
                 additionalProperties:
                   maxLength: 32768

@@ -26,6 +26,14 @@ rules:
   - apiGroups: ["guestcluster.dev"]
     resources: ["hostmaintenances/status"]
     verbs: ["patch"]
+  # schedule backups, apply retention
+  - apiGroups: ["guestcluster.dev"]
+    resources: ["guestclusterbackups"]
+    verbs: ["get", "list", "watch", "create", "delete"]
+  # update status
+  - apiGroups: ["guestcluster.dev"]
+    resources: ["guestclusterbackups/status"]
+    verbs: ["patch"]
   # manage VMs
   - apiGroups: ["kubevirt.io"]
     resources: ["virtualmachines"]
@@ -62,10 +70,10 @@ rules:
   - apiGroups: [""]
     resources: ["configmaps"]
     verbs: ["get"]
-  # find volumes, wait for deletion, label retained PVCs
+  # find volumes, wait for deletion, label retained PVCs, hold a restore's snapshot
   - apiGroups: [""]
     resources: ["persistentvolumeclaims"]
-    verbs: ["get", "list", "watch", "patch"]
+    verbs: ["get", "list", "watch", "create", "patch"]
   # detect etcd disks that share a host or zone
   - apiGroups: [""]
     resources: ["persistentvolumes"]
@@ -94,6 +102,10 @@ rules:
   - apiGroups: [""]
     resources: ["pods"]
     verbs: ["get", "list", "watch", "patch"]
+  # run backups, rehearsals and restores
+  - apiGroups: [""]
+    resources: ["pods"]
+    verbs: ["create", "delete"]
   # read the console after a failed bootstrap
   - apiGroups: [""]
     resources: ["pods/log"]
