@@ -98,6 +98,7 @@ pub const DISK_GOLDEN: &str = "golden";
 /// On a PVC that outlived its cluster because of `deletion.disks: Retain`.
 pub const RETAINED: &str = "guestcluster.dev/retained";
 /// On the Pod and PVC that hold a restore's snapshot: their name.
+/// As an annotation on flannel's Pods: the ID of the restore that restarted them.
 pub const RESTORE: &str = "guestcluster.dev/restore";
 /// Purpose of a Secret: see [`secret_purpose`].
 pub const SECRET: &str = "guestcluster.dev/secret";

@@ -12,6 +12,7 @@ mod verify;
 use guestcluster_api::Reason;
 use guestcluster_api::labels::Role;
 use guestcluster_api::restore::{RestorePhase, RestoreStatus};
+use guestcluster_api::spec::Cni;
 
 use super::{Flow, PlanBuilder, cleanup};
 use crate::action::{Action, Kind, RestoreAction, VersionedRef};
@@ -92,6 +93,16 @@ impl Restore<'_> {
     fn start_first_machine(&mut self) -> Flow {
         self.set_run_strategy(HALTED);
         if self.context.initialised {
+            // The new Node may have the Pod CIDR of one that the snapshot lacks. A flannel that knew
+            // that one would delete the route after adding it.
+            let has_old_worker = self
+                .context
+                .machines
+                .values()
+                .any(|m| m.role == Role::Worker && m.is_bootstrapped());
+            if has_old_worker && self.context.desired.cni == Cni::Flannel {
+                self.push(RestoreAction::RestartFlannel(self.status.request.id));
+            }
             return self.enter(RestorePhase::Joining);
         }
         if let Some(error) = self.version_change() {

@@ -70,6 +70,13 @@ fn keeps_old_disks_until_the_restored_guest_is_ready() {
     });
     finish(&mut world, Completed, &NEW);
     assert!(!world.has_node("prod-cp-1"));
+    assert_eq!(
+        world
+            .log()
+            .matches("Restore guest DaemonSet kube-flannel")
+            .count(),
+        1
+    );
 }
 
 #[test]

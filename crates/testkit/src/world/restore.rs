@@ -165,6 +165,7 @@ impl World {
                     state,
                 ));
             }
+            RestoreAction::RestartFlannel(_) => {}
             RestoreAction::DeleteServer(_) => self.evict_snapshot_server(),
             RestoreAction::SetRunStrategy(vm, strategy) => {
                 if !self.is_replaced(&vm.name) {

@@ -63,15 +63,42 @@ impl GuestApi<'_> {
 
     /// kube-proxy reads its kubeconfig only at startup.
     async fn restart_proxy(&self, client: &Client, server: &str) -> Result<(), Error> {
-        let api = Api::<DaemonSet>::namespaced(client.clone(), KUBE_PROXY.namespace);
-        let found = self.calls.read(&api, KUBE_PROXY.name).await;
+        self.restart(
+            client,
+            (KUBE_PROXY.namespace, KUBE_PROXY.name),
+            labels::SERVER,
+            server,
+        )
+        .await
+    }
+
+    /// Restarts flannel, unless that was already done for this restore.
+    pub async fn restart_flannel(&self, restore: u32) -> Result<(), Error> {
+        self.restart(
+            &self.client().await?,
+            (super::CNI_NAMESPACE, super::CNI_DAEMON_SET),
+            labels::RESTORE,
+            &restore.to_string(),
+        )
+        .await
+    }
+
+    async fn restart(
+        &self,
+        client: &Client,
+        (namespace, name): (&str, &str),
+        key: &str,
+        value: &str,
+    ) -> Result<(), Error> {
+        let api = Api::<DaemonSet>::namespaced(client.clone(), namespace);
+        let found = self.calls.read(&api, name).await;
         let Some(found) = found.map_err(Error::Guest)? else {
             return Ok(());
         };
         let template = found.spec.and_then(|spec| spec.template.metadata);
         let annotations = template.and_then(|meta| meta.annotations);
-        let patch = restart_patch(annotations.is_some(), server);
-        let patched = self.calls.patch(&api, KUBE_PROXY.name, patch).await;
+        let patch = restart_patch(annotations.is_some(), key, value);
+        let patched = self.calls.patch(&api, name, patch).await;
         patched.map_err(Error::Guest).map(drop)
     }
 
@@ -111,11 +138,11 @@ impl GuestApi<'_> {
     }
 }
 
-/// Annotates the Pod template with the endpoint to trigger a rollout.
-fn restart_patch(has_annotations: bool, server: &str) -> Value {
+/// Annotates the Pod template to trigger a rollout.
+fn restart_patch(has_annotations: bool, key: &str, value: &str) -> Value {
     let path = "/spec/template/metadata/annotations";
-    let entry = json_pointer::entry(path, labels::SERVER);
-    let annotate = json!({ "op": "add", "path": entry, "value": server });
+    let entry = json_pointer::entry(path, key);
+    let annotate = json!({ "op": "add", "path": entry, "value": value });
     if has_annotations {
         return json!([annotate]);
     }

@@ -18,6 +18,7 @@ use kube::api::PropagationPolicy;
 use kube::core::PartialObjectMeta;
 use serde_json::{Value, json};
 
+use super::super::observe::api_client_key;
 use super::super::state::ClusterState;
 use super::super::{Context, Reconcile};
 use crate::error::Error;
@@ -41,6 +42,11 @@ impl Context {
                 self.create_server_secret(run, metadata).await?;
             }
             RestoreAction::StartServer(task) => self.start_server(run, task).await?,
+            RestoreAction::RestartFlannel(id) => {
+                let target = api_client_key(run.scope, run.observed)
+                    .ok_or_else(|| Error::Gone("the guest no longer has an endpoint".to_owned()))?;
+                self.guest_api(&target).restart_flannel(*id).await?;
+            }
             RestoreAction::DeleteServer(uid) => {
                 let target = Target {
                     name: &server_name(run),
