@@ -27,6 +27,9 @@ pub struct Options {
     /// GuestCluster manifest to apply. IMAGE in it is replaced with the built node image.
     #[arg(long, default_value = "examples/demo.yaml")]
     file: PathBuf,
+    /// Also build the node image of the next Kubernetes minor, to try an upgrade.
+    #[arg(long)]
+    upgrades: bool,
     /// Take everything down at the end.
     #[arg(long)]
     down: bool,
@@ -58,10 +61,14 @@ async fn perform(project: &Project, options: &Options) -> Result<ExitCode> {
     tools::ensure(&progress)?;
     announce(3, "build the node image");
     node_image::ensure(Release::Current, &progress)?;
+    if options.upgrades {
+        node_image::ensure(Release::Next, &progress)?;
+    }
     announce(4, "start the infrastructure cluster");
     let up_options = UpOptions {
         name: options.infra.clone(),
         operator_binary: Some(operator),
+        upgrades: options.upgrades,
         ..UpOptions::default()
     };
     let infra = up::up(up_options, &progress).await?;
@@ -71,6 +78,9 @@ async fn perform(project: &Project, options: &Options) -> Result<ExitCode> {
     apply(project, options, &infra)?;
     wait_until_ready(&infra, &progress)?;
     show(&infra).await?;
+    if let Some(next) = &infra.options().next_image {
+        println!("Node image for {}: {}", next.kubernetes, next.reference);
+    }
     if options.down {
         up::down(&options.infra).await?;
     } else {
