@@ -1301,6 +1301,15 @@ spec:
   - expression: variables.resource != 'secrets' || variables.versions.all(secret, secret.?type.orValue('') != 'kubernetes.io/service-account-token')
     message: the operator may not write ServiceAccount tokens
     reason: Forbidden
+  - expression: variables.resource != 'pods' || request.operation != 'CREATE' || ( !variables.new.spec.?automountServiceAccountToken.orValue(true) && variables.new.spec.?serviceAccountName.orValue('default') == 'default' && !['hostNetwork', 'hostPID', 'hostIPC'].exists(key, variables.new.spec[?key].orValue(false)) && variables.new.spec.?volumes.orValue([]).all(volume, has(volume.secret) || has(volume.emptyDir) || has(volume.persistentVolumeClaim)) && ['containers', 'initContainers'].all(key, variables.new.spec[?key].orValue([]).all(container, !container.?securityContext.?allowPrivilegeEscalation.orValue(true) && !container.?securityContext.?capabilities.?add.hasValue() && !container.?ports.orValue([]).exists(port, has(port.hostPort)))))
+    message: "the operator may create only Pods without tokens, privileges or host access, and with only Secret, emptyDir and PVC volumes: exclude them from sidecar injection"
+    reason: Forbidden
+  - expression: variables.resource != 'pods' || request.operation != 'UPDATE' || variables.new.spec == variables.old.spec
+    message: the operator may change only the metadata of Pods
+    reason: Forbidden
+  - expression: variables.resource != 'roles' || request.operation == 'DELETE' || (request.operation == 'UPDATE' && variables.new.?rules == variables.old.?rules) || variables.new.rules.all(rule, rule.verbs == ['get'] && has(rule.resourceNames) && rule.resourceNames.all(name, name.endsWith('-kubeconfig')))
+    message: the operator may grant only read access to kubeconfigs
+    reason: Forbidden
   - expression: variables.resource != 'nodes' || ( ['labels', 'finalizers', 'ownerReferences'].all(key, variables.new.metadata[?key] == variables.old.metadata[?key]) && variables.versions.all(node, node.spec.all(key, key == 'unschedulable' || variables.new.spec[?key] == variables.old.spec[?key]) && node.metadata.?annotations.orValue({}).all(key, key.startsWith('guestcluster.dev/') || variables.new.metadata.?annotations[?key] == variables.old.metadata.?annotations[?key])))
     message: the operator may only cordon and uncordon Nodes
     reason: Forbidden
@@ -1319,7 +1328,7 @@ spec:
     name: inScope
   - expression: (request.operation != 'CREATE' || variables.resource == 'migrationpolicies') && variables.labels.all(labels, 'guestcluster.dev/cluster-uid' in labels || 'guestcluster.dev/image' in labels)
     name: isManaged
-  - expression: "variables.resource == 'secrets' ? variables.versions[0].metadata.name.endsWith('-userdata') : (request.operation != 'CREATE' || variables.resource in ['services', 'virtualmachines']) && variables.labels.all(labels, 'cluster.x-k8s.io/cluster-name' in labels)"
+  - expression: "variables.resource == 'secrets' ? variables.versions[0].metadata.name.endsWith('-userdata') : (request.operation != 'CREATE' || variables.resource in ['services', 'virtualmachines']) && variables.labels.all(labels, 'cluster.x-k8s.io/cluster-name' in labels || 'guestcluster.dev/namespace' in labels)"
     name: isClusterAPI
 ---
 apiVersion: admissionregistration.k8s.io/v1
