@@ -1,10 +1,10 @@
 //! Methods and functions with their 0.1.0 names and signatures.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use guestcluster_planner::desired::Settings;
 use guestcluster_planner::n_plus_one::Feasibility;
-use guestcluster_planner::observed::{GuestPod, Probe};
+use guestcluster_planner::observed::{Guest, GuestPod, Probe};
 use guestcluster_shell::clock::Instant;
 use guestcluster_shell::metrics::Metrics;
 use guestcluster_shell::queue::Queue;
@@ -16,9 +16,24 @@ use crate::cache::capi_machines::{CapiMachines, MachineView};
 use crate::cache::stores::Stores;
 use crate::controllers::guest_cluster::state::{ClusterState, ClusterStates, ProbeState, Probes};
 use crate::error::Error;
+use crate::guest::api::{Drains, GuestApi, NodeFilter};
 use crate::guest::client_cache::{ClientCache, ClientKey};
 use crate::n_plus_one::Analyzer;
 use crate::startup::watches::{Installed, Queues, Watches};
+
+impl GuestApi<'_> {
+    #[doc(hidden)]
+    #[deprecated = "use `probe`"]
+    pub async fn observe(&self, known_tokens: &BTreeSet<String>) -> Probe<Guest> {
+        self.probe(known_tokens, &NodeFilter::all()).await
+    }
+
+    #[doc(hidden)]
+    #[deprecated = "use `probe_drains`"]
+    pub async fn drains(&self) -> Result<Drains, Error> {
+        self.probe_drains(&NodeFilter::all()).await
+    }
+}
 
 impl CapiMachines {
     #[doc(hidden)]

@@ -89,7 +89,7 @@ pub type Drains = (
 
 impl GuestApi<'_> {
     /// Probes the guest. `known_tokens` lists our token IDs that kubeadm created without a label.
-    pub async fn observe(
+    pub async fn probe(
         &self,
         known_tokens: &BTreeSet<String>,
         filter: &NodeFilter,
@@ -102,7 +102,7 @@ impl GuestApi<'_> {
     }
 
     /// Reads the state needed to drain Nodes.
-    pub async fn drains(&self, filter: &NodeFilter) -> Result<Drains, Error> {
+    pub async fn probe_drains(&self, filter: &NodeFilter) -> Result<Drains, Error> {
         with_probe_timeout(Box::pin(self.read_drains(filter))).await
     }
 

@@ -79,7 +79,7 @@ impl Context {
         if serve::needs_guest_probe(&observed) {
             let filter = NodeFilter {
                 names: observed.node_names().map(str::to_owned).collect(),
-                prefix: None,
+                ..NodeFilter::default()
             };
             observed.guest = self.probe_guest(key, &filter, state).await;
         }
@@ -239,7 +239,7 @@ impl Context {
                     way: Connection::Client(client),
                     calls: &self.guest_calls,
                 };
-                guest.drains(filter).await
+                guest.probe_drains(filter).await
             }
             Err(error) => Err(error),
         };

@@ -40,7 +40,7 @@ impl GuestApi<'_> {
         filter: &NodeFilter,
     ) -> Result<BTreeMap<String, Vec<GuestPod>>, Error> {
         let api = &Api::<Pod>::all(client.clone());
-        let mut lister = Lister::new(self.calls, filter.names.len());
+        let mut lister = Lister::new(self.calls, filter.machines());
         let mut found = BTreeMap::new();
         let drained = nodes
             .iter()

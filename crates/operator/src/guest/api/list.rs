@@ -37,7 +37,9 @@ pub(super) struct Lister<'a> {
 impl<'a> Lister<'a> {
     /// The limit grows with the guest, so that many small guests cannot claim the maximum each.
     pub(super) fn new(calls: &'a Writer, machines: usize) -> Self {
-        let remaining = (BASE_BYTES + machines * BYTES_PER_MACHINE).min(MAX_BYTES);
+        let remaining = BASE_BYTES
+            .saturating_add(machines.saturating_mul(BYTES_PER_MACHINE))
+            .min(MAX_BYTES);
         Self { calls, remaining }
     }
 

@@ -18,6 +18,8 @@ const PAGE_SIZE: u32 = 100;
 /// Selects the Nodes of a guest's machines. Users may join any number of other Nodes.
 #[derive(Debug, Default)]
 pub struct NodeFilter {
+    /// Every Node counts as a machine.
+    pub all: bool,
     /// Names of the machines, and of their Nodes if those differ.
     pub names: BTreeSet<String>,
     /// Name prefix of Nodes that may have outlived their machine.
@@ -25,12 +27,27 @@ pub struct NodeFilter {
 }
 
 impl NodeFilter {
+    pub(crate) fn all() -> Self {
+        Self {
+            all: true,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn machines(&self) -> usize {
+        if self.all {
+            usize::MAX
+        } else {
+            self.names.len()
+        }
+    }
+
     pub(super) fn has_machine(&self, name: &str, node: &GuestNode) -> bool {
         let vm = node
             .provider_id
             .as_ref()
             .and_then(|id| id.strip_prefix("kubevirt://"));
-        self.names.contains(name) || vm.is_some_and(|vm| self.names.contains(vm))
+        self.all || self.names.contains(name) || vm.is_some_and(|vm| self.names.contains(vm))
     }
 
     fn matches(&self, name: &str, node: &GuestNode) -> bool {
@@ -58,7 +75,7 @@ impl GuestApi<'_> {
             let items = items.filter(|(name, node)| filter.matches(name, node));
             Ok((items.collect(), page.metadata))
         };
-        let mut lister = Lister::new(self.calls, filter.names.len());
+        let mut lister = Lister::new(self.calls, filter.machines());
         let params = ListParams::default().limit(PAGE_SIZE);
         let nodes = lister.list_all("list Nodes", params, fetch).await?;
         Ok(nodes.into_iter().collect())
@@ -104,6 +121,7 @@ mod tests {
 
     fn filter() -> NodeFilter {
         NodeFilter {
+            all: false,
             names: ["a", "b", "n"].map(str::to_owned).into(),
             prefix: Some("prod-".to_owned()),
         }
@@ -113,6 +131,15 @@ mod tests {
         let client = client(respond);
         let nodes = with_probe_timeout(guest(&client, &calls()).nodes(&client, &filter())).await?;
         Ok(nodes.into_keys().collect())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn unfiltered_list_keeps_foreign_nodes() {
+        let client = client(|_| page("foreign", &"x".repeat(2 << 20), ""));
+        let nodes = guest(&client, &calls())
+            .nodes(&client, &NodeFilter::all())
+            .await;
+        assert!(nodes.unwrap().contains_key("foreign"));
     }
 
     /// Builds a page with one Node and a continue token.

@@ -122,7 +122,7 @@ impl Context {
             .values()
             .filter_map(|secret| secret.token_id.clone())
             .collect();
-        guest.observe(&tokens, &node_filter(scope, observed)).await
+        guest.probe(&tokens, &node_filter(scope, observed)).await
     }
 
     /// Dials the address that users and workers use. All other probes bypass the load balancer.
@@ -241,6 +241,7 @@ fn node_filter(scope: &Scope<'_>, observed: &Observed) -> NodeFilter {
         .map(|machine| &machine.name)
         .chain(observed.vms.keys());
     NodeFilter {
+        all: false,
         names: names.cloned().collect(),
         prefix: Some(format!("{}-", scope.key.name)),
     }
