@@ -75,9 +75,11 @@ impl GuestApi<'_> {
             .with_timeout("list Pods".to_owned(), api.list(&params))
             .await
             .map_err(Error::Guest)?;
+        // A Pod that the kubelet evicted stays Failed after it is replaced.
         let mut live = pods
             .iter()
-            .filter(|pod| pod.metadata.deletion_timestamp.is_none());
+            .filter(|pod| pod.metadata.deletion_timestamp.is_none())
+            .filter(|pod| pod.status.phase.as_deref() != Some("Failed"));
         let failing = live.find_map(|pod| {
             let lists = [
                 &pod.status.init_container_statuses,
@@ -145,6 +147,9 @@ mod tests {
         let container = json!({ "state": { "waiting": waiting }, "lastState": { "terminated": { "exitCode": 1 } } });
         let pod =
             json!({ "metadata": { "name": "p" }, "status": { "containerStatuses": [container] } });
+        let killed = json!({ "state": { "terminated": { "exitCode": 137 } } });
+        let status = json!({ "phase": "Failed", "containerStatuses": [killed] });
+        let evicted = json!({ "metadata": { "name": "evicted" }, "status": status });
         let service = tower::service_fn(move |request: Request<Body>| {
             let list = |items: Value| json!({ "metadata": {}, "items": items }).to_string();
             let body = match request
@@ -152,7 +157,7 @@ mod tests {
                 .path()
                 .strip_prefix("/api/v1/namespaces/kube-flannel/")
             {
-                Some("pods") => list(json!([pod])),
+                Some("pods") => list(json!([evicted, pod])),
                 Some("events") => list(json!([{ "reason": "FailedCreate", "message": "denied" }])),
                 Some(_) => "no br_netfilter\n".to_owned(),
                 None => list(json!([])),
