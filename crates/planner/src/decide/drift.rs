@@ -14,9 +14,27 @@ pub(super) fn repairs<'a>(context: &'a Context<'_>) -> impl Iterator<Item = &'a 
         .filter_map(|(object, finding)| {
             let is_repairable =
                 finding.state.has_drifted() && object.manual_fix(&finding.state).is_none();
-            (finding.due && is_repairable && is_enforced(object, context.desired, context.previous))
-                .then_some(object)
+            (is_repairable
+                && (finding.due || was_rejected(context, object))
+                && is_enforced(object, context.desired, context.previous))
+            .then_some(object)
         })
+}
+
+/// A rejected repair stays in the plan, because conditions quote only the errors of planned writes.
+fn was_rejected(context: &Context<'_>, object: &Managed) -> bool {
+    let rejections = &context.observed.rejections;
+    let kind = match object {
+        Managed::Flannel(_) => "ApplyCni",
+        Managed::KubeadmConfig => "WriteConfiguration",
+        Managed::Kubeconfig | Managed::KubeconfigRole => "MintKubeconfig",
+        _ => {
+            let applied = object.applied(context.desired, context.observed);
+            return applied
+                .is_some_and(|object| rejections.contains_key(&Action::Apply(object).id()));
+        }
+    };
+    rejections.keys().any(|id| id.starts_with(kind))
 }
 
 /// The kubeconfig and its Role are repaired by the step that issues them.

@@ -60,8 +60,13 @@ fn repairs_only_objects_that_have_matched(#[case] object: Managed, #[case] writt
         assert_eq!(actions.len(), 1);
         assert_has(&actions[0].subject(), written);
     }
+    let repair = world.dry_run_with(&drifted).0.actions[0].id();
     drifted.drift.get_mut(&object).unwrap().due = false;
     assert_eq!(world.dry_run_with(&drifted).0.actions, []);
+
+    drifted.rejections.insert(repair, "denied".to_owned());
+    let (_, status) = world.dry_run_with(&drifted);
+    assert_has(&condition(&status, "Reconciling"), "denied");
 }
 
 #[rstest]
