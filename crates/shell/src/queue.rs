@@ -84,6 +84,13 @@ impl<Id> Clone for Queue<Id> {
     }
 }
 
+/// A queue without a debounce delay.
+impl<Id: Ord + Clone> Default for Queue<Id> {
+    fn default() -> Self {
+        Self::new(Duration::ZERO)
+    }
+}
+
 impl<Id: Ord + Clone> Queue<Id> {
     /// Creates a queue. Keys wait for `debounce`, so that a burst of changes causes one reconcile.
     pub fn new(debounce: Duration) -> Self {
@@ -124,5 +131,15 @@ impl<Id: Ord + Clone> Queue<Id> {
             .schedule
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Queue;
+
+    #[test]
+    fn default_queue_has_no_debounce() {
+        assert!(Queue::<u8>::default().debounce.is_zero());
     }
 }

@@ -82,6 +82,16 @@ pub struct Store<K> {
     ready: watch::Receiver<bool>,
 }
 
+/// An empty store that never becomes ready, because no watch feeds it.
+impl<K> Default for Store<K> {
+    fn default() -> Self {
+        Self {
+            contents: Arc::new(RwLock::new(Contents::new(None))),
+            ready: watch::channel(false).1,
+        }
+    }
+}
+
 impl<K> Clone for Store<K> {
     fn clone(&self) -> Self {
         Self {
@@ -187,5 +197,17 @@ pub fn slim_meta<K: Resource>(object: &mut K) {
         if annotations.is_empty() {
             object.meta_mut().annotations = None;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Store;
+
+    #[tokio::test]
+    async fn default_store_is_empty_and_never_ready() {
+        let store = Store::<()>::default();
+        assert!(store.is_empty());
+        assert!(!store.wait_until_ready().await);
     }
 }
