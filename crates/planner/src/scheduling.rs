@@ -52,8 +52,8 @@ pub(crate) fn volumes(observed: &Observed, machine: &MachineView<'_>) -> Vec<Vol
         .collect()
 }
 
-/// Returns whether a joined machine is pending, and its disks are on a cordoned host that is
-/// expected back. Remediation would delete those disks.
+/// Returns whether a joined machine is pending, and only cordoned hosts that are expected back can
+/// attach its disks. Remediation would delete those disks.
 pub(crate) fn waits_for_uncordon(observed: &Observed, machine: &MachineView<'_>) -> bool {
     if machine.instance.is_none() || machine.host().is_some() || !machine.joined_before() {
         return false;
@@ -61,10 +61,9 @@ pub(crate) fn waits_for_uncordon(observed: &Observed, machine: &MachineView<'_>)
     let volumes = volumes(observed, machine);
     let has_disks = |host: &Host| volumes.iter().all(|volume| volume.matches(host));
     let is_fenced = |host: &Host| host.taints.iter().any(|taint| taint.key == OUT_OF_SERVICE);
-    let mut cordoned = observed
-        .infra
-        .hosts
-        .iter()
-        .filter(|host| host.unschedulable);
-    !volumes.is_empty() && cordoned.any(|host| has_disks(host) && !is_fenced(host))
+    let hosts = observed.infra.hosts.iter();
+    let (cordoned, others): (Vec<&Host>, Vec<&Host>) = hosts
+        .filter(|host| has_disks(host) && !is_fenced(host))
+        .partition(|host| host.unschedulable);
+    !volumes.is_empty() && !cordoned.is_empty() && !others.iter().any(|host| host.ready)
 }

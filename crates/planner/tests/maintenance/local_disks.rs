@@ -62,4 +62,12 @@ fn remediation_waits_while_disk_host_is_cordoned() {
     assert!(is_timed(&world));
     world.start_maintenance(&host, CapacityPolicy::Ignore);
     assert!(!is_timed(&world));
+
+    // Other hosts can attach a zonal volume, so the cordon is not the cause.
+    for host in &mut world.infra_mut().hosts {
+        host.labels
+            .insert("storage".to_owned(), "zone-a".to_owned());
+    }
+    world.pin_volume(&names::root_disk(WORKER), "storage", &["zone-a"]);
+    assert!(is_timed(&world));
 }
