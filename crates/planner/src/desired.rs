@@ -1,6 +1,7 @@
 //! The desired state: a parsed and validated GuestCluster spec.
 
 mod pool;
+mod reservations;
 mod validation;
 
 use std::collections::BTreeMap;
@@ -171,6 +172,7 @@ impl Desired {
             SignedDuration::ZERO
         });
         validation::check(spec, &mut errors);
+        reservations::check(spec, &mut errors);
         let pools = pool::pools(spec, &mut errors);
         let identity = Identity::of(cluster);
         identity.check_name(&mut errors);

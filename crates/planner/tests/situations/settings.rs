@@ -75,6 +75,8 @@ fn replicas_default_by_profile() {
 #[case(json!({ "node": { "kubelet": { "extraArgs": { "node-ip": "a" } } } }), "`node-ip` is managed by the operator")]
 #[case(json!({ "node": { "kubelet": { "kubeReserved": { "ram": "1Gi" } } } }), "unknown key")]
 #[case(json!({ "node": { "kubelet": { "kubeReserved": { "cpu": "5%" } } } }), "not a quantity")]
+#[case(json!({ "node": { "kubelet": { "kubeReserved": { "cpu": "300" } } } }), "controlPlane: the kubelet reserves 300 of")]
+#[case(pool("node", &json!({ "kubelet": { "systemReserved": { "memory": "7.5Gi" } } })), "workers[a]: the kubelet reserves 8448Mi of 8Gi memory")]
 #[case(
     json!({ "controlPlane": { "encryptionAtRest": true, "apiServer": { "extraArgs": { "encryption-provider-config": "/a" } } } }),
     "conflicts with spec.controlPlane.encryptionAtRest"
