@@ -51,7 +51,12 @@ const STABLE_FOR: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Suffixes of snapshot lines that indicate pending work.
-const UNFINISHED: [&str; 2] = [" scrubbed=false", " terminating"];
+const UNFINISHED: [&str; 4] = [
+    " scrubbed=false",
+    " terminating",
+    " InSync=Unknown",
+    " InSync=False",
+];
 
 /// State shared by all runs.
 struct Harness<'a> {

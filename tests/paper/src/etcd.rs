@@ -308,7 +308,7 @@ const fn quorum(voters: usize) -> usize {
     voters / 2 + 1
 }
 
-fn is_running(member: &Member, connectivity: &dyn Connectivity) -> bool {
+pub(crate) fn is_running(member: &Member, connectivity: &dyn Connectivity) -> bool {
     member.started.is_some() && connectivity.since(&member.machine).is_some()
 }
 

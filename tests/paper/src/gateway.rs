@@ -8,7 +8,9 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
-use crate::etcd::{Environment, Etcd, GrpcError, Member, TIMED_OUT, UNSUPPORTED_FOR_LEARNER};
+use crate::etcd::{
+    Environment, Etcd, GrpcError, Member, TIMED_OUT, UNSUPPORTED_FOR_LEARNER, is_running,
+};
 use crate::reply::Reply;
 
 /// How long etcd waits for a leader.
@@ -25,6 +27,9 @@ pub fn handle(
 ) -> Reply {
     if path == "/v3/maintenance/status" {
         return Reply::Json(200, status(etcd, local));
+    }
+    if path == "/metrics" {
+        return Reply::Text(200, peer_metrics(etcd, local, env));
     }
     if path == "/v3/maintenance/snapshot" {
         // A placeholder and its digest. A restored fake machine copies the objects in memory.
@@ -123,6 +128,17 @@ fn status(etcd: &Etcd, local: &Member) -> Value {
         status["isLearner"] = json!(true);
     }
     status
+}
+
+/// The operator reads these when a host stops responding.
+fn peer_metrics(etcd: &Etcd, local: &Member, env: Environment<'_>) -> String {
+    let line = |peer: &Member| {
+        let active = u8::from(is_running(peer, env.connectivity));
+        let labels = format!(r#"Local="{:x}",Remote="{:x}""#, local.id, peer.id);
+        format!("etcd_network_active_peers{{{labels}}} {active}\n")
+    };
+    let peers = etcd.members.iter().filter(|peer| peer.id != local.id);
+    peers.map(line).collect()
 }
 
 fn members(etcd: &Etcd) -> Value {

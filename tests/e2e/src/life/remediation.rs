@@ -75,7 +75,12 @@ pub async fn quorum_loss(env: &TestEnv) -> anyhow::Result<()> {
         env.fault(Fault::Freeze(cluster.target(machine))).await?;
     }
     let reported = cluster
-        .wait_for_message("EtcdHealthy", "False", "QuorumLost", &["snapshot"])
+        .wait_for_message(
+            "EtcdHealthy",
+            "False",
+            "QuorumLost",
+            &["kubectl guestcluster restore"],
+        )
         .await;
     // Longer than `--unhealthy-after`.
     tokio::time::sleep(Duration::from_secs(25)).await;

@@ -125,3 +125,16 @@ fn transfers_only_from_leader_to_voter() {
     assert_eq!(etcd.transfer(1, 3, env(&all, 0)), Ok(()));
     assert_eq!(etcd.leader, Some(3));
 }
+
+#[test]
+fn metrics_show_connected_peers() {
+    let start = Instant::now();
+    let two = Running(["m1", "m2"].into(), start);
+    let (mut etcd, local) = (three_members(start), member(1, false, start));
+    let body = serde_json::Value::Null;
+    let reply = crate::gateway::handle(&mut etcd, &local, env(&two, 0), "/metrics", &body, 0);
+    let expected = r#"etcd_network_active_peers{Local="1",Remote="2"} 1
+etcd_network_active_peers{Local="1",Remote="3"} 0
+"#;
+    assert_eq!(reply, crate::reply::Reply::Text(200, expected.to_owned()));
+}
