@@ -4,8 +4,8 @@ pub mod server;
 
 use std::borrow::Cow;
 
-use guestcluster_api::GuestClusterStatus;
 use guestcluster_api::restore::RestorePhase;
+use guestcluster_api::{GuestClusterStatus, names};
 
 use crate::action::{Action, Plan, RestoreAction};
 use crate::desired::Desired;
@@ -46,16 +46,26 @@ pub(crate) fn visible<'a>(
     observed: &'a Observed,
     status: &GuestClusterStatus,
 ) -> Cow<'a, Observed> {
-    match &status.restore {
-        Some(restore) if !restore.replaced_machines.is_empty() && !desired.identity.deleting => {
-            let mut visible = without(observed, &restore.replaced_machines);
-            if is_switching(status) {
-                forget_probes(&mut visible);
-            }
-            Cow::Owned(visible)
-        }
-        _ => Cow::Borrowed(observed),
+    let restore = status
+        .restore
+        .as_ref()
+        .filter(|restore| !restore.phase.is_finished() && !desired.identity.deleting);
+    let Some(restore) = restore else {
+        return Cow::Borrowed(observed);
+    };
+    let mut visible = without(observed, &restore.replaced_machines);
+    if is_switching(status) {
+        forget_probes(&mut visible);
     }
+    if restore.phase == RestorePhase::Restoring {
+        // The snapshot is a complete cluster, with or without kube-proxy. It counts as soon as the
+        // first machine joins, unless that machine has been given up.
+        let mut vms = visible.vms.values();
+        visible.init_unfinished = !vms.any(|vm| {
+            vm.meta.pool.as_deref() == Some(names::CONTROL_PLANE_POOL) && !vm.meta.deleting
+        });
+    }
+    Cow::Owned(visible)
 }
 
 pub(crate) fn without(observed: &Observed, machines: &[String]) -> Observed {

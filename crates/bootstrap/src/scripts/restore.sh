@@ -36,8 +36,9 @@ done
 mkdir -p "$work/image" "$data"
 trap 'rm -f "$work/snapshot.db"' EXIT
 
-# Unlike `kubeadm config images pull`, this skips images that are present.
-kubeadm init phase preflight --config "$config"
+# Unlike `kubeadm config images pull`, this skips images that are present. `kubeadm init` verifies the
+# system later.
+kubeadm init phase preflight --config "$config" --ignore-preflight-errors=SystemVerification
 kubeadm init phase certs etcd-healthcheck-client --config "$config"
 download snapshot.db
 download revision-bump
@@ -47,7 +48,10 @@ ctr --namespace k8s.io images mount "$image" "$work/image"
 # The binaries are static. Images of etcd 3.5 may have only etcdctl, which takes the same flags.
 cd "$work/image"
 tool=usr/local/bin/etcdutl
-[ -x "$tool" ] || tool=usr/local/bin/etcdctl
+if [ ! -x "$tool" ] && ! tool=$(command -v etcdutl); then
+	echo "$image has no etcdutl. If etcdctl fails, add etcdutl to the node image"
+	tool=usr/local/bin/etcdctl
+fi
 "$tool" snapshot restore "$work/snapshot.db" --data-dir "$data/restore" \
 	--name "$name" --initial-cluster "$name=$peer_url" --initial-cluster-token "$name" \
 	--initial-advertise-peer-urls "$peer_url" \

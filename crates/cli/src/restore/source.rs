@@ -168,8 +168,13 @@ impl Command<'_> {
             format!("{}/{}", self.namespace, self.options.name),
         );
         tokio::task::spawn_blocking(move || {
-            let files = store.list(&dir)?.into_iter().map(|stored| stored.file);
-            let newest = files.filter(|file| file.ends_with(FILE_SUFFIX)).max();
+            let mut files = store.list(&dir)?;
+            files.retain(|stored| stored.file.ends_with(FILE_SUFFIX));
+            // The newest may belong to an empty guest that was created after the loss.
+            for stored in files.iter().rev().take(5) {
+                eprintln!("Found {} ({} bytes)", stored.file, stored.size);
+            }
+            let newest = files.pop().map(|stored| stored.file);
             newest.with_context(|| {
                 format!("the bucket has no backup under {dir}/: check --s3-prefix, or use --file")
             })

@@ -15,9 +15,10 @@ use guestcluster_api::restore::{RestorePhase, RestoreStatus};
 use guestcluster_api::spec::Cni;
 
 use super::{Flow, PlanBuilder, cleanup};
-use crate::action::{Action, Kind, RestoreAction, VersionedRef};
+use crate::action::{Action, EtcdOperation, Kind, RestoreAction, VersionedRef};
 use crate::context::{Context, count};
 use crate::machines::{MachineView, Phase};
+use crate::observed::{AlarmKind, EtcdAlarm};
 use crate::scheduling::OUT_OF_SERVICE;
 
 const HALTED: &str = "Halted";
@@ -109,11 +110,28 @@ impl Restore<'_> {
             self.plan.block_on_user(Reason::Restoring, error);
             return Flow::Stop;
         }
+        // An alarm about unidentified members comes from the snapshot: there is only one member.
+        let alarm = EtcdAlarm {
+            member: 0,
+            kind: AlarmKind::Corrupt,
+        };
+        if self
+            .context
+            .observed
+            .etcd
+            .known()
+            .is_some_and(|etcd| etcd.alarms.contains(&alarm))
+        {
+            self.plan
+                .push(Action::MaintainEtcd(EtcdOperation::Disarm(alarm)));
+        }
         if !self.keep_server_running() {
             return Flow::Stop;
         }
         let mut machines = self.context.machines.values();
         let first = machines.find(|m| m.role == Role::ControlPlane && m.vm.is_some());
+        // `cleanup` reports a failure with its console output.
+        let first = first.filter(|m| m.phase() != Phase::Failed);
         let state = first.map_or("creating a machine".to_owned(), MachineView::state);
         self.report(&format!("restoring etcd: {state}"));
         Flow::Next

@@ -5,9 +5,11 @@ use guestcluster_api::restore::RestorePhase::{
 };
 use guestcluster_api::restore::RestoreRequest;
 use guestcluster_api::spec::CapacityPolicy;
+use guestcluster_planner::action::{Action, EtcdOperation};
+use guestcluster_planner::observed::{AlarmKind, Etcd, EtcdAlarm, Probe};
 use guestcluster_testkit::{Fault, ReconcileFault, Step, World};
 
-use super::{MAX_TICKS, prod, settled, until};
+use super::{MAX_TICKS, prod, settled, until, until_planned};
 
 const OLD: [&str; 4] = ["prod-cp-1", "prod-cp-2", "prod-cp-3", "prod-general-1"];
 const NEW: [&str; 4] = ["prod-cp-4", "prod-cp-5", "prod-cp-6", "prod-general-1"];
@@ -147,8 +149,13 @@ fn new_guest_is_restored_or_not_created() {
     world.set(Fault::BackupUnreadable, true);
     world.request_restore(None);
     assert_reports(&mut world, "RestoreFailed");
-    assert!(world.running().is_empty());
     world.heal();
+    world.request_restore(None);
+    edit_request(&mut world, |request| {
+        request.cluster_uid = Some("earlier".to_owned());
+    });
+    assert_reports(&mut world, "spec.restore.clusterUID");
+    assert!(world.running().is_empty());
     world.request_restore(None);
     edit_request(&mut world, |request| request.last_ordinal = 3);
     finish(
@@ -231,5 +238,33 @@ fn deletion_during_a_restore_leaves_nothing() {
         world.delete_cluster();
         until(&mut world, |world| world.cluster().is_none());
         assert_eq!(world.object_names(), [""; 0]);
+    }
+}
+
+#[test]
+fn restores_a_guest_without_kube_proxy() {
+    let mut world = restoring(Restoring);
+    until_planned(&mut world, |action| action.describe().contains("Joining"));
+    let mut observed = world.observe();
+    observed.init_unfinished = true;
+    assert!(world.dry_run_with(&observed).1.initialised);
+}
+
+#[test]
+fn disarms_alarms_from_the_snapshot() {
+    let world = restoring(Restoring);
+    for (member, kind) in [
+        (0, AlarmKind::Corrupt),
+        (9, AlarmKind::Corrupt),
+        (9, AlarmKind::NoSpace),
+    ] {
+        let (alarm, mut observed) = (EtcdAlarm { member, kind }, world.observe());
+        observed.etcd = Probe::Known(Etcd {
+            leader: Some(1),
+            alarms: vec![alarm],
+            ..Etcd::default()
+        });
+        let disarm = Action::MaintainEtcd(EtcdOperation::Disarm(alarm));
+        assert!(world.dry_run_with(&observed).0.actions.contains(&disarm));
     }
 }

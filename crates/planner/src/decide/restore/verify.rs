@@ -63,7 +63,9 @@ impl Restore<'_> {
             &self.status.request,
             self.context.desired.identity.owner_uid(),
         );
-        if self.has_guest() && request.cluster_uid.as_deref() != Some(uid) {
+        if (self.has_guest() || request.cluster_uid.is_some())
+            && request.cluster_uid.as_deref() != Some(uid)
+        {
             return Some(format!(
                 "the request is not for this GuestCluster. To overwrite its data, set \
                  spec.restore.clusterUID to {uid} and raise spec.restore.id"
