@@ -20,6 +20,8 @@ pub const ACCESS_KEY_ID: &str = "accessKeyId";
 pub const SECRET_KEY: &str = "secretKey";
 /// Key of the optional CA bundle in the S3 Secret.
 pub const CA_KEY: &str = "ca.crt";
+/// How a Pod's error starts if the fault is in the file itself.
+pub const DAMAGED: &str = "the backup is damaged";
 /// Suffix of every backup file.
 pub const FILE_SUFFIX: &str = ".tar.gz.age";
 
@@ -288,6 +290,16 @@ pub struct Rehearsal {
     pub time: Time,
     /// Whether the backup was restored and read.
     pub passed: bool,
+    /// Whether the file was found to be damaged. Other failures, such as an outage, leave this unchanged.
+    #[serde(default)]
+    pub damaged: bool,
+    /// When a rehearsal of this backup last passed. Cleared if the file is damaged.
+    #[serde(
+        default,
+        rename = "lastPassTime",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub last_pass_time: Option<Time>,
     /// What was read, or why the rehearsal failed.
     #[schemars(length(max = 1024))]
     pub message: String,

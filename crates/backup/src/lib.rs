@@ -21,6 +21,8 @@ use std::fmt::Display;
 use std::io;
 use std::path::Path;
 
+use guestcluster_api::backup::DAMAGED;
+
 pub use digest::Hashed;
 pub use keys::Keys;
 pub use store::{S3Credentials, Store, StoredFile};
@@ -37,7 +39,7 @@ pub enum Error {
     )]
     WrongKey,
     /// The file is truncated, altered or not a backup.
-    #[error("the backup is damaged: {0}")]
+    #[error("{DAMAGED}: {0}")]
     Damaged(String),
     /// The file was written by a newer release.
     #[error(

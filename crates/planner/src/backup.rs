@@ -99,14 +99,18 @@ fn on_hold(cluster: &GuestCluster) -> Option<&'static str> {
         return Some("The guest is being deleted");
     }
     let status = cluster.status.as_ref();
-    if status
-        .and_then(crate::restore::phase)
-        .is_some_and(RestorePhase::needs_snapshot)
-    {
+    // Verification can be blocked for long while the guest keeps serving.
+    let is_serving = status.is_some_and(|status| status.control_plane.ready > 0);
+    if restore_phase(cluster).is_some_and(|phase| phase != RestorePhase::Verifying || !is_serving) {
         return Some("The guest is being restored");
     }
     let is_running = status.is_some_and(|status| status.initialised && status.version.is_some());
     (!is_running).then_some("Waiting for the guest's first control-plane machine")
+}
+
+/// Returns the phase of a restore that may still read a backup.
+fn restore_phase(cluster: &GuestCluster) -> Option<RestorePhase> {
+    crate::restore::phase(cluster.status.as_ref()?).filter(|phase| phase.needs_snapshot())
 }
 
 fn phase(backup: &GuestClusterBackup) -> BackupPhase {
@@ -209,6 +213,9 @@ fn begin<'a>(input: &Input<'a>, backup: &'a GuestClusterBackup) -> Option<Step<'
 }
 
 fn remove<'a>(input: &Input<'a>, backup: &'a GuestClusterBackup) -> Option<Step<'a>> {
+    if input.cluster.and_then(restore_phase).is_some() {
+        return None;
+    }
     if phase(backup) == BackupPhase::Failed {
         return Some(Step::Delete(backup));
     }
@@ -225,7 +232,7 @@ fn follow_policy<'a>(input: &Input<'a>) -> Option<Step<'a>> {
     let surplus = if policy.suspend {
         Vec::new()
     } else {
-        history.surplus(policy.keep)
+        history.surplus(policy)
     };
     // In this order, frequent backups and frequent rehearsals cannot starve each other.
     upgrade_backup(input, cluster, &history)
@@ -277,7 +284,7 @@ fn upgrade_backup<'a>(
     })?;
     let attempts = history
         .entries()
-        .filter(|entry| entry.status.cluster_generation == generation);
+        .filter(|entry| entry.follows_spec_of(cluster));
     create(
         input,
         UPGRADE,
@@ -340,7 +347,7 @@ fn create<'a>(
     // The suffix separates attempts, and guests that had the same name.
     let seed = previous
         .and_then(|last| last.backup.uid())
-        .unwrap_or(identity.uid);
+        .unwrap_or_else(|| identity.owner_uid().to_owned());
     let name = format!("{}-{stem}-{}", identity.name, task::short_id(&seed));
     let spec = GuestClusterBackupSpec {
         cluster_name: identity.name,

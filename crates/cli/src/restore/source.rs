@@ -126,11 +126,11 @@ impl Command<'_> {
                 && backup.status.as_ref().is_some_and(|status| {
                     status.result.is_some()
                         && (uid.is_none() || status.cluster_uid == uid)
-                        && status.rehearsal.as_ref().is_none_or(|r| r.passed)
+                        && status.rehearsal.as_ref().is_none_or(|r| !r.damaged)
                 })
         });
         usable.max_by_key(|backup| backup.status.as_ref()?.start_time.clone()).context(
-            "the guest has no completed backup without a failed rehearsal: use --backup, --file, --s3-endpoint or --from-member",
+            "the guest has no completed backup that is undamaged: use --backup, --file, --s3-endpoint or --from-member",
         )
     }
 

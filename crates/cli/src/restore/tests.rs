@@ -31,7 +31,7 @@ fn backup(day: u8, uid: &str, passed: bool) -> Value {
         "status": {
             "clusterUID": uid, "startTime": time,
             "result": guestcluster_api::backup::BackupResult::default(),
-            "rehearsal": { "time": time, "passed": passed, "message": "" },
+            "rehearsal": { "time": time, "passed": passed, "damaged": !passed, "message": "" },
         },
     })
 }

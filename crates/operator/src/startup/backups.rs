@@ -110,7 +110,7 @@ pub(super) fn gauges(sink: &mut Sink<'_>, stores: &Stores) {
         let values = [
             Some(f64::from(state.reason == Reason::BackupVerified)),
             history.completed().next().map(|last| seconds(last.started)),
-            history.proven().map(|(_, last)| seconds(last.time.0)),
+            history.proven().map(|(_, time)| seconds(time)),
             history
                 .rehearsals()
                 .next()

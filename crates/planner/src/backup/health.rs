@@ -32,10 +32,9 @@ pub fn state(
         Ok(summary) => (Reason::BackupVerified, summary),
         Err(problem) => problem,
     };
-    let generation = cluster.metadata.generation;
     let covers_spec = history
         .completed()
-        .any(|entry| entry.status.cluster_generation == generation);
+        .any(|entry| entry.follows_spec_of(cluster));
     let running = history
         .entries()
         .any(|entry| entry.status.phase == BackupPhase::Running);
@@ -84,7 +83,7 @@ fn check(
     }
     let summary = format!("Last backup: {name} at {:.0}", last.started);
     if is_late(&backups, last.started) {
-        let hint = "The next is overdue: check spec.backup.suspend and spec.paused";
+        let hint = "The next is overdue: check spec.backup.suspend, spec.paused and status.restore";
         return Err((Reason::BackupOverdue, format!("{summary}. {hint}")));
     }
     let Some((rehearsed, rehearsal)) = history.rehearsals().next() else {

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use guestcluster_api::backup::{BackupPhase, GuestClusterBackupStatus, Rehearsal};
+use guestcluster_api::backup::{BackupPhase, BackupPolicy, GuestClusterBackupStatus, Rehearsal};
 use guestcluster_api::{GuestCluster, GuestClusterBackup, labels};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
@@ -30,6 +30,15 @@ impl Entry<'_> {
             .labels()
             .get(labels::BACKUP_TRIGGER)
             .map(String::as_str)
+    }
+
+    /// Returns whether the backup started after the last edit. Generations restart when a guest is
+    /// taken back or restored.
+    pub(super) fn follows_spec_of(&self, cluster: &GuestCluster) -> bool {
+        self.status.cluster_generation == cluster.metadata.generation
+            && cluster
+                .creation_timestamp()
+                .is_none_or(|created| created.0 <= self.started)
     }
 
     pub(super) fn is_usable(&self) -> bool {
@@ -76,13 +85,15 @@ impl<'a> History<'a> {
             .filter_map(|entry| Some((entry, entry.status.rehearsal.as_ref()?)))
     }
 
-    /// Returns the newest backup that passed its rehearsal.
-    pub fn proven(&self) -> Option<(Entry<'a>, &'a Rehearsal)> {
-        self.rehearsals().find(|(_, rehearsal)| rehearsal.passed)
+    /// Returns the newest backup that passed a rehearsal, and when it did.
+    pub fn proven(&self) -> Option<(Entry<'a>, Timestamp)> {
+        self.rehearsals()
+            .find_map(|(entry, last)| Some((entry, last.last_pass_time.as_ref()?.0)))
     }
 
-    /// Returns what retention deletes. A backup that failed its rehearsal displaces no older one.
-    pub(super) fn surplus(&self, keep: u32) -> Vec<Entry<'a>> {
+    /// Returns what retention deletes. A backup displaces none at another destination, and none
+    /// at all if it is damaged.
+    pub(super) fn surplus(&self, policy: &BackupPolicy) -> Vec<Entry<'a>> {
         let failed = self
             .entries()
             .filter(|entry| entry.status.phase == BackupPhase::Failed && entry.trigger().is_some());
@@ -92,14 +103,21 @@ impl<'a> History<'a> {
         for entry in self
             .completed()
             .filter(|entry| entry.trigger() == Some(SCHEDULE))
+            .filter(|entry| {
+                entry
+                    .status
+                    .location
+                    .iter()
+                    .any(|at| at.destination == policy.destination)
+            })
         {
-            if kept < keep.max(1) {
+            if kept < policy.keep.max(1) {
                 kept += u32::from(
                     entry
                         .status
                         .rehearsal
                         .as_ref()
-                        .is_none_or(|last| last.passed),
+                        .is_none_or(|last| !last.damaged),
                 );
             } else if entry.backup.metadata.name != proven {
                 surplus.push(entry);

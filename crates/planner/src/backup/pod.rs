@@ -99,6 +99,14 @@ fn mount_destination(pod: &mut Value, destination: &Destination) {
     mount(pod, "destination", mounts::DESTINATION, source);
 }
 
+/// Early 3.6 images were built without etcdutl.
+fn etcd_release(version: &str) -> &str {
+    match version.strip_prefix("3.6.").map(str::parse::<u16>) {
+        Some(Ok(..8)) => "3.6.8",
+        _ => version,
+    }
+}
+
 /// Returns the flag that passes a location to a subcommand.
 pub fn location_arg(location: &BackupLocation) -> String {
     format!("--location={}", json!(location))
@@ -147,7 +155,7 @@ impl Pods<'_> {
         pod
     }
 
-    /// Fetches the snapshot, restores it with the etcd release that wrote it, and reads it. Only
+    /// Fetches the snapshot, restores it with the etcd minor that wrote it, and reads it. Only
     /// the first step has the key and the destination.
     pub fn rehearse(&self, result: &BackupResult, etcd_repository: &str) -> Value {
         let mut pod = self.task(
@@ -179,7 +187,7 @@ impl Pods<'_> {
             let args: Vec<_> = args.split(' ').map(str::to_owned).collect();
             let mut etcd = container(
                 name,
-                &format!("{etcd_repository}:{}-0", result.etcd_version),
+                &format!("{etcd_repository}:{}-0", etcd_release(&result.etcd_version)),
                 &args,
             );
             etcd["command"] = json!([format!("/usr/local/bin/{binary}")]);

@@ -1,6 +1,6 @@
 //! Reads the results of backup Pods and records them in status.
 
-use guestcluster_api::backup::{BackupPhase, GuestClusterBackupStatus, Rehearsal};
+use guestcluster_api::backup::{BackupPhase, DAMAGED, GuestClusterBackupStatus, Rehearsal};
 use guestcluster_api::{GuestClusterBackup, labels};
 use k8s_openapi::api::core::v1::{ContainerState, Pod, PodStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -194,7 +194,15 @@ pub fn record(
             };
         }
         Task::Rehearse => {
+            let before = status.rehearsal.take();
+            let was_damaged = before.as_ref().is_some_and(|before| before.damaged);
+            let damaged = !passed && (was_damaged || message.starts_with(DAMAGED));
+            let earlier_pass = before
+                .and_then(|before| before.last_pass_time)
+                .filter(|_| !damaged);
             status.rehearsal = Some(Rehearsal {
+                damaged,
+                last_pass_time: passed.then(|| time.clone()).or(earlier_pass),
                 time,
                 passed,
                 message,

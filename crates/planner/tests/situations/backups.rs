@@ -2,7 +2,7 @@
 
 #![cfg(test)]
 
-use guestcluster_api::backup::{BackupPhase, BackupPolicy, BackupResult};
+use guestcluster_api::backup::{BackupPhase, BackupPolicy, BackupResult, DAMAGED};
 use guestcluster_api::{GuestCluster, GuestClusterBackup, Reason};
 use guestcluster_planner::backup::{self, BackupState, Input, Step, Task, TaskPod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -27,6 +27,7 @@ struct Site {
     pods: Vec<TaskPod>,
     now: Timestamp,
     failing: Option<Task>,
+    error: &'static str,
     steps: usize,
 }
 
@@ -44,6 +45,7 @@ impl Site {
             pods: Vec::new(),
             now,
             failing: None,
+            error: DAMAGED,
             steps: 0,
         }
     }
@@ -88,7 +90,7 @@ impl Site {
             Some(Step::Start(backup, task)) => {
                 assert!(pods.iter().all(|pod| pod.terminating));
                 let (code, message) = if self.failing == Some(task) {
-                    (1, "broken".to_owned())
+                    (1, self.error.to_owned())
                 } else {
                     (0, json!(BackupResult::default()).to_string())
                 };
@@ -316,6 +318,11 @@ fn upgrade_waits_for_its_backup() {
     site.run(60);
     assert_eq!(site.completed(), ["00:15"]);
     assert!(proceeds(&site));
+    site.guest.metadata.creation_timestamp = Some(Time(site.now));
+    assert!(
+        !proceeds(&site),
+        "a recreated object counts generations anew"
+    );
 
     // An upgrade that has begun is not stopped again.
     world.edit(|guest| guest.spec.backup.as_mut().unwrap().before_upgrade = false);
@@ -326,4 +333,24 @@ fn upgrade_waits_for_its_backup() {
         "{}",
         world.log()
     );
+}
+
+#[test]
+fn outage_neither_stops_retention_nor_erases_a_pass() {
+    let mut site = Site::new();
+    site.policy().rehearsal_schedule = "*/30 * * * *".to_owned();
+    site.run(1);
+    (site.failing, site.error) = (Some(Task::Rehearse), "cannot pull");
+    site.run(250);
+    assert_eq!(site.completed(), ["00:00", "03:00", "04:00"]);
+    assert_eq!(site.state().reason, Reason::RehearsalFailed);
+}
+
+#[test]
+fn retention_spares_an_earlier_destination() {
+    let mut site = Site::new();
+    site.run(90);
+    site.policy().destination.pvc.as_mut().unwrap().claim_name = "other".to_owned();
+    site.run(160);
+    assert_eq!(site.completed(), ["00:00", "01:00", "03:00", "04:00"]);
 }
