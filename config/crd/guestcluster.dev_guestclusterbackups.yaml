@@ -200,6 +200,16 @@ spec:
                 description: The last rehearsal of this backup.
                 nullable: true
                 properties:
+                  damaged:
+                    default: false
+                    description: Whether the file was found to be damaged. Other failures, such as an outage, leave this unchanged.
+                    type: boolean
+                  lastPassTime:
+                    description: When a rehearsal of this backup last passed. Cleared if the file is damaged.
+                    format: date-time
+                    maxLength: 32768
+                    nullable: true
+                    type: string
                   message:
                     description: What was read, or why the rehearsal failed.
                     maxLength: 1024
