@@ -4,6 +4,7 @@
 
 mod faults;
 mod format;
+mod version_1;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
