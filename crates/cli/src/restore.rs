@@ -24,7 +24,7 @@ const MAX_POLL_FAILURES: u32 = 20;
 
 /// Restore a guest from a backup or a surviving etcd member.
 ///
-/// The default is the newest backup that has not failed a rehearsal. If the GuestCluster no longer
+/// The default is the newest backup that no rehearsal found damaged. If the GuestCluster no longer
 /// exists, it is recreated from the backup, with its CAs. Interrupting the command does not stop
 /// the restore.
 #[derive(Args)]

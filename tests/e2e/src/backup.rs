@@ -57,7 +57,7 @@ async fn schedule_on_s3(env: &TestEnv) -> Result<()> {
     Box::pin(schedule::on_s3(&guest(env).await?)).await
 }
 
-async fn delete_shared_guest(env: &TestEnv) -> Result<()> {
+pub(crate) async fn delete_shared_guest(env: &TestEnv) -> Result<()> {
     Cluster::new(env, NAME, NAME).delete().await?;
     env.kubectl(&["delete", "namespace", NAME]).await.map(drop)
 }

@@ -9,7 +9,7 @@ use crate::suite::Group;
 pub fn all() -> Vec<Group> {
     vec![
         Group::new("install", crate::install::scenarios, 1).installs_operator(),
-        Group::new("smoke", crate::smoke::scenarios, 7)
+        Group::new("smoke", crate::smoke::scenarios, 9)
             .installs_operator()
             .timeout(20),
         Group::new("compat", crate::compat::scenarios, 8)

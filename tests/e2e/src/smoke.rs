@@ -13,7 +13,7 @@ use crate::env::TestEnv;
 use crate::prober::Prober;
 use crate::suite::Scenario;
 use crate::wait::until;
-use crate::{bridge, guest, install, life, scenario};
+use crate::{backup, bridge, guest, install, life, scenario};
 
 /// The scenarios, in order.
 pub fn scenarios() -> Vec<Scenario> {
@@ -24,6 +24,7 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(drain, faults),
         scenario!(replace, faults),
         scenario!(delete),
+        scenario!(backup_and_restore, faults),
         scenario!(bridge::smoke::capk_provider, faults),
     ]
 }
@@ -127,4 +128,10 @@ async fn delete(env: &TestEnv) -> anyhow::Result<()> {
         anyhow::ensure!(denied.is_empty(), "denied: {denied:?}");
     }
     Ok(())
+}
+
+/// A second, smaller guest is backed up to a PVC and restored in place.
+async fn backup_and_restore(env: &TestEnv) -> anyhow::Result<()> {
+    Box::pin(backup::restore::restore_in_place(env)).await?;
+    backup::delete_shared_guest(env).await
 }

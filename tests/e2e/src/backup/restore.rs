@@ -17,14 +17,10 @@ use crate::wait::until;
 
 const MARKER: &str = "restore-marker";
 
-/// A tenant's mistake is undone on the same workers.
+/// A deleted Deployment returns on the same worker. The old kubeconfig still works, and the
+/// revision has not gone back.
 pub async fn restore_in_place(env: &TestEnv) -> Result<()> {
-    undo_mistake(&guest(env).await?).await
-}
-
-/// Backs up a guest with one worker, deletes its Deployment `web`, and restores it with one
-/// control-plane machine. The old kubeconfig still works, and the revision has not gone back.
-pub async fn undo_mistake(cluster: &Cluster<'_>) -> Result<()> {
+    let cluster = &guest(env).await?;
     let (config, old) = (cluster.guest_config().await?, cluster.vms().await?);
     write_marker(cluster, "saved").await?;
     back_up(cluster, storage::pvc(cluster).await?, "before-mistake").await?;
@@ -32,14 +28,7 @@ pub async fn undo_mistake(cluster: &Cluster<'_>) -> Result<()> {
     deployments.delete("web", &DeleteParams::default()).await?;
     let revision = write_marker(cluster, "lost").await?;
 
-    restore(
-        cluster,
-        &[
-            "--backup=before-mistake",
-            r#"--patch={"spec":{"controlPlane":{"replicas":1}}}"#,
-        ],
-    )
-    .await?;
+    restore(cluster, &["--backup=before-mistake"]).await?;
     cluster.wait_until_healthy(1, 1).await?;
     ensure_intact(cluster, config, "saved", revision).await?;
     let kept: Vec<_> = cluster
