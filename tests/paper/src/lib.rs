@@ -8,7 +8,7 @@
 //! - Membership changes follow etcd's rules ([`etcd`]).
 //! - The response fields that the operator reads match a real guest's: `tests/conformance.rs`
 //!   replays a recording.
-//! - Unsupported requests are rejected and recorded in [`world::World::`].
+//! - Unsupported requests are rejected and recorded in [`world::World::unknown`].
 //!
 //! # Caveats
 //! - A join finds its guest by CA hash, not through the endpoint.

@@ -104,7 +104,7 @@ fn parse_numbered(line: &str) -> Option<(&str, &str)> {
 fn parse_table_row(line: &str) -> Option<(&str, &str)> {
     let (rest, tests) = line.strip_suffix(" |")?.rsplit_once("| ")?;
     let title = rest.trim_start_matches('|').split('|').next()?.trim();
-    (tests != "tests").then_some((title, tests))
+    (tests != "Tests").then_some((title, tests))
 }
 
 fn read(path: &Path) -> Result<String> {
@@ -136,7 +136,7 @@ mod tests {
     fn parses_table_row() {
         let row = parse_table_row("| it hangs | it does not | `a`, `b` |");
         assert_eq!(row, Some(("it hangs", "`a`, `b`")));
-        assert_eq!(parse_table_row("| fault | here | tests |"), None);
+        assert_eq!(parse_table_row("| CAPK | Operator | Tests |"), None);
         assert_eq!(parse_table_row("|---|---|---|"), None);
         assert_eq!(parse_table_row("It hangs."), None);
     }
