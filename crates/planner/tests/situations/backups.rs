@@ -321,7 +321,7 @@ fn upgrade_waits_for_its_backup() {
     site.guest.metadata.creation_timestamp = Some(Time(site.now));
     assert!(
         !proceeds(&site),
-        "a recreated object counts generations anew"
+        "a recreated object restarts its generation"
     );
 
     // An upgrade that has begun is not stopped again.
