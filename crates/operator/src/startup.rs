@@ -36,6 +36,7 @@ use crate::controllers::{DEBOUNCE, STALL_TIMEOUT, addons, capi, class, host_main
 use crate::guest::client_cache::ClientCache;
 use crate::n_plus_one::Analyzer;
 use crate::secrets::SecretReader;
+use crate::secrets::key_pool::KeyPool;
 use args::Args;
 use election::Election;
 use tasks::Tasks;
@@ -70,7 +71,7 @@ pub async fn run(args: Args) -> anyhow::Result<Cause> {
     let watches = Watches::build(&client, &queues, &states, &analyzer, &capi, installed);
     diagnostics.register_stores(&watches, &queues.clusters, &analyzer);
     watching.store(true, Ordering::Relaxed);
-    let keys = tasks.keys();
+    let (keys, fill_keys) = KeyPool::new();
     let identity = identity(&args);
     let election = Election::start(&args, &client, &identity, &stop)?;
     let writer = Writer::new(managers::OPERATOR, API_TIMEOUT);
@@ -95,6 +96,7 @@ pub async fn run(args: Args) -> anyhow::Result<Cause> {
     };
     diagnostics.register_leader_gauges(&context, watches.gates.clone());
     if wait_until_ready(&context.leader, &watches.gates, &shutdown).await {
+        tasks.fill_keys(fill_keys);
         tasks.monitor_hosts(&context, &queues.clusters);
         tasks.analyze(&context, &queues.clusters, &capi);
         let hosts = maintenance_context(&context, capi, &identity);

@@ -74,7 +74,7 @@ impl PrivateKey {
     }
 
     pub(crate) fn generate_rsa() -> Result<Self, Error> {
-        let key = rsa::RsaPrivateKey::new(&mut rand::rngs::OsRng, RSA_BITS)
+        let key = rsa::PrivateKey::new(&mut rand::rngs::SysRng, RSA_BITS)
             .map_err(|error| Error::Generation(error.to_string()))?;
         let der = key
             .to_pkcs8_der()

@@ -6,7 +6,7 @@ use crate::{Error, PrivateKey, SecretData, pem};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SigningAlgorithm {
     /// RSA 2048, the default of kubeadm and Cluster API. OIDC requires it, so all external
-    /// verifiers accept it. Generating a key blocks for 0.1 to 0.6 seconds.
+    /// verifiers accept it. Generating a key blocks for about 0.1 seconds.
     Rs256,
     /// ECDSA P-256. Fast to generate, but some clouds reject it for workload identity.
     Es256,

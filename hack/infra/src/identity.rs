@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use kube::config::AuthInfo;
 use kube::{Client, Config};
-use rand::Rng;
+use rand::RngExt;
 
 use crate::addresses::API_PORT;
 
@@ -103,11 +103,11 @@ pub struct Tokens(BTreeMap<Identity, String>);
 impl Tokens {
     /// Generates a token for every identity.
     pub fn generate() -> Self {
-        let mut random = rand::thread_rng();
+        let mut random = rand::rng();
         Self(
             Identity::ALL
                 .into_iter()
-                .map(|identity| (identity, format!("{:032x}", random.r#gen::<u128>())))
+                .map(|identity| (identity, format!("{:032x}", random.random::<u128>())))
                 .collect(),
         )
     }

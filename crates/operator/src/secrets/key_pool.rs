@@ -1,15 +1,15 @@
 //! A pool of pre-generated service account keys.
 //!
-//! An RSA key takes most of a second, the only costly computation for a new cluster. The pool is
-//! small and kept in memory only.
+//! An RSA key takes a tenth of a second, the only costly computation for a new cluster. The pool is
+//! kept in memory only.
 
 use std::sync::Arc;
 
 use guestcluster_pki::{Error, ServiceAccountKeys, SigningAlgorithm};
 use tokio::sync::{Mutex, mpsc};
 
-/// Enough for a typical batch of new clusters.
-const POOL_SIZE: usize = 32;
+/// Enough for a large batch of new clusters. A key takes about 2 KiB.
+const POOL_SIZE: usize = 128;
 
 /// A shared handle to the key pool.
 #[derive(Clone, Debug)]

@@ -16,7 +16,6 @@ use super::Diagnostics;
 use crate::cache::capi_machines::CapiMachines;
 use crate::controllers::capi::require_crds;
 use crate::controllers::guest_cluster::Context;
-use crate::secrets::key_pool::KeyPool;
 use crate::startup::args::Args;
 
 /// A set of tasks. The operator shuts down when any of them ends.
@@ -67,11 +66,9 @@ impl Tasks {
         }
     }
 
-    /// Starts the key pool.
-    pub fn keys(&mut self) -> KeyPool {
-        let (keys, fill) = KeyPool::new();
+    /// Starts filling the key pool.
+    pub fn fill_keys(&mut self, fill: impl Future<Output = ()> + Send + 'static) {
         self.spawn("keys", fill.map(Ok));
-        keys
     }
 
     /// Starts the watches.

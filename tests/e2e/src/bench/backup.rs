@@ -12,7 +12,7 @@ use guestcluster_infra::progress::Progress;
 use guestcluster_infra::servers::{EtcdServer, S3Server};
 use guestcluster_infra::tools;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::json;
 
 use super::Results;
@@ -65,7 +65,7 @@ pub fn run(operator: &Path, rounds: usize) -> Result<Results> {
 fn mebibyte(random: &mut StdRng) -> Result<String> {
     let mut text = String::new();
     while text.len() < 1 << 20 {
-        let (name, uid, version): (u32, u128, u32) = random.r#gen();
+        let (name, uid, version): (u32, u128, u32) = random.random();
         write!(
             text,
             "apiVersion: v1\nkind: Pod\nmetadata:\n  name: web-{name:x}\n  namespace: default\n  \

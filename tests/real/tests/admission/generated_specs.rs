@@ -9,8 +9,8 @@ use guestcluster_planner::Desired;
 use guestcluster_planner::desired::Settings;
 use guestcluster_testkit::World;
 use rand::rngs::StdRng;
-use rand::seq::{IteratorRandom, SliceRandom};
-use rand::{Rng, SeedableRng};
+use rand::seq::{IndexedRandom, IteratorRandom};
+use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, GUESTS, crd, guest, schema};
@@ -25,7 +25,7 @@ const WORDS: &str = "|a b|A|-a|a.b|a/b/c|example.com/a|kubevirt.io/a|é|a\nb|cp|
     0000-01-01T00:00:00Z|2027-01-15T08:00:30Z|9999-12-31T23:59:59Z";
 
 fn word(rng: &mut StdRng) -> String {
-    match rng.gen_range(0..10) {
+    match rng.random_range(0..10) {
         0..3 => "a".to_owned(),
         3 => "a".repeat(*[20, 63, 64, 253, 5000].choose(rng).unwrap()),
         _ => WORDS.split('|').choose(rng).unwrap().to_owned(),
@@ -48,7 +48,7 @@ fn mutate(rng: &mut StdRng, schema: &Value, value: &mut Value) {
         mutate(rng, field, &mut value[name]);
     } else if let Some(item) = schema.get("items") {
         let mut items = value.as_array().cloned().unwrap_or_default();
-        if items.is_empty() || rng.gen_ratio(1, 8) {
+        if items.is_empty() || rng.random_ratio(1, 8) {
             items.push(Value::Null);
         }
         let chosen = items.choose_mut(rng).unwrap();
@@ -61,9 +61,9 @@ fn mutate(rng: &mut StdRng, schema: &Value, value: &mut Value) {
         value.clone_from(variants.choose(rng).unwrap());
     } else {
         *value = match schema["type"].as_str() {
-            Some("boolean") => json!(rng.gen_bool(0.5)),
+            Some("boolean") => json!(rng.random_bool(0.5)),
             Some("string") => json!(word(rng)),
-            None if rng.gen_bool(0.5) => json!(word(rng)),
+            None if rng.random_bool(0.5) => json!(word(rng)),
             _ => json!([-1, 0, 1, 2, 3, 5, 16, 256, 86_400, 1_i64 << 31].choose(rng)),
         };
     }

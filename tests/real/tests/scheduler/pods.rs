@@ -1,7 +1,7 @@
 //! Random Pods that already run on a host.
 
 use guestcluster_capacity::{InitContainer, Launcher, PodShape, Quantity, Requests};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 
 /// Name of the runtime class of Pods with an overhead.
@@ -50,67 +50,67 @@ pub fn launcher_shape(launcher: &Launcher) -> PodShape {
 /// Generates an unrelated Pod, using every feature that affects resource accounting.
 pub fn random(rng: &mut StdRng) -> ExistingPod {
     let mut shape = PodShape::default();
-    let extended = rng.gen_bool(0.3);
-    for _ in 0..rng.gen_range(1..3) {
+    let extended = rng.random_bool(0.3);
+    for _ in 0..rng.random_range(1..3) {
         shape.containers.push(container(rng, extended));
     }
-    for _ in 0..rng.gen_range(0..3) {
+    for _ in 0..rng.random_range(0..3) {
         shape.init.push(InitContainer {
             requests: container(rng, false),
-            stays: rng.gen_bool(0.4),
+            stays: rng.random_bool(0.4),
         });
     }
-    if !extended && rng.gen_bool(0.15) {
+    if !extended && rng.random_bool(0.15) {
         shape.whole = pod_level(rng, &shape.requests());
     }
-    if rng.gen_bool(0.15) {
+    if rng.random_bool(0.15) {
         shape.overhead = overhead();
     }
     ExistingPod {
         shape,
-        failed: rng.gen_bool(0.1),
+        failed: rng.random_bool(0.1),
         is_peer: false,
     }
 }
 
 fn container(rng: &mut StdRng, extended: bool) -> Requests {
     let mut requests = Requests::new();
-    if extended || rng.gen_bool(0.85) {
-        requests = requests.with("cpu", Quantity::from_milli(rng.gen_range(1..1500)));
+    if extended || rng.random_bool(0.85) {
+        requests = requests.with("cpu", Quantity::from_milli(rng.random_range(1..1500)));
     }
-    if rng.gen_bool(0.85) {
+    if rng.random_bool(0.85) {
         requests = requests.with("memory", memory(rng));
     }
-    if rng.gen_bool(0.3) {
-        let bytes = rng.gen_range(1..2_000_000_000);
+    if rng.random_bool(0.3) {
+        let bytes = rng.random_range(1..2_000_000_000);
         requests = requests.with("ephemeral-storage", Quantity::units(bytes));
     }
-    if extended && rng.gen_bool(0.6) {
+    if extended && rng.random_bool(0.6) {
         requests = requests.with(GPU, Quantity::units(1));
     }
-    if extended && rng.gen_bool(0.6) {
-        requests = requests.with(HUGE_PAGES, Quantity::units(rng.gen_range(1..200) << 21));
+    if extended && rng.random_bool(0.6) {
+        requests = requests.with(HUGE_PAGES, Quantity::units(rng.random_range(1..200) << 21));
     }
     requests
 }
 
 /// The API server accepts fractional bytes.
 fn memory(rng: &mut StdRng) -> Quantity {
-    if rng.gen_bool(0.3) {
-        return Quantity::from_milli(rng.gen_range(1..2_000_000_000_000));
+    if rng.random_bool(0.3) {
+        return Quantity::from_milli(rng.random_range(1..2_000_000_000_000));
     }
-    Quantity::units(rng.gen_range(1..2 << 30))
+    Quantity::units(rng.random_range(1..2 << 30))
 }
 
 /// Generates Pod-level requests that exceed the containers' total.
 fn pod_level(rng: &mut StdRng, containers: &Requests) -> Requests {
     let mut pod_level = Requests::new();
-    if rng.gen_bool(0.7) {
-        let more = Quantity::from_milli(rng.gen_range(0..700));
+    if rng.random_bool(0.7) {
+        let more = Quantity::from_milli(rng.random_range(0..700));
         pod_level = pod_level.with("cpu", containers.of("cpu") + more);
     }
-    if rng.gen_bool(0.7) {
-        let more = Quantity::units(rng.gen_range(0..1 << 30));
+    if rng.random_bool(0.7) {
+        let more = Quantity::units(rng.random_range(0..1 << 30));
         pod_level = pod_level.with("memory", containers.of("memory") + more);
     }
     pod_level

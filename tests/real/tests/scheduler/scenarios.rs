@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use guestcluster_capacity::{Allocation, Host, Launcher, Quantity, Requests, Taint};
 use guestcluster_placement::{Requirements, Toleration};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::pods::{self, ExistingPod, GPU, HUGE_PAGES, launcher_shape};
 
@@ -54,7 +54,7 @@ pub fn random(seed: u64, count: usize) -> Vec<Scenario> {
 
 fn scenario(rng: &mut StdRng, index: usize) -> Scenario {
     let machine = machine(rng);
-    let candidates = (0..rng.gen_range(3..=8)).map(|host| {
+    let candidates = (0..rng.random_range(3..=8)).map(|host| {
         let name = format!("w{index:02}-h{host}");
         candidate(rng, name, &machine)
     });
@@ -66,24 +66,24 @@ fn scenario(rng: &mut StdRng, index: usize) -> Scenario {
 }
 
 fn machine(rng: &mut StdRng) -> PendingMachine {
-    let cpus = rng.gen_range(1..=8);
-    let hugepages = [None, None, Some("2Mi"), Some("1Gi")][rng.gen_range(0..4)];
+    let cpus = rng.random_range(1..=8);
+    let hugepages = [None, None, Some("2Mi"), Some("1Gi")][rng.random_range(0..4)];
     // Whole pages of either size.
-    let memory = Quantity::units(rng.gen_range(1..=16) << 30);
+    let memory = Quantity::units(rng.random_range(1..=16) << 30);
     let mut launcher = Launcher {
-        isolate_emulator_thread: rng.gen_bool(0.2),
-        console_log: rng.gen_bool(0.7),
+        isolate_emulator_thread: rng.random_bool(0.2),
+        console_log: rng.random_bool(0.7),
         hugepages: hugepages.map(str::to_owned),
         ..Launcher::new(cpus, memory)
     };
-    if rng.gen_bool(0.3) {
-        let count = Quantity::units(rng.gen_range(1..=2));
+    if rng.random_bool(0.3) {
+        let count = Quantity::units(rng.random_range(1..=2));
         launcher.devices = Requests::new().with(GPU, count);
     }
     let isolated = u64::from(launcher.isolate_emulator_thread);
     let mut node_selector = BTreeMap::new();
     for (probability, key, value) in [(0.25, "zone", "a"), (0.15, "disk", "nvme")] {
-        if rng.gen_bool(probability) {
+        if rng.random_bool(probability) {
             node_selector.insert(key.to_owned(), value.to_owned());
         }
     }
@@ -97,13 +97,13 @@ fn machine(rng: &mut StdRng) -> PendingMachine {
     PendingMachine {
         launcher,
         requirements,
-        anti_affine: rng.gen_bool(0.6),
+        anti_affine: rng.random_bool(0.6),
     }
 }
 
 fn sample<T>(rng: &mut StdRng, probability: f64, all: Vec<T>) -> Vec<T> {
     all.into_iter()
-        .filter(|_| rng.gen_bool(probability))
+        .filter(|_| rng.random_bool(probability))
         .collect()
 }
 
@@ -152,12 +152,12 @@ fn taints() -> Vec<Taint> {
 }
 
 fn candidate(rng: &mut StdRng, name: String, machine: &PendingMachine) -> Candidate {
-    let pods = rng.gen_range(0..4);
+    let pods = rng.random_range(0..4);
     let mut pods = (0..pods).map(|_| pods::random(rng)).collect::<Vec<_>>();
-    if rng.gen_bool(0.2) {
+    if rng.random_bool(0.2) {
         pods.push(ExistingPod {
             shape: launcher_shape(&machine.launcher),
-            failed: rng.gen_bool(0.3),
+            failed: rng.random_bool(0.3),
             is_peer: true,
         });
     }
@@ -165,12 +165,12 @@ fn candidate(rng: &mut StdRng, name: String, machine: &PendingMachine) -> Candid
         labels: labels(rng, &name),
         name,
         taints: sample(rng, 0.05, taints()),
-        ready: !rng.gen_bool(0.06),
-        unschedulable: rng.gen_bool(0.08),
+        ready: !rng.random_bool(0.06),
+        unschedulable: rng.random_bool(0.08),
         allocatable: allocatable(rng, machine, &pods),
     };
     // Taints that the node lifecycle controller adds eventually.
-    if host.unschedulable && rng.gen_bool(0.7) {
+    if host.unschedulable && rng.random_bool(0.7) {
         host.taints
             .push(taint("node.kubernetes.io/unschedulable", "", "NoSchedule"));
     }
@@ -189,19 +189,19 @@ fn labels(rng: &mut StdRng, name: &str) -> BTreeMap<String, String> {
     let mut labels = BTreeMap::new();
     let mut label = |key: &str, value: &str| labels.insert(key.to_owned(), value.to_owned());
     // The hostname label can differ from the Node name.
-    let domain = if rng.gen_bool(0.3) { ".example" } else { "" };
+    let domain = if rng.random_bool(0.3) { ".example" } else { "" };
     label("kubernetes.io/hostname", &format!("{name}{domain}"));
-    let schedulable = rng.gen_bool(0.95);
+    let schedulable = rng.random_bool(0.95);
     label("kubevirt.io/schedulable", &schedulable.to_string());
-    if rng.gen_bool(0.96) {
+    if rng.random_bool(0.96) {
         label("cpumanager", "true");
     }
-    match rng.gen_range(0..8) {
+    match rng.random_range(0..8) {
         0 => {}
         1 => drop(label("zone", "b")),
         _ => drop(label("zone", "a")),
     }
-    if rng.gen_bool(0.7) {
+    if rng.random_bool(0.7) {
         label("disk", "nvme");
     }
     labels
@@ -230,7 +230,7 @@ fn allocatable(
             _ => 4 << 30,
         };
         let is_rare = resource == GPU || resource == HUGE_PAGES;
-        let units = match rng.gen_range(0..100) {
+        let units = match rng.random_range(0..100) {
             0..6 => enough - 1,
             6..20 if is_rare => enough - 1,
             6..34 => enough,
@@ -238,7 +238,7 @@ fn allocatable(
             34..37 => used / 2 * 1000 / unit,
             // The resource is not advertised.
             37..39 => return None,
-            _ => enough + rng.gen_range(0..more),
+            _ => enough + rng.random_range(0..more),
         };
         let amount = Quantity::from_milli(units.max(0) * unit);
         Some((resource.to_owned(), amount))

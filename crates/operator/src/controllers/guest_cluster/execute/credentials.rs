@@ -11,7 +11,9 @@ use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::api::rbac::v1::{PolicyRule, Role};
 use k8s_openapi::jiff::SignedDuration;
 use kube::core::{ObjectMeta, PartialObjectMeta};
-use rand::RngCore;
+use rand::Rng;
+use rand::rand_core::UnwrapErr;
+use rand::rngs::SysRng;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
@@ -43,7 +45,7 @@ impl Context {
             CaKind::FrontProxy => generate(Signer::FrontProxy)?,
             CaKind::EncryptionKey => {
                 let mut bytes = Zeroizing::new([0; EncryptionKey::LENGTH]);
-                rand::rngs::OsRng.fill_bytes(bytes.as_mut());
+                UnwrapErr(SysRng).fill_bytes(bytes.as_mut());
                 EncryptionKey::from_entropy(bytes).to_secret()
             }
             CaKind::ServiceAccount => {

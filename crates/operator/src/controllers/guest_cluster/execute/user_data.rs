@@ -10,7 +10,9 @@ use guestcluster_planner::decide::is_minor_upgrade;
 use guestcluster_shell::error::{Class, Classify};
 use k8s_openapi::api::core::v1::Secret;
 use kube::core::PartialObjectMeta;
-use rand::RngCore;
+use rand::Rng;
+use rand::rand_core::UnwrapErr;
+use rand::rngs::SysRng;
 use serde_json::{Value, json};
 use tracing::debug;
 use zeroize::Zeroizing;
@@ -195,7 +197,7 @@ impl Context {
 
 fn generate_token() -> Result<BootstrapToken, Error> {
     let mut entropy = Zeroizing::new([0_u8; BootstrapToken::ENTROPY]);
-    rand::rngs::OsRng.fill_bytes(entropy.as_mut());
+    UnwrapErr(SysRng).fill_bytes(entropy.as_mut());
     BootstrapToken::from_entropy(entropy.as_ref()).map_err(Error::Minting)
 }
 
