@@ -1,7 +1,8 @@
 //! The work queue and its reconcile loop.
 //!
 //! # Guarantees
-//! - A key is never reconciled concurrently, and at most [`Limits::concurrency`] keys run at once.
+//! - A key is never reconciled concurrently, and at most [`Limits::concurrency`] keys hold a slot.
+//!   Up to 64 more may run after [`Queue::release_slot_if_slow`].
 //! - A key added during its reconcile is reconciled again afterwards.
 //! - A key added several times is reconciled once, at the earliest requested time.
 //! - On shutdown no reconcile starts, and running ones get [`Limits::drain`] to finish.
@@ -24,6 +25,9 @@ use tokio::sync::Notify;
 
 use crate::clock::monotonic;
 use schedule::Schedule;
+
+/// Longer than a healthy server in the same data centre usually takes.
+const SLOW: Duration = Duration::from_millis(50);
 
 /// When to reconcile an object again after a success.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,6 +117,18 @@ impl<Id: Ord + Clone> Queue<Id> {
     pub fn add_after(&self, id: Id, wait: Duration) {
         self.schedule().add(id, monotonic() + wait);
         self.shared.changed.notify_one();
+    }
+
+    /// Awaits a call to a server that only this key depends on. If the call is slow, the rest of the
+    /// key's reconcile runs without a slot, so that hanging servers do not delay other keys.
+    pub async fn release_slot_if_slow<T>(&self, id: &Id, call: impl Future<Output = T>) -> T {
+        let mut call = std::pin::pin!(call);
+        if let Ok(result) = tokio::time::timeout(SLOW, &mut call).await {
+            return result;
+        }
+        self.schedule().release_slot(id);
+        self.shared.changed.notify_one();
+        call.await
     }
 
     /// Returns the number of queued keys, including those not yet due.

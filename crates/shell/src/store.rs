@@ -130,6 +130,11 @@ impl<K> Store<K> {
         self.read().objects().fold(initial, step)
     }
 
+    /// Returns the objects of a namespace, sorted by name, without visiting the others.
+    pub fn in_namespace(&self, namespace: &str) -> Vec<Arc<K>> {
+        self.read().in_namespace(namespace).cloned().collect()
+    }
+
     /// Returns all objects, sorted by name. Prefer [`labelled`](Self::labelled) where it applies.
     pub fn all(&self) -> Vec<Arc<K>> {
         self.read().objects().cloned().collect()

@@ -28,12 +28,8 @@ pub(crate) fn guest_of_pod(pod: &Pod) -> Option<NamespacedName> {
 impl Stores {
     /// Returns the backups that name a guest, oldest first.
     pub(crate) fn backups_of(&self, guest: &NamespacedName) -> Vec<Arc<GuestClusterBackup>> {
-        let mut backups = self.backups.fold(Vec::new(), |mut found, backup| {
-            if *backup.spec.cluster_name == *guest.name && guest_of(backup) == *guest {
-                found.push(Arc::clone(backup));
-            }
-            found
-        });
+        let mut backups = self.backups.in_namespace(&guest.namespace);
+        backups.retain(|backup| *backup.spec.cluster_name == *guest.name);
         backups.sort_by_cached_key(|backup| (backup.creation_timestamp(), backup.name_any()));
         backups
     }

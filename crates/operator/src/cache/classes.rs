@@ -29,14 +29,12 @@ impl Stores {
         let class = cluster.requested_spec().class_ref.as_ref();
         let class = class.and_then(|class| self.classes.get(&NamespacedName::new("", &class.name)));
         let tenant_guests = || {
-            let (mut namespaces, mut guests) = (self.namespaces.all(), self.clusters.all());
+            let mut namespaces = self.namespaces.all();
             namespaces.retain(|other| tenant_of(&other.metadata) == tenant_of(namespace));
-            guests.retain(|guest| {
-                namespaces
-                    .iter()
-                    .any(|own| own.metadata.name == guest.metadata.namespace)
-            });
-            guests
+            namespaces
+                .iter()
+                .flat_map(|own| self.clusters.in_namespace(&own.name_any()))
+                .collect()
         };
         class::admit(&Admission {
             cluster,

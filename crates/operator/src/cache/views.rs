@@ -72,11 +72,10 @@ pub fn slim<K: Resource>(object: &mut K) {
     meta.owner_references = controller.map(|owner| vec![owner]);
     meta.finalizers = None;
     meta.generate_name = None;
-    for map in [&mut meta.labels, &mut meta.annotations]
-        .into_iter()
-        .flatten()
-    {
-        map.retain(ours);
+    for map in [&mut meta.labels, &mut meta.annotations] {
+        map.iter_mut().for_each(|map| map.retain(ours));
+        // An emptied map keeps its root node, which is half a kilobyte.
+        map.take_if(|map| map.is_empty());
     }
 }
 

@@ -84,6 +84,7 @@ pub struct Args {
     pub identity: Option<String>,
 
     /// Number of GuestClusters to reconcile concurrently. One namespace may use three quarters.
+    /// Up to 64 reconciles that wait for a slow guest do not count.
     #[arg(long, value_name = "NUMBER", default_value = "8")]
     pub concurrency: NonZeroUsize,
 

@@ -103,14 +103,14 @@ where
             if let Some(heartbeat) = &self.heartbeat {
                 heartbeat.beat();
             }
-            while running.len() < self.limits.concurrency.get() {
+            while self.has_slot() {
                 let Some(id) = self.queue.schedule().take(monotonic()) else {
                     break;
                 };
                 started.insert(id.clone(), monotonic());
                 running.push(self.with_timeout(id.clone(), reconcile(id)));
             }
-            let has_slot = running.len() < self.limits.concurrency.get();
+            let has_slot = self.has_slot();
             tokio::select! {
                 biased;
                 _ = &mut requested => break,
@@ -130,6 +130,10 @@ where
         // The return value reports what timed out.
         let _ = tokio::time::timeout(self.limits.drain, finish).await;
         started.into_keys().collect()
+    }
+
+    fn has_slot(&self) -> bool {
+        self.queue.schedule().used_slots() < self.limits.concurrency.get()
     }
 
     /// Runs one reconcile with its timeout and tracing span.

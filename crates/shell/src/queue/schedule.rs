@@ -4,6 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::clock::Instant;
 
+/// Limits the reconciles that run without a slot, because each takes memory and connections.
+pub(super) const MAX_RELEASED: usize = 64;
+
 /// Queued keys by due time, and running keys.
 #[derive(Debug)]
 pub(super) struct Schedule<Id> {
@@ -11,10 +14,12 @@ pub(super) struct Schedule<Id> {
     order: BTreeSet<(Instant, Id)>,
     /// Running keys, with their next due time if they were added again.
     running: BTreeMap<Id, Option<Instant>>,
+    /// The running keys that hold a slot.
+    slots: BTreeSet<Id>,
     pub(super) group_limit: Option<GroupLimit<Id>>,
 }
 
-/// Limits how many keys of one group run at once.
+/// Limits how many slots the keys of one group hold.
 #[derive(Debug)]
 pub(super) struct GroupLimit<Id> {
     pub(super) group: fn(&Id) -> &str,
@@ -27,6 +32,7 @@ impl<Id> Default for Schedule<Id> {
             due: BTreeMap::new(),
             order: BTreeSet::new(),
             running: BTreeMap::new(),
+            slots: BTreeSet::new(),
             group_limit: None,
         }
     }
@@ -56,11 +62,24 @@ impl<Id: Ord + Clone> Schedule<Id> {
         let (_, id) = self.order.take(&next)?;
         self.due.remove(&id);
         self.running.insert(id.clone(), None);
+        self.slots.insert(id.clone());
         Some(id)
+    }
+
+    /// Lets a running key continue without its slot, unless too many already do.
+    pub(super) fn release_slot(&mut self, id: &Id) {
+        if self.running.len() - self.slots.len() < MAX_RELEASED {
+            self.slots.remove(id);
+        }
+    }
+
+    pub(super) fn used_slots(&self) -> usize {
+        self.slots.len()
     }
 
     /// Finishes a key. It is due again at `next`, or sooner if it was added while running.
     pub(super) fn done(&mut self, id: &Id, next: Option<Instant>) {
+        self.slots.remove(id);
         let again = self.running.remove(id).flatten();
         let at = match (again, next) {
             (Some(again), Some(next)) => Some(again.min(next)),
@@ -81,7 +100,7 @@ impl<Id: Ord + Clone> Schedule<Id> {
             return self.order.first();
         };
         self.order.iter().find(|(_, id)| {
-            let running = self.running.keys();
+            let running = self.slots.iter();
             running.filter(|other| group(other) == group(id)).count() < *max
         })
     }

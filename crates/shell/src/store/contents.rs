@@ -16,6 +16,15 @@ pub(super) enum Entry<K> {
     Unreadable(InvalidObject),
 }
 
+impl<K> Entry<K> {
+    const fn readable(&self) -> Option<&Arc<K>> {
+        match self {
+            Self::Readable(object) => Some(object),
+            Self::Unreadable(_) => None,
+        }
+    }
+}
+
 impl<K> Clone for Entry<K> {
     fn clone(&self) -> Self {
         match self {
@@ -55,17 +64,18 @@ impl<K> Contents<K> {
     }
 
     pub(super) fn get(&self, name: &NamespacedName) -> Option<Arc<K>> {
-        match self.entries.get(name)? {
-            Entry::Readable(object) => Some(Arc::clone(object)),
-            Entry::Unreadable(_) => None,
-        }
+        self.entries.get(name)?.readable().cloned()
     }
 
     pub(super) fn objects(&self) -> impl Iterator<Item = &Arc<K>> {
-        self.entries.values().filter_map(|entry| match entry {
-            Entry::Readable(object) => Some(object),
-            Entry::Unreadable(_) => None,
-        })
+        self.entries.values().filter_map(Entry::readable)
+    }
+
+    pub(super) fn in_namespace(&self, namespace: &str) -> impl Iterator<Item = &Arc<K>> {
+        self.entries
+            .range(NamespacedName::new(namespace, "")..)
+            .take_while(move |(name, _)| *name.namespace == *namespace)
+            .filter_map(|(_, entry)| entry.readable())
     }
 
     pub(super) fn labelled(&self, value: &str) -> Vec<Arc<K>> {

@@ -25,8 +25,6 @@ use guestcluster_planner::observed::{Disk, Meta, Observed, Volume};
 use guestcluster_planner::{Desired, render};
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::monotonic;
-use kube::api::ObjectMeta;
-use kube::core::PartialObjectMeta;
 use kube::{Resource, ResourceExt};
 
 use super::Context;
@@ -76,10 +74,9 @@ impl Context {
             self.memories.invalidate(scope.key);
         }
         let mut observed = from_stores(&self.stores, scope);
-        observed.infra = infra::infra(&self.stores, &self.settings, scope);
+        observed.infra.forced = infra::forced_hosts(&self.stores, scope);
         observed.predecessor = ownership::predecessor(&self.stores, scope);
         observed.orphaned = self.probe_orphaned(scope, &observed).await;
-        observed.infra.drains = self.forecast.drains();
         observed.backups = self.stores.backup_state(scope.cluster);
         observed.addons = self.memories.addons.report(scope.key);
         observed.fleet = self.forecast.view(scope.key);
@@ -94,7 +91,11 @@ impl Context {
             .memories
             .hosts
             .watch(scope.key, probes::backends(&observed));
-        Box::pin(self.probe(scope, &mut observed, state)).await;
+        let probe = Box::pin(self.probe(scope, &mut observed, state));
+        self.memories.await_guest(scope.key, probe).await;
+        // This copies every host, so the many reconciles that may wait for a probe must not hold it.
+        observed.infra = infra::infra(&self.stores, &self.settings, scope);
+        observed.infra.drains = self.forecast.drains();
         Box::pin(self.observe_load_balancers(scope, &mut observed, state)).await;
         observed.drift = Box::pin(self.check_drift(scope, &observed, state)).await;
         Box::pin(self.diagnose(scope, &mut observed, &mut state.diagnostics)).await;
@@ -177,14 +178,14 @@ pub(super) fn from_stores(stores: &Stores, scope: &Scope<'_>) -> Observed {
 
 /// Returns the machines whose disks were retained from earlier clusters with this name.
 fn retained(stores: &Stores, key: &NamespacedName) -> BTreeSet<String> {
-    let collect = |mut machines: BTreeSet<String>, pvc: &Arc<PartialObjectMeta<_>>| {
-        let is_retained = pvc.labels().contains_key(labels::RETAINED);
-        if is_retained && cluster_of(pvc.as_ref()).as_ref() == Some(key) {
-            machines.extend(pvc.labels().get(labels::MACHINE).cloned());
-        }
-        machines
-    };
-    stores.claims.fold(BTreeSet::new(), collect)
+    let mut pvcs = stores.claims.in_namespace(&key.namespace);
+    pvcs.retain(|pvc| {
+        pvc.labels().contains_key(labels::RETAINED)
+            && cluster_of(pvc.as_ref()).as_ref() == Some(key)
+    });
+    pvcs.iter()
+        .filter_map(|pvc| pvc.labels().get(labels::MACHINE).cloned())
+        .collect()
 }
 
 /// Returns the cluster's PVs by PVC name. Matches on `claimRef`, as a PVC may lack our labels.
@@ -237,45 +238,40 @@ fn launchers(
 /// Returns whether another live cluster in the namespace uses the same golden image.
 fn image_shared(stores: &Stores, scope: &Scope<'_>) -> bool {
     let golden = render::golden_names(scope.desired);
-    stores.clusters.fold(false, |shared, other| {
-        let meta = other.meta();
-        let neighbour = meta.namespace.as_deref() == Some(&*scope.key.namespace)
-            && meta.uid != scope.cluster.metadata.uid
-            && meta.deletion_timestamp.is_none();
-        shared
-            || neighbour
-                && Desired::parse(other, &Settings::default())
-                    .is_ok_and(|other| !render::golden_names(&other).is_disjoint(&golden))
+    let neighbours = stores.clusters.in_namespace(&scope.key.namespace);
+    neighbours.iter().any(|other| {
+        other.metadata.uid != scope.cluster.metadata.uid
+            && other.metadata.deletion_timestamp.is_none()
+            && Desired::parse(other, &Settings::default())
+                .is_ok_and(|other| !render::golden_names(&other).is_disjoint(&golden))
     })
 }
 
 /// Returns the namespace's golden images that no spec references.
 fn stale_images(stores: &Stores, namespace: &str) -> BTreeMap<String, Meta> {
-    let in_namespace = |meta: &ObjectMeta| meta.namespace.as_deref() == Some(namespace);
-    let images = stores.disks.fold(BTreeMap::new(), |mut images, disk| {
+    let mut images = stores.disks.in_namespace(namespace);
+    images.retain(|disk| {
         let purpose = disk.labels().get(labels::DISK);
-        if in_namespace(disk.meta())
-            && purpose.is_some_and(|purpose| purpose == labels::DISK_GOLDEN)
-        {
-            images.insert(disk.name_any(), convert::meta(disk.as_ref()));
-        }
-        images
+        purpose.is_some_and(|purpose| purpose == labels::DISK_GOLDEN)
     });
     if images.len() < 2 {
         return BTreeMap::new();
     }
-    stores.clusters.fold(images, |mut stale, cluster| {
-        let desired = Desired::parse(cluster, &Settings::default());
-        match desired.map(|desired| render::golden_names(&desired)) {
-            Ok(used) if in_namespace(cluster.meta()) => {
+    let mut stale = convert::by_name(&images, convert::meta);
+    for cluster in stores.clusters.in_namespace(namespace) {
+        match Desired::parse(&cluster, &Settings::default()) {
+            Ok(desired) => {
+                let used = render::golden_names(&desired);
                 stale.retain(|name, _| !used.contains(name));
             }
             // An invalid spec may reference any image.
-            Err(_) if in_namespace(cluster.meta()) => stale.clear(),
-            _ => {}
+            Err(_) => stale.clear(),
         }
-        stale
-    })
+        if stale.is_empty() {
+            break;
+        }
+    }
+    stale
 }
 
 #[cfg(test)]

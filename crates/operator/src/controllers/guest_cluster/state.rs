@@ -17,6 +17,7 @@ use crate::controllers::addons::AddonSyncs;
 use crate::controllers::failed_writes::FailedWrites;
 use crate::guest::host_monitor::HostMonitor;
 use crate::mutex::lock;
+use crate::warning_events::RecentWarnings;
 pub use etcd::EtcdTasks;
 
 /// How long a name conflict is cached before the create is retried.
@@ -218,6 +219,7 @@ pub struct ClusterStates {
     pub(crate) addons: AddonSyncs,
     /// Lets watches on guests request a reconcile.
     pub(super) queue: Option<Queue<NamespacedName>>,
+    pub(super) warnings: RecentWarnings,
     /// What the last reconciles found, for metrics.
     pub(crate) health: super::health::Reports,
 }
@@ -239,6 +241,18 @@ impl ClusterStates {
         Self {
             queue: Some(queue),
             ..Self::default()
+        }
+    }
+
+    /// Awaits a call to the guest. A slow one frees the reconcile's slot for other clusters.
+    pub(super) async fn await_guest<T>(
+        &self,
+        cluster: &NamespacedName,
+        call: impl Future<Output = T>,
+    ) -> T {
+        match &self.queue {
+            Some(queue) => queue.release_slot_if_slow(cluster, call).await,
+            None => call.await,
         }
     }
 

@@ -179,9 +179,10 @@ impl Triggers {
     }
 
     fn clusters_in(&self, namespace: &str) {
-        for cluster in self.keys(|cluster| cluster.metadata.namespace.as_deref() == Some(namespace))
-        {
-            self.queues.clusters.add(cluster);
+        for cluster in self.clusters.in_namespace(namespace) {
+            self.queues
+                .clusters
+                .add(NamespacedName::of(cluster.as_ref()));
         }
     }
 

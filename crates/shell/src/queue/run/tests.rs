@@ -138,6 +138,44 @@ async fn slow_group_leaves_slots_for_others() {
     assert_eq!(log.lines()[3..], [(0, "b1"), (60, "a4")]);
 }
 
+/// Returns the second at which each key starts with one slot, if each waits 10 s for its server.
+async fn starts_with_hanging_servers(keys: &[usize]) -> Vec<u64> {
+    let (queue, log) = (Queue::new(Duration::ZERO), Log::new());
+    let (stop, shutdown) = channel();
+    keys.iter().for_each(|key| queue.add(*key));
+    let reconcile = |key| {
+        let queue = queue.clone();
+        log.write("");
+        async move {
+            if key == 0 {
+                queue.add(key);
+            }
+            queue.release_slot_if_slow(&key, seconds(10)).await;
+            Ok::<_, Failure>(Requeue::Gone)
+        }
+    };
+    let run = Loop::new(queue.clone(), limits(1), no_jitter()).run(&shutdown, reconcile);
+    tokio::join!(run, stop_after(stop, 15));
+    log.lines().into_iter().map(|(second, _)| second).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn hanging_servers_do_not_delay_other_keys() {
+    assert_eq!(starts_with_hanging_servers(&[1, 2, 3]).await, [0, 0, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn key_without_slot_does_not_run_twice() {
+    assert_eq!(starts_with_hanging_servers(&[0]).await, [0, 10]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn limits_keys_without_slot() {
+    let starts = starts_with_hanging_servers(&Vec::from_iter(1..100)).await;
+    let first_batch = starts.iter().filter(|second| **second < 10).count();
+    assert_eq!(first_batch, crate::queue::schedule::MAX_RELEASED + 1);
+}
+
 #[tokio::test(start_paused = true)]
 async fn limits_concurrency() {
     let (queue, log) = (Queue::new(Duration::ZERO), Log::new());

@@ -179,3 +179,19 @@ async fn wait_ends_when_feed_is_dropped() {
     drop(writer);
     assert!(!store.wait_until_ready().await);
 }
+
+#[test]
+fn lists_one_namespace() {
+    let fixture = Fixture::new();
+    for (namespace, name) in [("m", "a"), ("n", "c"), ("n", "b"), ("n-2", "a")] {
+        let mut map = config_map(name, "one", 1);
+        map["metadata"]["namespace"] = json!(namespace);
+        fixture.apply(map);
+    }
+    fixture.apply(broken("a", "one"));
+    let found = fixture.store.in_namespace("n");
+    assert_eq!(
+        Vec::from_iter(found.iter().map(|map| map.name_any())),
+        ["b", "c"]
+    );
+}

@@ -76,7 +76,8 @@ impl Context {
                 limit: self.guest_calls.timeout(),
             }));
         }
-        let result = self.execute_in_guest(run, action, state).await;
+        let write = Box::pin(self.execute_in_guest(run, action, state));
+        let result = self.memories.await_guest(run.scope.key, write).await;
         if matches!(result, Err(Error::Guest(CallError::Timeout { .. }))) {
             state.timed_out.insert(action.kind());
         }

@@ -65,13 +65,15 @@ impl Context {
                 .values()
                 .any(|vmi| pending(observed, vmi).is_some());
         if is_waiting {
-            match warning_events::list(&self.client, &self.guest_calls, &scope.key.namespace).await
-            {
+            let namespace = &scope.key.namespace;
+            let list = warning_events::list(&self.client, &self.guest_calls, namespace);
+            match self.memories.warnings.get_or_list(namespace, list).await {
                 Ok(events) => state.warnings = warnings(observed, &events),
                 Err(error) => debug!(%error, "cannot read events"),
             }
         } else {
             state.warnings.clear();
+            self.memories.warnings.expire();
         }
         if let (Some(guest), Some(target)) =
             (observed.guest.known(), api_client_key(scope, observed))

@@ -72,15 +72,13 @@ pub(super) fn infra(stores: &Stores, settings: &Settings, scope: &Scope<'_>) -> 
 }
 
 fn quotas(stores: &Stores, namespace: &str) -> BTreeMap<String, ResourceQuota> {
-    stores.quotas.fold(BTreeMap::new(), |mut all, quota| {
-        if quota.metadata.namespace.as_deref() == Some(namespace) {
-            all.insert(quota.name_any(), ResourceQuota::clone(quota));
-        }
-        all
-    })
+    let quotas = stores.quotas.in_namespace(namespace).into_iter();
+    quotas
+        .map(|quota| (quota.name_any(), Arc::unwrap_or_clone(quota)))
+        .collect()
 }
 
-fn forced_hosts(stores: &Stores, scope: &Scope<'_>) -> BTreeSet<String> {
+pub(super) fn forced_hosts(stores: &Stores, scope: &Scope<'_>) -> BTreeSet<String> {
     let (key, mut all) = (scope.key, stores.maintenances.all());
     all.retain(|m| maintenance::affects_guest(m, &key.namespace, &key.name, None));
     maintenance::forced_hosts(all.iter().map(AsRef::as_ref))

@@ -70,16 +70,13 @@ fn volumes<K: Resource, T>(
     key: &NamespacedName,
     convert: impl Fn(&K) -> T,
 ) -> BTreeMap<String, T> {
-    store.fold(BTreeMap::new(), |mut found, object| {
-        let is_volume = object
-            .labels()
-            .get(labels::DISK)
-            .is_some_and(|disk| disk == labels::DISK_VOLUME);
-        if is_volume && cluster_of(object.as_ref()).as_ref() == Some(key) {
-            found.insert(object.name_any(), convert(object));
-        }
-        found
-    })
+    let mut objects = store.in_namespace(&key.namespace);
+    objects.retain(|object| {
+        let purpose = object.labels().get(labels::DISK);
+        purpose.is_some_and(|purpose| purpose == labels::DISK_VOLUME)
+            && cluster_of(object.as_ref()).as_ref() == Some(key)
+    });
+    convert::by_name(&objects, convert)
 }
 
 impl Context {
