@@ -107,9 +107,12 @@ fn poll_interval(context: &Context<'_>, has_new: bool) -> SignedDuration {
     };
     let is_unreachable = matches!(context.observed.guest, Probe::Unreachable(_))
         || matches!(context.observed.endpoint, Probe::Unreachable(_));
-    if has_new || phases().any(is_transitional) {
+    let is_changing = has_new || phases().any(is_transitional);
+    // Until the first machine runs, there is nothing to probe, and watches report all progress.
+    let is_running = |m: &MachineView<'_>| m.instance.is_some_and(|vmi| vmi.phase == "Running");
+    if is_changing && (context.initialised || context.machines.values().any(is_running)) {
         SignedDuration::from_millis(500)
-    } else if is_unreachable || phases().any(|phase| phase == Phase::Unhealthy) {
+    } else if is_changing || is_unreachable || phases().any(|phase| phase == Phase::Unhealthy) {
         SignedDuration::from_secs(5)
     } else {
         SignedDuration::from_mins(1)
