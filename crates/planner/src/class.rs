@@ -67,8 +67,11 @@ pub fn needs_admission(cluster: &GuestCluster, namespace: &ObjectMeta) -> bool {
 pub fn admit(input: &Admission<'_>) -> Option<AppliedClass> {
     let (cluster, requested) = (input.cluster, input.cluster.requested_spec());
     let previous = cluster.class().cloned().unwrap_or_default();
-    if !needs_admission(cluster, input.namespace) || (requested.paused && cluster.status.is_some())
-    {
+    // A pause freezes the last verdict, and Pending is none.
+    let rejection = previous.rejection.as_ref();
+    let is_pending = rejection.is_some_and(|found| found.reason == Reason::Pending.as_str());
+    let is_frozen = requested.paused && cluster.status.is_some() && !is_pending;
+    if !needs_admission(cluster, input.namespace) || is_frozen {
         return cluster.class().cloned();
     }
     // Merging only after a change keeps a newer operator from altering the result.

@@ -4,9 +4,11 @@
 
 use std::sync::Arc;
 
-use guestcluster_api::{GuestCluster, GuestClusterClass};
+use guestcluster_api::{GuestCluster, GuestClusterClass, Reason};
 use guestcluster_planner::Desired;
-use guestcluster_planner::class::{Admission, admit, class_status, guest_status, merge, preview};
+use guestcluster_planner::class::{
+    Admission, admit, class_status, guest_status, merge, preview, reject,
+};
 use guestcluster_planner::desired::Settings;
 use guestcluster_testkit::build::start;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -336,4 +338,12 @@ fn running_guest_takes_an_equal_class_without_a_rollout() {
     });
     assert!(world.run_until_settled(MAX_TICKS));
     assert_eq!(world.running(), ["g-cp-1", "g-w-1"]);
+}
+
+#[test]
+fn paused_guest_does_not_keep_a_pending_rejection() {
+    let mut paused = guest("g", &json!({ "paused": true }));
+    let pending = reject(&paused, Reason::Pending, "classes are not listed yet");
+    paused.status = Some(guest_status(&paused, Some(pending), start()));
+    assert_eq!(Site::new(&json!({})).admit(&mut paused), "");
 }
