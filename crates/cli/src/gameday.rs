@@ -89,10 +89,6 @@ pub async fn run(connection: &Connection, options: &Options) -> Result<()> {
     let [template] = clusters.as_slice() else {
         bail!("the input has {} GuestClusters: pass one", clusters.len());
     };
-    ensure!(
-        template.spec.class_ref.is_none(),
-        "the experiments edit fields that a class forbids: use status.class.effectiveSpec of such a guest, without classRef"
-    );
     let (client, _) = connection.open().await?;
     if let Some(host) = &options.drain {
         let node = Api::<Node>::all(client.clone())

@@ -21,6 +21,7 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(monitoring::dashboards_and_alerts, faults),
         scenario!(gameday::interrupted_gameday_cleans_up, faults),
         scenario!(gameday::gameday_fails_without_load_balancer, faults),
+        scenario!(gameday::gameday_with_class, faults),
         scenario!(gameday::gameday_passes, faults),
     ]
 }

@@ -8,9 +8,11 @@ use guestcluster_api::{ConditionType, GuestClusterStatus, HostMaintenance, label
 use guestcluster_foreign::kubevirt::VirtualMachineInstance;
 use guestcluster_planner::machines::recorded;
 use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::SignedDuration;
 use kube::api::DeleteParams;
 use kube::{Api, ResourceExt};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::Options;
 use super::guest::{Guest, condition, ensure_settled, guest_error};
@@ -43,7 +45,18 @@ impl Experiment {
     /// Returns why the experiment would prove nothing on this guest.
     pub fn skip_reason(self, status: &GuestClusterStatus) -> Option<&'static str> {
         let hosts: BTreeSet<_> = recorded(status).map(|machine| &machine.host).collect();
+        let of_class = status.class.as_ref().and_then(|class| class.spec());
         match self {
+            Self::LargePackets
+                if of_class
+                    .as_ref()
+                    .is_some_and(|spec| !spec.network.mtu.verify) =>
+            {
+                Some("needs a class with network.mtu.verify")
+            }
+            Self::Restore if of_class.is_some_and(|spec| spec.backup.is_none()) => {
+                Some("needs a class with a backup destination")
+            }
             Self::KillMember if status.control_plane.replicas < 3 => {
                 Some("needs three control-plane machines")
             }
@@ -168,13 +181,28 @@ async fn restart_all(guest: &Guest) -> Result<String> {
     Ok("Restarted every machine at once".to_owned())
 }
 
-/// A new SAN replaces only the control plane. `rolloutAfter` would replace the workers too.
+/// Returns an edit that replaces the control plane. A new SAN leaves the workers alone, but only
+/// `rolloutAfter` is allowed by every class.
+async fn rollout_edit(guest: &Guest) -> Result<Value> {
+    let spec = guest.get().await?.spec;
+    if spec.class_ref.is_none() {
+        let mut sans = spec.control_plane.endpoint.cert_sans;
+        sans.push(format!("{}.invalid", guest.name));
+        return Ok(json!({ "controlPlane": { "endpoint": { "certSANs": sans } } }));
+    }
+    // The local clock may differ from the cluster's.
+    let selector = format!("{}={}", labels::CLUSTER, guest.name);
+    let vmis = list(guest.api::<VirtualMachineInstance>(), Some(&selector)).await?;
+    let newest = vmis
+        .iter()
+        .filter_map(ResourceExt::creation_timestamp)
+        .max();
+    let newest = newest.context("the guest has no running machine")?.0;
+    Ok(json!({ "rolloutAfter": Time(newest + SignedDuration::from_secs(1)) }))
+}
+
 async fn replace_control_plane(guest: &Guest, before: &GuestClusterStatus) -> Result<String> {
-    let mut sans = guest.get().await?.spec.control_plane.endpoint.cert_sans;
-    sans.push(format!("{}.invalid", guest.name));
-    guest
-        .edit(json!({ "controlPlane": { "endpoint": { "certSANs": sans } } }))
-        .await?;
+    guest.edit(rollout_edit(guest).await?).await?;
     let old: Vec<_> = before
         .control_plane
         .machines

@@ -55,9 +55,12 @@ pub(super) fn disposable(template: &GuestCluster, name: &str, checks_mtu: bool) 
     spec.deletion = Deletion::default();
     spec.paused = false;
     spec.restore = None;
-    spec.network.mtu.verify |= checks_mtu;
-    if let Some(backup) = &mut spec.backup {
-        backup.suspend = true;
+    // A class may forbid the remaining fields.
+    if spec.class_ref.is_none() {
+        spec.network.mtu.verify |= checks_mtu;
+        if let Some(backup) = &mut spec.backup {
+            backup.suspend = true;
+        }
     }
     cluster
 }

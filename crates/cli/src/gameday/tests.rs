@@ -61,6 +61,25 @@ fn guest_is_disposable_whatever_the_manifest_says() {
     assert!(spec.backup.unwrap().suspend && spec.network.mtu.verify);
 }
 
+#[test]
+fn skips_what_a_class_does_not_offer() {
+    let skipped = |spec: serde_json::Value| {
+        let machines =
+            ["a", "b"].map(|host| json!({ "name": host, "phase": "Ready", "host": host }));
+        let status = json!({
+            "class": { "effectiveSpec": spec.to_string() },
+            "controlPlane": { "machines": machines },
+        });
+        let status = serde_json::from_value(status).unwrap();
+        [Experiment::LargePackets, Experiment::Restore]
+            .map(|experiment| experiment.skip_reason(&status).is_some())
+    };
+    let mut spec = guest::disposable(&template(), "g", true).spec;
+    assert_eq!(skipped(json!(spec)), [false, false]);
+    (spec.backup, spec.network.mtu.verify) = (None, false);
+    assert_eq!(skipped(json!(spec)), [true, true]);
+}
+
 #[tokio::test]
 async fn refuses_the_manifest_of_a_running_guest() {
     let (client, requests) = fake::client(|_| (StatusCode::OK, json!(template())));

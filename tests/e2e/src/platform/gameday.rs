@@ -5,11 +5,13 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use guestcluster_api::labels;
 use guestcluster_infra::faults::Fault;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStderr, Command};
 
+use super::classes::{apply_class, object};
 use crate::backup::storage;
 use crate::cluster::Cluster;
 use crate::env::TestEnv;
@@ -85,6 +87,28 @@ pub async fn interrupted_gameday_cleans_up(env: &TestEnv) -> Result<()> {
     ensure_clean(env).await
 }
 
+/// The class allows no overrides, and provides the backup destination.
+pub async fn gameday_with_class(env: &TestEnv) -> Result<()> {
+    template(env).create_namespace().await?;
+    let control_plane = json!({ "machine": { "memory": "4Gi" } });
+    let backup = storage::pvc(&template(env)).await?;
+    let class = json!({ "template": { "controlPlane": control_plane, "backup": backup } });
+    apply_class(env, NAMESPACE, &class).await?;
+    let annotate = format!("annotate ns {NAMESPACE} {}", labels::CLASSES);
+    kubectl(env, &format!("{annotate}={NAMESPACE}")).await?;
+    let spec = json!({ "classRef": { "name": NAMESPACE } });
+    let mut manifest = object("GuestCluster", "template", &spec);
+    manifest["metadata"]["namespace"] = json!(NAMESPACE);
+    let flags = "--experiments replace-control-plane,restore";
+    let run = GameDay::spawn(env, &manifest.to_string(), flags).await?;
+    let report = run.finish(true, &["Passed"; 4]).await;
+    kubectl(env, &format!("{annotate}-")).await?;
+    report?;
+    let line = format!("-n {NAMESPACE} delete gcc/{NAMESPACE} pvc/backups secret/backup-key");
+    kubectl(env, &line).await?;
+    ensure_clean(env).await
+}
+
 const fn template(env: &TestEnv) -> Cluster<'_> {
     Cluster::new(env, NAMESPACE, "template")
 }
@@ -111,7 +135,10 @@ impl GameDay {
         let mut spec = extra.clone();
         spec["controlPlane"] =
             json!({ "replicas": replicas, "machine": { "cpu": 2, "memory": "4Gi" } });
-        let manifest = template(env).manifest(replicas / 3, &spec)?;
+        Self::spawn(env, &template(env).manifest(replicas / 3, &spec)?, flags).await
+    }
+
+    async fn spawn(env: &TestEnv, manifest: &str, flags: &str) -> Result<Self> {
         let mut child =
             Command::new(std::env::current_exe()?.with_file_name("kubectl-guestcluster"))
                 .args(["gameday", "-f", "-", "-o", "json"])
