@@ -7,6 +7,7 @@ pub mod fleet;
 pub mod guest;
 pub mod life;
 pub(crate) mod operator;
+pub(crate) mod process;
 pub mod restore;
 pub mod results;
 pub mod services;

@@ -114,14 +114,19 @@ impl Cluster<'_> {
         Ok(())
     }
 
-    /// Creates the namespace and fakes its machines until the result is dropped.
-    pub(crate) async fn fake_machines(&self) -> anyhow::Result<FakeGuests> {
+    /// Creates the namespace and leaves its machines to [`FakeGuests`].
+    pub(crate) async fn use_fake_vms(&self) -> anyhow::Result<()> {
         self.create_namespace().await?;
         let label = format!(
             "label ns {} {FAKE_VMS_LABEL}={FAKE_VMS_PROBED}",
             self.namespace
         );
-        kubectl(self.env, &label).await?;
+        kubectl(self.env, &label).await.map(drop)
+    }
+
+    /// Creates the namespace and fakes its machines until the result is dropped.
+    pub(crate) async fn fake_machines(&self) -> anyhow::Result<FakeGuests> {
+        self.use_fake_vms().await?;
         let run = self.env.infra()?.run_dir().clone();
         FakeGuests::start(self.env.client(), run, Timing::FAST, Arc::new(PassThrough)).await
     }

@@ -19,6 +19,7 @@ use crate::watch;
 use crate::world::{API_PORT, ETCD_PORT, Key, World};
 
 const TICK: Duration = Duration::from_millis(20);
+const MAX_TICK: Duration = Duration::from_secs(1);
 
 /// Running fake guests. They stop on drop.
 pub struct FakeGuests {
@@ -128,10 +129,11 @@ impl Shared {
 }
 
 async fn run_clock(shared: Arc<Shared>) {
-    let mut ticks = tokio::time::interval(TICK);
     loop {
-        ticks.tick().await;
-        shared.world().step(Instant::now());
+        let started = Instant::now();
+        shared.world().step(started);
         shared.write_consoles();
+        // A large fleet must leave CPU time for the operator.
+        tokio::time::sleep(TICK.max((started.elapsed() * 19).min(MAX_TICK))).await;
     }
 }

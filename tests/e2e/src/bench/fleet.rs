@@ -1,60 +1,22 @@
-//! Group `fleet`: the operator's memory and throughput with many guests, on fake VMs that boot
-//! nothing.
+//! Group `fleet`: the operator with many fake guests.
+
+pub mod hanging;
+pub mod scale;
 
 use std::time::{Duration, Instant};
 
-use guestcluster_foreign::kubevirt::VirtualMachine;
+use anyhow::Result;
+use futures::{StreamExt as _, TryStreamExt as _};
+use guestcluster_api::GuestCluster;
+use guestcluster_paper::FakeGuests;
 use kube::Api;
-use kube::api::ListParams;
-use serde_json::json;
+use kube::runtime::WatchStreamExt as _;
+use kube::runtime::watcher::{Config, watcher};
+use serde_json::{Value, json};
 
-use super::{Results, operator};
-use crate::audit::Mark;
 use crate::cluster::Cluster;
 use crate::env::TestEnv;
-use crate::wait::until;
-
-/// Namespace of all guests.
-pub(crate) const NAMESPACE: &str = "fleet";
-
-const GUESTS: usize = 200;
-pub(super) const MEMORY: &str = "process_resident_memory_bytes";
-const MIB: f64 = 1_048_576.0;
-
-/// Runs the benchmark.
-pub async fn run(env: &TestEnv, results: &mut Results) -> anyhow::Result<()> {
-    let namespace = Cluster::new(env, NAMESPACE, "guest-0");
-    namespace.create_namespace().await?;
-    apply(env, 0..1).await?;
-    wait_for_vms(env, 1).await?;
-    tokio::time::sleep(Duration::from_secs(20)).await;
-    results.add(
-        "operator_resident_mib_1_guest",
-        operator::max_metric(env, MEMORY).await? / MIB,
-    );
-    let started = Instant::now();
-    apply(env, 1..GUESTS).await?;
-    results.add("apply_200_seconds", started.elapsed().as_secs_f64());
-    wait_for_vms(env, GUESTS).await?;
-    results.add(
-        "first_vm_of_all_200_seconds",
-        started.elapsed().as_secs_f64(),
-    );
-    // Wait for every guest to resync and for start-up allocations to be freed.
-    tokio::time::sleep(Duration::from_secs(90)).await;
-    results.add(
-        "operator_resident_mib_200_guests",
-        operator::max_metric(env, MEMORY).await? / MIB,
-    );
-    let mark = Mark::now(env)?;
-    tokio::time::sleep(Duration::from_secs(60)).await;
-    let writes = mark.writes(env)?.len();
-    results.add(
-        "writes_per_minute_200_waiting_guests",
-        f64::from(u32::try_from(writes)?),
-    );
-    Ok(())
-}
+use crate::site::apply;
 
 /// Returns an image reference for fake VMs.
 pub(crate) fn image() -> String {
@@ -62,46 +24,89 @@ pub(crate) fn image() -> String {
     format!("registry.local/guest/node:v1.36.3@sha256:{digest}")
 }
 
-/// Applies these guests with one kubectl call.
-pub(crate) async fn apply(env: &TestEnv, guests: std::ops::Range<usize>) -> anyhow::Result<()> {
-    let mut documents = String::new();
-    let image = image();
-    for guest in guests {
-        let document = json!({
-            "apiVersion": "guestcluster.dev/v1alpha1",
-            "kind": "GuestCluster",
-            "metadata": { "name": format!("guest-{guest}"), "namespace": NAMESPACE },
-            "spec": {
-                "version": "v1.36.3",
-                "image": { "registry": image },
-                "controlPlane": { "machine": { "cpu": 2, "memory": "2Gi" } },
-                "workers": [{
-                    "name": "general",
-                    "replicas": 3,
-                    "machine": { "cpu": 1, "memory": "2Gi" },
-                }],
-            },
-        });
-        documents.push_str("---\n");
-        documents.push_str(&document.to_string());
-        documents.push('\n');
-    }
-    env.kubectl_with(&["apply", "--server-side", "-f", "-"], &documents)
-        .await
-        .map(drop)
+/// Guests of one control-plane machine, spread over the namespaces of several tenants.
+struct Fleet<'a> {
+    env: &'a TestEnv,
+    tenants: usize,
+    fakes: FakeGuests,
 }
 
-/// Waits until at least `count` VMs exist.
-pub(crate) async fn wait_for_vms(env: &TestEnv, count: usize) -> anyhow::Result<()> {
-    let api = Api::<VirtualMachine>::namespaced(env.client(), NAMESPACE);
-    until(
-        &format!("{count} VMs"),
-        Duration::from_secs(420),
-        || async {
-            let vms = api.list_metadata(&ListParams::default()).await?.items.len();
-            anyhow::ensure!(vms >= count, "found {vms}");
-            Ok(Some(()))
-        },
-    )
-    .await
+impl<'a> Fleet<'a> {
+    async fn start(env: &'a TestEnv, tenants: usize) -> Result<Self> {
+        for tenant in 1..tenants {
+            let namespace = format!("tenant-{tenant}");
+            Cluster::new(env, &namespace, "").use_fake_vms().await?;
+        }
+        let fakes = Cluster::new(env, "tenant-0", "").fake_machines().await?;
+        Ok(Self {
+            env,
+            tenants,
+            fakes,
+        })
+    }
+
+    /// Returns the namespace and name of a guest.
+    fn key(&self, guest: usize) -> (String, String) {
+        let tenant = guest % self.tenants;
+        (format!("tenant-{tenant}"), format!("guest-{guest}"))
+    }
+
+    fn manifest(&self, guest: usize) -> Value {
+        let (namespace, name) = self.key(guest);
+        json!({
+            "apiVersion": "guestcluster.dev/v1alpha1",
+            "kind": "GuestCluster",
+            "metadata": { "name": name, "namespace": namespace },
+            "spec": {
+                "version": "v1.36.3",
+                "image": { "registry": image() },
+                "controlPlane": {
+                    "replicas": 1,
+                    "machine": { "cpu": 2, "memory": "2Gi" },
+                    // The local load balancer has too few addresses.
+                    "endpoint": { "type": "ClusterIP" },
+                },
+            },
+        })
+    }
+
+    /// Creates guests and waits until they are Ready. Returns how long that took.
+    async fn add(&self, guests: std::ops::Range<usize>) -> Result<Duration> {
+        let (started, batch) = (Instant::now(), guests.start.to_string());
+        let mut pending = guests
+            .clone()
+            .map(|guest| self.key(guest).1)
+            .collect::<Vec<_>>();
+        let items = guests.map(|guest| {
+            let mut manifest = self.manifest(guest);
+            manifest["metadata"]["labels"] = json!({ "batch": batch });
+            manifest
+        });
+        let list =
+            json!({ "apiVersion": "v1", "kind": "List", "items": items.collect::<Vec<_>>() });
+        apply(self.env, &list).await?;
+        // Polling would load the API server with lists.
+        let config = Config::default().labels(&format!("batch={batch}"));
+        let changes = watcher(Api::<GuestCluster>::all(self.env.client()), config);
+        let mut changes = changes.default_backoff().applied_objects().boxed();
+        while !pending.is_empty() {
+            if let Ok(Some(guest)) = changes.try_next().await
+                && is_ready(&guest)
+            {
+                pending.retain(|name| Some(name) != guest.metadata.name.as_ref());
+            }
+        }
+        Ok(started.elapsed())
+    }
+
+    async fn count_ready(&self) -> Result<u32> {
+        let api = Api::<GuestCluster>::all(self.env.client());
+        let guests = api.list(&kube::api::ListParams::default()).await?.items;
+        Ok(guests.into_iter().filter(is_ready).count().try_into()?)
+    }
+}
+
+fn is_ready(guest: &GuestCluster) -> bool {
+    let mut conditions = guest.status.iter().flat_map(|status| &status.conditions);
+    conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }

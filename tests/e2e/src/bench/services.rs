@@ -10,7 +10,7 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use super::results::median;
-use super::{Results, fleet, operator};
+use super::{Results, operator};
 use crate::audit::Mark;
 use crate::cluster::Cluster;
 use crate::env::TestEnv;
@@ -140,7 +140,7 @@ pub async fn memory(env: &TestEnv, results: &mut Results) -> Result<()> {
                 .await?;
         }
         sleep(Duration::from_secs(5)).await;
-        kib.push(operator::max_metric(env, fleet::MEMORY).await? / 1024.0);
+        kib.push(operator::max_metric(env, "process_resident_memory_bytes").await? / 1024.0);
     }
     results.add("lb_operator_unwatched_kib", kib[0]);
     results.add(

@@ -45,8 +45,10 @@ enum Group {
     Guest,
     /// Upgrades, remediation and scaling, against baseline joins.
     Life,
-    /// Memory and throughput with 200 fake guests.
-    Fleet,
+    /// Memory, CPU and writes of up to 1,000 idle fake guests.
+    FleetScale,
+    /// Reaction time for one guest while others hang, against a quiet fleet.
+    FleetHanging,
     /// A guest's LoadBalancer Services, against Services of the infrastructure.
     LoadBalancer,
     /// Memory for each guest whose Services are watched.
@@ -58,21 +60,25 @@ enum Group {
     /// 100 fake guests. Each stack gets a fresh infrastructure, so leftovers cannot skew its
     /// results.
     BridgeFleet(Stack),
+    /// The writes for the same guests without any controller.
+    BridgeReplay,
 }
 
 impl Group {
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 13] = [
         Self::BackupSave,
         Self::BackupRestore,
         Self::Guest,
         Self::Life,
-        Self::Fleet,
+        Self::FleetScale,
+        Self::FleetHanging,
         Self::LoadBalancer,
         Self::WatchMemory,
         Self::Vip,
         Self::BridgeGuest,
         Self::BridgeFleet(Stack::Capk),
         Self::BridgeFleet(Stack::Native),
+        Self::BridgeReplay,
     ];
 
     fn name(self) -> String {
@@ -81,7 +87,9 @@ impl Group {
             Self::BackupRestore => "backup/restore".to_owned(),
             Self::Guest => "guest".to_owned(),
             Self::Life => "life".to_owned(),
-            Self::Fleet => "fleet".to_owned(),
+            Self::FleetScale => "fleet/scale".to_owned(),
+            Self::FleetHanging => "fleet/hanging".to_owned(),
+            Self::BridgeReplay => "bridge/fleet/replay".to_owned(),
             Self::LoadBalancer => "services/load-balancer".to_owned(),
             Self::Vip => "services/vip".to_owned(),
             Self::WatchMemory => "services/memory".to_owned(),
@@ -111,16 +119,20 @@ impl Group {
             | Self::BridgeGuest
             | Self::LoadBalancer
             | Self::Vip
+            | Self::FleetHanging
             | Self::WatchMemory => 4,
             Self::Life => 5,
             Self::BackupSave => 0,
-            Self::Fleet => 100,
-            Self::BridgeFleet(_) => 30,
+            Self::FleetScale => 80,
+            Self::BridgeFleet(_) | Self::BridgeReplay => 30,
         }
     }
 
     const fn uses_fake_vms(self) -> bool {
-        matches!(self, Self::Fleet | Self::BridgeFleet(_))
+        matches!(
+            self,
+            Self::FleetScale | Self::FleetHanging | Self::BridgeFleet(_) | Self::BridgeReplay
+        )
     }
 
     fn needs_cluster_api(self) -> bool {
@@ -136,7 +148,12 @@ impl Group {
             | Self::Life
             | Self::Vip
             | Self::LoadBalancer => 3,
-            Self::Fleet | Self::BridgeGuest | Self::BridgeFleet(_) | Self::WatchMemory => 1,
+            Self::FleetScale
+            | Self::FleetHanging
+            | Self::BridgeReplay
+            | Self::BridgeGuest
+            | Self::BridgeFleet(_)
+            | Self::WatchMemory => 1,
         }
     }
 
@@ -174,6 +191,7 @@ async fn main() -> anyhow::Result<()> {
         all.extend(enter(&arguments, group).await?);
     }
     all.compare(Stack::Capk.name(), Stack::Native.name());
+    all.compare(Stack::Native.name(), "replay");
     match &arguments.json {
         Some(file) => all.write(file),
         None => Ok(()),
@@ -230,7 +248,9 @@ async fn measure(arguments: &Arguments, group: Group) -> anyhow::Result<()> {
         }
         Group::Vip => Box::pin(vip::run(&env, &mut results, rounds)).await?,
         Group::WatchMemory => services::memory(&env, &mut results).await?,
-        Group::Fleet => fleet::run(&env, &mut results).await?,
+        Group::FleetScale => fleet::scale::run(&env, &mut results).await?,
+        Group::FleetHanging => fleet::hanging::run(&env, &mut results).await?,
+        Group::BridgeReplay => bridge::replay::run(&env, &mut results).await?,
         Group::BridgeGuest => bridge::guest::run(&env, &mut results, rounds).await?,
         Group::BridgeFleet(stack) => {
             bridge::fleet::run(&env, &mut results, stack).await?;
@@ -256,10 +276,14 @@ mod tests {
     fn name_selects_subgroups() {
         assert_eq!(
             names(&["bridge/fleet"]),
-            ["bridge/fleet/capk", "bridge/fleet/native"]
+            [
+                "bridge/fleet/capk",
+                "bridge/fleet/native",
+                "bridge/fleet/replay"
+            ]
         );
-        assert_eq!(names(&["bridge"]).len(), 3);
-        assert_eq!(names(&["fleet"]), ["fleet"]);
+        assert_eq!(names(&["bridge"]).len(), 4);
+        assert_eq!(names(&["fleet"]), ["fleet/scale", "fleet/hanging"]);
         assert_eq!(names(&[]).len(), Group::ALL.len());
         assert!(selected(&["bri".to_owned()]).is_err());
     }

@@ -2,6 +2,7 @@
 
 pub mod fleet;
 pub mod guest;
+pub mod replay;
 mod stack;
 
 use std::collections::BTreeMap;

@@ -3,9 +3,13 @@
 //! Running but unreachable VMs would stall CAPK, which looks up each Node sequentially and waits
 //! seconds for a timeout.
 
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use guestcluster_foreign::kubevirt::VirtualMachine;
+use kube::Api;
+use kube::api::ListParams;
 use serde_json::{Value, json};
 
 use super::super::manifests::Template;
@@ -14,8 +18,12 @@ use crate::audit::Mark;
 use crate::bench::{Results, fleet};
 use crate::cluster::{Cluster, merge};
 use crate::env::TestEnv;
+use crate::wait::until;
 
-const GUESTS: usize = 100;
+pub(super) const NAMESPACE: &str = "fleet";
+pub(super) const GUESTS: usize = 100;
+/// Time for start-up work, such as filling caches and the key pool.
+const WARM_UP: Duration = Duration::from_secs(20);
 
 /// Kinds that the guests share, or that need running machines.
 const EXCLUDED_KINDS: [&str; 4] = [
@@ -28,20 +36,18 @@ const EXCLUDED_KINDS: [&str; 4] = [
 /// Benchmarks one stack.
 pub async fn run(env: &TestEnv, results: &mut Results, stack: Stack) -> anyhow::Result<()> {
     stack.start(env).await?;
+    tokio::time::sleep(WARM_UP).await;
     let mut record = |metric: &str, value: f64| {
         results.add(&format!("{}_{metric}", stack.name()), value);
     };
     record("resident_mib_0_guests", stack.resident_mib(env).await?);
-    Cluster::new(env, fleet::NAMESPACE, "all")
-        .create_namespace()
-        .await?;
-    forbid_vmis(env).await?;
+    create_namespace(env).await?;
     let mark = apply(env, stack).await?;
     println!("  applied {GUESTS} guests");
-    if let Err(error) = fleet::wait_for_vms(env, GUESTS).await {
+    if let Err(error) = wait_for_vms(env, GUESTS).await {
         println!("  {error:#}; the results cover only these VMs");
     }
-    let vms = vm_creation_times(env, mark, fleet::NAMESPACE).await?;
+    let vms = vm_creation_times(env, mark, NAMESPACE).await?;
     record("first_vm_of_100_seconds", *vms.first().context("no VM")?);
     if let Some(last) = vms.get(GUESTS - 1) {
         record("first_vm_of_all_100_seconds", *last);
@@ -66,10 +72,12 @@ pub async fn run(env: &TestEnv, results: &mut Results, stack: Stack) -> anyhow::
     Ok(())
 }
 
-async fn forbid_vmis(env: &TestEnv) -> anyhow::Result<()> {
+/// Creates the namespace, in which no VMI may start.
+pub(super) async fn create_namespace(env: &TestEnv) -> anyhow::Result<()> {
+    Cluster::new(env, NAMESPACE, "").create_namespace().await?;
     let quota = json!({
         "apiVersion": "v1", "kind": "ResourceQuota",
-        "metadata": {"namespace": fleet::NAMESPACE, "name": "no-instances"},
+        "metadata": {"namespace": NAMESPACE, "name": "no-instances"},
         "spec": {"hard": {"count/virtualmachineinstances.kubevirt.io": "0"}},
     });
     apply_list(env, vec![quota]).await
@@ -82,7 +90,7 @@ async fn forbid_vmis(env: &TestEnv) -> anyhow::Result<()> {
 async fn apply(env: &TestEnv, stack: Stack) -> anyhow::Result<Mark> {
     if stack == Stack::Native {
         let mark = Mark::now(env)?;
-        fleet::apply(env, 0..GUESTS).await?;
+        apply_guests(env, 0..GUESTS).await?;
         return Ok(mark);
     }
     let mut objects = Vec::new();
@@ -98,17 +106,56 @@ async fn apply(env: &TestEnv, stack: Stack) -> anyhow::Result<Mark> {
     Ok(mark)
 }
 
+/// Applies these GuestClusters with one kubectl call.
+pub(super) async fn apply_guests(env: &TestEnv, guests: Range<usize>) -> anyhow::Result<()> {
+    let manifest = |guest| {
+        json!({
+            "apiVersion": "guestcluster.dev/v1alpha1",
+            "kind": "GuestCluster",
+            "metadata": { "name": format!("guest-{guest}"), "namespace": NAMESPACE },
+            "spec": {
+                "version": "v1.36.3",
+                "image": { "registry": fleet::image() },
+                "controlPlane": { "machine": { "cpu": 2, "memory": "2Gi" } },
+                "workers": [{
+                    "name": "general",
+                    "replicas": 3,
+                    "machine": { "cpu": 1, "memory": "2Gi" },
+                }],
+            },
+        })
+    };
+    apply_list(env, guests.map(manifest).collect()).await
+}
+
+/// Waits until at least `count` VMs exist.
+pub(super) async fn wait_for_vms(env: &TestEnv, count: usize) -> anyhow::Result<()> {
+    let api = Api::<VirtualMachine>::namespaced(env.client(), NAMESPACE);
+    until(
+        &format!("{count} VMs"),
+        Duration::from_secs(420),
+        || async {
+            // Times come from the audit log, and frequent lists would load the API server.
+            tokio::time::sleep(Duration::from_secs(2)).await;
+            let vms = api.list_metadata(&ListParams::default()).await?.items.len();
+            anyhow::ensure!(vms >= count, "found {vms}");
+            Ok(Some(()))
+        },
+    )
+    .await
+}
+
 async fn apply_list(env: &TestEnv, objects: Vec<Value>) -> anyhow::Result<()> {
     let list = json!({"apiVersion": "v1", "kind": "List", "items": objects});
     let apply = ["apply", "--server-side", "-f", "-"];
     env.kubectl_with(&apply, &list.to_string()).await.map(drop)
 }
 
-/// Builds the Cluster API equivalent of a guest from [`fleet::apply`].
+/// Builds the Cluster API equivalent of a guest from [`apply_guests`].
 fn capi_objects(name: &str, stack: Stack) -> anyhow::Result<Vec<Value>> {
     let image = format!("docker://{}", fleet::image());
     let template = Template {
-        namespace: fleet::NAMESPACE,
+        namespace: NAMESPACE,
         name,
         version: "v1.36.3",
         image: &image,

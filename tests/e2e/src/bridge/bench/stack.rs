@@ -1,18 +1,16 @@
 //! Starts, measures and restarts the controllers under comparison.
 
-use std::collections::BTreeSet;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::Context as _;
 use guestcluster_infra::cluster_api;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Pod;
+use kube::Api;
 use kube::api::{DeleteParams, ListParams};
-use kube::{Api, ResourceExt as _};
 
 use super::super::{Provider, install_cluster_api};
 use crate::audit::{Mark, Write};
+use crate::bench::process::{Process, pod_names};
 use crate::env::{SYSTEM, TestEnv};
 use crate::install::install_operator;
 use crate::wait::until;
@@ -83,7 +81,7 @@ impl Stack {
     }
 
     /// Replaces the Pods and waits for leader election.
-    pub(super) async fn restart(self, env: &TestEnv) -> anyhow::Result<()> {
+    pub(crate) async fn restart(self, env: &TestEnv) -> anyhow::Result<()> {
         let deletions = self.namespaces().into_iter().map(|namespace| async move {
             let pods = Api::<Pod>::namespaced(env.client(), namespace);
             let (params, all) = (DeleteParams::default(), ListParams::default());
@@ -98,7 +96,7 @@ impl Stack {
         for namespace in self.namespaces() {
             let what = format!("a leader is elected in {namespace}");
             until(&what, ELECTION_TIMEOUT, || async {
-                let pods = pods(env, namespace).await?;
+                let pods = pod_names(env, namespace).await?;
                 let leases = Api::<Lease>::namespaced(env.client(), namespace);
                 let leases = leases.list(&ListParams::default()).await?.items;
                 let mut holders = leases
@@ -118,19 +116,13 @@ impl Stack {
 
     /// Returns the total resident memory of the controllers in MiB.
     pub(super) async fn resident_mib(self, env: &TestEnv) -> anyhow::Result<f64> {
-        let mut all = BTreeSet::new();
+        let mut total = 0.0;
         for namespace in self.namespaces() {
-            all.extend(pods(env, namespace).await?);
-        }
-        let mut kib = 0;
-        for entry in std::fs::read_dir("/proc")? {
-            let process = entry?.path();
-            if hostname(&process).is_some_and(|name| all.remove(&name)) {
-                kib += resident_kib(&process)?;
+            for process in Process::all(env, namespace).await? {
+                total += process.mib("VmRSS")?;
             }
         }
-        anyhow::ensure!(all.is_empty(), "no process found for Pods {all:?}");
-        Ok(f64::from(kib) / 1024.0)
+        Ok(total)
     }
 
     /// Returns the stack's successful writes since the mark.
@@ -146,7 +138,7 @@ impl Stack {
     }
 
     /// Waits until the stack stops writing. A timeout is only printed.
-    pub(super) async fn wait_until_idle(self, env: &TestEnv) -> anyhow::Result<()> {
+    pub(crate) async fn wait_until_idle(self, env: &TestEnv) -> anyhow::Result<()> {
         let started = Instant::now();
         while started.elapsed() < IDLE_TIMEOUT {
             let mark = Mark::now(env)?;
@@ -158,27 +150,4 @@ impl Stack {
         println!("  {} did not become idle", self.name());
         Ok(())
     }
-}
-
-/// Lists the names of non-terminating Pods.
-async fn pods(env: &TestEnv, namespace: &str) -> anyhow::Result<BTreeSet<String>> {
-    let pods = Api::<Pod>::namespaced(env.client(), namespace);
-    let pods = pods.list(&ListParams::default()).await?.items.into_iter();
-    let is_active = |pod: &Pod| pod.metadata.deletion_timestamp.is_none();
-    Ok(pods.filter(is_active).map(|pod| pod.name_any()).collect())
-}
-
-/// Reads a process's `HOSTNAME`, which is its Pod's name.
-fn hostname(process: &Path) -> Option<String> {
-    let variables = std::fs::read(process.join("environ")).ok()?;
-    let mut variables = variables.split(|byte| *byte == 0);
-    let name = variables.find_map(|variable| variable.strip_prefix(b"HOSTNAME="))?;
-    Some(String::from_utf8_lossy(name).into_owned())
-}
-
-fn resident_kib(process: &Path) -> anyhow::Result<u32> {
-    let status = std::fs::read_to_string(process.join("status"))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    let value = line.context("no VmRSS in the process status")?.trim();
-    Ok(value.trim_end_matches(" kB").parse()?)
 }
