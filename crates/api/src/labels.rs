@@ -181,6 +181,9 @@ pub const NODE_POOL: &str = "guestcluster.dev/pool";
 /// on the user-data Secret, and on the guest Node once they have changed.
 pub const FROM_POOL: &str = "guestcluster.dev/from-pool";
 
+/// Key of the `PreferNoSchedule` taint on the guest Nodes that a rollout will replace.
+pub const OUTDATED_TAINT: &str = "guestcluster.dev/outdated";
+
 /// The standard zone label, on hosts and guest Nodes.
 pub const ZONE: &str = "topology.kubernetes.io/zone";
 

@@ -1,11 +1,11 @@
-//! Applies edits of a pool's labels and taints to its existing Nodes.
+//! Applies edits of a pool's labels and taints to its existing Nodes, and taints outdated Nodes.
 //!
 //! Only the difference from what the Node last got is applied. This spares labels and taints that
 //! others added, and does not bring back a startup taint that its agent removed.
 
 use std::collections::BTreeSet;
 
-use guestcluster_api::labels::Role;
+use guestcluster_api::labels::{OUTDATED_TAINT, Role};
 use guestcluster_api::spec::Taint;
 
 use crate::desired::Pool;
@@ -85,6 +85,35 @@ pub(crate) fn update(pool: &Pool, machine: &MachineView<'_>) -> Option<NodeUpdat
             .collect(),
         from_pool: current.clone(),
     })
+}
+
+/// Like [`update`], and also taints an outdated Node. Evicted Pods then prefer the replacements, so
+/// that a rollout evicts them only once.
+pub(crate) fn update_with_taint(
+    pool: &Pool,
+    machine: &MachineView<'_>,
+    is_outdated: bool,
+) -> Option<NodeUpdate> {
+    let taint = Taint {
+        key: OUTDATED_TAINT.to_owned(),
+        value: None,
+        effect: "PreferNoSchedule".to_owned(),
+    };
+    let update = update(pool, machine);
+    if machine.node?.full_taints.contains(&format_taint(&taint)) == is_outdated {
+        return update;
+    }
+    let mut update = update.unwrap_or_else(|| NodeUpdate {
+        node: machine.name.clone(),
+        from_pool: from_pool(pool),
+        ..NodeUpdate::default()
+    });
+    if is_outdated {
+        update.set_taints.push(taint);
+    } else {
+        update.remove_taints.push(taint);
+    }
+    Some(update)
 }
 
 fn entries(annotation: &str) -> BTreeSet<&str> {

@@ -148,6 +148,11 @@ impl ClientCache {
     /// Drops the clients and credentials of a deleted cluster.
     pub fn forget(&self, cluster: &NamespacedName) {
         lock(&self.identities).retain(|(owner, _), _| owner != cluster);
+        self.disconnect(cluster);
+    }
+
+    /// Drops a cluster's clients, so that the next request opens a new connection.
+    pub(crate) fn disconnect(&self, cluster: &NamespacedName) {
         lock(&self.clients).retain(|target, _| target.cluster != *cluster);
     }
 

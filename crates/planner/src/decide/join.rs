@@ -45,7 +45,8 @@ fn finish_join(
     if let (Some(pool), Some(node)) = (context.desired.pool(&machine.pool), machine.node)
         && !machine.is_leaving()
     {
-        if let Some(update) = node_update::update(pool, machine) {
+        let is_outdated = context.is_outdated(machine) && can_roll_out(context);
+        if let Some(update) = node_update::update_with_taint(pool, machine, is_outdated) {
             plan.push(Action::UpdateNode(update));
         }
         let topology = context.desired.topology;
@@ -86,6 +87,12 @@ fn finish_join(
             secret,
         });
     }
+}
+
+/// A rejected spec or a stuck rollout can last, and must not skew scheduling meanwhile.
+fn can_roll_out(context: &Context<'_>) -> bool {
+    let mut pools = context.desired.pools.iter();
+    context.may_replace() && pools.all(|pool| !context.rollout(pool).is_stuck)
 }
 
 /// Returns the zone of the machine's host.

@@ -84,3 +84,38 @@ fn node_of_an_older_operator_is_only_annotated() {
         [Action::UpdateNode(update)]
     );
 }
+
+const OUTDATED: &str = "guestcluster.dev/outdated=:PreferNoSchedule";
+
+fn tainted_nodes(world: &World) -> Vec<String> {
+    let observed = world.observe();
+    let nodes = observed
+        .guest
+        .known()
+        .into_iter()
+        .flat_map(|guest| &guest.nodes);
+    let tainted = nodes.filter(|(_, node)| node.full_taints.contains(OUTDATED));
+    tainted.map(|(name, _)| name.clone()).collect()
+}
+
+#[test]
+fn only_outdated_nodes_are_tainted_and_only_until_they_are_replaced() {
+    let mut world = settled(cluster("prod").workers("w", 2).build());
+    world.edit(|cluster| cluster.spec.workers[0].machine.cpu += 1);
+    until(&mut world, |world| {
+        world.observe().vms.contains_key("prod-w-3")
+    });
+    assert_eq!(tainted_nodes(&world), [NODE, "prod-w-2"]);
+    assert!(world.run_until_settled(MAX_TICKS), "{}", world.log());
+    assert_eq!(tainted_nodes(&world), [""; 0]);
+}
+
+#[test]
+fn reverting_an_edit_removes_the_outdated_taint() {
+    let mut world = settled(cluster("prod").workers("w", 1).build());
+    world.edit(|cluster| cluster.spec.workers[0].machine.cpu += 1);
+    until(&mut world, |world| tainted_nodes(world) == [NODE]);
+    world.edit(|cluster| cluster.spec.workers[0].machine.cpu -= 1);
+    assert_eq!(settled_taints(&mut world), [""; 0]);
+    assert!(world.node_mut(NODE).is_some());
+}

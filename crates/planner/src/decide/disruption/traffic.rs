@@ -122,7 +122,9 @@ fn transfer_leadership(
         return Ok(());
     };
     let is_eligible = |m: &&EtcdMember| m.id != member.id && !m.learner && m.healthy;
-    match etcd.members.iter().find(is_eligible) {
+    // An outdated member would soon have to hand over again.
+    let eligible = etcd.members.iter().filter(is_eligible);
+    match eligible.min_by_key(|m| context.outdated.contains_key(&m.name)) {
         Some(new_leader) if etcd.leader == Some(member.id) => {
             plan.push(Action::MoveLeader {
                 from: machine.name.clone(),

@@ -60,7 +60,10 @@ impl Context {
         machine: &str,
     ) -> Result<(), Error> {
         let members = self.members(run);
-        self.etcd(&members).remove(id, machine).await
+        let result = self.etcd(&members).remove(id, machine).await;
+        // A pooled connection may lead to that machine's API server, which now hangs.
+        self.doors.disconnect(run.scope.key);
+        result
     }
 
     pub(super) async fn move_leader(
