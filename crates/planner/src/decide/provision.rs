@@ -74,14 +74,14 @@ fn create_batch(context: &Context<'_>, plan: &mut PlanBuilder, pool: &Pool, name
     }
 }
 
-/// Returns the machine that will run `kubeadm init`, while no VM exists. It is created alone so
+/// Returns the machine that will run `kubeadm init`, until KubeVirt starts it. It is created alone so
 /// that, when many guests are created at once, its disk does not queue behind disks that are not
 /// needed yet.
 fn init_machine<'a>(
     context: &Context<'_>,
     machines: &[(&'a Pool, &'a String)],
 ) -> Option<(&'a Pool, &'a String)> {
-    if context.initialised || context.machines.values().any(has_vm_or_vmi) {
+    if context.initialised || context.machines.values().any(|m| m.instance.is_some()) {
         return None;
     }
     let initialises = |(pool, name): &(&Pool, &String)| {

@@ -2,7 +2,7 @@
 
 use super::{assert_plan, prod, until_planned, world};
 use guestcluster_planner::Action;
-use guestcluster_testkit::{ReconcileFault, World};
+use guestcluster_testkit::World;
 
 /// Returns a cluster with its finalizer, after applying `change` to the infrastructure.
 fn with_infra(change: impl FnOnce(&mut World)) -> World {
@@ -76,7 +76,7 @@ fn reports_name_conflict() {
         matches!(action, Action::WriteUserData(_))
     });
     world.take_name("prod-general-1", "an object without an owner");
-    world.reconcile(ReconcileFault::None);
+    until_planned(&mut world, |action| action.subject() == "Service prod-cp-2");
     assert_plan!("name_taken", world);
 }
 

@@ -164,3 +164,18 @@ fn pause_stops_writes() {
     });
     assert_plan!("paused", world);
 }
+
+#[test]
+fn other_disks_wait_until_the_first_machine_has_a_vmi() {
+    let mut world = world(prod().build());
+    until_planned(&mut world, |action| action.subject() == "Service prod-cp-2");
+    let mut observed = world.observe();
+    assert!(observed.instances.remove("prod-cp-1").is_some());
+    let actions = world.dry_run_with(&observed).0.actions;
+    assert!(
+        !actions
+            .iter()
+            .any(|action| matches!(action, Action::Create(_))),
+        "{actions:?}"
+    );
+}

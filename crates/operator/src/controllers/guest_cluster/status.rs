@@ -21,6 +21,9 @@ use crate::controllers::guest_cluster::state::ClusterState;
 use crate::error::Error;
 
 const MIN_WRITE_INTERVAL: Duration = Duration::from_secs(10);
+/// The same while a new guest's objects are being created. When many guests are, each step can take
+/// longer than [`MIN_WRITE_INTERVAL`], and a status per step would add a quarter to the writes.
+const CREATION_WRITE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Conditions that clients may wait for.
 const URGENT_CONDITIONS: [ConditionType; 6] = [
@@ -102,11 +105,14 @@ impl Context {
         let age = state
             .status_written
             .map(|at| monotonic().saturating_duration_since(at));
+        let interval = if status.initialised {
+            MIN_WRITE_INTERVAL
+        } else {
+            CREATION_WRITE_INTERVAL
+        };
         match decide(scope.cluster, status, age)? {
             Decision::Skip => Ok(None),
-            Decision::Write if requeues_now && age.is_some_and(|age| age < MIN_WRITE_INTERVAL) => {
-                Ok(None)
-            }
+            Decision::Write if requeues_now && age.is_some_and(|age| age < interval) => Ok(None),
             Decision::Postpone(wait) => Ok(Some(wait)),
             Decision::Write => {
                 self.write_status(scope, status, state).await?;
