@@ -88,6 +88,9 @@ spec:
             - --infra-service-cidr={{ . }}
             {{- end }}
           env:
+            # glibc keeps the freed memory of each thread apart, which inflates resident memory.
+            - name: MALLOC_ARENA_MAX
+              value: "1"
             - name: POD_NAME
               valueFrom:
                 fieldRef:

@@ -73,7 +73,9 @@ pub fn slim<K: Resource>(object: &mut K) {
     meta.finalizers = None;
     meta.generate_name = None;
     for map in [&mut meta.labels, &mut meta.annotations] {
-        map.iter_mut().for_each(|map| map.retain(ours));
+        if let Some(map) = map {
+            map.retain(ours);
+        }
         // An emptied map keeps its root node, which is half a kilobyte.
         map.take_if(|map| map.is_empty());
     }
