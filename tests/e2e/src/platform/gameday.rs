@@ -21,9 +21,16 @@ use crate::wait::until;
 const NAMESPACE: &str = "gameday";
 
 pub async fn gameday_passes(env: &TestEnv) -> Result<()> {
+    // With three hosts left, a control-plane machine starts on the one that will be drained.
+    kubectl(env, "cordon host-4 host-5").await?;
     // Outages depend on the load of the test machine.
-    let run = GameDay::start(env, 3, &json!({}), "--drain host-1 --max-outage 10m").await?;
+    let mut run = GameDay::start(env, 3, &json!({}), "--drain host-1 --max-outage 10m").await?;
+    let created = run.read_until("create: Passed").await;
+    kubectl(env, "uncordon host-4 host-5").await?;
+    created?;
     let report = run.finish(true, &["Passed"; 8]).await?;
+    let drain = report["steps"][2]["message"].to_string();
+    ensure!(!drain.contains("ran 0"), drain);
     let restart = &report["steps"][4];
     ensure!(
         restart["name"] == "restart-all" && restart["requests"]["failed"].as_u64() > Some(0),
