@@ -18,6 +18,8 @@ use crate::wait::until;
 const NAMESPACE: &str = "bench-life";
 
 const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(300);
+/// Seven machines can saturate two cores, and each join then takes over a minute.
+const ROLLOUT_TIMEOUT: Duration = Duration::from_secs(1200);
 
 /// Runs the benchmark and records the median of `rounds` samples.
 pub async fn run(env: &TestEnv, results: &mut Results, rounds: usize) -> anyhow::Result<()> {
@@ -27,6 +29,7 @@ pub async fn run(env: &TestEnv, results: &mut Results, rounds: usize) -> anyhow:
         samples
             .joins
             .push(3.0 * (control_plane + worker).as_secs_f64());
+        println!("  a bare join takes {control_plane:.1?}, or {worker:.1?} for a worker");
         let name = format!("life-{round}");
         let cluster = Cluster::new(env, NAMESPACE, &name);
         cluster.apply(3, &json!({})).await?;
@@ -64,6 +67,7 @@ impl Samples {
         let spec = json!({ "version": version, "image": { "registry": image } });
         let (elapsed, writes) = measure_change(cluster, &spec, 3, 3).await?;
         let (_, lost) = prober.stop().await?.since(Duration::ZERO);
+        println!("  upgraded in {elapsed:.0} s, with {lost} failed requests");
         self.upgrades.push(elapsed);
         self.upgrade_writes.push(writes);
         self.lost.push(to_f64(lost)?);
@@ -128,6 +132,10 @@ async fn measure_change(
 ) -> anyhow::Result<(f64, f64)> {
     let (started, mark) = (Instant::now(), Mark::now(cluster.env)?);
     cluster.edit(spec).await?;
+    until("the change is rolled out", ROLLOUT_TIMEOUT, || async {
+        cluster.ensure_settled().await.map(Some)
+    })
+    .await?;
     cluster.wait_until_healthy(control_plane, workers).await?;
     let elapsed = started.elapsed().as_secs_f64();
     Ok((elapsed, to_f64(mark.writes(cluster.env)?.len())?))

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use anyhow::Context as _;
 use clap::Parser;
 use guestcluster_e2e::bench::{Results, backup, fleet, guest, life, restore, services, vip};
-use guestcluster_e2e::bridge::bench::{self as bridge, Stack};
+use guestcluster_e2e::bridge::bench::{self as bridge, Stack, replay::Order};
 use guestcluster_e2e::env::{Backend, TestEnv};
 use guestcluster_e2e::install::install_operator;
 use guestcluster_infra::progress::Progress;
@@ -61,11 +61,11 @@ enum Group {
     /// results.
     BridgeFleet(Stack),
     /// The writes for the same guests without any controller.
-    BridgeReplay,
+    BridgeReplay(Order),
 }
 
 impl Group {
-    const ALL: [Self; 13] = [
+    const ALL: [Self; 14] = [
         Self::BackupSave,
         Self::BackupRestore,
         Self::Guest,
@@ -78,7 +78,8 @@ impl Group {
         Self::BridgeGuest,
         Self::BridgeFleet(Stack::Capk),
         Self::BridgeFleet(Stack::Native),
-        Self::BridgeReplay,
+        Self::BridgeReplay(Order::Operator),
+        Self::BridgeReplay(Order::VmsLast),
     ];
 
     fn name(self) -> String {
@@ -89,7 +90,7 @@ impl Group {
             Self::Life => "life".to_owned(),
             Self::FleetScale => "fleet/scale".to_owned(),
             Self::FleetHanging => "fleet/hanging".to_owned(),
-            Self::BridgeReplay => "bridge/fleet/replay".to_owned(),
+            Self::BridgeReplay(order) => format!("bridge/fleet/{}", order.name()),
             Self::LoadBalancer => "services/load-balancer".to_owned(),
             Self::Vip => "services/vip".to_owned(),
             Self::WatchMemory => "services/memory".to_owned(),
@@ -124,14 +125,14 @@ impl Group {
             Self::Life => 5,
             Self::BackupSave => 0,
             Self::FleetScale => 80,
-            Self::BridgeFleet(_) | Self::BridgeReplay => 30,
+            Self::BridgeFleet(_) | Self::BridgeReplay(_) => 30,
         }
     }
 
     const fn uses_fake_vms(self) -> bool {
         matches!(
             self,
-            Self::FleetScale | Self::FleetHanging | Self::BridgeFleet(_) | Self::BridgeReplay
+            Self::FleetScale | Self::FleetHanging | Self::BridgeFleet(_) | Self::BridgeReplay(_)
         )
     }
 
@@ -150,7 +151,7 @@ impl Group {
             | Self::LoadBalancer => 3,
             Self::FleetScale
             | Self::FleetHanging
-            | Self::BridgeReplay
+            | Self::BridgeReplay(_)
             | Self::BridgeGuest
             | Self::BridgeFleet(_)
             | Self::WatchMemory => 1,
@@ -191,7 +192,9 @@ async fn main() -> anyhow::Result<()> {
         all.extend(enter(&arguments, group).await?);
     }
     all.compare(Stack::Capk.name(), Stack::Native.name());
-    all.compare(Stack::Native.name(), "replay");
+    for order in [Order::Operator, Order::VmsLast] {
+        all.compare(Stack::Native.name(), order.name());
+    }
     match &arguments.json {
         Some(file) => all.write(file),
         None => Ok(()),
@@ -250,7 +253,7 @@ async fn measure(arguments: &Arguments, group: Group) -> anyhow::Result<()> {
         Group::WatchMemory => services::memory(&env, &mut results).await?,
         Group::FleetScale => fleet::scale::run(&env, &mut results).await?,
         Group::FleetHanging => fleet::hanging::run(&env, &mut results).await?,
-        Group::BridgeReplay => bridge::replay::run(&env, &mut results).await?,
+        Group::BridgeReplay(order) => bridge::replay::run(&env, &mut results, order).await?,
         Group::BridgeGuest => bridge::guest::run(&env, &mut results, rounds).await?,
         Group::BridgeFleet(stack) => {
             bridge::fleet::run(&env, &mut results, stack).await?;
@@ -279,10 +282,11 @@ mod tests {
             [
                 "bridge/fleet/capk",
                 "bridge/fleet/native",
-                "bridge/fleet/replay"
+                "bridge/fleet/replay",
+                "bridge/fleet/vms-last"
             ]
         );
-        assert_eq!(names(&["bridge"]).len(), 4);
+        assert_eq!(names(&["bridge"]).len(), 5);
         assert_eq!(names(&["fleet"]), ["fleet/scale", "fleet/hanging"]);
         assert_eq!(names(&[]).len(), Group::ALL.len());
         assert!(selected(&["bri".to_owned()]).is_err());

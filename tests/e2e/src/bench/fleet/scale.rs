@@ -15,7 +15,7 @@ use crate::env::{SYSTEM, TestEnv};
 const TENANTS: usize = 20;
 const BATCH: usize = 50;
 /// The fleet sizes to measure.
-const SIZES: [usize; 3] = [100, 400, 1000];
+const SIZES: [usize; 4] = [100, 300, 600, 1000];
 /// A slower batch means that this machine holds no more guests.
 const BATCH_TIMEOUT: Duration = Duration::from_secs(150);
 /// Every guest is probed about once a minute.

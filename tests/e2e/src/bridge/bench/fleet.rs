@@ -40,7 +40,7 @@ pub async fn run(env: &TestEnv, results: &mut Results, stack: Stack) -> anyhow::
     let mut record = |metric: &str, value: f64| {
         results.add(&format!("{}_{metric}", stack.name()), value);
     };
-    record("resident_mib_0_guests", stack.resident_mib(env).await?);
+    record("resident_mib_0_guests", stack.mib(env, "VmRSS").await?);
     create_namespace(env).await?;
     let mark = apply(env, stack).await?;
     println!("  applied {GUESTS} guests");
@@ -54,7 +54,8 @@ pub async fn run(env: &TestEnv, results: &mut Results, stack: Stack) -> anyhow::
     }
     stack.wait_until_idle(env).await?;
     record("writes_100_guests", to_f64(stack.writes(env, mark)?.len())?);
-    record("resident_mib_100_guests", stack.resident_mib(env).await?);
+    record("resident_mib_100_guests", stack.mib(env, "VmRSS").await?);
+    record("anonymous_mib_100_guests", stack.mib(env, "RssAnon").await?);
     let mark = Mark::now(env)?;
     tokio::time::sleep(Duration::from_secs(60)).await;
     record(

@@ -22,8 +22,27 @@ use crate::site::kubectl;
 /// As many as the operator reconciles at once in one namespace.
 const CONCURRENCY: usize = 6;
 
+/// When the VMs are created.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Order {
+    /// Each as soon as its guest's other objects exist, as an operator would.
+    Operator,
+    /// After all other writes, so that KubeVirt's controllers do not compete with them.
+    VmsLast,
+}
+
+impl Order {
+    /// The prefix of the results.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Operator => "replay",
+            Self::VmsLast => "vms-last",
+        }
+    }
+}
+
 /// Runs the benchmark.
-pub async fn run(env: &TestEnv, results: &mut Results) -> Result<()> {
+pub async fn run(env: &TestEnv, results: &mut Results, order: Order) -> Result<()> {
     Stack::Native.start(env).await?;
     create_namespace(env).await?;
     apply_guests(env, GUESTS..GUESTS + 1).await?;
@@ -39,19 +58,18 @@ pub async fn run(env: &TestEnv, results: &mut Results) -> Result<()> {
         .try_filter(|guest| std::future::ready(guest.finalizers().is_empty()))
         .take(GUESTS);
     let prepared = created
-        .map(|guest| async { sample.prepare(guest?).await })
+        .map(|guest| async { sample.prepare(guest?, order).await })
         .buffer_unordered(CONCURRENCY)
         .try_collect::<Vec<_>>();
     let ((), guests) = tokio::try_join!(apply_guests(env, 0..GUESTS), prepared)?;
-    // VMs go last, so that KubeVirt's controllers do not compete with the other writes.
-    futures::stream::iter(&guests)
+    futures::stream::iter(guests.iter().flatten())
         .map(|guest| sample.copy(&sample.vm, guest))
         .buffer_unordered(CONCURRENCY)
         .try_collect::<()>()
         .await?;
     let times = vm_creation_times(env, mark, NAMESPACE).await?;
     results.add(
-        "replay_first_vm_of_all_100_seconds",
+        &format!("{}_first_vm_of_all_100_seconds", order.name()),
         *times.last().context("no VM")?,
     );
     Ok(())
@@ -98,8 +116,9 @@ impl Sample {
         Api::namespaced(self.client.clone(), NAMESPACE)
     }
 
-    /// Writes the finalizer, the status with the ordinals, and every object except the VM.
-    async fn prepare(&self, guest: GuestCluster) -> Result<GuestCluster> {
+    /// Writes the finalizer, the status with the ordinals, and the objects. Returns the guest if its
+    /// VM is left for later.
+    async fn prepare(&self, guest: GuestCluster, order: Order) -> Result<Option<GuestCluster>> {
         let (name, params) = (guest.name_any(), PatchParams::default());
         let finalizer = Patch::Merge(json!({ "metadata": { "finalizers": [labels::FINALIZER] } }));
         self.guests().patch(&name, &params, &finalizer).await?;
@@ -108,7 +127,10 @@ impl Sample {
         for object in &self.objects {
             self.copy(object, &guest).await?;
         }
-        Ok(guest)
+        match order {
+            Order::Operator => self.copy(&self.vm, &guest).await.map(|()| None),
+            Order::VmsLast => Ok(Some(guest)),
+        }
     }
 
     async fn copy(&self, object: &Value, guest: &GuestCluster) -> Result<()> {

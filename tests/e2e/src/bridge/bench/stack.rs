@@ -114,12 +114,12 @@ impl Stack {
         Ok(())
     }
 
-    /// Returns the total resident memory of the controllers in MiB.
-    pub(super) async fn resident_mib(self, env: &TestEnv) -> anyhow::Result<f64> {
+    /// Sums a memory figure of the controllers' processes, such as `VmRSS`, in MiB.
+    pub(super) async fn mib(self, env: &TestEnv, field: &str) -> anyhow::Result<f64> {
         let mut total = 0.0;
         for namespace in self.namespaces() {
             for process in Process::all(env, namespace).await? {
-                total += process.mib("VmRSS")?;
+                total += process.mib(field)?;
             }
         }
         Ok(total)
