@@ -9,7 +9,7 @@ use guestcluster_planner::Desired;
 use guestcluster_planner::desired::Settings;
 use guestcluster_testkit::World;
 use rand::rngs::StdRng;
-use rand::seq::{IndexedRandom, IteratorRandom};
+use rand::seq::{IndexedMutRandom, IndexedRandom, IteratorRandom};
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 

@@ -1,6 +1,7 @@
 //! Tests of the reconcile loop, with paused time.
 
 use std::num::NonZeroUsize;
+use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
 use super::*;
@@ -139,10 +140,12 @@ async fn slow_group_leaves_slots_for_others() {
 }
 
 /// Returns the second at which each key starts with one slot, if each waits 10 s for its server.
-async fn starts_with_hanging_servers(keys: &[usize]) -> Vec<u64> {
+async fn starts_with_hanging_servers(keys: Range<usize>) -> Vec<u64> {
     let (queue, log) = (Queue::new(Duration::ZERO), Log::new());
     let (stop, shutdown) = channel();
-    keys.iter().for_each(|key| queue.add(*key));
+    for key in keys {
+        queue.add(key);
+    }
     let reconcile = |key| {
         let queue = queue.clone();
         log.write("");
@@ -161,17 +164,17 @@ async fn starts_with_hanging_servers(keys: &[usize]) -> Vec<u64> {
 
 #[tokio::test(start_paused = true)]
 async fn hanging_servers_do_not_delay_other_keys() {
-    assert_eq!(starts_with_hanging_servers(&[1, 2, 3]).await, [0, 0, 0]);
+    assert_eq!(starts_with_hanging_servers(1..4).await, [0, 0, 0]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn key_without_slot_does_not_run_twice() {
-    assert_eq!(starts_with_hanging_servers(&[0]).await, [0, 10]);
+    assert_eq!(starts_with_hanging_servers(0..1).await, [0, 10]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn limits_keys_without_slot() {
-    let starts = starts_with_hanging_servers(&Vec::from_iter(1..100)).await;
+    let starts = starts_with_hanging_servers(1..100).await;
     let first_batch = starts.iter().filter(|second| **second < 10).count();
     assert_eq!(first_batch, crate::queue::schedule::MAX_RELEASED + 1);
 }

@@ -191,7 +191,7 @@ fn lists_one_namespace() {
     fixture.apply(broken("a", "one"));
     let found = fixture.store.in_namespace("n");
     assert_eq!(
-        Vec::from_iter(found.iter().map(|map| map.name_any())),
+        found.iter().map(|map| map.name_any()).collect::<Vec<_>>(),
         ["b", "c"]
     );
 }
