@@ -6,9 +6,10 @@ use anyhow::Context as _;
 use serde_json::json;
 
 use super::LIFE;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, READY_TIMEOUT};
 use crate::env::TestEnv;
 use crate::prober::Prober;
+use crate::wait::until;
 
 /// Draining the etcd leader's host moves the machine, keeps its member ID and loses no request.
 pub async fn drain_host(env: &TestEnv) -> anyhow::Result<()> {
@@ -28,17 +29,21 @@ pub(crate) async fn drain_leader_host(cluster: &Cluster<'_>) -> anyhow::Result<(
     let host = cluster.host_of(&leader).await?;
     let prober = Prober::start(cluster.guest_config().await?);
     let started = Instant::now();
-    let drained = drain(env, &host).await;
-    let elapsed = started.elapsed();
+    let moved = async {
+        drain(env, &host).await?;
+        let elapsed = started.elapsed().as_secs_f32();
+        println!("  {leader} left {host} in {elapsed:.0} s");
+        // The drain ends before the new VMI is scheduled, which could pick the uncordoned host.
+        until("the machine is on another host", READY_TIMEOUT, || async {
+            Ok((cluster.host_of(&leader).await? != host).then_some(()))
+        })
+        .await
+    }
+    .await;
     env.kubectl(&["uncordon", &host]).await?;
-    drained?;
+    moved?;
     cluster.wait_until_healthy(3, 1).await?;
-    println!("  {leader} left {host} in {:.0} s", elapsed.as_secs_f32());
     prober.stop().await?.ensure_none_lost()?;
-    anyhow::ensure!(
-        cluster.host_of(&leader).await? != host,
-        "{leader} is still on {host}"
-    );
     anyhow::ensure!(
         cluster.member_id(&leader).await? == member,
         "the member ID of {leader} changed"
