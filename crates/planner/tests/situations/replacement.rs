@@ -223,3 +223,25 @@ fn removes_unready_workers_once_new_one_is_ready() {
     }
     assert_eq!(removes(&observed).as_deref(), Some("prod-general-1"));
 }
+
+#[test]
+fn etcd_leadership_moves_to_an_up_to_date_member() {
+    let mut world = settled(prod().build());
+    world.edit(|cluster| cluster.spec.control_plane.machine.cpu = 5);
+    let new_leader = |world: &World| {
+        let mut observed = world.observe();
+        let Probe::Known(etcd) = &mut observed.etcd else {
+            return None;
+        };
+        let members = etcd.members.clone();
+        etcd.leader = Some(members.iter().find(|m| m.name == "prod-cp-1")?.id);
+        let (plan, _) = world.dry_run_with(&observed);
+        plan.actions.iter().find_map(|action| match action {
+            Action::MoveLeader { to, .. } => members.iter().find(|m| m.id == *to).cloned(),
+            _ => None,
+        })
+    };
+    let is_moving = world.run_until(MAX_TICKS, |world, _| new_leader(world).is_some());
+    assert!(is_moving, "{}", world.log());
+    assert_eq!(new_leader(&world).unwrap().name, "prod-cp-4");
+}

@@ -1,11 +1,13 @@
 //! Reconciles of a guest that does not respond.
 
 use guestcluster_pki::{CertificateAuthority, OPERATOR_LIFETIME, Validity};
+use guestcluster_planner::action::CaKind;
 use guestcluster_planner::observed::{Meta, Secret, Service, Slice, Vmi};
 use guestcluster_shell::clock::now;
 
 use super::*;
 use crate::controllers::guest_cluster::Scope;
+use crate::guest::client_cache::ClientKey;
 use crate::secrets::body::secret_body;
 
 #[rstest]
@@ -49,12 +51,47 @@ async fn updates_address_without_probing(#[case] paused: bool, #[case] expected:
     assert_eq!(methods(&requests), expected);
 }
 
-#[tokio::test]
-async fn waits_for_one_timeout_per_kind_of_write() {
+fn client_with_ca() -> Client {
     let validity = Validity::starting(now().as_second(), OPERATOR_LIFETIME);
     let ca = CertificateAuthority::generate(guestcluster_pki::CaKind::Etcd, validity).unwrap();
     let secret = json!(secret_body(json!({}), "Opaque", &ca.to_secret()));
-    let (client, _) = client(move |_| (StatusCode::OK, secret.clone()));
+    client(move |_| (StatusCode::OK, secret.clone())).0
+}
+
+#[tokio::test]
+async fn removing_a_member_drops_connections_to_its_guest() {
+    let context = context(&client_with_ca(), Leader::Alone);
+    let (cluster, key) = (&cluster(), &NamespacedName::new("n", "a"));
+    for cluster in [key.clone(), NamespacedName::new("n", "other")] {
+        let target = ClientKey {
+            cluster,
+            authority: CaKind::Kubernetes,
+            secret_version: String::new(),
+            url: "https://127.0.0.1:1".to_owned(),
+            server_name: None,
+        };
+        context.doors.get(&target).await.unwrap();
+    }
+    let run = Reconcile {
+        scope: &Scope {
+            key,
+            cluster,
+            desired: &Desired::parse(cluster, &Settings::default()).unwrap(),
+        },
+        observed: &Observed::default(),
+        plan: &Plan::default(),
+        status: &GuestClusterStatus::default(),
+        now: now(),
+    };
+    // An error does not prove that the member is still there.
+    assert!(context.remove_etcd_member(&run, 1, "a-cp-1").await.is_err());
+    let cache = format!("{:?}", context.doors);
+    assert!(cache.contains("clients: 1"), "{cache}");
+}
+
+#[tokio::test]
+async fn waits_for_one_timeout_per_kind_of_write() {
+    let client = client_with_ca();
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let (mut cluster, key) = (cluster(), &NamespacedName::new("n", "a"));
     cluster.spec.control_plane.endpoint.port = silent.local_addr().unwrap().port().into();
