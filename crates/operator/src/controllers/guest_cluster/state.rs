@@ -129,6 +129,13 @@ impl Probes {
     pub fn is_unconfirmed(&self) -> bool {
         self.guest.is_unconfirmed() || self.etcd.is_unconfirmed() || self.endpoint.is_unconfirmed()
     }
+
+    /// Returns whether any probe failed with no earlier result to mask that, as after a restart.
+    pub(super) fn has_unmasked_failure(&self) -> bool {
+        self.guest.has_unmasked_failure()
+            || self.etcd.has_unmasked_failure()
+            || self.endpoint.has_unmasked_failure()
+    }
 }
 
 /// A probe result that tolerates brief failures.
@@ -166,7 +173,15 @@ impl<T> ProbeState<T> {
 
     /// Returns whether the effective result is masking a recent failure.
     pub fn is_unconfirmed(&self) -> bool {
-        (1..=TOLERATED_FAILURES).contains(&self.failures) && self.answer.known().is_some()
+        self.is_tolerated() && self.answer.known().is_some()
+    }
+
+    fn has_unmasked_failure(&self) -> bool {
+        self.is_tolerated() && self.answer.known().is_none()
+    }
+
+    fn is_tolerated(&self) -> bool {
+        (1..=TOLERATED_FAILURES).contains(&self.failures)
     }
 }
 

@@ -4,6 +4,7 @@
 //! - An unchanged status is not written.
 //! - Changes that clients wait for are written immediately. Counters and machine phases, which
 //!   change often, are written at most once per [`MIN_WRITE_INTERVAL`].
+//! - A Ready guest is reported as unreachable only after several failed probes, also after a restart.
 
 use std::time::Duration;
 
@@ -16,8 +17,8 @@ use kube::{Api, ResourceExt};
 
 use super::execute::Execution;
 use super::observe::Scope;
-use super::{Context, Reconcile};
-use crate::controllers::guest_cluster::state::ClusterState;
+use super::{Context, PROBE_RETRY, Reconcile};
+use crate::controllers::guest_cluster::state::{ClusterState, Probes};
 use crate::error::Error;
 
 const MIN_WRITE_INTERVAL: Duration = Duration::from_secs(10);
@@ -75,6 +76,9 @@ impl Context {
         // Successful actions requeue immediately, and that reconcile has a newer status.
         let before = run.scope.cluster.status.as_ref();
         let must_persist = before.is_some_and(|before| counts_remediation(before, run.status));
+        if !must_persist && awaits_probes(run.scope.cluster, &state.probes) {
+            return Ok(Some(PROBE_RETRY));
+        }
         let requeues_now =
             !execution.actions.is_empty() && execution.outcome.is_ok() && !must_persist;
         self.report_status(run.scope, run.status, state, requeues_now)
@@ -105,14 +109,9 @@ impl Context {
         let age = state
             .status_written
             .map(|at| monotonic().saturating_duration_since(at));
-        let interval = if status.initialised {
-            MIN_WRITE_INTERVAL
-        } else {
-            CREATION_WRITE_INTERVAL
-        };
         match decide(scope.cluster, status, age)? {
             Decision::Skip => Ok(None),
-            Decision::Write if requeues_now && age.is_some_and(|age| age < interval) => Ok(None),
+            Decision::Write if requeues_now && is_recent(status, age) => Ok(None),
             Decision::Postpone(wait) => Ok(Some(wait)),
             Decision::Write => {
                 self.write_status(scope, status, state).await?;
@@ -142,6 +141,25 @@ impl Context {
         }
         Ok(())
     }
+}
+
+/// Returns whether the last write, `age` ago, is recent enough to skip an intermediate status.
+fn is_recent(status: &GuestClusterStatus, age: Option<Duration>) -> bool {
+    let interval = if status.initialised {
+        MIN_WRITE_INTERVAL
+    } else {
+        CREATION_WRITE_INTERVAL
+    };
+    age.is_some_and(|age| age < interval)
+}
+
+/// After a restart all guests are probed at once, and some probes time out. The stored status then
+/// stands in for the lost probe results.
+fn awaits_probes(cluster: &GuestCluster, probes: &Probes) -> bool {
+    let is_ready = |c: &Condition| c.type_ == ConditionType::Ready.as_str() && c.status == "True";
+    let status = cluster.status.as_ref();
+    probes.has_unmasked_failure()
+        && status.is_some_and(|status| status.conditions.iter().any(is_ready))
 }
 
 /// Once reported, a pause stops status writes too. The exception is adoption, which reads the
@@ -224,126 +242,4 @@ fn is_urgent(before: &GuestClusterStatus, after: &GuestClusterStatus) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
-    use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
-    use k8s_openapi::jiff::Timestamp;
-    use rstest::rstest;
-    use serde_json::json;
-
-    use super::*;
-
-    fn status(ready: &str, second: i64) -> GuestClusterStatus {
-        let condition = Condition {
-            type_: "Ready".to_owned(),
-            status: ready.to_owned(),
-            reason: "Provisioning".to_owned(),
-            message: String::new(),
-            last_transition_time: Time(Timestamp::from_second(second).unwrap()),
-            observed_generation: Some(1),
-        };
-        GuestClusterStatus {
-            conditions: vec![condition],
-            ..GuestClusterStatus::default()
-        }
-    }
-
-    fn cluster() -> GuestCluster {
-        serde_json::from_value(json!({
-            "apiVersion": "guestcluster.dev/v1alpha1", "kind": "GuestCluster",
-            "metadata": { "name": "a" },
-            "spec": { "version": "v1.36.3", "image": { "pvc": { "name": "image" } } },
-        }))
-        .unwrap()
-    }
-
-    fn cluster_with(status: GuestClusterStatus) -> GuestCluster {
-        GuestCluster {
-            status: Some(status),
-            ..cluster()
-        }
-    }
-
-    fn with(change: impl FnOnce(&mut GuestClusterStatus)) -> GuestClusterStatus {
-        let mut status = status("False", 0);
-        change(&mut status);
-        status
-    }
-
-    #[rstest]
-    #[case::remediation(
-        with(|s| s.control_plane.last_repair = Some(Time(Timestamp::UNIX_EPOCH))),
-        Decision::Write
-    )]
-    #[case::timestamp_only(status("False", 99), Decision::Skip)]
-    #[case::became_ready(status("True", 0), Decision::Write)]
-    #[case::initialised(with(|s| s.initialised = true), Decision::Write)]
-    #[case::new_ordinal(with(|s| s.control_plane.last_ordinal = 1), Decision::Write)]
-    #[case::ready_count(
-        with(|s| s.control_plane.ready = 1),
-        Decision::Postpone(Duration::from_secs(9))
-    )]
-    fn writes_only_urgent_changes_immediately(
-        #[case] after: GuestClusterStatus,
-        #[case] decision: Decision,
-    ) {
-        let age = Some(Duration::from_secs(1));
-        assert_eq!(
-            decide(&cluster_with(status("False", 0)), &after, age).unwrap(),
-            decision
-        );
-    }
-
-    fn paused(generation: i64, ready: i32) -> GuestClusterStatus {
-        let mut status = with(|s| s.control_plane.ready = ready);
-        "Paused".clone_into(&mut status.conditions[0].type_);
-        "True".clone_into(&mut status.conditions[0].status);
-        status.observed_generation = Some(generation);
-        status
-    }
-
-    #[rstest]
-    #[case::still_paused(paused(2, 1), paused(2, 0), Decision::Skip)]
-    #[case::newly_paused(with(|s| s.observed_generation = Some(1)), paused(2, 1), Decision::Write)]
-    #[case::spec_changed(paused(2, 1), paused(3, 1), Decision::Write)]
-    #[case::resumed(paused(2, 1), with(|s| s.observed_generation = Some(3)), Decision::Write)]
-    fn skips_writes_while_paused(
-        #[case] before: GuestClusterStatus,
-        #[case] after: GuestClusterStatus,
-        #[case] decision: Decision,
-    ) {
-        assert_eq!(
-            decide(&cluster_with(before), &after, None).unwrap(),
-            decision
-        );
-    }
-
-    #[test]
-    fn writes_while_paused_for_adoption() {
-        let mut cluster = cluster_with(paused(2, 1));
-        cluster
-            .labels_mut()
-            .insert(labels::ADOPTED.to_owned(), "true".to_owned());
-        let decision = decide(&cluster, &paused(2, 0), None).unwrap();
-        assert_eq!(decision, Decision::Write);
-    }
-
-    #[rstest]
-    #[case::after_a_while(Some(MIN_WRITE_INTERVAL))]
-    #[case::after_a_restart(None)]
-    fn writes_postponed_changes(#[case] age: Option<Duration>) {
-        let after = with(|s| s.control_plane.ready = 1);
-        assert_eq!(
-            decide(&cluster_with(status("False", 0)), &after, age).unwrap(),
-            Decision::Write
-        );
-    }
-
-    #[test]
-    fn writes_first_status_immediately() {
-        let age = Some(Duration::ZERO);
-        assert_eq!(
-            decide(&cluster(), &status("Unknown", 0), age).unwrap(),
-            Decision::Write
-        );
-    }
-}
+mod tests;

@@ -266,7 +266,7 @@ fn is_due(probes: &Probes, initialised: bool, settled: bool, time: Instant) -> b
         _ if !initialised => ACTIVE_INTERVAL
             .saturating_mul(1 << (failures / BOOT_FAILURES_PER_DOUBLING).min(6))
             .min(MAX_BACKOFF),
-        (true, 0) if !probes.is_unconfirmed() => SETTLED_INTERVAL,
+        (true, 0) if !probes.is_unconfirmed() && !probes.has_unmasked_failure() => SETTLED_INTERVAL,
         (_, 0) => ACTIVE_INTERVAL,
         _ => INITIAL_BACKOFF
             .saturating_mul(1 << doublings)
