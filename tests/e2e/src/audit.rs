@@ -106,19 +106,27 @@ impl Write {
 
 /// A position in the audit log.
 #[derive(Clone, Copy, Debug)]
-pub struct Mark(u64);
+pub struct Mark {
+    offset: u64,
+    /// A request is logged after it completes, which can be after a test has seen its effect.
+    time: Timestamp,
+}
 
 impl Mark {
     /// The beginning of the log.
-    pub const START: Self = Self(0);
+    pub const START: Self = Self {
+        offset: 0,
+        time: Timestamp::MIN,
+    };
 
     /// Returns the current end of the log.
     pub fn now(env: &TestEnv) -> anyhow::Result<Self> {
         let file = env.infra()?.run_dir().audit_log();
-        let length = std::fs::metadata(&file)
+        let offset = std::fs::metadata(&file)
             .with_context(|| format!("{}", file.display()))?
             .len();
-        Ok(Self(length))
+        let time = Timestamp::now();
+        Ok(Self { offset, time })
     }
 
     /// Returns the operator's successful writes since the mark.
@@ -164,12 +172,13 @@ impl Mark {
 
     fn all_requests(self, env: &TestEnv) -> anyhow::Result<Vec<Write>> {
         let mut file = std::fs::File::open(env.infra()?.run_dir().audit_log())?;
-        file.seek(SeekFrom::Start(self.0))?;
+        file.seek(SeekFrom::Start(self.offset))?;
         let mut writes = Vec::new();
         for line in BufReader::new(file).lines() {
             // The last line may be half written.
             if let Ok(write) = serde_json::from_str::<Write>(&line?)
                 && write.is_counted()
+                && write.timestamp() >= self.time
             {
                 writes.push(write);
             }
