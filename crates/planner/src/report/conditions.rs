@@ -339,7 +339,12 @@ fn ready(facts: &Facts<'_>, parts: &BTreeMap<ConditionType, Verdict>) -> Verdict
             .filter_map(|type_| parts.get(&type_).filter(counts))
     };
     let degraded = [Reason::Degraded, Reason::BootstrapFailed];
-    let failing = parts().find(|part| part.0 == Status::False || degraded.contains(&part.1));
+    // Workers need the endpoint, so its outage explains theirs.
+    let cuts_off_workers =
+        |reason| reason == Reason::EndpointUnreachable && facts.observed.has_workers();
+    let failing = parts().find(|(status, reason, _)| {
+        *status == Status::False || degraded.contains(reason) || cuts_off_workers(*reason)
+    });
     let problem = failing.or_else(|| parts().find(|part| part.0 == Status::Unknown));
     if let Some((_, reason, message)) = problem {
         return no(*reason, message.clone());

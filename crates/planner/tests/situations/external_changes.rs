@@ -109,7 +109,10 @@ fn dead_endpoint_stops_worker_remediation() {
         ("Unknown", "EndpointUnreachable")
     );
     let ready = condition(&status, "Ready");
-    assert_eq!(ready.status, "False");
+    assert_eq!(
+        (&*ready.status, &*ready.reason),
+        ("False", "EndpointUnreachable")
+    );
 }
 
 #[test]
