@@ -45,6 +45,8 @@ pub struct Finding {
     /// The object was just read and no repair was attempted recently. This limits the write rate if
     /// a webhook or another controller undoes each repair.
     pub due: bool,
+    /// The first read was left to a later reconcile.
+    pub deferred: bool,
 }
 
 /// Returns whether the operator may overwrite the object.

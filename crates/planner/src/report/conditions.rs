@@ -133,8 +133,8 @@ fn keep_outage_message(type_: ConditionType, verdict: Verdict, previous: &[Condi
     )
 }
 
-/// Keeps the previous condition until the N+1 analysis and volumes are available. Otherwise each
-/// operator restart would write every status twice.
+/// Keeps the previous condition until its inputs are available. Otherwise each operator restart
+/// would write every status twice.
 fn keep_during_startup(
     type_: ConditionType,
     facts: &Facts<'_>,
@@ -154,6 +154,10 @@ fn keep_during_startup(
         ConditionType::BackupHealthy => {
             let is_unlisted = facts.desired.backup.is_some() && facts.observed.backups.is_none();
             is_unlisted && before.0 != Status::Unknown
+        }
+        ConditionType::InSync => {
+            let is_new_drift = verdict.0 == Status::False && before.0 != Status::False;
+            drift::is_incomplete(facts) && !is_new_drift
         }
         ConditionType::StorageSpread => facts.observed.volumes.is_none(),
         _ => false,

@@ -26,9 +26,12 @@ fn with_finding(world: &World, object: &Managed, state: State) -> Observed {
     let mut observed = world.observe();
     let checked = managed(&desired(world), &observed);
     assert!(checked.iter().any(|(checked, _)| checked == object));
-    observed
-        .drift
-        .insert(object.clone(), Finding { state, due: true });
+    let finding = Finding {
+        state,
+        due: true,
+        deferred: false,
+    };
+    observed.drift.insert(object.clone(), finding);
     observed
 }
 
@@ -82,6 +85,28 @@ fn reports_what_it_cannot_repair(
     let world = migratable();
     let (_, status) = world.dry_run_with(&with_finding(&world, &object, state));
     assert_has(&condition(&status, "InSync"), message);
+}
+
+#[test]
+fn keeps_in_sync_until_a_restarted_operator_has_read_every_object() {
+    let mut world = migratable();
+    let deferred = Finding {
+        deferred: true,
+        ..Finding::default()
+    };
+    let mut restarted = world.observe();
+    restarted.drift.insert(Managed::Endpoint, deferred.clone());
+    let (_, status) = world.dry_run_with(&restarted);
+    assert_has(&condition(&status, "InSync"), "No drift found");
+
+    let mut drifted = with_finding(&world, &Managed::CoreDns, State::Missing);
+    drifted.drift.insert(Managed::Endpoint, deferred);
+    let (_, status) = world.dry_run_with(&drifted);
+    assert_has(&condition(&status, "InSync"), "coredns");
+
+    world.edit(|cluster| cluster.status = Some(status));
+    let (_, status) = world.dry_run_with(&restarted);
+    assert_has(&condition(&status, "InSync"), "coredns");
 }
 
 #[test]

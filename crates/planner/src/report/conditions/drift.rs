@@ -42,6 +42,12 @@ pub(super) fn in_sync(facts: &Facts<'_>) -> Verdict {
     }
 }
 
+/// Returns whether the first check of a reachable guest is still under way.
+pub(super) fn is_incomplete(facts: &Facts<'_>) -> bool {
+    let mut findings = facts.observed.drift.values();
+    facts.observed.guest.known().is_some() && findings.any(|finding| finding.deferred)
+}
+
 fn of_object(facts: &Facts<'_>, object: &Managed, state: &State) -> Option<String> {
     let problem = match state {
         State::Unknown | State::Matches => return None,

@@ -62,8 +62,12 @@ impl Context {
                 check.inputs = inputs;
                 due = record(check, &object, result.ok(), started);
             }
-            let state = check.state.clone();
-            findings.insert(object, Finding { state, due });
+            let finding = Finding {
+                state: check.state.clone(),
+                due,
+                deferred: check.state == State::Unknown && check.expires.is_none(),
+            };
+            findings.insert(object, finding);
         }
         state
             .drift
