@@ -12,15 +12,15 @@ pub fn all() -> Vec<Group> {
         Group::new("smoke", crate::smoke::scenarios, 9)
             .installs_operator()
             .timeout(20),
-        Group::new("compat", crate::compat::scenarios, 8)
+        Group::new("compat", crate::compat::scenarios, 5)
             .installs_operator()
             .prepare(crate::compat::prepare),
         Group::new("dist", crate::dist::scenarios, 4).installs_operator(),
-        Group::new("guest", crate::guest::scenarios, 20),
+        Group::new("guest", crate::guest::scenarios, 25),
         Group::new("life", crate::life::scenarios, 20)
-            .split_at("remediate_frozen_member", 19)
-            .split_at("host_loss_during_upgrade", 15)
-            .split_at("change_endpoint", 15),
+            .split_at("remediate_frozen_member", 12)
+            .split_at("host_loss_during_upgrade", 14)
+            .split_at("change_endpoint", 13),
         Group::new("layers", crate::layers::scenarios, 16),
         Group::new("safety", crate::safety::scenarios, 9),
         Group::new("backup", crate::backup::scenarios, 18)
@@ -39,13 +39,13 @@ pub fn all() -> Vec<Group> {
         Group::new("examples", crate::examples::scenarios, 10)
             .rig(|_| {})
             .timeout(25),
-        Group::new("moves", crate::layers::migration_scenarios, 8),
-        Group::new("truth", crate::fake_conformance::scenarios, 4),
+        Group::new("moves", crate::layers::migration_scenarios, 4),
+        Group::new("truth", crate::fake_conformance::scenarios, 1),
         Group::new("vm", crate::vm::scenarios, 20)
             .rig(crate::vm::rig)
             .prepare(crate::vm::prepare)
             .timeout(25),
-        Group::new("bridge", crate::bridge::scenarios, 13)
+        Group::new("bridge", crate::bridge::scenarios, 9)
             .split_at("remediate_drain_upgrade", 19)
             .split_at("template_options", 17)
             .split_at("compare_with_capk", 20)
