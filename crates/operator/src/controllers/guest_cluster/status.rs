@@ -153,8 +153,7 @@ fn is_recent(status: &GuestClusterStatus, age: Option<Duration>) -> bool {
     age.is_some_and(|age| age < interval)
 }
 
-/// After a restart all guests are probed at once, and some probes time out. The stored status then
-/// stands in for the lost probe results.
+/// After a restart, no earlier result masks a failed probe. The stored status is kept instead.
 fn awaits_probes(cluster: &GuestCluster, probes: &Probes) -> bool {
     let is_ready = |c: &Condition| c.type_ == ConditionType::Ready.as_str() && c.status == "True";
     let status = cluster.status.as_ref();
