@@ -11,6 +11,7 @@ pub(crate) mod process;
 pub mod restore;
 pub mod results;
 pub mod services;
+mod stages;
 pub mod vip;
 
 pub use results::Results;

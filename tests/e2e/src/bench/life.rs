@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::Results;
 use super::baseline::time_joins;
 use super::results::median;
+use super::stages::Stages;
 use crate::audit::Mark;
 use crate::cluster::Cluster;
 use crate::env::TestEnv;
@@ -49,6 +50,7 @@ struct Samples {
     /// Baseline time for three control-plane joins and three worker joins.
     joins: Vec<f64>,
     upgrades: Vec<f64>,
+    upgrade_stages: Vec<Stages>,
     upgrade_writes: Vec<f64>,
     lost: Vec<f64>,
     remediations: Vec<f64>,
@@ -65,10 +67,15 @@ impl Samples {
         let (version, image) = cluster.env.next_image()?;
         let prober = Prober::start(cluster.guest_config().await?);
         let spec = json!({ "version": version, "image": { "registry": image } });
-        let (elapsed, writes) = measure_change(cluster, &spec, 3, 3).await?;
+        let mut stages = Stages::default();
+        let (elapsed, writes) = tokio::select! {
+            measured = measure_change(cluster, &spec, 3, 3) => measured?,
+            error = stages.sample(cluster) => return Err(error),
+        };
         let (_, lost) = prober.stop().await?.since(Duration::ZERO);
         println!("  upgraded in {elapsed:.0} s, with {lost} failed requests");
         self.upgrades.push(elapsed);
+        self.upgrade_stages.push(stages);
         self.upgrade_writes.push(writes);
         self.lost.push(to_f64(lost)?);
         Ok(())
@@ -110,6 +117,10 @@ impl Samples {
     fn report(&self, results: &mut Results) {
         results.add_median("six_bare_joins_seconds", &self.joins);
         results.add_median("upgrade_3_3_seconds", &self.upgrades);
+        let stage = |pick: fn(&Stages) -> f64| Vec::from_iter(self.upgrade_stages.iter().map(pick));
+        results.add_median("upgrade_3_3_joining_seconds", &stage(|s| s.joining));
+        results.add_median("upgrade_3_3_removing_seconds", &stage(|s| s.removing));
+        results.add_median("upgrade_3_3_other_seconds", &stage(|s| s.other));
         let ratio = median(&self.upgrades) / median(&self.joins);
         results.add("ratio_upgrade_3_3", ratio);
         results.add_median("upgrade_3_3_lost_requests", &self.lost);
