@@ -51,6 +51,7 @@ pub fn all() -> Vec<Group> {
             .split_at("compare_with_capk", 20)
             .split_at("switch_provider", 16)
             .split_at("undo_adoption", 10)
-            .split_at("upgrade_adopted_guest", 20),
+            .split_at("upgrade_adopted_guest", 20)
+            .timeout(25),
     ]
 }
