@@ -130,7 +130,7 @@ pub fn strip_helm_metadata(value: &mut Value) {
 }
 
 /// Prefixes the operator's ClusterRoles and bindings with the namespace; `clusterctl delete` skips
-/// other names. The tenant role keeps its name because users bind to it.
+/// other names. The roles that users bind keep their names.
 fn prefix_cluster_rbac(object: &mut Value) {
     if object["kind"] == "ClusterRole" {
         rename(&mut object["metadata"]["name"]);

@@ -111,20 +111,27 @@ async fn uids(guest: &Guest<'_>) -> anyhow::Result<String> {
     guest.kubectl(&["get", VM_KINDS, "-o", each]).await
 }
 
-/// Only the tenant ClusterRole may remain, because users bind it.
+/// Only the ClusterRoles that users bind may remain.
 async fn ensure_no_rbac_left(env: &TestEnv) -> anyhow::Result<()> {
+    let kept = [
+        "class-viewer",
+        "privileged",
+        "tenant",
+        "vm-access",
+        "volume-expansion",
+    ]
+    .map(|role| format!("clusterrole.rbac.authorization.k8s.io/guestcluster-{role}"));
     let ours = [
         "-l",
         "cluster.x-k8s.io/provider=infrastructure-guestcluster",
     ];
     let roles = ["get", "clusterroles,clusterrolebindings", "-o", "name"];
     let left = env.kubectl(&[&roles[..], &ours].concat()).await?;
-    let tenants = "clusterrole.rbac.authorization.k8s.io/guestcluster-tenant";
-    anyhow::ensure!(left.trim() == tenants, "clusterctl left {left}");
+    anyhow::ensure!(left.lines().eq(kept), "clusterctl left {left}");
     Ok(())
 }
 
-/// Reinstalls with Helm, which adopts the CRDs and the tenant role that clusterctl leaves behind.
+/// Reinstalls with Helm, which adopts the CRDs and roles that clusterctl leaves behind.
 pub(super) async fn reinstall_with_helm(env: &TestEnv) -> anyhow::Result<()> {
     let chart = path_string(&env.file("charts/guestcluster-operator"));
     let upgrade = [
