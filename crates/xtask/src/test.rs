@@ -18,7 +18,7 @@ use shard::Shard;
 const INFRA: &str = "test";
 /// Estimated durations of the jobs other than e2e groups.
 const CRATES_MINUTES: u32 = 15;
-const CRASH_MINUTES: u32 = 7;
+const CRASH_MINUTES: u32 = 15;
 
 /// Runs the tests of all crates and the e2e group `smoke`. The last line is
 /// `N passed, N failed, N skipped`. Needs root.

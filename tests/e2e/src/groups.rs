@@ -15,7 +15,7 @@ pub fn all() -> Vec<Group> {
         Group::new("compat", crate::compat::scenarios, 5)
             .installs_operator()
             .prepare(crate::compat::prepare),
-        Group::new("dist", crate::dist::scenarios, 4).installs_operator(),
+        Group::new("dist", crate::dist::scenarios, 2).installs_operator(),
         Group::new("guest", crate::guest::scenarios, 25),
         Group::new("life", crate::life::scenarios, 20)
             .split_at("remediate_frozen_member", 12)
@@ -23,13 +23,13 @@ pub fn all() -> Vec<Group> {
             .split_at("change_endpoint", 13),
         Group::new("layers", crate::layers::scenarios, 16),
         Group::new("safety", crate::safety::scenarios, 9),
-        Group::new("backup", crate::backup::scenarios, 18)
+        Group::new("backup", crate::backup::scenarios, 15)
             .prepare(crate::backup::storage::prepare)
             .timeout(20),
         Group::new("site", crate::site::scenarios, 8),
-        Group::new("services", crate::services::scenarios, 12)
+        Group::new("services", crate::services::scenarios, 7)
             .prepare(|_, progress| crate::services::lan::prepare(progress))
-            .split_at("detect_mtu_black_hole", 22),
+            .split_at("detect_mtu_black_hole", 12),
         Group::new("platform", crate::platform::scenarios, 12)
             .split_at("interrupted_gameday_cleans_up", 15)
             .prepare(crate::platform::monitoring::prepare)
@@ -47,11 +47,11 @@ pub fn all() -> Vec<Group> {
             .timeout(25),
         Group::new("bridge", crate::bridge::scenarios, 9)
             .split_at("remediate_drain_upgrade", 19)
-            .split_at("template_options", 17)
-            .split_at("compare_with_capk", 20)
+            .split_at("template_options", 15)
+            .split_at("compare_with_capk", 14)
             .split_at("switch_provider", 16)
             .split_at("undo_adoption", 10)
-            .split_at("upgrade_adopted_guest", 20)
+            .split_at("upgrade_adopted_guest", 18)
             .timeout(25),
     ]
 }

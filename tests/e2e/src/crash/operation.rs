@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use crate::cluster::Cluster;
 use crate::wait::until;
 
-/// Timeout of one operation, including faults.
-pub const TIMEOUT: Duration = Duration::from_secs(120);
+/// Timeout of one operation, including faults. A restore restarts the operator over 30 times.
+pub const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A change that a user makes to a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
