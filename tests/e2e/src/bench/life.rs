@@ -70,7 +70,7 @@ impl Samples {
         let mut stages = Stages::default();
         let (elapsed, writes) = tokio::select! {
             measured = measure_change(cluster, &spec, 3, 3) => measured?,
-            error = stages.sample(cluster) => return Err(error),
+            Err(error) = stages.sample(cluster, 6) => return Err(error),
         };
         let (_, lost) = prober.stop().await?.since(Duration::ZERO);
         println!("  upgraded in {elapsed:.0} s, with {lost} failed requests");
@@ -117,7 +117,8 @@ impl Samples {
     fn report(&self, results: &mut Results) {
         results.add_median("six_bare_joins_seconds", &self.joins);
         results.add_median("upgrade_3_3_seconds", &self.upgrades);
-        let stage = |pick: fn(&Stages) -> f64| Vec::from_iter(self.upgrade_stages.iter().map(pick));
+        let stage =
+            |pick: fn(&Stages) -> f64| self.upgrade_stages.iter().map(pick).collect::<Vec<_>>();
         results.add_median("upgrade_3_3_joining_seconds", &stage(|s| s.joining));
         results.add_median("upgrade_3_3_removing_seconds", &stage(|s| s.removing));
         results.add_median("upgrade_3_3_other_seconds", &stage(|s| s.other));

@@ -1,55 +1,57 @@
-//! Splits the duration of a rollout into joins and removals, by sampling the guest's status.
+//! Splits the duration of a rollout into joins and removals.
+//!
+//! It samples VMs and guest Nodes, because the operator batches progress in status for 10 s.
 
 use std::time::{Duration, Instant};
 
-use guestcluster_api::status::MachineStatus;
-use guestcluster_planner::machines::Phase;
+use k8s_openapi::api::core::v1::Node;
+use kube::api::{Api, ListParams, ResourceExt as _};
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, is_ready};
 
-const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Seconds spent in each stage. A removal that overlaps a join counts as the join.
 #[derive(Debug, Default)]
 pub(super) struct Stages {
-    /// A new machine is not ready yet.
+    /// A new VM has no ready Node yet.
     pub(super) joining: f64,
     /// An old machine is being drained or deleted.
     pub(super) removing: f64,
-    /// Neither.
+    /// Neither, or a read failed.
     pub(super) other: f64,
 }
 
 impl Stages {
-    /// Samples the guest until the future is dropped or a read fails.
-    pub(super) async fn sample(&mut self, cluster: &Cluster<'_>) -> anyhow::Error {
+    /// Samples a guest of `size` machines until the future is dropped.
+    pub(super) async fn sample(
+        &mut self,
+        cluster: &Cluster<'_>,
+        size: usize,
+    ) -> anyhow::Result<std::convert::Infallible> {
+        let old = cluster.vms().await?;
+        let nodes = Api::<Node>::all(cluster.guest().await?);
+        let params = ListParams::default();
         loop {
             let started = Instant::now();
-            let status = match cluster.get().await {
-                Ok(guest) => guest.status.unwrap_or_default(),
-                Err(error) => return error,
-            };
+            let read = tokio::join!(cluster.vms(), nodes.list(&params));
             tokio::time::sleep(SAMPLE_INTERVAL).await;
-            let workers = status.workers.iter().flat_map(|pool| &pool.machines);
-            let machines: Vec<_> = workers.chain(&status.control_plane.machines).collect();
-            let stage = if machines.iter().copied().any(is_joining) {
-                &mut self.joining
-            } else if machines.iter().any(|machine| machine.leaving.is_some()) {
-                &mut self.removing
-            } else {
-                &mut self.other
+            let stage = match read {
+                (Ok(vms), Ok(nodes)) => {
+                    let ready = nodes.iter().filter(|node| is_ready(node));
+                    let ready: Vec<_> = ready.map(Node::name_any).collect();
+                    let is_joining = |name| !old.contains_key(name) && !ready.contains(name);
+                    if vms.keys().any(is_joining) {
+                        &mut self.joining
+                    } else if vms.len() > size {
+                        &mut self.removing
+                    } else {
+                        &mut self.other
+                    }
+                }
+                _ => &mut self.other,
             };
             *stage += started.elapsed().as_secs_f64();
         }
     }
-}
-
-fn is_joining(machine: &MachineStatus) -> bool {
-    let phases = [
-        Phase::Wanted,
-        Phase::Creating,
-        Phase::Booting,
-        Phase::Joined,
-    ];
-    phases.iter().any(|phase| phase.as_str() == machine.phase)
 }
