@@ -27,8 +27,11 @@ const MIN_WRITE_INTERVAL: Duration = Duration::from_secs(10);
 const CREATION_WRITE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Conditions that clients may wait for.
-const URGENT_CONDITIONS: [ConditionType; 6] = [
+const URGENT_CONDITIONS: [ConditionType; 9] = [
     ConditionType::Ready,
+    ConditionType::UpToDate,
+    ConditionType::AddonsReady,
+    ConditionType::BackupHealthy,
     ConditionType::Accepted,
     ConditionType::CapacityAvailable,
     ConditionType::PlacementHealthy,
@@ -231,7 +234,11 @@ fn is_urgent(before: &GuestClusterStatus, after: &GuestClusterStatus) -> bool {
             .map(|pool| (pool.name.clone(), pool.last_ordinal));
         (status.control_plane.last_ordinal, pools.collect::<Vec<_>>())
     };
+    // Clients wait for `Reconciling` to end. Its start is batched, which hides brief changes.
+    let is_reconciling =
+        |status| condition_status(status, ConditionType::Reconciling).is_some_and(|s| s == "True");
     before.initialised != after.initialised
+        || (is_reconciling(before) && !is_reconciling(after))
         || before.observed_generation != after.observed_generation
         || counts_remediation(before, after)
         || ordinals(before) != ordinals(after)

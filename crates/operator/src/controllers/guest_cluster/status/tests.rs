@@ -67,6 +67,35 @@ fn writes_only_urgent_changes_immediately(
     );
 }
 
+#[rstest]
+#[case::rollout_finished("UpToDate", "False", "True", Decision::Write)]
+#[case::addons_ready("AddonsReady", "False", "True", Decision::Write)]
+#[case::backed_up("BackupHealthy", "Unknown", "True", Decision::Write)]
+#[case::work_finished("Reconciling", "True", "False", Decision::Write)]
+#[case::work_started(
+    "Reconciling",
+    "False",
+    "True",
+    Decision::Postpone(Duration::from_secs(9))
+)]
+fn writes_completion_immediately(
+    #[case] type_: &str,
+    #[case] before: &str,
+    #[case] after: &str,
+    #[case] decision: Decision,
+) {
+    let [before, after] = [before, after].map(|value| {
+        let mut status = status(value, 0);
+        type_.clone_into(&mut status.conditions[0].type_);
+        status
+    });
+    let age = Some(Duration::from_secs(1));
+    assert_eq!(
+        decide(&cluster_with(before), &after, age).unwrap(),
+        decision
+    );
+}
+
 fn paused(generation: i64, ready: i32) -> GuestClusterStatus {
     let mut status = with(|s| s.control_plane.ready = ready);
     "Paused".clone_into(&mut status.conditions[0].type_);
