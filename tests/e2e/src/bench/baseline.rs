@@ -101,6 +101,8 @@ pub(super) async fn time_joins(env: &TestEnv, name: &str) -> anyhow::Result<(Dur
     baseline.start(members, &machine(members, 1), true).await?;
     baseline.wait_for_nodes(1, false).await?;
     baseline.install_cni().await?;
+    // Until `kubeadm init` has created the token, this would create a Secret of the wrong type.
+    baseline.wait_for_join(&machine(members, 1)).await?;
     baseline.extend_token().await?;
     baseline.wait_for_nodes(1, true).await?;
     let mut node_count = 1;
