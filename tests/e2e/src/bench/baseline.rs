@@ -71,6 +71,7 @@ pub(super) async fn time_baseline(
     for n in 2..=control_plane {
         let name = machine(members, n);
         baseline.start(members, &name, false).await?;
+        baseline.extend_token(&machine(members, 1)).await?;
         baseline.wait_for_join(&name).await?;
     }
     baseline
@@ -101,9 +102,7 @@ pub(super) async fn time_joins(env: &TestEnv, name: &str) -> anyhow::Result<(Dur
     baseline.start(members, &machine(members, 1), true).await?;
     baseline.wait_for_nodes(1, false).await?;
     baseline.install_cni().await?;
-    // Until `kubeadm init` has created the token, this would create a Secret of the wrong type.
-    baseline.wait_for_join(&machine(members, 1)).await?;
-    baseline.extend_token().await?;
+    baseline.extend_token(&machine(members, 1)).await?;
     baseline.wait_for_nodes(1, true).await?;
     let mut node_count = 1;
     let (mut member_time, mut worker_time) = (Duration::ZERO, Duration::ZERO);
@@ -127,7 +126,9 @@ pub(super) async fn time_joins(env: &TestEnv, name: &str) -> anyhow::Result<(Dur
 
 impl<'a> Baseline<'a> {
     /// Extends the one-minute token of `kubeadm init`, because sequential joins take longer.
-    async fn extend_token(&self) -> anyhow::Result<()> {
+    async fn extend_token(&self, first_machine: &str) -> anyhow::Result<()> {
+        // Before kubeadm has created the token, this would create a Secret of the wrong type.
+        self.wait_for_join(first_machine).await?;
         let end = Timestamp::now().as_second() + guestcluster_bootstrap::TOKEN_LIFETIME;
         let secret = json!({
             "apiVersion": "v1",
