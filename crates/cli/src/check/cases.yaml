@@ -4,7 +4,7 @@ healthy:
   version: v1.34.2+k3s1
   kubevirts:
     - spec: {configuration: {developerConfiguration: {featureGates: [CPUManager]}}}
-      status: &deployed {phase: Deployed, observedKubeVirtVersion: v1.8.0}
+      status: &deployed {phase: Deployed, observedKubeVirtVersion: v1.8.4}
   cdis: [{status: &cdi {phase: Deployed, observedVersion: v1.65.0}}]
   deployments: [{status: {availableReplicas: 1}}]
   nodes:
@@ -82,6 +82,27 @@ cases:
       nodes: [*no-kvm]
       kubevirts: [{spec: {configuration: {developerConfiguration: {useEmulation: true}}}, status: *deployed}]
     expect: {hosts: [warn, emulated]}
+  emulation on a KubeVirt that insists on KVM:
+    given:
+      nodes: [*no-kvm]
+      kubevirts: [{spec: {configuration: {developerConfiguration: {useEmulation: true}}}, status: &first {phase: Deployed, observedKubeVirtVersion: v1.8.0}}]
+    expect: {hosts: [fail, despite useEmulation, v1.8.4]}
+  early KubeVirt v1.8 on an older Kubernetes:
+    given: {kubevirts: [{status: *first}]}
+  early KubeVirt v1.8 on Kubernetes v1.36:
+    given: {version: v1.36.3, kubevirts: [{status: {phase: Deployed, observedKubeVirtVersion: v1.8.3}}]}
+    expect: {kubevirt: [fail, containerDisks, v1.8.4]}
+  KubeVirt v1.8.4 on Kubernetes v1.36:
+    given: {version: v1.36.3}
+  the bridge binding is forbidden:
+    given: {kubevirts: [{spec: {configuration: {network: {permitBridgeInterfaceOnPodNetwork: false}}}, status: *deployed}]}
+    expect: {kubevirt: [fail, permitBridgeInterfaceOnPodNetwork, Masquerade]}
+  no tun device:
+    given: {nodes: [{<<: *host, status: {conditions: *ready, allocatable: {devices.kubevirt.io/kvm: 1k, devices.kubevirt.io/tun: "0"}}}]}
+    expect: {hosts: [fail, kernel module tun]}
+  no vhost-net device:
+    given: {nodes: [{<<: *host, status: {conditions: *ready, allocatable: {devices.kubevirt.io/kvm: 1k, devices.kubevirt.io/vhost-net: "0"}}}]}
+    expect: {hosts: [fail, vhost_net]}
   no CPU manager:
     given:
       nodes: &all-shared

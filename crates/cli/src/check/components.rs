@@ -15,6 +15,15 @@ const MIN_KUBERNETES: Minor = (1, 34);
 const MIN_KUBEVIRT: Minor = *TESTED_KUBEVIRT.start();
 const MAX_KUBEVIRT: Minor = *TESTED_KUBEVIRT.end();
 
+pub const UPGRADE_1_8: &str = "upgrade to KubeVirt v1.8.4 or later";
+
+/// Returns whether `version` is a KubeVirt v1.8 release before this patch release.
+pub fn is_1_8_before(version: &str, patch: u32) -> bool {
+    let rest = version.trim_start_matches('v').strip_prefix("1.8.");
+    let number = rest.and_then(|rest| rest.split(['-', '+']).next()?.parse::<u32>().ok());
+    number.is_some_and(|number| number < patch)
+}
+
 pub fn kubernetes(cluster: &Snapshot) -> Read<Outcome> {
     let version = cluster.version.as_ref()?;
     let required = format!("Kubernetes {} or later", show(MIN_KUBERNETES));
@@ -32,8 +41,28 @@ pub fn kubevirt(cluster: &Snapshot) -> Read<Outcome> {
         Ok(version) => version,
         Err(outcome) => return Ok(outcome),
     };
+    let server = cluster
+        .version
+        .as_ref()
+        .ok()
+        .and_then(|server| minor_release(server));
+    let network = kubevirt.map(|kubevirt| &kubevirt.data["spec"]["configuration"]["network"]);
+    let forbids_bridge =
+        network.is_some_and(|network| network["permitBridgeInterfaceOnPodNetwork"] == false);
     Ok(match minor(version, &required)? {
         minor if minor < MIN_KUBEVIRT => too_old(version, &required),
+        _ if is_1_8_before(version, 4) && server >= Some((1, 36)) => Outcome::fail(
+            format!(
+                "{version} cannot start half of all containerDisks on Kubernetes v1.36 or later, \
+                 which rejects their checksum"
+            ),
+            UPGRADE_1_8,
+        ),
+        _ if forbids_bridge => Outcome::fail(
+            "KubeVirt rejects VMs with the bridge binding, which is the default of guests",
+            "set spec.configuration.network.permitBridgeInterfaceOnPodNetwork to true in the KubeVirt \
+             object, or give every guest `network.machine.binding: Masquerade`",
+        ),
         minor if minor > MAX_KUBEVIRT => Outcome::warn(
             format!("{version} is untested; the operator still manages guests"),
             format!("try a Lab guest first, or use {required}"),

@@ -4,6 +4,7 @@ use guestcluster_foreign::core::HostNode;
 use kube::ResourceExt;
 use serde_json::Value;
 
+use super::components::{UPGRADE_1_8, is_1_8_before};
 use super::finding::{Outcome, Unknown, names};
 use super::snapshot::{Read, Snapshot, items};
 
@@ -18,14 +19,39 @@ pub fn schedulable(cluster: &Snapshot) -> Read<Outcome> {
             "get virt-handler running: `kubectl get pods -A -l kubevirt.io=virt-handler -o wide`",
         ));
     }
-    hosts.retain(|host| has_kvm(host));
+    let emulates = || Ok::<_, Unknown>(developer_config(cluster)?["useEmulation"] == true);
+    hosts.retain(|host| has_device(host, "tun") != Some(false));
+    if hosts.is_empty() {
+        return Ok(Outcome::fail(
+            "no host has /dev/net/tun",
+            "load the kernel module tun on the hosts",
+        ));
+    }
+    hosts.retain(|host| has_device(host, "kvm") == Some(true));
     if hosts.is_empty() {
         let fix = "enable hardware virtualization, or nested virtualization if the hosts are VMs";
-        return Ok(if developer_config(cluster)?["useEmulation"] == true {
-            Outcome::warn("no host has /dev/kvm, so VMs are emulated and slow", fix)
-        } else {
+        return Ok(if !emulates()? {
             Outcome::fail("no host has /dev/kvm", fix)
+        } else if kubevirt(cluster)?["status"]["observedKubeVirtVersion"]
+            .as_str()
+            .is_some_and(|v| is_1_8_before(v, 1))
+        {
+            Outcome::fail(
+                "no host has /dev/kvm, which KubeVirt v1.8.0 needs despite useEmulation",
+                UPGRADE_1_8,
+            )
+        } else {
+            Outcome::warn("no host has /dev/kvm, so VMs are emulated and slow", fix)
         });
+    }
+    if !emulates().unwrap_or_default() {
+        hosts.retain(|host| has_device(host, "vhost-net") != Some(false));
+    }
+    if hosts.is_empty() {
+        return Ok(Outcome::fail(
+            "no host has /dev/vhost-net",
+            "load the kernel module vhost_net on the hosts",
+        ));
     }
     let untainted = hosts.iter().filter(|host| !is_tainted(host)).count();
     let message = format!("untainted hosts that can run VMs: {untainted}");
@@ -81,19 +107,26 @@ fn vm_hosts(cluster: &Snapshot) -> Read<Vec<&HostNode>> {
         .collect())
 }
 
-fn developer_config(cluster: &Snapshot) -> Read<&Value> {
+fn kubevirt(cluster: &Snapshot) -> Read<&Value> {
     let kubevirt = cluster.kubevirts.as_ref()?.first();
-    let data = kubevirt.map_or(&Value::Null, |kubevirt| &kubevirt.data);
-    Ok(&data["spec"]["configuration"]["developerConfiguration"])
+    Ok(kubevirt.map_or(&Value::Null, |kubevirt| &kubevirt.data))
+}
+
+fn developer_config(cluster: &Snapshot) -> Read<&Value> {
+    Ok(&kubevirt(cluster)?["spec"]["configuration"]["developerConfiguration"])
 }
 
 fn has_label(host: &HostNode, key: &str) -> bool {
     host.labels().get(key).is_some_and(|value| value == "true")
 }
 
-fn has_kvm(host: &HostNode) -> bool {
-    let devices = host.status.allocatable.get("devices.kubevirt.io/kvm");
-    devices.is_some_and(|count| count.0 != "0")
+/// Returns `None` if virt-handler has not reported the device.
+fn has_device(host: &HostNode, name: &str) -> Option<bool> {
+    let count = host
+        .status
+        .allocatable
+        .get(&format!("devices.kubevirt.io/{name}"))?;
+    Some(count.0 != "0")
 }
 
 fn is_tainted(host: &HostNode) -> bool {
