@@ -5,6 +5,8 @@
 //! - It uses at most a tenth of one CPU.
 //! - A guest is enqueued only if its own result changed.
 
+mod handler_restarts;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -26,6 +28,7 @@ use crate::cache::capi_machines::CapiMachines;
 use crate::cache::drains::drains;
 use crate::cache::stores::Stores;
 use crate::mutex::lock;
+use handler_restarts::HandlerRestarts;
 
 const DEBOUNCE: Duration = Duration::from_millis(500);
 /// After each run, sleep this many times its duration.
@@ -174,11 +177,17 @@ impl Analyzer {
         queue: Queue<NamespacedName>,
     ) {
         self.invalidate();
+        let (mut restarts, mut hidden_until) = (HandlerRestarts::default(), None);
         loop {
-            self.shared.changed.notified().await;
+            let changed = self.shared.changed.notified();
+            match hidden_until {
+                Some(deadline) => drop(tokio::time::timeout_at(deadline, changed).await),
+                None => changed.await,
+            }
             tokio::time::sleep(DEBOUNCE).await;
             let started = monotonic();
-            let inputs = Inputs::collect(&stores, &capi, &settings);
+            let mut inputs = Inputs::collect(&stores, &capi, &settings);
+            hidden_until = restarts.hide(&mut inputs.hosts, started);
             let previous = lock(&self.shared.latest).clone();
             match previous {
                 Some(previous) if *previous.inputs == inputs => self.set(Snapshot {
