@@ -100,11 +100,11 @@ impl Kubelet {
 
 /// Estimates the memory capacity, in bytes, that a guest Node reports for a VM of this size.
 ///
-/// The kernel reserves 64 bytes per 4 KiB page (1/64), plus its image, tables and buffers. The
-/// lower bound assumes 1/32 plus 128 MiB; the upper bound assumes no overhead. Memory reserved by
-/// the image, such as `crashkernel` or boot-time huge pages, is not accounted for.
+/// On KubeVirt, Linux keeps 1/58 for its page structures and tables, and 100 MiB for its image and bounce
+/// buffers. The lower bound leaves room for a larger kernel; the upper bound assumes no overhead. Memory
+/// reserved by the image, such as `crashkernel` or boot-time huge pages, is not accounted for.
 pub fn guest_memory(machine: Quantity) -> RangeInclusive<Quantity> {
-    let overhead = Quantity::from_milli(machine.milli() / 32) + Quantity::units(128 << 20);
+    let overhead = Quantity::from_milli(machine.milli() / 56) + Quantity::units(112 << 20);
     (machine - overhead).max(Quantity::default())..=machine
 }
 
@@ -174,10 +174,20 @@ mod tests {
 
     #[test]
     fn guest_memory_allows_for_kernel_overhead() {
-        // A typical kernel reports 3.8 and 7.7 GiB for 4 and 8 GiB.
-        for (machine, found) in [("4Gi", "3915Mi"), ("8Gi", "7940Mi"), ("1Gi", "957Mi")] {
-            let bounds = guest_memory(machine.parse().unwrap());
-            assert!(bounds.contains(&found.parse().unwrap()), "{machine}");
+        // MemTotal in KiB of the node image's kernel on KubeVirt v1.8.4.
+        for (machine, total) in [
+            ("1Gi", 929_556),
+            ("1850Mi", 1_758_568),
+            ("2Gi", 1_959_272),
+            ("4Gi", 4_020_580),
+            ("8Gi", 8_141_244),
+            ("16Gi", 16_386_440),
+        ] {
+            let estimate = guest_memory(machine.parse().unwrap()).start().ceil() >> 10;
+            assert!(
+                (total * 98 / 100..=total).contains(&estimate),
+                "{machine}: {estimate}"
+            );
         }
         assert_eq!(
             *guest_memory(Quantity::units(1)).start(),
