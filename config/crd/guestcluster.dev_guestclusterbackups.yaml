@@ -7,7 +7,7 @@ spec:
   group: guestcluster.dev
   names:
     categories:
-    - guestcluster
+    - guestcluster-all
     kind: GuestClusterBackup
     plural: guestclusterbackups
     shortNames:

@@ -6,6 +6,8 @@ metadata:
 spec:
   group: guestcluster.dev
   names:
+    categories:
+    - guestcluster-all
     kind: GuestClusterClass
     plural: guestclusterclasses
     shortNames:
@@ -100,14 +102,14 @@ spec:
                 properties:
                   cpu:
                     description: vCPUs of all machines.
-                    format: uint32
+                    format: int64
                     maximum: 1000000.0
                     minimum: 0.0
                     nullable: true
                     type: integer
                   guests:
                     description: Number of guests.
-                    format: uint32
+                    format: int64
                     maximum: 1000000.0
                     minimum: 0.0
                     nullable: true
@@ -561,7 +563,7 @@ spec:
                             type: object
                         type: object
                       keep:
-                        format: uint32
+                        format: int64
                         maximum: 200.0
                         minimum: 1.0
                         type: integer
@@ -1391,6 +1393,12 @@ spec:
                     nullable: true
                     pattern: ^[a-z0-9][-a-z0-9.]*(:[0-9]+)?(/[a-z0-9][-a-z0-9._]*)*$
                     type: string
+                  kubeadmTimeoutSeconds:
+                    format: int32
+                    maximum: 3600.0
+                    minimum: 60.0
+                    nullable: true
+                    type: integer
                   loadBalancers:
                     properties:
                       enabled:
@@ -1529,7 +1537,7 @@ spec:
                       mtu:
                         properties:
                           machine:
-                            format: uint16
+                            format: int32
                             maximum: 9216.0
                             minimum: 1280.0
                             nullable: true
@@ -1538,7 +1546,7 @@ spec:
                             type: boolean
                         type: object
                       overlayPort:
-                        format: uint16
+                        format: int32
                         maximum: 29999.0
                         minimum: 1024.0
                         nullable: true
@@ -1818,14 +1826,14 @@ spec:
                   properties:
                     cpu:
                       description: vCPUs of all machines.
-                      format: uint32
+                      format: int64
                       maximum: 1000000.0
                       minimum: 0.0
                       nullable: true
                       type: integer
                     guests:
                       description: Number of guests.
-                      format: uint32
+                      format: int64
                       maximum: 1000000.0
                       minimum: 0.0
                       nullable: true
@@ -2630,7 +2638,7 @@ spec:
               guests:
                 default: 0
                 description: Number of guests of this class.
-                format: uint32
+                format: int64
                 minimum: 0.0
                 type: integer
               observedGeneration:
@@ -2641,7 +2649,7 @@ spec:
               updatedGuests:
                 default: 0
                 description: Number of guests that have the current revision.
-                format: uint32
+                format: int64
                 minimum: 0.0
                 type: integer
             type: object

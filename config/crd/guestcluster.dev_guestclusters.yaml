@@ -7,7 +7,7 @@ spec:
   group: guestcluster.dev
   names:
     categories:
-    - guestcluster
+    - guestcluster-all
     kind: GuestCluster
     plural: guestclusters
     shortNames:
@@ -196,7 +196,7 @@ spec:
                   keep:
                     default: 12
                     description: Number of scheduled backups to keep. The newest that passed a rehearsal is always kept.
-                    format: uint32
+                    format: int64
                     maximum: 200.0
                     minimum: 1.0
                     type: integer
@@ -934,7 +934,7 @@ spec:
                     - message: memory must be a multiple of the hugepages size, such as 8Gi
                       rule: "!has(self.hugepages) || !isQuantity(self.memory) || int(quantity(self.memory).asApproximateFloat() + 0.5) % (self.hugepages == '1Gi' ? 1073741824 : 2097152) == 0"
                     - message: "the machine is too small for kubeadm: give a control plane at least 2 CPUs and 2Gi of memory"
-                      rule: int(self.cpu) >= 2 && (!isQuantity(self.memory) || quantity(self.memory).compareTo(quantity('1750Mi')) >= 0)
+                      rule: int(self.cpu) >= 2 && (!isQuantity(self.memory) || quantity(self.memory).compareTo(quantity('1850Mi')) >= 0)
                     - message: "control-plane machines are always Guaranteed: remove cpuOvercommit"
                       rule: "!has(self.cpuOvercommit)"
                   node:
@@ -1431,6 +1431,13 @@ spec:
                 nullable: true
                 pattern: ^[a-z0-9][-a-z0-9.]*(:[0-9]+)?(/[a-z0-9][-a-z0-9._]*)*$
                 type: string
+              kubeadmTimeoutSeconds:
+                description: "How long kubeadm waits for each step of a bootstrap, such as the start of the API server.\nRaise it on slow hosts. It applies to new machines and replaces none. Default: 600."
+                format: int32
+                maximum: 3600.0
+                minimum: 60.0
+                nullable: true
+                type: integer
               loadBalancers:
                 description: Addresses for the guest's Services of type LoadBalancer.
                 properties:
@@ -1619,7 +1626,7 @@ spec:
                     properties:
                       machine:
                         description: "Lowers the MTU of each machine's primary interface, which otherwise is that of its launcher\nPod. flannel gives Pods 50 bytes less. A change replaces all machines."
-                        format: uint16
+                        format: int32
                         maximum: 9216.0
                         minimum: 1280.0
                         nullable: true
@@ -1630,7 +1637,7 @@ spec:
                     type: object
                   overlayPort:
                     description: "UDP port of the guest's pod network, by default 8572. It must differ from the port of the\ninfrastructure cluster's overlay."
-                    format: uint16
+                    format: int32
                     maximum: 29999.0
                     minimum: 1024.0
                     nullable: true
@@ -1929,14 +1936,14 @@ spec:
                     type: string
                   id:
                     description: The restore runs once, and only if this is higher than `status.restore.request.id`.
-                    format: uint32
+                    format: int64
                     maximum: 999999.0
                     minimum: 1.0
                     type: integer
                   lastOrdinal:
                     default: 0
                     description: "For a recreated GuestCluster: the highest machine ordinal in the backup. New machines are\nnumbered above it, so that none meets a restored Node of the same name."
-                    format: uint32
+                    format: int64
                     maximum: 99999.0
                     minimum: 0.0
                     type: integer
@@ -3006,14 +3013,14 @@ spec:
                     properties:
                       cpu:
                         description: vCPUs of all machines.
-                        format: uint32
+                        format: int64
                         maximum: 1000000.0
                         minimum: 0.0
                         nullable: true
                         type: integer
                       guests:
                         description: Number of guests.
-                        format: uint32
+                        format: int64
                         maximum: 1000000.0
                         minimum: 0.0
                         nullable: true
@@ -3112,7 +3119,7 @@ spec:
                   lastOrdinal:
                     default: 0
                     description: Highest machine ordinal assigned so far. Recorded before the machine is created.
-                    format: uint32
+                    format: int64
                     minimum: 0.0
                     type: integer
                   lastRepair:
@@ -3199,7 +3206,7 @@ spec:
                     type: integer
                   repairs:
                     description: Number of recent remediations. Resets after an hour without one.
-                    format: uint32
+                    format: int64
                     minimum: 0.0
                     type: integer
                   replicas:
@@ -3235,20 +3242,20 @@ spec:
                 properties:
                   machine:
                     description: MTU of a machine's primary interface.
-                    format: uint16
+                    format: int32
                     maximum: 65535.0
                     minimum: 0.0
                     type: integer
                   path:
                     description: The largest packet, up to `machine`, that reached the other hosts unfragmented.
-                    format: uint16
+                    format: int32
                     maximum: 65535.0
                     minimum: 0.0
                     nullable: true
                     type: integer
                   pod:
                     description: What remains of it for Pods with VXLAN.
-                    format: uint16
+                    format: int32
                     maximum: 65535.0
                     minimum: 0.0
                     type: integer
@@ -3309,14 +3316,14 @@ spec:
                         type: string
                       id:
                         description: The restore runs once, and only if this is higher than `status.restore.request.id`.
-                        format: uint32
+                        format: int64
                         maximum: 999999.0
                         minimum: 1.0
                         type: integer
                       lastOrdinal:
                         default: 0
                         description: "For a recreated GuestCluster: the highest machine ordinal in the backup. New machines are\nnumbered above it, so that none meets a restored Node of the same name."
-                        format: uint32
+                        format: int64
                         maximum: 99999.0
                         minimum: 0.0
                         type: integer
@@ -3423,7 +3430,7 @@ spec:
                     properties:
                       id:
                         description: The request that took it.
-                        format: uint32
+                        format: int64
                         minimum: 0.0
                         type: integer
                       machine:
@@ -3464,7 +3471,7 @@ spec:
                     lastOrdinal:
                       default: 0
                       description: Highest machine ordinal assigned so far. Recorded before the machine is created.
-                      format: uint32
+                      format: int64
                       minimum: 0.0
                       type: integer
                     lastRepair:
@@ -3555,7 +3562,7 @@ spec:
                       type: integer
                     repairs:
                       description: Number of recent remediations. Resets after an hour without one.
-                      format: uint32
+                      format: int64
                       minimum: 0.0
                       type: integer
                     replicas:

@@ -280,6 +280,28 @@ groups:
             Last migration: {{ or .last_migration "none" }}.
             {{ with .warning }}Warning: {{ . }}. {{ end }}{{ end }}{{ end -}}
             Run kubectl guestcluster describe -n {{ $labels.namespace }} {{ $labels.cluster }}.
+      # KubeVirt keeps resuming the VM to retry, so the series has gaps.
+      - alert: GuestMachineStorageError
+        expr: |
+          max by (namespace, cluster, machine, warning) (
+            max_over_time(guestcluster_operator_machine_paused{cause="StorageError"}[2m])
+          )
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'Machine {{ $labels.namespace }}/{{ $labels.machine }} is paused because its storage fails.'
+          description: >-
+            {{ or $labels.warning "KubeVirt paused the VM after an I/O error" }}. Repair the storage or free space on
+            it, and the VM resumes by itself. The operator does not replace the machine.
+      - alert: GuestMachinePaused
+        expr: max by (namespace, cluster, machine) (guestcluster_operator_machine_paused{cause="User"})
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'A user paused machine {{ $labels.namespace }}/{{ $labels.machine }}.'
+          description: 'To resume it, run virtctl unpause vm {{ $labels.machine }} -n {{ $labels.namespace }}.'
       - alert: GuestControlPlanesShareHost
         expr: |
           max by (namespace, name) (guestcluster_operator_colocated_control_planes) > 0

@@ -9,6 +9,8 @@ metadata:
 spec:
   group: guestcluster.dev
   names:
+    categories:
+    - guestcluster-all
     kind: GuestClusterClass
     plural: guestclusterclasses
     shortNames:
@@ -103,14 +105,14 @@ spec:
                 properties:
                   cpu:
                     description: vCPUs of all machines.
-                    format: uint32
+                    format: int64
                     maximum: 1000000.0
                     minimum: 0.0
                     nullable: true
                     type: integer
                   guests:
                     description: Number of guests.
-                    format: uint32
+                    format: int64
                     maximum: 1000000.0
                     minimum: 0.0
                     nullable: true
@@ -564,7 +566,7 @@ spec:
                             type: object
                         type: object
                       keep:
-                        format: uint32
+                        format: int64
                         maximum: 200.0
                         minimum: 1.0
                         type: integer
@@ -1394,6 +1396,12 @@ spec:
                     nullable: true
                     pattern: ^[a-z0-9][-a-z0-9.]*(:[0-9]+)?(/[a-z0-9][-a-z0-9._]*)*$
                     type: string
+                  kubeadmTimeoutSeconds:
+                    format: int32
+                    maximum: 3600.0
+                    minimum: 60.0
+                    nullable: true
+                    type: integer
                   loadBalancers:
                     properties:
                       enabled:
@@ -1532,7 +1540,7 @@ spec:
                       mtu:
                         properties:
                           machine:
-                            format: uint16
+                            format: int32
                             maximum: 9216.0
                             minimum: 1280.0
                             nullable: true
@@ -1541,7 +1549,7 @@ spec:
                             type: boolean
                         type: object
                       overlayPort:
-                        format: uint16
+                        format: int32
                         maximum: 29999.0
                         minimum: 1024.0
                         nullable: true
@@ -1821,14 +1829,14 @@ spec:
                   properties:
                     cpu:
                       description: vCPUs of all machines.
-                      format: uint32
+                      format: int64
                       maximum: 1000000.0
                       minimum: 0.0
                       nullable: true
                       type: integer
                     guests:
                       description: Number of guests.
-                      format: uint32
+                      format: int64
                       maximum: 1000000.0
                       minimum: 0.0
                       nullable: true
@@ -2633,7 +2641,7 @@ spec:
               guests:
                 default: 0
                 description: Number of guests of this class.
-                format: uint32
+                format: int64
                 minimum: 0.0
                 type: integer
               observedGeneration:
@@ -2644,7 +2652,7 @@ spec:
               updatedGuests:
                 default: 0
                 description: Number of guests that have the current revision.
-                format: uint32
+                format: int64
                 minimum: 0.0
                 type: integer
             type: object

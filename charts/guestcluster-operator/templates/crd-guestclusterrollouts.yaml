@@ -9,6 +9,8 @@ metadata:
 spec:
   group: guestcluster.dev
   names:
+    categories:
+    - guestcluster-all
     kind: GuestClusterRollout
     plural: guestclusterrollouts
     shortNames:
@@ -53,14 +55,14 @@ spec:
                   size:
                     default: 1
                     description: Number of guests.
-                    format: uint32
+                    format: int64
                     maximum: 1000.0
                     minimum: 1.0
                     type: integer
                   soakSeconds:
                     default: 600
                     description: How long all updated guests must stay healthy after this stage.
-                    format: uint32
+                    format: int64
                     maximum: 2592000.0
                     minimum: 0.0
                     type: integer
@@ -121,7 +123,7 @@ spec:
               progressDeadlineSeconds:
                 default: 3600
                 description: Time for a guest to become Ready and up to date, after which it counts as unhealthy.
-                format: uint32
+                format: int64
                 maximum: 2592000.0
                 minimum: 1.0
                 type: integer
@@ -172,14 +174,14 @@ spec:
                   size:
                     default: 1
                     description: Number of guests.
-                    format: uint32
+                    format: int64
                     maximum: 1000.0
                     minimum: 1.0
                     type: integer
                   soakSeconds:
                     default: 600
                     description: How long all updated guests must stay healthy after this stage.
-                    format: uint32
+                    format: int64
                     maximum: 2592000.0
                     minimum: 0.0
                     type: integer
@@ -191,7 +193,7 @@ spec:
                   properties:
                     durationMinutes:
                       description: How long it stays open.
-                      format: uint32
+                      format: int64
                       maximum: 10080.0
                       minimum: 1.0
                       type: integer
@@ -291,7 +293,7 @@ spec:
                       type: string
                     wave:
                       description: The stage that moved the guest; 0 for a canary.
-                      format: uint32
+                      format: int64
                       minimum: 0.0
                       nullable: true
                       type: integer

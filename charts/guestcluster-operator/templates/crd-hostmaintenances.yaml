@@ -10,7 +10,7 @@ spec:
   group: guestcluster.dev
   names:
     categories:
-    - guestcluster
+    - guestcluster-all
     kind: HostMaintenance
     plural: hostmaintenances
     shortNames:

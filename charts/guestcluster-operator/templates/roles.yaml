@@ -204,6 +204,10 @@ rules:
   - apiGroups: ["cluster.x-k8s.io"]
     resources: ["clusters", "machines"]
     verbs: ["get", "list", "watch"]
+  # exempt a Machine from remediation while its VM is paused
+  - apiGroups: ["cluster.x-k8s.io"]
+    resources: ["machines"]
+    verbs: ["patch"]
   # read specs, set the finalizer, endpoint and provider ID
   - apiGroups: ["infrastructure.cluster.x-k8s.io"]
     resources: ["kubevirtclusters", "kubevirtmachines"]

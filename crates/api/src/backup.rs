@@ -166,7 +166,7 @@ pub struct BackupLocation {
     kind = "GuestClusterBackup",
     plural = "guestclusterbackups",
     shortname = "gcb",
-    category = "guestcluster",
+    category = "guestcluster-all",
     namespaced,
     status = "GuestClusterBackupStatus",
     derive = "PartialEq",

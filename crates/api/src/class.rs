@@ -58,6 +58,7 @@ pub struct ClassRef {
     kind = "GuestClusterClass",
     plural = "guestclusterclasses",
     shortname = "gcc",
+    category = "guestcluster-all",
     status = "GuestClusterClassStatus",
     derive = "PartialEq",
     doc = "Versions, sizes, settings and limits that a platform team offers to tenants.",

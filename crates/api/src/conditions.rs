@@ -378,4 +378,8 @@ reasons! {
     LoadBalancerPending,
     /// A guest Service cannot be mirrored. The message names it and the fix.
     LoadBalancerRefused,
+    /// KubeVirt paused a VM after an I/O error. The message names the volume. The machine is not replaced.
+    StorageError,
+    /// A user paused a machine's VM. The operator leaves it paused.
+    MachinePaused,
 }

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
     kind = "HostMaintenance",
     plural = "hostmaintenances",
     shortname = "hm",
-    category = "guestcluster",
+    category = "guestcluster-all",
     status = "HostMaintenanceStatus",
     derive = "PartialEq",
     doc = "Drains guest machines from a host and keeps it cordoned until this object is deleted.",

@@ -25,6 +25,7 @@ use crate::spec::schema::OBJECT_NAME;
     kind = "GuestClusterRollout",
     plural = "guestclusterrollouts",
     shortname = "gcr",
+    category = "guestcluster-all",
     status = "GuestClusterRolloutStatus",
     derive = "PartialEq",
     doc = "Moves the guests of a class to its current revision: canaries first, then waves.",

@@ -55,7 +55,7 @@ pub use volumes::{GuestStorageClass, Volumes};
     kind = "GuestCluster",
     plural = "guestclusters",
     shortname = "gc",
-    category = "guestcluster",
+    category = "guestcluster-all",
     namespaced,
     status = "crate::status::GuestClusterStatus",
     derive = "PartialEq",
@@ -132,6 +132,12 @@ pub struct GuestClusterSpec {
     /// Operating system and kubelet settings of all machines. A change replaces them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub node: NodeConfig,
+
+    /// How long kubeadm waits for each step of a bootstrap, such as the start of the API server.
+    /// Raise it on slow hosts. It applies to new machines and replaces none. Default: 600.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 60, max = 3600))]
+    pub kubeadm_timeout_seconds: Option<i32>,
 
     /// Once this time (RFC 3339) has passed, machines created before it are replaced in a rollout.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -86,6 +86,7 @@ const POLICY: &[&str] = &[
     "capacityScope",
     "controlPlane.drainTimeoutSeconds",
     "deletion",
+    "kubeadmTimeoutSeconds",
     "network.mtu.verify",
     "loadBalancers",
     "paused",

@@ -22,14 +22,9 @@ pub const TOKEN_LIFETIME: i64 = 15 * 60;
 /// The init token is unused, but without it kubeadm would create one that is valid for a day.
 const INIT_TOKEN_LIFETIME: &str = "1m0s";
 
-/// Discovery runs before anything changes on the machine, so a long timeout is safe.
-const DISCOVERY_TIMEOUT: &str = "10m0s";
-
-/// etcd accepts one learner at a time, so concurrent joins wait for each other.
-const ETCD_TIMEOUT: &str = "5m0s";
-
-/// kubeadm calls the API server before it waits for its health, and allows only a minute by default.
-const API_CALL_TIMEOUT: &str = "5m0s";
+/// Seconds that kubeadm waits for each step. Its own defaults of one to five minutes are too short for an
+/// overloaded host.
+pub const DEFAULT_KUBEADM_TIMEOUT: i64 = 10 * 60;
 
 /// Lets etcd run behind a Service. Traffic uses the Pod IP, which is not known in advance and is
 /// never a SAN of the peer certificate. Peers still need a certificate from the etcd CA.
@@ -133,7 +128,7 @@ fn init(config: &MachineConfig, options: &Options, token: &BootstrapToken) -> Va
         "localAPIEndpoint": local_endpoint(config),
         "nodeRegistration": node_registration(config, options),
         "patches": { "directory": patches::DIRECTORY },
-        "timeouts": { "kubernetesAPICall": API_CALL_TIMEOUT },
+        "timeouts": timeouts(options),
     });
     if config.converged.is_some() {
         skip_mark_control_plane(&mut document, "mark-control-plane");
@@ -199,11 +194,7 @@ fn join(config: &MachineConfig, options: &Options, token: &BootstrapToken, ca_ha
         }},
         "nodeRegistration": node_registration(config, options),
         "patches": { "directory": patches::DIRECTORY },
-        "timeouts": {
-            "discovery": DISCOVERY_TIMEOUT,
-            "etcdAPICall": ETCD_TIMEOUT,
-            "kubernetesAPICall": API_CALL_TIMEOUT,
-        },
+        "timeouts": timeouts(options),
     });
     if config.role.is_control_plane() {
         document["controlPlane"] = json!({ "localAPIEndpoint": local_endpoint(config) });
@@ -212,6 +203,25 @@ fn join(config: &MachineConfig, options: &Options, token: &BootstrapToken, ca_ha
         skip_mark_control_plane(&mut document, "control-plane-join/mark-control-plane");
     }
     document
+}
+
+/// kubeadm also derives the control plane's startup probes from `controlPlaneComponentHealthCheck`.
+fn timeouts(options: &Options) -> Value {
+    let seconds = options
+        .kubeadm_timeout_seconds
+        .unwrap_or(DEFAULT_KUBEADM_TIMEOUT);
+    let steps = [
+        "controlPlaneComponentHealthCheck",
+        "discovery",
+        "etcdAPICall",
+        "kubeletHealthCheck",
+        "kubernetesAPICall",
+        "tlsBootstrap",
+    ];
+    steps
+        .into_iter()
+        .map(|step| (step, format!("{seconds}s")))
+        .collect()
 }
 
 /// Besides the taint, this phase adds a label that excludes the Node from load balancers, which

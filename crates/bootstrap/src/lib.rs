@@ -41,7 +41,8 @@ pub use config::{
 pub use error::Error;
 pub use files::{PlainFile, converged_files, kernel_files};
 pub use kubeadm::{
-    ENCRYPTION_ALGORITHM, TOKEN_LIFETIME, cluster_configuration, cluster_configuration_with,
+    DEFAULT_KUBEADM_TIMEOUT, ENCRYPTION_ALGORITHM, TOKEN_LIFETIME, cluster_configuration,
+    cluster_configuration_with,
 };
 pub use networks::{interface_name, network_data_entry};
 pub use options::{MAX_OPTIONS_BYTES, NodeFile, Options, PROXY_ENV, SSH_USER};

@@ -51,6 +51,8 @@ pub struct Options {
     pub cluster_ip_probe: Option<SocketAddrV4>,
     /// Fail unless the image's kubeadm has the cluster's minor version.
     pub require_matching_kubeadm: bool,
+    /// How long kubeadm waits for each step. Default: [`crate::DEFAULT_KUBEADM_TIMEOUT`].
+    pub kubeadm_timeout_seconds: Option<i64>,
     /// Where the first machine downloads an etcd snapshot to start from.
     pub snapshot_server: Option<SocketAddrV4>,
     /// Names of the secondary networks. The machine warns if one has no address.
@@ -132,13 +134,11 @@ impl Options {
             !(self.files.is_empty() && self.proxy.is_empty() && self.trusted_cas.is_empty());
         let restart = restart.then(|| "systemctl try-restart containerd.service".to_owned());
         let check = self.require_matching_kubeadm.then(|| "true".to_owned());
-        let registries: Vec<_> = self.registry_mirrors.keys().cloned().collect();
         let inputs = [
             ("require-matching-kubeadm", check.as_slice()),
             ("restart-containerd", restart.as_slice()),
             ("preKubeadmCommands", &self.pre_kubeadm_commands),
             ("postKubeadmCommands", &self.post_kubeadm_commands),
-            ("registry-mirrors", &registries),
             ("cluster-ip", probe.as_slice()),
         ];
         for (name, lines) in inputs.into_iter().filter(|(_, lines)| !lines.is_empty()) {
@@ -148,7 +148,13 @@ impl Options {
                 lines.join("\n") + "\n",
             ));
         }
-        files.iter().chain(&self.files).map(File::encoded).collect()
+        let script = File::public(
+            "/run/guestcluster/mirrors",
+            include_str!("scripts/mirrors.sh"),
+        );
+        let script = (!self.registry_mirrors.is_empty()).then_some(script);
+        let files = files.iter().chain(&self.files).map(File::encoded);
+        script.into_iter().chain(files).collect()
     }
 
     /// Configures cloud-init's own modules, which know each distribution's paths.

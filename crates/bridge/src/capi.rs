@@ -87,3 +87,5 @@ pub fn user_data_secret(bootstrap: &str) -> String {
 pub fn provider_id(machine: &str) -> String {
     format!("kubevirt://{machine}")
 }
+/// Annotation on a Machine that MachineHealthChecks must not remediate.
+pub const SKIP_REMEDIATION: &str = "cluster.x-k8s.io/skip-remediation";

@@ -162,6 +162,7 @@ fn spec(all: &Objects<'_>, cluster: &Value) -> Result<GuestClusterSpec, ImportEr
         image: disks::image(template),
         image_repository: text(config, "/clusterConfiguration/imageRepository")
             .filter(|text| !text.is_empty()),
+        kubeadm_timeout_seconds: None,
         rollout_after: rollout_after(all, kubeadm),
         topology,
         profile,

@@ -24,6 +24,7 @@ mod host_capacity;
 mod join;
 mod machine;
 pub mod observed;
+mod paused_vm;
 mod quorum;
 mod readiness;
 mod rejections;

@@ -30,6 +30,8 @@ mod forced;
 mod machines;
 #[path = "serve/nodes.rs"]
 mod nodes;
+#[path = "serve/paused_vms.rs"]
+mod paused_vms;
 #[path = "serve/priority.rs"]
 mod priority;
 #[path = "serve/readiness.rs"]

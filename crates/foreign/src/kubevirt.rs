@@ -162,6 +162,10 @@ pub struct MigrationState {
     pub source_node: String,
     /// Target host.
     pub target_node: String,
+    /// The launcher Pod on the target host.
+    pub target_pod: String,
+    /// When the VM began to run in that Pod.
+    pub target_node_domain_ready_timestamp: Option<Time>,
     /// When it ended.
     pub end_timestamp: Option<Time>,
     /// It has ended, successfully or not.

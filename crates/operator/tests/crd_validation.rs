@@ -60,7 +60,7 @@ fn invalid_machines() -> Vec<(Value, &'static str)> {
     vec![
         (machine(&json!({ "cpu": 1 })), "at least 2 CPUs and 2Gi"),
         (
-            machine(&json!({ "memory": "1700Mi" })),
+            machine(&json!({ "memory": "1849Mi" })),
             "at least 2 CPUs and 2Gi",
         ),
         (machine(&json!({ "cpu": "500m" })), "whole number"),

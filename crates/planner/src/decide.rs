@@ -15,6 +15,7 @@ mod load_balancers;
 mod migration_policy;
 mod networks;
 mod ownership;
+mod paused_vms;
 mod prerequisites;
 mod provision;
 mod restore;
@@ -62,7 +63,8 @@ enum Flow {
 type Step = fn(&Context<'_>, &mut PlanBuilder) -> Flow;
 
 /// Order matters:
-/// - `forced` is first because an administrator's time limit overrides a pause.
+/// - `paused_vms` only reports. It is first because a paused VM explains the blockers of later steps.
+/// - `forced` precedes `pause` because an administrator's time limit overrides a pause.
 /// - `pause` forbids all other writes.
 /// - `deletion` precedes everything that creates objects.
 /// - `finalizer` precedes the first object, so that nothing leaks.
@@ -79,6 +81,7 @@ type Step = fn(&Context<'_>, &mut PlanBuilder) -> Flow;
 /// - `migration_policy` precedes the endpoint so that no machine migrates without it.
 /// - `cleanup` precedes `provision` so that a failed machine is not counted as starting.
 const STEPS: &[Step] = &[
+    paused_vms::step,
     disruption::forced::step,
     pause,
     deletion::step,

@@ -70,6 +70,8 @@ pub struct Desired {
     pub flannel_image: Option<String>,
     /// Machines created before this time are replaced once it has passed.
     pub rollout_after: Option<Timestamp>,
+    /// How long kubeadm waits for each step.
+    pub kubeadm_timeout: SignedDuration,
     /// Where workloads run.
     pub topology: Topology,
     /// Production or Lab.
@@ -204,6 +206,10 @@ impl Desired {
             image_repository: spec.image_repository.clone(),
             flannel_image: spec.addons.flannel_image.clone(),
             rollout_after: spec.rollout_after.as_ref().map(|time| time.0),
+            kubeadm_timeout: SignedDuration::from_secs(
+                spec.kubeadm_timeout_seconds
+                    .map_or(guestcluster_bootstrap::DEFAULT_KUBEADM_TIMEOUT, i64::from),
+            ),
             topology: spec.topology,
             profile: spec.profile,
             control_plane: spec.control_plane.clone(),

@@ -19,7 +19,7 @@ use guestcluster_bootstrap::console::{self, Boot};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::disruption::DisruptionReason;
-use crate::observed::{Disk, EtcdMember, GuestNode, Secret, Service, Vm, Vmi};
+use crate::observed::{Disk, EtcdMember, GuestNode, Pause, Secret, Service, Vm, Vmi};
 
 /// Lifecycle phase of a machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -100,6 +100,8 @@ pub struct MachineView<'a> {
     pub asked: bool,
     /// Time since its VMI was scheduled.
     pub boot_age: SignedDuration,
+    /// How long kubeadm waits for each step of its bootstrap.
+    pub kubeadm_timeout: SignedDuration,
     /// Its host is known to be dead.
     pub host_is_dead: bool,
     /// It has no live host, and either a replacement would not fit or its disks are on a cordoned
@@ -111,10 +113,10 @@ pub struct MachineView<'a> {
     pub never_started: bool,
 }
 
-/// Time a machine that restarted before joining may go without console output. Longer than all
-/// kubeadm timeouts, in case consoles cannot be read.
+/// Time a machine that restarted before joining may go without console output. It is at least
+/// twice kubeadm's timeout, in case consoles cannot be read.
 const RESTART_BOOT_TIMEOUT: SignedDuration = SignedDuration::from_mins(20);
-/// Upper limit for a bootstrap, well above kubeadm's own timeouts.
+/// Upper limit for a bootstrap. It is at least three times kubeadm's timeout.
 const BOOT_TIMEOUT: SignedDuration = SignedDuration::from_mins(30);
 
 /// Values of a VM's `printableStatus` that waiting does not resolve.
@@ -175,10 +177,13 @@ impl MachineView<'_> {
         if self.is_marked_failed() {
             return true;
         }
+        let is_older = |limit: SignedDuration, timeouts: i32| {
+            self.pause().is_none() && self.boot_age > limit.max(self.kubeadm_timeout * timeouts)
+        };
         let has_failed = match self.boot() {
             Boot::Failed { .. } => true,
-            Boot::Silent if self.has_restarted() => self.boot_age > RESTART_BOOT_TIMEOUT,
-            Boot::Silent | Boot::Running { .. } => self.boot_age > BOOT_TIMEOUT,
+            Boot::Silent if self.has_restarted() => is_older(RESTART_BOOT_TIMEOUT, 2),
+            Boot::Silent | Boot::Running { .. } => is_older(BOOT_TIMEOUT, 3),
             Boot::Succeeded | Boot::Restarted => false,
         };
         self.never_joined() && (has_failed || self.never_started || self.has_lost_disk())
@@ -234,6 +239,16 @@ impl MachineView<'_> {
         })
     }
 
+    /// Returns why the VM is paused. On a dead host, its last status says nothing.
+    pub(crate) fn pause(&self) -> Option<Pause> {
+        self.live_vmi().filter(|_| !self.host_is_dead)?.pause
+    }
+
+    /// Returns whether a user stopped or paused the VM, which rollouts and repairs respect.
+    pub(crate) fn is_held_by_user(&self) -> bool {
+        self.is_stopped() || self.pause() == Some(Pause::User)
+    }
+
     /// Returns whether an adopted machine has restarted. Its new VMI lacks the operator's labels,
     /// so it is not observed.
     pub fn is_restarted(&self) -> bool {
@@ -272,10 +287,11 @@ impl MachineView<'_> {
     }
 
     /// Returns when the machine became unhealthy. Outages that a replacement would not fix, such as
-    /// a dead endpoint or lost quorum, reset the clock.
+    /// a dead endpoint, lost quorum or a paused VM, reset the clock.
     pub fn unhealthy_since(&self, now: Timestamp) -> Option<Timestamp> {
         let since = self.previous.and_then(|p| p.unhealthy_since.as_ref());
-        let is_at_fault = self.asked && !self.is_cut_off && !self.waits_for_host;
+        let is_at_fault =
+            self.asked && !self.is_cut_off && !self.waits_for_host && self.pause().is_none();
         (self.phase() == Phase::Unhealthy && is_at_fault)
             .then(|| since.map_or(now, |since| since.0))
     }
@@ -298,7 +314,7 @@ impl MachineView<'_> {
         };
         let joined = self.has_joined() || self.joined_before();
         match (joined, running) {
-            (true, true) if self.is_serving() => Phase::Ready,
+            (true, true) if self.is_serving() && self.pause().is_none() => Phase::Ready,
             (true, _) if was_ready || (self.is_bootstrapped() && !running) => Phase::Unhealthy,
             (true, _) => Phase::Joined,
             (false, true) => Phase::Booting,
@@ -333,6 +349,7 @@ impl MachineView<'_> {
         self.vm
             .and_then(|vm| vm.failure.as_deref())
             .or(disk.as_deref())
+            .or(self.pause().map(|_| "the VM is paused"))
             .or_else(|| self.instance?.failure.as_deref())
             .or_else(|| self.instance.and_then(|i| i.unschedulable.as_deref()))
             .or_else(|| self.instance?.warning.as_deref())

@@ -27,7 +27,7 @@ use crate::networks::{Networks, NicRecord};
 
 pub use etcd::{AlarmKind, EtcdAlarm, EtcdDatabase, EtcdMaintenance};
 pub use guest::{Etcd, EtcdMember, Guest, GuestNode, GuestPod};
-pub use kubevirt::{Launcher, Migratable, Migration, MigrationPolicy, Progress, Vm, Vmi};
+pub use kubevirt::{Launcher, Migratable, Migration, MigrationPolicy, Pause, Progress, Vm, Vmi};
 pub use network_policy::NetworkPolicy;
 
 #[doc(hidden)]

@@ -302,6 +302,12 @@ pub const PROVIDER_RULES: &[Rule] = &[
         "find each Machine's Cluster and bootstrap data",
     ),
     rule(
+        "cluster.x-k8s.io",
+        &["machines"],
+        &["patch"],
+        "exempt a Machine from remediation while its VM is paused",
+    ),
+    rule(
         "infrastructure.cluster.x-k8s.io",
         &["kubevirtclusters", "kubevirtmachines"],
         &["get", "list", "watch", "patch"],

@@ -53,6 +53,8 @@ mod networks;
 mod node_updates;
 #[path = "situations/orphaning.rs"]
 mod orphaning;
+#[path = "situations/paused_vms.rs"]
+mod paused_vms;
 #[path = "situations/preflight.rs"]
 mod preflight;
 #[path = "situations/preview.rs"]

@@ -144,7 +144,7 @@ pub fn guest_infra(hosts: u32) -> Infra {
         namespace_for_guests: true,
         pod_ranges: cidr("10.77.0.0/16"),
         service_ranges: cidr("10.98.0.0/16"),
-        kubevirt: Some("v1.8.0".to_owned()),
+        kubevirt: Some("v1.8.4".to_owned()),
         storage_classes: ["standard".to_owned()].into(),
         default_storage_class: Some("standard".to_owned()),
         hosts: (1..=hosts).map(host).collect(),

@@ -28,8 +28,8 @@ pub struct ControlPlane {
 
     /// CPU, memory and disks of each machine.
     #[serde(default)]
-    // kubeadm needs 1700Mi after the kernel's share. Sizes just under 2Gi, such as 2G, work.
-    #[x_kube(validation = Rule::new("int(self.cpu) >= 2 && (!isQuantity(self.memory) || quantity(self.memory).compareTo(quantity('1750Mi')) >= 0)")
+    // kubeadm needs a MemTotal of 1700Mi, and the kernel keeps up to 135Mi of such a VM.
+    #[x_kube(validation = Rule::new("int(self.cpu) >= 2 && (!isQuantity(self.memory) || quantity(self.memory).compareTo(quantity('1850Mi')) >= 0)")
         .message("the machine is too small for kubeadm: give a control plane at least 2 CPUs and 2Gi of memory"))]
     #[x_kube(validation = Rule::new("!has(self.cpuOvercommit)")
         .message("control-plane machines are always Guaranteed: remove cpuOvercommit"))]

@@ -53,16 +53,9 @@ check_cluster_ip() {
     say "warning: the VM cannot connect to ClusterIP $address. With Cilium, set socketLB.hostNamespaceOnly=true"
 }
 
-# containerd 1.x reads certs.d only if config_path names it. Current releases default to it, unless
-# the configuration has inline mirrors.
-check_mirrors() {
-    [ -e "$inputs/registry-mirrors" ] || return 0
-    settings=$(containerd config dump 2>/dev/null) || return 0
-    case $settings in *containerd/certs.d*) return 0 ;; esac
-    if containerd --version | grep -Eq ' v?(1|2[.][01])[.]' ||
-        echo "$settings" | grep -Eq '^ *config_path = ./|registry[.]mirrors[.]'; then
-        say "warning: registryMirrors may be ignored: set containerd's registry config_path to /etc/containerd/certs.d"
-    fi
+configure_mirrors() {
+    [ -e "$inputs/mirrors" ] || return 0
+    problem=$(/bin/sh "$inputs/mirrors" 2>>"$log") || problem="containerd could not be configured"
 }
 
 # kubeadm reports only that a component is not healthy. The cause is in the container's log.
@@ -113,9 +106,13 @@ if [ -e /etc/systemd/system/guestcluster-etcd-disk.service ]; then
     systemctl enable --now guestcluster-etcd-disk.service
 fi
 
+# The commands may pull images, or install and configure containerd.
+problem=
 for step in restart-containerd preKubeadmCommands; do
     run_commands "$step"
+    configure_mirrors
 done
+[ -z "$problem" ] || say "warning: registryMirrors may be ignored: $problem"
 
 # After the commands, which may install Kubernetes.
 step='enabling the kubelet'
@@ -140,7 +137,6 @@ if [ -e "$inputs/require-matching-kubeadm" ]; then
 fi
 
 check_cluster_ip
-check_mirrors
 
 step="kubeadm $verb"
 say "$step started"

@@ -241,30 +241,88 @@ fn settings_warning(machine: &FakeMachine) -> Option<String> {
     console::settings_warning(&console::excerpt(&machine.console()))
 }
 
+/// Boots with a mirror and this containerd configuration. Returns the machine and the effective configuration.
+fn boot_with_mirror(name: &str, containerd: &str, config: &str) -> (FakeMachine, String) {
+    let machine = FakeMachine::new(name);
+    let file = machine.root.join("etc/containerd/config.toml");
+    std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+    std::fs::write(&file, machine.relocated(config)).unwrap();
+    machine.stub(
+        "containerd",
+        &containerd.replace("CONFIG", &file.display().to_string()),
+    );
+    let mirrors = [(
+        "example.com".to_owned(),
+        vec!["https://mirror.invalid".to_owned()],
+    )];
+    assert!(machine.boot(&worker(|options| options.registry_mirrors = mirrors.into())));
+    let dump = std::process::Command::new(machine.root.join("bin/containerd"))
+        .args(["config", "dump"])
+        .output();
+    (machine, String::from_utf8(dump.unwrap().stdout).unwrap())
+}
+
+const REGISTRY: &str = "[plugins.'io.containerd.cri.v1.images'.registry]";
+
 #[test]
-fn warns_if_containerd_does_not_read_the_mirrors() {
-    for (version, path, warns) in [
-        ("v1.7.27", "", true),
-        ("v1.7.27", "/etc/containerd/certs.d", false),
-        ("v2.4.2", "", false),
-        ("v2.4.2", "/opt/hosts", true),
+fn containerd_is_made_to_read_the_mirrors() {
+    let (own, list) = (
+        "/etc/containerd/certs.d",
+        "/etc/containerd/certs.d:/etc/docker/certs.d",
+    );
+    for (version, before, after) in [
+        ("v1.7.27", "", own),
+        ("v1.7.27", own, own),
+        ("v2.0.5", list, list),
+        ("v2.1.4", list, own),
+        ("v2.4.2", "", own),
+        ("v2.4.2", "/etc/hosts.d", "/etc/hosts.d"),
     ] {
-        let machine = FakeMachine::new("mirrors");
-        machine.stub(
-            "containerd",
-            &format!("echo containerd {version}; echo \"  config_path = '{path}'\""),
-        );
-        let mirrors = [(
-            "example.com".to_owned(),
-            vec!["https://mirror.invalid".to_owned()],
-        )];
-        assert!(machine.boot(&worker(|options| options.registry_mirrors = mirrors.into())));
+        let stub = format!("[ $1 = --version ] && echo containerd {version} || cat CONFIG");
+        let config = |path| {
+            format!("{REGISTRY}\n  config_path = \"{path}\"\n[transfer]\n  config_path = ''\n")
+        };
+        let (machine, dump) = boot_with_mirror("mirrors", &stub, &config(before));
         assert_eq!(
-            settings_warning(&machine).is_some(),
-            warns,
-            "{version} {path}"
+            dump,
+            machine.relocated(&config(after)),
+            "{version} {before}"
         );
+        assert_eq!(
+            machine.calls().contains("try-restart containerd"),
+            before != after
+        );
+        let dir = after.split(':').next().unwrap();
+        assert!(machine.has(&format!(".{dir}/example.com/hosts.toml")));
+        assert_eq!(settings_warning(&machine), None);
     }
+}
+
+#[test]
+fn inline_mirrors_are_kept_with_a_warning() {
+    let config = "[plugins.'io.containerd.grpc.v1.cri'.registry.mirrors.'docker.io']\n";
+    let (machine, dump) = boot_with_mirror("inline-mirrors", "cat CONFIG", config);
+    assert_eq!(dump, config);
+    assert!(
+        settings_warning(&machine)
+            .unwrap()
+            .contains("registry.mirrors")
+    );
+}
+
+#[test]
+#[ignore = "needs tools"]
+fn the_real_containerd_accepts_the_rewritten_configuration() {
+    let tools = std::env::var("GUESTCLUSTER_TOOLS").unwrap();
+    let stub = format!("exec {tools}/containerd --config CONFIG \"$@\"");
+    let config = "version = 2\n[plugins.'io.containerd.grpc.v1.cri']\nsandbox_image = 'example.com/pause:1'\n";
+    let (machine, dump) = boot_with_mirror("real-containerd", &stub, config);
+    assert!(
+        dump.contains(&machine.relocated("config_path = '/etc/containerd/certs.d'")),
+        "{dump}"
+    );
+    assert!(dump.contains("example.com/pause:1"), "{dump}");
+    assert_eq!(settings_warning(&machine), None);
 }
 
 #[test]

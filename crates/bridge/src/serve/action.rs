@@ -144,6 +144,13 @@ pub enum Action {
         /// The Pods.
         pods: Vec<GuestPod>,
     },
+    /// Sets or removes `cluster.x-k8s.io/skip-remediation` on the owning Machine.
+    SkipRemediation {
+        /// The machine.
+        machine: String,
+        /// The annotation's value; `None` removes it.
+        reason: Option<String>,
+    },
 }
 
 impl Action {
@@ -160,6 +167,7 @@ impl Action {
             | Self::CreateVm { machine, .. }
             | Self::SetInfraSecret { machine, .. }
             | Self::ForgetFailure { machine }
+            | Self::SkipRemediation { machine, .. }
             | Self::SetProviderId { machine, .. } => Some(machine),
             Self::SetNodeProviderId { node, .. }
             | Self::SetDrain { node, .. }
@@ -208,6 +216,7 @@ impl Action {
             Self::SetNodeProviderId { .. } => "SetNodeProviderId",
             Self::SetDrain { .. } => "SetDrain",
             Self::Evict { .. } => "Evict",
+            Self::SkipRemediation { .. } => "SkipRemediation",
         }
     }
 }

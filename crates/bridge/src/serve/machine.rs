@@ -12,7 +12,7 @@ use super::observed::{Infra, Machine, Observed, Schema, infra_secret};
 use super::readiness::is_started;
 use super::secret::{self, bootstrap};
 use super::status::{Report, set_status};
-use super::{condition, diagnosis, eviction, virtual_machine};
+use super::{condition, diagnosis, eviction, paused_vm, virtual_machine};
 use crate::capi;
 
 /// The name is used as a label value.
@@ -50,7 +50,11 @@ pub(super) fn plan(observed: &Observed, machine: &Machine, now: Timestamp, plan:
         plan.actions.push(secret);
         return;
     }
-    let report = reconcile_normal(observed, machine, now, plan);
+    let mut report = reconcile_normal(observed, machine, now, plan);
+    if let Some(verdict) = paused_vm::verdict(machine).filter(|_| report.failure.is_none()) {
+        (report.is_ready, report.provisioned) = (false, verdict);
+    }
+    paused_vm::plan(observed, machine, now, plan);
     set_status(observed, machine, &report, now, plan);
 }
 

@@ -182,6 +182,15 @@ impl World {
                 node.drained_since = *since;
                 node.unschedulable = since.is_some();
             }
+            Action::SkipRemediation { machine, reason } => {
+                let owner = self.machine(machine).owner.as_mut().unwrap();
+                let (annotations, key) = (
+                    owner.metadata.annotations.get_or_insert_default(),
+                    "cluster.x-k8s.io/skip-remediation",
+                );
+                annotations.remove(key);
+                annotations.extend(reason.clone().map(|reason| (key.to_owned(), reason)));
+            }
             Action::Evict { .. } => {}
         }
     }

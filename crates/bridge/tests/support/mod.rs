@@ -92,6 +92,7 @@ pub fn customized() -> Value {
     let cluster = json!({
         "image": { "pullSecret": "login", "caConfigMap": "registry-ca" },
         "imageRepository": "r.example/k8s",
+        "kubeadmTimeoutSeconds": 900,
         "rolloutAfter": "2026-01-02T03:04:05Z",
         "addons": {
             "flannelImage": "r.example/flannel:v1",

@@ -8,11 +8,11 @@
 //! 3. A control-plane machine is disrupted only if the guest and etcd are reachable and quorum
 //!    holds without it. The order is: drain, leave the endpoint, transfer leadership, remove the
 //!    member (if permanent), delete the VMI or VM.
-//! 4. Stopped and unmanaged machines are never selected. A single control-plane machine is never
-//!    remediated.
+//! 4. Stopped and unmanaged machines are never selected. Paused VMs and a single control-plane
+//!    machine are never remediated.
 //! 5. A VM on an unreachable host may still be running, so workers wait for fencing. Control-plane
 //!    machines are replaced if another host fits, since a removed etcd member is harmless.
-//! 6. A machine that only changes hosts is live-migrated if possible.
+//! 6. A machine that only changes hosts is live-migrated if possible, which needs no guest API.
 //! 7. Adopted machines are replaced instead of moved.
 //! 8. A HostMaintenance evicts a machine that fits nowhere else only if its policy allows it.
 //! 9. A forced drain needs neither the guest API nor a Node drain, but still needs quorum.

@@ -123,6 +123,7 @@ impl<'a> Assembler<'_, 'a> {
             boot_age: placed.map_or(SignedDuration::ZERO, |placed| {
                 self.now.duration_since(placed)
             }),
+            kubeadm_timeout: self.desired.kubeadm_timeout,
             host_is_dead: host.is_some() && !has_live_host,
             waits_for_host: vmi.is_some() && !has_live_host && !self.replacement_fits(name, pool),
             is_cut_off: !control_plane && observed.is_endpoint_down(),

@@ -52,7 +52,7 @@ pub struct Vmi {
     pub launcher: Option<Launcher>,
     /// Why KubeVirt cannot create its launcher Pod or start it.
     pub failure: Option<String>,
-    /// The latest warning event, while it waits to start or to migrate.
+    /// The latest warning event, while it waits to start, to migrate or for its storage.
     pub warning: Option<String>,
     /// Names of its hotplugged volumes, until they are fully detached.
     pub hotplugged: Vec<String>,
@@ -60,6 +60,29 @@ pub struct Vmi {
     pub priority_class: Option<String>,
     /// Whether it is live-migratable.
     pub migratable: Migratable,
+    /// Why it is paused.
+    pub pause: Option<Pause>,
+}
+
+/// Why KubeVirt has paused a VM.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Pause {
+    /// A read or write of one of its disks failed.
+    StorageError,
+    /// A user paused it.
+    User,
+}
+
+impl Pause {
+    /// Interprets the reason of a `Paused` condition. The pause that ends a live migration does not count.
+    pub fn from_reason(reason: &str) -> Option<Self> {
+        match reason {
+            "PausedIOError" => Some(Self::StorageError),
+            "PausedByUser" => Some(Self::User),
+            _ => None,
+        }
+    }
 }
 
 /// A VMI's `LiveMigratable` condition.

@@ -333,6 +333,9 @@ fn ready(facts: &Facts<'_>, parts: &BTreeMap<ConditionType, Verdict>) -> Verdict
     if let Some(verdict) = lifecycle::restore_outage(facts) {
         return verdict;
     }
+    if let Some(verdict) = blocked_by(facts, &[Reason::StorageError, Reason::MachinePaused]) {
+        return verdict;
+    }
     // Report False before Unknown, as it is usually the cause.
     let is_endpoint_down = facts.observed.is_endpoint_down();
     let counts =

@@ -90,6 +90,37 @@ fn live_migrates_without_draining_node() {
 }
 
 #[test]
+fn only_a_live_migration_starts_without_the_guest_api() {
+    for (is_migratable, control_plane, starts) in
+        [(true, 1, true), (false, 1, false), (true, 3, false)]
+    {
+        let cluster = cluster("prod")
+            .control_plane(control_plane)
+            .workers("general", 0);
+        let cluster = if is_migratable {
+            cluster.migratable()
+        } else {
+            cluster
+        };
+        let mut world = World::new(5, cluster.build());
+        settle(&mut world);
+        // etcd is unreachable too, so three members cannot show that their quorum holds.
+        world.set(Fault::GuestUnreachable, true);
+        let host = host_of(&world, MACHINE).unwrap_or_default();
+        world.start_maintenance(&host, CapacityPolicy::Enforce);
+        let mut actions = Vec::new();
+        for _ in 0..10 {
+            world.advance(1);
+            actions.extend(world.reconcile(ReconcileFault::None).actions);
+        }
+        let migrates = |action: &Action| matches!(action, Action::Create(object) if object.kind == Kind::Migration);
+        assert_eq!(actions.iter().any(migrates), starts, "{}", world.log());
+        assert!(!actions.iter().any(is_stop), "{}", world.log());
+        assert!(world.violations().is_empty(), "{:#?}", world.violations());
+    }
+}
+
+#[test]
 fn failed_migration_falls_back_to_restart() {
     let mut world = settled(3, 1);
     world.set(Fault::MigrationsFail, true);

@@ -5,6 +5,7 @@ use guestcluster_api::{GuestClusterSpec, GuestClusterStatus};
 use guestcluster_planner::action::Kind;
 use guestcluster_planner::desired::Settings;
 use guestcluster_planner::machines::recorded;
+use guestcluster_planner::observed::Pause;
 use guestcluster_planner::{Desired, Observed, Plan, plan_for_invalid_spec, report};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
@@ -281,6 +282,17 @@ impl World {
     /// Restarts the machine with a new VMI.
     pub fn power_cycle(&mut self, machine: &str) {
         self.power_off(machine);
+    }
+
+    /// Pauses or resumes the VM. Its Node is not ready meanwhile.
+    pub fn pause_vm(&mut self, machine: &str, pause: Option<Pause>) {
+        self.record(format!("{machine} is paused by {pause:?}"));
+        if let Some(vmi) = self.objects.vmis.get_mut(machine) {
+            vmi.pause = pause;
+        }
+        self.broken_nodes.retain(|name| name != machine);
+        self.broken_nodes.extend(pause.map(|_| machine.to_owned()));
+        self.touch(Kind::Instance, machine);
     }
 
     /// Sets the VM's run strategy, as a user would.

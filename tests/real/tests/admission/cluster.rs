@@ -107,8 +107,8 @@ impl Cluster {
         self.run("kubectl", "apply --server-side -f -", manifests);
     }
 
-    pub fn kubectl(&self, arguments: &str) {
-        self.run("kubectl", arguments, "");
+    pub fn kubectl(&self, arguments: &str) -> String {
+        self.run("kubectl", arguments, "")
     }
 
     fn run(&self, tool: &str, arguments: &str, input: &str) -> String {

@@ -9,6 +9,7 @@
 mod classes;
 mod cluster;
 mod generated_specs;
+mod kubectl;
 mod least_privilege;
 mod limits;
 mod orphaning;

@@ -15,6 +15,11 @@ pub(super) const REASONS: &[Caveat<'_>] = &[
         "nothing; remove the field once the restore has ended",
     ),
     (
+        "/kubeadmTimeoutSeconds",
+        "Cluster API has a field for each of kubeadm's timeouts",
+        "set initConfiguration.timeouts and joinConfiguration.timeouts",
+    ),
+    (
         "/loadBalancers",
         "CAPK does not serve the guest's LoadBalancer Services",
         "deploy KubeVirt's cloud provider for the cluster",

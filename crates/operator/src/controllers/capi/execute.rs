@@ -153,6 +153,18 @@ impl Context {
                 self.merge_patch(key, machine_of(observed, machine)?, names::JOINED, patch)
                     .await
             }
+            Action::SkipRemediation { machine, reason } => {
+                let owner = observed
+                    .machines
+                    .get(machine)
+                    .and_then(|m| m.owner.as_ref());
+                let owner =
+                    owner.ok_or_else(|| Error::Gone(format!("the Machine of {machine}")))?;
+                let patch =
+                    json!({ "metadata": { "annotations": { names::SKIP_REMEDIATION: reason } } });
+                self.merge_patch(key, owner, names::SKIP_REMEDIATION, patch)
+                    .await
+            }
             Action::DeleteUserData { secret, .. } => {
                 infra_cluster()?
                     .delete::<PartialObjectMeta<Secret>>(key, secret)

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use guestcluster_api::GuestClusterStatus;
-use guestcluster_planner::observed::{Observed, Probe};
+use guestcluster_planner::observed::{Observed, Pause, Probe};
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::{Instant, monotonic};
 use guestcluster_shell::metrics::Sink;
@@ -49,6 +49,8 @@ struct Report {
     api_up: Option<bool>,
     outage: Option<Outage>,
     nodes: Vec<NotReadyNode>,
+    /// Each paused VM by name, with the event that names its volume.
+    paused: Vec<(String, Pause, String)>,
 }
 
 /// The latest report of each guest. Clones share them.
@@ -84,6 +86,26 @@ impl Reports {
             for node in &report.nodes {
                 node.gauge(sink, key);
             }
+            for (machine, pause, warning) in &report.paused {
+                let cause = if *pause == Pause::User {
+                    "User"
+                } else {
+                    "StorageError"
+                };
+                let labels = [
+                    namespace,
+                    ("cluster", &key.name),
+                    ("machine", machine),
+                    ("cause", cause),
+                    ("warning", warning),
+                ];
+                sink.gauge(
+                    "machine_paused",
+                    "A machine whose VM is paused",
+                    &labels,
+                    1.0,
+                );
+            }
         }
     }
 }
@@ -103,6 +125,15 @@ impl Context {
             outage,
             nodes: nodes::not_ready(run.observed, run.status)
                 .map(|name| NotReadyNode::new(&self.stores, run.observed, key, name))
+                .collect(),
+            paused: (run.observed.instances.iter())
+                .filter_map(|(name, vmi)| {
+                    Some((
+                        name.clone(),
+                        vmi.pause?,
+                        vmi.warning.clone().unwrap_or_default(),
+                    ))
+                })
                 .collect(),
         };
         lock(&self.memories.health.0).insert(key.clone(), report);
@@ -192,6 +223,7 @@ mod tests {
             api_up: Some(true),
             outage: None,
             nodes: Vec::new(),
+            paused: Vec::new(),
         };
         lock(&reports.0).insert(key.clone(), report);
         let after = |minutes: u64| {

@@ -128,7 +128,10 @@ pub(super) fn from_stores(stores: &Stores, scope: &Scope<'_>) -> Observed {
     let launchers = launchers(stores, key, uid);
     let vmi = |vmi: &VirtualMachineInstance| {
         let pods = launchers.get(&vmi.name_any());
-        convert::to_vmi(vmi, pods.and_then(|pods| launcher_of(vmi, pods)))
+        let mut converted = convert::to_vmi(vmi, pods.and_then(|pods| launcher_of(vmi, pods)));
+        let target = pods.and_then(|pods| convert::target_address(vmi, pods));
+        converted.address = target.or(converted.address);
+        converted
     };
     let mut disks = convert::by_name(&of_cluster(&stores.disks, key, uid), convert::disk);
     for name in render::golden_names(scope.desired) {

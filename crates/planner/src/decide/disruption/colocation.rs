@@ -45,7 +45,7 @@ pub(super) fn next_to_move<'c, 'a>(
     let leader = context.observed.etcd.known().and_then(|etcd| etcd.leader);
     let is_leader = |m: &MachineView<'_>| m.member.is_some_and(|member| Some(member.id) == leader);
     let candidates = disruptable(context, role)
-        .filter(|m| sharing.contains(&&*m.name) && m.joined_before() && !m.is_stopped());
+        .filter(|m| sharing.contains(&&*m.name) && m.joined_before() && !m.is_held_by_user());
     let chosen = candidates.min_by_key(|m| {
         (
             !has_started(context, m),

@@ -79,7 +79,10 @@ fn check(context: &Context<'_>, machine: &MachineView<'_>) -> Result<(), Wait> {
 }
 
 /// Asks etcd alone, because Node readiness is under the tenant's control.
-fn quorum_blocker(context: &Context<'_>, machine: &MachineView<'_>) -> Option<&'static str> {
+pub(super) fn quorum_blocker(
+    context: &Context<'_>,
+    machine: &MachineView<'_>,
+) -> Option<&'static str> {
     let control_plane = || {
         context
             .machines
@@ -116,6 +119,7 @@ fn keeps_running(machine: &MachineView<'_>) -> bool {
         && is_settled
         && !machine.host_is_dead
         && !machine.is_stopped()
+        && machine.pause().is_none()
         && machine.removal_reason().is_none()
 }
 

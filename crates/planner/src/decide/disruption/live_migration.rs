@@ -68,7 +68,8 @@ fn start(
     let Some(pool) = pool.filter(|pool| !pool.has_devices()) else {
         return Ok(());
     };
-    let is_migratable = vmi.migratable == Migratable::Yes && !pod.migration_ruled_out;
+    let is_migratable =
+        vmi.migratable == Migratable::Yes && vmi.pause.is_none() && !pod.migration_ruled_out;
     let fit = || capacity::fit_elsewhere(context, machine);
     let shortfall = quota::migration_shortfall(&context.observed.infra, pool, &machine.name);
     if !is_migratable || shortfall.is_some() || !matches!(fit(), Some(Rollout::Surge { .. })) {

@@ -161,7 +161,7 @@ fn preference(machine: &MachineView<'_>) -> Preference {
 }
 
 fn is_removable(machine: &MachineView<'_>) -> bool {
-    is_disruptable(machine) && !machine.is_stopped()
+    is_disruptable(machine) && !machine.is_held_by_user()
 }
 
 /// Picks the machine to remove. Prefers, in order: already selected, without a VM, not ready,

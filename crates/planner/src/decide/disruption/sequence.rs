@@ -4,7 +4,7 @@ use guestcluster_api::Reason;
 use guestcluster_api::labels::Role;
 use k8s_openapi::jiff::SignedDuration;
 
-use super::{Disruption, Wait, drain, live_migration, traffic};
+use super::{Disruption, Wait, drain, forced, live_migration, traffic};
 use crate::action::{Action, Kind};
 use crate::context::{Context, eviction, quorum};
 use crate::decide::{PlanBuilder, kubeadm};
@@ -89,6 +89,14 @@ fn run_steps(
     cause: &str,
 ) -> Result<(), Wait> {
     let (machine, reason) = (disruption.machine, disruption.reason);
+    // A live migration drains no Node, so only etcd has a say while the guest API is unreachable.
+    if reason.is_temporary()
+        && context.observed.guest.known().is_none()
+        && forced::quorum_blocker(context, machine).is_none()
+        && wait_for_other_disruptions(context, machine).is_ok()
+    {
+        live_migration::step(context, plan, machine)?;
+    }
     if let Some(blocker) = quorum::disruption_blocker(context, machine, reason) {
         // Keep serving while blocked, as the other machines may be unable to.
         if machine.member.is_some() {

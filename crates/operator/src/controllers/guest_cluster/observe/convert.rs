@@ -10,14 +10,14 @@ use guestcluster_api::labels;
 use guestcluster_foreign::core::{LauncherPod, SlimService};
 use guestcluster_foreign::kubevirt::{InstanceInterface, VirtualMachine, VirtualMachineInstance};
 use guestcluster_planner::observed::{
-    Launcher, Meta, NetworkPolicy, Secret, Service, Slice, Vm, Vmi,
+    Launcher, Meta, NetworkPolicy, Pause, Secret, Service, Slice, Vm, Vmi,
 };
 use guestcluster_planner::render;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::{Resource, ResourceExt};
 
 pub(super) use data_volume::disk;
-pub(super) use migration::{migration, migration_policy};
+pub(super) use migration::{migration, migration_policy, target_address};
 
 use crate::cache::views::SlimSlice;
 
@@ -161,6 +161,9 @@ pub(super) fn to_vmi(object: &VirtualMachineInstance, launcher: Option<&Launcher
         failure: failure.and_then(|condition| condition.message.clone()),
         warning: None,
         migratable: migration::migratable(&status.conditions),
+        pause: (status.conditions.iter())
+            .find(|c| c.type_ == "Paused" && c.status == "True")
+            .and_then(|condition| Pause::from_reason(condition.reason.as_deref()?)),
         evicted_since: migration::evicted_since(&status.conditions),
         phase: status.phase.unwrap_or_default(),
         host: status.node_name,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use guestcluster_api::spec::Cni;
 use guestcluster_planner::Observed;
-use guestcluster_planner::observed::{Meta, Probe, Progress, Vmi};
+use guestcluster_planner::observed::{Meta, Pause, Probe, Progress, Vmi};
 use guestcluster_shell::clock::monotonic;
 use k8s_openapi::api::core::v1::Event;
 use tracing::debug;
@@ -109,9 +109,9 @@ fn is_same_crash(previous: Option<&str>, current: &str) -> bool {
         .is_some_and(|old| Some(old) == key(current))
 }
 
-/// Returns the VMI if it is starting, or else its unfinished migration.
+/// Returns the VMI if it is starting or paused by its storage, or else its unfinished migration.
 fn pending<'a>(observed: &'a Observed, vmi: &'a Vmi) -> Option<&'a Meta> {
-    if vmi.phase != "Running" {
+    if vmi.phase != "Running" || vmi.pause == Some(Pause::StorageError) {
         return Some(&vmi.meta);
     }
     let mut migrations = observed.migrations.values();
@@ -132,6 +132,16 @@ fn warnings(observed: &Observed, events: &[Event]) -> BTreeMap<String, String> {
         event?.message.clone()
     };
     let vmis = observed.instances.iter().filter_map(|(name, vmi)| {
+        if vmi.pause == Some(Pause::StorageError) {
+            let is_io_error = |event: &&Event| {
+                event.reason.as_deref() == Some("IOerror")
+                    && event.involved_object.uid.as_ref() == Some(&vmi.meta.uid)
+            };
+            return Some((
+                vmi.meta.uid.clone(),
+                events.iter().find(is_io_error)?.message.clone()?,
+            ));
+        }
         // KubeVirt reports a rejected migration target Pod on the VMI.
         let mut objects = vec![("VirtualMachineInstance", name.as_str())];
         objects.extend(vmi.launcher.as_ref().map(|pod| ("Pod", pod.name.as_str())));
@@ -176,6 +186,25 @@ mod tests {
     fn ignores_log_timestamps(#[case] current: &str, #[case] expected: bool) {
         let previous = "Pod p1 exited with code 1: 10:00:00 no route";
         assert_eq!(is_same_crash(Some(previous), current), expected);
+    }
+
+    #[test]
+    fn a_paused_vmi_gets_the_event_that_names_its_volume() {
+        let mut observed = Observed::default();
+        let vmi = observed.instances.entry("a".to_owned()).or_default();
+        (vmi.meta.uid, vmi.phase) = ("1".to_owned(), "Running".to_owned());
+        vmi.pause = Some(Pause::StorageError);
+        let events = [
+            ("1", "SyncFailed", "newer"),
+            ("2", "IOerror", "other"),
+            ("1", "IOerror", "data"),
+        ];
+        let events = events.map(|(uid, reason, message)| {
+            let about = json!({ "kind": "VirtualMachineInstance", "name": "a", "uid": uid });
+            let event = json!({ "involvedObject": about, "reason": reason, "message": message });
+            serde_json::from_value(event).unwrap()
+        });
+        assert_eq!(warnings(&observed, &events)["1"], "data");
     }
 
     #[rstest]

@@ -11,6 +11,7 @@ use guestcluster_planner::decide::endpoint;
 use guestcluster_planner::observed::{Meta, Observed, Probe};
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::{Instant, monotonic};
+use tokio::time::timeout;
 
 use super::Scope;
 use crate::controllers::guest_cluster::Context;
@@ -29,7 +30,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(15);
 /// kubeadm includes this SAN in every API server certificate.
 pub(in crate::controllers::guest_cluster) const API_SERVER_SAN: &str = "kubernetes";
 
-/// Timeout for all probes of a guest that has never responded.
+/// Timeout for each probe of a guest that has never responded.
 const BOOTING_TIMEOUT: Duration = Duration::from_secs(1);
 /// Until the guest first responds, the interval doubles after each batch of this many failures.
 const BOOT_FAILURES_PER_DOUBLING: u32 = 40;
@@ -58,29 +59,23 @@ impl Context {
         let probes = &mut state.probes;
         if stale || is_due(probes, initialised, settled, time) {
             let init_finished = initialised || probes.init_finished;
-            let results = futures::future::join4(
-                self.probe_api(scope, observed),
-                self.probe_etcd(scope, observed),
-                self.probe_init(scope, observed, init_finished),
-                self.probe_endpoint(scope, observed, initialised),
-            );
             // A booting guest drops packets, which must not delay other clusters.
             let limit = if should_respond {
                 Duration::MAX
             } else {
                 BOOTING_TIMEOUT
             };
-            let results = tokio::time::timeout(limit, Box::pin(results)).await;
-            let (guest, (etcd, quorum_lost), finished, endpoint) =
-                results.unwrap_or_else(|_elapsed| {
-                    let unreachable = Probe::Unreachable("no response yet".to_owned());
-                    (
-                        unreachable,
-                        (Probe::NotAsked, false),
-                        init_finished,
-                        Probe::NotAsked,
-                    )
-                });
+            let results = futures::future::join4(
+                timeout(limit, self.probe_api(scope, observed)),
+                timeout(limit, self.probe_etcd(scope, observed)),
+                timeout(limit, self.probe_init(scope, observed, init_finished)),
+                timeout(limit, self.probe_endpoint(scope, observed, initialised)),
+            );
+            let (guest, etcd, finished, endpoint) = Box::pin(results).await;
+            let guest = guest.unwrap_or_else(|_| no_response());
+            let (etcd, quorum_lost) = etcd.unwrap_or_else(|_| (no_response(), false));
+            let finished = finished.unwrap_or(init_finished);
+            let endpoint = endpoint.unwrap_or_default();
             probes.asked = Some(time);
             probes.duration = monotonic().saturating_duration_since(time);
             probes.init_finished = finished;
@@ -174,6 +169,10 @@ impl Context {
         }
         (result, quorum_lost)
     }
+}
+
+fn no_response<T>() -> Probe<T> {
+    Probe::Unreachable("no response yet".to_owned())
 }
 
 /// Probing starts when a control-plane VMI runs. It stops on deletion, which needs no probes.

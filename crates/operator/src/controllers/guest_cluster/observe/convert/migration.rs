@@ -1,7 +1,11 @@
 //! Converts live migration state.
 
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use guestcluster_foreign::core::LauncherPod;
 use guestcluster_foreign::kubevirt::{
-    self as kubevirt, VirtualMachineInstanceMigration, VmCondition,
+    self as kubevirt, VirtualMachineInstance, VirtualMachineInstanceMigration, VmCondition,
 };
 use guestcluster_planner::observed::{Migratable, Migration, MigrationPolicy, Progress};
 use guestcluster_planner::render;
@@ -20,6 +24,29 @@ pub(super) fn migratable(conditions: &[VmCondition]) -> Migratable {
         }
         Some(_) | None => Migratable::Unknown,
     }
+}
+
+/// Returns the IP of the Pod that a masqueraded VM has migrated into. The VMI reports it only seconds later.
+pub(in super::super) fn target_address(
+    vmi: &VirtualMachineInstance,
+    pods: &[Arc<LauncherPod>],
+) -> Option<String> {
+    vmi.spec
+        .domain
+        .devices
+        .interfaces
+        .first()?
+        .masquerade
+        .as_ref()?;
+    let state = vmi.status.as_ref()?.migration_state.as_ref()?;
+    let has_moved = !state.failed && state.target_node_domain_ready_timestamp.is_some();
+    let pod = pods
+        .iter()
+        .find(|pod| has_moved && pod.name_any() == state.target_pod)?;
+    pod.status
+        .pod_ip
+        .clone()
+        .filter(|ip| ip.parse::<Ipv4Addr>().is_ok())
 }
 
 /// Returns when the VMI was marked for eviction. KubeVirt may write a null time.
@@ -71,6 +98,26 @@ mod tests {
         assert_eq!(with_status("False"), Migratable::No("m".to_owned()));
         assert_eq!(with_status("Unknown"), Migratable::Unknown);
         assert_eq!(observe(&json!({})).migratable, Migratable::Unknown);
+    }
+
+    #[test]
+    fn the_address_follows_the_vm_into_its_target_pod() {
+        let pods = [("source", "10.0.0.1"), ("target", "10.0.0.2")].map(|(name, ip)| {
+            let pod = json!({ "metadata": { "name": name }, "status": { "podIP": ip } });
+            Arc::new(serde_json::from_value(pod).unwrap())
+        });
+        let address = |binding: &str, ready: Option<&str>, failed: bool| {
+            let state = json!({ "targetPod": "target", "targetNodeDomainReadyTimestamp": ready, "failed": failed });
+            let spec = json!({ "domain": { "devices": { "interfaces": [{ binding: {} }] } } });
+            let vmi =
+                json!({ "metadata": {}, "spec": spec, "status": { "migrationState": state } });
+            target_address(&serde_json::from_value(vmi).unwrap(), &pods)
+        };
+        let ready = Some("2026-05-04T03:02:01Z");
+        assert_eq!(address("masquerade", ready, false).unwrap(), "10.0.0.2");
+        assert_eq!(address("masquerade", None, false), None);
+        assert_eq!(address("masquerade", ready, true), None);
+        assert_eq!(address("bridge", ready, false), None);
     }
 
     #[test]
