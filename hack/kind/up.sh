@@ -5,7 +5,7 @@ here=$(dirname "${BASH_SOURCE[0]}")
 # shellcheck source-path=SCRIPTDIR source=common.sh
 . "$here/common.sh"
 
-kubevirt=${KUBEVIRT_VERSION:-v1.8.0}
+kubevirt=${KUBEVIRT_VERSION:-v1.8.4}
 cdi=${CDI_VERSION:-v1.65.0}
 flannel=${FLANNEL_VERSION:-v0.27.4}
 cni_plugins=${CNI_PLUGINS_VERSION:-v1.9.1}

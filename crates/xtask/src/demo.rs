@@ -9,10 +9,11 @@ use anyhow::{Context, Result, bail};
 use clap::Args;
 use guestcluster_infra::host_packages::{Marker, package};
 use guestcluster_infra::progress::{Progress, Step};
+use guestcluster_infra::real_hosts::{self, RealHostOptions};
 use guestcluster_infra::tools::{self, Release};
 use guestcluster_infra::up::{self, Infra, UpOptions};
-use guestcluster_infra::{addresses, host_packages, node_image};
-use serde_json::Value;
+use guestcluster_infra::{host_packages, node_image};
+use serde_json::{Value, json};
 
 use crate::project::Project;
 use crate::{build, process};
@@ -22,6 +23,7 @@ use crate::{build, process};
 /// Needs root. The first run builds
 /// Kubernetes and KubeVirt from source.
 #[derive(Args)]
+#[command(mut_group("real-hosts", |group| group.requires("kubevirt")))]
 pub struct Options {
     /// Name of the local infrastructure; separate from the one that tests use.
     #[arg(long, default_value = "demo")]
@@ -35,12 +37,17 @@ pub struct Options {
     /// Take everything down at the end.
     #[arg(long)]
     down: bool,
+    /// Use two real hosts, which run all of KubeVirt, and a guest of one VM.
+    #[arg(long, conflicts_with_all = ["upgrades", "file"])]
+    kubevirt: bool,
+    #[command(flatten)]
+    real: RealHostOptions,
 }
 
 const NAMESPACE: &str = "demo";
 const CLUSTER: &str = "demo";
-/// Long enough for a busy machine.
-const READY_TIMEOUT: Duration = Duration::from_secs(900);
+/// Long enough for software emulation on a busy machine.
+const READY_TIMEOUT: Duration = Duration::from_mins(30);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs the subcommand.
@@ -72,7 +79,7 @@ async fn perform(project: &Project, options: &Options) -> Result<ExitCode> {
         name: options.infra.clone(),
         operator_binary: Some(operator),
         upgrades: options.upgrades,
-        ..UpOptions::default()
+        ..UpOptions::new(options.kubevirt.then(|| options.real.clone()))
     };
     let infra = up::up(up_options, &progress).await?;
     announce(5, "install the operator");
@@ -126,7 +133,7 @@ fn install(project: &Project, infra: &Infra, progress: &Progress) -> Result<()> 
         "--wait",
         "--timeout=5m",
     ]);
-    helm.arg(format!("--set=infra.podCIDRs={{{}}}", addresses::POD_CIDR));
+    helm.args(real_hosts::chart_flags(infra));
     process::quiet(&mut helm)?;
     step.done("");
     Ok(())
@@ -140,15 +147,23 @@ fn apply(project: &Project, options: &Options, infra: &Infra) -> Result<()> {
         .as_ref()
         .context("the infrastructure has no node image")?;
     let file = project.path(&options.file.to_string_lossy());
-    let text =
-        std::fs::read_to_string(&file).with_context(|| format!("read {}", file.display()))?;
+    let text = if options.kubevirt {
+        let mut spec = real_hosts::guest_spec(infra)?;
+        spec["loadBalancers"] = json!({"enabled": true});
+        let guest = json!({
+            "apiVersion": "guestcluster.dev/v1alpha1", "kind": "GuestCluster",
+            "metadata": {"name": CLUSTER, "namespace": NAMESPACE}, "spec": spec,
+        });
+        guest.to_string()
+    } else {
+        let text =
+            std::fs::read_to_string(&file).with_context(|| format!("read {}", file.display()))?;
+        text.replace("IMAGE", &image.reference)
+    };
     let namespace = format!(
         "apiVersion: v1\nkind: Namespace\nmetadata:\n  name: {NAMESPACE}\n  labels:\n    guestcluster.dev/guests: \"true\"\n---\n"
     );
-    apply_manifest(
-        infra.command("kubectl"),
-        &(namespace + &text.replace("IMAGE", &image.reference)),
-    )
+    apply_manifest(infra.command("kubectl"), &(namespace + &text))
 }
 
 fn apply_manifest(mut kubectl: Command, manifest: &str) -> Result<()> {

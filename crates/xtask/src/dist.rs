@@ -10,9 +10,8 @@ use std::process::{Command, ExitCode};
 
 use anyhow::{Context, Result};
 use clap::Args;
-use guestcluster_infra::node_image::oci;
+use guestcluster_infra::real_hosts::images::write_operator;
 use guestcluster_infra::static_binary;
-use serde_json::json;
 
 use crate::project::Project;
 use crate::{operator, process};
@@ -26,9 +25,6 @@ const MANIFEST: &str = "install.yaml";
 const PLUGIN: &str = "kubectl-guestcluster";
 const CHECKSUMS: &str = "SHA256SUMS";
 const ARTIFACTS: [&str; 4] = [ARCHIVE, CHART, MANIFEST, PLUGIN];
-
-/// Numeric, so that the kubelet can verify `runAsNonRoot` although the Pod sets no user.
-const IMAGE_USER: &str = "65532:65532";
 
 /// Writes the operator's OCI image archive, the chart package, install.yaml, the kubectl plugin and
 /// their checksums. Needs no container engine.
@@ -77,7 +73,13 @@ fn build(project: &Project, options: &Options, staging: &Path) -> Result<()> {
         Some(binary) => static_binary::check(binary)?,
         None => operator::build(project)?,
     };
-    write_image(&binary, &options.image, staging)?;
+    let executable = staging.join("guestcluster-operator");
+    copy_executable(&binary, &executable)?;
+    write_operator(
+        &staging.join(ARCHIVE),
+        &options.image.to_string(),
+        &executable,
+    )?;
 
     let plugin = match &options.plugin {
         Some(binary) => binary.clone(),
@@ -88,20 +90,6 @@ fn build(project: &Project, options: &Options, staging: &Path) -> Result<()> {
     let mut sha256sum = Command::new("sha256sum");
     let sums = process::output(sha256sum.current_dir(staging).args(ARTIFACTS))?;
     fs::write(staging.join(CHECKSUMS), sums).context("write the checksums")
-}
-
-/// The same content as the Dockerfile's image: the binary and nothing else.
-fn write_image(binary: &Path, image: &ImageReference, staging: &Path) -> Result<()> {
-    const NAME: &str = "guestcluster-operator";
-    copy_executable(binary, &staging.join(NAME))?;
-    let mut files = oci::Files::default();
-    files.copy(NAME, staging.join(NAME));
-    let config = json!({
-        "Entrypoint": [format!("/{NAME}")],
-        "User": IMAGE_USER,
-        "ExposedPorts": { "8081/tcp": {} },
-    });
-    oci::write_archive(&staging.join(ARCHIVE), &image.to_string(), &files, &config).map(drop)
 }
 
 /// Binaries downloaded from a CI system often lack the executable bit.
@@ -124,11 +112,12 @@ fn publish(staging: &Path, out: &Path) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use guestcluster_infra::real_hosts::images::OPERATOR_USER;
 
     #[test]
     fn the_dockerfile_sets_the_same_user() {
         let dockerfile = Project::current().unwrap().path("Dockerfile");
         let dockerfile = fs::read_to_string(dockerfile).unwrap();
-        assert!(dockerfile.contains(&format!("\nUSER {IMAGE_USER}\n")));
+        assert!(dockerfile.contains(&format!("\nUSER {OPERATOR_USER}\n")));
     }
 }

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::Args;
+use guestcluster_infra::real_hosts::RealHostOptions;
 
 use crate::project::Project;
 use crate::tally::Tally;
@@ -12,8 +13,8 @@ use crate::{build, process};
 
 /// Runs end-to-end tests on the local infrastructure, starting it if needed and leaving it up. Ends
 /// with `N passed, N failed, N skipped`. Needs root.
-#[expect(clippy::struct_excessive_bools, reason = "command-line flags")]
 #[derive(Args)]
+#[command(mut_group("real-hosts", |group| group.conflicts_with("kubeconfig")))]
 pub struct Options {
     /// Groups (`guest`) or single scenarios (GROUP/SCENARIO) to run (default: all).
     names: Vec<String>,
@@ -35,9 +36,8 @@ pub struct Options {
     /// Reuse a group's dedicated infrastructure (INFRA-own) and leave it up, for debugging.
     #[arg(long)]
     keep: bool,
-    /// Run the VMs of group `vm` with KVM instead of software emulation.
-    #[arg(long, conflicts_with = "kubeconfig")]
-    kvm: bool,
+    #[command(flatten)]
+    real: RealHostOptions,
 }
 
 /// Runs the subcommand.
@@ -60,7 +60,7 @@ pub fn run(project: &Project, options: &Options) -> Result<ExitCode> {
         command.arg("--full");
     }
     command.args(options.keep.then_some("--keep"));
-    command.args(options.kvm.then_some("--kvm"));
+    command.args(options.real.flags());
     let status = command.status()?;
     Ok(if status.success() {
         ExitCode::SUCCESS

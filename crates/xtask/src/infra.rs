@@ -5,8 +5,9 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use guestcluster_infra::faults::{Fault, USAGE};
+use guestcluster_infra::faults::{Fault, Target, USAGE};
 use guestcluster_infra::progress::Progress;
+use guestcluster_infra::real_hosts::RealHostOptions;
 use guestcluster_infra::tools::Release;
 use guestcluster_infra::up::{self, Infra, UpOptions};
 use guestcluster_infra::{cluster_api, node_image, tools};
@@ -34,10 +35,16 @@ enum Task {
         upgrades: bool,
     },
     /// Build and start the infrastructure, unless it is already running.
+    #[command(mut_group("real-hosts", |group| group.requires("kubevirt")))]
     Up {
-        /// Number of hosts, in two zones.
-        #[arg(long, default_value_t = UpOptions::default().hosts)]
-        hosts: u8,
+        /// Number of hosts, in two zones. Default: 4, or 2 with --kubevirt.
+        #[arg(long)]
+        hosts: Option<u8>,
+        /// Use real hosts, which run all of KubeVirt and boot VMs.
+        #[arg(long, conflicts_with_all = ["paper", "upgrades"])]
+        kubevirt: bool,
+        #[command(flatten)]
+        real: RealHostOptions,
         /// Fake the machines: VMIs report Running once scheduled, without booting.
         #[arg(long)]
         paper: bool,
@@ -67,6 +74,9 @@ enum Task {
     },
     /// Run a command in the cluster's network with KUBECONFIG set: exec -- kubectl get nodes
     Exec {
+        /// Run it inside this real host instead.
+        #[arg(long)]
+        host: Option<String>,
         /// The command and its arguments.
         #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
         command: Vec<OsString>,
@@ -115,19 +125,22 @@ async fn perform(project: &Project, Options { name, verb: task }: Options) -> Re
         }
         Task::Up {
             hosts,
+            kubevirt,
+            real,
             paper,
             operator,
             upgrades,
         } => {
             build::infra_only(project)?;
             let operator_binary = operator.then(|| operator::build(project)).transpose()?;
+            let defaults = UpOptions::new(kubevirt.then_some(real));
             let up_options = UpOptions {
                 name,
-                hosts,
+                hosts: hosts.unwrap_or(defaults.hosts),
                 paper,
                 upgrades,
                 operator_binary,
-                ..UpOptions::default()
+                ..defaults
             };
             let infra = up::up(up_options, &Progress::detect()).await?;
             println!("{}", infra.status().await?);
@@ -148,11 +161,28 @@ async fn perform(project: &Project, Options { name, verb: task }: Options) -> Re
             infra.install_cluster_api(&built, provider.into()).await?;
             println!("binaries: {}", built.bin.display());
         }
-        Task::Exec { command } => {
+        Task::Exec {
+            host: Some(host),
+            command,
+        } => return exec_on_host(&name, &host, &command).await,
+        Task::Exec { command, .. } => {
             let status = Infra::open(&name).await?.exec(&command)?;
-            let code = status.code().and_then(|code| u8::try_from(code).ok());
-            return Ok(ExitCode::from(code.unwrap_or(1)));
+            return Ok(exit_code(status.code()));
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn exec_on_host(infra: &str, host: &str, command: &[OsString]) -> Result<ExitCode> {
+    let argv: Vec<_> = command.iter().map(|word| word.to_string_lossy()).collect();
+    let argv: Vec<&str> = argv.iter().map(AsRef::as_ref).collect();
+    let infra = Infra::open(infra).await?;
+    let output = infra.machine_exec(Target::new("", host), &argv).await?;
+    print!("{}", output.stdout);
+    eprint!("{}", output.stderr);
+    Ok(exit_code(output.code))
+}
+
+fn exit_code(code: Option<i32>) -> ExitCode {
+    ExitCode::from(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(1))
 }

@@ -32,3 +32,8 @@ pub fn kubelet(host: u8) -> Ipv4Addr {
 pub fn load_balancer(index: u8) -> Ipv4Addr {
     Ipv4Addr::new(10, 79, 0, index)
 }
+
+/// Returns the Pod CIDR of the real host with this kubelet IP.
+pub fn host_pods(kubelet: Ipv4Addr) -> String {
+    format!("10.244.{}.0/24", kubelet.octets()[3])
+}

@@ -8,9 +8,11 @@ use anyhow::Context;
 use kube::Client;
 
 use crate::addresses::{API_PORT, KUBERNETES_SERVICE, POD_CIDR, ROUTER, SERVICE_CIDR};
+use crate::hosts::Host;
 use crate::identity::{Identity, Tokens};
 use crate::pki::{Ca, api_server_sans, service_account_keys};
 use crate::process::{ProcessSpec, Supervisor};
+use crate::real_hosts::registry::REGISTRY;
 use crate::run_dir::RunDir;
 
 /// The API server's process name in the supervisor.
@@ -98,36 +100,39 @@ impl ControlPlane<'_> {
         )
     }
 
-    /// Starts kube-proxy with the Node name `host`.
+    /// Starts kube-proxy as the first of `hosts`.
     ///
-    /// All hosts share one network namespace, so one kube-proxy is enough. Conntrack tuning is
+    /// Fake hosts share the router's network namespace, so they need no other. Conntrack tuning is
     /// disabled, because those limits are writable only in the initial network namespace.
-    pub fn start_proxy(&self, host: &str) -> anyhow::Result<()> {
+    pub fn start_proxy(&self, hosts: &[Host]) -> anyhow::Result<()> {
         let file = self.run.root().join("kube-proxy.yaml");
-        let config = format!(
-            "apiVersion: kubeproxy.config.k8s.io/v1alpha1\nkind: KubeProxyConfiguration\n\
-             mode: iptables\nclusterCIDR: {POD_CIDR}\nhostnameOverride: {host}\n\
-             clientConnection: {{kubeconfig: \"{}\"}}\n\
-             conntrack: {{maxPerCore: 0, min: 0, tcpEstablishedTimeout: 0s, tcpCloseWaitTimeout: 0s}}\n\
-             iptables: {{syncPeriod: 60s, minSyncPeriod: 100ms}}\n\
-             healthzBindAddress: 127.0.0.1:10256\nmetricsBindAddress: 127.0.0.1:10249\n",
-            self.kubeconfig(Identity::Proxy)
-        );
-        std::fs::write(&file, config)?;
+        let host = hosts.first().context("there is no host")?;
+        std::fs::write(
+            &file,
+            proxy_config(&host.name, &self.kubeconfig(Identity::Proxy)),
+        )?;
         self.start("kube-proxy", flags(&[("config", &path_string(&file))]))
     }
 
-    /// Starts the DNS server for Pods and machines, which serves only [`RunDir::site_hosts`].
+    /// Starts the DNS server for Pods and machines, which serves [`RunDir::site_hosts`]. For real
+    /// hosts it also serves Services and the registry.
     ///
     /// Without it, lookups would hang for seconds, because the kernel rate-limits ICMP errors.
-    pub fn start_dns(&self) -> anyhow::Result<()> {
+    pub fn start_dns(&self, has_real_hosts: bool) -> anyhow::Result<()> {
         let file = self.run.root().join("Corefile");
         std::fs::write(self.run.site_hosts(), "")?;
         let hosts = path_string(&self.run.site_hosts());
-        let config = format!(
+        let mut config = format!(
             "site.test {{\n    bind {ROUTER}\n    hosts {hosts} {{\n        reload 1s\n    }}\n}}\n\
              . {{\n    bind {ROUTER}\n    template ANY ANY {{\n        rcode NXDOMAIN\n    }}\n}}\n"
         );
+        if has_real_hosts {
+            let kubeconfig = self.kubeconfig(Identity::Admin);
+            config += &format!(
+                "cluster.local {{\n    bind {ROUTER}\n    kubernetes {{\n        kubeconfig {kubeconfig}\n    }}\n}}\n\
+                 {REGISTRY} {{\n    bind {ROUTER}\n    hosts /dev/null {{\n        {ROUTER} {REGISTRY}\n    }}\n}}\n"
+            );
+        }
         std::fs::write(&file, config)?;
         let conf = path_string(&file);
         self.start("coredns", vec!["-conf".to_owned(), conf])
@@ -204,6 +209,18 @@ impl ControlPlane<'_> {
             ("audit-log-path", &path_string(&self.run.audit_log())),
         ]))
     }
+}
+
+/// Renders kube-proxy's configuration for the Node `host`.
+pub fn proxy_config(host: &str, kubeconfig: &str) -> String {
+    format!(
+        "apiVersion: kubeproxy.config.k8s.io/v1alpha1\nkind: KubeProxyConfiguration\n\
+         mode: iptables\nclusterCIDR: {POD_CIDR}\nhostnameOverride: {host}\n\
+         clientConnection: {{kubeconfig: \"{kubeconfig}\"}}\n\
+         conntrack: {{maxPerCore: 0, min: 0, tcpEstablishedTimeout: 0s, tcpCloseWaitTimeout: 0s}}\n\
+         iptables: {{syncPeriod: 60s, minSyncPeriod: 100ms}}\n\
+         healthzBindAddress: 127.0.0.1:10256\nmetricsBindAddress: 127.0.0.1:10249\n"
+    )
 }
 
 /// Returns the path of the kubeconfig for `identity`.

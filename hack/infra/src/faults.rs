@@ -14,6 +14,7 @@ use crate::control_plane::API_SERVER;
 use crate::hosts::Hosts;
 use crate::kubevirt::VIRT_API;
 use crate::process::Supervisor;
+use crate::virt_handler::set_io_error;
 
 /// An object in a namespace, written `namespace/name`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -82,6 +83,10 @@ pub enum Fault {
     SlowDisk(Target, Duration),
     /// Undo `SlowDisk`.
     FastDisk(Target),
+    /// Fail the storage under a VM, which pauses it.
+    FailStorage(Target),
+    /// Undo `FailStorage`.
+    RepairStorage(Target),
     /// Restart a VM in a new Pod with a new IP.
     Restart(Target),
     /// Stall or fail a VM's live migrations.
@@ -128,6 +133,8 @@ pub const USAGE: &[&str] = &[
     "free-disk NAMESPACE/VM",
     "slow-disk NAMESPACE/VM [MILLISECONDS]",
     "fast-disk NAMESPACE/VM",
+    "fail-storage NAMESPACE/VM",
+    "repair-storage NAMESPACE/VM",
     "restart NAMESPACE/VM",
     "stall-migration NAMESPACE/VM",
     "fail-migration NAMESPACE/VM [REASON]",
@@ -179,6 +186,8 @@ impl FromStr for Fault {
             ["slow-disk", target] => Self::SlowDisk(target.parse()?, DEFAULT_SYNC_DELAY),
             ["slow-disk", target, delay] => Self::SlowDisk(target.parse()?, parse_millis(delay)?),
             ["fast-disk", target] => Self::FastDisk(target.parse()?),
+            ["fail-storage", target] => Self::FailStorage(target.parse()?),
+            ["repair-storage", target] => Self::RepairStorage(target.parse()?),
             ["restart", target] => Self::Restart(target.parse()?),
             ["stall-migration", target] => {
                 Self::BreakMigration(target.parse()?, MigrationFault::Stall)
@@ -245,6 +254,8 @@ impl FaultInjector<'_> {
             Fault::FreeDisk(vm) => vms.set_disk_full(&vm, false).await,
             Fault::SlowDisk(vm, delay) => vms.set_slow_disk(&vm, Some(delay)).await,
             Fault::FastDisk(vm) => vms.set_slow_disk(&vm, None).await,
+            Fault::FailStorage(vm) => set_io_error(self.ctx, &vm, true).await,
+            Fault::RepairStorage(vm) => set_io_error(self.ctx, &vm, false).await,
             Fault::Restart(vm) => self.restart(&vm).await,
             Fault::BreakMigration(vm, fault) => {
                 let faults = &self.ctx.migration_faults;

@@ -22,7 +22,7 @@ pub enum Identity {
     Scheduler,
     /// kube-proxy.
     Proxy,
-    /// The fake kubelets.
+    /// The kubelets.
     Kubelet,
     /// The fake provisioner and CDI.
     Storage,
@@ -127,12 +127,21 @@ impl Tokens {
 
     /// Renders a kubeconfig for `identity` that trusts the PEM file `ca_file`.
     pub fn kubeconfig(&self, identity: Identity, ca_file: &std::path::Path) -> String {
+        self.kubeconfig_for(&server(), identity, ca_file)
+    }
+
+    /// Like [`Self::kubeconfig`], for another URL of the API server.
+    pub fn kubeconfig_for(
+        &self,
+        server: &str,
+        identity: Identity,
+        ca_file: &std::path::Path,
+    ) -> String {
         format!(
             "apiVersion: v1\nkind: Config\ncurrent-context: infra\n\
-             clusters:\n- name: infra\n  cluster:\n    server: {}\n    certificate-authority: {}\n\
+             clusters:\n- name: infra\n  cluster:\n    server: {server}\n    certificate-authority: {}\n\
              users:\n- name: {user}\n  user:\n    token: {}\n\
              contexts:\n- name: infra\n  context: {{cluster: infra, user: \"{user}\"}}\n",
-            server(),
             ca_file.display(),
             self.token(identity),
             user = identity.user(),

@@ -19,10 +19,10 @@ use crate::tools::KUBEVIRT_VERSION;
 /// virt-api's process name in the supervisor.
 pub const VIRT_API: &str = "virt-api";
 /// Image of the launcher Pods, which the fake kubelet simulates.
-pub const LAUNCHER_IMAGE: &str = "registry.local/kubevirt/virt-launcher:v1.8.0";
+pub const LAUNCHER_IMAGE: &str = "registry.local/kubevirt/virt-launcher:v1.8.4";
 /// Image of the placeholder virt-handler DaemonSet.
-pub const HANDLER_IMAGE: &str = "registry.local/kubevirt/virt-handler:v1.8.0";
-const EXPORTER_IMAGE: &str = "registry.local/kubevirt/virt-exportserver:v1.8.0";
+pub const HANDLER_IMAGE: &str = "registry.local/kubevirt/virt-handler:v1.8.4";
+const EXPORTER_IMAGE: &str = "registry.local/kubevirt/virt-exportserver:v1.8.4";
 
 const VIRT_API_PORT: u16 = 28443;
 const VIRT_API_CONSOLE_PORT: u16 = 28186;
@@ -190,7 +190,8 @@ impl KubeVirt<'_> {
     }
 }
 
-fn namespace(name: &str) -> Value {
+/// Builds a Namespace.
+pub fn namespace(name: &str) -> Value {
     json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
 }
 
@@ -250,7 +251,8 @@ fn front_proxy(ca: &str) -> Value {
     })
 }
 
-async fn wait_for_port(port: u16, timeout: Duration) -> anyhow::Result<()> {
+/// Waits until a port on loopback accepts connections.
+pub async fn wait_for_port(port: u16, timeout: Duration) -> anyhow::Result<()> {
     let listening = async {
         while tokio::net::TcpStream::connect(("127.0.0.1", port))
             .await

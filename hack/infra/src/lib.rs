@@ -1,5 +1,5 @@
 //! A local infrastructure cluster on one Linux machine: real Kubernetes and KubeVirt controllers,
-//! simulated hosts and bootable VMs.
+//! and hosts that are either simulated or run all of KubeVirt.
 
 pub mod addresses;
 mod build_command;
@@ -28,6 +28,7 @@ pub mod options;
 mod pki;
 pub mod process;
 pub mod progress;
+pub mod real_hosts;
 pub mod run_dir;
 pub mod runner;
 pub mod servers;

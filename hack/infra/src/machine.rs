@@ -1,6 +1,6 @@
 //! The machine host: boots machines from a node image on persistent disks.
 //!
-//! The image format selects the back end: Linux namespaces with systemd as PID 1, or a QEMU VM.
+//! A machine is a set of Linux namespaces with systemd as PID 1.
 //! Each machine has its own network namespace and cgroups under `gc-<name>`, which are removed
 //! before [`Machine::wait`] returns. Its mounts and processes die with its PID 1, and only network
 //! sysctls are writable, so the host system is unaffected.
@@ -14,7 +14,7 @@ use std::process::Output;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tokio::process::Child;
@@ -28,11 +28,8 @@ pub use cleanup::clean_up;
 pub use disk::{delete_disk, import_image, imported_image};
 use etcd_disk::EtcdDisk;
 pub use limits::raise_limits;
-pub use qemu::{Accelerator, install_qemu};
 pub use slow_disk::SlowDisk;
-pub use spec::{
-    Disk, DiskSource, Firmware, Hardware, MachineSpec, PowerState, SecondaryNic, Seed, SeedFormat,
-};
+pub use spec::{MachineSpec, PowerState, SecondaryNic, Seed, SeedFormat};
 
 mod boot;
 mod cgroup;
@@ -43,7 +40,6 @@ pub mod helper;
 mod kernel_files;
 mod limits;
 mod namespaces;
-mod qemu;
 mod rootfs;
 mod slow_disk;
 mod spec;
@@ -57,7 +53,6 @@ pub struct MachineHost {
     network: Arc<Network>,
     cgroup: Cgroup,
     helper: PathBuf,
-    accelerator: Accelerator,
 }
 
 impl MachineHost {
@@ -73,17 +68,7 @@ impl MachineHost {
             network,
             cgroup,
             helper,
-            accelerator: Accelerator::default(),
         })
-    }
-
-    /// Sets how QEMU runs machines.
-    #[must_use]
-    pub fn with_accelerator(self, accelerator: Accelerator) -> Self {
-        Self {
-            accelerator,
-            ..self
-        }
     }
 
     /// Starts a machine and returns once its init is running.
@@ -107,20 +92,11 @@ impl MachineHost {
             "machine {} is already running",
             spec.id
         );
-        let (backend, started) = match &spec.image.format {
-            ImageFormat::Layers(image) => (
-                Backend::Namespaces {
-                    helper: self.helper.clone(),
-                },
-                namespaces::start(&self.helper, spec, image, &resources).await,
-            ),
-            ImageFormat::Qcow2(image) => (
-                Backend::Qemu,
-                qemu::start(self.accelerator, spec, image, &resources).await,
-            ),
+        let ImageFormat::Layers(image) = &spec.image.format else {
+            bail!("machine {}: a bootable image needs real hosts", spec.id);
         };
-        match started {
-            Ok((child, pid)) => Ok(Machine::watch(spec, backend, resources, child, pid)),
+        match namespaces::start(&self.helper, spec, image, &resources).await {
+            Ok((child, pid)) => Ok(Machine::watch(spec, &self.helper, resources, child, pid)),
             Err(error) => {
                 // Report the original error.
                 let _ = resources.remove().await;
@@ -130,18 +106,12 @@ impl MachineHost {
     }
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-enum Backend {
-    Namespaces { helper: PathBuf },
-    Qemu,
-}
-
 /// Handle to a started machine.
 #[derive(Debug, Clone)]
 pub struct Machine {
     id: String,
     pid: Pid,
-    backend: Backend,
+    helper: PathBuf,
     run: PathBuf,
     cgroup: Cgroup,
     etcd: EtcdDisk,
@@ -151,7 +121,7 @@ pub struct Machine {
 impl Machine {
     fn watch(
         spec: &MachineSpec,
-        backend: Backend,
+        helper: &Path,
         resources: HostResources,
         mut child: Child,
         pid: Pid,
@@ -159,21 +129,17 @@ impl Machine {
         let (exit_tx, exit_state) = watch::channel(None);
         let (cgroup, etcd) = (resources.cgroup.clone(), resources.etcd.clone());
         let id = spec.id.clone();
-        let power_state = match backend {
-            Backend::Namespaces { .. } => PowerState::from_exit_code,
-            Backend::Qemu => qemu::power_state,
-        };
         tokio::spawn(async move {
             let code = child.wait().await.ok().and_then(|status| status.code());
             if let Err(error) = resources.remove().await {
                 tracing::warn!(machine = id, "cleanup failed: {error:#}");
             }
-            exit_tx.send_replace(Some(power_state(code)));
+            exit_tx.send_replace(Some(PowerState::from_exit_code(code)));
         });
         Self {
             id: spec.id.clone(),
             pid,
-            backend,
+            helper: helper.to_owned(),
             run: spec.run.clone(),
             cgroup,
             etcd,
@@ -181,7 +147,7 @@ impl Machine {
         }
     }
 
-    /// Returns the PID of its init or QEMU in the runner's PID namespace.
+    /// Returns the PID of its init in the runner's PID namespace.
     pub fn pid(&self) -> i32 {
         self.pid.as_raw()
     }
@@ -209,10 +175,7 @@ impl Machine {
         if self.exit_state().is_some() {
             return Ok(());
         }
-        match self.backend {
-            Backend::Namespaces { .. } => namespaces::power_off(self.pid).await,
-            Backend::Qemu => qemu::power_off(self.pid).await,
-        }
+        namespaces::power_off(self.pid).await
     }
 
     /// Kills the machine, even if frozen, and waits for it to exit.
@@ -247,7 +210,6 @@ impl Machine {
     ///
     /// The disk stays full across restarts. The rest of the root disk is unaffected.
     pub fn set_disk_full(&self, full: bool) -> Result<()> {
-        self.check_disk_faults()?;
         if full {
             self.etcd.fill()
         } else {
@@ -265,17 +227,7 @@ impl Machine {
     /// # Errors
     /// Fails if etcd is not running or strace cannot attach.
     pub async fn slow_disk(&self, delay: Duration) -> Result<SlowDisk> {
-        self.check_disk_faults()?;
         SlowDisk::start(self.cgroup.clone(), delay).await
-    }
-
-    fn check_disk_faults(&self) -> Result<()> {
-        ensure!(
-            self.backend != Backend::Qemu,
-            "machine {} runs in QEMU: disk faults need the namespace back end",
-            self.id
-        );
-        Ok(())
     }
 
     /// Returns the console log, which spans all boots with the same run directory.
@@ -286,17 +238,13 @@ impl Machine {
     /// Runs a command inside the machine and waits for it. Blocks while the machine is frozen.
     ///
     /// # Errors
-    /// Fails if the helper or guest agent is unavailable. A failed command or stopped machine shows
+    /// Fails if the helper is unavailable. A failed command or stopped machine shows
     /// in the exit status and stderr.
     pub async fn exec<S: AsRef<str>>(&self, argv: &[S]) -> Result<Output> {
         let argv: Vec<&str> = argv.iter().map(AsRef::as_ref).collect();
-        match &self.backend {
-            Backend::Namespaces { helper } => {
-                namespaces::exec(helper, &self.run, self.pid, &argv).await
-            }
-            Backend::Qemu => qemu::exec(self.pid, &argv).await,
-        }
-        .with_context(|| format!("cannot run a command in machine {}", self.id))
+        namespaces::exec(&self.helper, &self.run, self.pid, &argv)
+            .await
+            .with_context(|| format!("cannot run a command in machine {}", self.id))
     }
 }
 
@@ -330,9 +278,7 @@ async fn attach(spec: &MachineSpec, resources: &HostResources) -> Result<()> {
                 .await
         }
     }?;
-    network
-        .attach_secondary(netns, &spec.hardware.secondary_nics)
-        .await
+    network.attach_secondary(netns, &spec.secondary_nics).await
 }
 
 fn console_path(run: &Path) -> PathBuf {

@@ -6,7 +6,8 @@
 //!
 //! - 10.244.0.0/16: machines and Pods, a /32 per veth; the router is 10.244.0.1 on `br0`
 //! - 10.0.2.0/24: the link between each Pod and its masqueraded machine
-//! - 10.78.0.0/24: kubelet IPs, on `lo`
+//! - 10.244.N.0/24: the Pods of real host N instead
+//! - 10.78.0.0/24: kubelet IPs, on `lo` for fake hosts
 //! - 10.79.0.0/24: load balancer IPs, local to the router and translated by kube-proxy
 //! - 10.96.0.0/16: ClusterIPs, translated by kube-proxy
 
@@ -32,7 +33,6 @@ pub mod mtu;
 mod partition;
 mod pool;
 mod secondary;
-pub mod tap;
 
 /// The network of one local infrastructure.
 #[derive(Debug)]
@@ -150,6 +150,14 @@ impl Network {
         );
         batch(&self.namespace(), &script).await?;
         batch(netns, &eth0_script(address, mac)).await
+    }
+
+    /// Routes a real host's IP and Pods to it.
+    pub(crate) async fn route_to_host(&self, host: Ipv4Addr) -> Result<()> {
+        let pods = addresses::host_pods(host);
+        let script =
+            format!("route add {host} dev br0 src {ROUTER}\nroute add {pods} via {host}\n");
+        batch(&self.namespace(), &script).await
     }
 
     /// Removes `netns`, its bridge port and, with masquerade, its Pod's namespace. Idempotent.

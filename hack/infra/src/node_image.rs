@@ -14,7 +14,7 @@ mod debian_binaries;
 mod layer;
 pub mod oci;
 mod store;
-mod tree;
+pub(crate) mod tree;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -37,9 +37,9 @@ pub struct NodeImage {
     pub kubernetes: String,
     /// Content digest, as `sha256:…`.
     pub digest: String,
-    /// `registry.local/guest/node:<version>@<digest>`.
+    /// `registry.local/guest/node:<version>`, with `@<digest>` unless it is bootable.
     pub reference: String,
-    /// Its files, which determine the back end that boots it.
+    /// Its files.
     pub format: ImageFormat,
 }
 
@@ -59,13 +59,13 @@ impl NodeImage {
 /// How a node image is stored.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum ImageFormat {
-    /// Directories, for the namespace back end.
+    /// Directories, for machines in namespaces.
     Layers(Layers),
-    /// A bootable disk, for the QEMU back end.
+    /// A bootable disk, for the VMs of real hosts.
     Qcow2(PathBuf),
 }
 
-/// The directories of a node image for the namespace back end.
+/// The directories of a node image for machines in namespaces.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Layers {
     /// The Debian root: the lower read-only layer.

@@ -6,8 +6,8 @@ use anyhow::Context;
 use serde::{Deserialize, Serialize};
 
 use crate::addresses::MAX_HOSTS;
-use crate::machine::Accelerator;
 use crate::node_image::NodeImage;
+use crate::real_hosts::RealHosts;
 use crate::run_dir::RunDir;
 
 /// Runner options, written to a file by `up`.
@@ -27,11 +27,8 @@ pub struct RunnerOptions {
     pub image: Option<NodeImage>,
     /// Node image of the next minor version, if requested for upgrade tests.
     pub next_image: Option<NodeImage>,
-    /// The bootable node image. Machines whose root disk holds it run in QEMU.
-    pub vm_image: Option<NodeImage>,
-    /// How QEMU runs those machines.
-    #[serde(default)]
-    pub accelerator: Accelerator,
+    /// Set if the hosts are real.
+    pub real: Option<RealHosts>,
     /// The helper that starts machines.
     pub machine_helper: PathBuf,
     /// The static binary that Pods of the operator's image run.
@@ -66,12 +63,16 @@ impl RunnerOptions {
         Ok(())
     }
 
+    /// Returns whether CDI and the CSI driver are upstream's.
+    pub fn has_upstream_images(&self) -> bool {
+        self.real
+            .as_ref()
+            .is_some_and(|real| real.upstream.is_some())
+    }
+
     /// Lists the available node images.
     pub fn images(&self) -> impl Iterator<Item = &NodeImage> {
-        self.image
-            .iter()
-            .chain(&self.next_image)
-            .chain(&self.vm_image)
+        self.image.iter().chain(&self.next_image)
     }
 
     /// Returns the path of a binary.

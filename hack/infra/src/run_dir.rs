@@ -93,9 +93,14 @@ impl RunDir {
         self.logs().join("runner.log")
     }
 
+    /// Parent of all PVs' directories.
+    pub fn disks(&self) -> PathBuf {
+        self.root.join("disks")
+    }
+
     /// Backing directory of the PV `volume`.
     pub fn disk(&self, volume: &str) -> PathBuf {
-        self.root.join("disks").join(volume)
+        self.disks().join(volume)
     }
 
     /// Runtime directory of a VMI, for its console log and boot configuration.

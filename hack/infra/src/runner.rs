@@ -16,24 +16,20 @@ use nix::sys::wait::{WaitStatus, wait};
 use tokio::net::UnixListener;
 use tokio::sync::watch;
 
-use crate::context::{Clients, InfraContext};
+use crate::context::InfraContext;
 use crate::control::StartUp;
-use crate::control_plane::{ControlPlane, kubeconfig_path};
 use crate::hosts::{Host, Hosts};
-use crate::identity::{Identity, Tokens};
 use crate::kubectl::Kubectl;
-use crate::kubelet::server::ServerTls;
-use crate::kubevirt::KubeVirt;
-use crate::machine::MachineHost;
+use crate::machine::Machine;
 use crate::network::Network;
 use crate::options::RunnerOptions;
 use crate::pki::Ca;
 use crate::process::Supervisor;
 use crate::run_dir::RunDir;
-use crate::vms::Vms;
-use crate::{load_balancer, storage};
+use set_up::SetUp;
 
 mod control_server;
+mod set_up;
 
 /// Runs as PID 1: spawns the runner and reaps orphans until it exits, which kills the whole
 /// namespace.
@@ -92,7 +88,13 @@ fn create_network(options: &RunnerOptions) -> anyhow::Result<Network> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
-    runtime.block_on(Network::create(&options.name, options.hosts))
+    // Real hosts have their IPs in their own namespaces.
+    let fake_hosts = if options.real.is_some() {
+        0
+    } else {
+        options.hosts
+    };
+    runtime.block_on(Network::create(&options.name, fake_hosts))
 }
 
 fn enter(network: &Network) -> anyhow::Result<()> {
@@ -131,115 +133,10 @@ async fn serve(run: RunDir, options: RunnerOptions, network: Network) -> anyhow:
 /// Handles to the started components.
 pub struct RunningInfra {
     ctx: Arc<InfraContext>,
+    /// Empty if the hosts are real.
     hosts: Hosts,
+    real_hosts: Vec<(Host, Machine)>,
     supervisor: Supervisor,
     ca: Ca,
     kubectl: Kubectl,
-}
-
-struct SetUp {
-    run: RunDir,
-    options: RunnerOptions,
-    progress: watch::Sender<Vec<StartUp>>,
-}
-
-impl SetUp {
-    async fn bring_up(&self, network: Network) -> anyhow::Result<RunningInfra> {
-        self.step("API server");
-        let ca = Ca::create(&self.run.pki())?;
-        let tokens = Tokens::generate();
-        self.write_kubeconfigs(&tokens, &ca)?;
-        let clients = Clients::new(&tokens, &ca)?;
-        let supervisor = Supervisor::default();
-        let control_plane = ControlPlane {
-            run: &self.run,
-            bin_dir: &self.options.programs,
-            ca: &ca,
-            tokens: &tokens,
-            supervisor: &supervisor,
-        };
-        control_plane.start_api(&clients.admin).await?;
-
-        self.step("CRDs");
-        let kubectl = self.kubectl();
-        let kubevirt = KubeVirt {
-            run: &self.run,
-            bin_dir: &self.options.programs,
-            cdi_crds: &self.options.cdi_crds,
-            ca: &ca,
-            supervisor: &supervisor,
-            kubectl: &kubectl,
-        };
-        kubevirt.install_crds().await?;
-        kubevirt.install_objects().await?;
-
-        self.step("hosts");
-        let hosts = Host::all(self.options.hosts);
-        kubectl
-            .create(hosts.iter().map(Host::node).collect())
-            .await?;
-        control_plane.start_controllers()?;
-        let first = hosts
-            .first()
-            .map(|host| host.name.clone())
-            .unwrap_or_default();
-        control_plane.start_proxy(&first)?;
-        control_plane.start_dns()?;
-        let ctx = self.context(network, clients.clone())?;
-        let hosts = Hosts::start(ctx.clone(), Self::kubelet_tls(&ca, &hosts)?, hosts);
-        storage::start(ctx.clone(), &ca, &kubectl).await?;
-        tokio::spawn(load_balancer::run(ctx.clone()));
-
-        self.step("KubeVirt");
-        kubevirt.start().await?;
-        Ok(RunningInfra {
-            ctx,
-            hosts,
-            supervisor,
-            ca,
-            kubectl,
-        })
-    }
-
-    fn step(&self, name: &str) {
-        tracing::info!(name, "step");
-        self.progress
-            .send_modify(|steps| steps.push(StartUp::Step(name.to_owned())));
-    }
-
-    fn kubectl(&self) -> Kubectl {
-        Kubectl {
-            binary: self.options.binary("kubectl"),
-            kubeconfig: self.run.kubeconfig(),
-        }
-    }
-
-    fn write_kubeconfigs(&self, tokens: &Tokens, ca: &Ca) -> anyhow::Result<()> {
-        for identity in Identity::ALL {
-            let file = kubeconfig_path(&self.run, identity);
-            std::fs::write(&file, tokens.kubeconfig(identity, &ca.file()))?;
-            std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o600))?;
-        }
-        Ok(())
-    }
-
-    fn kubelet_tls(ca: &Ca, hosts: &[Host]) -> anyhow::Result<ServerTls> {
-        let addresses = hosts.iter().map(|host| host.address.to_string()).collect();
-        let leaf = ca.issue("kubelet-server", "kubelet", addresses)?;
-        ServerTls::new(ca, &leaf)
-    }
-
-    fn context(&self, network: Network, clients: Clients) -> anyhow::Result<Arc<InfraContext>> {
-        let network = Arc::new(network);
-        let machine_host = match self.options.image {
-            Some(_) => Some(
-                MachineHost::new(network.clone(), &self.options.machine_helper)?
-                    .with_accelerator(self.options.accelerator),
-            ),
-            None => None,
-        };
-        let vms = Vms::new(machine_host, network.clone());
-        let (run, options) = (self.run.clone(), self.options.clone());
-        Ok(InfraContext::new(run, options, clients, network, vms))
-    }
 }

@@ -2,6 +2,8 @@
 //!
 //! Phases, conditions, PVC rendering and admission follow CDI's source. Not modelled: snapshots,
 //! scratch space, HTTP sources, and worker Pods on network storage.
+//!
+//! With upstream's CDI, only the provisioners run.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -67,32 +69,57 @@ pub(crate) async fn start(
     kubectl: &Kubectl,
 ) -> anyhow::Result<()> {
     let client = ctx.clients.storage.clone();
-    let mut objects = objects();
-    objects.push(webhook::start(client.clone(), ca).await?);
+    let fakes_cdi = !ctx.options.has_upstream_images();
+    let mut class = Driver::Network.class(STORAGE_CLASS);
+    class["metadata"]["annotations"] = json!({DEFAULT_CLASS: "true"});
+    let mut objects = Vec::new();
+    if ctx.options.real.is_some() {
+        objects.extend(real_host_objects());
+    }
+    if fakes_cdi {
+        objects.extend(cdi_objects());
+        objects.push(webhook::start(client.clone(), ca).await?);
+    }
+    // Last, because CDI creates a StorageProfile as soon as it sees the class.
+    objects.push(class);
     kubectl.create(objects).await?;
     let storage = Arc::new(Storage {
         classes: Informer::start(Api::all(client.clone())),
         profiles: Informer::start(Api::all_with(client, &resource("StorageProfile"))),
         ctx,
     });
-    tokio::spawn(async move {
-        tokio::join!(
-            profile::run(&storage),
-            provisioner::provision(&storage),
-            provisioner::reclaim(storage.ctx.clone()),
-            import_all(storage.clone())
-        )
-    });
+    tokio::spawn(provisioner::reclaim(storage.ctx.clone()));
+    if fakes_cdi {
+        let storage = storage.clone();
+        tokio::spawn(
+            async move { tokio::join!(profile::run(&storage), import_all(storage.clone())) },
+        );
+    }
+    tokio::spawn(async move { provisioner::provision(&storage).await });
     Ok(())
 }
 
-fn objects() -> Vec<Value> {
-    let mut class = Driver::Network.class(STORAGE_CLASS);
-    class["metadata"]["annotations"] = json!({DEFAULT_CLASS: "true"});
+/// Real hosts mount volumes as `hostPath`, which has no Block mode. The CSIDriver makes CDI use
+/// volume populators, as it does with most storage.
+fn real_host_objects() -> [Value; 2] {
+    let modes = ["ReadWriteMany", "ReadWriteOnce"]
+        .map(|mode| json!({"accessModes": [mode], "volumeMode": "Filesystem"}));
+    [
+        json!({
+            "apiVersion": "storage.k8s.io/v1", "kind": "CSIDriver",
+            "metadata": {"name": Driver::Network.provisioner()}, "spec": {},
+        }),
+        json!({
+            "apiVersion": API_VERSION, "kind": "StorageProfile",
+            "metadata": {"name": STORAGE_CLASS}, "spec": {"claimPropertySets": modes},
+        }),
+    ]
+}
+
+fn cdi_objects() -> Vec<Value> {
     let config = json!({"featureGates": ["HonorWaitForFirstConsumer"]});
     let overhead = format!("0.{:02}", pvc::OVERHEAD_PERCENT);
     vec![
-        class,
         // virt-controller fails to sync VMIs if there is a CDI object but no CDIConfig.
         json!({
             "apiVersion": API_VERSION, "kind": "CDIConfig", "metadata": {"name": "config"},

@@ -7,6 +7,7 @@ mod build;
 mod catalogue;
 mod cluster_api;
 mod crds;
+mod kubevirt;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -24,6 +25,7 @@ pub use catalogue::{
     NEXT_KUBERNETES_VERSION, Release,
 };
 pub use cluster_api::{CAPK_VERSION, CLUSTER_API_VERSION, ClusterApi, ensure_cluster_api};
+pub(crate) use kubevirt::ensure_kubevirt;
 
 /// A set of built binaries.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -104,6 +106,15 @@ pub fn ensure_policy_engine(progress: &Progress) -> Result<PathBuf> {
     );
     let (root, _) = assemble("policy-engine", &[&MODULE], progress)?;
     Ok(root.join("bin/kube-network-policies"))
+}
+
+/// Builds the CSI sidecars unless they are cached.
+pub(crate) fn ensure_csi_sidecars(progress: &Progress) -> Result<Binaries> {
+    let (root, digest) = assemble("csi-sidecars", &[&catalogue::CSI], progress)?;
+    Ok(Binaries {
+        bin: root.join("bin"),
+        digest,
+    })
 }
 
 /// Builds `modules` into one directory, and returns it with the digest of their inputs.

@@ -21,9 +21,10 @@ use nix::unistd::Pid;
 use crate::cluster_api::{InstallOptions, Provider};
 use crate::control::{Control, ExecOutput, Request, StartUp};
 use crate::faults::{Fault, Target};
-use crate::machine::{Accelerator, HELPER, clean_up, delete_disk, install_qemu, raise_limits};
+use crate::machine::{HELPER, clean_up, delete_disk, raise_limits};
 use crate::options::RunnerOptions;
 use crate::progress::{Progress, Step};
+use crate::real_hosts::{RealHostOptions, Upstream};
 use crate::run_dir::RunDir;
 use crate::status::StatusReport;
 use crate::tools::{ClusterApi, Release};
@@ -32,7 +33,7 @@ use crate::{disk_space, host_packages, node_image, run_dir, static_binary, tools
 /// File name of the runner, which is built with this crate.
 pub const RUNNER: &str = "guestcluster-infra";
 
-const START_TIMEOUT: Duration = Duration::from_secs(300);
+const START_TIMEOUT: Duration = Duration::from_mins(20);
 
 /// Options for [`up`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,22 +46,30 @@ pub struct UpOptions {
     pub paper: bool,
     /// Also build the node image of the next minor version, for upgrades.
     pub upgrades: bool,
-    /// Also offer the bootable node image, whose machines run in QEMU.
-    pub qemu: Option<Accelerator>,
+    /// Use real hosts, which run all of KubeVirt.
+    pub real: Option<RealHostOptions>,
     /// The static binary that Pods of the operator's image run; can be set later.
     pub operator_binary: Option<PathBuf>,
 }
 
-impl Default for UpOptions {
-    fn default() -> Self {
+impl UpOptions {
+    /// Returns the defaults for real or fake hosts.
+    pub fn new(real: Option<RealHostOptions>) -> Self {
         Self {
             name: "infra".to_owned(),
-            hosts: 4,
+            // Real hosts cost CPU time, and two are enough for a live migration.
+            hosts: if real.is_some() { 2 } else { 4 },
             paper: false,
             upgrades: false,
-            qemu: None,
+            real,
             operator_binary: None,
         }
+    }
+}
+
+impl Default for UpOptions {
+    fn default() -> Self {
+        Self::new(None)
     }
 }
 
@@ -185,10 +194,19 @@ impl Infra {
             .await
     }
 
-    /// Runs a command inside a machine.
+    /// Runs a command inside a machine, or inside a real host if the namespace is empty.
     pub async fn machine_exec(&self, target: Target, argv: &[&str]) -> anyhow::Result<ExecOutput> {
         let argv = argv.iter().map(|&arg| arg.to_owned()).collect();
         self.call(Request::MachineExec(target, argv)).await
+    }
+
+    /// Returns the path of a real host's network namespace.
+    pub fn host_netns(&self, host: &str) -> String {
+        format!(
+            "/proc/{}/root/run/netns/gc-{}.{host}",
+            self.pid,
+            self.run.name()
+        )
     }
 
     /// Builds a command that runs in the network namespace, with `KUBECONFIG` set and the
@@ -230,17 +248,22 @@ impl Infra {
 
 /// Builds the binaries and images, and returns the runner options.
 fn prepare(options: UpOptions, progress: &Progress) -> anyhow::Result<RunnerOptions> {
+    // Report a wrong directory before the long builds.
+    if let Some(images) = options.real.as_ref().and_then(|real| real.images.as_ref()) {
+        Upstream::open(images)?;
+    }
     let tools = tools::ensure(progress)?;
     let built = |release, enabled: bool| {
         let built = enabled.then(|| node_image::ensure(release, progress));
         built.transpose()
     };
-    let image = built(Release::Current, !options.paper)?;
+    let mut image = built(Release::Current, !options.paper)?;
     let next_image = built(Release::Next, !options.paper && options.upgrades)?;
-    let vm_image = options.qemu.map(|_| {
-        install_qemu(progress)?;
-        node_image::bootable::ensure(progress)
-    });
+    let mut real = None;
+    if let (Some(flags), Some(image)) = (&options.real, &mut image) {
+        let host_image = std::mem::replace(image, node_image::bootable::ensure(progress)?);
+        real = Some(flags.build(host_image, image, progress)?);
+    }
     let operator_binary = options
         .operator_binary
         .map(|binary| static_binary::check(&binary))
@@ -253,8 +276,7 @@ fn prepare(options: UpOptions, progress: &Progress) -> anyhow::Result<RunnerOpti
         cdi_crds: tools.cdi_crds,
         image,
         next_image,
-        vm_image: vm_image.transpose()?,
-        accelerator: options.qemu.unwrap_or_default(),
+        real,
         machine_helper: find_binary(HELPER)?,
         operator_binary,
     };

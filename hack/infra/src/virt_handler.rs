@@ -4,7 +4,7 @@
 //! patch on VMIs, but not get.
 
 use std::collections::HashMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,11 +21,11 @@ use tokio::task::JoinSet;
 use crate::context::{InfraContext, vmi_resource};
 use crate::hosts::Host;
 use crate::informer::Change;
-use crate::machine::{DiskSource, PowerState, imported_image};
+use crate::machine::{PowerState, imported_image};
 use crate::node_image::NodeImage;
 use crate::vms::VmConfig;
 
-mod hardware;
+mod io_error;
 mod machine_spec;
 mod migratable;
 mod migration;
@@ -34,6 +34,7 @@ mod multus;
 mod seed;
 mod status;
 
+pub use io_error::set_io_error;
 pub use machine_spec::parse_bytes;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -116,6 +117,7 @@ impl VmiWorker {
 
     /// Boots the machine and marks the VMI Running. Returns false if the VMI is deleted first.
     async fn boot(&mut self) -> bool {
+        self.report_migratable().await;
         loop {
             if self.is_terminating() || self.updates.has_changed().is_err() {
                 return false;
@@ -134,6 +136,20 @@ impl VmiWorker {
                 }
             }
         }
+        let address = self
+            .wait_for_launcher()
+            .await
+            .and_then(|pod| pod.status.clone()?.pod_ip);
+        let address = address.unwrap_or_default();
+        self.write(|vmi| status::set_running(vmi, &address, &now()))
+            .await
+            && self
+                .write(|vmi| status::set_agent_connected(vmi, &now()))
+                .await
+    }
+
+    /// The real virt-handler reports this before the VM starts.
+    async fn report_migratable(&mut self) {
         let pvcs = self.ctx.pvcs.clone();
         let namespace = self.vmi().namespace().unwrap_or_default();
         let modes = move |name: &str| {
@@ -141,22 +157,14 @@ impl VmiWorker {
             let spec = pvc.and_then(|pvc| pvc.spec.clone()).unwrap_or_default();
             spec.access_modes.unwrap_or_default()
         };
-        let address = self
-            .wait_for_launcher()
-            .await
-            .and_then(|pod| pod.status.clone()?.pod_ip);
         self.write(|vmi| {
-            let manifest = to_json(vmi);
-            let blockers = migratable::blockers(&manifest, &modes);
-            let migratable = migratable::conditions(&blockers, &now());
-            status::set_running(
-                vmi,
-                address.as_deref().unwrap_or_default(),
-                migratable,
-                &now(),
-            )
+            let blockers = migratable::blockers(&to_json(vmi), &modes);
+            for condition in migratable::conditions(&blockers, &now()) {
+                status::set_condition(&mut vmi.data["status"], condition);
+            }
+            true
         })
-        .await
+        .await;
     }
 
     async fn start_machine(&self, pod: &Pod) -> anyhow::Result<()> {
@@ -189,7 +197,7 @@ impl VmiWorker {
                 run: self.ctx.run.machine(&namespace, &vmi.name_any(), &uid),
             };
             let mut spec = machine_spec::from_vmi(&manifest, &inputs)?;
-            spec.hardware.secondary_nics = nics;
+            spec.secondary_nics = nics;
             Some(spec)
         };
         let config = VmConfig {
@@ -273,16 +281,12 @@ impl VmiWorker {
             .context("the root disk has no image to boot from")
     }
 
-    /// Returns the volume that a PVC is bound to.
-    fn disk(&self, namespace: &str, pvc: &str) -> Option<DiskSource> {
+    /// Returns the directory of the volume that a PVC is bound to.
+    fn disk(&self, namespace: &str, pvc: &str) -> Option<PathBuf> {
         let pvc = self.ctx.pvcs.find(namespace, pvc)?;
         let bound = pvc.status.as_ref()?.phase.as_deref() == Some("Bound");
         let volume = pvc.spec.as_ref()?.volume_name.clone().filter(|_| bound)?;
-        let requests = pvc.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?;
-        Some(DiskSource::Pvc {
-            dir: self.ctx.run.disk(&volume),
-            bytes: machine_spec::parse_bytes(&requests.get("storage")?.0)?,
-        })
+        Some(self.ctx.run.disk(&volume))
     }
 
     async fn write(&mut self, change: impl Fn(&mut DynamicObject) -> bool) -> bool {

@@ -41,9 +41,10 @@ pub fn all() -> Vec<Group> {
             .timeout(25),
         Group::new("moves", crate::layers::migration_scenarios, 4),
         Group::new("truth", crate::fake_conformance::scenarios, 1),
-        Group::new("vm", crate::vm::scenarios, 20)
-            .rig(crate::vm::rig)
-            .prepare(crate::vm::prepare)
+        Group::new("kubevirt", crate::kubevirt::scenarios, 28)
+            .split_at("create_masqueraded", 12)
+            .rig(crate::kubevirt::rig)
+            .prepare(crate::kubevirt::prepare)
             .timeout(25),
         Group::new("bridge", crate::bridge::scenarios, 9)
             .split_at("remediate_drain_upgrade", 19)

@@ -1,7 +1,7 @@
 //! Group `guest`: validation, creation, machine and host failures, and deletion.
 
 mod create;
-mod delete;
+pub(crate) mod delete;
 mod endpoints;
 mod faults;
 mod idle;

@@ -2,6 +2,7 @@
 
 use guestcluster_api::names::CONTROL_PLANE_PRIORITY_CLASS;
 use guestcluster_foreign::core::HostNode;
+use guestcluster_infra::real_hosts::chart_flags;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
@@ -42,14 +43,15 @@ pub async fn install_chart(env: &TestEnv, chart: &str, flags: &[&str]) -> anyhow
     arguments.push("--force-conflicts");
     arguments.extend(["--create-namespace", "--namespace", SYSTEM, RELEASE, chart]);
     arguments.extend(flags);
-    let pods = guestcluster_infra::addresses::POD_CIDR;
-    let cidrs = format!("infra.podCIDRs={{{pods}}}");
-    if env.infra().is_ok() {
-        arguments.extend(["--set", &cidrs]);
-        // Local guests must not contact a registry. The released chart lacks this value.
-        if chart == self::chart(env) {
-            arguments.push("--set=volumes.imagePullPolicy=Never");
-        }
+    let local = env.infra().map(chart_flags).unwrap_or_default();
+    arguments.extend(local.iter().map(String::as_str));
+    // Guests on fake hosts have no registry. The released chart lacks this value.
+    if env
+        .infra()
+        .is_ok_and(|infra| infra.options().real.is_none())
+        && chart == self::chart(env)
+    {
+        arguments.push("--set=volumes.imagePullPolicy=Never");
     }
     env.helm(&arguments).await.map(drop)
 }

@@ -39,6 +39,7 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(faults::network_partition, faults),
         scenario!(faults::infra_api_outage, faults),
         scenario!(faults::remove_orphan_members, faults, long),
+        scenario!(remediation::storage_error_replaces_nothing, faults),
         scenario!(remediation::remediate_frozen_member, faults, long),
         scenario!(remediation::remediate_full_disk, faults, long),
         scenario!(remediation::replace_deleted_vms),

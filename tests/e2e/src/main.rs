@@ -8,8 +8,8 @@ use anyhow::Context as _;
 use clap::Parser;
 use guestcluster_e2e::env::{Backend, TestEnv};
 use guestcluster_e2e::suite::{self, Group, Outcome};
-use guestcluster_infra::machine::Accelerator;
 use guestcluster_infra::progress::Progress;
+use guestcluster_infra::real_hosts::RealHostOptions;
 use guestcluster_infra::up::{Infra, UpOptions, down, up};
 
 /// Runs groups of end-to-end scenarios and ends with `N passed, N failed, N skipped`.
@@ -45,9 +45,8 @@ struct Arguments {
     /// Reuse a group's dedicated infrastructure (INFRA-own) and leave it up, for debugging.
     #[arg(long)]
     keep: bool,
-    /// Run the VMs of group `vm` with KVM instead of software emulation.
-    #[arg(long, conflicts_with = "kubeconfig")]
-    kvm: bool,
+    #[command(flatten)]
+    real: RealHostOptions,
     /// The infrastructure whose network namespace this process is in, and the group to run there.
     #[arg(long, hide = true, num_args = 2)]
     inside: Vec<String>,
@@ -113,10 +112,8 @@ async fn run_locally(
 ) -> anyhow::Result<Outcome> {
     group.build(&arguments.project, &Progress::detect())?;
     let mut dedicated = group.dedicated(shared);
-    if arguments.kvm
-        && let Some(options) = &mut dedicated
-    {
-        options.qemu = options.qemu.and(Some(Accelerator::Kvm));
+    if let Some(real) = dedicated.as_mut().and_then(|options| options.real.as_mut()) {
+        real.clone_from(&arguments.real);
     }
     match dedicated {
         None => enter(group, shared).await,

@@ -1,5 +1,5 @@
 //! Group `settings`: one guest with the optional machine, node and API server settings, each observed
-//! in the guest or on its VMI. NTP and the devices of data disks need a real VM: see the group `vm`.
+//! in the guest or on its VMI. NTP and the devices of data disks need a real VM: see the group `kubevirt`.
 
 mod api_server;
 mod machine;

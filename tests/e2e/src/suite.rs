@@ -25,6 +25,8 @@ enum Needs {
     ClusterApi,
     /// The local infrastructure and a NetworkPolicy engine.
     PolicyEngine,
+    /// Real hosts with upstream's CDI and CSI driver.
+    Upstream,
 }
 
 /// One end-to-end test.
@@ -69,6 +71,13 @@ impl Scenario {
     #[must_use]
     pub const fn policy_engine(mut self) -> Self {
         self.needs = Needs::PolicyEngine;
+        self
+    }
+
+    /// Needs upstream's CDI and CSI driver, and is skipped without `--images`.
+    #[must_use]
+    pub const fn upstream(mut self) -> Self {
+        self.needs = Needs::Upstream;
         self
     }
 
@@ -120,7 +129,9 @@ const FULL_TIMEOUT: Duration = Duration::from_secs(1_200);
 /// groups. A long scenario is selected only by `full` or by its own name.
 pub fn select(names: &[String], full: bool) -> anyhow::Result<Vec<Group>> {
     let mut groups = crate::groups::all();
-    for name in names {
+    let renamed = |name: &String| if name == "vm" { "kubevirt" } else { name }.to_owned();
+    let names: Vec<String> = names.iter().map(renamed).collect();
+    for name in &names {
         let is_known = |group: &Group| {
             group.name == name || group.parts().iter().any(|part| part.names.contains(name))
         };
@@ -197,6 +208,10 @@ pub async fn run(group: &Group, env: &mut TestEnv) -> anyhow::Result<Outcome> {
         let name = format!("{}/{}", group.name, scenario.name);
         if (scenario.needs != Needs::KubeVirt || scenario.upgrades) && env.infra().is_err() {
             println!("{name}: skipped, it needs the local infrastructure");
+            continue;
+        }
+        if scenario.needs == Needs::Upstream && !env.infra()?.options().has_upstream_images() {
+            println!("{name}: skipped, it needs --images");
             continue;
         }
         println!("{name} …");

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-const OPERATOR_REPOSITORY: &str = "registry.local/guestcluster/operator";
+/// The chart's default repository.
+pub const OPERATOR_REPOSITORY: &str = "registry.local/guestcluster/operator";
 const OPERATOR_ENTRY_POINT: &str = "/guestcluster-operator";
 
 /// An image.

@@ -30,7 +30,7 @@ pub(super) struct BootConfig {
     pub(super) upper: PathBuf,
     /// overlayfs work directory.
     pub(super) work: PathBuf,
-    /// Source and target of bind mounts for state that cannot be on overlayfs.
+    /// Source and target of bind mounts for shared paths, and for state that cannot be on overlayfs.
     pub(super) state: Vec<(PathBuf, PathBuf)>,
     /// Mount point of the root filesystem.
     pub(super) root: PathBuf,

@@ -159,12 +159,6 @@ impl Cgroup {
         Ok(())
     }
 
-    /// Moves a process into the cgroup.
-    pub(super) fn add(&self, pid: u32) -> Result<()> {
-        let mut dirs = self.dirs().into_iter();
-        dirs.try_for_each(|(_, dir)| write_if_exists(&dir.join("cgroup.procs"), &pid.to_string()))
-    }
-
     /// Returns whether the cgroup contains any process.
     pub(super) fn populated(&self) -> bool {
         self.unified().any(|dir| has_event(&dir, "populated 1"))

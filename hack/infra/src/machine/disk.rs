@@ -5,7 +5,6 @@
 //! - `containerd`: the image store, initially hard-linked to the node image
 //! - `kubelet`: kubelet state
 //! - `etcd.img`: etcd's filesystem, unless it has its own disk
-//! - `disk.qcow2`: a QEMU machine's disk, instead of the previous four
 //!
 //! Until first boot a disk holds only the digest, so imports and clones are free.
 
@@ -103,7 +102,7 @@ pub(super) fn enable_network_data(disk: &Path) -> Result<()> {
 }
 
 /// Writes user-data, meta-data and network-data to `dir`, in the layout of their data source.
-pub(super) fn write_seed_files(dir: &Path, seed: &Seed) -> Result<()> {
+fn write_seed_files(dir: &Path, seed: &Seed) -> Result<()> {
     let (dir, files) = match seed.format {
         SeedFormat::NoCloud => (dir.to_owned(), ["user-data", "meta-data", "network-config"]),
         SeedFormat::ConfigDrive => (

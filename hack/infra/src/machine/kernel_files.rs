@@ -5,9 +5,9 @@ use std::fmt::Write as _;
 /// Relative path and content.
 pub(super) type File = (String, String);
 
-/// Estimates the memory that a VM's kernel reserves: 64 bytes per 4 KiB page, plus about 96 MiB.
+/// The memory that a VM's kernel reserves, as measured on KubeVirt.
 fn kernel_reserved(memory_bytes: u64) -> u64 {
-    memory_bytes / 64 + 96 * 1024 * 1024
+    memory_bytes / 58 + 100 * 1024 * 1024
 }
 
 /// Rewrites the host's `/proc/meminfo` for a machine with `memory_bytes`.
@@ -116,7 +116,7 @@ mod tests {
         );
         assert_eq!(
             rendered,
-            "MemTotal:        4030464 kB\nMemFree:         4030464 kB\nCached: 7 kB\nSwapTotal:             0 kB\n"
+            "MemTotal:        4019588 kB\nMemFree:         4019588 kB\nCached: 7 kB\nSwapTotal:             0 kB\n"
         );
     }
 

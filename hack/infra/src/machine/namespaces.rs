@@ -1,4 +1,4 @@
-//! The namespace back end: runs a node image's systemd as PID 1 of new Linux namespaces.
+//! Runs a node image's systemd as PID 1 of new Linux namespaces.
 //!
 //! There are no block devices and no DHCP, so data disks and network-data have no effect.
 
@@ -29,7 +29,7 @@ pub(super) async fn start(
         disk::create_dir(etcd_disk)?;
     }
     disk::write_seed(&spec.disk, &spec.seed)?;
-    if !spec.hardware.secondary_nics.is_empty() {
+    if !spec.secondary_nics.is_empty() {
         disk::enable_network_data(&spec.disk)?;
     }
     let config = config_path(&spec.run);
@@ -106,6 +106,7 @@ fn boot_config(spec: &MachineSpec, image: &Layers, resources: &HostResources) ->
         state: state_mounts
             .into_iter()
             .chain([(resources.etcd.data(), state("etcd"))])
+            .chain(spec.shared.iter().map(|path| (path.clone(), path.clone())))
             .collect(),
         root: spec.run.join("root"),
         files: spec.run.join("files"),

@@ -4,7 +4,7 @@
 
 use std::fs;
 use std::io;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
@@ -57,7 +57,12 @@ pub(super) fn build(boot: &BootConfig, console: &Path) -> Result<()> {
     root.create_devices(console)?;
     root.mount_cgroups(boot)?;
     for (source, target) in &boot.state {
-        root.bind(source, &within(&boot.root, target))?;
+        let target = within(&boot.root, target);
+        if source.is_dir() {
+            root.bind(source, &target)?;
+        } else {
+            copy_device(source, &target)?;
+        }
     }
     root.protect_sysctls()?;
     root.override_capacity(boot)?;
@@ -300,6 +305,18 @@ impl RootFs<'_> {
         )
         .with_context(|| format!("cannot bind {} to {}", source.display(), target.display()))
     }
+}
+
+/// Creates a node for the same character device. KubeVirt changes its owner, which a bind mount would pass on.
+fn copy_device(source: &Path, target: &Path) -> Result<()> {
+    let missing = || format!("this machine has no {}", source.display());
+    let device = fs::metadata(source).with_context(missing)?.rdev();
+    fs::create_dir_all(target.parent().unwrap_or(target))?;
+    mknod(target, SFlag::S_IFCHR, Mode::empty(), device)?;
+    Ok(fs::set_permissions(
+        target,
+        fs::Permissions::from_mode(0o666),
+    )?)
 }
 
 /// Resolves the machine's absolute `path` under `root`.

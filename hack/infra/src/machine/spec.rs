@@ -31,33 +31,14 @@ pub struct MachineSpec {
     pub disk: PathBuf,
     /// Directory of a dedicated disk for `/var/lib/etcd`.
     pub etcd_disk: Option<PathBuf>,
-    /// Virtual hardware. The namespace back end provides only the NICs.
-    pub hardware: Hardware,
+    /// NICs on Multus networks.
+    pub secondary_nics: Vec<SecondaryNic>,
+    /// Directories and devices of the runner that the machine sees at the same path.
+    pub shared: Vec<PathBuf>,
     /// cloud-init data.
     pub seed: Seed,
     /// Runtime directory for the console log and boot configuration.
     pub run: PathBuf,
-}
-
-/// The firmware and devices of a VMI.
-#[derive(Debug, Clone, Default)]
-pub struct Hardware {
-    /// SMBIOS UUID.
-    pub uuid: String,
-    /// SMBIOS serial number.
-    pub serial: Option<String>,
-    /// Firmware.
-    pub firmware: Firmware,
-    /// Disks, in the VMI's order.
-    pub disks: Vec<Disk>,
-    /// NICs on Multus networks.
-    pub secondary_nics: Vec<SecondaryNic>,
-    /// Whether the NIC has a queue per vCPU.
-    pub multiqueue: bool,
-    /// Whether there is a virtio RNG.
-    pub rng: bool,
-    /// The launcher Pod's DNS search domains, longest first, which DHCP passes on.
-    pub search_domains: Vec<String>,
 }
 
 /// A NIC on a Multus network.
@@ -69,47 +50,6 @@ pub struct SecondaryNic {
     pub mac: String,
     /// The bridge in the router's namespace.
     pub bridge: String,
-}
-
-/// The firmware that a VMI boots with.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Firmware {
-    /// BIOS.
-    #[default]
-    Bios,
-    /// EFI without Secure Boot.
-    Efi,
-    /// EFI with Secure Boot.
-    SecureBoot,
-}
-
-/// A disk of a VMI.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Disk {
-    /// Its content.
-    pub source: DiskSource,
-    /// Whether it is on the virtio bus.
-    pub virtio: bool,
-    /// The serial number that the guest sees.
-    pub serial: Option<String>,
-    /// Its `bootOrder`.
-    pub boot_order: Option<u64>,
-}
-
-/// The volume behind a disk.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum DiskSource {
-    /// A PVC.
-    Pvc {
-        /// The directory of its PV.
-        dir: PathBuf,
-        /// Its requested size.
-        bytes: u64,
-    },
-    /// The cloud-init ISO.
-    CloudInit,
-    /// A volume type that no back end provides, by volume name.
-    Unsupported(String),
 }
 
 /// The cloud-init data source.

@@ -15,7 +15,7 @@ use super::{Network, namespaces, netns_exec, port_name};
 /// Internal IP of every masqueraded machine.
 pub const MASQUERADE_IP: Ipv4Addr = Ipv4Addr::new(10, 0, 2, 2);
 /// The Pod's IP on the internal link.
-pub(super) const GATEWAY: Ipv4Addr = Ipv4Addr::new(10, 0, 2, 1);
+const GATEWAY: Ipv4Addr = Ipv4Addr::new(10, 0, 2, 1);
 /// Identical in every Pod, so that ARP entries stay valid after a migration.
 const GATEWAY_MAC: &str = "02:67:63:00:00:02";
 /// The Pod's end of the veth pair to the machine.

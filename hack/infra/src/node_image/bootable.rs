@@ -18,7 +18,7 @@ use crate::progress::{Progress, mebibytes};
 use crate::tools::{self, Release};
 
 /// The disk's virtual size. cloud-init grows the root file system to the size of the PVC.
-pub const DISK_BYTES: u64 = 4 << 30;
+const DISK_BYTES: u64 = 4 << 30;
 /// File name of the disk.
 pub const DISK_FILE: &str = "node.qcow2";
 /// The user that KubeVirt runs QEMU as.
@@ -52,7 +52,7 @@ pub fn ensure(progress: &Progress) -> Result<NodeImage> {
     let digest = fs::read_to_string(dir.join(DIGEST_FILE)).context("read the image's digest")?;
     Ok(NodeImage {
         kubernetes: recipe.kubernetes.to_owned(),
-        reference: format!("{REPOSITORY}:{}-vm@{digest}", recipe.kubernetes),
+        reference: format!("{REPOSITORY}:{}", recipe.kubernetes),
         digest,
         format: ImageFormat::Qcow2(std::path::absolute(dir.join(DISK_FILE))?),
     })

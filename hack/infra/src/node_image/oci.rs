@@ -31,12 +31,38 @@ pub fn write_archive(
     let mut layout = Layout::new(&scratch);
     let written = layout.layer(files).and_then(|layer| {
         let manifest = layout.add_image(reference, config, &[&layer])?;
-        layout.manifests[0]["annotations"]["org.opencontainers.image.ref.name"] = json!(tag);
+        layout.manifests[0]["annotations"][REF_NAME] = json!(tag);
         layout.write(archive)?;
         Ok(manifest.digest())
     });
     remove_dir_if_exists(&scratch)?;
     written
+}
+
+/// Writes an archive of images that share `layers`, which are tar files. Each image is a name and a configuration.
+pub(crate) fn write_shared(
+    archive: &Path,
+    layers: &[PathBuf],
+    images: &[(&str, Value)],
+) -> Result<()> {
+    let scratch = tempfile::tempdir()?;
+    let mut layout = Layout::new(scratch.path());
+    let mut descriptors = Vec::new();
+    for layer in layers {
+        let mut hasher = Hasher::new(io::sink());
+        io::copy(&mut File::open(layer)?, &mut hasher)?;
+        let descriptor = Descriptor {
+            media_type: LAYER,
+            hashed: hasher.finish(),
+        };
+        layout.blobs.insert(descriptor.path(), layer.clone());
+        descriptors.push(descriptor);
+    }
+    for (index, (name, config)) in images.iter().enumerate() {
+        layout.add_image(name, config, &descriptors.iter().collect::<Vec<_>>())?;
+        layout.manifests[index]["annotations"][REF_NAME] = json!(name);
+    }
+    layout.write(archive).map(drop)
 }
 
 /// Returns the tag of a `NAME:TAG` reference, and rejects any other form.
@@ -144,6 +170,7 @@ impl Descriptor {
     }
 }
 
+const REF_NAME: &str = "org.opencontainers.image.ref.name";
 const LAYER: &str = "application/vnd.oci.image.layer.v1.tar";
 const CONFIG: &str = "application/vnd.oci.image.config.v1+json";
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
@@ -269,7 +296,8 @@ impl Layout {
     }
 }
 
-const SEARCH_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+/// The `PATH` of containers.
+pub(crate) const SEARCH_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 fn digests(layers: &[&Descriptor]) -> Vec<String> {
     layers.iter().map(|layer| layer.digest()).collect()

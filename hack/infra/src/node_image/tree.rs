@@ -40,7 +40,7 @@ pub(super) fn size(root: &Path) -> Result<u64> {
 }
 
 /// Describes each entry on one line: mode, digest or link target, and path. Timestamps are ignored.
-pub(super) fn describe(root: &Path) -> Result<String> {
+pub(crate) fn describe(root: &Path) -> Result<String> {
     let line = |(path, metadata): (PathBuf, Metadata)| {
         let full = root.join(&path);
         let content = if metadata.is_symlink() {

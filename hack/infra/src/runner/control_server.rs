@@ -12,6 +12,8 @@ use super::RunningInfra;
 use crate::cluster_api::Installer;
 use crate::control::{ExecOutput, Request, Response, StartUp};
 use crate::faults::{FaultInjector, Target};
+use crate::hosts::Host;
+use crate::real_hosts::registry;
 use crate::status::{HostRow, StatusReport};
 
 /// Start-up progress so far.
@@ -95,6 +97,9 @@ async fn handle(infra: &RunningInfra, request: Request) -> Response {
             };
             Response::from_result(injector.inject(fault).await)
         }
+        Request::OperatorBinary(binary) if infra.ctx.options.real.is_some() => {
+            Response::from_result(registry::push_operator(&infra.ctx.run, &binary).await)
+        }
         Request::OperatorBinary(binary) => {
             infra
                 .ctx
@@ -121,11 +126,12 @@ async fn exec(
     target: &Target,
     argv: &[String],
 ) -> anyhow::Result<ExecOutput> {
-    let output = infra
-        .ctx
-        .vms
-        .exec(&target.namespace, &target.name, argv)
-        .await?;
+    let Target { namespace, name } = target;
+    let mut hosts = infra.real_hosts.iter();
+    let output = match hosts.find(|(host, _)| namespace.is_empty() && host.name == *name) {
+        Some((_, machine)) => machine.exec(argv).await?,
+        None => infra.ctx.vms.exec(namespace, name, argv).await?,
+    };
     Ok(ExecOutput {
         code: output.status.code(),
         stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
@@ -134,11 +140,15 @@ async fn exec(
 }
 
 fn status(infra: &RunningInfra) -> StatusReport {
-    let hosts = infra.hosts.rows().into_iter().map(|(host, power)| HostRow {
+    let row = |host: &Host, power| HostRow {
         name: host.name.clone(),
         zone: host.zone.to_owned(),
         power,
-    });
+    };
+    let fake = infra.hosts.rows();
+    let real = infra.real_hosts.iter();
+    let hosts = (fake.iter().map(|(host, power)| row(host, *power)))
+        .chain(real.map(|(host, machine)| row(host, machine.exit_state().is_none())));
     let mut guests = infra.ctx.vms.rows();
     guests.sort_by(|a, b| (&a.namespace, &a.name).cmp(&(&b.namespace, &b.name)));
     let images = infra.ctx.options.images();

@@ -1,5 +1,7 @@
 //! Reconciles a DataVolume: creates its PVC, waits for a host if it needs one, and fills it.
 
+use std::fs::File;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -18,13 +20,15 @@ use super::source::Source;
 use super::status::{SUCCEEDED, Status, running_since};
 use super::{REQUEUE_AFTER, Storage, profile, pvc, resource, worker};
 use crate::machine::import_image;
-use crate::node_image::NodeImage;
+use crate::node_image::{ImageFormat, NodeImage};
 use crate::process;
 
 /// CDI checks only that this annotation is present.
 const BIND_IMMEDIATELY: &str = "cdi.kubevirt.io/storage.bind.immediate.requested";
 /// PVC annotation that is set once the import has finished.
 const POD_PHASE: &str = "cdi.kubevirt.io/storage.pod.phase";
+/// The file that KubeVirt boots from a Filesystem volume.
+const DISK_FILE: &str = "disk.img";
 /// The virtual size that the fake assumes for every node image.
 const IMAGE_BYTES: u64 = 2 << 30;
 
@@ -169,8 +173,14 @@ impl Import<'_> {
             let disk = ctx.run.disk(&volume_name(pvc));
             match content {
                 Content::Empty => {}
-                Content::Image(image) => import_image(&disk, image)?,
+                Content::Image(image) => match &image.format {
+                    ImageFormat::Layers(_) => import_image(&disk, image)?,
+                    ImageFormat::Qcow2(file) => convert(file, &disk).await?,
+                },
                 Content::Disk(source) => copy(&source, &disk).await?,
+            }
+            if let Ok(file) = File::options().write(true).open(disk.join(DISK_FILE)) {
+                file.set_len(pvc::usable(pvc) >> 20 << 20)?;
             }
             self.annotate(POD_PHASE, SUCCEEDED).await?;
         }
@@ -279,6 +289,22 @@ fn is_owned(pvc: &PersistentVolumeClaim, volume: &DynamicObject) -> bool {
     pvc.owner_references()
         .iter()
         .any(|owner| Some(&owner.uid) == volume.metadata.uid.as_ref())
+}
+
+/// Writes a qcow2 image as the raw disk of a real VM.
+async fn convert(image: &Path, disk: &Path) -> anyhow::Result<()> {
+    std::fs::create_dir_all(disk)?;
+    let raw = disk.join(DISK_FILE);
+    process::run(
+        Command::new("qemu-img")
+            .args(["convert", "-O", "raw"])
+            .args([image, &raw]),
+    )
+    .await?;
+    Ok(std::fs::set_permissions(
+        raw,
+        PermissionsExt::from_mode(0o666),
+    )?)
 }
 
 /// Copies a disk directory.

@@ -1,5 +1,6 @@
 //! The provisioner: creates a directory and a PV for each PVC, and deletes both once released.
 
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -72,13 +73,15 @@ pub async fn create_volume(
         .and_then(|resources| resources.requests)
         .unwrap_or_default();
     std::fs::create_dir_all(ctx.run.disk(&name))?;
+    // The kubelet applies no fsGroup to a hostPath volume.
+    std::fs::set_permissions(ctx.run.disk(&name), PermissionsExt::from_mode(0o777))?;
     let host = pvc.annotations().get(SELECTED_NODE);
     let affinity = host.filter(|_| class.driver.is_host_local()).map(|host| {
         let term = json!({"key": "kubernetes.io/hostname", "operator": "In", "values": [host]});
         json!({"required": {"nodeSelectorTerms": [{"matchExpressions": [term]}]}})
     });
     let provisioner = class.driver.provisioner();
-    let (kind, source) = if class.driver.is_csi() {
+    let (kind, source) = if class.driver.is_csi() && ctx.options.real.is_none() {
         ("csi", json!({"driver": provisioner, "volumeHandle": name}))
     } else {
         ("hostPath", json!({"path": ctx.run.disk(&name)}))

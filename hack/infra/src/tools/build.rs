@@ -131,8 +131,8 @@ fn generate(module: &Module, package: &str, bin: &Path, target: &Path) -> Result
     Ok(())
 }
 
-/// Copies CRDs from a downloaded Go module, which `go.sum` verifies.
-fn copy_published(module: &Module, path: &str, dirs: &[&str], target: &Path) -> Result<()> {
+/// Downloads the dependency `path`, which `go.sum` verifies, and returns its directory.
+pub(super) fn download(module: &Module, path: &str) -> Result<PathBuf> {
     #[derive(serde::Deserialize)]
     #[serde(rename_all = "PascalCase")]
     struct Download {
@@ -141,9 +141,15 @@ fn copy_published(module: &Module, path: &str, dirs: &[&str], target: &Path) -> 
     let output = run(go(module).args(["mod", "download", "-json", path]))?;
     let download: Download = serde_json::from_str(&output)
         .with_context(|| format!("parse `go mod download` output for {path}"))?;
+    Ok(download.dir)
+}
+
+/// Copies CRDs from a Go module.
+fn copy_published(module: &Module, path: &str, dirs: &[&str], target: &Path) -> Result<()> {
+    let source = download(module, path)?;
     fs::create_dir(target)?;
     for dir in dirs {
-        let dir = download.dir.join(dir);
+        let dir = source.join(dir);
         for file in sources(&dir).with_context(|| format!("list {}", dir.display()))? {
             let name = file.file_name().unwrap_or_default();
             let text = fs::read(&file).with_context(|| format!("read {}", file.display()))?;
@@ -153,7 +159,7 @@ fn copy_published(module: &Module, path: &str, dirs: &[&str], target: &Path) -> 
     Ok(())
 }
 
-fn go(module: &Module) -> Command {
+pub(super) fn go(module: &Module) -> Command {
     let mut command = child_command("go");
     environment(&mut command, module);
     command

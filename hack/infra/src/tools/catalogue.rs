@@ -7,7 +7,7 @@ pub const KUBERNETES_VERSION: &str = "v1.36.3";
 /// The version of Kubernetes that guests are upgraded to.
 pub const NEXT_KUBERNETES_VERSION: &str = "v1.37.2";
 /// The version of KubeVirt.
-pub const KUBEVIRT_VERSION: &str = "v1.8.0";
+pub const KUBEVIRT_VERSION: &str = "v1.8.4";
 /// The version of etcd.
 pub const ETCD_VERSION: &str = "v3.6.15";
 /// The etcd version for the next Kubernetes minor.
@@ -205,7 +205,7 @@ const NEXT_COREDNS: Module = Module::plain(
     &[binary("coredns", "github.com/coredns/coredns")],
 );
 
-const KUBEVIRT: Module = Module::plain(
+pub(super) const KUBEVIRT: Module = Module::plain(
     "kubevirt",
     &[
         binary("virt-api", "kubevirt.io/kubevirt/cmd/virt-api"),
@@ -216,6 +216,28 @@ const KUBEVIRT: Module = Module::plain(
         binary(
             "kubevirt-objects",
             "guestcluster.dev/hack/tools/kubevirt/objects",
+        ),
+    ],
+);
+
+pub(super) const CSI: Module = Module::plain(
+    "csi",
+    &[
+        binary(
+            "csi-provisioner",
+            "github.com/kubernetes-csi/external-provisioner/v6/cmd/csi-provisioner",
+        ),
+        binary(
+            "csi-attacher",
+            "github.com/kubernetes-csi/external-attacher/v4/cmd/csi-attacher",
+        ),
+        binary(
+            "csi-resizer",
+            "github.com/kubernetes-csi/external-resizer/v2/cmd/csi-resizer",
+        ),
+        binary(
+            "csi-node-driver-registrar",
+            "github.com/kubernetes-csi/node-driver-registrar/cmd/csi-node-driver-registrar",
         ),
     ],
 );
@@ -329,7 +351,10 @@ mod tests {
 
     fn sets() -> Vec<Vec<&'static Module>> {
         let nodes = RELEASES.map(|release| release.node_modules().to_vec());
-        [INFRASTRUCTURE.to_vec()].into_iter().chain(nodes).collect()
+        [INFRASTRUCTURE.to_vec(), vec![&CSI]]
+            .into_iter()
+            .chain(nodes)
+            .collect()
     }
 
     #[test]

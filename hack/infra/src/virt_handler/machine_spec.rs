@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use serde_json::Value;
 
-use super::hardware::hardware;
+use super::migratable::pvc_name;
 use super::seed::seed;
-use crate::machine::{DiskSource, MachineSpec};
+use crate::machine::MachineSpec;
 use crate::network::{Binding, Port};
 use crate::node_image::NodeImage;
 
@@ -23,8 +23,8 @@ pub struct MachineInputs<'a> {
     pub address: Ipv4Addr,
     /// Looks up the node image on a disk. Fails if the disk is not bootable.
     pub image: &'a dyn Fn(&Path) -> anyhow::Result<NodeImage>,
-    /// Looks up the volume of a PVC. Returns `None` while the PVC is unbound.
-    pub disk: &'a dyn Fn(&str) -> Option<DiskSource>,
+    /// Looks up the directory of a PVC. Returns `None` while the PVC is unbound.
+    pub disk: &'a dyn Fn(&str) -> Option<PathBuf>,
     /// Reads Secrets in the VMI's namespace.
     pub secret: SecretReader<'a>,
     /// The machine's runtime directory.
@@ -37,11 +37,7 @@ pub struct MachineInputs<'a> {
 pub fn from_vmi(vmi: &Value, inputs: &MachineInputs<'_>) -> anyhow::Result<MachineSpec> {
     let name = string_at(vmi, "/metadata/name").context("the VMI has no name")?;
     let hostname = string_at(vmi, "/spec/hostname").unwrap_or(name);
-    let hardware = hardware(vmi, inputs)?;
-    let mut disks = hardware.disks.iter().filter_map(|disk| match &disk.source {
-        DiskSource::Pvc { dir, .. } => Some((dir.clone(), disk.serial.as_deref())),
-        DiskSource::CloudInit | DiskSource::Unsupported(_) => None,
-    });
+    let mut disks = pvc_disks(vmi, inputs)?.into_iter();
     let (disk, _) = disks.next().context("the VMI has no PVC to boot from")?;
     Ok(MachineSpec {
         id: format!("{}.{name}", inputs.namespace),
@@ -55,10 +51,33 @@ pub fn from_vmi(vmi: &Value, inputs: &MachineInputs<'_>) -> anyhow::Result<Machi
         image: (inputs.image)(&disk)?,
         disk,
         etcd_disk: disks.find_map(|(dir, serial)| (serial == Some("etcd")).then_some(dir)),
-        hardware,
+        secondary_nics: Vec::new(),
+        shared: Vec::new(),
         seed: seed(vmi, hostname, inputs)?,
         run: inputs.run.clone(),
     })
+}
+
+/// Returns the directory and serial of each disk that is a PVC. Fails while one is unbound.
+fn pvc_disks<'a>(
+    vmi: &'a Value,
+    inputs: &MachineInputs<'_>,
+) -> anyhow::Result<Vec<(PathBuf, Option<&'a str>)>> {
+    let list = |path| {
+        vmi.pointer(path)
+            .and_then(Value::as_array)
+            .into_iter()
+            .flatten()
+    };
+    let mut disks = Vec::new();
+    for device in list("/spec/domain/devices/disks") {
+        let volume = list("/spec/volumes").find(|volume| volume["name"] == device["name"]);
+        if let Some(pvc) = volume.and_then(pvc_name) {
+            let dir = (inputs.disk)(pvc).with_context(|| format!("PVC {pvc} is not bound"))?;
+            disks.push((dir, string_at(device, "/serial")));
+        }
+    }
+    Ok(disks)
 }
 
 /// Returns the binding of the first interface. Unsupported bindings are rejected, because an
@@ -139,7 +158,6 @@ pub fn string_at<'a>(value: &'a Value, path: &str) -> Option<&'a str> {
 #[cfg(test)]
 mod tests {
     use super::{MachineInputs, from_vmi, parse_bytes};
-    use crate::machine::{DiskSource, Firmware};
     use crate::network::{Binding, Port};
     use crate::node_image::NodeImage;
     use crate::virt_handler::seed::secrets;
@@ -174,12 +192,7 @@ mod tests {
                 namespace: "guests",
                 address: Ipv4Addr::new(10, 244, 1, 10),
                 image: &|_| Ok(NodeImage::fake("v1.36.3", "sha256:0")),
-                disk: &|pvc| {
-                    bound.then(|| DiskSource::Pvc {
-                        dir: pvc.into(),
-                        bytes: 1 << 30,
-                    })
-                },
+                disk: &|pvc| bound.then(|| pvc.into()),
                 secret: &|_, keys| (keys[0] == "userdata").then(|| b"#cloud-config".to_vec()),
                 run: "/run".into(),
             },
@@ -208,18 +221,6 @@ mod tests {
         vmi["spec"]["domain"]["devices"]["disks"][2]["serial"] = json!("data");
         let machine = translate(&vmi, true).unwrap();
         assert_eq!(machine.etcd_disk, None);
-        assert_eq!(machine.hardware.disks[1].source, DiskSource::CloudInit);
-        assert_eq!(machine.hardware.disks[2].serial.as_deref(), Some("data"));
-    }
-
-    #[rstest]
-    #[case(json!({}), Firmware::Bios)]
-    #[case(json!({"efi": {}}), Firmware::SecureBoot)]
-    #[case(json!({"efi": {"secureBoot": false}}), Firmware::Efi)]
-    fn efi_defaults_to_secure_boot(#[case] bootloader: Value, #[case] expected: Firmware) {
-        let mut vmi = vmi();
-        vmi["spec"]["domain"]["firmware"]["bootloader"] = bootloader;
-        assert_eq!(translate(&vmi, true).unwrap().hardware.firmware, expected);
     }
 
     #[test]

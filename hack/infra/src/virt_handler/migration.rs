@@ -25,11 +25,13 @@ pub enum Step {
     Start,
     /// The target detects the domain.
     Detect,
-    /// The VM switches over to the target.
+    /// The VM begins to run on the target.
+    Resume,
+    /// The VMI names the target as its host.
     TakeOver,
     /// The migration is complete.
     Complete,
-    /// The target removes its label from the VMI.
+    /// The target removes its label from the VMI, and only now reports the new Pod's IP.
     CleanUp,
     /// The source reports a failure with this reason.
     Fail(String),
@@ -71,8 +73,11 @@ pub fn next_step(vmi: &DynamicObject, host: &str, fault: Option<&MigrationFault>
     if runs_here {
         return is_set("endTimestamp").then_some(Step::Complete);
     }
-    if is_set("targetNodeDomainDetected") {
+    if is_set("targetNodeDomainReadyTimestamp") {
         return Some(Step::TakeOver);
+    }
+    if is_set("targetNodeDomainDetected") {
+        return Some(Step::Resume);
     }
     if is_set("abortRequested") {
         return None;
@@ -90,7 +95,7 @@ pub struct StepInputs<'a> {
     pub host: &'a str,
     /// IP of that host.
     pub host_address: Ipv4Addr,
-    /// IP of the target Pod, for [`Step::TakeOver`].
+    /// IP of the target Pod, for [`Step::CleanUp`].
     pub pod_address: Option<Ipv4Addr>,
     /// The current time.
     pub now: &'a str,
@@ -101,7 +106,7 @@ pub fn apply_step(vmi: &mut DynamicObject, step: &Step, inputs: &StepInputs<'_>)
     let now = json!(inputs.now);
     match step {
         Step::TakeOver => take_over(vmi, inputs),
-        Step::CleanUp => remove_label(vmi, TARGET_LABEL),
+        Step::CleanUp => clean_up(vmi, inputs),
         _ => {}
     }
     let status = &mut vmi.data["status"];
@@ -115,8 +120,8 @@ pub fn apply_step(vmi: &mut DynamicObject, step: &Step, inputs: &StepInputs<'_>)
             set("startTimestamp", now);
             set("mode", json!("PreCopy"));
         }
-        Step::Detect => {
-            set("targetNodeDomainDetected", json!(true));
+        Step::Detect => set("targetNodeDomainDetected", json!(true)),
+        Step::Resume => {
             set("targetNodeDomainReadyTimestamp", now);
             remove_condition(status, "MigrationRequired");
         }
@@ -171,9 +176,13 @@ fn take_over(vmi: &mut DynamicObject, inputs: &StepInputs<'_>) {
         memory.insert("guestCurrent".to_owned(), guest.clone());
         memory.insert("guestRequested".to_owned(), guest.clone());
     }
+}
+
+fn clean_up(vmi: &mut DynamicObject, inputs: &StepInputs<'_>) {
+    remove_label(vmi, TARGET_LABEL);
     if let (Some(address), Some(interface)) = (
         inputs.pod_address.map(|address| address.to_string()),
-        status["interfaces"].get_mut(0),
+        vmi.data["status"]["interfaces"].get_mut(0),
     ) {
         interface["ipAddresses"] = json!([address]);
         interface["ipAddress"] = json!(address);

@@ -2,6 +2,7 @@
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context;
 use kube::ResourceExt;
@@ -13,6 +14,9 @@ use super::{RETRY_INTERVAL, VmiWatch, for_each_vmi, now, update_vmi};
 use crate::context::InfraContext;
 use crate::faults::{MigrationFault, Target};
 use crate::hosts::Host;
+
+/// How long the real virt-handler keeps reporting the source Pod's IP after a migration.
+const ADDRESS_DELAY: Duration = Duration::from_secs(5);
 
 /// Runs the migration workers of `host` until dropped.
 pub async fn run(host: Arc<Host>, ctx: Arc<InfraContext>) {
@@ -60,11 +64,17 @@ impl MigrationWorker {
     }
 
     async fn execute(&mut self, step: &Step) -> anyhow::Result<()> {
-        let pod_address = if *step == Step::TakeOver {
-            Some(self.receive().await?)
-        } else {
-            None
-        };
+        let mut pod_address = None;
+        if *step == Step::Resume {
+            let uid = self.updates.borrow().uid().unwrap_or_default();
+            self.ctx
+                .vms
+                .migrate(&uid, &self.host.name, self.target_address()?)
+                .await?;
+        } else if *step == Step::CleanUp {
+            tokio::time::sleep(ADDRESS_DELAY).await;
+            pod_address = Some(self.target_address()?);
+        }
         let (ctx, host) = (self.ctx.clone(), self.host.clone());
         let now = now();
         let change = |vmi: &mut DynamicObject| {
@@ -85,8 +95,7 @@ impl MigrationWorker {
         Ok(())
     }
 
-    /// Moves the VM into the target Pod and returns the Pod's IP.
-    async fn receive(&self) -> anyhow::Result<Ipv4Addr> {
+    fn target_address(&self) -> anyhow::Result<Ipv4Addr> {
         let vmi = self.updates.borrow().clone();
         let name = vmi.data.pointer("/status/migrationState/targetPod");
         let name = name
@@ -96,11 +105,7 @@ impl MigrationWorker {
         let pod = self.ctx.pods.find(&namespace, name);
         let address = pod.and_then(|pod| pod.status.clone()?.pod_ip);
         let address = address.and_then(|ip| ip.parse().ok());
-        let address = address.with_context(|| format!("Pod {name} has no address"))?;
-        let uid = vmi.uid().unwrap_or_default();
-        let vms = &self.ctx.vms;
-        vms.migrate(&uid, &self.host.name, address).await?;
-        Ok(address)
+        address.with_context(|| format!("Pod {name} has no address"))
     }
 
     fn fault(&self, vmi: &DynamicObject) -> Option<MigrationFault> {

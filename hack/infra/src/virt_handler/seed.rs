@@ -24,7 +24,7 @@ fn cloud_init(vmi: &Value) -> Option<(SeedFormat, &Value)> {
 }
 
 /// Returns the format and source of a cloud-init volume.
-pub fn cloud_init_of(volume: &Value) -> Option<(SeedFormat, &Value)> {
+fn cloud_init_of(volume: &Value) -> Option<(SeedFormat, &Value)> {
     let source = |format, field| Some((format, volume.get(field)?));
     source(SeedFormat::NoCloud, "cloudInitNoCloud")
         .or_else(|| source(SeedFormat::ConfigDrive, "cloudInitConfigDrive"))

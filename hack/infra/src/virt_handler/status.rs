@@ -3,14 +3,12 @@
 use kube::core::DynamicObject;
 use serde_json::{Value, json};
 
-/// Marks the VMI Running and sets its interfaces and conditions. Returns false unless it was
-/// Scheduled.
-pub fn set_running(
-    vmi: &mut DynamicObject,
-    address: &str,
-    conditions: Vec<Value>,
-    now: &str,
-) -> bool {
+use crate::network::MASQUERADE_IP;
+
+const SYNC_FAILED: &str = "Synchronizing with the Domain failed.";
+
+/// Marks the VMI Running and sets its interface. Returns false unless it was Scheduled.
+pub fn set_running(vmi: &mut DynamicObject, address: &str, now: &str) -> bool {
     if phase(vmi) != Some("Scheduled") {
         return false;
     }
@@ -24,19 +22,59 @@ pub fn set_running(
     // virt-controller does not migrate a VMI with an unknown SELinux context.
     status["selinuxContext"] = json!("none");
     status["machine"] = json!({"type": "q35"});
-    status["guestOSInfo"] = json!({"name": "Debian GNU/Linux", "id": "debian", "version": "12"});
-    set_condition(
-        status,
-        json!({
-            "type": "AgentConnected", "status": "True",
-            "lastProbeTime": now, "lastTransitionTime": null,
-        }),
-    );
     remove_condition(status, "Synchronized");
-    for condition in conditions {
-        set_condition(status, condition);
-    }
     true
+}
+
+/// Adds what the guest agent reports, including addresses and links that are not the Pod's. Returns
+/// false if the VMI has ended.
+pub fn set_agent_connected(vmi: &mut DynamicObject, now: &str) -> bool {
+    if !matches!(phase(vmi), Some("Scheduled" | "Running")) {
+        return false;
+    }
+    let status = &mut vmi.data["status"];
+    status["guestOSInfo"] = json!({"name": "Debian GNU/Linux", "id": "debian", "version": "12"});
+    if let Some(interfaces) = status["interfaces"].as_array_mut() {
+        for interface in interfaces.iter_mut() {
+            interface["ipAddresses"] = json!([interface["ipAddress"], "fe80::67:63ff:fe4d:1"]);
+        }
+        interfaces.push(json!({
+            "interfaceName": "cni0", "infoSource": "guest-agent",
+            "ipAddress": "10.200.0.1", "ipAddresses": ["10.200.0.1"],
+        }));
+    }
+    let connected = json!({
+        "type": "AgentConnected", "status": "True", "lastProbeTime": now, "lastTransitionTime": null,
+    });
+    set_condition(status, connected);
+    true
+}
+
+/// Sets or clears the conditions of a VM that an I/O error has paused.
+pub fn set_io_error(status: &mut Value, fails: bool, now: &str) {
+    for (kind, value, reason, message) in [
+        (
+            "Paused",
+            "True",
+            "PausedIOError",
+            "VMI was paused, low-level IO error detected",
+        ),
+        (
+            "Synchronized",
+            "False",
+            SYNC_FAILED,
+            "the guest is not responding",
+        ),
+    ] {
+        remove_condition(status, kind);
+        if fails {
+            let condition = json!({
+                "type": kind, "status": value, "reason": reason, "message": message,
+                "lastProbeTime": now, "lastTransitionTime": now,
+            });
+            set_condition(status, condition);
+        }
+    }
 }
 
 /// Sets the phase to Succeeded or Failed. Returns false if the VMI is already final.
@@ -44,9 +82,21 @@ pub fn set_finished(vmi: &mut DynamicObject, succeeded: bool, now: &str) -> bool
     if !matches!(phase(vmi), Some("Running" | "Scheduled")) {
         return false;
     }
+    let is_masqueraded = vmi
+        .data
+        .pointer("/spec/domain/devices/interfaces/0/masquerade")
+        .is_some();
     let Some(status) = vmi.data.get_mut("status") else {
         return false;
     };
+    // Without its Pod, a VMI reports the address inside the VM.
+    if let Some(interface) = status
+        .pointer_mut("/interfaces/0")
+        .filter(|_| is_masqueraded)
+    {
+        interface["ipAddress"] = json!(MASQUERADE_IP);
+        interface["ipAddresses"] = json!([MASQUERADE_IP]);
+    }
     set_phase(status, if succeeded { "Succeeded" } else { "Failed" }, now);
     true
 }
@@ -68,7 +118,7 @@ pub fn set_sync_failed(vmi: &mut DynamicObject, message: &str, now: &str) -> boo
         status,
         json!({
             "type": "Synchronized", "status": "False",
-            "reason": "Synchronizing with the Domain failed.", "message": message,
+            "reason": SYNC_FAILED, "message": message,
             "lastProbeTime": null, "lastTransitionTime": now,
         }),
     );
@@ -88,7 +138,8 @@ fn set_phase(status: &mut Value, phase: &str, now: &str) {
     }
 }
 
-fn set_condition(status: &mut Value, condition: Value) {
+/// Adds or replaces a condition.
+pub fn set_condition(status: &mut Value, condition: Value) {
     if let Some(kind) = condition["type"].as_str() {
         remove_condition(status, kind);
     }
@@ -145,15 +196,14 @@ mod tests {
     #[test]
     fn set_running_preserves_other_fields() {
         let mut vmi = scheduled();
-        let migratable = json!({"type": "LiveMigratable", "status": "False"});
-        assert!(set_running(&mut vmi, "10.244.0.10", vec![migratable], NOW));
+        assert!(set_running(&mut vmi, "10.244.0.10", NOW));
         let status = &vmi.data["status"];
         assert_eq!(status["phase"], "Running");
         assert_eq!(status["activePods"]["uid"], "host-1");
         assert_eq!(status["interfaces"][0]["ipAddress"], "10.244.0.10");
         assert_eq!(status["interfaces"][0]["name"], "pod");
         assert!(
-            !set_running(&mut vmi, "10.244.0.10", vec![], NOW),
+            !set_running(&mut vmi, "10.244.0.10", NOW),
             "already running"
         );
     }
@@ -161,7 +211,7 @@ mod tests {
     #[test]
     fn final_phase_is_set_once() {
         let mut vmi = scheduled();
-        set_running(&mut vmi, "10.244.0.10", vec![], NOW);
+        set_running(&mut vmi, "10.244.0.10", NOW);
         assert!(set_finished(&mut vmi, false, NOW));
         assert_eq!(vmi.data["status"]["phase"], "Failed");
         assert!(!set_finished(&mut vmi, true, NOW));

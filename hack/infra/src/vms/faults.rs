@@ -49,7 +49,7 @@ impl Vms {
         let spec = spec.context("the machine is gone")?;
         let netns = self.network.netns_for(&spec.id);
         self.network
-            .set_secondary_connected(&netns, &spec.hardware.secondary_nics, !on)
+            .set_secondary_connected(&netns, &spec.secondary_nics, !on)
             .await?;
         if on {
             self.network.disconnect(&netns).await

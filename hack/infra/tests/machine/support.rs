@@ -175,7 +175,8 @@ impl Rig {
             image: image(),
             disk: self.dir.join("disks").join(name),
             etcd_disk: None,
-            hardware: guestcluster_infra::machine::Hardware::default(),
+            secondary_nics: Vec::new(),
+            shared: Vec::new(),
             seed: Seed {
                 format: SeedFormat::NoCloud,
                 user_data: b"#cloud-config\n{}\n".to_vec(),

@@ -1,12 +1,13 @@
 // Command objects prints the objects that KubeVirt's operator would install.
 //
-// KubeVirt ships them as Go functions only. The local infrastructure has no virt-operator: it applies what this
-// program prints, with the certificate authority and the port under which its own virt-api listens.
+// KubeVirt ships them as Go functions only. With fake hosts, the local infrastructure applies them in place of
+// virt-operator, with the CA and port of its own virt-api. With real hosts, it applies only virt-operator's manifest.
 //
 // Each call prints one JSON List, which kubectl and any JSON parser read:
 //
 //	objects [-namespace NAME] crds|rbac|priority-class
 //	objects [-namespace NAME] -ca FILE -port PORT webhooks|api-services
+//	objects [-namespace NAME] -repository REPOSITORY -version VERSION operator
 package main
 
 import (
@@ -17,6 +18,7 @@ import (
 	"os"
 
 	admissionv1 "k8s.io/api/admissionregistration/v1"
+	corev1 "k8s.io/api/core/v1"
 	apiextensionsv1 "k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"kubevirt.io/kubevirt/pkg/virt-operator/resource/generate/components"
@@ -42,6 +44,8 @@ func run(args []string, out io.Writer) error {
 	namespace := flags.String("namespace", "kubevirt", "namespace of KubeVirt's own objects")
 	ca := flags.String("ca", "", "PEM file of the authority that signed virt-api's serving certificate")
 	port := flags.Int("port", 443, "port of the virt-api Service")
+	repository := flags.String("repository", "", "repository of KubeVirt's images")
+	version := flags.String("version", "", "tag of KubeVirt's images")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
@@ -53,7 +57,7 @@ func run(args []string, out io.Writer) error {
 		}
 		at.caBundle = bundle
 	}
-	objects, err := collect(flags.Arg(0), at)
+	objects, err := collect(flags.Arg(0), at, *repository, *version)
 	if err != nil {
 		return err
 	}
@@ -61,7 +65,7 @@ func run(args []string, out io.Writer) error {
 }
 
 // collect returns the objects of one kind.
-func collect(kind string, at endpoint) ([]any, error) {
+func collect(kind string, at endpoint, repository, version string) ([]any, error) {
 	switch kind {
 	case "crds":
 		return definitions()
@@ -73,9 +77,23 @@ func collect(kind string, at endpoint) ([]any, error) {
 		return webhooks(at), nil
 	case "api-services":
 		return apiServices(at), nil
+	case "operator":
+		return operator(at.namespace, repository, version)
 	default:
-		return nil, fmt.Errorf("unknown kind %q: say crds, rbac, priority-class, webhooks or api-services", kind)
+		return nil, fmt.Errorf("unknown kind %q: say crds, rbac, priority-class, webhooks, api-services or operator", kind)
 	}
+}
+
+// operator returns the content of a release's kubevirt-operator.yaml, with one replica.
+func operator(namespace, repository, version string) ([]any, error) {
+	crd, err := components.NewKubeVirtCrd()
+	if err != nil {
+		return nil, err
+	}
+	deployment := components.NewOperatorDeployment(namespace, repository, "", version, "2", version,
+		"", "", "", "", "", "", "", "", "", "", "", "", "", "", corev1.PullIfNotPresent)
+	*deployment.Spec.Replicas = 1
+	return append(rbac.GetAllOperator(namespace), crd, components.NewKubeVirtPriorityClassCR(), deployment), nil
 }
 
 func definitions() ([]any, error) {

@@ -17,6 +17,33 @@ pub(crate) const FAST_REMEDIATION: &str = "--unhealthy-after=15s";
 /// Includes the backoff: consecutive remediations in a pool wait 2 and then 4 minutes.
 const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(240 + 180);
 
+/// A worker that its storage has paused outlasts the remediation timeout, and resumes.
+pub async fn storage_error_replaces_nothing(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = healthy_cluster(env, FAST_REMEDIATION).await?;
+    let before: Vec<_> = cluster.vms().await?.into_keys().collect();
+    let worker = before
+        .iter()
+        .find(|name| name.contains("-general-"))
+        .context("no worker")?;
+    env.fault(Fault::FailStorage(cluster.target(worker)))
+        .await?;
+    let fragments = [worker, "at the volume: root"];
+    cluster
+        .wait_for_message("Stalled", "True", "StorageError", &fragments)
+        .await?;
+    cluster.wait_for_nodes(before.len() - 1).await?;
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    env.fault(Fault::RepairStorage(cluster.target(worker)))
+        .await?;
+    cluster.wait_until_healthy(3, before.len() - 3).await?;
+    let after: Vec<_> = cluster.vms().await?.into_keys().collect();
+    anyhow::ensure!(
+        after == before,
+        "the machines changed from {before:?} to {after:?}"
+    );
+    Ok(())
+}
+
 /// A frozen member is replaced, and etcd returns to three healthy members.
 pub async fn remediate_frozen_member(env: &TestEnv) -> anyhow::Result<()> {
     let cluster = healthy_cluster(env, FAST_REMEDIATION).await?;

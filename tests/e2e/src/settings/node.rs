@@ -23,12 +23,6 @@ const TEXT: &str = "## template: jinja\r\n\t{{ v1.x }} $HOME `id` '\"\\n é 🦀
 const SSH_KEY: &str =
     "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA test";
 const REPOSITORY: &str = "registry.site.test/k8s";
-/// Mirrors need this setting, which the test image lacks. containerd's default is a list of
-/// directories, and its transfer service reads that list as one path.
-const CONFIG_PATH: &str = "version = 3
-[plugins.'io.containerd.cri.v1.images'.registry]
-config_path = '/etc/containerd/certs.d'
-";
 
 fn all_bytes() -> String {
     BASE64.encode((0..=u8::MAX).collect::<Vec<_>>())
@@ -59,7 +53,6 @@ pub async fn prepare(cluster: &Cluster<'_>, cas: &Cas) -> anyhow::Result<Value> 
                 { "path": "/etc/site/inline", "content": TEXT, "permissions": "0750" },
                 { "path": "/etc/site/secret", "secretKeyRef": source },
                 { "path": "/etc/site/map", "configMapKeyRef": source },
-                { "path": "/etc/containerd/conf.d/mirrors.toml", "content": CONFIG_PATH },
             ],
             "preKubeadmCommands": [record("before"), retag],
             "postKubeadmCommands": [record("after")],

@@ -68,6 +68,7 @@ fn migration_completes() {
             ("new", Step::Prepare),
             ("old", Step::Start),
             ("new", Step::Detect),
+            ("new", Step::Resume),
             ("new", Step::TakeOver),
             ("new", Step::Complete),
             ("new", Step::CleanUp),
@@ -144,5 +145,5 @@ fn abort_is_ignored_after_domain_detected() {
         "targetNodeDomainDetected": true,
     }));
     assert_eq!(next_step(&late, "old", None), None);
-    assert_eq!(next_step(&late, "new", None), Some(Step::TakeOver));
+    assert_eq!(next_step(&late, "new", None), Some(Step::Resume));
 }

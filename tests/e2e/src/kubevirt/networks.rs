@@ -1,7 +1,8 @@
 //! Network-data with secondary NICs, as netplan and udev apply it.
 
+use std::path::Path;
+
 use anyhow::{Context as _, Result};
-use guestcluster_infra::faults::Fault;
 use serde_json::json;
 
 use super::Vm;
@@ -12,6 +13,7 @@ use crate::services::networks::{converged_spec, static_addresses};
 /// Checks the NICs at the first boot and after a reset. kubeadm is held back, which saves minutes.
 pub async fn secondary_nics(env: &TestEnv) -> Result<()> {
     lan::create(env).await?;
+    connect_hosts(env).await?;
     let (_dhcp, vm) = (lan::serve_dhcp()?, Vm::new(env, "nics"));
     let mut spec = converged_spec(&lan::nics());
     spec["network"]["mtu"] = json!({ "machine": 1380 });
@@ -35,7 +37,11 @@ pub async fn secondary_nics(env: &TestEnv) -> Result<()> {
 
     // The operator would replace a machine whose first boot was interrupted.
     vm.cluster.edit(&json!({ "paused": true })).await?;
-    env.fault(Fault::Reset(vm.cluster.target(&vm.machine)))
+    let reset = format!(
+        "/apis/subresources.kubevirt.io/v1/namespaces/{}/virtualmachineinstances/{}/reset",
+        vm.cluster.namespace, vm.machine
+    );
+    env.kubectl_with(&["replace", "--raw", &reset, "-f", "-"], "{}")
         .await?;
     vm.wait("second boot", || {
         vm.shell("systemctl is-failed guestcluster-restart")
@@ -44,4 +50,21 @@ pub async fn secondary_nics(env: &TestEnv) -> Result<()> {
     vm.shell(&script).await?;
     vm.cluster.edit(&json!({ "paused": false })).await?;
     vm.cluster.delete().await
+}
+
+/// Extends the router's bridges to every host.
+async fn connect_hosts(env: &TestEnv) -> Result<()> {
+    for host in env.infra()?.status().await?.hosts {
+        let (host, netns) = (&host.name, env.infra()?.host_netns(&host.name));
+        let script = format!(
+            "for network in static dhcp; do
+                ip link show $network-{host} && continue
+                nsenter --net={netns} ip link add br-$network up type bridge
+                ip link add $network-{host} up master br-$network type veth peer name $network netns {netns}
+                nsenter --net={netns} ip link set $network up master br-$network
+            done"
+        );
+        env.run(Path::new("sh"), &["-ec", &script], "").await?;
+    }
+    Ok(())
 }

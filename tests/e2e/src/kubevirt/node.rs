@@ -4,9 +4,9 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
+use guestcluster_capacity::{Quantity, guest_memory};
 use guestcluster_infra::addresses::ROUTER;
-use guestcluster_infra::machine::Accelerator;
-use guestcluster_infra::network::{MASQUERADE_IP, tap};
+use guestcluster_infra::real_hosts::{POD_MTU, guest_spec};
 use serde_json::{Value, json};
 
 use super::{Vm, workload};
@@ -29,13 +29,15 @@ pub(super) async fn settings(env: &TestEnv) -> Result<Value> {
         let arguments = ["-q", "-t", "ed25519", "-N", "", "-C", "e2e", "-f", &key];
         env.run(Path::new("ssh-keygen"), &arguments, "").await?;
     }
-    let mut commands = vec![USE_DHCP_DOMAINS.to_owned()];
-    if env.infra()?.options().accelerator == Accelerator::Tcg {
-        commands.push(fs::read_to_string(
-            env.file("tests/e2e/src/vm/emulation.sh"),
-        )?);
-    }
+    let mut commands = vec![json!(USE_DHCP_DOMAINS)];
+    commands.extend(
+        guest_spec(env.infra()?)?
+            .pointer("/node/preKubeadmCommands/0")
+            .cloned(),
+    );
     Ok(json!({
+        // A worker joins later.
+        "topology": "Dedicated",
         "controlPlane": { "machine": {
             "rootDisk": { "size": "30Gi" },
             "etcdDisk": { "size": "8Gi" },
@@ -60,8 +62,9 @@ fn ssh_key(env: &TestEnv) -> Result<String> {
 }
 
 /// The root file system grows to its PVC, etcd is on its own disk, and the data disk is blank.
-pub async fn disks(env: &TestEnv) -> Result<()> {
+pub async fn disks_and_memory(env: &TestEnv) -> Result<()> {
     let vm = Vm::lab(env);
+    check_memory(&vm, "4Gi").await?;
     let root: u64 = vm.shell("findmnt -bno SIZE /").await?.parse()?;
     ensure!(root > 28 << 30, "the root file system has {root} bytes");
     vm.prints(
@@ -75,6 +78,21 @@ pub async fn disks(env: &TestEnv) -> Result<()> {
         .parse()?;
     ensure!(data >> 30 == 3, "the data disk has {data} bytes");
     vm.prints(&format!("wipefs --no-act {DATA_DISK}"), "").await
+}
+
+/// The capacity model's low estimate of the guest's memory is within 2% of the real figure.
+pub(super) async fn check_memory(vm: &Vm<'_>, size: &str) -> Result<()> {
+    let total: i128 = vm
+        .shell("awk '/MemTotal/ { print $2 }' /proc/meminfo")
+        .await?
+        .parse()?;
+    let estimate = guest_memory(size.parse::<Quantity>()?).start().ceil() >> 10;
+    println!("          MemTotal of {size}: {total} KiB, estimated {estimate} KiB");
+    ensure!(
+        (total * 98 / 100..=total).contains(&estimate),
+        "the estimate is off"
+    );
+    Ok(())
 }
 
 /// The key logs in, and timesyncd uses the server.
@@ -109,7 +127,7 @@ pub async fn cloud_init_applies_ssh_keys_and_ntp(env: &TestEnv) -> Result<()> {
 /// The VM takes MTU and search domains from DHCP. Its Pods must not search the infrastructure's namespace.
 pub async fn dhcp_search_domains_do_not_reach_pods(env: &TestEnv) -> Result<()> {
     let vm = Vm::lab(env);
-    vm.prints("cat /sys/class/net/enp1s0/mtu", &tap::MTU.to_string())
+    vm.prints("cat /sys/class/net/enp1s0/mtu", &POD_MTU.to_string())
         .await?;
     let domain = format!("{}.svc.cluster.local", vm.cluster.namespace);
     let own = vm.shell("cat /run/systemd/resolve/resolv.conf").await?;
@@ -117,7 +135,7 @@ pub async fn dhcp_search_domains_do_not_reach_pods(env: &TestEnv) -> Result<()> 
         own.contains(&domain),
         "the VM does not search {domain}: {own}"
     );
-    let log = workload::wait_for_log(&vm).await?;
+    let log = workload::wait_for_log(&vm, workload::RECORDER).await?;
     ensure!(
         log.contains("search ") && !log.contains(&domain),
         "the Pod's resolv.conf: {log}"
@@ -130,27 +148,4 @@ pub async fn cloud_init_keeps_no_private_keys(env: &TestEnv) -> Result<()> {
     let search =
         "grep -rl 'PRIVATE KEY' /var/lib/cloud /run/cloud-init /var/log/cloud-init* || [ $? = 1 ]";
     Vm::lab(env).prints(search, "").await
-}
-
-/// A second machine shape, followed only up to the start of kubeadm.
-pub async fn efi_masquerade_and_trusted_cas(env: &TestEnv) -> Result<()> {
-    let vm = Vm::new(env, "efi");
-    let ca = fs::read_to_string(env.infra()?.run_dir().pki().join("ca.crt"))?;
-    vm.apply(&json!({
-        "controlPlane": { "machine": { "firmware": "EFI", "networkMultiqueue": true } },
-        "network": { "machine": { "binding": "Masquerade" } },
-        "node": { "trustedCAs": [ca] },
-    }))
-    .await?;
-    vm.wait_for_console("kubeadm init started").await?;
-    vm.prints("cat /sys/firmware/efi/fw_platform_size", "64")
-        .await?;
-    vm.prints("cd /sys/class/net/enp1s0/queues; echo rx-*", "rx-0 rx-1")
-        .await?;
-    // The trusted CA signed the certificate of the infrastructure's API server.
-    let connect = format!(
-        "curl -sS --max-time 60 -o /dev/null -w '%{{local_ip}}' https://{ROUTER}:6443/livez"
-    );
-    vm.prints(&connect, &MASQUERADE_IP.to_string()).await?;
-    vm.cluster.delete().await
 }

@@ -26,9 +26,6 @@ for pod in etcd kube-apiserver kube-controller-manager kube-scheduler; do
 		> /etc/kubernetes/patches/$pod-emulation.yaml
 done
 
-# kubeadm derives the startup probes from this timeout too.
-sed -i 's/"timeouts": {/& "controlPlaneComponentHealthCheck": "10m0s",/' /run/kubeadm/kubeadm.yaml
-
 # At shutdown the API server can outlast systemd's 90 s, which leaves a slow VM too little of its grace period.
 mkdir -p /etc/systemd/system/cri-containerd-.scope.d
 printf '[Scope]\nTimeoutStopSec=20\n' > /etc/systemd/system/cri-containerd-.scope.d/emulation.conf

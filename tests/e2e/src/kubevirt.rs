@@ -1,10 +1,13 @@
-//! Group `vm`: a one-machine guest in QEMU, with a real kernel, disks, DHCP and stock cloud-init.
+//! Group `kubevirt`: guests on real hosts, with virt-handler, virt-launcher, libvirt and QEMU.
 //!
 //! Durations are printed, not asserted.
 
+mod agent;
 mod lifecycle;
+mod migration;
 mod networks;
 mod node;
+mod volumes;
 mod workload;
 
 use std::path::Path;
@@ -12,8 +15,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use guestcluster_infra::host_packages::{self, Marker, package};
-use guestcluster_infra::machine::Accelerator;
 use guestcluster_infra::progress::Progress;
+use guestcluster_infra::real_hosts::{RealHostOptions, guest_spec};
 use guestcluster_infra::up::UpOptions;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, LogParams};
@@ -33,33 +36,42 @@ const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// The scenarios, in order.
 pub fn scenarios() -> Vec<Scenario> {
     vec![
+        scenario!(networks::secondary_nics, faults),
         scenario!(lifecycle::create, faults, prerequisite),
+        scenario!(lifecycle::cdi_imported_and_cloned_the_image, upstream),
         scenario!(workload::pod_dns, faults, prerequisite),
-        scenario!(node::disks, faults),
+        scenario!(node::disks_and_memory, faults),
         scenario!(node::cloud_init_applies_ssh_keys_and_ntp, faults),
         scenario!(node::dhcp_search_domains_do_not_reach_pods, faults),
         scenario!(node::cloud_init_keeps_no_private_keys, faults),
+        scenario!(lifecycle::virt_handler_restart_changes_no_condition, faults),
+        scenario!(volumes::write_to_a_pvc, upstream),
+        scenario!(volumes::storage_error_pauses_the_vm, upstream),
         scenario!(lifecycle::restart_with_new_mac_and_ip, faults),
-        scenario!(lifecycle::deletion_stops_qemu, faults),
-        scenario!(networks::secondary_nics, faults),
-        scenario!(node::efi_masquerade_and_trusted_cas, faults, long),
+        scenario!(volumes::read_the_pvc_after_the_restart, upstream),
+        scenario!(lifecycle::worker_joins, faults),
+        scenario!(lifecycle::deletion_leaves_nothing, faults),
+        scenario!(migration::create_masqueraded, faults, prerequisite),
+        scenario!(migration::maintenance_live_migrates, faults),
     ]
 }
 
-/// Adds the QEMU back end to the group's infrastructure.
+/// Gives the group's infrastructure real hosts.
 pub fn rig(options: &mut UpOptions) {
-    options.qemu = Some(Accelerator::default());
+    let real = UpOptions::new(Some(RealHostOptions::default()));
+    (options.hosts, options.real) = (real.hosts, real.real);
 }
 
-/// Installs the SSH client.
+/// Installs the SSH client and the DHCP server.
 pub fn prepare(_project: &Path, progress: &Progress) -> Result<()> {
+    crate::services::lan::prepare(progress)?;
     host_packages::install(
         &[package("openssh-client", Marker::Binary("ssh"))],
         progress,
     )
 }
 
-/// A guest and its only machine.
+/// A guest and one of its machines.
 struct Vm<'a> {
     cluster: Cluster<'a>,
     machine: String,
@@ -82,45 +94,37 @@ impl<'a> Vm<'a> {
     }
 
     async fn apply(&self, extra: &Value) -> Result<()> {
-        let image = self.cluster.env.infra()?.options().vm_image.as_ref();
-        let image = image.context("the infrastructure has no QEMU back end")?;
-        // Under emulation these components miss their lease renewals and exit.
-        let no_election = json!({ "extraArgs": { "leader-elect": "false" } });
-        let mut spec = json!({
-            "version": image.kubernetes,
-            "image": { "registry": image.reference },
-            "profile": "Lab",
-            "topology": "Converged",
-            "workers": [],
-            "controlPlane": {
-                "replicas": 1,
-                "machine": { "cpu": 2, "memory": "4Gi" },
-                "controllerManager": no_election,
-                "scheduler": no_election,
-            },
-        });
+        let mut spec = guest_spec(self.cluster.env.infra()?)?;
+        spec["workers"] = json!([]);
         merge(&mut spec, extra);
         self.cluster.apply(0, &spec).await
     }
 
-    /// Runs a script through the guest agent, which needs no network.
-    async fn shell(&self, script: &str) -> Result<String> {
-        let target = self.cluster.target(&self.machine);
-        let output = self
-            .cluster
-            .env
-            .exec(target, &["sh", "-ec", script])
-            .await?;
-        Ok(output.trim().to_owned())
-    }
-
-    /// Fails unless `script` prints exactly `expected`.
-    async fn prints(&self, script: &str, expected: &str) -> Result<()> {
-        let output = self.shell(script).await?;
-        anyhow::ensure!(
-            output == expected,
-            "`{script}` printed {output:?}, expected {expected:?}"
-        );
+    /// Waits until a condition has this status, and its message contains `text`.
+    async fn wait_for_condition(&self, type_: &str, status: &str, text: &str) -> Result<()> {
+        let check = || async {
+            let conditions = self
+                .cluster
+                .get()
+                .await?
+                .status
+                .unwrap_or_default()
+                .conditions;
+            let found = conditions
+                .into_iter()
+                .find(|c| c.type_ == type_)
+                .context("no such condition")?;
+            let state = format!(
+                "{type_}={} {}: {}",
+                found.status, found.reason, found.message
+            );
+            anyhow::ensure!(
+                found.status == status && found.message.contains(text),
+                "{state}"
+            );
+            Ok(state)
+        };
+        self.report(&poll(type_, check).await?);
         Ok(())
     }
 

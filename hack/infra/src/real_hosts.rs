@@ -1,0 +1,107 @@
+//! Real hosts: kubelet and containerd in namespaces, with KubeVirt installed by virt-operator.
+//!
+//! They join the same control plane as fake hosts, and pull every image from a local registry.
+
+mod guest;
+mod host;
+pub mod images;
+mod install;
+pub(crate) mod registry;
+mod upstream;
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+use serde::{Deserialize, Serialize};
+
+use crate::node_image::NodeImage;
+use crate::progress::Progress;
+pub use guest::{chart_flags, guest_spec};
+pub(crate) use host::Booter;
+pub use host::POD_MTU;
+pub(crate) use install::Installer;
+pub use upstream::Upstream;
+
+/// How QEMU executes guest code.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Accelerator {
+    /// Software emulation.
+    #[default]
+    Tcg,
+    /// Hardware virtualization, which needs `/dev/kvm`.
+    Kvm,
+}
+
+/// The flags that configure real hosts.
+#[derive(Debug, Clone, Default, PartialEq, Eq, clap::Args)]
+#[group(id = "real-hosts")]
+pub struct RealHostOptions {
+    /// On real KubeVirt, run VMs with KVM instead of software emulation.
+    #[arg(long)]
+    pub kvm: bool,
+    /// On real KubeVirt, also run CDI and KubeVirt's CSI driver from the OCI archives in this directory.
+    #[arg(long, value_name = "DIR")]
+    pub images: Option<PathBuf>,
+}
+
+/// What real hosts run.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RealHosts {
+    /// How QEMU runs VMs.
+    pub accelerator: Accelerator,
+    /// The image that the hosts boot.
+    pub host_image: NodeImage,
+    /// The registry's binary.
+    pub registry: PathBuf,
+    /// The built images.
+    pub images: Vec<images::Image>,
+    /// Upstream's CDI and CSI driver. Without them, CDI is faked and guests have no volumes.
+    pub upstream: Option<Upstream>,
+}
+
+impl RealHostOptions {
+    /// Returns the flags that parse to these options.
+    pub fn flags(&self) -> Vec<OsString> {
+        let images = self
+            .images
+            .iter()
+            .flat_map(|dir| ["--images".into(), dir.into()]);
+        images.chain(self.kvm.then(|| "--kvm".into())).collect()
+    }
+
+    /// Builds the images unless they are cached. Hosts boot `host_image`, and guests `guest_image`.
+    pub(crate) fn build(
+        &self,
+        host_image: NodeImage,
+        guest_image: &NodeImage,
+        progress: &Progress,
+    ) -> Result<RealHosts> {
+        let accelerator = if self.kvm {
+            Accelerator::Kvm
+        } else {
+            Accelerator::Tcg
+        };
+        let upstream = self.images.as_deref().map(Upstream::open).transpose()?;
+        let mut images = images::kubevirt(accelerator, progress)?;
+        if let Some(upstream) = &upstream {
+            images.push(images::container_disk(guest_image, progress)?);
+            images.extend(images::sidecars(progress)?);
+            images.extend(upstream.images());
+        }
+        Ok(RealHosts {
+            accelerator,
+            host_image,
+            registry: registry::install(progress)?,
+            images,
+            upstream,
+        })
+    }
+}
+
+/// Returns a script or file tree of the checkout.
+fn source(name: &str) -> PathBuf {
+    Path::new(env!("GUESTCLUSTER_CHECKOUT"))
+        .join("hack/infra/real-hosts")
+        .join(name)
+}

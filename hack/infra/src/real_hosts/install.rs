@@ -1,0 +1,96 @@
+//! Installs CDI and KubeVirt through their own operators.
+
+use anyhow::Result;
+use serde_json::{Value, json};
+use tokio::process::Command;
+
+use super::images::KUBEVIRT_REPOSITORY;
+use super::registry::REGISTRY;
+use super::{Accelerator, RealHosts};
+use crate::kubectl::{APPLY, Kubectl};
+use crate::kubevirt::namespace;
+use crate::options::RunnerOptions;
+use crate::process::run;
+use crate::tools::KUBEVIRT_VERSION;
+
+/// Installs the components of real hosts.
+pub(crate) struct Installer<'a> {
+    pub(crate) options: &'a RunnerOptions,
+    pub(crate) real: &'a RealHosts,
+    pub(crate) kubectl: &'a Kubectl,
+}
+
+impl Installer<'_> {
+    /// Installs CDI, or only its CRDs for the fake. KubeVirt's components look for them when they start.
+    pub(crate) async fn cdi(&self) -> Result<()> {
+        let Some(upstream) = &self.real.upstream else {
+            let crds = self.options.cdi_crds.display().to_string();
+            self.kubectl
+                .run(&[&APPLY[..], &["-f", &crds]].concat(), String::new())
+                .await?;
+            return self.wait_for("Established", "crd --all").await;
+        };
+        self.kubectl.apply_text(upstream.cdi_manifest()?).await?;
+        self.wait_for("Established", "crd/cdis.cdi.kubevirt.io")
+            .await?;
+        let cdi = json!({
+            "apiVersion": "cdi.kubevirt.io/v1beta1", "kind": "CDI", "metadata": {"name": "cdi"},
+            "spec": {"config": {
+                "featureGates": ["HonorWaitForFirstConsumer", "WebhookPvcRendering"],
+                "insecureRegistries": [REGISTRY],
+            }},
+        });
+        self.kubectl.apply(vec![cdi]).await?;
+        self.wait_for("Available", "cdi/cdi").await
+    }
+
+    /// Applies virt-operator and the KubeVirt object, and waits for KubeVirt.
+    pub(crate) async fn kubevirt(&self) -> Result<()> {
+        let mut objects = Command::new(self.options.binary("kubevirt-objects"));
+        objects.args([
+            "-repository",
+            KUBEVIRT_REPOSITORY,
+            "-version",
+            KUBEVIRT_VERSION,
+            "operator",
+        ]);
+        self.kubectl.apply(vec![namespace("kubevirt")]).await?;
+        let mut manifest: Value = serde_json::from_str(&run(&mut objects).await?)?;
+        // No host is a control-plane Node, which KubeVirt's default placement requires.
+        for object in manifest["items"].as_array_mut().into_iter().flatten() {
+            object
+                .pointer_mut("/spec/template/spec/affinity")
+                .map(Value::take);
+        }
+        self.kubectl.apply_text(manifest.to_string()).await?;
+        self.wait_for("Established", "crd/kubevirts.kubevirt.io")
+            .await?;
+        let emulates = self.real.accelerator == Accelerator::Tcg;
+        let kubevirt = json!({
+            "apiVersion": "kubevirt.io/v1", "kind": "KubeVirt",
+            "metadata": {"name": "kubevirt", "namespace": "kubevirt"},
+            "spec": {
+                "infra": {"replicas": 1, "nodePlacement": {}},
+                "configuration": {
+                    "developerConfiguration": {
+                        "useEmulation": emulates,
+                        "featureGates": ["DeclarativeHotplugVolumes", "ExpandDisks"],
+                    },
+                    // QEMU's translation cache counts against the launcher's memory limit.
+                    "additionalGuestMemoryOverheadRatio": if emulates { "10" } else { "1" },
+                    "commonInstancetypesDeployment": {"enabled": false},
+                },
+            },
+        });
+        self.kubectl.apply(vec![kubevirt]).await?;
+        self.wait_for("Available", "--namespace=kubevirt kubevirt/kubevirt")
+            .await
+    }
+
+    async fn wait_for(&self, condition: &str, object: &str) -> Result<()> {
+        let command = format!("wait --timeout=10m --for=condition={condition} {object}");
+        self.kubectl
+            .run(&command.split(' ').collect::<Vec<_>>(), String::new())
+            .await
+    }
+}

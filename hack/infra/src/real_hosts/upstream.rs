@@ -1,0 +1,109 @@
+//! CDI and KubeVirt's CSI driver, which the user provides because they cannot be built from a Go module.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use serde::{Deserialize, Serialize};
+
+use super::images::{Image, KUBEVIRT_REPOSITORY, csi_reference};
+
+/// The manifest of a CDI release.
+const MANIFEST: &str = "cdi-operator.yaml";
+const RELEASE_REPOSITORY: &str = "quay.io/kubevirt";
+const CDI_IMAGES: [&str; 7] = [
+    "cdi-operator",
+    "cdi-controller",
+    "cdi-apiserver",
+    "cdi-importer",
+    "cdi-cloner",
+    "cdi-uploadserver",
+    "cdi-uploadproxy",
+];
+/// The CSI driver's image.
+pub(super) const CSI_DRIVER: &str = "kubevirt-csi-driver";
+
+/// A directory with CDI's manifest, and an OCI archive `NAME.tar` for each image.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Upstream {
+    dir: PathBuf,
+    cdi_version: String,
+}
+
+impl Upstream {
+    /// Fails unless the directory is complete.
+    pub(crate) fn open(dir: &Path) -> Result<Self> {
+        let archives = CDI_IMAGES
+            .iter()
+            .chain(&[CSI_DRIVER])
+            .map(|name| format!("{name}.tar"));
+        let files = archives.chain([MANIFEST.to_owned()]);
+        let missing: Vec<_> = files.filter(|file| !dir.join(file).is_file()).collect();
+        ensure!(
+            missing.is_empty(),
+            "{} lacks {}: see \"Real KubeVirt\" in CONTRIBUTING.md",
+            dir.display(),
+            missing.join(", ")
+        );
+        let image = format!("{RELEASE_REPOSITORY}/cdi-operator:");
+        let manifest =
+            fs::read_to_string(dir.join(MANIFEST)).with_context(|| format!("read {MANIFEST}"))?;
+        let (_, rest) = manifest
+            .split_once(&image)
+            .with_context(|| format!("{MANIFEST} does not name the image {image}VERSION"))?;
+        let is_tag = |c: &char| c.is_ascii_alphanumeric() || "._-".contains(*c);
+        Ok(Self {
+            dir: dir.canonicalize()?,
+            cdi_version: rest.chars().take_while(is_tag).collect(),
+        })
+    }
+
+    pub(super) fn images(&self) -> impl Iterator<Item = Image> {
+        let cdi = CDI_IMAGES.map(|name| {
+            (
+                name,
+                format!("{KUBEVIRT_REPOSITORY}/{name}:{}", self.cdi_version),
+            )
+        });
+        let all = cdi
+            .into_iter()
+            .chain([(CSI_DRIVER, csi_reference(CSI_DRIVER))]);
+        all.map(|(name, reference)| {
+            Image::archive(&self.dir.join(format!("{name}.tar")), reference)
+        })
+    }
+
+    /// Returns CDI's manifest, with its images in the local registry.
+    pub(super) fn cdi_manifest(&self) -> Result<String> {
+        let manifest = fs::read_to_string(self.dir.join(MANIFEST))?;
+        Ok(manifest.replace(RELEASE_REPOSITORY, KUBEVIRT_REPOSITORY))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn needs_every_archive_and_takes_the_tag_from_the_manifest() {
+        let dir = tempfile::tempdir().unwrap();
+        let write = |name: &str, text: &str| fs::write(dir.path().join(name), text).unwrap();
+        let error = || Upstream::open(dir.path()).unwrap_err().to_string();
+        for name in CDI_IMAGES {
+            write(&format!("{name}.tar"), "");
+        }
+        assert!(error().contains("lacks kubevirt-csi-driver.tar, cdi-operator.yaml:"));
+        write("kubevirt-csi-driver.tar", "");
+        write(MANIFEST, "kind: CDI\n");
+        assert!(error().contains("does not name the image"));
+        write(
+            MANIFEST,
+            "image: \"quay.io/kubevirt/cdi-operator:v1.65.0\"\r\n",
+        );
+        let first = Upstream::open(dir.path()).unwrap().images().next().unwrap();
+        assert_eq!(
+            first.reference,
+            "registry.local/kubevirt/cdi-operator:v1.65.0"
+        );
+    }
+}
