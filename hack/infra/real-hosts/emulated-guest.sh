@@ -20,9 +20,11 @@ done
 echo 'kernel.randomize_va_space = 0' > /etc/sysctl.d/emulation.conf
 sysctl -q -p /etc/sysctl.d/emulation.conf
 
-# Less garbage collection in the control plane.
+# Less garbage collection in the control plane, and fewer probes: three a second take much of a vCPU.
 for pod in etcd kube-apiserver kube-controller-manager kube-scheduler; do
-	echo "spec: {containers: [{name: $pod, env: [{name: GOGC, value: '400'}]}]}" \
+	probes='livenessProbe: {periodSeconds: 60}'
+	[ $pod = kube-controller-manager ] || probes="$probes, readinessProbe: {periodSeconds: 30}"
+	echo "spec: {containers: [{name: $pod, env: [{name: GOGC, value: '400'}], $probes}]}" \
 		> /etc/kubernetes/patches/$pod-emulation.yaml
 done
 

@@ -72,17 +72,16 @@ pub(crate) async fn start(
     let fakes_cdi = !ctx.options.has_upstream_images();
     let mut class = Driver::Network.class(STORAGE_CLASS);
     class["metadata"]["annotations"] = json!({DEFAULT_CLASS: "true"});
-    let mut objects = Vec::new();
-    if ctx.options.real.is_some() {
-        objects.extend(real_host_objects());
-    }
+    let mut objects = vec![class];
     if fakes_cdi {
         objects.extend(cdi_objects());
         objects.push(webhook::start(client.clone(), ca).await?);
     }
-    // Last, because CDI creates a StorageProfile as soon as it sees the class.
-    objects.push(class);
     kubectl.create(objects).await?;
+    // After the class, because CDI deletes a StorageProfile without one.
+    if ctx.options.real.is_some() {
+        kubectl.apply(real_host_objects().into()).await?;
+    }
     let storage = Arc::new(Storage {
         classes: Informer::start(Api::all(client.clone())),
         profiles: Informer::start(Api::all_with(client, &resource("StorageProfile"))),

@@ -8,7 +8,7 @@ use kube::api::{Api, LogParams, Patch, PatchParams};
 use kube::core::Request;
 use serde_json::{Value, json};
 
-use super::Vm;
+use super::{Vm, poll};
 use crate::env::TestEnv;
 
 /// Prints an ID that changes with every boot.
@@ -76,11 +76,11 @@ pub(super) async fn apply(vm: &Vm<'_>, resource: &str, object: &Value) -> Result
 
 /// Waits until the Pod has run in the current boot. Its log holds its resolv.conf and all boot IDs.
 pub(super) async fn wait_for_log(vm: &Vm<'_>, name: &str) -> Result<String> {
-    let (pods, boot_id) = (pods(vm).await?, vm.shell(BOOT_ID).await?);
+    let boot_id = vm.shell(BOOT_ID).await?;
     vm.wait(
         &format!("Pod {name} wrote and resolved a Service"),
         || async {
-            let log = pods.logs(name, &LogParams::default()).await?;
+            let log = pods(vm).await?.logs(name, &LogParams::default()).await?;
             ensure!(log.contains(&boot_id), "the Pod's log is {log:?}");
             Ok(log)
         },
@@ -96,7 +96,10 @@ pub(super) fn boots(log: &str) -> BTreeSet<String> {
 
 /// The recorder's UID, as stored in the guest's etcd.
 pub(super) async fn uid(vm: &Vm<'_>) -> Result<String> {
-    let pod = pods(vm).await?.get(RECORDER).await?;
+    let pod = poll("the recorder", || async {
+        Ok(pods(vm).await?.get(RECORDER).await?)
+    })
+    .await?;
     pod.metadata.uid.context("the Pod has no UID")
 }
 
