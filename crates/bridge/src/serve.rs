@@ -65,7 +65,7 @@ pub fn plan(observed: &Observed, now: Timestamp) -> Plan {
 }
 
 /// Returns whether planning needs the guest's state: a machine is booting, has a new address, or
-/// has an eviction in progress, finished or cancelled. Idle guests are not probed.
+/// has an eviction in progress, finished or cancelled, or has just resumed. Idle guests are not probed.
 pub fn needs_guest_probe(observed: &Observed) -> bool {
     observed.machines.values().any(|machine| {
         let vmi = machine.instance.as_ref();
@@ -73,7 +73,10 @@ pub fn needs_guest_probe(observed: &Observed) -> bool {
         let is_evicting = eviction::needs_eviction(observed, machine);
         let is_booting = !machine.was_linked() || !readiness::was_ready(machine);
         let address_changed = address::changed(machine).is_some();
-        let is_unsettled = is_booting || address_changed || eviction::is_eviction_reported(machine);
+        let is_unsettled = is_booting
+            || address_changed
+            || eviction::is_eviction_reported(machine)
+            || paused_vm::resumed_at(machine).is_some();
         !machine.is_deleting() && (is_evicting || is_running && is_unsettled)
     })
 }

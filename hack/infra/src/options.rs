@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::addresses::MAX_HOSTS;
 use crate::node_image::NodeImage;
-use crate::real_hosts::RealHosts;
+use crate::real_hosts::{Accelerator, RealHosts};
 use crate::run_dir::RunDir;
 
 /// Runner options, written to a file by `up`.
@@ -68,6 +68,13 @@ impl RunnerOptions {
         self.real
             .as_ref()
             .is_some_and(|real| real.upstream.is_some())
+    }
+
+    /// Returns whether real hosts can run two VMs. An emulated control plane alone fills two cores.
+    pub fn carries_two_vms(&self) -> bool {
+        let has_cores = std::thread::available_parallelism().is_ok_and(|cores| cores.get() >= 4);
+        let real = self.real.as_ref();
+        real.is_some_and(|real| has_cores || real.accelerator == Accelerator::Kvm)
     }
 
     /// Lists the available node images.

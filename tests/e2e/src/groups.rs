@@ -41,8 +41,10 @@ pub fn all() -> Vec<Group> {
             .timeout(25),
         Group::new("moves", crate::layers::migration_scenarios, 4),
         Group::new("truth", crate::fake_conformance::scenarios, 1),
-        Group::new("kubevirt", crate::kubevirt::scenarios, 28)
-            .split_at("create_masqueraded", 12)
+        // `create` gets a shard of its own, which it overruns under emulation.
+        Group::new("kubevirt", crate::kubevirt::scenarios, 10)
+            .split_at("create", 25)
+            .split_at("create_masqueraded", 22)
             .rig(crate::kubevirt::rig)
             .prepare(crate::kubevirt::prepare)
             .timeout(25),

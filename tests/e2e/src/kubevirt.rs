@@ -49,7 +49,7 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(volumes::storage_error_pauses_the_vm, upstream),
         scenario!(lifecycle::restart_with_new_mac_and_ip, faults),
         scenario!(volumes::read_the_pvc_after_the_restart, upstream),
-        scenario!(lifecycle::worker_joins, faults),
+        scenario!(lifecycle::worker_joins, two_vms),
         scenario!(lifecycle::deletion_leaves_nothing, faults),
         scenario!(migration::create_masqueraded, faults, prerequisite),
         scenario!(migration::maintenance_live_migrates, faults),

@@ -27,6 +27,8 @@ enum Needs {
     PolicyEngine,
     /// Real hosts with upstream's CDI and CSI driver.
     Upstream,
+    /// Real hosts that can carry two VMs.
+    TwoVms,
 }
 
 /// One end-to-end test.
@@ -78,6 +80,13 @@ impl Scenario {
     #[must_use]
     pub const fn upstream(mut self) -> Self {
         self.needs = Needs::Upstream;
+        self
+    }
+
+    /// Runs two VMs on real hosts, and is skipped if they would starve each other.
+    #[must_use]
+    pub const fn two_vms(mut self) -> Self {
+        self.needs = Needs::TwoVms;
         self
     }
 
@@ -212,6 +221,10 @@ pub async fn run(group: &Group, env: &mut TestEnv) -> anyhow::Result<Outcome> {
         }
         if scenario.needs == Needs::Upstream && !env.infra()?.options().has_upstream_images() {
             println!("{name}: skipped, it needs --images");
+            continue;
+        }
+        if scenario.needs == Needs::TwoVms && !env.infra()?.options().carries_two_vms() {
+            println!("{name}: skipped, it needs --kvm or four cores");
             continue;
         }
         println!("{name} …");

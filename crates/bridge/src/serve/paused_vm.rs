@@ -46,14 +46,18 @@ pub(super) fn verdict(machine: &Machine) -> Option<Verdict> {
     })
 }
 
+fn annotation(machine: &Machine) -> Option<&String> {
+    machine.owner.as_ref()?.annotations().get(SKIP_REMEDIATION)
+}
+
+/// Returns when the VM resumed, for as long as its Node may recover.
+pub(super) fn resumed_at(machine: &Machine) -> Option<Timestamp> {
+    annotation(machine)?.strip_prefix(RESUMED_AT)?.parse().ok()
+}
+
 /// Sets or removes `skip-remediation` on the Machine.
 pub(super) fn plan(observed: &Observed, machine: &Machine, now: Timestamp, plan: &mut Plan) {
-    let current = machine
-        .owner
-        .as_ref()
-        .and_then(|owner| owner.annotations().get(SKIP_REMEDIATION));
-    let resumed =
-        current.and_then(|value| value.strip_prefix(RESUMED_AT)?.parse::<Timestamp>().ok());
+    let (current, resumed) = (annotation(machine), resumed_at(machine));
     let is_ours = resumed.is_some() || current.is_none_or(|value| value == PAUSED);
     let desired = match resumed {
         _ if !is_ours => return,

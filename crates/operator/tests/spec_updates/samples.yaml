@@ -5,6 +5,7 @@
 values:
   spec.version: [v1.36.3, v1.36.4]
   spec.restore: [{id: 1, machine: a}, {id: 2, machine: a}]
+  kubeadmTimeoutSeconds: [900, 1200]
   rolloutAfter: ["2040-01-01T00:00:00Z", "2041-01-01T00:00:00Z"]
   image.registry: ["example.com/a:1", "example.com/a:2"]
   url: &urls ["https://a.example.com", "https://b.example.com"]

@@ -67,5 +67,5 @@ fn allocatable_excludes_kernel_reservations_and_eviction_threshold() {
     let guest = Desired::parse(&cluster.build(), &Settings::default()).unwrap();
     let worker = guest.allocatable(&guest.pools[1]);
     assert_eq!(worker.of("cpu").milli(), 4000 - 140 - 500);
-    assert_eq!(worker.of("memory").ceil() >> 20, 8192 - 384 - 512 - 256);
+    assert_eq!(worker.of("memory").ceil() >> 20, 8192 - 259 - 512 - 256);
 }

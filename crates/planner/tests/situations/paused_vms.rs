@@ -95,7 +95,13 @@ fn a_bootstrap_gets_the_time_that_kubeadm_needs(
 ) {
     let mut world = world(prod().build());
     world.edit(|guest| guest.spec.kubeadm_timeout_seconds = timeout);
-    until(&mut world, |world| world.running().len() == 1);
+    until(&mut world, |world| {
+        world
+            .observe()
+            .instances
+            .values()
+            .any(|vmi| vmi.phase == "Running")
+    });
     let mut observed = world.observe();
     let vmi = observed
         .instances

@@ -12,7 +12,11 @@ fn objects() -> Vec<Value> {
         "apiVersion": "guestcluster.dev/v1alpha1", "kind": "GuestClusterBackup", "spec": { "clusterName": "one" },
     });
     let examples = ["classes/class", "classes/rollout", "hostmaintenance"];
-    let examples = examples.map(|name| read_yaml(format!("examples/{name}.yaml")));
+    let examples = examples.map(|name| {
+        let text = std::fs::read_to_string(format!("{ROOT}/examples/{name}.yaml")).unwrap();
+        let mut documents: Vec<Value> = serde_saphyr::from_multiple(&text).unwrap();
+        documents.swap_remove(0)
+    });
     let mut objects: Vec<_> = [guest("one", &json!({})), backup]
         .into_iter()
         .chain(examples)

@@ -32,11 +32,17 @@ impl World {
             if self.is_restore_cleanup(action) {
                 continue;
             }
-            let control_plane = match action {
-                Action::Delete { object, .. } => role_of(&object.name) == Role::ControlPlane,
-                _ => true,
+            let is_member = |name: &str| role_of(name) == Role::ControlPlane;
+            let (needs_guest, needs_etcd) = match action {
+                Action::Delete { object, .. } => (true, is_member(&object.name)),
+                // A live migration drains no Node, and a single member has no quorum to lose.
+                Action::Create(migration) => (
+                    false,
+                    is_member(&migration.name) && desired.control_plane_size() > 1,
+                ),
+                _ => (true, true),
             };
-            if unreachable || (control_plane && etcd_unreachable) {
+            if (needs_guest && unreachable) || (needs_etcd && etcd_unreachable) {
                 let (kind, subject) = (action.kind(), action.subject());
                 self.violate(format!(
                     "{kind} {subject} was planned without a successful probe"
