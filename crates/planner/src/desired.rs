@@ -7,7 +7,6 @@ mod validation;
 
 use std::collections::BTreeMap;
 
-use guestcluster_api::GuestCluster;
 use guestcluster_api::backup::BackupPolicy;
 use guestcluster_api::labels::{self, Role};
 use guestcluster_api::names;
@@ -15,6 +14,7 @@ use guestcluster_api::spec::{
     AddonManifest, Binding, CapacityPolicy, CapacityScope, Cni, CoLocation, ControlPlane,
     DiskPolicy, Endpoint, GuestNetwork, Image, Profile, Topology,
 };
+use guestcluster_api::{GuestCluster, GuestClusterSpec};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::cidr::Cidr;
@@ -148,6 +148,11 @@ pub struct Identity {
     pub repair_drift: bool,
 }
 
+fn kubeadm_timeout(spec: &GuestClusterSpec) -> SignedDuration {
+    let seconds = spec.kubeadm_timeout_seconds.map(i64::from);
+    SignedDuration::from_secs(seconds.unwrap_or(guestcluster_bootstrap::DEFAULT_KUBEADM_TIMEOUT))
+}
+
 fn template_aliases(cluster: &GuestCluster) -> BTreeMap<String, String> {
     let status = cluster.status.as_ref();
     status
@@ -195,21 +200,16 @@ impl Desired {
         let pools = pool::pools(spec, &mut errors);
         let identity = Identity::of(cluster);
         identity.check_name(&mut errors);
+        let tenant = spec.tenant.as_ref().unwrap_or(&identity.namespace);
         let desired = Self {
-            tenant: spec
-                .tenant
-                .clone()
-                .unwrap_or_else(|| identity.namespace.clone()),
+            tenant: tenant.clone(),
             identity,
             version: spec.version.clone(),
             image: spec.image.clone(),
             image_repository: spec.image_repository.clone(),
             flannel_image: spec.addons.flannel_image.clone(),
             rollout_after: spec.rollout_after.as_ref().map(|time| time.0),
-            kubeadm_timeout: SignedDuration::from_secs(
-                spec.kubeadm_timeout_seconds
-                    .map_or(guestcluster_bootstrap::DEFAULT_KUBEADM_TIMEOUT, i64::from),
-            ),
+            kubeadm_timeout: kubeadm_timeout(spec),
             topology: spec.topology,
             profile: spec.profile,
             control_plane: spec.control_plane.clone(),

@@ -47,7 +47,7 @@ pub struct Options {
 const NAMESPACE: &str = "demo";
 const CLUSTER: &str = "demo";
 /// Long enough for software emulation on a busy machine.
-const READY_TIMEOUT: Duration = Duration::from_mins(30);
+const READY_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs the subcommand.

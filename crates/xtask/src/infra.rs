@@ -112,17 +112,7 @@ pub fn run(project: &Project, options: Options) -> Result<ExitCode> {
 
 async fn perform(project: &Project, Options { name, verb: task }: Options) -> Result<ExitCode> {
     match task {
-        Task::Build { upgrades } => {
-            let progress = Progress::detect();
-            let tools = tools::ensure(&progress)?;
-            println!("binaries: {}", tools.binaries.bin.display());
-            for release in
-                std::iter::once(Release::Current).chain(upgrades.then_some(Release::Next))
-            {
-                let image = node_image::ensure(release, &progress)?;
-                println!("node image: {}", image.reference);
-            }
-        }
+        Task::Build { upgrades } => build_images(upgrades)?,
         Task::Up {
             hosts,
             kubevirt,
@@ -171,6 +161,17 @@ async fn perform(project: &Project, Options { name, verb: task }: Options) -> Re
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn build_images(upgrades: bool) -> Result<()> {
+    let progress = Progress::detect();
+    let tools = tools::ensure(&progress)?;
+    println!("binaries: {}", tools.binaries.bin.display());
+    for release in std::iter::once(Release::Current).chain(upgrades.then_some(Release::Next)) {
+        let image = node_image::ensure(release, &progress)?;
+        println!("node image: {}", image.reference);
+    }
+    Ok(())
 }
 
 async fn exec_on_host(infra: &str, host: &str, command: &[OsString]) -> Result<ExitCode> {

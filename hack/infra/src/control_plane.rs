@@ -128,8 +128,8 @@ impl ControlPlane<'_> {
         );
         if has_real_hosts {
             let kubeconfig = self.kubeconfig(Identity::Admin);
-            config += &format!(
-                "cluster.local {{\n    bind {ROUTER}\n    kubernetes {{\n        kubeconfig {kubeconfig}\n    }}\n}}\n\
+            config = format!(
+                "{config}cluster.local {{\n    bind {ROUTER}\n    kubernetes {{\n        kubeconfig {kubeconfig}\n    }}\n}}\n\
                  {REGISTRY} {{\n    bind {ROUTER}\n    hosts /dev/null {{\n        {ROUTER} {REGISTRY}\n    }}\n}}\n"
             );
         }

@@ -312,6 +312,10 @@ fn inline_mirrors_are_kept_with_a_warning() {
 
 #[test]
 #[ignore = "needs tools"]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "`cargo xtask test` passes the path"
+)]
 fn the_real_containerd_accepts_the_rewritten_configuration() {
     let tools = std::env::var("GUESTCLUSTER_TOOLS").unwrap();
     let stub = format!("exec {tools}/containerd --config CONFIG \"$@\"");

@@ -109,7 +109,7 @@ fn a_bootstrap_gets_the_time_that_kubeadm_needs(
         .or_default();
     vmi.placed = vmi
         .placed
-        .map(|placed| placed - std::time::Duration::from_mins(40));
+        .map(|placed| placed - std::time::Duration::from_secs(40 * 60));
     vmi.pause = pause;
     assert_eq!(
         world.dry_run_with(&observed).1.control_plane.machines[0].phase,

@@ -180,7 +180,7 @@ fn selected(names: &[String]) -> anyhow::Result<Vec<Group>> {
 async fn main() -> anyhow::Result<()> {
     let arguments = Arguments::parse();
     if let Some(group) = arguments.inside {
-        return measure(&arguments, group).await;
+        return Box::pin(measure(&arguments, group)).await;
     }
     let groups = selected(&arguments.names)?;
     if groups.iter().any(|group| group.needs_cluster_api()) {
