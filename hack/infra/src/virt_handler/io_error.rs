@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result};
 use k8s_openapi::api::core::v1::Event;
-use kube::api::PostParams;
+use kube::api::{ListParams, PostParams};
 use kube::core::DynamicObject;
 use kube::{Api, ResourceExt};
 use serde_json::json;
@@ -19,8 +19,10 @@ pub async fn set_io_error(ctx: &InfraContext, vm: &Target, fails: bool) -> Resul
         &vm.namespace,
         &vmi_resource(),
     );
+    // virt-handler may list VMIs, but not get one.
+    let by_name = ListParams::default().fields(&format!("metadata.name={}", vm.name));
     let vmi = loop {
-        let mut vmi = vmis.get(&vm.name).await?;
+        let mut vmi = vmis.list(&by_name).await?.items.pop().context("no VMI")?;
         status::set_io_error(&mut vmi.data["status"], fails, &now());
         match vmis.replace(&vm.name, &PostParams::default(), &vmi).await {
             Err(kube::Error::Api(status)) if status.is_conflict() => {}
