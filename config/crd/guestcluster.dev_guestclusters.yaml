@@ -3589,7 +3589,7 @@ spec:
         title: GuestCluster
         type: object
         x-kubernetes-validations:
-        - message: "the operator must record the current spec before classRef is added: annotate the namespace with guestcluster.dev/classes, unpause the guest and try again"
+        - message: "the operator must record the current spec before classRef is added: annotate the namespace with guestcluster.dev/classes and try again"
           rule: "!has(self.spec.classRef) || has(oldSelf.spec.classRef) || (has(oldSelf.status) && has(oldSelf.status.class))"
         - message: "the name is used in hostnames: it must have at most 30 lowercase letters, digits or '-', start with a letter and end with a letter or digit"
           rule: self.metadata.name.size() <= 30 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')

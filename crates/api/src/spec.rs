@@ -72,7 +72,7 @@ pub use volumes::{GuestStorageClass, Volumes};
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     validation = Rule::new("!has(self.spec.classRef) || has(oldSelf.spec.classRef) || (has(oldSelf.status) && has(oldSelf.status.class))")
         .message("the operator must record the current spec before classRef is added: annotate the \
-             namespace with guestcluster.dev/classes, unpause the guest and try again"),
+             namespace with guestcluster.dev/classes and try again"),
     validation = Rule::new("self.metadata.name.size() <= 30 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")
         .message("the name is used in hostnames: it must have at most 30 lowercase letters, digits or \
              '-', start with a letter and end with a letter or digit"),

@@ -7,24 +7,25 @@ mod bounds;
 mod fields;
 mod merge;
 mod quota;
+mod restore;
 pub mod rollout;
 mod status;
+mod update;
 
 use std::sync::Arc;
 
 use guestcluster_api::class::{AppliedClass, GuestClusterClassSpec, MAX_RECORD_BYTES, Rejection};
-use guestcluster_api::updates::Effect;
 use guestcluster_api::{GuestCluster, GuestClusterClass, GuestClusterSpec, Reason, labels};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::context::preflight::version_skew;
 use crate::desired::{Desired, Settings};
-use crate::observed::Observed;
+use update::check_update;
 
 pub use merge::{Merged, merge};
+pub use restore::refuse_restore;
 pub use status::{class_status, guest_status};
 
 /// The inputs of [`admit`].
@@ -65,22 +66,27 @@ pub fn needs_admission(cluster: &GuestCluster, namespace: &ObjectMeta) -> bool {
 
 /// Returns the guest's next `status.class`. A rejection keeps the previous effective spec.
 pub fn admit(input: &Admission<'_>) -> Option<AppliedClass> {
+    admit_existing(input, None)
+}
+
+/// Like [`admit`], for a guest whose objects may already have the tenant label `tenant`. The label
+/// is immutable, so a guest that is taken back or restored keeps it.
+pub fn admit_existing(input: &Admission<'_>, tenant: Option<&str>) -> Option<AppliedClass> {
     let (cluster, requested) = (input.cluster, input.cluster.requested_spec());
-    let previous = cluster.class().cloned().unwrap_or_default();
-    // A pause freezes the last verdict, and Pending is none.
-    let rejection = previous.rejection.as_ref();
-    let is_pending = rejection.is_some_and(|found| found.reason == Reason::Pending.as_str());
-    let is_frozen = requested.paused && cluster.status.is_some() && !is_pending;
-    if !needs_admission(cluster, input.namespace) || is_frozen {
-        return cluster.class().cloned();
+    if !needs_admission(cluster, input.namespace) {
+        return None;
     }
+    if let Some(frozen) = frozen(cluster) {
+        return Some(frozen);
+    }
+    let previous = cluster.class().cloned().unwrap_or_default();
     // Merging only after a change keeps a newer operator from altering the result.
     let is_current =
         previous.observed_generation == cluster.metadata.generation && previous.rejection.is_none();
     let outcome = match &requested.class_ref {
         None => without_class(input, previous),
         Some(_) if is_current && !input.update => Ok(Some(previous)),
-        Some(class) => with_class(input, &class.name, &previous).map(Some),
+        Some(class) => with_class(input, &class.name, &previous, tenant).map(Some),
     };
     let mut next = match outcome {
         Ok(next) => next?,
@@ -91,6 +97,20 @@ pub fn admit(input: &Admission<'_>) -> Option<AppliedClass> {
         next.quota = Some(class.spec.quota_of(tenant_of(input.namespace)));
     }
     Some(next)
+}
+
+/// Returns the `status.class` of a paused guest that has an effective spec. Accepting an edit
+/// would release quota that the machines still use.
+pub fn frozen(cluster: &GuestCluster) -> Option<AppliedClass> {
+    let class = cluster.class().filter(|_| cluster.spec.paused);
+    let mut class = class
+        .filter(|class| class.effective_spec.is_some())?
+        .clone();
+    // Nothing would retry, so Pending would stay until the pause ends.
+    class
+        .rejection
+        .take_if(|rejection| rejection.reason == Reason::Pending.as_str());
+    Some(class)
 }
 
 /// Returns the guest's `status.class` with a rejection.
@@ -150,6 +170,11 @@ pub fn preview(
 
 type Checked<T> = Result<T, (Reason, String)>;
 
+fn has_machines(cluster: &GuestCluster) -> bool {
+    let status = cluster.status.as_ref();
+    status.is_some_and(|status| status.initialised || status.control_plane.last_ordinal > 0)
+}
+
 /// A guest that had machines before its namespace was tied to classes keeps its spec of that time.
 fn without_class(input: &Admission<'_>, previous: AppliedClass) -> Checked<Option<AppliedClass>> {
     let cluster = input.cluster;
@@ -160,11 +185,7 @@ fn without_class(input: &Admission<'_>, previous: AppliedClass) -> Checked<Optio
     let Some(offered) = offered(input.namespace) else {
         return check_update(cluster, &spec).map(|()| None);
     };
-    let has_machines = cluster
-        .status
-        .as_ref()
-        .is_some_and(|status| status.initialised || status.control_plane.last_ordinal > 0);
-    if cluster.class().is_none() && has_machines {
+    if cluster.class().is_none() && has_machines(cluster) {
         return Ok(Some(AppliedClass {
             effective_spec: Some(json!(spec).to_string()),
             ..previous
@@ -183,7 +204,12 @@ fn without_class(input: &Admission<'_>, previous: AppliedClass) -> Checked<Optio
     Err((Reason::ClassNotAllowed, message))
 }
 
-fn with_class(input: &Admission<'_>, name: &str, previous: &AppliedClass) -> Checked<AppliedClass> {
+fn with_class(
+    input: &Admission<'_>,
+    name: &str,
+    previous: &AppliedClass,
+    labelled: Option<&str>,
+) -> Checked<AppliedClass> {
     let kept = Some(previous).filter(|previous| previous.name.as_deref() == Some(name));
     if kept.is_none() {
         check_offered(input.namespace, name)?;
@@ -199,15 +225,16 @@ fn with_class(input: &Admission<'_>, name: &str, previous: &AppliedClass) -> Che
         .map_err(|errors| violation(errors.to_string()))?;
     let (mut spec, before) = (merged.spec, previous.spec());
     let tenant = tenant_of(input.namespace);
+    let label = labelled.unwrap_or(tenant);
     spec.tenant = match (&before, &input.cluster.requested_spec().tenant) {
         // Every machine has this label, so relabelling the namespace must not change it.
         (Some(before), _) => before.tenant.clone(),
-        (None, Some(other)) if other != tenant => {
+        (None, Some(other)) if other != label => {
             return Err(violation(format!(
-                "spec.tenant must be {tenant}: recreate the guest without it"
+                "spec.tenant must be {label}: recreate the guest without it"
             )));
         }
-        (None, _) => Some(tenant.to_owned()),
+        (None, _) => Some(label.to_owned()),
     };
     let mut next = AppliedClass {
         name: Some(name.to_owned()),
@@ -295,45 +322,4 @@ fn within_size_limit(text: String) -> Result<String, String> {
         ));
     }
     Ok(text)
-}
-
-/// The API server compares only the tenant's specs, so the effective ones are compared here.
-fn check_update(cluster: &GuestCluster, spec: &GuestClusterSpec) -> Checked<()> {
-    let (Some(before), Some(status)) = (
-        cluster.class().and_then(AppliedClass::spec),
-        &cluster.status,
-    ) else {
-        return Ok(());
-    };
-    let [old, new] = [&before, spec].map(|spec| {
-        let mut value = json!(spec);
-        value["tenant"] = json!(spec.tenant.clone().or_else(|| cluster.namespace()));
-        value
-    });
-    for path in Effect::Immutable.fields() {
-        let pointer = format!("/{}", path.replace('.', "/"));
-        let [old, new] = [&old, &new].map(|spec| spec.pointer(&pointer).unwrap_or(&Value::Null));
-        if old != new {
-            let message = format!("spec.{path} is immutable, but would change from {old} to {new}");
-            return Err((Reason::ClassViolation, message));
-        }
-    }
-    // Once accepted, an impossible version would block remediation. A restore may go back.
-    let last_restore = status
-        .restore
-        .as_ref()
-        .map_or(0, |restore| restore.request.id);
-    let restores = cluster
-        .spec
-        .restore
-        .as_ref()
-        .is_some_and(|request| request.id > last_restore)
-        || crate::restore::phase(status).is_some_and(|phase| !phase.is_finished());
-    if before.version == spec.version || restores {
-        return Ok(());
-    }
-    let (desired, _) =
-        Desired::parse_partial(&GuestCluster::new("", spec.clone()), &Settings::default());
-    version_skew(&desired, &Observed::default(), status)
-        .map_or(Ok(()), |issue| Err((issue.reason, issue.message)))
 }

@@ -13,6 +13,8 @@ mod addresses;
 mod backups;
 #[path = "situations/capacity.rs"]
 mod capacity;
+#[path = "situations/class_life_cycle.rs"]
+mod class_life_cycle;
 #[path = "situations/class_rollouts.rs"]
 mod class_rollouts;
 #[path = "situations/classes.rs"]

@@ -1,7 +1,7 @@
 //! Gathers the inputs of class admission from the stores.
 
 use guestcluster_api::class::AppliedClass;
-use guestcluster_api::{GuestCluster, GuestClusterClass};
+use guestcluster_api::{GuestCluster, GuestClusterClass, labels, names};
 use guestcluster_planner::class::{self, Admission, tenant_of};
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::now;
@@ -36,13 +36,30 @@ impl Stores {
                 .flat_map(|own| self.clusters.in_namespace(&own.name_any()))
                 .collect()
         };
-        class::admit(&Admission {
+        let input = Admission {
             cluster,
             namespace,
             class: class.as_deref(),
             update: class.as_deref().is_some_and(update),
             tenant_guests: &tenant_guests,
             now: now(),
-        })
+        };
+        class::admit_existing(&input, self.tenant_label(cluster).as_deref())
+    }
+
+    /// Returns the tenant of a guest that exists already, perhaps under an earlier GuestCluster.
+    fn tenant_label(&self, cluster: &GuestCluster) -> Option<String> {
+        let name = names::secrets::ca(&cluster.name_any());
+        let secret = self
+            .secrets
+            .get(&NamespacedName::new(&cluster.namespace()?, &name))?;
+        // A Secret that still names another owner is about to be garbage-collected.
+        let mut owners = secret.owner_references().iter();
+        let is_kept = owners.all(|owner| cluster.metadata.uid.as_ref() == Some(&owner.uid));
+        secret
+            .labels()
+            .get(labels::TENANT)
+            .filter(|_| is_kept)
+            .cloned()
     }
 }

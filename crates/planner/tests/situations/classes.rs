@@ -7,7 +7,7 @@ use std::sync::Arc;
 use guestcluster_api::{GuestCluster, GuestClusterClass, Reason};
 use guestcluster_planner::Desired;
 use guestcluster_planner::class::{
-    Admission, admit, class_status, guest_status, merge, preview, reject,
+    Admission, admit_existing, class_status, guest_status, merge, preview, reject,
 };
 use guestcluster_planner::desired::Settings;
 use guestcluster_testkit::build::start;
@@ -47,7 +47,7 @@ pub fn class(patch: &Value) -> GuestClusterClass {
 }
 
 /// Builds a guest of the class. The key `pool` patches its only pool.
-fn guest(name: &str, patch: &Value) -> GuestCluster {
+pub fn guest(name: &str, patch: &Value) -> GuestCluster {
     let mut spec =
         json!({ "classRef": { "name": "standard" }, "pool": { "name": "w", "replicas": 1 } });
     json_patch::merge(&mut spec, patch);
@@ -57,34 +57,38 @@ fn guest(name: &str, patch: &Value) -> GuestCluster {
         .build()
 }
 
-struct Site {
-    class: Option<GuestClusterClass>,
-    namespace: ObjectMeta,
+pub struct Site {
+    pub class: Option<GuestClusterClass>,
+    pub namespace: ObjectMeta,
     others: Vec<Arc<GuestCluster>>,
-    update: bool,
+    pub update: bool,
+    /// The tenant label of the guest's objects, if it has any.
+    pub tenant: Option<&'static str>,
 }
 
 impl Site {
-    fn new(patch: &Value) -> Self {
+    pub fn new(patch: &Value) -> Self {
         let namespace = json!({ "name": "tenant-a", "annotations": { "guestcluster.dev/classes": "gpu, standard" } });
         Self {
             class: Some(class(patch)),
             namespace: from_value(namespace).unwrap(),
             others: Vec::new(),
             update: false,
+            tenant: None,
         }
     }
 
     /// Admits the guest, stores it and reads it back. Returns the rejection, or an empty string.
-    fn admit(&self, guest: &mut GuestCluster) -> String {
-        let next = admit(&Admission {
+    pub fn admit(&self, guest: &mut GuestCluster) -> String {
+        let input = Admission {
             cluster: guest,
             namespace: &self.namespace,
             class: self.class.as_ref(),
             update: self.update,
             tenant_guests: &|| self.others.clone(),
             now: start(),
-        });
+        };
+        let next = admit_existing(&input, self.tenant);
         let mut stored = json!(guest);
         stored["spec"] = json!(guest.requested_spec());
         stored["status"] = json!(guest_status(guest, next.clone(), start()));
@@ -95,13 +99,13 @@ impl Site {
             .unwrap_or_default()
     }
 
-    fn create(&self, name: &str) -> GuestCluster {
+    pub fn create(&self, name: &str) -> GuestCluster {
         let mut created = guest(name, &json!({}));
         assert_eq!(self.admit(&mut created), "");
         created
     }
 
-    fn edit(&self, existing: &mut GuestCluster, patch: &Value) -> String {
+    pub fn edit(&self, existing: &mut GuestCluster, patch: &Value) -> String {
         *existing = from_value(json!(existing)).unwrap();
         existing.spec = guest("", patch).spec;
         *existing.metadata.generation.as_mut().unwrap() += 1;

@@ -61,3 +61,64 @@ async fn validates_classes_and_their_guests() {
     assert_eq!(effective.spec.workers[0].machine.cpu, 2);
     admin.dry_run(&path, &json!(effective)).await.unwrap();
 }
+
+/// No operator runs here, so nothing records the guest's spec.
+#[tokio::test]
+#[ignore = "needs tools"]
+async fn tenant_cannot_outrun_or_imitate_the_operator() {
+    let cluster = Cluster::start(&[]).await;
+    cluster.kubectl(
+        "create rolebinding tenant -n tenant-a --clusterrole=guestcluster-tenant --user=tenant",
+    );
+    cluster.install_chart("admission.tenants=Enforce").await;
+    let (admin, tenant) = (cluster.admin(), cluster.user("tenant"));
+    let plain = guest("g", &json!({}));
+    eventually("ok", async || tenant.send("POST", GUESTS, &plain).await).await;
+    let set_status = async |status: Value| {
+        let (path, patch) = (format!("{GUESTS}/g/status"), json!({ "status": status }));
+        assert_response(
+            tenant.send("PATCH", &path, &patch).await,
+            "forbidden",
+            &patch,
+        );
+        admin.send("PATCH", &path, &patch).await.unwrap();
+    };
+    let expect = async |table: &str| {
+        let path = format!("{GUESTS}/g?dryRun=All");
+        for (expected, spec) in cases(table) {
+            let patch = json!({ "spec": spec });
+            eventually(expected, async || tenant.send("PATCH", &path, &patch).await).await;
+        }
+    };
+    let pool = json!({ "replicas": 1, "ready": 1, "lastOrdinal": 1 });
+    set_status(json!({ "controlPlane": pool })).await;
+    expect("ok | pool: {replicas: 9}").await;
+    cluster.kubectl("annotate namespace tenant-a guestcluster.dev/classes=standard");
+    expect(
+        "
+requires a class | controlPlane: {machine: {cpu: 16}}
+requires a class | pool: {replicas: 9}
+ok | paused: true, deletion: {protected: true}",
+    )
+    .await;
+    set_status(json!({ "class": { "effectiveSpec": "{}" } })).await;
+    expect("ok | pool: {replicas: 9}").await;
+
+    // A restore may read from any `status.location` of the guest's backups.
+    let location =
+        json!({ "destination": { "pvc": { "claimName": "p" } }, "keySecret": "k", "file": "f" });
+    let forged = json!({
+        "apiVersion": "guestcluster.dev/v1alpha1", "kind": "GuestClusterBackup",
+        "metadata": { "name": "b" }, "spec": { "clusterName": "g" }, "status": { "location": location },
+    });
+    let backups = GUESTS.replace("guestclusters", "guestclusterbackups");
+    eventually("ok", async || tenant.dry_run(&backups, &forged).await).await;
+    let stored = tenant.send("POST", &backups, &forged).await.unwrap();
+    assert_eq!(stored["status"], Value::Null);
+    for path in ["b", "b/status"] {
+        let response = tenant
+            .send("PATCH", &format!("{backups}/{path}"), &forged)
+            .await;
+        assert_response(response, "forbidden", &forged);
+    }
+}

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use guestcluster_api::class::AppliedClass;
-use guestcluster_api::{GuestCluster, Reason};
+use guestcluster_api::{GuestCluster, GuestClusterStatus, Reason};
 use guestcluster_planner::class::rollout::releases;
-use guestcluster_planner::class::{guest_status, needs_admission, reject};
+use guestcluster_planner::class::{frozen, guest_status, needs_admission, refuse_restore, reject};
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::apply::StatusWrite;
 use guestcluster_shell::clock::{monotonic, now};
@@ -42,7 +42,7 @@ impl Context {
         let mut state = self.memories.take(key);
         let written = self.update_class(key, cluster, &mut state).await;
         self.memories.put(key, state);
-        if written? {
+        if written? || self.check_restore(key, cluster).await? {
             return Ok(Some(Requeue::After(Duration::ZERO)));
         }
         let is_rejected = cluster
@@ -68,16 +68,9 @@ impl Context {
         // guests could both take the rest of a quota.
         let _guard = self.memories.admission.lock().await;
         let status = guest_status(cluster, self.next_class(key, cluster, state).await, now());
-        self.leader.check()?;
-        let api = Api::<GuestCluster>::namespaced(self.client.clone(), &key.namespace);
-        let StatusWrite::Written(written) = self
-            .status_writer
-            .apply_status(&api, cluster, &status)
-            .await?
-        else {
+        if !self.write_admission(key, cluster, &status).await? {
             return Ok(false);
-        };
-        self.ledger.wrote(key, written.as_ref(), monotonic());
+        }
         // These results are cached by generation, which a new revision does not change.
         state.generation = 0;
         state.user_data_checked = None;
@@ -90,6 +83,40 @@ impl Context {
         Ok(true)
     }
 
+    /// Returns whether a new restore was refused. It must not reach the planner in that case.
+    async fn check_restore(
+        &self,
+        key: &NamespacedName,
+        cluster: &GuestCluster,
+    ) -> Result<bool, Error> {
+        let backups = || {
+            let is_listed = self.stores.backups.is_ready();
+            is_listed.then(|| self.stores.backups_of(key))
+        };
+        let Some(status) = refuse_restore(cluster, backups) else {
+            return Ok(false);
+        };
+        self.write_admission(key, cluster, &status).await?;
+        Ok(true)
+    }
+
+    /// Returns whether the status was written.
+    async fn write_admission(
+        &self,
+        key: &NamespacedName,
+        cluster: &GuestCluster,
+        status: &GuestClusterStatus,
+    ) -> Result<bool, Error> {
+        self.leader.check()?;
+        let api = Api::<GuestCluster>::namespaced(self.client.clone(), &key.namespace);
+        let result = self.status_writer.apply_status(&api, cluster, status);
+        let StatusWrite::Written(written) = result.await? else {
+            return Ok(false);
+        };
+        self.ledger.wrote(key, written.as_ref(), monotonic());
+        Ok(true)
+    }
+
     async fn next_class(
         &self,
         key: &NamespacedName,
@@ -98,12 +125,11 @@ impl Context {
     ) -> Option<AppliedClass> {
         let previous = cluster.class();
         if !self.stores.classes.is_ready() && cluster.requested_spec().class_ref.is_some() {
-            let current = previous.filter(|class| {
-                cluster.spec.paused || class.observed_generation == cluster.metadata.generation
-            });
+            let current =
+                previous.filter(|class| class.observed_generation == cluster.metadata.generation);
             let message = "Cannot list GuestClusterClasses yet: check that their CRD is installed";
-            return current
-                .cloned()
+            return frozen(cluster)
+                .or_else(|| current.cloned())
                 .or_else(|| Some(reject(cluster, Reason::Pending, message)));
         }
         let rollouts = self.stores.rollouts.all();
