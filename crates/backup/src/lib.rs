@@ -25,7 +25,7 @@ use guestcluster_api::backup::DAMAGED;
 
 pub use digest::Hashed;
 pub use keys::Keys;
-pub use store::{S3Credentials, Store, StoredFile};
+pub use store::{S3Credentials, S3Options, Store, StoredFile};
 
 /// Why a backup cannot be written or read.
 #[derive(Debug, thiserror::Error)]

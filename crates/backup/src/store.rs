@@ -2,6 +2,7 @@
 
 mod directory;
 mod s3;
+mod s3_failure;
 
 use std::io::{self, Read, Write};
 use std::path::PathBuf;
@@ -9,7 +10,7 @@ use std::path::PathBuf;
 use guestcluster_api::backup::{FILE_SUFFIX, S3Destination};
 
 use crate::Error;
-pub use s3::S3Credentials;
+pub use s3::{S3Credentials, S3Options};
 
 /// A backup file in a store.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,7 +46,17 @@ impl Store {
 
     /// Opens a bucket, without contacting it.
     pub fn s3(destination: &S3Destination, credentials: &S3Credentials) -> Result<Self, Error> {
-        Ok(Self(Box::new(s3::S3::new(destination, credentials)?)))
+        Self::s3_with(destination, credentials, &S3Options::default())
+    }
+
+    /// Like [`Self::s3`], with the Secret's optional keys.
+    pub fn s3_with(
+        destination: &S3Destination,
+        credentials: &S3Credentials,
+        options: &S3Options,
+    ) -> Result<Self, Error> {
+        let bucket = s3::S3::new(destination, credentials, options)?;
+        Ok(Self(Box::new(bucket)))
     }
 
     /// Stores what `write` writes, or nothing if it fails.

@@ -12,7 +12,7 @@ use guestcluster_api::backup::{
 
 use crate::archive::{self, FORMAT_VERSION, Header};
 use crate::etcd::{Member, Status, Tls};
-use crate::{Error, Hashed, Keys, S3Credentials, Store, read_text};
+use crate::{Error, Hashed, Keys, S3Credentials, S3Options, Store, read_text};
 
 /// Opens the destination and the key that are mounted in this Pod.
 pub fn open(location: &BackupLocation) -> Result<(Store, Keys), Error> {
@@ -28,17 +28,20 @@ pub fn open_store(destination: &Destination, dir: &Path) -> Result<Store, Error>
     let Some(s3) = &destination.s3 else {
         return Ok(Store::directory(dir));
     };
-    let ca = dir.join(CA_KEY);
+    let optional = |key| {
+        let path = dir.join(key);
+        path.exists().then(|| read_text(&path)).transpose()
+    };
     let credentials = S3Credentials {
         access_key_id: read_text(&dir.join(ACCESS_KEY_ID))?,
         secret_key: read_text(&dir.join(SECRET_KEY))?,
-        ca: ca
-            .exists()
-            .then(|| read_text(&ca))
-            .transpose()?
-            .map(String::into_bytes),
+        ca: optional(CA_KEY)?.map(String::into_bytes),
     };
-    Store::s3(s3, &credentials)
+    let options = S3Options {
+        session_token: optional(S3Options::SESSION_TOKEN_KEY)?,
+        proxy: optional(S3Options::PROXY_KEY)?,
+    };
+    Store::s3_with(s3, &credentials, &options)
 }
 
 /// The etcd members that may serve a snapshot.

@@ -1,23 +1,29 @@
-//! A blocking HTTP client. It follows no redirects and uses no proxy.
+//! A blocking HTTP client. It follows no redirects.
+
+pub(crate) mod proxy;
+mod verifier;
 
 use std::io::{self, BufRead, Read};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use http::{Method, Request, Response};
+use http::{HeaderMap, Method, Request, Response, Uri, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Buf, Bytes, Incoming};
 use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy::{self, connect::HttpConnector};
+use hyper_util::client::legacy;
+use hyper_util::client::proxy::matcher::Intercept;
 use hyper_util::rt::TokioExecutor;
+use rustls::client::WebPkiServerVerifier;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::{ClientConfig, ConfigBuilder, RootCertStore, WantsVerifier};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::failed;
+use proxy::Connector;
+use verifier::Verifier;
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_TEXT_BYTES: u64 = 4 << 20;
 
@@ -42,24 +48,34 @@ fn root_cause(mut error: &dyn std::error::Error) -> io::Error {
     io::Error::other(error.to_string())
 }
 
-pub(crate) struct Client(legacy::Client<HttpsConnector<HttpConnector>, Full<Bytes>>);
+fn roots(ca: Option<&[u8]>) -> io::Result<RootCertStore> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(match ca {
+        Some(pem) => certificates(pem),
+        None => webpki_root_certs::TLS_SERVER_ROOT_CERTS.to_vec(),
+    });
+    if roots.is_empty() {
+        return Err(io::Error::other("ca.crt contains no PEM certificate"));
+    }
+    Ok(roots)
+}
+
+fn tls_builder() -> io::Result<ConfigBuilder<ClientConfig, WantsVerifier>> {
+    ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        .with_safe_default_protocol_versions()
+        .map_err(failed("configure TLS"))
+}
+
+pub(crate) struct Client {
+    http: legacy::Client<HttpsConnector<Connector>, Full<Bytes>>,
+    connector: Connector,
+}
 
 impl Client {
-    /// Trusts `ca`, or else the public CAs. `identity` is a certificate and key. All are PEM.
+    /// Trusts `ca`, or else the public CAs. `identity` is a certificate and key. All are PEM. This
+    /// client never uses a proxy.
     pub fn new(ca: Option<&[u8]>, identity: Option<(&[u8], &[u8])>) -> io::Result<Self> {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(match ca {
-            Some(pem) => certificates(pem),
-            None => webpki_root_certs::TLS_SERVER_ROOT_CERTS.to_vec(),
-        });
-        if roots.is_empty() {
-            return Err(io::Error::other("ca.crt contains no PEM certificate"));
-        }
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let tls = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .map_err(failed("configure TLS"))?
-            .with_root_certificates(roots);
+        let tls = tls_builder()?.with_root_certificates(roots(ca)?);
         let tls = match identity {
             Some((certificate, key)) => {
                 let key = PrivateKeyDer::from_pem_slice(key).map_err(failed("parse tls.key"))?;
@@ -68,14 +84,36 @@ impl Client {
             }
             None => tls.with_no_client_auth(),
         };
-        let mut tcp = HttpConnector::new();
-        tcp.enforce_http(false);
-        tcp.set_nodelay(true);
-        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        let connector = HttpsConnector::from((tcp, tls));
-        Ok(Self(
-            legacy::Client::builder(TokioExecutor::new()).build(connector),
-        ))
+        Ok(Self::build(tls, Connector(None)))
+    }
+
+    /// Trusts `ca`, which may hold the server's own certificate, or else the public CAs.
+    pub fn for_s3(ca: Option<&[u8]>, proxy: Option<Intercept>) -> io::Result<Self> {
+        let tls = tls_builder()?;
+        let (roots, provider) = (Arc::new(roots(ca)?), tls.crypto_provider().clone());
+        let verifier = Verifier {
+            trusted: ca.map(certificates).unwrap_or_default(),
+            standard: WebPkiServerVerifier::builder_with_provider(roots, provider)
+                .build()
+                .map_err(failed("configure TLS"))?,
+        };
+        let tls = tls
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(verifier));
+        Ok(Self::build(tls.with_no_client_auth(), Connector(proxy)))
+    }
+
+    fn build(tls: ClientConfig, connector: Connector) -> Self {
+        let https = HttpsConnector::from((connector.clone(), tls));
+        Self {
+            http: legacy::Client::builder(TokioExecutor::new()).build(https),
+            connector,
+        }
+    }
+
+    /// Returns the proxy's host and port, without its credentials.
+    pub fn proxy(&self) -> Option<&str> {
+        Some(self.connector.0.as_ref()?.uri().authority()?.as_str())
     }
 
     /// Sends a request and waits up to `limit` for the response headers.
@@ -86,16 +124,32 @@ impl Client {
         body: Bytes,
         limit: Duration,
     ) -> io::Result<Response<Body>> {
-        let mut request = Request::builder().uri(url);
+        self.send_with(method, url, HeaderMap::new(), body, limit)
+    }
+
+    /// Like [`Self::send`], with headers.
+    pub fn send_with(
+        &self,
+        method: Method,
+        url: &str,
+        mut headers: HeaderMap,
+        body: Bytes,
+        limit: Duration,
+    ) -> io::Result<Response<Body>> {
+        let url: Uri = url.parse().map_err(io::Error::other)?;
         // hyper omits the length of an empty body, and some S3 services then answer 411.
         if method == Method::POST {
-            request = request.header(http::header::CONTENT_LENGTH, body.len());
+            headers.insert(header::CONTENT_LENGTH, body.len().into());
         }
-        let request = request
-            .method(method)
-            .body(Full::new(body))
-            .map_err(io::Error::other)?;
-        let response = wait(limit, self.0.request(request))?.map_err(|error| root_cause(&error))?;
+        if let Some(credentials) = self.connector.authorization(&url) {
+            headers.insert(header::PROXY_AUTHORIZATION, credentials.clone());
+        }
+        let mut request = Request::new(Full::new(body));
+        *request.method_mut() = method;
+        *request.uri_mut() = url;
+        *request.headers_mut() = headers;
+        let response =
+            wait(limit, self.http.request(request))?.map_err(|error| root_cause(&error))?;
         Ok(response.map(|incoming| Body {
             incoming,
             chunk: Bytes::new(),

@@ -1,8 +1,10 @@
 //! Standalone S3, etcd, Prometheus and WebDriver servers for tests and benchmarks.
 
 pub mod browser;
+pub mod other_s3;
 pub mod policy_engine;
 pub mod prometheus;
+pub mod proxy;
 
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, TcpListener};
@@ -21,6 +23,8 @@ use crate::progress::Progress;
 
 const ACCESS_KEY_ID: &str = "test";
 const SECRET_KEY: &str = "test-secret-key";
+/// The key of the S3 Secret that keeps test traffic away from the developer's own proxy.
+const NO_PROXY: (&str, &str) = ("proxy", "");
 
 /// Installs SeaweedFS and the stock tools that open a backup. Returns the path of `weed`.
 pub fn install(progress: &Progress) -> Result<PathBuf> {
@@ -90,7 +94,7 @@ fn free_ports(count: usize) -> Result<Vec<u16>> {
         .collect()
 }
 
-/// SeaweedFS with TLS, signature checks and the bucket `backups`.
+/// An S3 server with signature checks and the bucket `backups`.
 pub struct S3Server {
     process: Process,
     /// The server's URL.
@@ -98,7 +102,7 @@ pub struct S3Server {
 }
 
 impl S3Server {
-    /// Starts a server on `address`. It also ends with the calling thread.
+    /// Starts SeaweedFS with TLS on `address`. It also ends with the calling thread.
     pub fn start(address: Ipv4Addr) -> Result<Self> {
         let mut weed = child_command(install(&Progress::detect())?);
         let flags = "server -dir=. -ip=127.0.0.1 -master.peers=none -master.telemetry=false \
@@ -127,6 +131,7 @@ impl S3Server {
             ("s3.json", &*config),
             ("accessKeyId", ACCESS_KEY_ID),
             ("secretKey", SECRET_KEY),
+            NO_PROXY,
         ];
         let mut server = Self {
             process: Process::start(&mut weed, address, &files)?,

@@ -3,21 +3,26 @@
 use std::io::{self, Read, Write};
 use std::time::Duration;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use guestcluster_api::backup::S3Destination;
-use http::{Method, Response, StatusCode};
+use http::{HeaderMap, HeaderName, Method, Response, StatusCode};
 use hyper::body::Bytes;
+use md5::{Digest, Md5};
 use rusty_s3::actions::{CreateMultipartUpload, ListObjectsV2};
 use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
 
+use super::s3_failure::Failure;
 use super::{Backend, StoredFile, Upload, with_slash};
 use crate::failed;
-use crate::transport::{Body, Client};
+use crate::transport::{Body, Client, proxy};
 
 /// S3 needs 5 MiB or more, and allows 10,000 parts.
 const PART_BYTES: usize = 8 << 20;
 const SIGNATURE_LIFETIME: Duration = Duration::from_secs(900);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 const RETRY_SECONDS: [u64; 3] = [1, 2, 4];
+const CONTENT_MD5: &str = "content-md5";
 
 /// The content of the S3 Secret.
 #[derive(Clone)]
@@ -30,6 +35,23 @@ pub struct S3Credentials {
     pub ca: Option<Vec<u8>>,
 }
 
+/// The optional keys of the S3 Secret, other than the CA.
+#[derive(Clone, Default)]
+#[non_exhaustive]
+pub struct S3Options {
+    /// The token of temporary credentials.
+    pub session_token: Option<String>,
+    /// URL of an HTTP proxy, or empty for none. Overrides `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`.
+    pub proxy: Option<String>,
+}
+
+impl S3Options {
+    /// The Secret's key for [`Self::session_token`].
+    pub const SESSION_TOKEN_KEY: &str = "sessionToken";
+    /// The Secret's key for [`Self::proxy`].
+    pub const PROXY_KEY: &str = "proxy";
+}
+
 pub(super) struct S3 {
     client: Client,
     bucket: Bucket,
@@ -38,7 +60,11 @@ pub(super) struct S3 {
 }
 
 impl S3 {
-    pub fn new(destination: &S3Destination, secret: &S3Credentials) -> io::Result<Self> {
+    pub fn new(
+        destination: &S3Destination,
+        secret: &S3Credentials,
+        options: &S3Options,
+    ) -> io::Result<Self> {
         let style = if destination.virtual_hosted_style {
             UrlStyle::VirtualHost
         } else {
@@ -47,11 +73,23 @@ impl S3 {
         let action = format!("use the S3 endpoint {}", destination.endpoint);
         let endpoint = destination.endpoint.parse().map_err(failed(&action))?;
         let (name, region) = (destination.bucket.clone(), destination.region.clone());
+        let bucket = Bucket::new(endpoint, style, name, region).map_err(failed(&action))?;
+        let url = bucket
+            .base_url()
+            .as_str()
+            .parse()
+            .map_err(failed(&action))?;
+        let proxy = proxy::select(options.proxy.as_deref(), &url)?;
+        // Secrets created from files often end with a newline.
+        let (id, key) = (secret.access_key_id.trim(), secret.secret_key.trim());
+        let credentials = match options.session_token.as_deref().map(str::trim) {
+            None | Some("") => Credentials::new(id, key),
+            Some(token) => Credentials::new_with_token(id, key, token),
+        };
         Ok(Self {
-            client: Client::new(secret.ca.as_deref(), None)?,
-            bucket: Bucket::new(endpoint, style, name, region).map_err(failed(&action))?,
-            // Secrets created from files often end with a newline.
-            credentials: Credentials::new(secret.access_key_id.trim(), secret.secret_key.trim()),
+            client: Client::for_s3(secret.ca.as_deref(), proxy)?,
+            bucket,
+            credentials,
             prefix: with_slash(destination.prefix.as_deref().unwrap_or_default()),
         })
     }
@@ -60,33 +98,44 @@ impl S3 {
         format!("{}{file}", self.prefix)
     }
 
+    fn send<'a>(&self, action: &impl S3Action<'a>, body: &Bytes) -> io::Result<Response<Body>> {
+        Ok(self.send_with(action, &HeaderMap::new(), body)?)
+    }
+
     /// Sends a request, retrying network and server errors.
-    fn send<'a, A: S3Action<'a>>(&self, action: &A, body: &Bytes) -> io::Result<Response<Body>> {
-        let method: Method = A::METHOD.to_str().parse().map_err(io::Error::other)?;
+    fn send_with<'a, A: S3Action<'a>>(
+        &self,
+        action: &A,
+        headers: &HeaderMap,
+        body: &Bytes,
+    ) -> Result<Response<Body>, Failure> {
+        let method = A::METHOD.to_str().parse::<Method>();
+        let method = method.map_err(|error| Failure::of_transport(&error))?;
         let mut delays = RETRY_SECONDS.into_iter();
         loop {
             let mut url = action.sign(SIGNATURE_LIFETIME);
-            let response =
-                self.client
-                    .send(method.clone(), url.as_str(), body.clone(), REQUEST_TIMEOUT);
-            let (cause, is_transient) = match response {
+            let response = self.client.send_with(
+                method.clone(),
+                url.as_str(),
+                headers.clone(),
+                body.clone(),
+                REQUEST_TIMEOUT,
+            );
+            let mut failure = match response {
+                Ok(response) if response.status().is_success() => return Ok(response),
                 Ok(response) => {
                     let status = response.status();
-                    if status.is_success() {
-                        return Ok(response);
-                    }
-                    let text = response.into_body().text().unwrap_or_default();
-                    let is_transient =
-                        status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
-                    (explain(status, &text), is_transient)
+                    Failure::of_response(status, &response.into_body().text().unwrap_or_default())
                 }
-                Err(error) => (error.to_string(), true),
+                Err(error) => Failure::of_transport(&error),
             };
-            let Some(seconds) = delays.next().filter(|_| is_transient) else {
+            let Some(seconds) = delays.next().filter(|_| failure.is_transient) else {
                 url.set_query(None);
-                return Err(io::Error::other(format!(
-                    "S3 {method} {url} failed: {cause}"
-                )));
+                let proxy = self.client.proxy();
+                let route = proxy.map(|proxy| format!(" through the proxy {proxy}"));
+                let route = route.unwrap_or_default();
+                failure.message = format!("S3 {method} {url}{route} failed: {}", failure.message);
+                return Err(failure);
             };
             std::thread::sleep(Duration::from_secs(seconds));
         }
@@ -97,20 +146,17 @@ impl S3 {
     }
 }
 
-/// Quotes only the error code: the rest of the response may repeat the credentials.
-fn explain(status: StatusCode, response: &str) -> String {
-    let after_tag = response.split_once("<Code>").unwrap_or_default().1;
-    let code: String = after_tag
-        .chars()
-        .take_while(char::is_ascii_alphanumeric)
-        .take(64)
-        .collect();
-    let hint = match status.as_u16() {
-        401 | 403 => ": check the credentials, the region and the bucket's policy",
-        301 | 307 => ": check the endpoint and the region",
-        _ => "",
+/// Gives a response the root element and XML namespace that the parser insists on. Google Cloud
+/// Storage uses its own namespace. rclone uses none, and omits `Result` from a name.
+fn with_amazon_root(response: &str, name: &str) -> io::Result<String> {
+    let content = || {
+        let (_, tag) = response.split_once(&format!("<{name}"))?;
+        Some(tag.split_once('>')?.1.rsplit_once(&format!("</{name}"))?.0)
     };
-    format!("{}{hint}", format!("{status} {code}").trim_end())
+    let content = content().ok_or_else(not_s3)?;
+    Ok(format!(
+        r#"<{name}Result xmlns="http://s3.amazonaws.com/doc/2006-03-01/">{content}</{name}Result>"#
+    ))
 }
 
 impl Backend for S3 {
@@ -119,7 +165,9 @@ impl Backend for S3 {
         let action = self
             .bucket
             .create_multipart_upload(Some(&self.credentials), &key);
-        let response = CreateMultipartUpload::parse_response(&self.text(&action, &Bytes::new())?);
+        let response = self.text(&action, &Bytes::new())?;
+        let response = with_amazon_root(&response, "InitiateMultipartUpload")?;
+        let response = CreateMultipartUpload::parse_response(&response);
         let id = response.map_err(|_| not_s3())?.upload_id().to_owned();
         Ok(Box::new(Multipart {
             s3: self,
@@ -145,7 +193,8 @@ impl Backend for S3 {
             if let Some(token) = token {
                 action.with_continuation_token(token);
             }
-            let page = ListObjectsV2::parse_response(&self.text(&action, &Bytes::new())?)
+            let page = self.text(&action, &Bytes::new())?;
+            let page = ListObjectsV2::parse_response(&with_amazon_root(&page, "ListBucket")?)
                 .map_err(|_| not_s3())?;
             files.extend(page.contents.iter().filter_map(|object| {
                 let file = object.key.strip_prefix(&self.prefix)?.to_owned();
@@ -164,7 +213,11 @@ impl Backend for S3 {
     fn delete(&self, file: &str) -> io::Result<()> {
         let key = self.key(file);
         let action = self.bucket.delete_object(Some(&self.credentials), &key);
-        self.send(&action, &Bytes::new()).map(drop)
+        match self.send_with(&action, &HeaderMap::new(), &Bytes::new()) {
+            // Google Cloud Storage reports a missing file. Any other 404 says nothing about the file.
+            Err(failure) if failure.code != "NoSuchKey" => Err(failure.into()),
+            _ => Ok(()),
+        }
     }
 }
 
@@ -193,10 +246,14 @@ impl Multipart<'_> {
             ..
         } = self.s3;
         let number = u16::try_from(self.etags.len() + 1).map_err(io::Error::other)?;
-        let action = bucket.upload_part(Some(credentials), &self.key, number, &self.id);
-        let response = self
-            .s3
-            .send(&action, &std::mem::take(&mut self.part).into())?;
+        let mut action = bucket.upload_part(Some(credentials), &self.key, number, &self.id);
+        let part = Bytes::from(std::mem::take(&mut self.part));
+        // Buckets with Object Lock require a checksum.
+        let md5 = STANDARD.encode(Md5::digest(&part));
+        let header = md5.parse().map_err(io::Error::other)?;
+        let headers = HeaderMap::from_iter([(HeaderName::from_static(CONTENT_MD5), header)]);
+        action.headers_mut().insert(CONTENT_MD5, md5);
+        let response = self.s3.send_with(&action, &headers, &part)?;
         let etag = response
             .headers()
             .get(http::header::ETAG)
@@ -236,10 +293,8 @@ impl Upload for Multipart<'_> {
         let response = self.s3.text(&action, &action.clone().body().into())?;
         // S3 sends the status before it assembles the parts, so a failure can come with 200.
         if !response.contains("<CompleteMultipartUploadResult") {
-            return Err(failed("complete the S3 upload")(explain(
-                StatusCode::OK,
-                &response,
-            )));
+            let failure = Failure::of_response(StatusCode::OK, &response);
+            return Err(failed("complete the S3 upload")(failure.message));
         }
         Ok(())
     }

@@ -4,6 +4,9 @@
 
 mod faults;
 mod format;
+mod proxy;
+mod s3_dialects;
+mod s3_servers;
 mod version_1;
 
 use std::path::{Path, PathBuf};

@@ -61,6 +61,12 @@ fn provide(need: &str, full: bool, tests: &mut Command) -> Result<bool> {
             let installed = servers::install(&progress).inspect_err(|error| eprintln!("{error:#}"));
             installed.is_ok() && provide("tools", full, tests)?
         }
+        "S3 servers" if is_root => {
+            let installed = servers::other_s3::install(&progress)
+                .and_then(|()| servers::proxy::install())
+                .inspect_err(|error| eprintln!("{error:#}"));
+            installed.is_ok() && provide("backup tools", full, tests)?
+        }
         "chromium" if is_root && full => {
             servers::browser::install(&progress)?;
             true
