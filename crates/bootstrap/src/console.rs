@@ -12,6 +12,7 @@ const RESTARTED: &str = "machine restarted";
 const FAILED: &str = "bootstrap failed: ";
 const WARNING: &str = "warning: ";
 const IMAGE_VERSION: &str = "the image contains Kubernetes ";
+const EXITED: &str = " exited: ";
 const OUTPUT: &str = "| ";
 
 /// Bootstrap state according to the console log.
@@ -50,6 +51,19 @@ impl Boot {
 /// Extracts the warning from a console line, if any.
 pub fn warning(line: &str) -> Option<&str> {
     line.split_once(PREFIX)?.1.strip_prefix(WARNING)
+}
+
+/// Returns the latest report of a Kubernetes component that exited while kubeadm was running.
+pub fn exited_component(lines: &[String]) -> Option<&str> {
+    let is_exit = |text: &&str| {
+        text.split_once(EXITED)
+            .is_some_and(|(component, _)| !component.contains(' '))
+    };
+    lines
+        .iter()
+        .rev()
+        .filter_map(|line| warning(line))
+        .find(is_exit)
 }
 
 /// Returns the warnings about node settings, which still apply after the machine has joined.

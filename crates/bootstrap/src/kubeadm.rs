@@ -171,6 +171,10 @@ fn cluster(cluster: &ClusterConfig, components: &Components, options: &Options) 
     if let Some(volumes) = options.api_server.volumes() {
         document["apiServer"]["extraVolumes"] = volumes;
     }
+    // The default from v1.33 on. Otherwise control-plane kubelets depend on the endpoint's name.
+    if cluster.version.minor() < 33 {
+        document["featureGates"] = json!({ "ControlPlaneKubeletLocalMode": true });
+    }
     if options.skip_kube_proxy {
         document["proxy"] = json!({ "disabled": true });
     }

@@ -170,3 +170,18 @@ fn meta_data_has_hostname_and_instance_id() {
         "instance-id: 9f0c\nlocal-hostname: prod-general-1\n"
     );
 }
+
+#[test]
+fn control_plane_kubelets_use_their_own_api_server_in_every_version() {
+    for (version, gate) in [("v1.31.0", true), ("v1.32.9", true), ("v1.33.0", false)] {
+        let mut cluster = machine(Binding::Bridge, Role::JoinWorker).cluster;
+        cluster.version = version.parse().unwrap();
+        let text = guestcluster_bootstrap::cluster_configuration(&cluster, &guest::components());
+        let text = text.unwrap();
+        assert_eq!(
+            text.contains(r#""ControlPlaneKubeletLocalMode": true"#),
+            gate,
+            "{text}"
+        );
+    }
+}

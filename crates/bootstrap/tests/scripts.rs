@@ -5,6 +5,8 @@
 #[path = "support/guest.rs"]
 mod guest;
 
+#[path = "scripts/exits.rs"]
+mod exits;
 #[path = "support/fake_machine.rs"]
 mod fake_machine;
 #[path = "scripts/options.rs"]

@@ -10,13 +10,18 @@ state=/var/lib/guestcluster
 config=/run/kubeadm/kubeadm.yaml
 log=/var/log/guestcluster-bootstrap.log
 step='preparing the machine'
+watcher=
+components='etcd kube-apiserver kube-controller-manager kube-scheduler'
 
-# The last lines of kubeadm's output. It prints no keys; whatever has the form of a token, of a
-# certificate key or of a digest is taken out all the same.
+# kubeadm prints no keys. Anything that looks like a token, key or digest is removed anyway.
+redact() {
+    tr -cd '\11\12\40-\176' | cut -c 1-400 |
+        sed -E -e 's/[a-z0-9]{6}\.[a-z0-9]{16}/<token>/g' -e 's/[0-9a-f]{64}/<digest>/g'
+}
+
 last_output() {
     [ -s "$log" ] || return 0
-    tail -n "$1" "$log" | tr -cd '\11\12\40-\176' | cut -c 1-400 |
-        sed -E -e 's/[a-z0-9]{6}\.[a-z0-9]{16}/<token>/g' -e 's/[0-9a-f]{64}/<digest>/g'
+    tail -n "$1" "$log" | redact
 }
 
 tell_output() {
@@ -58,21 +63,60 @@ configure_mirrors() {
     problem=$(/bin/sh "$inputs/mirrors" 2>>"$log") || problem="containerd could not be configured"
 }
 
-# kubeadm reports only that a component is not healthy. The cause is in the container's log.
-log_exited_containers() {
-    export CONTAINER_RUNTIME_ENDPOINT=unix:///run/containerd/containerd.sock
-    for name in etcd kube-apiserver kube-controller-manager kube-scheduler; do
-        id=$(crictl ps --quiet --state exited --name "^$name\$" 2>/dev/null | head -n 1)
-        [ -z "$id" ] || echo "$name exited: $(crictl logs --tail 2 "$id" 2>&1)" >>"$log"
+cri() {
+    CONTAINER_RUNTIME_ENDPOINT=unix:///run/containerd/containerd.sock crictl "$@"
+}
+
+# The last error of a log, or else its last line. A usage text or a stack trace may follow the error.
+error_line() {
+    awk '/^(Error:|panic:|flag provided but|invalid .*value|F[0-9]+ )|"level":"(fatal|panic)"|"command failed"/ { error = $0 }
+        NF { last = $0 } END { print (error != "" ? error : last) }'
+}
+
+# kubeadm reports only that a component is not healthy. The cause is in the component's log.
+exited_components() {
+    # The kubelet keeps exiting until kubeadm has configured it.
+    if [ -e /var/lib/kubelet/config.yaml ] &&
+        [ "$(systemctl show --property SubState --value kubelet.service)" = auto-restart ]; then
+        echo "kubelet exited: $(journalctl --quiet --output cat --lines 20 --identifier kubelet | error_line)"
+    fi
+    for name in $components; do
+        id=$(cri ps --quiet --state exited --name "^$name\$" 2>/dev/null | head -n 1)
+        [ -n "$id" ] || continue
+        [ -z "$(cri ps --quiet --state running --name "^$name\$" 2>/dev/null)" ] || continue
+        echo "$name exited: $(cri logs --tail 500 "$id" 2>&1 | error_line)"
     done
+}
+
+# Reports the first exited component while kubeadm waits for it, which takes minutes. Ignores
+# changing timestamps, and stops before it fills the lines of the console that the operator keeps.
+watch_components() {
+    # cloud-init waits for everything that holds its output open.
+    exec >/dev/null 2>&1
+    reported=
+    count=0
+    while [ "$count" -lt 10 ] && sleep 2 && kill -0 $$; do
+        cause=$(exited_components | head -n 1 | redact)
+        key=$(printf %s "$cause" | tr -d 0-9)
+        case $key in '' | "$reported") continue ;; esac
+        say "warning: $cause"
+        reported=$key
+        count=$((count + 1))
+    done
+}
+
+stop_watcher() {
+    [ -z "$watcher" ] || kill "$watcher" 2>/dev/null || true
+    watcher=
 }
 
 finish() {
     status=$?
     trap - EXIT
+    stop_watcher
     remove_secrets
     if [ "$status" -ne 0 ]; then
-        case $step in kubeadm*) log_exited_containers || true ;; esac
+        case $step in kubeadm*) exited_components >>"$log" || true ;; esac
         tell_output
         say "bootstrap failed: $step"
     fi
@@ -145,7 +189,10 @@ if [ "$verb" = init ]; then
 else
     set --
 fi
+watch_components &
+watcher=$!
 kubeadm "$verb" --config "$config" "$@" >>"$log" 2>&1
+stop_watcher
 
 # Until now the kubelet of a control-plane machine has asked an API server that was not there, the
 # machine's own, and asks ever more seldom: started anew, it asks at once. `kubeadm init` does so

@@ -346,7 +346,7 @@ fn failed_kubeadm_quotes_the_exited_container() {
     machine.stub("kubeadm", "exit 1");
     machine.stub(
         "crictl",
-        "case $* in *apiserver*) echo 1a ;; logs*1a) echo unknown flag ;; esac",
+        "case $* in *exited*apiserver*) echo 1a ;; logs*1a) echo unknown flag ;; esac",
     );
     assert!(!machine.boot(&worker(|_| {})));
     assert!(
