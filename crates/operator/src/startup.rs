@@ -31,7 +31,7 @@ use crate::cache::capi_machines::CapiMachines;
 use crate::cache::sync::{SyncGate, wait_for_sync};
 use crate::controllers::guest_cluster::Context;
 use crate::controllers::guest_cluster::state::ClusterStates;
-use crate::controllers::leader::Leader;
+use crate::controllers::leader::{API_TIMEOUT, Leader};
 use crate::controllers::{DEBOUNCE, STALL_TIMEOUT, addons, capi, class, host_maintenance};
 use crate::guest::client_cache::ClientCache;
 use crate::n_plus_one::Analyzer;
@@ -44,7 +44,6 @@ use watches::{Installed, Queues, Watches};
 
 /// Used as the Lease name and the event source.
 const NAME: &str = "guestcluster-operator";
-const API_TIMEOUT: Duration = Duration::from_secs(5);
 const GUEST_API_TIMEOUT: Duration = Duration::from_millis(2500);
 
 /// Runs the operator until a signal, a lost Lease or a task failure.

@@ -19,7 +19,7 @@ use tracing::warn;
 pub use crate::compat::events::*;
 
 /// Timeout for publishing one event.
-pub const TIMEOUT: Duration = Duration::from_secs(5);
+pub const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The API's limit for an Event's `note`.
 const MAX_NOTE_BYTES: usize = 1024;

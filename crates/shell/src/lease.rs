@@ -7,6 +7,8 @@
 //!   [`Timing::duration`] from *observing* it. Wall clocks are never compared.
 //! - A leader that cannot renew in time, or loses the Lease, returns an error and never leads
 //!   again. The process should exit.
+//! - While requests are slow, the leader writes and relies on a longer term. Standbys take the term
+//!   from the Lease.
 //! - On shutdown the leader releases the Lease, so that a standby need not wait.
 //!
 //! # Requirements
@@ -36,6 +38,9 @@ use crate::error::Class;
 #[deprecated]
 pub use crate::compat::lease::*;
 
+/// How much longer the term is while the API server is slow.
+const SLOW_TERM_FACTOR: u32 = 3;
+
 /// Leader election timeouts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
@@ -50,13 +55,14 @@ pub struct Timing {
 }
 
 impl Default for Timing {
-    /// Leaves a healthy leader at least 15 s at all times, and nearly 10 s if one renewal hangs.
+    /// Leaves a healthy leader at least 20 s at all times. That covers one hanging renewal, or two that
+    /// take 10 s each, the second of which extends the term.
     fn default() -> Self {
         Self {
             duration: Duration::from_secs(30),
-            deadline: Duration::from_secs(20),
+            deadline: Duration::from_secs(25),
             retry: Duration::from_secs(4),
-            request: Duration::from_secs(5),
+            request: Duration::from_secs(15),
         }
     }
 }
@@ -133,6 +139,8 @@ pub struct Elector<A> {
     observed: ObservedLease,
     /// Whether `observed` is our own last write, so the next step needs no read.
     is_fresh: bool,
+    /// When a request was last slow.
+    last_slow: Option<Instant>,
 }
 
 impl<A: LeaseApi> Elector<A> {
@@ -157,6 +165,7 @@ impl<A: LeaseApi> Elector<A> {
                 leadership,
                 observed,
                 is_fresh: false,
+                last_slow: None,
             },
             receiver,
         ))
@@ -199,7 +208,7 @@ impl<A: LeaseApi> Elector<A> {
         }
         let wake_at = match next(monotonic(), &self.observed, &self.me, false) {
             LeaseAction::Wait(until) => until,
-            step if self.acquire_or_renew(step).await => monotonic() + self.me.timing.retry,
+            step if self.acquire_or_renew(step).await => self.observed.since + self.me.timing.retry,
             // A failed renewal has to be tried again well before the deadline.
             _ => monotonic() + quick_retry,
         };
@@ -219,7 +228,10 @@ impl<A: LeaseApi> Elector<A> {
 
     /// Reads the Lease. Returns false if the request failed.
     async fn observe(&mut self) -> Result<bool, LeaseError> {
-        let lease = match tokio::time::timeout(self.request_timeout(), self.api.get()).await {
+        let sent = monotonic();
+        let response = tokio::time::timeout(self.request_timeout(), self.api.get()).await;
+        self.record_latency(sent);
+        let lease = match response {
             Ok(Ok(lease)) => lease,
             Ok(Err(error)) => {
                 warn!(%error, "failed to read lease");
@@ -257,7 +269,15 @@ impl<A: LeaseApi> Elector<A> {
         // Taken before the request is sent: it may take effect at any time after this.
         let sent = monotonic();
         self.is_fresh = false;
-        match self.write(step).await {
+        let timing = self.term(sent);
+        let until = sent + timing.deadline;
+        // A return to the short term counts even if its response is lost.
+        if self.leadership.borrow().remaining(sent) > timing.deadline {
+            self.leadership.send_replace(Leadership::Leading { until });
+        }
+        let written = self.write(step, timing).await;
+        self.record_latency(sent);
+        match written {
             Some(lease) => {
                 self.observed = ObservedLease {
                     lease: Some(lease),
@@ -267,7 +287,6 @@ impl<A: LeaseApi> Elector<A> {
                 if step != LeaseAction::Renew {
                     info!(identity = %self.me.identity, "leading");
                 }
-                let until = sent + self.me.timing.deadline;
                 self.leadership.send_replace(Leadership::Leading { until });
                 true
             }
@@ -275,8 +294,36 @@ impl<A: LeaseApi> Elector<A> {
         }
     }
 
-    async fn write(&self, step: LeaseAction) -> Option<Lease> {
-        let lease = decide::updated_lease(&self.observed, &self.me, step, now());
+    fn record_latency(&mut self, sent: Instant) {
+        let now = monotonic();
+        if now.saturating_duration_since(sent) > self.me.timing.retry / 2 {
+            self.last_slow = Some(now);
+        }
+    }
+
+    /// Returns the timeouts of the next term. A short one speeds up failover, but slow renewals would
+    /// use it up.
+    fn term(&self, now: Instant) -> Timing {
+        let timing = self.me.timing;
+        let long = Timing {
+            duration: timing.duration.saturating_mul(SLOW_TERM_FACTOR),
+            deadline: timing.deadline.saturating_mul(SLOW_TERM_FACTOR),
+            ..timing
+        };
+        let is_recent = |slow| now.saturating_duration_since(slow) < long.duration;
+        if self.last_slow.is_some_and(is_recent) {
+            long
+        } else {
+            timing
+        }
+    }
+
+    async fn write(&self, step: LeaseAction, timing: Timing) -> Option<Lease> {
+        let me = Candidate {
+            timing,
+            ..self.me.clone()
+        };
+        let lease = decide::updated_lease(&self.observed, &me, step, now());
         let request = async {
             match step {
                 LeaseAction::Create => self.api.create(&lease).await,
@@ -303,7 +350,10 @@ impl<A: LeaseApi> Elector<A> {
             let is_known = self.is_fresh || self.observe().await.unwrap_or(false);
             if is_known
                 && self.observed.is_held_by(&self.me)
-                && self.write(LeaseAction::Release).await.is_some()
+                && self
+                    .write(LeaseAction::Release, self.me.timing)
+                    .await
+                    .is_some()
             {
                 info!(identity = %self.me.identity, "lease released");
                 return;

@@ -21,7 +21,7 @@ use prometheus_client::registry::{Metric, Registry};
 
 use crate::error::Class;
 
-/// From a typical plan (1 ms) to the reconcile timeout.
+/// From a typical plan (1 ms) to two minutes.
 const BUCKETS: [f64; 12] = [
     0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1.0, 3.0, 10.0, 30.0, 60.0, 120.0,
 ];

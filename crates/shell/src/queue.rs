@@ -57,7 +57,7 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             concurrency: NonZeroUsize::MIN.saturating_add(7),
-            reconcile: Duration::from_secs(120),
+            reconcile: Duration::from_secs(300),
             drain: Duration::from_secs(20),
             resync: Duration::from_secs(600),
         }

@@ -65,6 +65,11 @@ impl FailedWrites {
         (due > now).then(|| due - now)
     }
 
+    /// Returns a short delay if this write last failed because the infrastructure was unavailable.
+    pub(crate) fn retry_after_outage(&self, id: &str) -> Option<Duration> {
+        self.0.get(id)?.unavailable.then_some(MIN_RETRY)
+    }
+
     /// Returns whether a write keeps failing because the infrastructure is unavailable.
     pub(crate) fn has_outage(&self) -> bool {
         self.0

@@ -2,7 +2,7 @@
 //!
 //! # Guarantees
 //! - Planning waits until the stores reflect our own writes.
-//! - An action starts only if the leader Lease outlasts its timeout.
+//! - An action is cancelled before the leader Lease expires.
 //! - A rejected action holds up only the actions that depend on it. Nothing is rolled back.
 //! - An unchanged cluster causes no writes.
 //! - Cluster-scoped objects orphaned by a deleted cluster are removed.

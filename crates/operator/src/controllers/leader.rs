@@ -8,8 +8,13 @@ use tokio::sync::watch;
 
 use crate::error::Error;
 
-/// Timeout for all calls of one action. A healthy leader always has more time left on its Lease.
+/// Timeout for one request to the infrastructure. A healthy leader always has more time left on its
+/// Lease.
+pub(crate) const API_TIMEOUT: Duration = Duration::from_secs(15);
+/// Timeout for all calls of one write to a guest.
 pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(8);
+/// Time for a request in flight to land before the Lease expires.
+const LEASE_MARGIN: Duration = Duration::from_secs(5);
 
 /// Leader election state, checked before each write.
 #[derive(Clone, Debug)]
@@ -31,8 +36,38 @@ impl Leader {
 
     /// Fails unless the Lease outlasts a write that starts now.
     pub(super) fn check(&self) -> Result<(), Error> {
-        let allowed = self.allows(monotonic(), WRITE_TIMEOUT);
+        let allowed = self.allows(monotonic(), API_TIMEOUT);
         allowed.then_some(()).ok_or(Error::NotLeading)
+    }
+
+    /// Runs an action of several requests, and cancels it if the Lease is about to expire.
+    pub(super) async fn guard<T>(
+        &self,
+        action: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        self.check()?;
+        tokio::select! {
+            biased;
+            () = self.expiring() => Err(Error::NotLeading),
+            result = action => result,
+        }
+    }
+
+    async fn expiring(&self) {
+        let Self::Elected(leadership) = self else {
+            return std::future::pending().await;
+        };
+        let mut leadership = leadership.clone();
+        loop {
+            let remaining = leadership.borrow_and_update().remaining(monotonic());
+            if remaining <= LEASE_MARGIN {
+                return;
+            }
+            tokio::select! {
+                () = tokio::time::sleep(remaining.saturating_sub(LEASE_MARGIN)) => {}
+                Ok(()) = leadership.changed() => {}
+            }
+        }
     }
 
     /// Waits for leadership. Returns `false` if the election ends first.

@@ -243,7 +243,7 @@ async fn slow_response_does_not_extend_leadership() {
     leadership.mark_unchanged();
     leadership.changed().await.unwrap();
     let left = leadership.borrow().remaining(monotonic());
-    assert_eq!(left, Duration::from_millis(15_100));
+    assert_eq!(left, Duration::from_millis(20_100));
 }
 
 #[tokio::test(start_paused = true)]
@@ -273,6 +273,60 @@ async fn leader_tolerates_unrelated_edits() {
         server.store(lease);
     }
     assert!(leads(&leadership));
+}
+
+/// Popped from the end: `fast` requests at once, then each takes 10 s.
+fn slow_after(fast: usize) -> Vec<Delivery> {
+    let mut deliveries = vec![Delivery::Answered(5_000, 5_050); 100];
+    deliveries.extend(vec![Delivery::Answered(10, 10); fast]);
+    deliveries
+}
+
+#[rstest::rstest]
+#[case::from_the_start(0)]
+#[case::suddenly(5)]
+#[tokio::test(start_paused = true)]
+async fn leader_outlasts_a_slow_api_server(#[case] fast: usize) {
+    let server = Arc::default();
+    let (a, _task) = candidate("a", FakeClient::new(&server, slow_after(fast)), forever());
+    seconds(25).await;
+    let (b, _task) = candidate("b", FakeClient::new(&server, Vec::new()), forever());
+    for second in 0..600 {
+        assert!(leads(&a) && !leads(&b), "after {second} s");
+        let has_time_to_write = a.borrow().allows(monotonic(), Duration::from_secs(15));
+        assert!(second < 30 || has_time_to_write, "after {second} s");
+        seconds(1).await;
+    }
+    // The script ends, and requests are fast again.
+    seconds(600).await;
+    let spec = server.lock().unwrap().lease.clone().unwrap().spec.unwrap();
+    assert!(leads(&a));
+    assert_eq!(spec.lease_duration_seconds, Some(30));
+}
+
+#[tokio::test(start_paused = true)]
+async fn unanswered_return_to_the_short_term_ends_the_long_one() {
+    let server: Arc<Mutex<Server>> = Arc::default();
+    let client = FakeClient::new(&server, vec![Delivery::Answered(0, 10_000)]);
+    let (a, _task) = candidate("a", client, forever());
+    assert!(until_leading(&a).await);
+    let term = || {
+        let spec = server.lock().unwrap().lease.clone().unwrap().spec;
+        Duration::from_secs(
+            spec.unwrap()
+                .lease_duration_seconds
+                .unwrap()
+                .unsigned_abs()
+                .into(),
+        )
+    };
+    assert!(term() > Timing::default().duration);
+    // Each renewal lands 10 ms before its response arrives.
+    for _ in 0..40_000 {
+        assert!(a.borrow().remaining(monotonic()) < term());
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    assert_eq!(term(), Timing::default().duration);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use super::fault::{Fault, Injection};
 use super::watches::Watches;
 
 /// Just above the operator's request timeout, so that a late write can race with the retry.
-const LATE_REQUEST_DELAY: Duration = Duration::from_secs(6);
+const LATE_REQUEST_DELAY: Duration = Duration::from_secs(16);
 
 /// A guard that is held while a fault is in progress.
 pub type Pending = Arc<()>;

@@ -28,13 +28,17 @@ use tracing::warn;
 use super::observe::api_client_key;
 use super::{Context, Reconcile};
 use crate::controllers::guest_cluster::state::ClusterState;
-use crate::controllers::leader::WRITE_TIMEOUT;
 use crate::error::Error;
 use crate::guest::api::GuestApi;
 use machine_config::configuration;
 
 /// How long to wait for a service account key before yielding to other clusters.
 const KEY_TIMEOUT: Duration = Duration::from_millis(250);
+/// Timeout for all requests of one action.
+const ACTION_TIMEOUT: Duration = Duration::from_secs(90);
+/// After this long, the rest of a plan is left to the next reconcile, so that status is written and
+/// no action rests on an old probe.
+const PLAN_BUDGET: Duration = Duration::from_secs(20);
 
 /// The result of executing a plan.
 pub(super) struct Execution<'a> {
@@ -71,9 +75,19 @@ impl Context {
         };
         self.request_addons(run);
         let mut failed: Vec<&Action> = Vec::new();
+        let deadline = monotonic() + PLAN_BUDGET;
         for action in &run.plan.actions {
+            let is_late = monotonic() >= deadline;
+            if is_late && !execution.actions.is_empty() {
+                break;
+            }
             let id = action.id();
-            let backoff = state.failed_writes.backoff(&id, monotonic());
+            // Writes that keep timing out must not use up the time of the others.
+            let postponed = state
+                .failed_writes
+                .retry_after_outage(&id)
+                .filter(|_| is_late);
+            let backoff = state.failed_writes.backoff(&id, monotonic()).or(postponed);
             if backoff.is_some() || failed.iter().any(|earlier| action.depends_on(earlier)) {
                 execution.retry = execution.retry.into_iter().chain(backoff).min();
                 failed.push(action);
@@ -141,22 +155,14 @@ impl Context {
             None
         };
         let started = monotonic();
-        let result = if self.leader.allows(started, WRITE_TIMEOUT) {
-            let future = Box::pin(self.execute_action(run, action, key, state));
-            match tokio::time::timeout(WRITE_TIMEOUT, future).await {
-                Ok(result) => result,
-                Err(_elapsed) => {
-                    let call = format!("write {}", action.subject());
-                    Err(CallError::Timeout {
-                        call,
-                        limit: WRITE_TIMEOUT,
-                    }
-                    .into())
-                }
-            }
-        } else {
-            Err(Error::NotLeading)
-        };
+        let future = Box::pin(self.execute_action(run, action, key, state));
+        let result = tokio::time::timeout(ACTION_TIMEOUT, self.leader.guard(future)).await;
+        let result = result.unwrap_or_else(|_elapsed| {
+            Err(Error::Infra(CallError::Timeout {
+                call: format!("write {}", action.subject()),
+                limit: ACTION_TIMEOUT,
+            }))
+        });
         let outcome = match &result {
             Ok(()) => ActionOutcome::Done,
             Err(Error::NotLeading) => ActionOutcome::NotLeading,

@@ -19,9 +19,11 @@ use crate::error::Error;
 
 /// The sources are not watched, so they are read again after this long.
 const RECHECK_AFTER: Duration = Duration::from_secs(10);
+const CONCURRENT_READS: usize = 8;
 
 /// A value, or what the user must fix.
 type Checked<T> = Result<T, String>;
+type Contents = Vec<(NodeFile, Checked<Vec<u8>>)>;
 
 impl Context {
     /// Why user-data cannot be rendered, by pool. A pool keeps its last result if a read fails.
@@ -35,9 +37,9 @@ impl Context {
             checked == generation && now.saturating_duration_since(at) < RECHECK_AFTER
         });
         if !is_fresh {
-            state.user_data_checked = Some((generation, now));
+            let mut known = Contents::new();
             for pool in &desired.pools {
-                match self.bootstrap_options(desired, pool, None).await {
+                match self.options_with(desired, pool, None, &mut known).await {
                     Ok(Ok(_)) => drop(state.user_data_errors.remove(&pool.name)),
                     Ok(Err(reason)) => {
                         state.user_data_errors.insert(pool.name.clone(), reason);
@@ -45,6 +47,7 @@ impl Context {
                     Err(error) => debug!(%error, pool = pool.name, "cannot read node files"),
                 }
             }
+            state.user_data_checked = Some((generation, monotonic()));
         }
         state.user_data_errors.clone()
     }
@@ -56,17 +59,41 @@ impl Context {
         pool: &Pool,
         endpoint_host: Option<&str>,
     ) -> Result<Checked<Options>, Error> {
+        self.options_with(desired, pool, endpoint_host, &mut Contents::new())
+            .await
+    }
+
+    /// Reads only the files that are not `known` from the previous pool, as pools share most of theirs.
+    async fn options_with(
+        &self,
+        desired: &Desired,
+        pool: &Pool,
+        endpoint_host: Option<&str>,
+        known: &mut Contents,
+    ) -> Result<Checked<Options>, Error> {
         let mut options = render::bootstrap_options(desired, pool, endpoint_host);
-        for file in pool
-            .node
-            .merged()
-            .files
-            .iter()
-            .filter(|file| file.content.is_none())
-        {
-            match self.read_file(&desired.identity.namespace, file).await? {
-                Ok(content) => options.files.push(render::node_file(file, content)),
-                Err(reason) => return Ok(Err(format!("file {}: {reason}", file.path))),
+        let mut files = pool.node.merged().files;
+        files.retain(|file| file.content.is_none());
+        known.retain(|(file, _)| files.contains(file));
+        for batch in files.chunks(CONCURRENT_READS) {
+            let unread = batch
+                .iter()
+                .filter(|file| content_of(known, file).is_none());
+            let reads: Vec<_> = unread
+                .map(|file| async move {
+                    let content = self.read_file(&desired.identity.namespace, file).await?;
+                    Ok::<_, Error>((file.clone(), content))
+                })
+                .collect();
+            known.extend(futures::future::try_join_all(reads).await?);
+            for file in batch {
+                match content_of(known, file) {
+                    Some(Ok(content)) => {
+                        options.files.push(render::node_file(file, content.clone()));
+                    }
+                    Some(Err(reason)) => return Ok(Err(format!("file {}: {reason}", file.path))),
+                    None => {}
+                }
             }
         }
         Ok(options
@@ -93,6 +120,13 @@ impl Context {
             Err("set content, secretKeyRef or configMapKeyRef".to_owned())
         })
     }
+}
+
+fn content_of<'a>(known: &'a Contents, file: &NodeFile) -> Option<&'a Checked<Vec<u8>>> {
+    known
+        .iter()
+        .find(|(other, _)| other == file)
+        .map(|(_, content)| content)
 }
 
 fn secret_value(secret: Secret, key: &str) -> Option<Vec<u8>> {

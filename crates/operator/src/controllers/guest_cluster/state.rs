@@ -56,6 +56,8 @@ pub struct ClusterState {
     pub validated: Option<(String, Option<String>)>,
     /// Consoles by machine.
     pub consoles: BTreeMap<String, Console>,
+    /// Console reads in progress.
+    pub console_reads: ConsoleReads,
     /// API server certificates by machine, with the time they were fetched.
     pub certificates: BTreeMap<String, (Instant, Certificate)>,
     /// Denied evictions by Pod UID.
@@ -184,6 +186,9 @@ impl<T> ProbeState<T> {
         (1..=TOLERATED_FAILURES).contains(&self.failures)
     }
 }
+
+/// Tasks that return the last lines of a console, by VMI UID.
+pub type ConsoleReads = BTreeMap<String, tokio::task::JoinHandle<Option<Vec<String>>>>;
 
 /// The serial console of a booting machine.
 #[derive(Debug)]

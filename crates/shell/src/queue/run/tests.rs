@@ -283,8 +283,8 @@ async fn retries_timed_out_reconcile() {
         std::future::pending::<Result<Requeue, Failure>>()
     };
     let run = Loop::new(queue.clone(), limits(1), no_jitter()).run(&shutdown, reconcile);
-    let (cancelled, ()) = tokio::join!(run, stop_after(stop, 200));
-    assert_eq!(log.lines(), [(0, "a"), (120, "a")]);
+    let (cancelled, ()) = tokio::join!(run, stop_after(stop, 400));
+    assert_eq!(log.lines(), [(0, "a"), (300, "a")]);
     assert_eq!(cancelled, ["a"], "at the end of the drain");
 }
 

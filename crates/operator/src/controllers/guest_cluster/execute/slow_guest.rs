@@ -12,6 +12,7 @@ use guestcluster_shell::error::Error as CallError;
 use super::super::observe::from_stores;
 use super::super::state::ClusterState;
 use super::super::{Context, Reconcile, Scope};
+use crate::controllers::leader::WRITE_TIMEOUT;
 use crate::error::Error;
 
 const SLOW_PROBE: Duration = Duration::from_secs(1);
@@ -70,14 +71,17 @@ impl Context {
         action: &Action,
         state: &mut ClusterState,
     ) -> Result<(), Error> {
+        let timed_out = |limit| {
+            let call = format!("write {}", action.subject());
+            Error::Guest(CallError::Timeout { call, limit })
+        };
         if state.timed_out.contains(action.kind()) {
-            return Err(Error::Guest(CallError::Timeout {
-                call: format!("write {}", action.subject()),
-                limit: self.guest_calls.timeout(),
-            }));
+            return Err(timed_out(self.guest_calls.timeout()));
         }
         let write = Box::pin(self.execute_in_guest(run, action, state));
+        let write = tokio::time::timeout(WRITE_TIMEOUT, write);
         let result = self.memories.await_guest(run.scope.key, write).await;
+        let result = result.unwrap_or_else(|_elapsed| Err(timed_out(WRITE_TIMEOUT)));
         if matches!(result, Err(Error::Guest(CallError::Timeout { .. }))) {
             state.timed_out.insert(action.kind());
         }

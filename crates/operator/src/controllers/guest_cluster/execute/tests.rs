@@ -3,6 +3,7 @@
 mod ownership;
 
 mod slow_guest;
+mod slow_infra;
 
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
@@ -28,7 +29,7 @@ use tokio::sync::watch;
 use super::*;
 use crate::cache::capi_machines::CapiMachines;
 use crate::controllers::guest_cluster::state::ClusterStates;
-use crate::controllers::leader::Leader;
+use crate::controllers::leader::{API_TIMEOUT, Leader};
 use crate::guest::client_cache::ClientCache;
 use crate::n_plus_one::Analyzer;
 use crate::secrets::SecretReader;
@@ -268,7 +269,7 @@ async fn continues_after_independent_failure(#[case] failing: Action, #[case] do
 
 #[rstest]
 #[case::on_standby(Leadership::Standby { leader: None })]
-#[case::lease_expiring(Leadership::Leading { until: monotonic() + WRITE_TIMEOUT / 2 })]
+#[case::lease_expiring(Leadership::Leading { until: monotonic() + API_TIMEOUT / 2 })]
 #[tokio::test]
 async fn writes_require_lease(#[case] leadership: Leadership) {
     let (client, requests) = client(existing("ours"));

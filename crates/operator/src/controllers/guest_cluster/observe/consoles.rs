@@ -7,6 +7,7 @@ use guestcluster_api::names;
 use guestcluster_bootstrap::console;
 use guestcluster_planner::observed::Vmi;
 use guestcluster_planner::{Desired, Observed};
+use guestcluster_shell::apply::Writer;
 use guestcluster_shell::clock::{Instant, monotonic, now};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -16,7 +17,7 @@ use tracing::debug;
 
 use super::{Scope, launchers};
 use crate::controllers::guest_cluster::Context;
-use crate::controllers::guest_cluster::state::{ClusterState, Console};
+use crate::controllers::guest_cluster::state::{ClusterState, Console, ConsoleReads};
 
 /// Container of a launcher Pod that writes the serial console to its log.
 const CONTAINER: &str = "guest-console-log";
@@ -29,6 +30,9 @@ const MAX_READS_PER_RECONCILE: usize = 16;
 const WARNING_PERIOD: SignedDuration = SignedDuration::from_mins(30);
 const INITIAL_DELAY: Duration = Duration::from_secs(15);
 const READ_INTERVAL: Duration = Duration::from_secs(10);
+/// A read from a failed host hangs, and must not delay the failover. A later reconcile collects a read
+/// that takes longer than this.
+const PATIENCE: Duration = Duration::from_millis(2500);
 
 impl Context {
     /// Returns console lines by machine. A failed read keeps the previous lines.
@@ -63,47 +67,67 @@ impl Context {
                 });
         }
         if state.consoles.is_empty() {
+            state.console_reads.clear();
             return BTreeMap::new();
         }
         let pods = launchers(&self.stores, scope.key, &scope.desired.identity.uid);
         let running = state.consoles.iter_mut().filter_map(|(machine, console)| {
             Some((pods.get(machine)?.last()?.name_any(), console))
         });
-        let due = next_reads(running, time).into_iter();
-        // Read concurrently, because each read from a failed host times out.
-        let reads = due.map(|(pod, console)| async move {
+        let reads = &mut state.console_reads;
+        let running = running.filter(|(_, console)| !reads.contains_key(&console.instance));
+        let mut due = next_reads(running, time);
+        due.truncate(MAX_READS_PER_RECONCILE.saturating_sub(reads.len()));
+        for (pod, console) in &mut due {
             console.read = Some(time);
-            if let Some(lines) = self.read_console(&scope.key.namespace, &pod).await {
+            let api = Api::namespaced(self.client.clone(), &scope.key.namespace);
+            let read = read_console(api, self.writer.clone(), pod.clone());
+            reads.insert(console.instance.clone(), tokio::spawn(read));
+        }
+        let deadline = if due.is_empty() {
+            time
+        } else {
+            time + PATIENCE
+        };
+        for (vmi, lines) in finished_reads(reads, deadline).await {
+            let mut consoles = state.consoles.values_mut();
+            if let Some(console) = consoles.find(|console| console.instance == vmi) {
                 console.lines = lines;
             }
-        });
-        futures::future::join_all(reads).await;
+        }
         let lines =
             |(machine, console): (&String, &Console)| (machine.clone(), console.lines.clone());
         state.consoles.iter().map(lines).collect()
     }
+}
 
-    async fn read_console(&self, namespace: &str, pod: &str) -> Option<Vec<String>> {
-        let api = Api::<Pod>::namespaced(self.client.clone(), namespace);
-        let params = LogParams {
-            container: Some(CONTAINER.to_owned()),
-            tail_lines: Some(TAIL_LINES),
-            limit_bytes: Some(MAX_BYTES),
-            ..LogParams::default()
-        };
-        let call = format!("read the console of {pod}");
-        match self
-            .guest_calls
-            .with_timeout(call, api.logs(pod, &params))
-            .await
-        {
-            Ok(log) => Some(console::excerpt(&log)),
-            Err(error) => {
-                debug!(%error, "cannot read console");
-                None
-            }
+async fn read_console(api: Api<Pod>, calls: Writer, pod: String) -> Option<Vec<String>> {
+    let params = LogParams {
+        container: Some(CONTAINER.to_owned()),
+        tail_lines: Some(TAIL_LINES),
+        limit_bytes: Some(MAX_BYTES),
+        ..LogParams::default()
+    };
+    let call = format!("read the console of {pod}");
+    match calls.with_timeout(call, api.logs(&pod, &params)).await {
+        Ok(log) => Some(console::excerpt(&log)),
+        Err(error) => {
+            debug!(%error, "cannot read console");
+            None
         }
     }
+}
+
+/// Removes the reads that end by `deadline`, and returns the lines of the successful ones.
+async fn finished_reads(reads: &mut ConsoleReads, deadline: Instant) -> Vec<(String, Vec<String>)> {
+    let mut finished = Vec::new();
+    for (vmi, mut read) in std::mem::take(reads) {
+        match tokio::time::timeout_at(deadline, &mut read).await {
+            Ok(result) => finished.extend(result.ok().flatten().map(|lines| (vmi, lines))),
+            Err(_elapsed) => drop(reads.insert(vmi, read)),
+        }
+    }
+    finished
 }
 
 /// Selects the due consoles that have waited longest.
@@ -165,6 +189,24 @@ mod tests {
             start + INITIAL_DELAY,
         );
         assert_eq!((due.len(), due[0].1.read), (MAX_READS_PER_RECONCILE, None));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_read_is_collected_later() {
+        let log = tower::service_fn(|_: http::Request<kube::client::Body>| async {
+            tokio::time::sleep(Duration::from_secs(10)).await;
+            let body = kube::client::Body::from(b"line".to_vec());
+            Ok::<_, std::convert::Infallible>(http::Response::new(body))
+        });
+        let api = Api::namespaced(kube::Client::new(log, "n"), "n");
+        let calls = Writer::new("test", crate::controllers::leader::API_TIMEOUT);
+        let read = tokio::spawn(read_console(api, calls, "pod".to_owned()));
+        let mut reads = ConsoleReads::from([("vmi".to_owned(), read)]);
+        assert_eq!(finished_reads(&mut reads, monotonic() + PATIENCE).await, []);
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        let found = finished_reads(&mut reads, monotonic()).await;
+        assert_eq!(found, [("vmi".to_owned(), vec!["line".to_owned()])]);
+        assert!(reads.is_empty());
     }
 
     #[test]

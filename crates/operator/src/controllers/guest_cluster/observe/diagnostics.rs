@@ -30,9 +30,9 @@ impl Context {
             .read
             .is_none_or(|read| time.saturating_duration_since(read) >= READ_INTERVAL)
         {
-            state.read = Some(time);
             self.read_diagnostics(scope, observed, state).await;
             self.diagnose_csi(scope.key, &observed.csi, state).await;
+            state.read = Some(monotonic());
         }
         for vmi in observed.instances.values_mut() {
             vmi.warning = state.warnings.get(&vmi.meta.uid).cloned();
@@ -66,7 +66,7 @@ impl Context {
                 .any(|vmi| pending(observed, vmi).is_some());
         if is_waiting {
             let namespace = &scope.key.namespace;
-            let list = warning_events::list(&self.client, &self.guest_calls, namespace);
+            let list = warning_events::list(&self.client, &self.writer, namespace);
             match self.memories.warnings.get_or_list(namespace, list).await {
                 Ok(events) => state.warnings = warnings(observed, &events),
                 Err(error) => debug!(%error, "cannot read events"),

@@ -36,13 +36,23 @@ impl Context {
         state
             .attachments
             .retain(|_, (read, _)| now.saturating_duration_since(*read) < REREAD_AFTER);
+        let unread = names
+            .iter()
+            .filter(|name| !state.attachments.contains_key(*name));
+        let reads: Vec<_> = unread
+            .map(|name| async move {
+                let attachment = self.read_attachment(name).await;
+                (name.clone(), (monotonic(), attachment))
+            })
+            .collect();
+        state
+            .attachments
+            .extend(futures::future::join_all(reads).await);
         for name in names {
-            let entry = match state.attachments.remove(&name) {
-                Some(cached) => cached,
-                None => (now, self.read_attachment(&name).await),
-            };
-            observed.attachments.insert(name.clone(), entry.1.clone());
-            state.attachments.insert(name, entry);
+            let found = state.attachments.get(&name).map(|(_, found)| found.clone());
+            observed
+                .attachments
+                .extend(found.map(|found| (name, found)));
         }
         observed.claims = claims(&self.stores);
         observed
