@@ -3471,6 +3471,11 @@ spec:
                 items:
                   description: State of a worker pool.
                   properties:
+                    drainTimeoutSeconds:
+                      description: "The pool's last `drainTimeoutSeconds`, which still applies after the pool is removed from the\nspec."
+                      format: int64
+                      minimum: 0.0
+                      type: integer
                     lastOrdinal:
                       default: 0
                       description: Highest machine ordinal assigned so far. Recorded before the machine is created.

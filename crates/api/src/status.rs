@@ -192,6 +192,10 @@ pub struct PoolStatus {
     /// Time of the last remediation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_repair: Option<Time>,
+    /// The pool's last `drainTimeoutSeconds`, which still applies after the pool is removed from the
+    /// spec.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub drain_timeout_seconds: u32,
     /// Status of each machine.
     #[serde(default)]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".to_string()]))]

@@ -158,6 +158,20 @@ pub(crate) fn initialised(
     previous.initialised || machines.values().any(has_joined)
 }
 
+/// Returns a pool's drain timeout. For a removed pool, that is the one recorded in status.
+pub(crate) fn drain_timeout(
+    desired: &Desired,
+    previous: &GuestClusterStatus,
+    pool: &str,
+) -> Option<SignedDuration> {
+    if let Some(pool) = desired.pool(pool) {
+        return pool.drain_timeout;
+    }
+    let recorded = previous.workers.iter().find(|status| status.name == pool)?;
+    let seconds = recorded.drain_timeout_seconds;
+    (seconds > 0).then(|| SignedDuration::from_secs(seconds.into()))
+}
+
 pub(crate) fn count(number: usize) -> u32 {
     u32::try_from(number).unwrap_or(u32::MAX)
 }

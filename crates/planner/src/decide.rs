@@ -99,6 +99,7 @@ const STEPS: &[Step] = &[
     load_balancers::step,
     preflight,
     request_backup,
+    report_held_upgrade,
     prerequisites::certificate_authorities,
     drift::step,
     storage::images,
@@ -274,6 +275,15 @@ fn request_addons(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
 fn request_backup(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     let mut blockers = context.creation_blockers.values();
     if let Some(blocker) = blockers.find(|blocker| blocker.reason == Reason::AwaitingBackup) {
+        plan.block_once(blocker.clone());
+    }
+    Flow::Next
+}
+
+/// A delete-first rollout plans no machine, so `provision` would not report this.
+fn report_held_upgrade(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    let mut blockers = context.creation_blockers.values();
+    if let Some(blocker) = blockers.find(|blocker| blocker.reason == Reason::VersionSkew) {
         plan.block_once(blocker.clone());
     }
     Flow::Next

@@ -194,6 +194,11 @@ impl MachineView<'_> {
         console::read(&self.console.join("\n"))
     }
 
+    /// Quotes a component that has exited, while kubeadm still waits for it.
+    pub(crate) fn exited_component(&self) -> Option<&str> {
+        console::exited_component(self.console).filter(|_| self.boot() != Boot::Succeeded)
+    }
+
     /// Returns warnings, and as many final lines as fit in a condition. The error comes last.
     fn console_tail(&self) -> String {
         const MAX_BYTES: usize = 1500;
@@ -354,6 +359,7 @@ impl MachineView<'_> {
             .or_else(|| self.instance.and_then(|i| i.unschedulable.as_deref()))
             .or_else(|| self.instance?.warning.as_deref())
             .or_else(|| status.filter(|status| ERROR_STATUSES.contains(status)))
+            .or_else(|| self.exited_component())
             .or_else(|| self.node.and_then(|node| node.trouble.as_deref()))
             .or_else(|| self.console.iter().find_map(|line| console::warning(line)))
             .or(self

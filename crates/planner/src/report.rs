@@ -15,7 +15,7 @@ use k8s_openapi::jiff::Timestamp;
 
 use crate::action::{Action, Kind, Plan};
 use crate::context::preflight::parse_version;
-use crate::context::{endpoint, initialised};
+use crate::context::{drain_timeout, endpoint, initialised};
 use crate::decide::{REMEDIATION_RESET_AFTER, remediations};
 use crate::desired::{Desired, SpecErrors};
 use crate::disruption::DisruptionReason;
@@ -78,6 +78,7 @@ pub fn status(
         plan,
         machines: &machines,
         status: &status,
+        now,
     };
     status.conditions = conditions::conditions(&facts, &previous.conditions, now);
     status
@@ -187,8 +188,18 @@ impl Pools<'_> {
                 .max(self.recorded_now(name).unwrap_or_default()),
             repairs,
             last_repair,
+            drain_timeout_seconds: self.drain_timeout_seconds(name, !machines.is_empty()),
             machines,
         }
+    }
+
+    /// A removed pool keeps its timeout until its last machine is gone.
+    fn drain_timeout_seconds(&self, pool: &str, has_machines: bool) -> u32 {
+        let timeout = drain_timeout(self.desired, self.ordinals.previous, pool);
+        let timeout = timeout.filter(|_| has_machines);
+        timeout.map_or(0, |timeout| {
+            u32::try_from(timeout.as_secs()).unwrap_or_default()
+        })
     }
 
     /// Returns the pool's remediation count and last remediation time, including this plan.
@@ -260,7 +271,11 @@ impl Pools<'_> {
                 .or_else(|| previous?.bootstrap_warning.clone()),
             phase: machine.phase().as_str().to_owned(),
             leaving: leaving.map(|reason| reason.as_str().to_owned()),
-            unhealthy_since: machine.unhealthy_since(self.now).map(Time),
+            // A machine that was stopped during a pause gets its full time to recover.
+            unhealthy_since: machine
+                .unhealthy_since(self.now)
+                .filter(|_| !self.desired.paused)
+                .map(Time),
         }
     }
 

@@ -113,7 +113,7 @@ fn topology_changes_control_plane_hash() {
     assert_ne!(hash(Topology::Converged), hash(Topology::Dedicated));
 }
 
-/// A Lab VM differs only by its profile label and its lack of anti-affinity.
+/// A Lab VM differs only by its profile label, its readiness probe and its lack of anti-affinity.
 #[test]
 fn lab_has_no_anti_affinity() {
     let desired = |profile| {
@@ -123,6 +123,7 @@ fn lab_has_no_anti_affinity() {
     let (lab, production) = (desired(Profile::Lab), desired(Profile::Production));
     let spec = |desired: &Desired| {
         let mut vm = render::virtual_machine(desired, pool(desired, "cp"), "prod-cp-1", None).body;
+        vm["spec"]["template"]["spec"]["readinessProbe"].take();
         vm["spec"].take()
     };
     let (mut lab_spec, mut production_spec) = (spec(&lab), spec(&production));

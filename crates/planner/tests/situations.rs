@@ -29,6 +29,10 @@ mod devices;
 mod drift;
 #[path = "situations/etcd.rs"]
 mod etcd;
+#[path = "situations/evidence.rs"]
+mod evidence;
+#[path = "situations/exited_components.rs"]
+mod exited_components;
 #[path = "situations/external_changes.rs"]
 mod external_changes;
 #[path = "situations/failover.rs"]
@@ -69,6 +73,8 @@ mod provisioning;
 mod quota;
 #[path = "situations/rejections.rs"]
 mod rejections;
+#[path = "situations/removed_pools.rs"]
+mod removed_pools;
 #[path = "situations/replacement.rs"]
 mod replacement;
 #[path = "situations/restore.rs"]

@@ -1,5 +1,6 @@
 //! Group `life`: scaling, host drains, upgrades and remediation.
 
+mod bad_flags;
 mod certificates;
 pub(crate) mod drain;
 mod endpoint;
@@ -48,6 +49,7 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(pause::paused_cluster, faults),
         scenario!(pause::unmanaged_machine, faults, long),
         scenario!(host_loss::host_loss_during_upgrade, upgrades, faults, long),
+        scenario!(bad_flags::exited_component_is_quoted, long),
         scenario!(scale::scale_down),
         scenario!(certificates::renew_certificates, long),
         scenario!(endpoint::change_endpoint, long),

@@ -146,6 +146,8 @@ impl EtcdClient<'_> {
         let probe = |(machine, member): (&String, &MemberEndpoint)| {
             let (machine, limit) = (machine.clone(), member.patience);
             async move {
+                // This may read the CA from the infrastructure, which is not the member's delay.
+                self.doors.get(self.target(&machine).ok()?).await.ok()?;
                 let response = timeout(limit, self.status(&machine)).await;
                 let status = response.ok()?.ok()?;
                 Some((machine, status))
@@ -215,6 +217,7 @@ fn assemble(list: MemberList, statuses: &BTreeMap<String, Status>) -> Etcd {
         healthy: is_healthy(&member),
         disconnected: false,
         database: statuses.get(&member.name).and_then(Status::database),
+        version: statuses.get(&member.name).and_then(Status::version),
         id: member.id,
         name: member.name,
         peer_urls: member.peer_urls,
@@ -295,6 +298,7 @@ mod tests {
                     peer_urls: vec!["https://10.98.0.11:2380".to_owned()],
                     learner: false,
                     healthy: true,
+                    version: Some("3.6.8".to_owned()),
                     ..EtcdMember::default()
                 },
                 EtcdMember {

@@ -1,9 +1,11 @@
-//! Determines whether etcd's alarms or quota block changes to the guest.
+//! Determines whether etcd's alarms, quota or version block changes to the guest.
 
 use guestcluster_api::Reason;
 use guestcluster_api::labels::Role;
+use semver::Version;
 
 use super::Context;
+use super::preflight::minor_release;
 use crate::action::Blocker;
 use crate::desired::Pool;
 use crate::observed::{AlarmKind, Etcd, EtcdDatabase};
@@ -62,8 +64,34 @@ pub(crate) fn quota_warning(etcd: &Etcd) -> Option<String> {
 /// Returns why etcd cannot accept a new machine. Every join writes to etcd.
 pub(super) fn creation_blocker(context: &Context<'_>, pool: &Pool) -> Option<Blocker> {
     let etcd = context.observed.etcd.known()?;
-    alarm(etcd)
-        .or_else(|| quota_too_small(context, etcd).filter(|_| pool.role == Role::ControlPlane))
+    let of_members =
+        || too_old_to_upgrade(context, etcd).or_else(|| quota_too_small(context, etcd));
+    alarm(etcd).or_else(|| of_members().filter(|_| pool.role == Role::ControlPlane))
+}
+
+/// Holds the first etcd 3.6 member back while an existing one is older than 3.5.24. Those releases
+/// can pass on stale membership data, with which a 3.6 member does not start.
+fn too_old_to_upgrade(context: &Context<'_>, etcd: &Etcd) -> Option<Blocker> {
+    const FIRST_WITH_ETCD_3_6: (u32, u32) = (1, 34);
+    let from = context.old_control_plane_version?;
+    let is_crossing = minor_release(from)? < FIRST_WITH_ETCD_3_6
+        && minor_release(&context.desired.version)? >= FIRST_WITH_ETCD_3_6;
+    let versions = || {
+        let members = etcd.members.iter();
+        members.filter_map(|m| Some((Version::parse(m.version.as_ref()?).ok()?, &m.name)))
+    };
+    // Once a 3.6 member runs, only finishing the upgrade helps.
+    let has_begun = versions().any(|(version, _)| version >= Version::new(3, 6, 0));
+    let (oldest, member) = versions().min().filter(|_| is_crossing && !has_begun)?;
+    (oldest < Version::new(3, 5, 24)).then(|| Blocker {
+        reason: Reason::VersionSkew,
+        message: format!(
+            "The upgrade to {} needs etcd 3.5.24 or later, but {member} runs etcd {oldest}: first \
+             set spec.version and spec.image to v1.33.6 or a later patch release",
+            context.desired.version
+        ),
+        needs_person: true,
+    })
 }
 
 /// A new member receives a copy of the whole file. If that exceeds its quota, it raises an alarm,

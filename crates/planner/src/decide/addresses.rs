@@ -3,12 +3,15 @@
 //! Certificates, static Pods and etcd peers all refer to the Service's ClusterIP, so it must never
 //! change. It is recorded on the user-data Secret, and is also in the etcd member's peer URL.
 
+use std::borrow::Cow;
+
 use guestcluster_api::labels::Role;
 use guestcluster_api::{Reason, names};
 
 use super::{Flow, PlanBuilder, disruption, prerequisites};
 use crate::action::{Action, Kind};
 use crate::context::Context;
+use crate::desired::Pool;
 use crate::machines::{MachineView, Phase};
 use crate::render;
 
@@ -28,13 +31,26 @@ pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
             (None, Some(_)) => false,
             (Some(slice), target) => slice.addresses.iter().map(String::as_str).eq(target),
         };
-        if let (false, Some(pool)) = (is_current, context.desired.pool(&machine.pool)) {
-            let slice = render::address_slice(context.desired, pool, &machine.name, target);
+        if !is_current && let Some(pool) = pool_of(context, machine) {
+            let slice = render::address_slice(context.desired, &pool, &machine.name, target);
             plan.push(Action::Apply(slice));
         }
     }
     restore_services(context, plan);
     delete_wrong_services(context, plan)
+}
+
+/// A worker needs its address until it is drained, even if its pool was removed. The Service and its
+/// slice depend only on the pool's name and role.
+fn pool_of<'a>(context: &Context<'a>, machine: &MachineView<'_>) -> Option<Cow<'a, Pool>> {
+    if let Some(pool) = context.desired.pool(&machine.pool) {
+        return Some(Cow::Borrowed(pool));
+    }
+    Some(Cow::Owned(Pool {
+        name: machine.pool.clone(),
+        role: machine.role,
+        ..context.desired.pools.first()?.clone()
+    }))
 }
 
 fn address<'a>(machine: &MachineView<'a>) -> Option<&'a str> {
@@ -88,11 +104,11 @@ fn restore_services(context: &Context<'_>, plan: &mut PlanBuilder) {
         if skip || plan.block_if_taken(context, name) {
             continue;
         }
-        let Some(pool) = context.desired.pool(&machine.pool) else {
+        let Some(pool) = pool_of(context, machine) else {
             continue;
         };
         if let Some(address) = recorded_address(machine).or(machine.peer_address()) {
-            let service = render::former_address_service(context.desired, pool, name, address);
+            let service = render::former_address_service(context.desired, &pool, name, address);
             plan.push(Action::Create(service));
         } else {
             plan.block_on_user(

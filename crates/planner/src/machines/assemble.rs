@@ -165,7 +165,9 @@ impl<'a> Assembler<'_, 'a> {
             machine.boot_age > SILENT_BOOT_TIMEOUT && machine.boot() == Boot::Silent && !vm.ready;
         let is_outdated =
             |hash: &String| !render::template_hashes(self.desired, pool).contains(hash);
-        (!has_run(machine) || is_silent) && vm.template_hash.as_ref().is_some_and(is_outdated)
+        let has_crashed = machine.exited_component().is_some() && !vm.ready;
+        (!has_run(machine) || is_silent || has_crashed)
+            && vm.template_hash.as_ref().is_some_and(is_outdated)
     }
 
     fn disks(&self, machine: &str) -> Vec<(&'a str, &'a Disk)> {

@@ -128,4 +128,6 @@ pub struct EtcdMember {
     pub disconnected: bool,
     /// Its database, if known.
     pub database: Option<EtcdDatabase>,
+    /// Its etcd release, such as `3.5.24`, if it responded.
+    pub version: Option<String>,
 }

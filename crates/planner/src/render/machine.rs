@@ -97,7 +97,7 @@ fn template_spec(desired: &Desired, pool: &Pool, machine: &str) -> Value {
         if desired.profile == Profile::Production {
             set("affinity", anti_affinity(desired));
         }
-        set("readinessProbe", readiness_probe());
+        set("readinessProbe", readiness_probe(desired));
     }
     Value::Object(spec)
 }
@@ -141,12 +141,25 @@ fn topology_spread(desired: &Desired, pool: &Pool) -> Value {
 
 /// Probes the machine's API server. The period is short because the Service keeps sending
 /// connections to a dead backend until the probe fails.
-fn readiness_probe() -> Value {
+///
+/// An only API server may be slow, as no other can take its clients. It also gets to fail for 30 s in
+/// a Lab guest. Elsewhere it may get peers later, which must take over quickly if it crashes.
+fn readiness_probe(desired: &Desired) -> Value {
+    let timeout = if desired.control_plane_size() == 1 {
+        15
+    } else {
+        2
+    };
+    let failures = if desired.profile == Profile::Lab {
+        15
+    } else {
+        2
+    };
     json!({
         "httpGet": { "path": "/readyz", "port": 6443, "scheme": "HTTPS" },
         "periodSeconds": 2,
-        "timeoutSeconds": 2,
-        "failureThreshold": 2,
+        "timeoutSeconds": timeout,
+        "failureThreshold": failures,
         "successThreshold": 1,
     })
 }

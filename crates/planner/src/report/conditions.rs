@@ -33,6 +33,7 @@ pub(super) struct Facts<'a> {
     pub(super) plan: &'a Plan,
     pub(super) machines: &'a BTreeMap<String, MachineView<'a>>,
     pub(super) status: &'a GuestClusterStatus,
+    pub(super) now: Timestamp,
 }
 
 pub(super) use capacity::status as capacity;

@@ -54,3 +54,27 @@ fn failover_keeps_or_restores_label(#[case] change: fn(&mut Observed)) {
     assert!(serves(true, change));
     assert!(serves(false, change));
 }
+
+/// Removing the only API server from the endpoint helps no client.
+#[rstest::rstest]
+#[case::redundant(3, false, (2, 2))]
+#[case::single(1, false, (15, 2))]
+#[case::lab(1, true, (15, 15))]
+fn only_api_server_may_be_slow(
+    #[case] replicas: i32,
+    #[case] is_lab: bool,
+    #[case] (timeout, failures): (u32, u32),
+) {
+    use guestcluster_planner::desired::Settings;
+    use guestcluster_planner::{Desired, render};
+
+    let mut cluster = super::prod().control_plane(replicas).build();
+    if is_lab {
+        cluster.spec.profile = guestcluster_api::spec::Profile::Lab;
+    }
+    let (desired, _) = Desired::parse_partial(&cluster, &Settings::default());
+    let vm = render::virtual_machine(&desired, &desired.pools[0], "prod-cp-1", None);
+    let probe = &vm.body["spec"]["template"]["spec"]["readinessProbe"];
+    assert_eq!(probe["timeoutSeconds"], timeout);
+    assert_eq!(probe["failureThreshold"], failures);
+}

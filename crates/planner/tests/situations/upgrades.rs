@@ -49,3 +49,38 @@ fn only_minor_upgrade_requires_matching_image(#[case] version: &str, #[case] exp
     let desired = Desired::parse(&cluster, &Settings::default()).unwrap();
     assert_eq!(is_minor_upgrade(&desired, &observed), expected);
 }
+
+#[rstest]
+#[case::surge(4, ["3.5.24", "3.5.21", "3.5.24"], "v1.34.1", true)]
+#[case::delete_first(3, ["3.5.21"; 3], "v1.34.1", true)]
+#[case::recent_etcd(4, ["3.5.24"; 3], "v1.34.1", false)]
+#[case::already_begun(4, ["3.5.21", "3.5.21", "3.6.4"], "v1.34.1", false)]
+#[case::the_way_out(4, ["3.5.21"; 3], "v1.33.6", false)]
+fn old_etcd_holds_the_upgrade_to_v1_34(
+    #[case] hosts: usize,
+    #[case] members: [&str; 3],
+    #[case] version: &str,
+    #[case] is_held: bool,
+) {
+    let old = prod().with(|spec| "v1.33.2".clone_into(&mut spec.version));
+    let mut world = super::world(old.build());
+    world.infra_mut().hosts.truncate(hosts);
+    assert!(world.run_until_settled(super::MAX_TICKS));
+    world.edit(|cluster| version.clone_into(&mut cluster.spec.version));
+    // Reserves the surge machine's name, and taints the Nodes.
+    world.reconcile(guestcluster_testkit::ReconcileFault::None);
+    let mut observed = world.observe();
+    if let Probe::Known(etcd) = &mut observed.etcd {
+        for (member, version) in etcd.members.iter_mut().zip(members) {
+            member.version = Some(version.to_owned());
+        }
+    }
+    let (plan, status) = world.dry_run_with(&observed);
+    let creates = plan.actions.iter().any(|a| a.kind() == "Create");
+    let removes = plan.departures.is_some_and(|machines| !machines.is_empty());
+    assert_eq!(creates || removes, !is_held, "{:?}", plan.actions);
+    let is_reported = status.conditions.iter().any(|c| {
+        c.type_ == "Stalled" && c.reason == "VersionSkew" && c.message.contains("etcd 3.5.21")
+    });
+    assert_eq!(is_reported, is_held, "{:#?}", status.conditions);
+}

@@ -18,8 +18,8 @@ use crate::env::TestEnv;
 /// Longer than failure detection plus `--unhealthy-after`.
 const QUIET_PERIOD: Duration = Duration::from_secs(20);
 
-/// While a cluster is paused, deleting a worker's VM causes no write in either cluster. The worker
-/// is replaced after unpausing.
+/// While a cluster is paused, deleting a worker's VM causes no write in either cluster except to
+/// its status. The worker is replaced after unpausing.
 pub async fn paused_cluster(env: &TestEnv) -> anyhow::Result<()> {
     let cluster = healthy_cluster(env, FAST_REMEDIATION).await?;
     let mut machines = cluster.vms().await?.into_keys();
@@ -39,9 +39,12 @@ pub async fn paused_cluster(env: &TestEnv) -> anyhow::Result<()> {
         anyhow::ensure!(now == before, "the Node changed from {before:?} to {now:?}");
         let writes = mark.writes(env)?;
         let relevant: Vec<_> = writes.iter().filter(|w| w.namespace() == LIFE).collect();
-        let lines: Vec<_> = relevant.into_iter().map(Write::line).collect();
+        let mut lines: Vec<_> = relevant.into_iter().map(Write::line).collect();
+        lines.retain(|line| !line.contains(" guestclusters/status "));
         anyhow::ensure!(lines.is_empty(), "writes while paused: {lines:?}");
-        anyhow::Ok(())
+        cluster
+            .wait_for_condition("Ready", "False", "Degraded")
+            .await
     }
     .await;
     cluster.edit(&json!({ "paused": false })).await?;

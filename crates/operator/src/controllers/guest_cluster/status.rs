@@ -164,8 +164,8 @@ fn awaits_probes(cluster: &GuestCluster, probes: &Probes) -> bool {
         && status.is_some_and(|status| status.conditions.iter().any(is_ready))
 }
 
-/// Once reported, a pause stops status writes too. The exception is adoption, which reads the
-/// status of a paused cluster.
+/// Once reported, a pause stops status writes too, unless a condition's status changes. Adoption
+/// needs the whole status of a paused cluster.
 fn stays_paused(cluster: &GuestCluster, after: &GuestClusterStatus) -> bool {
     let Some(before) = &cluster.status else {
         return false;
@@ -180,7 +180,15 @@ fn stays_paused(cluster: &GuestCluster, after: &GuestClusterStatus) -> bool {
     };
     let is_adopting = cluster.labels().contains_key(labels::ADOPTED);
     let same_generation = before.observed_generation == after.observed_generation;
-    !is_adopting && same_generation && paused(before) && paused(after)
+    let is_unchanged = |new: &Condition| {
+        let mut old = before
+            .conditions
+            .iter()
+            .filter(|old| old.type_ == new.type_);
+        old.all(|old| old.status == new.status)
+    };
+    let same_conditions = after.conditions.iter().all(is_unchanged);
+    !is_adopting && same_generation && same_conditions && paused(before) && paused(after)
 }
 
 /// Decides whether to write `after`. `age` is the time since the last write.

@@ -22,6 +22,8 @@ const HANG_TIMEOUT: Duration = Duration::from_secs(120);
 pub(super) struct Cluster {
     dir: PathBuf,
     processes: Vec<Child>,
+    /// Serves the CA Secret.
+    infra: Client,
     clients: ClientCache,
     calls: Writer,
     members: BTreeMap<String, MemberEndpoint>,
@@ -32,7 +34,8 @@ impl Cluster {
         let dir = std::env::temp_dir().join(format!("etcd-test-{:x}", rand::random::<u64>()));
         std::fs::create_dir(&dir).unwrap();
         let calls = Writer::new("test", HANG_TIMEOUT);
-        let clients = ClientCache::new(SecretReader::new(issue_certificates(&dir), calls.clone()));
+        let infra = issue_certificates(&dir);
+        let clients = ClientCache::new(SecretReader::new(infra.clone(), calls.clone()));
         let listeners: Vec<_> = (0..size * 2)
             .map(|_| TcpListener::bind("127.0.0.1:0").unwrap())
             .collect();
@@ -72,6 +75,7 @@ impl Cluster {
         let cluster = Self {
             dir,
             processes,
+            infra,
             clients,
             calls,
             members,
@@ -224,4 +228,25 @@ async fn peers_distinguish_dead_from_unreachable_member() {
     assert!(!is_disconnected(&etcd));
     cluster.processes[2].kill().await.unwrap();
     cluster.until(is_disconnected).await;
+}
+
+#[tokio::test]
+#[ignore = "needs tools"]
+async fn slow_read_of_the_ca_does_not_make_members_unreachable() {
+    let mut cluster = Cluster::start(1).await;
+    let patience = Duration::from_secs(5);
+    let infra = cluster.infra.clone();
+    let slow = tower::service_fn(move |request: Request<Body>| {
+        let infra = infra.clone();
+        async move {
+            tokio::time::sleep(patience + Duration::from_millis(100)).await;
+            infra.send(request).await
+        }
+    });
+    let secrets = SecretReader::new(Client::new(slow, "n"), cluster.calls.clone());
+    cluster.clients = ClientCache::new(secrets);
+    cluster.members.get_mut("m0").unwrap().patience = patience;
+    let (etcd, _) = cluster.client().observe().await;
+    let member = &etcd.known().unwrap().members[0];
+    assert!(member.healthy && member.version.as_ref().unwrap().starts_with("3."));
 }

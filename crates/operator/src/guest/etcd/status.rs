@@ -15,6 +15,7 @@ pub(super) struct Status {
     #[serde(deserialize_with = "optional_id")]
     pub leader: Option<u64>,
     errors: Vec<String>,
+    version: Option<String>,
     #[serde(deserialize_with = "optional_id")]
     pub db_size: Option<u64>,
     #[serde(deserialize_with = "optional_id")]
@@ -39,6 +40,11 @@ impl Status {
             .iter()
             .filter_map(|error| parse_alarm(error))
             .take(MAX_ALARMS)
+    }
+
+    /// The guest controls the text, which status may quote.
+    pub fn version(&self) -> Option<String> {
+        Some(format!("{:.32}", self.version.as_ref()?))
     }
 
     pub fn database(&self) -> Option<EtcdDatabase> {

@@ -5,7 +5,7 @@ use k8s_openapi::jiff::SignedDuration;
 
 use super::Wait;
 use crate::action::{Action, NodeAnnotation};
-use crate::context::{Context, eviction};
+use crate::context::{Context, drain_timeout, eviction};
 use crate::decide::PlanBuilder;
 use crate::disruption::{DisruptionReason, DrainStep, drain_step};
 use crate::machines::MachineView;
@@ -37,8 +37,7 @@ pub(super) fn step(
     let timeout = if reason.is_remediation() {
         Some(REMEDIATION_DRAIN_TIMEOUT)
     } else {
-        let pool = context.desired.pool(&machine.pool);
-        pool.and_then(|pool| pool.drain_timeout)
+        drain_timeout(context.desired, context.previous, &machine.pool)
     };
     let pods = guest.pods.get(&machine.name).map(Vec::as_slice);
     match drain_step(node, pods, timeout, context.now) {
@@ -69,7 +68,14 @@ pub(super) fn step(
             let Some(errors) = blocked else {
                 return Err(Wait::For(format!("Pods to be evicted ({remaining} left)")));
             };
-            let message = format!("Drain of {} is blocked by {errors}", machine.name);
+            let mut message = format!("Drain of {} is blocked by {errors}", machine.name);
+            if timeout.is_none() && context.desired.pool(&machine.pool).is_none() {
+                message = format!(
+                    "{message}. To limit the wait, add pool {} again with replicas: 0 and a \
+                     drainTimeoutSeconds",
+                    machine.pool
+                );
+            }
             plan.block(Reason::DrainBlocked, message);
             Err(Wait::For(format!("its drain, blocked by {errors}")))
         }

@@ -138,7 +138,9 @@ fn next_in_pool<'c, 'a>(context: &'c Context<'a>, pool: &Pool) -> Option<Disrupt
 
 fn never_became_ready(machine: &MachineView<'_>) -> bool {
     let phase = machine.phase();
-    phase == Phase::Joined || (phase == Phase::Creating && machine.problem().is_some())
+    phase == Phase::Joined
+        || (phase == Phase::Creating && machine.problem().is_some())
+        || (phase == Phase::Booting && machine.exited_component().is_some())
 }
 
 /// Which machines the user wants removed, in order.

@@ -8,6 +8,7 @@ use crate::context::endpoint;
 use crate::drift::{Managed, State, is_enforced};
 use crate::machines::{MachineView, Phase};
 use crate::node_update::{format_taint, update};
+use crate::observed::Probe;
 
 const MAX_LISTED: usize = 5;
 
@@ -23,7 +24,10 @@ pub(super) fn in_sync(facts: &Facts<'_>) -> Verdict {
     let machines = ready
         .flat_map(|m| [missing_object(facts, m), missing_taint(facts, m)])
         .flatten();
-    let mut all = objects.chain(ignored_host(facts)).chain(machines);
+    let mut all = objects
+        .chain(ignored_host(facts))
+        .chain(missing_references(facts))
+        .chain(machines);
     let mut listed: Vec<_> = all.by_ref().take(MAX_LISTED).collect();
     if let more @ 1.. = all.count() {
         listed.push(format!("{more} more not shown"));
@@ -93,6 +97,21 @@ fn missing_object(facts: &Facts<'_>, machine: &MachineView<'_>) -> Option<String
     Some(format!(
         "{object} was deleted: replace {name} with spec.rolloutAfter"
     ))
+}
+
+/// A running guest stays Ready without these objects, but cannot replace a machine.
+fn missing_references<'a>(facts: &Facts<'a>) -> impl Iterator<Item = String> + 'a {
+    let (desired, observed) = (facts.desired, facts.observed);
+    let files = observed.user_data_errors.iter();
+    let files = files.filter(|(pool, _)| desired.pool(pool).is_some());
+    let files = files.map(|(pool, error)| format!("Pool {pool} cannot get new machines: {error}"));
+    let networks = observed.networks.attachments.iter();
+    let networks = networks.filter(|(_, found)| matches!(found, Probe::Known(None)));
+    let networks = networks.map(|(name, _)| {
+        format!("NetworkAttachmentDefinition {name} is missing: create it, or its VMs cannot start")
+    });
+    let is_running = facts.status.initialised;
+    files.chain(networks).filter(move |_| is_running)
 }
 
 fn missing_taint(facts: &Facts<'_>, machine: &MachineView<'_>) -> Option<String> {

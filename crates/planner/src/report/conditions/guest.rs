@@ -3,6 +3,7 @@
 use guestcluster_api::Reason;
 use guestcluster_api::labels::Role;
 use guestcluster_api::spec::Topology;
+use guestcluster_api::status::PoolStatus;
 
 use super::infrastructure::pluralize;
 use super::{Facts, Verdict, blocked_by, creation_blocker, no, unknown, yes};
@@ -123,7 +124,12 @@ fn missing_members<'a>(facts: &Facts<'a>) -> impl Iterator<Item = String> + 'a {
 pub(super) fn workers(facts: &Facts<'_>) -> Verdict {
     let (role, ready, desired) = match facts.desired.topology {
         Topology::Dedicated => {
-            let ready = facts.status.workers.iter().map(|pool| pool.ready).sum();
+            // Surplus machines of one pool do not make up for another.
+            let wanted = |pool: &PoolStatus| {
+                let replicas = facts.desired.pool(&pool.name)?.replicas;
+                Some(pool.ready.min(i32::try_from(replicas).ok()?))
+            };
+            let ready = facts.status.workers.iter().filter_map(wanted).sum();
             (Role::Worker, ready, facts.desired.worker_count())
         }
         // Control-plane machines double as workers.
@@ -138,6 +144,11 @@ pub(super) fn workers(facts: &Facts<'_>) -> Verdict {
     };
     let message = format!("{ready} of {desired} workers are ready");
     if u32::try_from(ready).is_ok_and(|ready| ready >= desired) {
+        // Machines keep their last phase while their Nodes cannot be read.
+        if desired > 0 && matches!(facts.observed.guest, Probe::Unreachable(_)) {
+            let message = "Cannot read the Nodes: see the ControlPlaneAvailable condition";
+            return unknown(Reason::GuestUnreachable, message);
+        }
         return yes(Reason::Available, message + &node_pressure(facts, role));
     }
     let (reason, detail) = not_ready(facts, role);

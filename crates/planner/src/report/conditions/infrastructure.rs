@@ -238,6 +238,11 @@ pub(super) fn certificates(facts: &Facts<'_>) -> Verdict {
     if let Some(verdict) = blocked_by(facts, &[Reason::CertificateDamaged]) {
         return verdict;
     }
+    // The plan of a paused or rejected guest ends before it checks the Secrets.
+    if let Some((name, error)) = facts.observed.damaged_secrets.iter().next() {
+        let message = format!("Secret {name} is invalid ({error}): restore it from a backup");
+        return no(Reason::CertificateDamaged, message);
+    }
     let cluster = &facts.desired.identity.name;
     let mut names: Vec<String> = CaKind::required(facts.desired)
         .map(|a| a.secret(cluster))

@@ -5,6 +5,7 @@ use guestcluster_api::restore::RestorePhase;
 
 use super::{Facts, Verdict, blocked_by, creation_blocker, no, unknown, yes};
 use crate::action::Action;
+use crate::context::Context;
 use crate::machines::{MachineView, Phase};
 use crate::render;
 
@@ -58,7 +59,11 @@ pub(super) fn restore_outage(facts: &Facts<'_>) -> Option<Verdict> {
 fn with_blocker(facts: &Facts<'_>, (status, reason, message): Verdict) -> Verdict {
     // A surge machine is not needed for availability, so no other condition describes it.
     let starting = || {
-        let is_stuck = |m: &&MachineView<'_>| m.phase() == Phase::Creating && m.problem().is_some();
+        let is_stuck = |m: &&MachineView<'_>| match m.phase() {
+            Phase::Creating | Phase::Booting => m.problem().is_some(),
+            Phase::Joined => m.exited_component().is_some(),
+            _ => false,
+        };
         facts
             .machines
             .values()
@@ -97,12 +102,24 @@ pub(super) fn up_to_date(facts: &Facts<'_>) -> Verdict {
     });
     match (vms().count(), outdated.sum::<usize>()) {
         (0, _) => unknown(Reason::Pending, "No VMs created yet"),
-        (_, 0) => yes(Reason::Settled, "All machines are up to date"),
+        (_, 0) => unplanned_rollout(facts)
+            .unwrap_or_else(|| yes(Reason::Settled, "All machines are up to date")),
         (all, old) => no(
             Reason::Outdated,
             format!("{old} of {all} machines are outdated (spec changed)"),
         ),
     }
+}
+
+/// Reports an outdated machine if the plan ended before the rollout, as it does during a pause.
+fn unplanned_rollout(facts: &Facts<'_>) -> Option<Verdict> {
+    if !facts.plan.sizes.is_empty() || facts.desired.identity.deleting {
+        return None;
+    }
+    let context = Context::new(facts.desired, facts.observed, facts.status, facts.now);
+    let (machine, cause) = context.outdated.iter().next()?;
+    let message = format!("{machine} is outdated ({})", cause.description());
+    Some(no(Reason::Outdated, message))
 }
 
 pub(super) fn remediating(facts: &Facts<'_>) -> Verdict {

@@ -6,6 +6,7 @@ use guestcluster_api::spec::GuestStorageClass;
 use guestcluster_api::{Reason, names};
 
 use super::{Facts, Verdict, no, unknown, yes};
+use crate::observed::Probe;
 use crate::volumes::{HOTPLUG_GATE, gate_advice, needs_driver, requested_classes};
 
 pub(super) fn ready(facts: &Facts<'_>) -> Verdict {
@@ -100,6 +101,10 @@ fn controller(facts: &Facts<'_>) -> Verdict {
             Reason::CsiControllerUnavailable,
             format!("Deployment {name} is unavailable: {cause}"),
         );
+    }
+    if matches!(facts.observed.guest, Probe::Unreachable(_)) {
+        let message = format!("Deployment {name} is available, but the guest API is unreachable");
+        return unknown(Reason::GuestUnreachable, message);
     }
     // The guest's PVC is Bound even if CDI cannot create the volume, so only this shows why.
     let mut pending = csi

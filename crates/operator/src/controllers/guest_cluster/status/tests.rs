@@ -120,6 +120,26 @@ fn skips_writes_while_paused(
     );
 }
 
+#[rstest]
+#[case::outage("True", "False", Decision::Write)]
+#[case::recovery("False", "True", Decision::Write)]
+#[case::unchanged("True", "True", Decision::Skip)]
+fn paused_status_follows_conditions(
+    #[case] before: &str,
+    #[case] after: &str,
+    #[case] decision: Decision,
+) {
+    let [before, after] = [(before, 1), (after, 0)].map(|(ready, machines)| {
+        let mut paused = paused(2, machines);
+        paused.conditions.extend(status(ready, 0).conditions);
+        paused
+    });
+    assert_eq!(
+        decide(&cluster_with(before), &after, None).unwrap(),
+        decision
+    );
+}
+
 #[test]
 fn writes_while_paused_for_adoption() {
     let mut cluster = cluster_with(paused(2, 1));
