@@ -114,7 +114,7 @@ rules:
   - apiGroups: ["apps"]
     resources: ["deployments"]
     verbs: ["get", "list", "watch", "create", "patch", "delete"]
-  # grant them to the CSI controller
+  # grant them to the CSI controller, unplug volumes after a restore
   - apiGroups: ["subresources.kubevirt.io"]
     resources: ["virtualmachines/addvolume", "virtualmachines/removevolume", "virtualmachineinstances/removevolume"]
     verbs: ["update"]

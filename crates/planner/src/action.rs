@@ -246,6 +246,8 @@ pub enum Action {
     UpdateNode(NodeUpdate),
     /// Annotate a guest Node.
     AnnotateNode(NodeAnnotation),
+    /// Delete a stale VolumeAttachment in the guest, or unplug a volume that has none.
+    RepairAttachment(crate::volumes::attachments::Mismatch),
     /// Apply the CNI manifests in the guest.
     ApplyCni {
         /// Digest of the manifests.

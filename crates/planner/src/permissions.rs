@@ -204,7 +204,7 @@ pub const RULES: &[Rule] = &[
         "subresources.kubevirt.io",
         HOTPLUG,
         &["update"],
-        "grant them to the CSI controller",
+        "grant them to the CSI controller, unplug volumes after a restore",
     ),
     rule(
         "",

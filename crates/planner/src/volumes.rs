@@ -3,6 +3,7 @@
 //! The driver's controller runs beside the VMs, so the guest gets no infrastructure credentials. It
 //! creates a DataVolume for each PersistentVolume and hotplugs it into a VM.
 
+pub mod attachments;
 pub mod controller;
 pub mod guest;
 
@@ -17,7 +18,7 @@ use crate::desired::Desired;
 use crate::observed::{Disk, Meta, Observed};
 
 /// Name of the CSI driver.
-const DRIVER: &str = "csi.kubevirt.io";
+pub const DRIVER: &str = "csi.kubevirt.io";
 /// The KubeVirt feature gate for attaching volumes.
 pub const HOTPLUG_GATE: &str = "DeclarativeHotplugVolumes";
 /// The KubeVirt feature gate for growing volumes.
@@ -86,6 +87,8 @@ pub struct CsiState {
     pub pvcs: BTreeMap<String, Meta>,
     /// The result of [`missing_gates`].
     pub missing_gates: Vec<&'static str>,
+    /// Differences in attachments that have lasted, and that this reconcile has read again.
+    pub mismatches: BTreeSet<attachments::Mismatch>,
 }
 
 /// One of the controller's objects.

@@ -9,6 +9,8 @@ mod addon_manifests;
 mod addons;
 #[path = "situations/addresses.rs"]
 mod addresses;
+#[path = "situations/attachments.rs"]
+mod attachments;
 #[path = "situations/backups.rs"]
 mod backups;
 #[path = "situations/capacity.rs"]

@@ -5,6 +5,7 @@
 //! - Bootstrap tokens created by users are ignored.
 //! - Every call ends within the writer's timeout.
 
+mod attachments;
 mod components;
 mod drain;
 mod endpoint;

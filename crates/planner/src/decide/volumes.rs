@@ -1,4 +1,4 @@
-//! Maintains the CSI controller, and deletes a guest's volumes with it.
+//! Maintains the CSI controller and its attachments, and deletes a guest's volumes with it.
 
 use guestcluster_api::labels::{self, secret_purpose};
 use guestcluster_api::names;
@@ -39,6 +39,9 @@ pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
         {
             plan.push(Action::Apply(object));
         }
+    }
+    for mismatch in &observed.csi.mismatches {
+        plan.push(Action::RepairAttachment(mismatch.clone()));
     }
     let namespace = &desired.identity.namespace;
     for machine in context

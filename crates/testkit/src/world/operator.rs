@@ -155,6 +155,7 @@ impl World {
             | Action::Evict { .. }
             | Action::DeleteNode { .. }
             | Action::ApplyCni { .. } => return self.act_in_guest(action),
+            Action::RepairAttachment(_) => return Err("attachments are not simulated".to_owned()),
         }
         Ok(())
     }

@@ -85,6 +85,7 @@ fn action_event(action: &Action, namespace: &str, observed: &Observed) -> Option
             ("RestoreFailed", None)
         }
         Action::Restore(RestoreAction::Record(_)) => ("Restore", None),
+        Action::RepairAttachment(_) => ("AttachmentRepaired", None),
         Action::MaintainEtcd(_) => ("EtcdMaintenance", None),
         Action::MintKubeconfig { .. } => ("KubeconfigCreated", None),
         Action::ApplyCni { .. } => ("PodNetworkApplied", None),

@@ -1,5 +1,6 @@
 //! Executes the actions of a plan in order.
 
+mod attachments;
 mod credentials;
 mod disruption;
 mod etcd;
@@ -19,6 +20,7 @@ use guestcluster_api::{GuestCluster, labels, names};
 use guestcluster_pki::ServiceAccountKeys;
 use guestcluster_planner::action::{Action, CaKind, LoadBalancerAction};
 use guestcluster_planner::observed::GuestPod;
+use guestcluster_planner::volumes::attachments::Mismatch;
 use guestcluster_shell::clock::monotonic;
 use guestcluster_shell::error::{Classify, Error as CallError};
 use guestcluster_shell::metrics::ActionOutcome;
@@ -82,12 +84,7 @@ impl Context {
                 break;
             }
             let id = action.id();
-            // Writes that keep timing out must not use up the time of the others.
-            let postponed = state
-                .failed_writes
-                .retry_after_outage(&id)
-                .filter(|_| is_late);
-            let backoff = state.failed_writes.backoff(&id, monotonic()).or(postponed);
+            let backoff = delay(state, &id, is_late);
             if backoff.is_some() || failed.iter().any(|earlier| action.depends_on(earlier)) {
                 execution.retry = execution.retry.into_iter().chain(backoff).min();
                 failed.push(action);
@@ -212,6 +209,9 @@ impl Context {
             Action::IssueCsiKubeconfig(meta, old) => {
                 self.issue_csi_kubeconfig(run, meta, old.as_ref()).await
             }
+            Action::RepairAttachment(mismatch) => {
+                self.repair_attachment(run, action, mismatch, state).await
+            }
             Action::SetOwner(object) => self.set_owner(run, object).await,
             Action::Annotate {
                 object,
@@ -273,6 +273,9 @@ impl Context {
                     .await
             }
             Action::AnnotateNode(change) => guest.annotate_node(change).await,
+            Action::RepairAttachment(Mismatch::Stale(attachment)) => {
+                guest.delete_attachment(attachment).await
+            }
             Action::UpdateNode(update) => guest.update_node(update).await,
             Action::ApplyCni { digest: _, objects } => guest.apply(objects).await,
             Action::WriteConfiguration {
@@ -329,6 +332,16 @@ impl Context {
         }
         Ok(())
     }
+}
+
+/// Returns how long a failed write must wait. Once the plan is late, writes that keep timing out yield
+/// to the others.
+fn delay(state: &ClusterState, id: &str, is_late: bool) -> Option<Duration> {
+    let postponed = state
+        .failed_writes
+        .retry_after_outage(id)
+        .filter(|_| is_late);
+    state.failed_writes.backoff(id, monotonic()).or(postponed)
 }
 
 /// Evicts Pods and records denials.

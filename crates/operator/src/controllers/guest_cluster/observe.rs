@@ -1,5 +1,6 @@
 //! Builds a GuestCluster's observed state from the stores and guest probes.
 
+mod attachments;
 mod ca_secrets;
 mod certificates;
 mod consoles;
@@ -99,6 +100,8 @@ impl Context {
         Box::pin(self.observe_load_balancers(scope, &mut observed, state)).await;
         observed.drift = Box::pin(self.check_drift(scope, &observed, state)).await;
         Box::pin(self.diagnose(scope, &mut observed, &mut state.diagnostics)).await;
+        let attachments = self.check_attachments(scope, &observed, &mut state.volume_attachments);
+        observed.csi.mismatches = attachments.await;
         observed.snapshot_server = self.probe_snapshot_server(scope, &observed).await;
         observed.consoles = self.read_consoles(scope, &observed, state).await;
         observed

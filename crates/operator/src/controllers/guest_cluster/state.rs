@@ -9,6 +9,7 @@ use std::time::Duration;
 use guestcluster_planner::drift::{Managed, State};
 use guestcluster_planner::networks::NetworkAttachmentDefinition;
 use guestcluster_planner::observed::{Certificate, Etcd, Guest, GuestPod, Probe};
+use guestcluster_planner::volumes::attachments::Mismatch;
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::Instant;
 use guestcluster_shell::queue::Queue;
@@ -68,6 +69,15 @@ pub struct ClusterState {
     pub generation: i64,
     /// The latest drift check of each managed object.
     pub drift: BTreeMap<Managed, DriftCheck>,
+    /// The latest check of the guest's VolumeAttachments.
+    pub volume_attachments: AttachmentCheck,
+}
+
+/// The latest comparison of VolumeAttachments with hotplugged volumes.
+#[derive(Debug, Default)]
+pub struct AttachmentCheck {
+    pub(super) read: Option<Instant>,
+    pub(super) first_seen: BTreeMap<Mismatch, Instant>,
 }
 
 /// The latest comparison of a managed object with its manifest.

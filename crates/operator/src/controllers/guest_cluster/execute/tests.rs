@@ -1,5 +1,6 @@
 //! Tests plan execution against a mock API server.
 
+mod attachments;
 mod ownership;
 
 mod slow_guest;

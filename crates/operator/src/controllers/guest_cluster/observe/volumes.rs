@@ -54,6 +54,7 @@ pub(super) fn csi(stores: &Stores, scope: &Scope<'_>) -> CsiState {
         data_volumes: volumes(&stores.disks, key, convert::disk),
         pvcs: volumes(&stores.claims, key, convert::meta),
         missing_gates: gates.unwrap_or_default(),
+        ..CsiState::default()
     }
 }
 

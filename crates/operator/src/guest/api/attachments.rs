@@ -1,0 +1,108 @@
+//! Reads and deletes the CSI driver's VolumeAttachments.
+
+use std::collections::BTreeMap;
+
+use guestcluster_planner::volumes::DRIVER;
+use guestcluster_planner::volumes::attachments::Attachment;
+use k8s_openapi::api::core::v1::{Node, PersistentVolume};
+use k8s_openapi::api::storage::v1::VolumeAttachment;
+use kube::api::{DeleteParams, ListParams, Preconditions};
+use kube::{Api, Client, ResourceExt};
+
+use super::GuestApi;
+use super::list::{Lister, with_probe_timeout};
+use crate::error::Error;
+
+const PAGE_SIZE: u32 = 250;
+
+impl GuestApi<'_> {
+    /// Lists the driver's attachments. `is_volume` tells whether a DataVolume has this name.
+    pub(crate) async fn attachments(
+        &self,
+        machines: usize,
+        is_volume: impl Fn(&str) -> bool,
+    ) -> Result<Vec<Attachment>, Error> {
+        with_probe_timeout(Box::pin(async {
+            let client = self.client().await?;
+            let api = &Api::<VolumeAttachment>::all(client.clone());
+            let fetch = |params| async move {
+                let page = api.list(&params).await?;
+                Ok((page.iter().filter_map(attachment).collect(), page.metadata))
+            };
+            let mut lister = Lister::new(self.calls, machines);
+            let params = ListParams::default().limit(PAGE_SIZE);
+            let mut all = lister
+                .list_all("list VolumeAttachments", params, fetch)
+                .await?;
+            // Only a PV that the driver provisioned is named after its DataVolume.
+            if !all.iter().all(|attachment| is_volume(&attachment.volume)) {
+                let handles = volume_handles(client, &mut lister).await?;
+                for attachment in &mut all {
+                    if let Some(handle) = handles.get(&attachment.volume) {
+                        attachment.volume.clone_from(handle);
+                    }
+                }
+            }
+            Ok(all)
+        }))
+        .await
+    }
+
+    /// Returns whether the kubelet may have the volume mounted.
+    pub(crate) async fn may_use_volume(&self, node: &str, volume: &str) -> Result<bool, Error> {
+        let api = Api::<Node>::all(self.client().await?);
+        let node = self.calls.read(&api, node).await.map_err(Error::Guest)?;
+        let name = format!("kubernetes.io/csi/{DRIVER}^{volume}");
+        let status = node.and_then(|node| node.status);
+        Ok(status.is_none_or(|status| status.volumes_in_use.unwrap_or_default().contains(&name)))
+    }
+
+    /// Deletes a VolumeAttachment unless it has changed since it was read.
+    pub(crate) async fn delete_attachment(&self, attachment: &Attachment) -> Result<(), Error> {
+        let api = Api::<VolumeAttachment>::all(self.client().await?);
+        let params = DeleteParams::default().preconditions(Preconditions {
+            uid: None,
+            resource_version: Some(attachment.resource_version.clone()),
+        });
+        let call = format!("delete VolumeAttachment {}", attachment.name);
+        let deletion = api.delete(&attachment.name, &params);
+        match self.calls.with_timeout(call, deletion).await {
+            Err(error) if !error.is_not_found() => Err(Error::Guest(error)),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Returns the DataVolumes of the driver's PVs that have another name, by PV.
+async fn volume_handles(
+    client: Client,
+    lister: &mut Lister<'_>,
+) -> Result<BTreeMap<String, String>, Error> {
+    let api = &Api::<PersistentVolume>::all(client);
+    let handle = |volume: PersistentVolume| {
+        let (name, csi) = (volume.name_any(), volume.spec?.csi?);
+        (csi.driver == DRIVER && csi.volume_handle != name).then_some((name, csi.volume_handle))
+    };
+    let fetch = |params| async move {
+        let page = api.list(&params).await?;
+        Ok((
+            page.items.into_iter().filter_map(handle).collect(),
+            page.metadata,
+        ))
+    };
+    let params = ListParams::default().limit(PAGE_SIZE);
+    let handles = lister.list_all("list PersistentVolumes", params, fetch);
+    Ok(handles.await?.into_iter().collect())
+}
+
+fn attachment(object: &VolumeAttachment) -> Option<Attachment> {
+    let spec = Some(&object.spec).filter(|spec| spec.attacher == DRIVER)?;
+    let mut attachment = Attachment::default();
+    attachment.name = object.name_any();
+    attachment.resource_version = object.resource_version()?;
+    attachment.node.clone_from(&spec.node_name);
+    attachment.volume = spec.source.persistent_volume_name.clone()?;
+    attachment.attached = object.metadata.deletion_timestamp.is_none()
+        && object.status.as_ref().is_some_and(|status| status.attached);
+    Some(attachment)
+}
