@@ -62,9 +62,13 @@ pub async fn run(connection: &Connection, options: &Options) -> Result<()> {
         match desired
             .with_context(|| format!("GuestCluster {} is invalid", NamespacedName::of(cluster)))
         {
-            Ok(desired) => report
-                .guests
-                .push(Guest::new(&desired, snapshot.as_ref().filter(|_| is_named))),
+            Ok(mut desired) => {
+                let snapshot = snapshot.as_ref().filter(|_| is_named);
+                if let Some(snapshot) = snapshot {
+                    snapshot.select_architecture(&mut desired);
+                }
+                report.guests.push(Guest::new(&desired, snapshot));
+            }
             Err(error) if is_named => return Err(error),
             Err(error) => report.notes.push(format!("{error:#}")),
         }

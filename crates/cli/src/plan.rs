@@ -144,7 +144,7 @@ impl Session {
                     cluster,
                 ))
             });
-        let (desired, cluster) = match parsed {
+        let (mut desired, cluster) = match parsed {
             Ok(parsed) => parsed,
             Err(error) => {
                 return Ok(Report {
@@ -165,7 +165,9 @@ impl Session {
                 .filter(|changes| !changes.is_empty())
                 .unwrap_or(report.changes);
         }
-        let observed = self.observe(&cluster, &desired, &mut report.notes).await?;
+        let observed = self
+            .observe(&cluster, &mut desired, &mut report.notes)
+            .await?;
         let current = live.map(|live| Desired::parse_partial(&live, &settings).0);
         let change = Change {
             current: current.as_ref(),
@@ -204,12 +206,13 @@ impl Session {
     async fn observe(
         &self,
         cluster: &GuestCluster,
-        desired: &Desired,
+        desired: &mut Desired,
         notes: &mut Vec<String>,
     ) -> Result<Option<Observed>> {
         let Some(snapshot) = &self.snapshot else {
             return Ok(None);
         };
+        snapshot.select_architecture(desired);
         let others = fleet(snapshot, &self.planned, Some(NamespacedName::of(cluster)));
         if_permitted(
             snapshot

@@ -290,4 +290,7 @@ pub struct KubeVirtStatus {
     /// The release that is being installed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target_kube_virt_version: Option<String>,
+    /// The CPU architecture of VMs that name none, such as `amd64`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default_architecture: Option<String>,
 }

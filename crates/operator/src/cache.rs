@@ -1,5 +1,6 @@
 //! Cached objects of the infrastructure cluster.
 
+pub(crate) mod architecture;
 pub(crate) mod backups;
 pub(crate) mod capacity;
 pub mod capi_machines;

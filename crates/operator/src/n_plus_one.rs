@@ -23,6 +23,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::{debug, error};
 
+use crate::cache::architecture;
 use crate::cache::capacity::{allocations, hosts, usage};
 use crate::cache::capi_machines::CapiMachines;
 use crate::cache::drains::drains;
@@ -89,9 +90,10 @@ pub(crate) fn fleet(
     for cluster in clusters {
         let is_live = cluster.metadata.deletion_timestamp.is_none();
         // Machines of a cluster with an invalid spec move only in a forced drain.
-        let Ok(desired) = Desired::parse(&cluster, settings) else {
+        let Ok(mut desired) = Desired::parse(&cluster, settings) else {
             continue;
         };
+        architecture::select_for_guest(stores, &mut desired);
         if let Some(status) = cluster.status.as_ref().filter(|_| is_live) {
             let key = NamespacedName::of(cluster.as_ref());
             fleet.add(
@@ -103,7 +105,10 @@ pub(crate) fn fleet(
     }
 
     let requests = |pod: &_| stores.host_pods.get(pod).map(|pod| pod.requests.clone());
-    fleet.machines.extend(capi.fleet(requests));
+    for mut machine in capi.fleet(requests) {
+        architecture::select_for_machine(stores, &mut machine);
+        fleet.machines.push(machine);
+    }
     fleet
 }
 

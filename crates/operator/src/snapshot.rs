@@ -19,7 +19,7 @@ use serde::de::DeserializeOwned;
 
 use crate::cache::capi_machines::{Caches, CapiMachines};
 use crate::cache::stores::Stores;
-use crate::cache::{capacity, capi_stores, host_pod};
+use crate::cache::{architecture, capacity, capi_stores, host_pod};
 use crate::capk_detection::CapkDetector;
 use crate::controllers::DEBOUNCE;
 use crate::controllers::guest_cluster::without_probes;
@@ -64,6 +64,11 @@ impl Snapshot {
         let stores = Stores {
             hosts: list(all(client)).await?,
             host_pods: list(pods).await?,
+            // Without it, only guests that do not run yet lack an architecture.
+            kubevirts: match list(all(client)).await {
+                Err(error) if error.is_forbidden() => Store::default(),
+                result => result?,
+            },
             clusters: list(all(client).slim(GuestCluster::apply_class)).await?,
             ..Stores::default()
         };
@@ -75,6 +80,11 @@ impl Snapshot {
             stores,
             capi,
         })
+    }
+
+    /// Limits a guest's scheduling requirements to the hosts of its CPU architecture.
+    pub fn select_architecture(&self, desired: &mut Desired) {
+        architecture::select_for_guest(&self.stores, desired);
     }
 
     /// Returns the fleet without these guests and their `maxPerHost`.
@@ -203,3 +213,6 @@ async fn list<K: Object>(watch: Watch<K>) -> Result<Store<K>, ListError> {
         }),
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -21,7 +21,7 @@ mod status;
 use std::time::Duration;
 
 use guestcluster_api::{GuestCluster, GuestClusterStatus};
-use guestcluster_planner::desired::{Identity, Settings};
+use guestcluster_planner::desired::{Identity, Settings, SpecErrors};
 use guestcluster_planner::{Desired, Observed, Plan, plan, plan_for_invalid_spec, report};
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::apply::Writer;
@@ -34,6 +34,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::Client;
 use tracing::{debug, info};
 
+use crate::cache::architecture;
 use crate::cache::stores::{STALE_CACHE_RETRY, Stores, is_behind};
 use crate::controllers::leader::Leader;
 use crate::error::Error;
@@ -139,13 +140,19 @@ impl Context {
         outcome
     }
 
+    fn desired(&self, cluster: &GuestCluster) -> (Desired, Option<SpecErrors>) {
+        let (mut desired, errors) = Desired::parse_partial(cluster, &self.settings);
+        architecture::select_for_guest(&self.stores, &mut desired);
+        (desired, errors)
+    }
+
     async fn plan_and_execute(
         &self,
         key: &NamespacedName,
         cluster: &GuestCluster,
         state: &mut ClusterState,
     ) -> Result<Requeue, Error> {
-        let (desired, errors) = Desired::parse_partial(cluster, &self.settings);
+        let (desired, errors) = self.desired(cluster);
         let scope = Scope {
             key,
             cluster,

@@ -1,0 +1,92 @@
+//! The N+1 analysis on hosts of two CPU architectures.
+
+use std::convert::Infallible;
+
+use guestcluster_api::status::{GuestClusterStatus, MachineStatus};
+use guestcluster_planner::n_plus_one::Feasibility;
+use guestcluster_planner::render::{template_hash, virtual_machine};
+use kube::client::Body;
+use rstest::rstest;
+use serde_json::{Value, json};
+
+use super::*;
+
+fn guest() -> GuestCluster {
+    let mut guest = guestcluster_testkit::cluster("g").build();
+    let mut status = GuestClusterStatus::default();
+    status.control_plane.machines.push(MachineStatus {
+        name: "g-cp-1".to_owned(),
+        ..MachineStatus::default()
+    });
+    guest.status = Some(status);
+    guest
+}
+
+fn host(name: &str, architecture: &str) -> Value {
+    json!({
+        "metadata": { "name": name, "labels": {
+            "kubevirt.io/schedulable": "true", "cpumanager": "true", "kubernetes.io/arch": architecture,
+        } },
+        "status": {
+            "allocatable": { "cpu": "64", "memory": "256Gi", "pods": "110" },
+            "conditions": [{ "type": "Ready", "status": "True" }],
+        },
+    })
+}
+
+/// The guest runs on the amd64 host `a`. KubeVirt's default has since become arm64.
+async fn snapshot(spare: &str) -> Snapshot {
+    let guest = guest();
+    let launcher = json!({
+        "metadata": { "namespace": guest.metadata.namespace, "name": "launcher", "labels": {
+            labels::KUBEVIRT_APP: labels::KUBEVIRT_LAUNCHER, labels::CLUSTER: "g",
+            labels::CLUSTER_UID: guest.metadata.uid, labels::MACHINE: "g-cp-1",
+        } },
+        "spec": { "nodeName": "a", "containers": [{ "name": "c", "resources": { "requests": { "cpu": "2" } } }] },
+    });
+    let lists = json!({
+        "nodes": [host("a", "amd64"), host("b", spare)],
+        "pods": [launcher],
+        "guestclusters": [guest],
+        "kubevirts": [{ "metadata": { "name": "k" }, "spec": {}, "status": { "defaultArchitecture": "arm64" } }],
+    });
+    let server = tower::service_fn(move |request: http::Request<Body>| {
+        let is_for_capi = request.uri().query().unwrap().contains("capk");
+        let items = lists.get(request.uri().path().rsplit('/').next().unwrap());
+        let items = items.filter(|_| !is_for_capi).cloned().unwrap_or(json!([]));
+        let list = json!({ "metadata": { "resourceVersion": "1" }, "items": items }).to_string();
+        async move { Ok::<_, Infallible>(http::Response::new(Body::from(list.into_bytes()))) }
+    });
+    Snapshot::read(&Client::new(server, "default"))
+        .await
+        .unwrap()
+}
+
+#[rstest]
+#[case("amd64", true)]
+#[case("arm64", false)]
+#[tokio::test]
+async fn only_hosts_of_the_same_architecture_are_spare(#[case] spare: &str, #[case] fits: bool) {
+    let snapshot = snapshot(spare).await;
+    let result = &snapshot
+        .fleet
+        .analyze(&snapshot.hosts, &snapshot.usage)
+        .hosts["a"];
+    assert_eq!(*result == Feasibility::Fits, fits, "{result:?}");
+}
+
+#[tokio::test]
+async fn new_guest_gets_the_default_architecture_and_the_same_vms() {
+    let guest = guestcluster_testkit::cluster("new").build();
+    let mut desired = Desired::parse(&guest, &Settings::default()).unwrap();
+    let rendered = |desired: &Desired| {
+        let pool = &desired.pools[0];
+        let vm = virtual_machine(desired, pool, "new-cp-1", None);
+        (template_hash(desired, pool), vm.body)
+    };
+    let before = rendered(&desired);
+    snapshot("arm64").await.select_architecture(&mut desired);
+    let selector = &desired.pools[0].requirements.node_selector;
+    assert_eq!(selector["kubernetes.io/arch"], "arm64");
+    assert_eq!(rendered(&desired), before);
+}
