@@ -5,9 +5,8 @@ use crate::{Certificate, PrivateKey};
 /// The identity in a client certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ClientProfile {
-    /// The administrator in the kubeconfig Secret. Its group, `kubeadm:cluster-admins`, gets its
-    /// permissions from a ClusterRoleBinding that can be deleted if the kubeconfig leaks. Cluster
-    /// API uses `system:masters`, which cannot be revoked.
+    /// The administrator in the kubeconfig Secret. It has the group of kubeadm's `admin.conf`, so it
+    /// cannot be revoked: without the group's ClusterRoleBinding, control-plane joins fail.
     Admin,
     /// The operator's guest API client. It needs `system:masters` to work while RBAC is missing or
     /// broken. The certificate stays in memory and lasts for [`crate::OPERATOR_LIFETIME`].
