@@ -24,6 +24,28 @@ pub struct ClusterSpec {
     /// The InfraCluster.
     #[serde(default)]
     pub infrastructure_ref: ContractReference,
+    /// The workload cluster's networks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster_network: Option<ClusterNetwork>,
+}
+
+/// Part of a Cluster's network settings.
+#[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ClusterNetwork {
+    /// The Pod network.
+    #[serde(default)]
+    pub pods: NetworkRanges,
+}
+
+/// The CIDRs of a network.
+#[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct NetworkRanges {
+    /// CIDRs. The first has the primary IP family.
+    #[serde(default)]
+    pub cidr_blocks: Vec<String>,
 }
 
 /// A reference to a provider object in the same namespace.

@@ -273,6 +273,9 @@ fn service(observed: &Observed, infra: &KubevirtCluster) -> Value {
         ("LoadBalancer", Some(address)) if !is_chosen => spec["loadBalancerIP"] = json!(address),
         _ => {}
     }
+    if observed.service.is_none() && needs_ipv4(observed, infra) {
+        spec["ipFamilies"] = json!(["IPv4"]);
+    }
     let mut metadata = json!({
         "name": capi::endpoint_service(&observed.name),
         "namespace": service_namespace(observed.place.namespace(&observed.namespace), infra),
@@ -282,6 +285,16 @@ fn service(observed: &Observed, infra: &KubevirtCluster) -> Value {
         metadata["annotations"] = json!(annotations);
     }
     json!({ "apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec })
+}
+
+/// As with CAPK, other Clusters get the infrastructure's first IP family, which may be its only one.
+fn needs_ipv4(observed: &Observed, infra: &KubevirtCluster) -> bool {
+    let pod_cidr = || {
+        let network = observed.cluster.as_ref()?.spec.cluster_network.as_ref()?;
+        network.pods.cidr_blocks.first().map(String::as_str)
+    };
+    let address = recorded_address(infra).or_else(pod_cidr);
+    address.is_some_and(|address| !address.contains(':'))
 }
 
 /// Ignores fields added by others.

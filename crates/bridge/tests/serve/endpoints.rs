@@ -29,6 +29,32 @@ fn endpoint(world: &World) -> (String, i32) {
 }
 
 #[test]
+fn only_a_new_service_of_an_ipv4_cluster_requests_ipv4() {
+    for (cidrs, expected) in [
+        (json!(["10.243.0.0/16", "fd00::/56"]), json!(["IPv4"])),
+        (json!(["fd00::/56", "10.243.0.0/16"]), Value::Null),
+        (json!([]), Value::Null),
+    ] {
+        let mut world = World::new(Schema::V1Beta1);
+        let network = serde_json::from_value(json!({ "pods": { "cidrBlocks": cidrs } }));
+        world
+            .observed
+            .cluster
+            .as_mut()
+            .unwrap()
+            .spec
+            .cluster_network = network.unwrap();
+        world.service_type("ClusterIP");
+        world.step();
+        assert_eq!(world.applied["spec"]["ipFamilies"], expected);
+        world.service_type("LoadBalancer");
+        world.step();
+        assert_eq!(world.applied["spec"]["type"], "LoadBalancer");
+        assert_eq!(world.applied["spec"].get("ipFamilies"), None);
+    }
+}
+
+#[test]
 fn keeps_user_endpoint() {
     let mut world = with_endpoint("api.example.org", 443);
     world.step();
