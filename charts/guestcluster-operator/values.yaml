@@ -29,10 +29,21 @@ infra:
 backup:
   # Repository of the etcd images that rehearse backups, if not registry.k8s.io/etcd.
   etcdRepository: ""
+  # HTTP proxy through which backup and restore Pods reach S3, as `http://HOST:PORT`. The key proxy of
+  # an S3 Secret overrides it, and may include credentials.
+  proxy: ""
+  # Hosts, domains and CIDRs of S3 services that are reached without that proxy.
+  noProxy: [.svc, .cluster.local]
 
 loadBalancers:
   # Maximum number of LoadBalancer Services that are mirrored for one guest. Lowering it deletes none.
   maxPerGuest: 10
+  # Maximum number of ports of one guest's mirrors together. Each takes a node port of the
+  # infrastructure cluster. Lowering it removes none.
+  maxPortsPerGuest: 50
+  # Give every mirror the externalTrafficPolicy Cluster. Set this if the load balancer cannot serve
+  # Local, as with Cilium's L2 announcements.
+  forceClusterTrafficPolicy: false
   # Annotation keys that are copied from a guest's Service to its mirror. A trailing * matches any suffix.
   allowedAnnotations: []
 

@@ -58,9 +58,21 @@ spec:
             {{- with (.Values.backup).etcdRepository }}
             - --etcd-repository={{ . }}
             {{- end }}
+            {{- with (.Values.backup).proxy }}
+            - {{ printf "--backup-proxy=%s" . | quote }}
+            {{- range $.Values.backup.noProxy }}
+            - {{ printf "--backup-no-proxy=%s" . | quote }}
+            {{- end }}
+            {{- end }}
             {{- with .Values.loadBalancers }}
             {{- if hasKey . "maxPerGuest" }}
             - --max-load-balancers={{ .maxPerGuest }}
+            {{- end }}
+            {{- if hasKey . "maxPortsPerGuest" }}
+            - --max-load-balancer-ports={{ .maxPortsPerGuest }}
+            {{- end }}
+            {{- if .forceClusterTrafficPolicy }}
+            - --force-cluster-traffic-policy
             {{- end }}
             {{- range .allowedAnnotations }}
             - --load-balancer-annotation={{ . }}

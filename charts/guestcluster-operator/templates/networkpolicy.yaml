@@ -27,8 +27,10 @@ spec:
         - protocol: TCP
           port: 1
           endPort: 65535
-    # DNS, to resolve endpoint host names.
+    # DNS, to resolve endpoint host names. OpenShift's DNS Pods listen on 5353.
     - ports:
         - protocol: UDP
           port: 53
+        - protocol: UDP
+          port: 5353
 {{- end }}

@@ -9,6 +9,8 @@ metadata:
   annotations:
     # A VM that names a missing class cannot restart or live-migrate.
     helm.sh/resource-policy: keep
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
 # Below kubevirt-cluster-critical and the system classes, whose Pods the VMs depend on.
 value: 100000000
 preemptionPolicy: Never

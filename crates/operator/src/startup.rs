@@ -142,8 +142,11 @@ fn settings(args: &Args) -> Settings {
         csi: args.csi.clone().into(),
         load_balancers: guestcluster_planner::load_balancers::Limits {
             max_per_guest: args.max_load_balancers,
+            max_ports_per_guest: args.max_load_balancer_ports,
             annotations: args.load_balancer_annotations.clone(),
+            force_cluster_traffic_policy: args.force_cluster_traffic_policy,
         },
+        backup_proxy: args.proxy.clone().into(),
     }
 }
 

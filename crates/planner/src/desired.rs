@@ -41,6 +41,8 @@ pub struct Settings {
     pub csi: crate::volumes::CsiSettings,
     /// What guests may ask of the infrastructure's load balancer.
     pub load_balancers: crate::load_balancers::Limits,
+    /// The proxy of backup and restore Pods.
+    pub backup_proxy: crate::proxy::BackupProxy,
 }
 
 impl Settings {

@@ -5,6 +5,7 @@
 
 pub mod backends;
 mod guest_service;
+mod limits;
 
 use std::collections::BTreeSet;
 
@@ -16,34 +17,7 @@ use crate::desired::Desired;
 use crate::observed::{Observed, Service};
 use crate::render;
 pub use guest_service::{CONDITION, GuestService, ServiceRef, ServiceStatus};
-
-/// What the administrator allows each guest.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Limits {
-    /// Maximum number of mirrors.
-    pub max_per_guest: usize,
-    /// Annotation keys that are copied to mirrors. A trailing `*` matches any suffix.
-    pub annotations: Vec<String>,
-}
-
-impl Default for Limits {
-    fn default() -> Self {
-        Self {
-            max_per_guest: 10,
-            annotations: Vec::new(),
-        }
-    }
-}
-
-impl Limits {
-    fn allows(&self, key: &str) -> bool {
-        let matches = |pattern: &String| match pattern.strip_suffix('*') {
-            Some(prefix) => key.starts_with(prefix),
-            None => key == pattern,
-        };
-        key.split('/').next() != Some(labels::GROUP) && self.annotations.iter().any(matches)
-    }
-}
+pub use limits::Limits;
 
 /// Returns the existing mirrors by name.
 pub fn mirrors(observed: &Observed) -> impl Iterator<Item = (&String, &Service)> {
@@ -66,19 +40,24 @@ pub fn published_ports(observed: &Observed) -> BTreeSet<(String, u16)> {
 pub(crate) struct Admission<'a> {
     pub(crate) service: &'a GuestService,
     pub(crate) mirror: Result<Object, String>,
+    /// The existing mirror that stays as it is, because the Service's new settings exceed a limit.
+    pub(crate) kept: Option<&'a String>,
 }
 
-/// Decides which of the known guest Services get a mirror. The limit displaces no existing one.
+/// Decides which of the known guest Services get a mirror. No limit displaces an existing one.
 pub(crate) fn admit<'a>(desired: &Desired, observed: &'a Observed) -> Vec<Admission<'a>> {
-    let max = desired.settings.load_balancers.max_per_guest;
+    let limits = &desired.settings.load_balancers;
+    let max = limits.max_per_guest;
     let mut count = mirrors(observed).count();
+    let mut ports: usize = mirrors(observed).map(|(_, live)| port_count(live)).sum();
     let services = observed
         .guest_services
         .known()
         .filter(|_| desired.load_balancers.enabled);
     let admit = |service: &'a GuestService| {
         let name = format!("{}-lb-{}", desired.identity.name, service.id.digest());
-        let is_new = !observed.services.contains_key(&name);
+        let live = observed.services.get_key_value(&name);
+        let (is_new, mut kept) = (live.is_none(), None);
         if is_new && service.has_foreign_address {
             return None;
         }
@@ -97,12 +76,32 @@ pub(crate) fn admit<'a>(desired: &Desired, observed: &'a Observed) -> Vec<Admiss
                  administrator to raise loadBalancers.maxPerGuest"
             ))
         } else {
-            count += usize::from(is_new);
-            Ok(manifest(desired, &name, service))
+            let manifest = manifest(desired, &name, service);
+            let held = live.map_or(0, |(_, live)| port_count(live));
+            let is_unchanged = live.is_some_and(|(_, live)| is_applied(&manifest, live));
+            if let Some(excess) = limits
+                .excess(service, held, ports)
+                .filter(|_| !is_unchanged)
+            {
+                kept = live.map(|(name, _)| name);
+                Err(excess)
+            } else {
+                count += usize::from(is_new);
+                ports += service.ports.len().saturating_sub(held);
+                Ok(manifest)
+            }
         };
-        Some(Admission { service, mirror })
+        Some(Admission {
+            service,
+            mirror,
+            kept,
+        })
     };
     services.into_iter().flatten().filter_map(admit).collect()
+}
+
+fn port_count(mirror: &Service) -> usize {
+    mirror.mirrored_ports.as_ref().map_or(0, Vec::len)
 }
 
 /// Returns the manifests of the mirrors that must exist.
@@ -120,15 +119,18 @@ pub(crate) fn is_applied(manifest: &Object, live: &Service) -> bool {
 impl Admission<'_> {
     /// Returns the status that the guest Service must have, and its reason.
     pub(crate) fn status(&self, observed: &Observed) -> (Reason, ServiceStatus) {
-        let live = self
-            .mirror
-            .as_ref()
-            .ok()
-            .and_then(|mirror| observed.services.get(&mirror.name));
+        let name = self.mirror.as_ref().ok().map(|mirror| &mirror.name);
+        let live = name
+            .or(self.kept)
+            .and_then(|name| observed.services.get(name));
         let addresses = live
             .map(|live| live.load_balancer.clone())
             .unwrap_or_default();
         let (reason, mut message) = match &self.mirror {
+            Err(refusal) if self.kept.is_some() => (
+                Reason::LoadBalancerRefused,
+                format!("{refusal}. The load balancer keeps its previous settings"),
+            ),
             Err(refusal) => (Reason::LoadBalancerRefused, refusal.clone()),
             Ok(mirror) => {
                 let rejection = observed.rejections.get(&Action::Apply(mirror.clone()).id());
@@ -171,11 +173,13 @@ fn manifest(desired: &Desired, name: &str, service: &GuestService) -> Object {
             "targetPort": port.node_port,
         })
     });
+    let is_local = service.local_nodes.is_some()
+        && !desired.settings.load_balancers.force_cluster_traffic_policy;
     let mut spec = json!({
         "type": "LoadBalancer",
         "selector": { labels::CLUSTER_UID: desired.identity.uid, service.backend_label(): "true" },
         "ports": ports.collect::<Vec<_>>(),
-        "externalTrafficPolicy": if service.local_nodes.is_some() { "Local" } else { "Cluster" },
+        "externalTrafficPolicy": if is_local { "Local" } else { "Cluster" },
     });
     if !service.source_ranges.is_empty() {
         spec["loadBalancerSourceRanges"] = json!(service.source_ranges);

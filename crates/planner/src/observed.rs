@@ -204,6 +204,8 @@ pub struct Certificate {
 pub struct Infra {
     /// The namespace is labelled for guest clusters.
     pub namespace_for_guests: bool,
+    /// The IDs that OpenShift admits in the namespace.
+    pub pod_ids: Option<crate::pod_ids::PodIds>,
     /// Pod CIDRs. Empty if unknown.
     pub pod_ranges: Vec<Cidr>,
     /// Service CIDRs. Empty if unknown.

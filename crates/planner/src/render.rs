@@ -28,6 +28,7 @@ pub use migration::{
 pub use network_policy::network_policy;
 pub(crate) use networks::add_nics;
 pub use node::{bootstrap_options, node_file};
+pub(crate) use service::with_ipv4;
 pub use service::{
     address_service, address_slice, endpoint_digest, endpoint_service, former_address_service,
     former_endpoint_service,

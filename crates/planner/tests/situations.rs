@@ -49,6 +49,8 @@ mod images;
 mod infrastructure;
 #[path = "situations/isolation.rs"]
 mod isolation;
+#[path = "situations/load_balancer_limits.rs"]
+mod load_balancer_limits;
 #[path = "situations/load_balancers.rs"]
 mod load_balancers;
 #[path = "situations/migration_policy.rs"]

@@ -1,6 +1,7 @@
 //! Command-line arguments.
 
 pub mod csi;
+pub mod proxy;
 
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
@@ -41,6 +42,16 @@ pub struct Args {
     /// Maximum number of LoadBalancer Services that are mirrored for one guest.
     #[arg(long, value_name = "NUMBER", default_value_t = Limits::default().max_per_guest)]
     pub max_load_balancers: usize,
+
+    /// Maximum number of ports of all LoadBalancer Services that are mirrored for one guest. Each
+    /// takes a node port of the infrastructure cluster.
+    #[arg(long, value_name = "NUMBER", default_value_t = Limits::default().max_ports_per_guest)]
+    pub max_load_balancer_ports: usize,
+
+    /// Give every mirror the externalTrafficPolicy Cluster, for load balancers that cannot serve
+    /// Local.
+    #[arg(long)]
+    pub force_cluster_traffic_policy: bool,
 
     /// Annotation key that is copied from a guest's LoadBalancer Service to its mirror. A trailing *
     /// matches any suffix. Repeatable.
@@ -99,6 +110,10 @@ pub struct Args {
         default_value = "registry.k8s.io/etcd"
     )]
     pub etcd_repository: String,
+
+    /// The proxy of backup and restore Pods.
+    #[command(flatten)]
+    pub proxy: proxy::ProxyArgs,
 
     /// Settings of the CSI driver.
     #[command(flatten)]

@@ -6,6 +6,7 @@ use super::{Flow, PlanBuilder};
 use crate::action::{Action, Kind, LoadBalancerAction};
 use crate::context::Context;
 use crate::load_balancers::{GuestService, ServiceStatus, admit, backends, is_applied, mirrors};
+use crate::render;
 
 /// Only the guest limits the number of refused Services, so their status is written in batches.
 const BATCH: usize = 5;
@@ -43,13 +44,16 @@ fn sync(context: &Context<'_>, plan: &mut PlanBuilder) {
         let update =
             (service.status.as_ref() != Some(&status)).then(|| set_status(service, Some(status)));
         let Ok(mirror) = admission.mirror else {
+            needed.extend(admission.kept.cloned());
             refusals.extend(update);
             continue;
         };
         needed.push(mirror.name.clone());
         let live = observed.services.get(&mirror.name);
-        if live.is_none_or(|live| !live.meta.deleting && !is_applied(&mirror, live)) {
-            plan.push(Action::Apply(mirror));
+        match live {
+            None => plan.push(Action::Apply(render::with_ipv4(mirror))),
+            Some(live) if live.meta.deleting || is_applied(&mirror, live) => {}
+            Some(_) => plan.push(Action::Apply(mirror)),
         }
         // A new mirror often has its address by the next reconcile.
         if live.is_some() || reason != Reason::LoadBalancerPending {

@@ -65,6 +65,9 @@ pub(super) fn endpoint(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
         plan.push(Action::Create(service));
     } else if service.and_then(|service| service.render.as_ref()) != Some(&digest) {
         let mut object = render::endpoint_service(&desired);
+        if service.is_none() {
+            object = render::with_ipv4(object);
+        }
         // Workers and kubeconfigs use the node port that a deleted Service was allocated.
         if service.is_none()
             && desired.endpoint().type_ == EndpointType::NodePort

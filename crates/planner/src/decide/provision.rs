@@ -15,7 +15,7 @@ use super::{
 };
 use crate::action::{Action, FirstBoot, UserData};
 use crate::context::{Context, count};
-use crate::desired::Pool;
+use crate::desired::{Desired, Pool};
 use crate::machines::{MachineView, Phase};
 use crate::networks::NicRecord;
 use crate::observed::Probe;
@@ -202,7 +202,7 @@ fn create_machine(context: &Context<'_>, plan: &mut PlanBuilder, pool: &Pool, na
     };
     let service = machine.and_then(|machine| machine.service);
     if desired.has_service_address(pool.role) && service.is_none() {
-        plan.push(Action::Create(render::address_service(desired, pool, name)));
+        create_address_service(desired, plan, pool, name);
     }
     storage::create_disks(context, plan, pool, name);
     if machine.is_some_and(|machine| storage::delete_outdated_disks(context, plan, pool, machine)) {
@@ -232,6 +232,11 @@ fn create_machine(context: &Context<'_>, plan: &mut PlanBuilder, pool: &Pool, na
     if has_user_data || nics.nics.is_empty() {
         create_vm(context, plan, pool, name, &nics);
     }
+}
+
+fn create_address_service(desired: &Desired, plan: &mut PlanBuilder, pool: &Pool, name: &str) {
+    let service = render::address_service(desired, pool, name);
+    plan.push(Action::Create(render::with_ipv4(service)));
 }
 
 fn create_vm(

@@ -43,8 +43,27 @@ fn is_eligible(desired: &Desired, vmi: &Vmi, node: Option<&GuestNode>) -> bool {
 fn mirrored<'a>(desired: &Desired, observed: &'a Observed) -> Vec<&'a GuestService> {
     let admitted = admit(desired, observed)
         .into_iter()
-        .filter(|a| a.mirror.is_ok());
+        .filter(|a| a.mirror.is_ok() || a.kept.is_some());
     admitted.map(|admission| admission.service).collect()
+}
+
+/// Returns the labels that mirrors select, each with a Service that decides who gets it.
+fn selectors<'a>(
+    desired: &Desired,
+    observed: &'a Observed,
+) -> BTreeMap<String, Option<&'a GuestService>> {
+    let mut selectors = BTreeMap::new();
+    for admission in admit(desired, observed) {
+        let service = admission.service;
+        if admission.mirror.is_ok() {
+            selectors.insert(service.backend_label(), Some(service));
+        } else if admission.kept.is_some() {
+            // The mirror may still have the other traffic policy.
+            selectors.insert(service.local_backend_label(), Some(service));
+            selectors.entry(labels::BACKEND.to_owned()).or_insert(None);
+        }
+    }
+    selectors
 }
 
 fn labels_in_use(observed: &Observed) -> impl Iterator<Item = &String> {
@@ -98,10 +117,7 @@ pub(crate) fn changes(
                 .map(|label| (label.clone(), None))
                 .collect()
         } else {
-            let services = mirrored(desired, observed).into_iter();
-            services
-                .map(|service| (service.backend_label(), Some(service)))
-                .collect()
+            selectors(desired, observed)
         };
     let machines = context.machines.values();
     let mut machines: Vec<_> = machines

@@ -139,9 +139,14 @@ impl GuestService {
     /// Returns the launcher Pod label that its mirror selects.
     pub(super) fn backend_label(&self) -> String {
         match self.local_nodes {
-            Some(_) => format!("{}-{}", labels::BACKEND, self.id.digest()),
+            Some(_) => self.local_backend_label(),
             None => labels::BACKEND.to_owned(),
         }
+    }
+
+    /// Returns that label for the traffic policy `Local`.
+    pub(super) fn local_backend_label(&self) -> String {
+        format!("{}-{}", labels::BACKEND, self.id.digest())
     }
 
     /// Returns whether its node ports on this Node lead to endpoints.

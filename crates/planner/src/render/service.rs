@@ -25,6 +25,13 @@ pub fn endpoint_service(desired: &Desired) -> Object {
     object(Kind::Service, &metadata, &endpoint_spec(desired))
 }
 
+/// Requests IPv4 for a Service that does not exist yet. It would otherwise get the infrastructure's
+/// first IP family. Updates name no family, so an existing Service keeps the ones it has.
+pub(crate) fn with_ipv4(mut service: Object) -> Object {
+    service.body["spec"]["ipFamilies"] = json!(["IPv4"]);
+    service
+}
+
 /// Renders the endpoint Service with its previous ClusterIP.
 pub fn former_endpoint_service(desired: &Desired, address: &str) -> Object {
     let mut service = endpoint_service(desired);

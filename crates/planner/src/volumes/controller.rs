@@ -39,7 +39,11 @@ pub fn object(desired: &Desired, observed: &Observed, kind: Kind) -> Option<Obje
         }),
         Kind::Deployment => {
             let renew_at = observed.secrets.get(&name)?.renew_at.unwrap_or_default();
-            json!({ "spec": deployment(desired, &name, &renew_at.to_string()) })
+            let mut spec = deployment(desired, &name, &renew_at.to_string());
+            if let Some(ids) = observed.infra.pod_ids {
+                ids.apply(&mut spec["template"]["spec"]);
+            }
+            json!({ "spec": spec })
         }
         _ => return None,
     };

@@ -21,7 +21,7 @@ use super::{MAX_TICKS, settled, until, until_planned};
 
 const WORKERS: [&str; 2] = ["g-w-1", "g-w-2"];
 
-fn service(name: &str, patch: &Value) -> Option<GuestService> {
+pub(super) fn service(name: &str, patch: &Value) -> Option<GuestService> {
     let mut service = json!({
         "metadata": { "namespace": "shop", "name": name },
         "spec": { "type": "LoadBalancer", "ports": [{ "port": 80, "nodePort": 30080, "protocol": "TCP" }] },
@@ -39,12 +39,12 @@ fn service(name: &str, patch: &Value) -> Option<GuestService> {
     )
 }
 
-fn two_workers() -> ClusterBuilder {
+pub(super) fn two_workers() -> ClusterBuilder {
     cluster("g").workers("w", 2)
 }
 
 /// Returns a settled guest with a new Service.
-fn with_service(guest: ClusterBuilder, patch: &Value) -> World {
+pub(super) fn with_service(guest: ClusterBuilder, patch: &Value) -> World {
     let mut world = settled(
         guest
             .with(|spec| spec.load_balancers.enabled = true)
@@ -60,7 +60,7 @@ fn serving(guest: ClusterBuilder) -> World {
     world
 }
 
-fn run(world: &mut World) {
+pub(super) fn run(world: &mut World) {
     for _ in 0..8 {
         world.reconcile(ReconcileFault::None);
         world.advance(1);
@@ -68,7 +68,7 @@ fn run(world: &mut World) {
     assert!(world.violations().is_empty(), "{:?}", world.violations());
 }
 
-fn backends(world: &World) -> Vec<String> {
+pub(super) fn backends(world: &World) -> Vec<String> {
     let mut vmis = world.observe().instances;
     vmis.retain(|_, vmi| {
         vmi.launcher
@@ -78,23 +78,23 @@ fn backends(world: &World) -> Vec<String> {
     vmis.into_keys().collect()
 }
 
-fn addresses(world: &World) -> Vec<String> {
+pub(super) fn addresses(world: &World) -> Vec<String> {
     mirrors(&world.observe())
         .flat_map(|(_, mirror)| mirror.load_balancer.clone())
         .collect()
 }
 
-fn status(world: &mut World, index: usize) -> ServiceStatus {
+pub(super) fn status(world: &mut World, index: usize) -> ServiceStatus {
     world.services_mut()[index].status.clone().unwrap()
 }
 
-fn condition(world: &World) -> String {
+pub(super) fn condition(world: &World) -> String {
     let mut all = world.status().conditions.into_iter();
     let found = all.find(|c| c.type_ == "LoadBalancersReady").unwrap();
     format!("{} {}", found.status, found.reason)
 }
 
-fn planned_mirror(world: &World) -> Object {
+pub(super) fn planned_mirror(world: &World) -> Object {
     let applied = |action| match action {
         Action::Apply(object) => Some(object),
         _ => None,
@@ -142,6 +142,7 @@ fn mirror_copies_only_allowed_settings() {
         "type": "LoadBalancer",
         "selector": { labels::CLUSTER_UID: "uid-of-g", labels::BACKEND: "true" },
         "ports": [{ "name": "default", "protocol": "TCP", "port": 80, "targetPort": 30080 }],
+        "ipFamilies": ["IPv4"],
         "externalTrafficPolicy": "Cluster",
         "loadBalancerSourceRanges": ["192.0.2.0/25", "192.0.2.128/26"],
     });

@@ -6,6 +6,7 @@ use guestcluster_api::spec::DiskPolicy;
 use guestcluster_planner::action::Kind;
 use guestcluster_planner::desired::Settings;
 use guestcluster_planner::observed::Predecessor;
+use guestcluster_planner::pod_ids::PodIds;
 use guestcluster_planner::volumes::{EXPANSION_GATE, HOTPLUG_GATE, controller, guest};
 use guestcluster_planner::{Action, Desired, Observed};
 use guestcluster_testkit::World;
@@ -47,6 +48,23 @@ fn actions(world: &World, observed: &Observed) -> Vec<String> {
         .iter()
         .map(Action::id)
         .collect()
+}
+
+#[test]
+fn csi_controller_takes_its_user_from_the_openshift_range() {
+    let world = settled(with_classes(&json!([])));
+    let mut observed = world.observe();
+    let range = [(
+        "openshift.io/sa.scc.uid-range".into(),
+        "1000680000/10000".into(),
+    )];
+    observed.infra.pod_ids = PodIds::of_namespace(&range.into());
+    let actions = world.dry_run_with(&observed).0.actions;
+    let [Action::Apply(deployment)] = &actions[..] else {
+        panic!("{actions:?}");
+    };
+    let context = &deployment.body["spec"]["template"]["spec"]["securityContext"];
+    assert_eq!(context["runAsUser"], 1_000_680_000);
 }
 
 #[test]

@@ -27,6 +27,8 @@ const ALL_FEATURES: &[&str] = &[
     "infra.serviceCIDRs={10.96.0.0/12}",
     "nodeSelector.example=management",
     "priorityClassName=",
+    "backup.proxy=http://proxy.example.com:3128",
+    "loadBalancers.forceClusterTrafficPolicy=true",
 ];
 
 /// Values that the chart's schema must reject.
@@ -35,6 +37,7 @@ const INVALID_VALUES: &[&str] = &[
     "image.digest=latest",
     "infra.podCIDRs={10.244.0.0}",
     "replica=3",
+    "backup.proxy=http://user:password@proxy.example.com:3128",
     "admission.guests=Warn",
     "prometheusRule.labels.release=1",
     "prometheusRule.objectives.guest-api=99.9",

@@ -100,6 +100,7 @@ fn capk_crds(dir: &Path) -> Result<Vec<Value>> {
             .with_context(|| format!("{} is not valid YAML", file.display()))?;
         strip_descriptions(&mut crd);
         label(&mut crd, CONTRACT_LABEL);
+        super::crd::protect_from_pruning(&mut crd);
         Ok(crd)
     };
     files.iter().map(|file| read(file)).collect()

@@ -38,7 +38,15 @@ fn crd<K: CustomResourceExt>() -> Result<Value> {
     let mut crd =
         serde_json::to_value(K::crd()).with_context(|| format!("serialize {}", K::crd_name()))?;
     use_signed_formats(&mut crd);
+    protect_from_pruning(&mut crd);
     Ok(crd)
+}
+
+/// Deleting a CRD deletes its objects, so Argo CD and Flux must never do that on their own.
+pub fn protect_from_pruning(crd: &mut Value) {
+    let annotations = &mut crd["metadata"]["annotations"];
+    annotations["argocd.argoproj.io/sync-options"] = json!("Prune=false,Delete=false");
+    annotations["kustomize.toolkit.fluxcd.io/prune"] = json!("disabled");
 }
 
 /// The API server warns about unsigned formats. `minimum` and `maximum` hold the same bounds.
@@ -64,7 +72,7 @@ pub fn plain(crd: &Value) -> Result<String> {
 /// policy stops an uninstall from deleting every guest.
 pub fn chart_template(crd: &Value) -> Result<String> {
     let mut crd = crd.clone();
-    crd["metadata"]["annotations"] = json!({ "helm.sh/resource-policy": "keep" });
+    crd["metadata"]["annotations"]["helm.sh/resource-policy"] = json!("keep");
     Ok(format!(
         "{HEADER}{{{{- if .Values.crds.install }}}}\n{}{{{{- end }}}}\n",
         yaml(&crd)?

@@ -111,7 +111,7 @@ impl Cluster {
         self.run("kubectl", arguments, "")
     }
 
-    fn run(&self, tool: &str, arguments: &str, input: &str) -> String {
+    pub fn run(&self, tool: &str, arguments: &str, input: &str) -> String {
         let kubeconfig = self.0.kubeconfig();
         let mut child = Command::new(tools().join(tool))
             .args(arguments.split(' '))

@@ -9,10 +9,12 @@
 mod classes;
 mod cluster;
 mod generated_specs;
+mod ip_families;
 mod kubectl;
 mod least_privilege;
 mod limits;
 mod orphaning;
+mod platforms;
 mod rules;
 mod tenants;
 mod volumes;

@@ -8,6 +8,7 @@ use guestcluster_api::labels;
 use guestcluster_planner::desired::Settings;
 use guestcluster_planner::maintenance;
 use guestcluster_planner::observed::Infra;
+use guestcluster_planner::pod_ids::PodIds;
 use guestcluster_shell::NamespacedName;
 use k8s_openapi::api::core::v1::ResourceQuota;
 use kube::{Resource, ResourceExt};
@@ -42,6 +43,7 @@ pub(super) fn infra(stores: &Stores, settings: &Settings, scope: &Scope<'_>) -> 
     Infra {
         namespace_for_guests: has_label(&key.namespace, labels::GUESTS_NAMESPACE),
         image_namespace_shared: has_label(image_namespace, labels::SHARED_IMAGES),
+        pod_ids: pod_ids(stores, &key.namespace),
         pod_ranges: pods.into_iter().collect(),
         service_ranges: services.into_iter().collect(),
         kubevirt: stores.kubevirts.fold(None, |found, kubevirt| {
@@ -69,6 +71,11 @@ pub(super) fn infra(stores: &Stores, settings: &Settings, scope: &Scope<'_>) -> 
         forced: forced_hosts(stores, scope),
         holdings: allocations(stores, key, uid),
     }
+}
+
+fn pod_ids(stores: &Stores, namespace: &str) -> Option<PodIds> {
+    let namespace = stores.namespaces.get(&NamespacedName::new("", namespace))?;
+    PodIds::of_namespace(namespace.annotations())
 }
 
 fn quotas(stores: &Stores, namespace: &str) -> BTreeMap<String, ResourceQuota> {

@@ -1,0 +1,133 @@
+//! Limits on what a guest's LoadBalancer Services take from the infrastructure.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use guestcluster_planner::desired::Settings;
+use guestcluster_planner::drift::Managed;
+use guestcluster_planner::load_balancers::{mirrors, published_ports};
+use guestcluster_planner::observed::Probe;
+use guestcluster_planner::{Action, Desired};
+use guestcluster_testkit::World;
+use rstest::rstest;
+use serde_json::{Value, json};
+
+use super::load_balancers::{
+    addresses, backends, condition, planned_mirror, run, service, status, two_workers, with_service,
+};
+
+fn ports(numbers: std::ops::Range<u16>) -> Value {
+    let ports = numbers.map(|n| {
+        json!({ "name": format!("p{n}"), "port": 1000 + n, "nodePort": 30000 + n, "protocol": "TCP" })
+    });
+    json!({ "spec": { "ports": ports.collect::<Vec<_>>() } })
+}
+
+fn source_ranges(count: u16) -> Value {
+    let ranges = (0..count).map(|n| format!("192.0.2.{n}/32"));
+    json!({ "spec": { "loadBalancerSourceRanges": ranges.collect::<Vec<_>>() } })
+}
+
+fn annotation(bytes: usize) -> Value {
+    json!({ "metadata": { "annotations": { "exact": "x".repeat(bytes - "exact".len()) } } })
+}
+
+fn edit(world: &mut World, patch: &Value) {
+    world.services_mut()[0] = service("web", patch).unwrap();
+    run(world);
+}
+
+#[rstest]
+#[case(ports(0..50), ports(0..120), "120 ports")]
+#[case(source_ranges(200), source_ranges(201), "201 source ranges")]
+#[case(annotation(16384), annotation(16385), "16385 bytes")]
+fn service_over_a_limit_changes_no_mirror(
+    #[case] at_limit: Value,
+    #[case] over: Value,
+    #[case] cause: &str,
+) {
+    let mut world = with_service(two_workers(), &over);
+    run(&mut world);
+    assert_eq!(mirrors(&world.observe()).count(), 0);
+    assert!(status(&mut world, 0).message.contains(cause));
+    assert_eq!(condition(&world), "False LoadBalancerRefused");
+
+    edit(&mut world, &at_limit);
+    assert_eq!(condition(&world), "True Available");
+    let (services, address) = (world.observe().services, addresses(&world));
+
+    edit(&mut world, &over);
+    assert_eq!(world.observe().services, services);
+    assert_eq!(backends(&world).len(), 2);
+    let status = status(&mut world, 0);
+    assert_eq!(status.addresses, address);
+    assert!(status.message.contains(cause) && status.message.contains("previous settings"));
+    assert_eq!(condition(&world), "False LoadBalancerRefused");
+    assert!(world.is_idle());
+}
+
+#[test]
+fn services_of_a_guest_share_the_ports() {
+    let mut world = with_service(two_workers(), &ports(0..30));
+    for (name, numbers) in [("large", 30..51), ("small", 60..80)] {
+        world.services_mut().extend(service(name, &ports(numbers)));
+    }
+    run(&mut world);
+    assert_eq!(published_ports(&world.observe()).len(), 50);
+    let message = status(&mut world, 1).message;
+    assert!(message.contains("maxPortsPerGuest"), "{message}");
+    edit(&mut world, &ports(0..9));
+    assert_eq!(condition(&world), "True Available");
+}
+
+#[test]
+fn mirror_from_before_the_limit_still_follows_its_service() {
+    let mut world = with_service(two_workers(), &json!({}));
+    run(&mut world);
+    let mut observed = world.observe();
+    let name = mirrors(&observed).next().unwrap().0.clone();
+    let live = (30000..30120).map(|port| ("TCP".to_owned(), port));
+    observed.services.get_mut(&name).unwrap().mirrored_ports = Some(live.collect());
+    for (numbers, is_applied) in [(1..121, true), (0..121, false)] {
+        let services = Vec::from_iter(service("web", &ports(numbers)));
+        observed.guest_services = Probe::Known(services);
+        let actions = world.dry_run_with(&observed).0.actions;
+        let writes = actions
+            .iter()
+            .filter(|a| !matches!(a, Action::LoadBalancer(_)));
+        let writes: Vec<_> = writes.map(|a| matches!(a, Action::Apply(_))).collect();
+        assert_eq!(writes, Vec::from_iter(is_applied.then_some(true)));
+    }
+}
+
+#[test]
+fn refused_change_of_traffic_policy_keeps_the_backends() {
+    let mut world = with_service(two_workers(), &json!({}));
+    run(&mut world);
+    let mut local = ports(0..51);
+    local["spec"]["externalTrafficPolicy"] = json!("Local");
+    edit(&mut world, &local);
+    assert_eq!(backends(&world).len(), 2);
+}
+
+#[test]
+fn forced_cluster_policy_still_selects_only_local_backends() {
+    let local = json!({ "spec": { "externalTrafficPolicy": "Local" } });
+    let world = with_service(two_workers(), &local);
+    let mirror = planned_mirror(&world);
+    assert_eq!(mirror.body["spec"]["externalTrafficPolicy"], "Local");
+    let mut settings = Settings::default();
+    settings.load_balancers.force_cluster_traffic_policy = true;
+    let desired = Desired::parse(world.cluster().unwrap(), &settings).unwrap();
+    let forced = Managed::Mirror(mirror.name).manifest(&desired, &world.observe());
+    let forced = &forced.unwrap()["spec"];
+    assert_eq!(forced["externalTrafficPolicy"], "Cluster");
+    assert_eq!(forced["selector"], mirror.body["spec"]["selector"]);
+}
+
+#[test]
+fn update_of_a_mirror_names_no_ip_family() {
+    let mut world = with_service(two_workers(), &json!({}));
+    run(&mut world);
+    world.services_mut()[0] = service("web", &ports(0..2)).unwrap();
+    assert_eq!(planned_mirror(&world).body["spec"].get("ipFamilies"), None);
+}
