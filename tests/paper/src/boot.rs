@@ -95,17 +95,14 @@ impl World {
     fn init(&mut self, machine: Machine<'_>, cluster: &Value, now: Instant) -> Outcome {
         let (namespace, name) = machine.key;
         let ca = machine.boot.ca_hash.clone();
-        // A restore takes over the objects of a guest whose members have all stopped.
-        let is_stopped = |id: &u64| self.guests[id].ca_hash == ca && self.connected(*id).is_empty();
-        let stopped = self
-            .guests
-            .keys()
-            .copied()
-            .find(is_stopped)
-            .filter(|_| machine.boot.restores);
-        let restored = stopped.and_then(|id| self.guests.remove(&id));
-        let exists = self.guests.values().any(|guest| guest.ca_hash == ca);
-        if exists {
+        let snapshot = machine.disk.snapshot.and_then(|id| self.snapshots.get(&id));
+        let restored = snapshot.cloned();
+        if machine.boot.snapshot_server.is_some() {
+            if restored.is_none() {
+                return Outcome::Waits(ETCD_TIMEOUT);
+            }
+            self.restored.insert(ca.clone());
+        } else if self.guests.values().any(|guest| guest.ca_hash == ca) {
             self.violations.push(format!(
                 "kubeadm init for {namespace}/{name}: the guest exists"
             ));
@@ -126,24 +123,8 @@ impl World {
             last_sync: now,
         };
         match restored {
-            Some(restored) => guest.objects = restored.objects,
+            Some(restored) => guest.objects = restored,
             None => guest.init(cluster, machine.boot),
-        }
-        let follows = |run: &RunningMachine| {
-            stopped.is_some()
-                && self
-                    .disks
-                    .get(&run.disk)
-                    .is_some_and(|disk| disk.guest == stopped)
-        };
-        let workers: Vec<Key> = self
-            .running
-            .iter()
-            .filter(|(_, run)| follows(run))
-            .map(|(key, _)| key.clone())
-            .collect();
-        for worker in &workers {
-            self.assign_to_guest(worker, id);
         }
         self.guests.insert(id, guest);
         self.assign_to_guest(machine.key, id);
@@ -151,9 +132,7 @@ impl World {
     }
 
     fn join(&mut self, machine: Machine<'_>, now: Instant) -> Outcome {
-        let own = |guest: &Guest| guest.ca_hash == machine.boot.ca_hash;
-        let found = self.guests.iter().rfind(|(_, guest)| own(guest));
-        let Some((&id, guest)) = found.filter(|(id, _)| self.is_available(**id)) else {
+        let Some((&id, guest)) = self.available(&machine.boot.ca_hash).next() else {
             return Outcome::Waits(DISCOVERY_TIMEOUT);
         };
         if !guest.accepts_token(&machine.boot.token) {

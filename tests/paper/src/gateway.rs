@@ -3,10 +3,7 @@
 
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
-use sha2::{Digest, Sha256};
 
 use crate::etcd::{
     Environment, Etcd, GrpcError, Member, TIMED_OUT, UNSUPPORTED_FOR_LEARNER, is_running,
@@ -30,15 +27,6 @@ pub fn handle(
     }
     if path == "/metrics" {
         return Reply::Text(200, peer_metrics(etcd, local, env));
-    }
-    if path == "/v3/maintenance/snapshot" {
-        // A placeholder and its digest. A restored fake machine copies the objects in memory.
-        let data = etcd.cluster_id.to_be_bytes();
-        let line = |blob: &[u8]| json!({ "result": { "blob": STANDARD.encode(blob) } });
-        return Reply::Text(
-            200,
-            format!("{}\n{}\n", line(&data), line(&Sha256::digest(data))),
-        );
     }
     let outcome = if local.learner {
         Err(UNSUPPORTED_FOR_LEARNER)
@@ -72,6 +60,8 @@ fn dispatch(
             etcd.leader.ok_or(TIMED_OUT)?;
             Ok(Some(members(etcd)))
         }
+        // A backup reads a missing key, to wait until the member has caught up.
+        "/v3/kv/range" => etcd.leader.map(|_| Some(json!({}))).ok_or(TIMED_OUT),
         "/v3/cluster/member/add" => {
             let url = body["peerURLs"][0].as_str().unwrap_or_default();
             let member = Member {

@@ -12,6 +12,8 @@
 //!
 //! # Caveats
 //! - A join finds its guest by CA hash, not through the endpoint.
+//! - A snapshot is a reference to objects in this process, so a rehearsal cannot open it.
+//! - Discovery lists only ConfigMaps, so add-ons can contain nothing else.
 //! - Objects are not validated, and any valid client certificate is authorized.
 
 mod boot;
@@ -25,6 +27,7 @@ pub mod network;
 pub mod objects;
 pub mod reply;
 pub mod request;
+mod restore;
 pub mod runtime;
 mod server;
 pub mod timing;

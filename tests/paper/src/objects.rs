@@ -74,6 +74,13 @@ impl Objects {
 
     /// Handles a REST request.
     pub fn handle(&mut self, request: &Request) -> Reply {
+        if request.path == "/api/v1" {
+            let kind = json!({ "name": "configmaps", "kind": "ConfigMap", "namespaced": true });
+            return Reply::Json(
+                200,
+                json!({ "kind": "APIResourceList", "resources": [kind] }),
+            );
+        }
         let Some(target) = request.resource_path() else {
             return not_found("", "");
         };

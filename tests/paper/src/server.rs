@@ -168,7 +168,7 @@ async fn execute_write(
 
 /// etcd reads use POST too.
 fn is_write(port: u16, request: &Request) -> bool {
-    let is_read = ["/list", "/status", "/snapshot"]
+    let is_read = ["/list", "/status", "/snapshot", "/range"]
         .iter()
         .any(|end| request.path.ends_with(end));
     request.is_write() && !(port == ETCD_PORT && is_read)

@@ -3,12 +3,12 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use guestcluster_pki::{CertificateAuthority, SubjectAltName, Validity};
+use guestcluster_pki::{CertificateAuthority, ClientCredentials, SubjectAltName, Validity};
 use k8s_openapi::jiff::Timestamp;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
-use rustls::{RootCertStore, ServerConfig};
+use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 use crate::user_data::FirstBoot;
 
@@ -60,18 +60,40 @@ impl TlsConfigs {
     }
 }
 
+type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
+
+/// Issues a certificate that serves and authenticates. Also returns the CA as a root.
+fn issue(
+    ca: &CertificateAuthority,
+    names: &[SubjectAltName],
+) -> anyhow::Result<(Identity, RootCertStore)> {
+    let validity = Validity::starting(Timestamp::now().as_second(), LIFETIME);
+    let ClientCredentials {
+        certificate, key, ..
+    } = ca.issue_server(names, validity)?;
+    let der = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes());
+    let key = PrivateKeyDer::from_pem_slice(key.expose_pem().as_bytes())?;
+    let mut roots = RootCertStore::empty();
+    roots.add(der(ca.certificate().pem())?)?;
+    Ok(((vec![der(certificate.pem())?], key), roots))
+}
+
+/// Returns the configuration with which a machine downloads a snapshot.
+pub fn client(etcd: &CertificateAuthority, machine: &str) -> anyhow::Result<ClientConfig> {
+    let ((chain, key), roots) = issue(etcd, &[SubjectAltName::Dns(machine.to_owned())])?;
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    Ok(ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(roots)
+        .with_client_auth_cert(chain, key)?)
+}
+
 fn config(
     ca: &CertificateAuthority,
     names: &[SubjectAltName],
     require_client_cert: bool,
 ) -> anyhow::Result<Arc<ServerConfig>> {
-    let validity = Validity::starting(Timestamp::now().as_second(), LIFETIME);
-    let credentials = ca.issue_server(names, validity)?;
-    let der = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes());
-    let certificate = der(credentials.certificate.pem())?;
-    let key = PrivateKeyDer::from_pem_slice(credentials.key.expose_pem().as_bytes())?;
-    let mut roots = RootCertStore::empty();
-    roots.add(der(ca.certificate().pem())?)?;
+    let ((chain, key), roots) = issue(ca, names)?;
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let clients = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider.clone());
     let clients = if require_client_cert {
@@ -82,6 +104,6 @@ fn config(
     let config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .with_client_cert_verifier(clients)
-        .with_single_cert(vec![certificate], key)?;
+        .with_single_cert(chain, key)?;
     Ok(Arc::new(config))
 }

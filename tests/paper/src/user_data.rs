@@ -1,13 +1,14 @@
 //! Parses the kubeadm configuration out of a machine's user-data.
 
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
 
 use anyhow::Context as _;
 use guestcluster_pki::Certificate;
 use serde_json::Value;
 
 const KUBEADM_CONFIG_PATH: &str = "/run/kubeadm/kubeadm.yaml";
+const BOOTSTRAP_PATH: &str = "/usr/local/lib/guestcluster/bootstrap";
 const CA_CERT_PATH: &str = "/etc/kubernetes/pki/ca.crt";
 
 /// Parsed user-data.
@@ -34,8 +35,8 @@ pub struct FirstBoot {
     pub taints: Value,
     /// Whether the `mark-control-plane` phase runs.
     pub mark_control_plane: bool,
-    /// Whether etcd starts from a snapshot.
-    pub restores: bool,
+    /// The server of the snapshot that etcd starts from.
+    pub snapshot_server: Option<SocketAddrV4>,
     /// The token, `<id>.<secret>`.
     pub token: String,
     /// Hash of the CA's public key, `sha256:…`.
@@ -90,8 +91,20 @@ impl UserData {
             .split("\n---\n")
             .map(serde_json::from_str)
             .collect::<Result<_, _>>()?;
-        first_boot(&documents, file(CA_CERT_PATH)).map(|boot| Self::FirstBoot(Box::new(boot)))
+        Ok(Self::FirstBoot(Box::new(FirstBoot {
+            snapshot_server: file(BOOTSTRAP_PATH).and_then(snapshot_server),
+            ..first_boot(&documents, file(CA_CERT_PATH))?
+        })))
     }
+}
+
+/// Reads the call `restore NAME ADDRESS SERVER_IP SERVER_PORT`.
+fn snapshot_server(bootstrap: &str) -> Option<SocketAddrV4> {
+    let (_, call) = bootstrap.split_once("/guestcluster/restore ")?;
+    let mut server = call.split(' ').skip(2);
+    format!("{}:{}", server.next()?, server.next()?)
+        .parse()
+        .ok()
 }
 
 fn first_boot(documents: &[Value], ca: Option<&str>) -> anyhow::Result<FirstBoot> {
@@ -142,7 +155,7 @@ fn first_boot(documents: &[Value], ca: Option<&str>) -> anyhow::Result<FirstBoot
         mark_control_plane: !document["skipPhases"]
             .to_string()
             .contains("mark-control-plane"),
-        restores: registration["ignorePreflightErrors"].is_array(),
+        snapshot_server: None,
         token: token.context("no token")?,
         ca_hash: ca.context("no CA hash")?,
         endpoint: endpoint.context("no endpoint")?,

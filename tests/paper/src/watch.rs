@@ -17,6 +17,7 @@ use kube::runtime::watcher::{Config, Event, watcher};
 use kube::{Api, ResourceExt};
 use serde_json::Value;
 
+use crate::restore;
 use crate::runtime::Shared;
 use crate::tls::TlsConfigs;
 use crate::user_data::UserData;
@@ -120,7 +121,11 @@ async fn is_still_running(shared: &Shared, vmi: &DynamicObject) -> bool {
     }
 }
 
-async fn power_on(shared: &Shared, vmi: &DynamicObject, address: Ipv4Addr) -> anyhow::Result<()> {
+async fn power_on(
+    shared: &Arc<Shared>,
+    vmi: &DynamicObject,
+    address: Ipv4Addr,
+) -> anyhow::Result<()> {
     let namespace = vmi.namespace().unwrap_or_default();
     let cluster = vmi
         .labels()
@@ -153,6 +158,15 @@ async fn power_on(shared: &Shared, vmi: &DynamicObject, address: Ipv4Addr) -> an
         let kubernetes = read_ca(&secrets, &names::secrets::ca(cluster)).await?;
         let etcd = read_ca(&secrets, &names::secrets::etcd(cluster)).await?;
         shared.serve(address, TlsConfigs::new(&kubernetes, &etcd, &boot)?);
+        if let Some(server) = boot.snapshot_server {
+            let config = crate::tls::client(&etcd, &boot.name)?;
+            tokio::spawn(restore::download(
+                shared.clone(),
+                disk.clone(),
+                server,
+                config,
+            ));
+        }
     }
     shared.network.add(address).await?;
     let machine = PowerOn {

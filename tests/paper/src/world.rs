@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use crate::gateway;
 use crate::guest::{Connected, Guest};
+use crate::objects::Objects;
 use crate::reply::Reply;
 use crate::request::Request;
 use crate::timing::Timing;
@@ -54,6 +55,8 @@ pub struct Disk {
     pub boot: Option<FirstBoot>,
     /// Kubernetes version of the image.
     pub version: Option<String>,
+    /// ID of the snapshot that the machine has downloaded.
+    pub snapshot: Option<u64>,
 }
 
 /// A machine that is powered on.
@@ -107,7 +110,11 @@ pub struct World {
     /// The endpoint of each address Service, and when it was set.
     pub services: BTreeMap<Key, (Ipv4Addr, Instant)>,
     /// Running machines by guest.
-    machines: BTreeMap<u64, BTreeSet<Key>>,
+    pub(crate) machines: BTreeMap<u64, BTreeSet<Key>>,
+    /// The objects of each snapshot, by its ID.
+    pub(crate) snapshots: BTreeMap<u64, Objects>,
+    /// The CA hashes that several etcd clusters share, because of a restore.
+    pub(crate) restored: BTreeSet<String>,
     /// Invariant violations.
     pub violations: Vec<String>,
     /// Unsupported requests.
@@ -127,6 +134,8 @@ impl World {
             running: BTreeMap::new(),
             services: BTreeMap::new(),
             machines: BTreeMap::new(),
+            snapshots: BTreeMap::new(),
+            restored: BTreeSet::new(),
             violations: Vec::new(),
             unknown: Vec::new(),
             boot_errors: Vec::new(),
@@ -226,6 +235,7 @@ impl World {
         for key in &keys {
             self.boot(key, now);
         }
+        self.follow_endpoints();
         let ids: Vec<u64> = self.guests.keys().copied().collect();
         for id in ids {
             let connected = self.connected(id);
@@ -278,6 +288,10 @@ impl World {
         let Some(own) = own.cloned() else {
             return Reply::Closed;
         };
+        if request.path == "/v3/maintenance/snapshot" {
+            let objects = guest.objects.clone();
+            return self.take_snapshot(objects);
+        }
         let env = crate::etcd::Environment {
             connectivity: &connected,
             timing,
@@ -347,6 +361,15 @@ impl World {
     pub fn is_available(&self, id: u64) -> bool {
         let connected = self.connected(id);
         connected.keys().any(|machine| self.serves(id, machine))
+    }
+
+    /// Returns the available guests with this CA.
+    pub(crate) fn available<'a>(
+        &'a self,
+        ca_hash: &'a str,
+    ) -> impl Iterator<Item = (&'a u64, &'a Guest)> {
+        let guests = self.guests.iter();
+        guests.filter(move |(id, guest)| guest.ca_hash == ca_hash && self.is_available(**id))
     }
 
     /// Returns the running etcd members that peers can reach through their Service.

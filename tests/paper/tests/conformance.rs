@@ -104,7 +104,7 @@ fn boot(name: &str, command: Command) -> FirstBoot {
         labels: [("guestcluster.dev/pool".to_owned(), pool.to_owned())].into(),
         taints,
         mark_control_plane: true,
-        restores: false,
+        snapshot_server: None,
         token: TOKEN.to_owned(),
         ca_hash: "sha256:1".to_owned(),
         endpoint: "10.79.0.1:6443".to_owned(),
