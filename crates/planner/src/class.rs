@@ -297,7 +297,9 @@ fn revision(
             Ok(()) => Ok(class.spec.clone()),
             Err(error) => Err(format!("is invalid: {error}")),
         },
-        (None, None) => Err("was not found".to_owned()),
+        (None, None) => Err(format!(
+            "was not found: choose another class, or ask an administrator to create GuestClusterClass {name}"
+        )),
     };
     revision.map_err(|error| {
         (
