@@ -192,6 +192,7 @@ impl TestEnv {
         }
         command
             .args(arguments)
+            .kill_on_drop(true)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());

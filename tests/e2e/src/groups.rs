@@ -9,7 +9,7 @@ use crate::suite::Group;
 pub fn all() -> Vec<Group> {
     vec![
         Group::new("install", crate::install::scenarios, 1).installs_operator(),
-        Group::new("smoke", crate::smoke::scenarios, 9)
+        Group::new("smoke", crate::smoke::scenarios, 10)
             .installs_operator()
             .timeout(20),
         Group::new("compat", crate::compat::scenarios, 5)
@@ -26,6 +26,9 @@ pub fn all() -> Vec<Group> {
         Group::new("backup", crate::backup::scenarios, 15)
             .prepare(crate::backup::storage::prepare)
             .timeout(20),
+        Group::new("sequences", crate::sequences::scenarios, 2)
+            .rig(|options| options.paper = true)
+            .timeout(24 * 60),
         Group::new("site", crate::site::scenarios, 8),
         Group::new("services", crate::services::scenarios, 7)
             .prepare(|_, progress| crate::services::lan::prepare(progress))

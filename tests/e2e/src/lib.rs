@@ -22,6 +22,7 @@ pub mod life;
 pub mod platform;
 pub mod prober;
 pub mod safety;
+pub mod sequences;
 pub mod services;
 pub mod settings;
 pub mod site;

@@ -13,7 +13,7 @@ use crate::env::TestEnv;
 use crate::prober::Prober;
 use crate::suite::Scenario;
 use crate::wait::until;
-use crate::{backup, bridge, guest, install, life, scenario};
+use crate::{backup, bridge, guest, install, life, scenario, sequences};
 
 /// The scenarios, in order.
 pub fn scenarios() -> Vec<Scenario> {
@@ -26,6 +26,7 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(delete),
         scenario!(backup_and_restore, faults),
         scenario!(bridge::smoke::capk_provider, faults),
+        scenario!(sequences::generated_sequences, faults),
     ]
 }
 

@@ -1,0 +1,148 @@
+//! The objects of a sequence's namespace.
+
+use anyhow::Result;
+use guestcluster_api::{GuestCluster, labels};
+use serde_json::{Value, json};
+
+use super::Sequence;
+use crate::backup::storage::KEY;
+use crate::cluster::merge;
+use crate::site::{apply, kubectl};
+
+/// The classes' bound on a worker's CPUs.
+pub const MAX_CPU: u64 = 2;
+/// The classes' quota, and what the control plane uses of it.
+pub const QUOTA_CPU: u64 = 5;
+pub const CONTROL_PLANE_CPU: u64 = 2;
+/// The name of the add-on and its source.
+pub const ADDON: &str = "db";
+const OTHER_ADDON: &str = "dns";
+/// The PVC of the backups.
+pub const BACKUPS: &str = "backups";
+/// A PVC that is labelled for backups, but that no class or guest names.
+pub const ELSEWHERE: &str = "elsewhere";
+const VERSION: &str = "v1.36.3";
+const IMAGE: &str = "registry.local/guest/node:v1.36.3";
+
+/// Returns the settings that are the same with and without a class.
+fn template(schedule: &str) -> Value {
+    json!({
+        "controlPlane": {
+            "replicas": 1, "endpoint": { "type": "ClusterIP" },
+            "machine": { "cpu": CONTROL_PLANE_CPU, "memory": "2Gi" },
+        },
+        "backup": {
+            "destination": { "pvc": { "claimName": BACKUPS } }, "keySecret": "key",
+            "schedule": schedule, "keep": 1,
+        },
+    })
+}
+
+pub fn workers(replicas: u32, cpu: u32) -> Value {
+    json!([{ "name": "w", "replicas": replicas, "machine": { "cpu": cpu, "memory": "2Gi" } }])
+}
+
+/// Returns `spec.addons`, without [`ADDON`] if it has no `prune`. The other add-on keeps the
+/// operator syncing.
+pub fn addons(prune: Option<bool>) -> Value {
+    let mut manifests = vec![json!({ "name": OTHER_ADDON, "configMap": OTHER_ADDON })];
+    manifests
+        .extend(prune.map(|prune| json!({ "name": ADDON, "configMap": ADDON, "prune": prune })));
+    json!({ "manifests": manifests })
+}
+
+/// Returns the `prune` of [`ADDON`], if the spec has that add-on.
+pub fn prune(guest: &GuestCluster) -> Option<bool> {
+    let mut addons = guest.spec.addons.manifests.iter();
+    addons.find(|addon| addon.name == ADDON)?.prune
+}
+
+/// Returns the first spec, which has no class.
+pub fn guest(schedule: &str) -> Value {
+    let mut spec = json!({
+        "version": VERSION, "image": { "registry": IMAGE }, "workers": workers(0, 1), "addons": addons(Some(true)),
+    });
+    merge(&mut spec, &template(schedule));
+    spec
+}
+
+/// Builds an object of the operator's API group.
+pub fn object(kind: &str, name: &str, spec: &Value) -> Value {
+    json!({ "apiVersion": "guestcluster.dev/v1alpha1", "kind": kind, "metadata": { "name": name }, "spec": spec })
+}
+
+impl Sequence<'_> {
+    pub(super) async fn set_up(&self) -> Result<()> {
+        self.guest.use_fake_vms().await?;
+        let storage = json!({ "labels": { labels::BACKUP_STORAGE: "true" } });
+        let pvc = json!({ "metadata": storage, "spec": {
+            "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } },
+        }});
+        let source = |name: &str| {
+            let object =
+                json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": name } });
+            json!({ "metadata": { "labels": { labels::ADDON_SOURCE: "true" } }, "data": { "a.json": object.to_string() } })
+        };
+        let key = json!({ "metadata": storage, "stringData": { "identity": KEY } });
+        let mut items = [
+            ("Secret", "key", key),
+            // Requests to the fake guests do not say which guest they are for, so the name does.
+            ("ConfigMap", ADDON, source(self.guest.namespace)),
+            ("ConfigMap", OTHER_ADDON, source(OTHER_ADDON)),
+            ("PersistentVolumeClaim", BACKUPS, pvc.clone()),
+            ("PersistentVolumeClaim", ELSEWHERE, pvc),
+        ];
+        for (kind, name, item) in &mut items {
+            let metadata = json!({ "name": name, "namespace": self.guest.namespace });
+            merge(
+                item,
+                &json!({ "apiVersion": "v1", "kind": kind, "metadata": metadata }),
+            );
+        }
+        let list =
+            json!({ "apiVersion": "v1", "kind": "List", "items": items.map(|(.., item)| item) });
+        apply(self.guest.env, &list).await
+    }
+
+    /// Returns the names of the two classes.
+    pub(super) fn classes(&self) -> [String; 2] {
+        ["a", "b"].map(|suffix| format!("{}-{suffix}", self.guest.namespace))
+    }
+
+    /// Creates a class or revises it, and rolls it out. Each revision replaces the workers.
+    pub(super) async fn publish_class(&mut self, name: &str) -> Result<()> {
+        let revision = self.next_number();
+        let class = json!({
+            "revision": revision.to_string(), "defaultVersion": VERSION,
+            "versions": [{ "version": VERSION, "image": { "registry": IMAGE } }],
+            "template": template(self.plan.schedule),
+            "workerTemplate": { "machine": { "cpu": 1, "memory": "2Gi", "rootDisk": { "size": format!("{}Gi", 20 + revision) } } },
+            "allowedOverrides": [{ "path": "workers[].machine.cpu", "max": MAX_CPU }, { "path": "addons.manifests" }],
+            "quota": { "cpu": QUOTA_CPU },
+        });
+        let rollout = json!({
+            "className": name, "revision": revision.to_string(), "includeUnhealthy": true,
+            "canary": { "soakSeconds": 0 },
+        });
+        let items = [
+            object("GuestClusterClass", name, &class),
+            object("GuestClusterRollout", name, &rollout),
+        ];
+        apply(
+            self.guest.env,
+            &json!({ "apiVersion": "v1", "kind": "List", "items": items }),
+        )
+        .await
+    }
+
+    pub(super) async fn clean_up(&self) -> Result<()> {
+        if self.find().await?.is_some() {
+            self.patch(&json!({ "paused": false })).await?;
+        }
+        let ([a, b], namespace) = (self.classes(), self.guest.namespace);
+        let line = format!(
+            "delete --wait=false --ignore-not-found ns/{namespace} gcr/{a} gcr/{b} gcc/{a} gcc/{b}"
+        );
+        kubectl(self.guest.env, &line).await.map(drop)
+    }
+}
