@@ -17,7 +17,9 @@ use crate::context::Context;
 use crate::{Desired, Observed, render};
 
 /// Removed add-ons that status lists. Any one of them keeps the pruning going.
-const MAX_REMOVED: usize = 32;
+pub const MAX_REMOVED: usize = 32;
+/// Prefix of the names of the operator's own add-ons.
+const BUILT_IN: &str = "builtin.";
 
 /// Values of `${GUESTCLUSTER_<name>}`.
 pub type Variables = BTreeMap<&'static str, String>;
@@ -29,6 +31,8 @@ pub struct Request {
     pub addons: Vec<Addon>,
     /// Substituted in the manifests.
     pub variables: Variables,
+    /// Changes whenever the guest's data may have been rewound. Empty until the first time.
+    pub epoch: String,
 }
 
 /// A named set of objects.
@@ -90,7 +94,7 @@ fn desired_addons(desired: &Desired, observed: &Observed) -> Vec<Addon> {
         .into_iter()
         .filter(|addon| !addon.objects.is_empty());
     let own = own.map(|addon| Addon {
-        name: format!("builtin.{}", addon.name),
+        name: format!("{BUILT_IN}{}", addon.name),
         source: Source::BuiltIn(addon.objects.iter().map(Value::to_string).collect()),
         prune: None,
     });
@@ -134,7 +138,24 @@ pub(crate) fn request(context: &Context<'_>) -> Option<Request> {
         let pod = machine.saturating_sub(crate::mtu::VXLAN_OVERHEAD);
         variables.extend([("MTU", machine.to_string()), ("POD_MTU", pod.to_string())]);
     }
-    Some(Request { addons, variables })
+    Some(Request {
+        addons,
+        variables,
+        epoch: epoch(context),
+    })
+}
+
+/// A take-back counts too, because it may follow a restore of the disks.
+fn epoch(context: &Context<'_>) -> String {
+    let restore = context
+        .previous
+        .restore
+        .as_ref()
+        .map(|restore| restore.request.id);
+    match (&context.desired.identity.taken_back_by, restore) {
+        (None, None) => String::new(),
+        events => render::digest(&json!(events).to_string(), 8),
+    }
 }
 
 /// Returns `status.addons`. Until a sync has finished, the previous status stands.

@@ -1,6 +1,7 @@
 //! The add-on controller. It has its own queue, so that a slow or broken add-on delays no repair.
 
 mod client;
+mod response;
 mod sources;
 mod sync;
 #[cfg(test)]
@@ -174,7 +175,12 @@ async fn reconcile(
     let result = async {
         let addons = sources::load(&context.client, &context.writer, &request).await?;
         let client = context.doors.uncached(&target, WRITE_TIMEOUT).await?;
-        sync::sync(ObjectClient::new(client, &may_write), &addons).await
+        sync::sync(
+            ObjectClient::new(client, &may_write),
+            &addons,
+            &request.epoch,
+        )
+        .await
     };
     let result = Box::pin(result).await;
     let delay = syncs.if_current(&key, &request, |guest| {

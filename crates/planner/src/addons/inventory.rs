@@ -78,12 +78,21 @@ pub struct Entry {
     pub prune: bool,
     /// The [`fingerprint`] after the last apply.
     pub applied: String,
+    /// The [`Request::epoch`](super::Request::epoch) in which an add-on last had the object.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub epoch: String,
 }
 
 impl Entry {
     /// Returns whether to delete the object once no add-on has it.
     pub fn is_prunable(&self, id: &ObjectId) -> bool {
         self.created && self.prune && !NEVER_PRUNED.contains(&&*id.kind)
+    }
+
+    /// Returns whether a restore may have rewound this entry: the object could have been released
+    /// since. Built-in add-ons never release theirs.
+    pub fn may_be_restored(&self, epoch: &str) -> bool {
+        self.epoch != epoch && !self.addon.starts_with(super::BUILT_IN)
     }
 }
 

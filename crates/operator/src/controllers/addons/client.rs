@@ -14,10 +14,11 @@ use kube::Client;
 use kube::core::Status;
 use serde_json::{Value, json};
 
+use super::response;
 use crate::controllers::leader::WRITE_TIMEOUT;
 use crate::error::Error;
 
-/// In the guest, so that an etcd restore rewinds it together with the objects. A Secret, because it
+/// In the guest, so that it has the objects of a restored guest. A Secret, because it
 /// has digests of Secrets.
 const INVENTORY: &str = "/api/v1/namespaces/kube-system/secrets/guestcluster-addons";
 /// Limits each phase of a sync, since a hanging webhook costs one timeout for each object.
@@ -110,13 +111,23 @@ impl<'a> ObjectClient<'a> {
         optional(self.send(Method::GET, path, "").await)
     }
 
+    /// Returns only what pruning needs, so that an object of any size can be pruned.
+    pub async fn get_metadata(&self, path: &str) -> Result<Option<Value>, Error> {
+        let text = optional(self.send_text(Method::GET, path, "").await)?;
+        text.as_deref().map(response::metadata).transpose()
+    }
+
     pub async fn apply(&self, path: &str, body: &str) -> Result<Value, Error> {
         self.send(Method::PATCH, path, body).await
     }
 
     pub async fn delete(&self, path: &str, live: &Value) -> Result<(), Error> {
         let options = json!({ "propagationPolicy": "Background", "preconditions": { "uid": live["metadata"]["uid"] } });
-        optional(self.send(Method::DELETE, path, &options.to_string()).await).map(drop)
+        optional(
+            self.send_text(Method::DELETE, path, &options.to_string())
+                .await,
+        )
+        .map(drop)
     }
 
     /// A damaged inventory counts as empty, which prunes nothing.
@@ -143,6 +154,10 @@ impl<'a> ObjectClient<'a> {
     }
 
     async fn send(&self, method: Method, path: &str, body: &str) -> Result<Value, Error> {
+        response::parse(&self.send_text(method, path, body).await?)
+    }
+
+    async fn send_text(&self, method: Method, path: &str, body: &str) -> Result<String, Error> {
         let call = format!("{method} {path}");
         if monotonic() > self.deadline {
             return Err(Error::Guest(CallError::Timeout {
@@ -168,7 +183,7 @@ impl<'a> ObjectClient<'a> {
         let request = request
             .body(body.into())
             .map_err(|error| Error::Malformed(error.to_string()))?;
-        let response = Box::pin(self.client.request(request));
+        let response = Box::pin(self.client.request_text(request));
         Writer::new(GUEST_MANIFESTS, WRITE_TIMEOUT)
             .with_timeout(call, response)
             .await
@@ -187,7 +202,7 @@ pub(super) fn rejection(error: &Error) -> Option<&Status> {
     }
 }
 
-fn optional(result: Result<Value, Error>) -> Result<Option<Value>, Error> {
+fn optional<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
     match result {
         Err(error) if rejection(&error).is_some_and(|status| status.code == 404) => Ok(None),
         result => result.map(Some),

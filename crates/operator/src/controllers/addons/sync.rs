@@ -3,6 +3,7 @@
 //! # Guarantees
 //! - An object is in the inventory before it is created, so that an interrupted sync leaks nothing.
 //! - Nothing is pruned while any source is missing or invalid: the object may have moved there.
+//! - Nothing is pruned on the word of an entry from before a restore.
 //! - A sync without changes or drift only reads.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +13,7 @@ use guestcluster_api::status::{AddonPhase, AddonStatus};
 use guestcluster_planner::addons::inventory::{Entry, Inventory, ObjectId, fingerprint};
 use guestcluster_planner::addons::manifest::Manifest;
 use guestcluster_planner::addons::readiness::waiting_for;
-use guestcluster_planner::addons::{Addon, Source};
+use guestcluster_planner::addons::{Addon, MAX_REMOVED, Source};
 use kube::core::Status;
 use tracing::info;
 
@@ -27,10 +28,12 @@ const RECREATED: [&str; 2] = ["StorageClass", "CSIDriver"];
 pub(super) async fn sync(
     client: ObjectClient<'_>,
     addons: &[Loaded<'_>],
+    epoch: &str,
 ) -> Result<Vec<AddonStatus>, Error> {
     let stored = client.read_inventory().await?;
     let mut run = Run {
         client,
+        epoch,
         inventory: stored.clone(),
         stored,
         desired: BTreeMap::new(),
@@ -64,11 +67,17 @@ pub(super) async fn sync(
     let unusable = addons.iter().find(|(_, manifests)| manifests.is_err());
     run.prune(unusable.map(|(addon, _)| *addon)).await;
     run.save().await;
-    Ok(run.report.into_values().collect())
+    // The report stays in memory, and the guest can fill the inventory with names.
+    let is_listed =
+        |status: &AddonStatus| addons.iter().any(|(addon, _)| addon.name == status.name);
+    let (mut report, removed): (Vec<_>, Vec<_>) = run.report.into_values().partition(is_listed);
+    report.extend(removed.into_iter().take(MAX_REMOVED));
+    Ok(report)
 }
 
 struct Run<'a> {
     client: ObjectClient<'a>,
+    epoch: &'a str,
     inventory: Inventory,
     /// The inventory as the guest has it.
     stored: Inventory,
@@ -148,6 +157,7 @@ impl Run<'_> {
         entry.version.clone_from(&manifest.version);
         entry.created |= !exists;
         entry.prune = prune;
+        self.epoch.clone_into(&mut entry.epoch);
         if let Some(live) = live.filter(|live| fingerprint(manifest, live) == entry.applied) {
             self.wait(&addon.name, waiting_for(&id, &live));
             return Ok(None);
@@ -236,8 +246,9 @@ impl Run<'_> {
     /// replaced or claimed it.
     async fn delete(&mut self, id: &ObjectId, entry: &Entry) -> Result<bool, Error> {
         if entry.is_prunable(id)
+            && !entry.may_be_restored(self.epoch)
             && let Some(path) = self.client.relocate(id, &entry.version).await?
-            && let Some(live) = self.client.get(&path).await?
+            && let Some(live) = self.client.get_metadata(&path).await?
             && live["metadata"]["labels"][ADDON_NAME].is_string()
         {
             if live["metadata"]["deletionTimestamp"].is_null() {

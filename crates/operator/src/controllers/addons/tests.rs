@@ -48,7 +48,8 @@ fn map(name: &str) -> String {
     format!("---\n{{apiVersion: v1, kind: ConfigMap, metadata: {{name: {name}}}}}\n")
 }
 
-struct Fixture(kube::Client);
+/// A client, and the guest's epoch.
+struct Fixture(kube::Client, &'static str);
 
 impl Fixture {
     /// Writes as a user.
@@ -109,6 +110,7 @@ impl Fixture {
         let report = Box::pin(sync::sync(
             ObjectClient::new(self.0.clone(), &may_write),
             &loaded,
+            self.1,
         ))
         .await
         .unwrap();
@@ -169,13 +171,37 @@ fn reports_only_a_lasting_error_and_only_once() {
 #[ignore = "needs tools"]
 async fn syncs_addons() {
     let server = Server::start(&tools(), &std::env::temp_dir()).await;
-    let guest = Fixture(server.admin());
+    let guest = Fixture(server.admin(), "");
     applies_reverts_drift_and_prunes(&guest).await;
     unusable_source_prunes_nothing(&guest).await;
     keeps_foreign_and_protected_objects(&guest).await;
     interrupted_sync_leaks_nothing(&guest).await;
     rejected_object_holds_up_no_other(&guest).await;
     recreates_built_in_storage_class(&guest).await;
+    restored_inventory_prunes_nothing(&guest).await;
+}
+
+/// The inventory is as a backup has it. What was removed since may have been released.
+async fn restored_inventory_prunes_nothing(guest: &Fixture) {
+    let (db, web) = (
+        guest.addon("db", &map("db")).await,
+        guest.addon("web", &(map("web") + &map("old"))).await,
+    );
+    guest.sync(&[&db, &web], "").await;
+    let restored = Fixture(guest.0.clone(), "1");
+    let web = Addon {
+        prune: Some(true),
+        ..guest.addon("web", &map("web")).await
+    };
+    restored.sync(&[&web], "").await;
+    assert!(guest.has("db").await && guest.has("old").await);
+    assert_eq!(
+        restored.sync_with(&[&web], 0).await.1,
+        0,
+        "an idle sync wrote"
+    );
+    restored.sync(&[], "").await;
+    assert!(guest.has("db").await && !guest.has("web").await);
 }
 
 async fn applies_reverts_drift_and_prunes(guest: &Fixture) {
