@@ -210,6 +210,10 @@ pub struct GuestClusterBackupStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub message: Option<String>,
+    /// `schedule`, `upgrade` or `manual`. Retention deletes only scheduled backups.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 16))]
+    pub trigger: Option<String>,
     /// Where the backup is stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub location: Option<BackupLocation>,
@@ -282,6 +286,23 @@ pub struct BackupResult {
     /// The machine that served the snapshot.
     #[schemars(length(max = 253))]
     pub machine: String,
+}
+
+/// What a backup Pod adds to its [`BackupResult`] if it found the file of an earlier object with
+/// the same name, instead of taking the backup again.
+#[derive(Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct EarlierFile {
+    /// Its path.
+    pub file: String,
+    /// When that backup started.
+    pub start_time: Time,
+    /// The version that the guest was running.
+    pub kubernetes_version: String,
+    /// The guest's UID.
+    #[serde(rename = "clusterUID")]
+    pub cluster_uid: Option<String>,
 }
 
 /// The result of restoring a backup into a scratch etcd.

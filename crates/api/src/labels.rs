@@ -81,7 +81,7 @@ pub const ADDON_NAME: &str = "guestcluster.dev/addon-name";
 pub const GAMEDAY: &str = "guestcluster.dev/gameday";
 /// On a Secret or PVC: `true` lets the namespace's guests use it for backups.
 pub const BACKUP_STORAGE: &str = "guestcluster.dev/backup-storage";
-/// On a GuestClusterBackup that the operator created: `schedule` or `upgrade`.
+/// On a GuestClusterBackup that the operator created: `schedule` or `upgrade`. See `status.trigger`.
 pub const BACKUP_TRIGGER: &str = "guestcluster.dev/backup-trigger";
 /// On a backup Pod: the name of the GuestCluster.
 pub const BACKUP_OF: &str = "guestcluster.dev/backup-of";
@@ -119,8 +119,12 @@ pub const CSI: &str = "guestcluster.dev/csi";
 /// On a PVC that outlived its cluster because of `deletion.disks: Retain`.
 pub const RETAINED: &str = "guestcluster.dev/retained";
 /// On the Pod and PVC that hold a restore's snapshot: their name.
-/// As an annotation on flannel's Pods: the ID of the restore that restarted them.
+/// As an annotation: the ID of the restore that restarted flannel's Pods, or that changed a survivor's user-data.
 pub const RESTORE: &str = "guestcluster.dev/restore";
+/// Annotation on the CA Secret: `status.restore` as JSON, which a take-back would otherwise lose.
+pub const RESTORE_STATUS: &str = "guestcluster.dev/restore-status";
+/// Annotation on the CA Secret: `status.historyUID`.
+pub const HISTORY_UID: &str = "guestcluster.dev/history-uid";
 /// Purpose of a Secret: see [`secret_purpose`].
 pub const SECRET: &str = "guestcluster.dev/secret";
 /// Values of [`SECRET`].

@@ -11,6 +11,10 @@ use crate::spec::schema::OBJECT_NAME;
 
 /// The port on which a restore's Pod serves the snapshot.
 pub const SNAPSHOT_PORT: u16 = 8443;
+/// The port that a restore's Pod opens once the snapshot is verified.
+pub const READY_PORT: u16 = 8444;
+/// How a Pod's error starts if the surviving member's etcd cannot be reached.
+pub const NO_ANSWER: &str = "the surviving member does not answer";
 /// Key in a restore's Secret: the digests of the guest's keys, by Secret name and data key.
 pub const KEY_DIGESTS: &str = "key-digests.json";
 
@@ -48,6 +52,12 @@ pub struct RestoreRequest {
     #[serde(default)]
     #[schemars(range(max = 99_999))]
     pub last_ordinal: u32,
+    /// A JSON merge patch that reverts the edit that came with this request. While it is set, the
+    /// edit takes effect only through the restore. `restore --patch` sets it, and applies it if
+    /// the restore fails or is cancelled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 32_768))]
+    pub revert_patch: Option<String>,
     /// Abandon the restore: delete the new control-plane machines and start the old ones.
     #[serde(default)]
     pub cancel: bool,
@@ -73,6 +83,13 @@ pub struct RestoreStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 30_000), inner(length(max = 253)))]
     pub replaced_machines: Vec<String>,
+    /// The old control plane had quorum, so it is started again if the new one fails to bootstrap.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub can_roll_back: bool,
+    /// UID of the surviving member's VMI, if it is restarted because its etcd does not answer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 63))]
+    pub restarted_instance: Option<String>,
     /// A surviving member's snapshot, kept until a restore completes or etcd regains quorum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub saved_snapshot: Option<SavedSnapshot>,
@@ -120,7 +137,7 @@ pub enum RestorePhase {
     CleaningUp,
     /// The restore is done.
     Completed,
-    /// The request was refused. The guest is untouched.
+    /// The request was refused or rolled back. The guest has its old machines and data.
     Failed,
     /// The new machines are being deleted and the old ones started.
     Cancelling,
@@ -153,6 +170,9 @@ pub struct SnapshotTask {
     pub request: RestoreRequest,
     /// Client URL of the surviving etcd member.
     pub member_url: Option<String>,
+    /// The member sends its database instead.
+    #[serde(default)]
+    pub from_disk: bool,
     /// Kubernetes version of the new machines.
     pub version: String,
     /// Spec fields that the data depends on, by path.

@@ -27,6 +27,15 @@ pub struct GuestClusterStatus {
         skip_serializing_if = "Option::is_none"
     )]
     pub original_uid: Option<String>,
+    /// Set if the guest started empty with the CAs of an earlier one. Its backups have this
+    /// `status.clusterUID`, so that they displace none of the earlier guest's.
+    #[serde(
+        default,
+        rename = "historyUID",
+        skip_serializing_if = "Option::is_none"
+    )]
+    #[schemars(length(max = 63))]
+    pub history_uid: Option<String>,
     /// `host:port` of the guest's API.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub endpoint: Option<String>,

@@ -9,6 +9,7 @@
 
 pub mod archive;
 mod digest;
+pub mod earlier;
 pub mod etcd;
 mod keys;
 pub mod rehearsal;

@@ -2,6 +2,7 @@
 
 #[cfg(test)]
 mod tests;
+mod upload;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -13,7 +14,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use guestcluster_api::restore::SnapshotTask;
+use guestcluster_api::restore::{NO_ANSWER, SnapshotTask};
 use guestcluster_api::{GuestCluster, names};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
@@ -25,9 +26,12 @@ use crate::archive::{self, Header, SNAPSHOT};
 use crate::etcd::{Member, Tls};
 use crate::transport::certificates;
 use crate::{Error, failed, task};
+pub use upload::receive;
 
 /// Written after the snapshot, so it marks that as complete.
 const REVISION: &str = "revision";
+/// The revision of a database that was received as a file.
+const UNKNOWN_REVISION: i64 = -1;
 /// More than etcd can write. Revisions stay below 2^53, which JSON clients need, until year 4800.
 const REVISIONS_PER_SECOND: i64 = 100_000;
 const BUFFER_BYTES: usize = 256 << 10;
@@ -74,7 +78,7 @@ pub fn fetch(
     tls: &Tls,
     dir: &Path,
 ) -> Result<i64, Error> {
-    if let Ok(Ok(revision)) = fs::read_to_string(dir.join(REVISION)).map(|text| text.parse()) {
+    if let Some(revision) = saved_revision(dir) {
         return Ok(revision);
     }
     let file = File::create(dir.join(SNAPSHOT)).map_err(failed("store the snapshot"))?;
@@ -92,14 +96,25 @@ pub fn fetch(
         .as_ref()
         .ok_or_else(|| io::Error::other("the surviving member has no address"))?;
     let member = Member::new(url, Some(tls))?;
-    let revision = member.status()?.revision;
+    let status = member
+        .status()
+        .map_err(|error| io::Error::other(format!("{NO_ANSWER}: {error}")))?;
     io::copy(&mut member.snapshot()?, &mut output)?;
     output.flush()?;
-    file.sync_all()?;
+    commit(&file, status.revision, dir)?;
+    Ok(status.revision)
+}
+
+fn saved_revision(dir: &Path) -> Option<i64> {
+    fs::read_to_string(dir.join(REVISION)).ok()?.parse().ok()
+}
+
+/// Marks a snapshot as complete, once it would survive a power loss.
+fn commit(snapshot: &File, revision: i64, dir: &Path) -> io::Result<()> {
+    snapshot.sync_all()?;
     fs::write(dir.join(REVISION), revision.to_string())?;
     File::open(dir.join(REVISION))?.sync_all()?;
-    File::open(dir)?.sync_all()?;
-    Ok(revision)
+    File::open(dir)?.sync_all()
 }
 
 /// Checks that the backup belongs to the guest and fits its spec.
@@ -163,11 +178,16 @@ fn check(header: &Header, task: &SnapshotTask, digests: &KeyDigests) -> Result<(
 
 /// Returns the bump that moves `revision` past any that the guest has reached by `now`, in Unix
 /// seconds. With a fixed bump, a second restore of the same backup would go back.
+///
+/// For an unknown revision, returns the target negated, and the machine subtracts.
 pub fn revision_bump(revision: i64, now: i64) -> i64 {
+    if revision == UNKNOWN_REVISION {
+        return -now * REVISIONS_PER_SECOND;
+    }
     (now * REVISIONS_PER_SECOND).saturating_sub(revision).max(1)
 }
 
-/// Serves `/snapshot.db` and `/revision-bump` to clients with a certificate from the etcd CA.
+/// Serves `/snapshot.db`, `/etcdutl` and `/revision-bump` to clients with a certificate from the etcd CA.
 pub fn serve(
     connections: impl Iterator<Item = TcpStream>,
     tls: &Tls,
@@ -177,7 +197,7 @@ pub fn serve(
     let config = &Arc::new(server_config(tls).map_err(failed("configure TLS"))?);
     std::thread::scope(|scope| {
         for stream in connections {
-            // Clients report their own errors, and every readiness probe causes one.
+            // Clients report their own errors.
             scope.spawn(move || respond(stream, config, dir, bump()).ok());
         }
     });
@@ -199,19 +219,26 @@ fn server_config(tls: &Tls) -> Result<ServerConfig, Box<dyn std::error::Error>> 
         )?)
 }
 
-fn respond(stream: TcpStream, config: &Arc<ServerConfig>, dir: &Path, bump: i64) -> io::Result<()> {
+fn accept(
+    stream: TcpStream,
+    config: &Arc<ServerConfig>,
+) -> io::Result<StreamOwned<ServerConnection, TcpStream>> {
     stream.set_read_timeout(Some(IO_TIMEOUT))?;
     stream.set_write_timeout(Some(IO_TIMEOUT))?;
     let connection = ServerConnection::new(config.clone()).map_err(io::Error::other)?;
-    let mut stream = StreamOwned::new(connection, stream);
+    Ok(StreamOwned::new(connection, stream))
+}
+
+fn respond(stream: TcpStream, config: &Arc<ServerConfig>, dir: &Path, bump: i64) -> io::Result<()> {
+    let mut stream = accept(stream, config)?;
     let request = task::request_line(&mut stream).ok_or(io::ErrorKind::InvalidData)?;
     let mut output = BufWriter::with_capacity(BUFFER_BYTES, stream);
     let head = |status: &str, length: u64| {
         format!("HTTP/1.0 {status}\r\nContent-Length: {length}\r\n\r\n")
     };
     match request.split(' ').nth(1) {
-        Some("/snapshot.db") => {
-            let mut file = File::open(dir.join(SNAPSHOT))?;
+        Some(path @ ("/snapshot.db" | "/etcdutl")) => {
+            let mut file = File::open(dir.join(&path[1..]))?;
             output.write_all(head("200 OK", file.metadata()?.len()).as_bytes())?;
             io::copy(&mut file, &mut output)?;
         }

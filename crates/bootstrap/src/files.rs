@@ -63,7 +63,11 @@ pub(crate) fn machine(config: &MachineConfig, options: &Options) -> Vec<File> {
     let mut bootstrap = include_str!("scripts/bootstrap.sh")
         .replace("SPEC_VERSION", &config.cluster.version.to_string());
     files.extend(crate::networks::add_steps(&mut bootstrap, config, options));
-    files.extend(crate::restore::add_step(&mut bootstrap, config, options));
+    files.extend(
+        crate::restore::add_step(&mut bootstrap, config, options)
+            .into_iter()
+            .flatten(),
+    );
     files.push(File::public(BOOTSTRAP, &bootstrap));
     files.push(unit(
         "guestcluster-restart.service",

@@ -48,7 +48,7 @@ pub use networks::{interface_name, network_data_entry};
 pub use options::{MAX_OPTIONS_BYTES, NodeFile, Options, PROXY_ENV, SSH_USER};
 pub use patches::{DIRECTORY as PATCHES, KubeletOptions};
 pub use reservation::{Amount, Reservation, Size};
-pub use restore::SNAPSHOT_SERVER_NAME;
+pub use restore::{ETCDUTL_SERVED_FOR, SNAPSHOT_SERVER_NAME, sending_database};
 pub use validation::{argument, is_domain, is_kubelet_label, node_label, node_taint, validate_arg};
 pub use version::Version;
 

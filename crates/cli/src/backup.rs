@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::{Args, Subcommand};
 use guestcluster_api::backup::{BackupPhase, GuestClusterBackupSpec};
-use guestcluster_api::{GuestCluster, GuestClusterBackup, labels};
+use guestcluster_api::{GuestCluster, GuestClusterBackup};
 use guestcluster_shell::error::is_absent;
 use kube::api::PostParams;
 use kube::{Api, ResourceExt};
@@ -163,6 +163,11 @@ async fn create(
         let status = api.get(&name).await?.status.unwrap_or_default();
         let message = status.message.unwrap_or_default();
         if let (Some(result), Some(location)) = (status.result, status.location) {
+            ensure!(
+                status.cluster_generation.is_some(),
+                "no backup was taken, because {} has this name: choose another --name",
+                location.file
+            );
             println!(
                 "Stored {} ({}, revision {})",
                 location.file,
@@ -199,7 +204,7 @@ fn table(backups: &[GuestClusterBackup]) -> String {
     let mut lines = vec![header.split(' ').map(str::to_owned).collect()];
     for backup in backups {
         let status = backup.status.clone().unwrap_or_default();
-        let trigger = backup.labels().get(labels::BACKUP_TRIGGER);
+        let trigger = guestcluster_planner::backup::trigger(backup);
         let verdict = status
             .rehearsal
             .as_ref()
@@ -207,7 +212,7 @@ fn table(backups: &[GuestClusterBackup]) -> String {
         let cells = [
             backup.metadata.name.clone(),
             Some(backup.spec.cluster_name.clone()),
-            Some(trigger.map_or("manual", String::as_str).to_owned()),
+            Some(trigger.unwrap_or("manual").to_owned()),
             Some(format!("{:?}", status.phase)),
             status.start_time.map(|time| time.0.to_string()),
             status.kubernetes_version,

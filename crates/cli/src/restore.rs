@@ -1,6 +1,7 @@
 //! `kubectl guestcluster restore`: requests a restore and follows its progress.
 
 mod recreate;
+mod revert;
 mod source;
 #[cfg(test)]
 mod tests;
@@ -50,7 +51,7 @@ pub struct Options {
     file: Option<String>,
     #[command(flatten)]
     bucket: source::Bucket,
-    /// Also change the GuestCluster with this JSON merge patch.
+    /// Also change the GuestCluster with this JSON merge patch, unless the restore fails.
     #[arg(long, value_name = "JSON", value_parser = parse_patch, conflicts_with_all = ["cancel", "follow"])]
     patch: Option<Value>,
     /// Abandon the restore in progress, and return to the old machines.
@@ -150,6 +151,7 @@ impl Command<'_> {
             id: last_id(cluster).unwrap_or_default() + 1,
             cluster_uid: cluster.uid(),
             last_ordinal: last.map_or(0, |last| last.request.last_ordinal),
+            revert_patch: revert::patch(cluster, self.options.patch.as_ref()),
             ..source.request.clone()
         };
         self.submit(cluster, &request, &consequences(cluster, &source))
@@ -157,6 +159,11 @@ impl Command<'_> {
     }
 
     async fn cancel(&self, cluster: &GuestCluster) -> anyhow::Result<u32> {
+        let pending = revert::pending(cluster);
+        if let (Some(id), Some(patch)) = (last_id(cluster), &pending) {
+            self.confirm("The edit that came with the restore is reverted.", patch)?;
+            return Ok(id);
+        }
         let restore = status(cluster).filter(|restore| restore.phase.is_cancellable());
         let restore = restore.context("there is no restore that can be cancelled")?;
         let warning = match (restore.phase, &restore.request.machine) {
@@ -170,6 +177,11 @@ impl Command<'_> {
             cluster,
             &RestoreRequest {
                 cancel: true,
+                revert_patch: cluster
+                    .spec
+                    .restore
+                    .as_ref()
+                    .and_then(|request| request.revert_patch.clone()),
                 ..restore.request.clone()
             },
             warning,
@@ -213,6 +225,17 @@ impl Command<'_> {
         loop {
             match self.clusters().get(&self.options.name).await {
                 Ok(cluster) => {
+                    if let Some(patch) = revert::pending(&cluster) {
+                        self.clusters()
+                            .patch(
+                                &self.options.name,
+                                &PatchParams::default(),
+                                &Patch::Merge(patch),
+                            )
+                            .await
+                            .context("cannot revert the edit of --patch: try --cancel")?;
+                        println!("Reverted the edit of --patch");
+                    }
                     let (line, is_done) = progress(&cluster, id, self.options.cancel)?;
                     if line != shown {
                         println!("{line}");
@@ -271,12 +294,12 @@ fn progress(
             bail!("restore {id} had already completed")
         }
         Some((RestorePhase::Completed, _)) => return Ok((format!("Restore {id} completed"), true)),
-        Some((RestorePhase::Cancelled, _)) if is_cancelling => {
+        Some((RestorePhase::Cancelled | RestorePhase::Failed, _)) if is_cancelling => {
             return Ok((format!("Restore {id} was cancelled"), true));
         }
         Some((RestorePhase::Cancelled, _)) => bail!("restore {id} was cancelled"),
         Some((RestorePhase::Failed, error)) => bail!(
-            "restore {id} failed before any machine was changed: {}",
+            "restore {id} failed, and the guest keeps its machines and data: {}",
             error.unwrap_or_default()
         ),
         _ => {}

@@ -99,12 +99,12 @@ pub async fn run(args: Args) -> anyhow::Result<Cause> {
         tasks.monitor_hosts(&context, &queues.clusters);
         tasks.analyze(&context, &queues.clusters, &capi);
         let hosts = maintenance_context(&context, capi, &identity);
-        let health = &diagnostics.health;
+        let (health, guests) = (&diagnostics.health, queues.clusters.clone());
         tokio::join!(
-            addons::run(&context, queues.clusters.clone(), health, &shutdown),
+            addons::run(&context, guests.clone(), health, &shutdown),
             run_controllers(&args, &diagnostics, queues, &context, &hosts, &shutdown),
             class::run(&context, watches.classes, health, &shutdown),
-            backups::run(&args, &context, watches.backups, health, &shutdown),
+            backups::run(&context, watches.backups, &guests, health, &shutdown),
         );
     }
     let cause = shutdown.requested().await;
@@ -139,6 +139,7 @@ fn settings(args: &Args) -> Settings {
         operator_namespace: args.lease_namespace.clone(),
         unhealthy_after: Some(args.unhealthy_after),
         image: args.image.clone(),
+        etcd_repository: args.etcd_repository.clone(),
         csi: args.csi.clone().into(),
         load_balancers: guestcluster_planner::load_balancers::Limits {
             max_per_guest: args.max_load_balancers,

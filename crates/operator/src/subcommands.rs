@@ -8,11 +8,11 @@ use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use flate2::read::GzDecoder;
 use guestcluster_api::backup::{BackupLocation, IDENTITY_KEY, mounts};
-use guestcluster_api::restore::{KEY_DIGESTS, SNAPSHOT_PORT, SnapshotTask};
+use guestcluster_api::restore::{KEY_DIGESTS, READY_PORT, SNAPSHOT_PORT, SnapshotTask};
 use guestcluster_backup::archive::{Header, Manifest, RESOURCES};
 use guestcluster_backup::etcd::Tls;
 use guestcluster_backup::task::{self, Source};
-use guestcluster_backup::{Keys, Store, rehearsal, restore};
+use guestcluster_backup::{Keys, Store, earlier, rehearsal, restore};
 use guestcluster_planner::backup::pod::DOWNLOAD_PORT;
 use guestcluster_shell::clock::now;
 use serde::de::DeserializeOwned;
@@ -40,6 +40,14 @@ pub enum Command {
     /// Serve a backup's encrypted file once.
     #[command(hide = true)]
     BackupDownload(KnownFile),
+    /// Copy a file, in an image that has no `cp`.
+    #[command(hide = true)]
+    Copy {
+        /// The file.
+        from: PathBuf,
+        /// Its copy.
+        to: PathBuf,
+    },
     /// Verify the snapshot of a restore and serve it.
     #[command(hide = true)]
     ServeSnapshot {
@@ -118,6 +126,10 @@ fn execute(command: Command) -> anyhow::Result<String> {
     let scratch = Path::new(mounts::SCRATCH);
     match command {
         Command::ServeSnapshot { task } => serve_snapshot(&task),
+        Command::Copy { from, to } => {
+            std::fs::copy(&from, to).with_context(|| format!("cannot copy {}", from.display()))?;
+            Ok("Copied the file".to_owned())
+        }
         Command::BackupSave(options) => save(*options),
         Command::BackupFetch(KnownFile { file, sha256 }) => {
             let keys = Keys::read(&Path::new(mounts::KEY).join(IDENTITY_KEY))?;
@@ -148,16 +160,18 @@ fn serve_snapshot(task: &SnapshotTask) -> anyhow::Result<String> {
     let (input, scratch) = (Path::new(mounts::INPUT), Path::new(mounts::SCRATCH));
     let tls = Tls::read(input)?;
     let digests = json(&std::fs::read_to_string(input.join(KEY_DIGESTS))?)?;
-    let revision = restore::fetch(task, &digests, &tls, scratch)?;
-    // The open port makes the Pod ready, which tells the operator that the snapshot is verified.
     let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, SNAPSHOT_PORT))?;
+    let connections = || listener.incoming().map_while(Result::ok);
+    let revision = if task.from_disk {
+        restore::receive(connections(), &tls, scratch)?
+    } else {
+        restore::fetch(task, &digests, &tls, scratch)?
+    };
+    // The open port makes the Pod ready, which tells the operator that the snapshot is verified.
+    let ready = TcpListener::bind((Ipv4Addr::UNSPECIFIED, READY_PORT))?;
+    std::thread::spawn(move || ready.incoming().for_each(drop));
     let bump = || restore::revision_bump(revision, now().as_second());
-    restore::serve(
-        listener.incoming().map_while(Result::ok),
-        &tls,
-        scratch,
-        &bump,
-    )?;
+    restore::serve(connections(), &tls, scratch, &bump)?;
     anyhow::bail!("cannot accept connections")
 }
 
@@ -178,11 +192,10 @@ fn save(options: Save) -> anyhow::Result<String> {
         allow_unhealthy: options.allow_unhealthy,
     };
     let keys = Keys::read(&options.key_dir.join(IDENTITY_KEY))?;
-    let result = source.save(
-        header,
-        &keys,
-        &options.file.store()?,
-        &options.file.location.file,
-    )?;
+    let (store, file) = (options.file.store()?, &options.file.location.file);
+    if let Some(result) = earlier::find(&store, &keys, file)? {
+        return Ok(result.to_string());
+    }
+    let result = source.save(header, &keys, &store, file)?;
     Ok(serde_json::to_string(&result)?)
 }

@@ -4,36 +4,39 @@
 //! - A guest has one backup Pod at a time, so a ReadWriteOnce PVC is enough.
 //! - A Pod is deleted only after its result is in status, and an object only after its file.
 //! - Names are deterministic, so a repeated create makes no second backup.
+//! - Tenants can create backups, so only status decides what a backup displaces.
 
 mod health;
 mod history;
 pub mod pod;
+mod policy;
 pub(crate) mod schedule;
+mod storage;
 mod task;
 
 use guestcluster_api::backup::{
-    BackupLocation, BackupPhase, BackupPolicy, FILE_SUFFIX, GuestClusterBackupSpec,
-    GuestClusterBackupStatus,
+    BackupLocation, BackupPhase, BackupPolicy, FILE_SUFFIX, GuestClusterBackupStatus,
 };
 use guestcluster_api::restore::RestorePhase;
-use guestcluster_api::{ConditionType, GuestCluster, GuestClusterBackup, Reason, labels};
+use guestcluster_api::{GuestCluster, GuestClusterBackup};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
 
 use crate::desired::Identity;
 use crate::time::after;
-pub use health::{BackupState, state};
-pub use history::{Entry, History};
-use schedule::Schedule;
+pub use health::{BackupState, state, state_with};
+pub use history::{Entry, History, history_uid, trigger};
+pub use storage::Storage;
 pub use task::{Outcome, TIMEOUT, Task, TaskPod, blocked, outcome, record};
 
 /// Delay before a failed backup, rehearsal or deletion is repeated.
 const RETRY_AFTER: SignedDuration = SignedDuration::from_mins(15);
-/// How long the first backup waits for a new guest to become Ready.
-const STARTUP_GRACE: SignedDuration = SignedDuration::from_mins(30);
+/// The most manual backups that a guest may store.
+const MAX_MANUAL: usize = 200;
 const SCHEDULE: &str = "schedule";
 const UPGRADE: &str = "upgrade";
+const MANUAL: &str = "manual";
 
 /// Everything that the next step depends on.
 #[derive(Debug)]
@@ -67,6 +70,11 @@ pub enum Step<'a> {
 
 /// Returns the next step. Without one, plan again after a change or at the next full minute.
 pub fn next_step<'a>(input: &Input<'a>) -> Option<Step<'a>> {
+    next_step_with(input, &Storage::default())
+}
+
+/// Like [`next_step`], with what is known about the policy's Secrets and PVC.
+pub fn next_step_with<'a>(input: &Input<'a>, storage: &Storage) -> Option<Step<'a>> {
     if input.cluster.is_some_and(|cluster| cluster.spec.paused) {
         return None;
     }
@@ -74,23 +82,44 @@ pub fn next_step<'a>(input: &Input<'a>) -> Option<Step<'a>> {
     if let Some(pod) = input.pods.iter().find(|pod| !pod.terminating) {
         return follow(input, pod);
     }
-    let in_phase = |wanted| input.backups.iter().find(|backup| phase(backup) == wanted);
-    if let Some(backup) = in_phase(BackupPhase::Running) {
+    // A finalizer can keep a deleted object indefinitely.
+    let live = || {
+        let all = input.backups.iter().copied();
+        all.filter(|backup| backup.metadata.deletion_timestamp.is_none())
+    };
+    if let Some(backup) = live().find(|backup| phase(backup) == BackupPhase::Running) {
         return resume(input, backup);
     }
-    if let Some(backup) = in_phase(BackupPhase::Pending) {
-        return begin(input, backup);
-    }
+    let pending =
+        || live().filter(|backup| phase(backup) == BackupPhase::Pending && !backup.spec.expire);
+    let manual = || pending().find_map(|backup| begin(input, backup, MANUAL));
     if input
         .cluster
         .is_some_and(|cluster| on_hold(cluster).is_some())
     {
-        return None;
+        return manual();
     }
-    let mut expired = input.backups.iter().filter(|backup| backup.spec.expire);
-    expired
-        .find_map(|backup| remove(input, backup))
-        .or_else(|| follow_policy(input))
+    if let Some((backup, trigger)) = policy::due_among(input, pending()) {
+        return begin(input, backup, trigger);
+    }
+    let expire = |has_file: bool| {
+        live()
+            .filter(|backup| backup.spec.expire)
+            .filter(|backup| (phase(backup) == BackupPhase::Completed) == has_file)
+            .find_map(|backup| remove(input, backup))
+    };
+    // Manual backups take turns with the policy, so that neither starves the other.
+    let started = live().filter_map(|backup| Some((&backup.status.as_ref()?.start_time, backup)));
+    let is_manuals_turn = started
+        .max_by_key(|(time, _)| *time)
+        .is_none_or(|(_, last)| trigger(last).is_some());
+    is_manuals_turn
+        .then(manual)
+        .flatten()
+        .or_else(|| expire(true))
+        .or_else(|| policy::next_step(input, storage))
+        .or_else(manual)
+        .or_else(|| expire(false))
 }
 
 /// Returns why no backup may start or be deleted.
@@ -101,16 +130,19 @@ fn on_hold(cluster: &GuestCluster) -> Option<&'static str> {
     let status = cluster.status.as_ref();
     // Verification can be blocked for long while the guest keeps serving.
     let is_serving = status.is_some_and(|status| status.control_plane.ready > 0);
-    if restore_phase(cluster).is_some_and(|phase| phase != RestorePhase::Verifying || !is_serving) {
+    let is_down = |phase: RestorePhase| {
+        phase.needs_snapshot() && (phase != RestorePhase::Verifying || !is_serving)
+    };
+    if restore_phase(cluster).is_some_and(is_down) {
         return Some("The guest is being restored");
     }
     let is_running = status.is_some_and(|status| status.initialised && status.version.is_some());
     (!is_running).then_some("Waiting for the guest's first control-plane machine")
 }
 
-/// Returns the phase of a restore that may still read a backup.
+/// Returns the phase of a restore that has not ended.
 fn restore_phase(cluster: &GuestCluster) -> Option<RestorePhase> {
-    crate::restore::phase(cluster.status.as_ref()?).filter(|phase| phase.needs_snapshot())
+    crate::restore::phase(cluster.status.as_ref()?).filter(|phase| !phase.is_finished())
 }
 
 fn phase(backup: &GuestClusterBackup) -> BackupPhase {
@@ -155,7 +187,7 @@ fn follow<'a>(input: &Input<'a>, pod: &'a TaskPod) -> Option<Step<'a>> {
 fn resume<'a>(input: &Input<'a>, backup: &'a GuestClusterBackup) -> Option<Step<'a>> {
     let mut status = backup.status.clone().unwrap_or_default();
     let guest = input.cluster.filter(|cluster| {
-        on_hold(cluster).is_none() && status.cluster_uid == Some(Identity::of(cluster).uid)
+        on_hold(cluster).is_none() && status.cluster_uid == Some(history_uid(cluster))
     });
     let failure = if guest.is_none() {
         "The guest was deleted or restored during the backup"
@@ -173,21 +205,36 @@ fn has_passed(since: Option<&Time>, wait: SignedDuration, now: Timestamp) -> boo
 }
 
 /// Records where a backup goes, so that later edits of the policy do not lose track of its file.
-fn begin<'a>(input: &Input<'a>, backup: &'a GuestClusterBackup) -> Option<Step<'a>> {
+fn begin<'a>(input: &Input<'a>, backup: &'a GuestClusterBackup, trigger: &str) -> Option<Step<'a>> {
     let name = &backup.spec.cluster_name;
-    let mut status = GuestClusterBackupStatus::default();
-    let guest = input
-        .cluster
-        .and_then(|cluster| Some((cluster, cluster.spec.backup.as_ref()?)));
-    let Some((cluster, policy)) = guest else {
-        let message = format!("GuestCluster {name} does not exist or has no spec.backup");
-        record(&mut status, Task::Save, Err(message), input.now);
-        return set_status(backup, status);
+    let mut status = GuestClusterBackupStatus {
+        trigger: Some(trigger.to_owned()),
+        ..GuestClusterBackupStatus::default()
     };
-    if let Some(reason) = on_hold(cluster) {
-        status.message = Some(reason.to_owned());
-        return set_status(backup, status);
+    // Velero and GitOps may create a backup before its guest.
+    let is_recent = !has_passed(
+        backup.metadata.creation_timestamp.as_ref(),
+        TIMEOUT,
+        input.now,
+    );
+    let wait = match input.cluster {
+        Some(cluster) => on_hold(cluster).map(str::to_owned),
+        None => is_recent.then(|| format!("Waiting for GuestCluster {name} to exist")),
+    };
+    if wait.is_some() {
+        let waiting = GuestClusterBackupStatus {
+            message: wait,
+            ..GuestClusterBackupStatus::default()
+        };
+        return set_status(backup, waiting);
     }
+    let (cluster, policy) = match admit(input, name, trigger) {
+        Ok(guest) => guest,
+        Err(message) => {
+            record(&mut status, Task::Save, Err(message), input.now);
+            return set_status(backup, status);
+        }
+    };
     let identity = Identity::of(cluster);
     let created = backup.creation_timestamp().map_or(input.now, |time| time.0);
     let stem = format!(
@@ -202,7 +249,7 @@ fn begin<'a>(input: &Input<'a>, backup: &'a GuestClusterBackup) -> Option<Step<'
             key_secret: policy.key_secret.clone(),
             file: format!("{}/{name}/{stem}{FILE_SUFFIX}", identity.namespace),
         }),
-        cluster_uid: Some(identity.uid),
+        cluster_uid: Some(history_uid(cluster)),
         cluster_generation: Some(identity.generation),
         kubernetes_version: cluster.status.as_ref()?.version.clone(),
         image: input.image.map(str::to_owned),
@@ -212,152 +259,33 @@ fn begin<'a>(input: &Input<'a>, backup: &'a GuestClusterBackup) -> Option<Step<'
     set_status(backup, status)
 }
 
+fn admit<'a>(
+    input: &Input<'a>,
+    name: &str,
+    trigger: &str,
+) -> Result<(&'a GuestCluster, &'a BackupPolicy), String> {
+    let stored = input.backups.iter().filter(|backup| {
+        phase(backup) == BackupPhase::Completed && history::trigger(backup).is_none()
+    });
+    if trigger == MANUAL && stored.count() >= MAX_MANUAL {
+        return Err(format!(
+            "GuestCluster {name} already has {MAX_MANUAL} manual backups: set spec.expire on some"
+        ));
+    }
+    input
+        .cluster
+        .and_then(|cluster| Some((cluster, cluster.spec.backup.as_ref()?)))
+        .ok_or_else(|| format!("GuestCluster {name} does not exist or has no spec.backup"))
+}
+
 fn remove<'a>(input: &Input<'a>, backup: &'a GuestClusterBackup) -> Option<Step<'a>> {
+    // Until a restore has ended, any backup may still be needed.
     if input.cluster.and_then(restore_phase).is_some() {
         return None;
     }
-    if phase(backup) == BackupPhase::Failed {
+    if phase(backup) != BackupPhase::Completed {
         return Some(Step::Delete(backup));
     }
     let failed = backup.status.as_ref()?.deletion_failure_time.as_ref();
     start(input, backup, Task::Prune).filter(|_| has_passed(failed, RETRY_AFTER, input.now))
-}
-
-fn follow_policy<'a>(input: &Input<'a>) -> Option<Step<'a>> {
-    let cluster = input.cluster?;
-    let policy = cluster.spec.backup.as_ref()?;
-    let history = History::of(cluster, input.backups);
-    let rehearsal = due_rehearsal(policy, &history, input.now);
-    let rehearse = |entry: Entry<'a>| start(input, entry.backup, Task::Rehearse);
-    let surplus = if policy.suspend {
-        Vec::new()
-    } else {
-        history.surplus(policy)
-    };
-    // In this order, frequent backups and frequent rehearsals cannot starve each other.
-    upgrade_backup(input, cluster, &history)
-        .or_else(|| {
-            rehearsal
-                .filter(|entry| entry.status.rehearsal.is_none())
-                .and_then(rehearse)
-        })
-        .or_else(|| prune(input, &surplus, false))
-        .or_else(|| scheduled_backup(input, cluster, &history))
-        .or_else(|| prune(input, &surplus, true))
-        .or_else(|| rehearsal.and_then(rehearse))
-}
-
-/// Retries are separate, so that undeletable files do not hold up new backups.
-fn prune<'a>(input: &Input<'a>, surplus: &[Entry<'a>], retry: bool) -> Option<Step<'a>> {
-    let mut entries = surplus
-        .iter()
-        .filter(|entry| entry.status.deletion_failure_time.is_some() == retry);
-    entries.find_map(|entry| remove(input, entry.backup))
-}
-
-fn due_rehearsal<'a>(
-    policy: &BackupPolicy,
-    history: &History<'a>,
-    now: Timestamp,
-) -> Option<Entry<'a>> {
-    let newest = history.completed().next()?;
-    let due = Schedule::parse(&policy.rehearsal_schedule)
-        .ok()?
-        .latest(now)?;
-    let is_due = history.rehearsals().next().is_none_or(|(_, last)| {
-        let may_retry =
-            newest.status.rehearsal.is_none() || has_passed(Some(&last.time), RETRY_AFTER, now);
-        last.time.0 < due || (!last.passed && may_retry)
-    });
-    is_due.then_some(newest)
-}
-
-fn upgrade_backup<'a>(
-    input: &Input<'a>,
-    cluster: &GuestCluster,
-    history: &History<'a>,
-) -> Option<Step<'a>> {
-    let generation = cluster.metadata.generation;
-    let mut conditions = cluster.status.as_ref()?.conditions.iter();
-    conditions.find(|c| {
-        c.reason == Reason::AwaitingBackup.as_str() && c.observed_generation == generation
-    })?;
-    let attempts = history
-        .entries()
-        .filter(|entry| entry.follows_spec_of(cluster));
-    // Class revisions can upgrade a guest several times within one generation.
-    let since = cluster
-        .class()
-        .and_then(|class| class.effective_since.as_ref());
-    let id = since.map(|since| since.0.as_second()).or(generation)?;
-    create(input, UPGRADE, &format!("upgrade-{id}"), attempts)
-}
-
-/// After missed runs, only the latest is made up for.
-fn scheduled_backup<'a>(
-    input: &Input<'a>,
-    cluster: &GuestCluster,
-    history: &History<'a>,
-) -> Option<Step<'a>> {
-    let policy = cluster
-        .spec
-        .backup
-        .as_ref()
-        .filter(|policy| !policy.suspend)?;
-    let mut conditions = cluster.status.as_ref()?.conditions.iter();
-    let has_started = conditions
-        .any(|c| c.type_ == ConditionType::Ready.as_str() && c.status == "True")
-        || history.entries().next().is_some()
-        || has_passed(
-            cluster.metadata.creation_timestamp.as_ref(),
-            STARTUP_GRACE,
-            input.now,
-        );
-    let due = Schedule::parse(&policy.schedule)
-        .ok()?
-        .latest(input.now)
-        .filter(|_| has_started)?;
-    let attempts = history
-        .entries()
-        .filter(|entry| entry.trigger() == Some(SCHEDULE) && entry.started >= due);
-    create(
-        input,
-        SCHEDULE,
-        &due.strftime("%Y%m%d-%H%M").to_string(),
-        attempts,
-    )
-}
-
-/// Creates a backup unless the last of `attempts` (newest first) succeeded or has just failed.
-fn create<'a>(
-    input: &Input<'a>,
-    trigger: &str,
-    stem: &str,
-    mut attempts: impl Iterator<Item = Entry<'a>>,
-) -> Option<Step<'a>> {
-    let identity = Identity::of(input.cluster?);
-    let previous = attempts.next();
-    let may_retry = |last: Entry<'_>| {
-        !last.is_usable()
-            && has_passed(last.status.completion_time.as_ref(), RETRY_AFTER, input.now)
-    };
-    if !previous.is_none_or(may_retry) {
-        return None;
-    }
-    // The suffix separates attempts, and guests that had the same name.
-    let seed = previous
-        .and_then(|last| last.backup.uid())
-        .unwrap_or_else(|| identity.owner_uid().to_owned());
-    let name = format!("{}-{stem}-{}", identity.name, task::short_id(&seed));
-    let spec = GuestClusterBackupSpec {
-        cluster_name: identity.name,
-        ..GuestClusterBackupSpec::default()
-    };
-    let mut backup = GuestClusterBackup::new(&name, spec);
-    backup.metadata.namespace = Some(identity.namespace);
-    backup
-        .labels_mut()
-        .insert(labels::BACKUP_TRIGGER.to_owned(), trigger.to_owned());
-    let is_new = input.backups.iter().all(|other| other.name_any() != name);
-    is_new.then(|| Step::Create(Box::new(backup)))
 }

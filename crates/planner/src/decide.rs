@@ -79,6 +79,7 @@ type Step = fn(&Context<'_>, &mut PlanBuilder) -> Flow;
 /// - `preflight` guards all later steps.
 /// - `images` precedes the endpoint, which may block, because an import takes minutes.
 /// - `migration_policy` precedes the endpoint so that no machine migrates without it.
+/// - `start_history` is as late as possible, because a guest without machines can still be restored.
 /// - `cleanup` precedes `provision` so that a failed machine is not counted as starting.
 const STEPS: &[Step] = &[
     paused_vms::step,
@@ -111,6 +112,7 @@ const STEPS: &[Step] = &[
     kubeadm::addons,
     volumes::step,
     cleanup::step,
+    restore::start_history,
     provision::step,
 ];
 

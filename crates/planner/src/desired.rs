@@ -37,6 +37,8 @@ pub struct Settings {
     pub operator_namespace: String,
     /// The operator's image, which a restore's Pod runs.
     pub image: Option<String>,
+    /// The repository of the etcd image, from which a restore's Pod may take etcdutl.
+    pub etcd_repository: String,
     /// Images and StorageClasses of the CSI driver.
     pub csi: crate::volumes::CsiSettings,
     /// What guests may ask of the infrastructure's load balancer.

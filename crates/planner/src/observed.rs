@@ -11,6 +11,7 @@ mod network_policy;
 use std::collections::{BTreeMap, BTreeSet};
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
+use guestcluster_api::restore::RestoreStatus;
 use guestcluster_api::{labels, names};
 pub use guestcluster_capacity::{Allocation, Host, Quantity, Usage};
 pub use guestcluster_placement::{
@@ -188,6 +189,8 @@ pub struct Predecessor {
     pub uid: String,
     /// Its immutable spec fields as JSON, if they were recorded.
     pub immutable_spec: Option<String>,
+    /// Its last restore that changed machines.
+    pub restore: Option<Box<RestoreStatus>>,
 }
 
 /// The serving certificate of a machine's API server.
@@ -283,6 +286,14 @@ pub struct Secret {
     pub from_pool: Option<String>,
     /// The machine's secondary NICs.
     pub networks: NicRecord,
+    /// On the CA Secret: the copy of `status.restore`.
+    pub restore: Option<Box<RestoreStatus>>,
+    /// On the CA Secret: the immutable spec fields as JSON.
+    pub immutable_spec: Option<String>,
+    /// On the CA Secret: `status.historyUID`.
+    pub history_uid: Option<String>,
+    /// On user-data: the restore that the machine sends its etcd database to when it boots.
+    pub restore_id: Option<u32>,
 }
 
 /// A managed Service.

@@ -36,7 +36,15 @@ impl Ordinals<'_> {
         let recorded = last_recorded(self.previous, pool);
         let machines = self.machines.keys().chain(recorded_names(self.previous));
         // A retained PVC would conflict with a new disk of the same name.
-        let used = machines.chain(&self.seen.retained).filter_map(ordinal);
+        let replaced = self
+            .previous
+            .restore
+            .iter()
+            .flat_map(|restore| &restore.replaced_machines);
+        let used = machines
+            .chain(&self.seen.retained)
+            .chain(replaced)
+            .filter_map(ordinal);
         let in_guest = self.in_guest().filter_map(ordinal);
         let in_guest = in_guest.filter(|ordinal| *ordinal <= MAX_ORDINAL);
         used.chain(in_guest)

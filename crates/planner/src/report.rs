@@ -56,10 +56,11 @@ pub fn status(
         addons: crate::addons::statuses(desired, observed, previous),
         enforced: crate::drift::enforced(observed, previous),
         template_aliases: crate::render::template_aliases(desired, observed),
-        restore: previous.restore.clone(),
+        restore: crate::restore::inherited(observed, plan).or_else(|| previous.restore.clone()),
         class: previous.class.clone(),
         mtu: crate::mtu::status(desired, observed, previous),
         original_uid: original_uid(plan, previous),
+        history_uid: crate::restore::history_uid(desired, observed, previous),
         endpoint: endpoint::in_use(desired, observed, previous, &machines)
             .as_ref()
             .map(endpoint::server),

@@ -1,5 +1,6 @@
 //! Group `backup`: backups, rehearsals and restores, on one shared guest.
 
+mod interplay;
 mod refusals;
 pub(crate) mod restore;
 mod schedule;
@@ -25,8 +26,12 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(refusals::refuse_bad_restores, faults),
         scenario!(restore::restore_in_place, faults),
         scenario!(restore::cancel_restore, faults),
+        scenario!(interplay::restore_keeps_released_addon, faults),
+        scenario!(interplay::recreate_backup_object, faults),
         scenario!(restore::restore_from_bucket, faults),
         scenario!(restore::restore_from_member, faults),
+        scenario!(restore::restore_from_restarted_member, faults),
+        scenario!(interplay::empty_guest_keeps_old_backups, faults),
         scenario!(delete_shared_guest),
     ]
 }

@@ -23,7 +23,7 @@ pub fn all() -> Vec<Group> {
             .split_at("change_endpoint", 13),
         Group::new("layers", crate::layers::scenarios, 16),
         Group::new("safety", crate::safety::scenarios, 9),
-        Group::new("backup", crate::backup::scenarios, 15)
+        Group::new("backup", crate::backup::scenarios, 27)
             .prepare(crate::backup::storage::prepare)
             .timeout(20),
         Group::new("sequences", crate::sequences::scenarios, 2)

@@ -88,7 +88,8 @@ fn revision_never_goes_back() {
 }
 
 fn self_signed() -> Tls {
-    let pair = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let pair =
+        rcgen::generate_simple_self_signed(["127.0.0.1", "snapshot"].map(str::to_owned)).unwrap();
     Tls {
         ca: pair.cert.pem().into(),
         certificate: pair.cert.pem().into(),
@@ -143,4 +144,61 @@ fn serves_only_clients_of_the_etcd_ca() {
     assert_eq!(get(Some(&tls), "revision-bump").unwrap(), "7");
     assert_eq!(get(None, "snapshot.db"), None);
     assert_eq!(get(Some(&self_signed()), "snapshot.db"), None);
+}
+
+/// Runs the machines' transfer script on an image that has only `client`.
+fn transfer(client: &str, method: &str, file: &Path, port: u16, tls: &Tls) -> bool {
+    let root = tempfile::tempdir().unwrap();
+    for (name, pem) in [
+        ("ca.crt", &tls.ca),
+        ("healthcheck-client.crt", &tls.certificate),
+        ("healthcheck-client.key", &tls.key),
+    ] {
+        fs::write(root.path().join(name), pem).unwrap();
+    }
+    std::os::unix::fs::symlink(format!("/usr/bin/{client}"), root.path().join(client)).unwrap();
+    let script = include_str!("../../../bootstrap/src/scripts/transfer.sh")
+        .replace("/etc/kubernetes/pki/etcd", root.path().to_str().unwrap())
+        .replace("$(seq 30)", "1");
+    let mut shell = std::process::Command::new("/bin/sh");
+    shell.args(["-c", &script, "transfer", method]).arg(file);
+    shell.args(["127.0.0.1", &port.to_string()]);
+    shell.env("PATH", root.path()).status().unwrap().success()
+}
+
+#[test]
+#[ignore = "needs tools"]
+fn machines_send_and_fetch_a_database_with_either_client() {
+    let mut database = vec![7; 1 << 20];
+    database[16..20].copy_from_slice(&[0xED, 0xDA, 0x0C, 0xED]);
+    let digest = ring::digest::digest(&ring::digest::SHA256, &database);
+    for client in ["curl", "python3"] {
+        let [pod, machine] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let [db, snapshot] = ["db", SNAPSHOT].map(|name| machine.path().join(name));
+        fs::write(&db, &database).unwrap();
+        let (tls, listener) = (self_signed(), TcpListener::bind("127.0.0.1:0").unwrap());
+        let port = listener.local_addr().unwrap().port();
+        let server = {
+            let copy = Tls {
+                ca: tls.ca.clone(),
+                certificate: tls.certificate.clone(),
+                key: tls.key.clone(),
+            };
+            std::thread::spawn(move || {
+                let connections = |count| listener.incoming().take(count).flatten();
+                let revision = receive(connections(2), &copy, pod.path()).unwrap();
+                serve(connections(1), &copy, pod.path(), &|| 0).unwrap();
+                revision
+            })
+        };
+        let stranger = Tls {
+            ca: tls.ca.clone(),
+            ..self_signed()
+        };
+        assert!(!transfer(client, "PUT", &db, port, &stranger));
+        assert!(transfer(client, "PUT", &db, port, &tls));
+        assert!(transfer(client, "GET", &snapshot, port, &tls));
+        assert!(fs::read(snapshot).unwrap() == [&database, digest.as_ref()].concat());
+        assert_eq!(revision_bump(server.join().unwrap(), 2), -200_000);
+    }
 }

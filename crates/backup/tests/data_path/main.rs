@@ -2,6 +2,7 @@
 
 #![cfg(test)]
 
+mod earlier;
 mod faults;
 mod format;
 mod proxy;

@@ -6,8 +6,8 @@ use guestcluster_infra::servers::EtcdServer;
 
 use super::{assert_fails, keys, shell, tools};
 
-const FILE: &[u8] = include_bytes!("../fixtures/v1.tar.gz.age");
-const SHA256: &str = "96dc294630eeff5bb175ad83144abfdcc314a45d6a5c64996ca9de9ce9d858f4";
+pub(super) const FILE: &[u8] = include_bytes!("../fixtures/v1.tar.gz.age");
+pub(super) const SHA256: &str = "96dc294630eeff5bb175ad83144abfdcc314a45d6a5c64996ca9de9ce9d858f4";
 
 #[test]
 fn reads_format_version_1() {

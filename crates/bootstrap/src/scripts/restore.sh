@@ -1,40 +1,29 @@
 #!/bin/sh
-# Fills etcd's data directory from a snapshot: restore NAME ADDRESS SERVER_IP SERVER_PORT
+# Fills etcd's data directory from a snapshot: restore NAME ADDRESS SERVER_IP SERVER_PORT [etcdutl]
+# The last argument means that the server also has etcdutl.
 set -eu
 umask 077
 
 name=$1
 peer_url=https://$2:2380
 server_ip=$3
-server=snapshot:$4
+server_port=$4
+served_tool=${5:-}
 config=/run/kubeadm/kubeadm.yaml
-pki=/etc/kubernetes/pki/etcd
 work=/var/lib/guestcluster/restore
 data=/var/lib/etcd
 
-# A failed attempt can mean that the server's Pod is being recreated.
 download() {
-	for _ in $(seq 30); do
-		if curl --fail --silent --show-error --noproxy '*' --connect-timeout 5 --speed-time 60 \
-			--resolve "$server:$server_ip" --cacert "$pki/ca.crt" \
-			--cert "$pki/healthcheck-client.crt" --key "$pki/healthcheck-client.key" \
-			--output "$work/$1" "https://$server/$1"; then
-			return 0
-		fi
-		sleep 4
-	done
-	return 1
+	/bin/sh /usr/local/lib/guestcluster/transfer GET "$work/$1" "$server_ip" "$server_port"
 }
 
-for tool in curl ctr; do
-	if ! command -v "$tool" >/dev/null; then
-		echo "the node image lacks $tool, which a restore needs"
-		exit 1
-	fi
-done
+# Prints the path of one of etcd's binaries, which are static.
+from_image() {
+	find "$images" -path "*/usr/local/bin/$1" | grep -m 1 .
+}
 
 mkdir -p "$work/image" "$data"
-trap 'rm -f "$work/snapshot.db"' EXIT
+trap 'rm -f "$work/snapshot.db" "$work/etcdutl"' EXIT
 
 # Unlike `kubeadm config images pull`, this skips images that are present. `kubeadm init` verifies the
 # system later.
@@ -43,20 +32,34 @@ kubeadm init phase certs etcd-healthcheck-client --config "$config"
 download snapshot.db
 download revision-bump
 
-image=$(kubeadm config images list --config "$config" | grep '/etcd:')
-ctr --namespace k8s.io images mount "$image" "$work/image"
-# The binaries are static. Images of etcd 3.5 may have only etcdctl, which takes the same flags.
-cd "$work/image"
-tool=usr/local/bin/etcdutl
-if [ ! -x "$tool" ] && ! tool=$(command -v etcdutl); then
-	echo "$image has no etcdutl. If etcdctl fails, add etcdutl to the node image"
-	tool=usr/local/bin/etcdctl
+# Without ctr, the image's unpacked layers will do.
+images=/var/lib/containerd
+if command -v ctr >/dev/null; then
+	images=$work/image
+	ctr --namespace k8s.io images mount "$(kubeadm config images list --config "$config" | grep '/etcd:')" "$images"
+fi
+if ! tool=$(from_image etcdutl || command -v etcdutl); then
+	if [ -n "$served_tool" ]; then
+		download etcdutl
+		tool=$work/etcdutl
+		chmod +x "$tool"
+	# Images of etcd 3.5 may have only etcdctl, which takes the same flags.
+	elif ! tool=$(from_image etcdctl); then
+		echo "kubeadm's etcd image has neither etcdutl nor etcdctl: add etcdutl to the node image"
+		exit 1
+	fi
+fi
+
+# A server that does not know the snapshot's revision sends the target, negated.
+bump=$(cat "$work/revision-bump")
+if [ "$bump" -lt 0 ]; then
+	summary=$("$tool" snapshot status "$work/snapshot.db")
+	bump=$((-bump - $(echo "$summary" | cut -d , -f 2)))
 fi
 "$tool" snapshot restore "$work/snapshot.db" --data-dir "$data/restore" \
 	--name "$name" --initial-cluster "$name=$peer_url" --initial-cluster-token "$name" \
 	--initial-advertise-peer-urls "$peer_url" \
-	--bump-revision "$(cat "$work/revision-bump")" --mark-compacted
-cd /
+	--bump-revision "$bump" --mark-compacted
 mv "$data/restore/member" "$data/member"
 rmdir "$data/restore"
-ctr --namespace k8s.io images unmount --rm "$work/image"
+[ "$images" != "$work/image" ] || ctr --namespace k8s.io images unmount --rm "$images"

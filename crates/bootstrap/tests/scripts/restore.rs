@@ -7,11 +7,16 @@ use crate::fake_machine::FakeMachine;
 use crate::guest::{self, Guest};
 
 fn user_data() -> UserData {
+    user_data_for("v1.36.3")
+}
+
+fn user_data_for(version: &str) -> UserData {
     let role = Role::Init {
         etcd_disk: false,
         components: guest::components(),
     };
-    let config = guest::machine(Binding::Bridge, role);
+    let mut config = guest::machine(Binding::Bridge, role);
+    config.cluster.version = version.parse().unwrap();
     let options = Options {
         snapshot_server: "127.0.0.1:8443".parse().ok(),
         ..Options::default()
@@ -70,4 +75,35 @@ fn failed_restore_never_starts_an_empty_cluster() {
             ("etcd restore", "the cause")
         );
     }
+}
+
+/// The etcd image of Kubernetes v1.34.1 has only an etcdctl that cannot restore.
+#[test]
+fn takes_etcdutl_from_the_server() {
+    let machine = machine("served", "etcdctl");
+    machine.stub("kubelet", "echo Kubernetes v1.34.1");
+    machine.stub("etcdctl", "echo unknown command; exit 1");
+    machine.stub("served", r#"mkdir -p "$5/member""#);
+    let download = r#"until [ "$1" = --output ]; do shift; done
+        case $2 in */etcdutl) cat "$(command -v served)" ;; *) echo 77 ;; esac >"$2""#;
+    machine.stub("curl", download);
+    assert!(
+        machine.boot(&user_data_for("v1.34.1")),
+        "{}",
+        machine.console()
+    );
+    assert!(machine.has("var/lib/etcd/member"));
+}
+
+#[test]
+fn subtracts_the_revision_if_the_server_cannot() {
+    let machine = machine("unknown-revision", "etcdutl");
+    machine.stub(
+        "curl",
+        r#"until [ "$1" = --output ]; do shift; done; echo -1000 >"$2""#,
+    );
+    let tool = r#"if [ "$2" = status ]; then echo 'fe01cf57, 77, 9, 2.1 MB'; else mkdir -p "$5/member"; fi"#;
+    machine.stub("etcdutl", tool);
+    assert!(machine.boot(&user_data()), "{}", machine.console());
+    assert!(machine.calls().contains("--bump-revision 923 "));
 }

@@ -8,7 +8,7 @@ use guestcluster_api::backup::{
 use guestcluster_api::restore::RestoreRequest;
 use guestcluster_api::{GuestCluster, GuestClusterBackup};
 use guestcluster_backup::{S3Credentials, Store};
-use guestcluster_planner::desired::Identity;
+use guestcluster_planner::backup::history_uid;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, ResourceExt};
 
@@ -119,7 +119,7 @@ impl Command<'_> {
             );
             return Ok(backup);
         }
-        let uid = cluster.map(|cluster| Identity::of(cluster).uid);
+        let uid = cluster.map(history_uid);
         let usable = list(api, None).await?.into_iter().filter(|backup| {
             backup.spec.cluster_name == self.options.name
                 && !backup.spec.expire

@@ -1,15 +1,89 @@
 //! Finds a guest's backups and their Pods in the stores.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
+use guestcluster_api::backup::BackupLocation;
 use guestcluster_api::{GuestCluster, GuestClusterBackup, labels};
-use guestcluster_planner::backup::{self, BackupState};
+use guestcluster_planner::backup::{self, BackupState, Storage};
 use guestcluster_shell::NamespacedName;
-use guestcluster_shell::clock::now;
+use guestcluster_shell::clock::{Instant, monotonic, now};
 use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::ResourceExt;
+use kube::core::ObjectMeta;
 
 use super::stores::Stores;
+use crate::mutex::lock;
+
+/// Keeps only the metadata that decisions read, because a tenant can fill the rest.
+pub(crate) fn slim(backup: &mut GuestClusterBackup) {
+    let mut meta = std::mem::take(&mut backup.metadata);
+    let trigger = meta
+        .labels
+        .as_mut()
+        .and_then(|all| all.remove_entry(labels::BACKUP_TRIGGER));
+    backup.metadata = ObjectMeta {
+        name: meta.name,
+        namespace: meta.namespace,
+        uid: meta.uid,
+        resource_version: meta.resource_version,
+        creation_timestamp: meta.creation_timestamp,
+        deletion_timestamp: meta.deletion_timestamp,
+        labels: trigger.map(|label| [label].into()),
+        // Only their presence matters.
+        finalizers: meta.finalizers.map(|_| vec![String::new()]),
+        owner_references: meta
+            .owner_references
+            .map(|_| vec![OwnerReference::default()]),
+        ..ObjectMeta::default()
+    };
+}
+
+/// The last check of each guest's backup Secrets and PVC, which are not watched.
+#[derive(Clone, Debug, Default)]
+pub struct StorageChecks(Arc<Mutex<BTreeMap<NamespacedName, Check>>>);
+
+#[derive(Debug)]
+struct Check {
+    location: BackupLocation,
+    time: Instant,
+    result: Storage,
+}
+
+/// Returns the destination and key of a guest's next backup.
+pub(crate) fn next_location(cluster: &GuestCluster) -> Option<BackupLocation> {
+    let policy = cluster.spec.backup.as_ref()?;
+    Some(BackupLocation {
+        destination: policy.destination.clone(),
+        key_secret: policy.key_secret.clone(),
+        file: String::new(),
+    })
+}
+
+impl StorageChecks {
+    /// Returns the result for the guest's current policy, unless it is older than `max_age`.
+    pub(crate) fn get(&self, cluster: &GuestCluster, max_age: Duration) -> Option<Storage> {
+        let (checks, location) = (lock(&self.0), next_location(cluster)?);
+        let check = checks.get(&NamespacedName::of(cluster))?;
+        let age = monotonic().saturating_duration_since(check.time);
+        (check.location == location && age <= max_age).then(|| check.result.clone())
+    }
+
+    pub(crate) fn put(&self, guest: &NamespacedName, location: BackupLocation, result: Storage) {
+        let check = Check {
+            location,
+            time: monotonic(),
+            result,
+        };
+        lock(&self.0).insert(guest.clone(), check);
+    }
+
+    pub(crate) fn forget(&self, guest: &NamespacedName) {
+        lock(&self.0).remove(guest);
+    }
+}
 
 pub(crate) fn guest_of(backup: &GuestClusterBackup) -> NamespacedName {
     NamespacedName::new(
@@ -43,6 +117,36 @@ impl Stores {
             .filter(|_| self.backups.is_ready())?;
         let backups = self.backups_of(&NamespacedName::of(cluster));
         let backups: Vec<_> = backups.iter().map(AsRef::as_ref).collect();
-        backup::state(cluster, &backups, now())
+        let storage = self.backup_storage.get(cluster, Duration::MAX);
+        backup::state_with(cluster, &backups, storage.as_ref(), now())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn cached_size_does_not_depend_on_metadata() {
+        let cached = |count: usize| {
+            let names: Vec<_> = (0..count).map(|n| format!("example.com/k{n}")).collect();
+            let mut map: BTreeMap<_, _> = names.iter().map(|name| (&**name, "value")).collect();
+            map.insert(labels::BACKUP_TRIGGER, "schedule");
+            let owner = json!({ "apiVersion": "v1", "kind": "Pod", "name": "p", "uid": "u" });
+            let metadata = json!({
+                "name": "b", "labels": map, "annotations": map, "finalizers": names,
+                "ownerReferences": vec![owner; count],
+            });
+            let mut backup =
+                from_value(json!({ "metadata": metadata, "spec": { "clusterName": "g" } }))
+                    .unwrap();
+            slim(&mut backup);
+            backup
+        };
+        assert_eq!(cached(5000), cached(1));
+        assert_eq!(cached(1).labels()[labels::BACKUP_TRIGGER], "schedule");
+        assert!(!cached(1).finalizers().is_empty() && !cached(1).owner_references().is_empty());
     }
 }

@@ -43,6 +43,8 @@ pub struct Stores {
     pub backups: Store<GuestClusterBackup>,
     /// Backup Pods without their specs, indexed by guest name.
     pub backup_pods: Store<Pod>,
+    /// The Secrets and PVCs of backup policies, as last read.
+    pub backup_storage: super::backups::StorageChecks,
     /// VirtualMachines.
     pub vms: Store<VirtualMachine>,
     /// VMIs.

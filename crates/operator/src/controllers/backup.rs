@@ -8,15 +8,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use guestcluster_api::backup::{BackupPhase, GuestClusterBackupStatus};
-use guestcluster_api::{GuestClusterBackup, labels};
+use guestcluster_api::{GuestCluster, GuestClusterBackup, labels};
 use guestcluster_planner::backup::pod::Pods;
-use guestcluster_planner::backup::{Input, Step, Task, TaskPod, next_step, record};
+use guestcluster_planner::backup::{Input, Step, Storage, Task, TaskPod, next_step_with, record};
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::apply::{Deleted, StatusWrite, Target};
 use guestcluster_shell::clock::{monotonic, now};
 use guestcluster_shell::error::{Class, Classify};
 use guestcluster_shell::expectations::Expectations;
-use guestcluster_shell::queue::Requeue;
+use guestcluster_shell::queue::{Queue, Requeue};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::PropagationPolicy;
@@ -24,11 +24,14 @@ use kube::{Api, Resource, ResourceExt};
 use serde::de::DeserializeOwned;
 use tracing::info;
 
-use crate::cache::backups::guest_of_pod;
+use crate::cache::backups::{guest_of_pod, next_location};
 use crate::cache::stores::{STALE_CACHE_RETRY, is_behind};
 use crate::controllers::guest_cluster::Context;
 use crate::error::Error;
 pub(crate) use storage::check_storage;
+
+/// Shorter than the minute between reconciles.
+const STORAGE_MAX_AGE: Duration = Duration::from_secs(20);
 
 /// A namespaced kind.
 trait Object:
@@ -49,8 +52,9 @@ pub(crate) struct Reconcile<'a> {
     pub context: &'a Context,
     /// This controller's writes that the stores may not reflect yet.
     pub expectations: &'a Expectations,
+    /// The queue of the controller that reports `BackupHealthy`.
+    pub clusters: &'a Queue<NamespacedName>,
     pub image: Option<&'a str>,
-    pub etcd_repository: &'a str,
     pub guest: NamespacedName,
 }
 
@@ -71,6 +75,9 @@ impl Reconcile<'_> {
         let has_policy = cluster
             .as_ref()
             .is_some_and(|cluster| cluster.spec.backup.is_some());
+        if !has_policy {
+            stores.backup_storage.forget(&self.guest);
+        }
         if !has_policy && backups.is_empty() && pods.is_empty() {
             self.expectations.forget(&self.guest);
             return Ok(Requeue::Gone);
@@ -78,6 +85,7 @@ impl Reconcile<'_> {
         if !is_listed {
             return Ok(Requeue::After(STALE_CACHE_RETRY));
         }
+        let storage = Box::pin(self.storage(cluster.as_deref())).await?;
         let backups: Vec<_> = backups.iter().map(AsRef::as_ref).collect();
         let tasks: Vec<_> = pods.iter().filter_map(|pod| TaskPod::of(pod)).collect();
         let input = Input {
@@ -87,12 +95,37 @@ impl Reconcile<'_> {
             image: self.image,
             now: now(),
         };
-        let Some(step) = next_step(&input) else {
+        let Some(step) = next_step_with(&input, &storage) else {
             let to_next_minute = 60 - input.now.as_second().unsigned_abs() % 60;
             return Ok(Requeue::After(Duration::from_secs(to_next_minute)));
         };
         Box::pin(self.execute(step, &pods)).await?;
         Ok(Requeue::After(STALE_CACHE_RETRY))
+    }
+
+    /// Reads the Secrets and the PVC of the guest's policy, unless that was just done.
+    async fn storage(&self, cluster: Option<&GuestCluster>) -> Result<Storage, Error> {
+        let Some((cluster, location)) = cluster.zip(cluster.and_then(next_location)) else {
+            return Ok(Storage::default());
+        };
+        let Context {
+            client,
+            writer,
+            stores,
+            ..
+        } = self.context;
+        let checks = &stores.backup_storage;
+        if let Some(recent) = checks.get(cluster, STORAGE_MAX_AGE) {
+            return Ok(recent);
+        }
+        let result =
+            storage::read_storage(client, writer, &self.guest.namespace, &location).await?;
+        let has_changed = checks.get(cluster, Duration::MAX).as_ref() != Some(&result);
+        checks.put(&self.guest, location, result.clone());
+        if has_changed {
+            self.clusters.add(self.guest.clone());
+        }
+        Ok(result)
     }
 
     async fn execute(&self, step: Step<'_>, pods: &[Arc<Pod>]) -> Result<(), Error> {
@@ -104,7 +137,12 @@ impl Reconcile<'_> {
             }
         }
         match step {
-            Step::Create(backup) => {
+            Step::Create(mut backup) => {
+                // The planner sees only this guest's backups, and another's may have the name.
+                let key = NamespacedName::of(backup.as_ref());
+                if self.context.stores.backups.get(&key).is_some() {
+                    backup.metadata.generate_name = backup.metadata.name.take();
+                }
                 self.create::<GuestClusterBackup>(&serde_json::json!(backup))
                     .await
             }
@@ -178,7 +216,7 @@ impl Reconcile<'_> {
                     .result
                     .as_ref()
                     .ok_or_else(|| missing("status.result is not set"))?;
-                pods.rehearse(result, self.etcd_repository)
+                pods.rehearse(result, &self.context.settings.etcd_repository)
             }
         };
         self.create::<Pod>(&pod).await

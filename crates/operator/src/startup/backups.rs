@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context as _;
 use guestcluster_api::{GuestCluster, GuestClusterBackup, Reason};
@@ -19,7 +20,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::{Api, Client};
 
 use super::args::Args;
-use crate::cache::backups::guest_of;
+use crate::cache::backups::{StorageChecks, guest_of};
 use crate::cache::stores::Stores;
 use crate::controllers::STALL_TIMEOUT;
 use crate::controllers::backup::Reconcile;
@@ -46,9 +47,9 @@ pub(super) async fn with_own_image(mut args: Args, client: &Client) -> anyhow::R
 }
 
 pub(super) async fn run(
-    args: &Args,
     context: &Context,
     queue: Queue<NamespacedName>,
+    clusters: &Queue<NamespacedName>,
     health: &Health,
     shutdown: &Shutdown,
 ) {
@@ -59,8 +60,8 @@ pub(super) async fn run(
         Reconcile {
             context,
             expectations: &expectations,
-            image: args.image.as_deref(),
-            etcd_repository: &args.etcd_repository,
+            clusters,
+            image: context.settings.image.as_deref(),
             guest,
         }
         .run()
@@ -92,7 +93,8 @@ const GAUGES: [(&str, &str); 4] = [
 
 pub(super) fn gauges(sink: &mut Sink<'_>, stores: &Stores) {
     if stores.backups.is_ready() {
-        emit(sink, &stores.clusters.all(), &stores.backups.all(), now());
+        let (clusters, backups) = (stores.clusters.all(), stores.backups.all());
+        emit(sink, &clusters, &backups, &stores.backup_storage, now());
     }
 }
 
@@ -101,6 +103,7 @@ fn emit(
     sink: &mut Sink<'_>,
     clusters: &[Arc<GuestCluster>],
     all: &[Arc<GuestClusterBackup>],
+    storage: &StorageChecks,
     now: Timestamp,
 ) {
     let mut by_guest = BTreeMap::<_, Vec<_>>::new();
@@ -115,7 +118,8 @@ fn emit(
     for cluster in clusters {
         let key = NamespacedName::of(cluster.as_ref());
         let backups = by_guest.remove(&key).unwrap_or_default();
-        let Some(state) = backup::state(cluster, &backups, now) else {
+        let storage = storage.get(cluster, Duration::MAX);
+        let Some(state) = backup::state_with(cluster, &backups, storage.as_ref(), now) else {
             continue;
         };
         let history = History::of(cluster, &backups);
@@ -172,6 +176,7 @@ mod tests {
             "spec": { "clusterName": "a" },
             "status": {
                 "phase": "Completed", "clusterUID": "a", "startTime": at(started).to_string(),
+                "location": { "keySecret": "k", "destination": { "pvc": { "claimName": "c" } }, "file": "f" },
                 "rehearsal": {
                     "time": time, "passed": passed, "message": "",
                     "lastPassTime": passed.then_some(&time),
@@ -196,7 +201,8 @@ mod tests {
         let clusters = [cluster("a", &policy), cluster("no-policy", &Value::Null)];
         let backups: Vec<_> = backups.iter().map(completed).collect();
         let metrics = Metrics::new("t");
-        metrics.collect(move |sink| emit(sink, &clusters, &backups, at(second)));
+        let storage = StorageChecks::default();
+        metrics.collect(move |sink| emit(sink, &clusters, &backups, &storage, at(second)));
         let text = metrics.encode().unwrap();
         let series: Vec<_> = text.lines().filter(|line| line.starts_with("t_")).collect();
         let mut expected: Vec<_> = GAUGES

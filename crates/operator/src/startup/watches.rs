@@ -6,7 +6,7 @@
 //! | GuestClusterClass | full | itself, its guests |
 //! | GuestClusterRollout | full | its class, the guests that it is updating |
 //! | HostMaintenance | full | maintenances, GuestClusters and Clusters with machines on the host |
-//! | GuestClusterBackup | full | its guest and that guest's backups |
+//! | GuestClusterBackup | spec and status | its guest and that guest's backups |
 //! | backup Pod | status | its guest's backups |
 //! | VirtualMachine, VMI | partial, owned | owner (invalidating its probes), maintenances |
 //! | Service, EndpointSlice, migration, MigrationPolicy | partial, owned | owner |
@@ -42,6 +42,7 @@ use kube::{Api, Client, Resource};
 use serde::de::DeserializeOwned;
 use tracing::warn;
 
+use crate::cache::backups;
 use crate::cache::capi_machines::CapiMachines;
 use crate::cache::csi::CsiStores;
 use crate::cache::host_pod::{self, HostPod};
@@ -214,7 +215,12 @@ impl Builder<'_> {
         Stores {
             clusters,
             maintenances,
-            backups: self.add(Watch::new(self.all()), false, Triggers::backup),
+            backups: self.add(
+                Watch::new(self.all()).slim(backups::slim),
+                false,
+                Triggers::backup,
+            ),
+            backup_storage: backups::StorageChecks::default(),
             backup_pods: self.backup_pods(),
             classes: self.add(Watch::new(self.all()), false, Triggers::class),
             rollouts: self.add(Watch::new(self.all()), false, Triggers::rollout),

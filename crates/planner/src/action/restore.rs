@@ -16,6 +16,8 @@ pub enum RestoreAction {
     StartServer(Box<SnapshotTask>),
     /// Delete the snapshot server's Pod with this UID.
     DeleteServer(String),
+    /// Make this machine send its etcd database when it boots, by changing this user-data Secret.
+    RequestDatabase(String, VersionedRef),
     /// Restart flannel's Pods, once for the restore with this ID.
     RestartFlannel(u32),
     /// Set a VM's `runStrategy`. Only its UID is a precondition.
@@ -28,6 +30,7 @@ impl RestoreAction {
             Self::Record(restore) => format!("status of restore {}", restore.request.id),
             Self::CreateSecret(_) => "Secret of the snapshot server".to_owned(),
             Self::StartServer(_) | Self::DeleteServer(_) => "Pod of the snapshot server".to_owned(),
+            Self::RequestDatabase(_, secret) => format!("Secret {}", secret.name),
             Self::RestartFlannel(_) => "guest DaemonSet kube-flannel".to_owned(),
             Self::SetRunStrategy(vm, _) => format!("VirtualMachine {}", vm.name),
         }
@@ -46,6 +49,7 @@ impl RestoreAction {
                 format!("Created the {}", self.subject())
             }
             Self::DeleteServer(_) => format!("Deleted the {}", self.subject()),
+            Self::RequestDatabase(machine, _) => format!("Asked {machine} for its etcd database"),
             Self::RestartFlannel(_) => format!("Restarted {}", self.subject()),
             Self::SetRunStrategy(_, strategy) => format!("Set {} to {strategy}", self.subject()),
         }

@@ -1,11 +1,12 @@
 //! Summarizes a guest's backups for its own reconcile.
 
 use guestcluster_api::backup::{BackupPhase, BackupPolicy};
-use guestcluster_api::{GuestCluster, GuestClusterBackup, Reason};
+use guestcluster_api::{ConditionType, GuestCluster, GuestClusterBackup, Reason};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
-use super::{History, Schedule, TIMEOUT};
+use super::schedule::Schedule;
+use super::{History, Storage, TIMEOUT};
 use crate::time::after;
 
 /// What a guest's plan and status need to know about its backups.
@@ -27,8 +28,27 @@ pub fn state(
     backups: &[&GuestClusterBackup],
     now: Timestamp,
 ) -> Option<BackupState> {
-    let history = History::of(cluster, backups);
-    let (reason, message) = match check(cluster.spec.backup.as_ref()?, &history, now) {
+    state_with(cluster, backups, Some(&Storage::default()), now)
+}
+
+/// Like [`state`], with the policy's Secrets and PVC, or `None` until they have been read.
+pub fn state_with(
+    cluster: &GuestCluster,
+    backups: &[&GuestClusterBackup],
+    storage: Option<&Storage>,
+    now: Timestamp,
+) -> Option<BackupState> {
+    let (policy, history) = (cluster.spec.backup.as_ref()?, History::of(cluster, backups));
+    let checked = match (storage, last_problem(cluster)) {
+        (None, Some(problem)) => Err(problem),
+        _ => check(
+            policy,
+            &history.at(policy),
+            &storage.cloned().unwrap_or_default(),
+            now,
+        ),
+    };
+    let (reason, message) = match checked {
         Ok(summary) => (Reason::BackupVerified, summary),
         Err(problem) => problem,
     };
@@ -46,10 +66,20 @@ pub fn state(
     })
 }
 
+/// Returns a reported problem that the storage may have caused, so that it survives a restart.
+fn last_problem(cluster: &GuestCluster) -> Option<(Reason, String)> {
+    let mut conditions = cluster.status.as_ref()?.conditions.iter();
+    let last = conditions.find(|c| c.type_ == ConditionType::BackupHealthy.as_str())?;
+    let mut reasons = [Reason::BackupFailed, Reason::Pending].into_iter();
+    let reason = reasons.find(|reason| reason.as_str() == last.reason)?;
+    Some((reason, last.message.clone()))
+}
+
 /// Messages give times instead of ages, so that an idle guest's status does not change.
 fn check(
     policy: &BackupPolicy,
     history: &History<'_>,
+    storage: &Storage,
     now: Timestamp,
 ) -> Result<String, (Reason, String)> {
     let parse = |field: &str, text: &str| {
@@ -62,17 +92,16 @@ fn check(
     };
     let backups = parse("schedule", &policy.schedule)?;
     let rehearsals = parse("rehearsalSchedule", &policy.rehearsal_schedule)?;
+    if let Some(error) = &storage.error {
+        return Err((Reason::BackupFailed, format!("No backup can run: {error}")));
+    }
     // A manual backup can fail for its own reasons, such as a mistyped machine name.
     let last = history.entries().find(|entry| {
         entry.is_usable()
             || (entry.status.phase == BackupPhase::Failed && entry.backup.spec.machine.is_none())
     });
-    let is_late = |schedule: &Schedule, last| {
-        schedule
-            .next(last)
-            .is_some_and(|due| after(due, TIMEOUT) < now)
-    };
-    let last = last.ok_or((Reason::Pending, "No backup has completed yet".to_owned()))?;
+    let none = "No backup has completed yet with this destination and key";
+    let last = last.ok_or((Reason::Pending, none.to_owned()))?;
     let name = last.backup.name_any();
     if !last.is_usable() {
         let cause = last.status.message.as_deref().unwrap_or_default();
@@ -82,10 +111,26 @@ fn check(
         ));
     }
     let summary = format!("Last backup: {name} at {:.0}", last.started);
-    if is_late(&backups, last.started) {
+    if is_late(&backups, last.started, now) {
         let hint = "The next is overdue: check spec.backup.suspend, spec.paused and status.restore";
         return Err((Reason::BackupOverdue, format!("{summary}. {hint}")));
     }
+    check_rehearsal(&rehearsals, history, storage, &summary, now)
+}
+
+fn is_late(schedule: &Schedule, last: Timestamp, now: Timestamp) -> bool {
+    schedule
+        .next(last)
+        .is_some_and(|due| after(due, TIMEOUT) < now)
+}
+
+fn check_rehearsal(
+    rehearsals: &Schedule,
+    history: &History<'_>,
+    storage: &Storage,
+    summary: &str,
+    now: Timestamp,
+) -> Result<String, (Reason, String)> {
     let Some((rehearsed, rehearsal)) = history.rehearsals().next() else {
         return Err((
             Reason::Pending,
@@ -101,7 +146,12 @@ fn check(
         return Err((Reason::RehearsalFailed, message));
     }
     let summary = format!("{summary}. Last rehearsal: {name} at {time:.0}");
-    if is_late(&rehearsals, time) {
+    if storage.has_changed_since(time) {
+        let message =
+            format!("{summary}. Waiting for another, because a Secret or the PVC changed");
+        return Err((Reason::Pending, message));
+    }
+    if is_late(rehearsals, time, now) {
         return Err((
             Reason::BackupOverdue,
             format!("{summary}. The next rehearsal is overdue"),

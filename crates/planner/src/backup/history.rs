@@ -7,11 +7,36 @@ use guestcluster_api::{GuestCluster, GuestClusterBackup, labels};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
-use super::SCHEDULE;
+use super::{MANUAL, SCHEDULE};
 use crate::desired::Identity;
 
 /// How many of the operator's failed backups stay for diagnosis.
 const KEEP_FAILED: usize = 3;
+
+/// Returns `schedule` or `upgrade` if the policy asked for the backup. Backups that started before
+/// status recorded this have only the label.
+pub fn trigger(backup: &GuestClusterBackup) -> Option<&str> {
+    let recorded = backup.status.as_ref()?.trigger.as_ref();
+    let trigger = recorded.or_else(|| backup.labels().get(labels::BACKUP_TRIGGER))?;
+    (trigger != MANUAL).then_some(trigger)
+}
+
+/// Returns the `status.clusterUID` of the guest's backups.
+pub fn history_uid(cluster: &GuestCluster) -> String {
+    let status = cluster.status.as_ref();
+    let own = status.and_then(|status| status.history_uid.clone());
+    own.unwrap_or_else(|| Identity::of(cluster).uid)
+}
+
+/// Returns whether the guest has the CAs of one that ran before, but none of its data.
+fn awaits_data(cluster: &GuestCluster) -> bool {
+    cluster.status.as_ref().is_some_and(|status| {
+        let restore = status.restore.as_ref();
+        !status.initialised
+            && (status.original_uid.is_some() || restore.is_some())
+            && restore.is_none_or(|restore| restore.replaced_machines.is_empty())
+    })
+}
 
 /// A backup that has started.
 #[derive(Clone, Copy, Debug)]
@@ -26,10 +51,7 @@ pub struct Entry<'a> {
 
 impl Entry<'_> {
     pub(super) fn trigger(&self) -> Option<&str> {
-        self.backup
-            .labels()
-            .get(labels::BACKUP_TRIGGER)
-            .map(String::as_str)
+        trigger(self.backup)
     }
 
     /// Returns whether the backup started after the last edit. Generations restart when a guest is
@@ -57,12 +79,16 @@ pub struct History<'a>(Vec<Entry<'a>>);
 impl<'a> History<'a> {
     /// Selects the guest's backups.
     pub fn of(cluster: &GuestCluster, backups: &[&'a GuestClusterBackup]) -> Self {
-        let uid = Some(Identity::of(cluster).uid);
+        if awaits_data(cluster) {
+            return Self(Vec::new());
+        }
+        let uid = Some(history_uid(cluster));
         let entry = |&backup: &&'a GuestClusterBackup| {
             let status = backup
                 .status
                 .as_ref()
-                .filter(|status| status.cluster_uid == uid)?;
+                .filter(|status| status.cluster_uid == uid)
+                .filter(|_| backup.metadata.deletion_timestamp.is_none())?;
             Some(Entry {
                 backup,
                 status,
@@ -72,6 +98,16 @@ impl<'a> History<'a> {
         let mut entries: Vec<_> = backups.iter().rev().filter_map(entry).collect();
         entries.sort_by_key(|entry| Reverse(entry.started));
         Self(entries)
+    }
+
+    /// Selects the backups that used the policy's destination and key.
+    pub(super) fn at(&self, policy: &BackupPolicy) -> Self {
+        let is_current = |entry: &Entry<'_>| {
+            entry.status.location.as_ref().is_some_and(|at| {
+                at.destination == policy.destination && at.key_secret == policy.key_secret
+            })
+        };
+        Self(self.entries().filter(is_current).collect())
     }
 
     pub(super) fn entries(&self) -> impl Iterator<Item = Entry<'a>> {

@@ -100,11 +100,12 @@ fn mount_destination(pod: &mut Value, destination: &Destination) {
 }
 
 /// Early 3.6 images were built without etcdutl.
-fn etcd_release(version: &str) -> &str {
-    match version.strip_prefix("3.6.").map(str::parse::<u16>) {
+pub(crate) fn etcd_image(repository: &str, version: &str) -> String {
+    let release = match version.strip_prefix("3.6.").map(str::parse::<u16>) {
         Some(Ok(..8)) => "3.6.8",
         _ => version,
-    }
+    };
+    format!("{repository}:{release}-0")
 }
 
 /// Returns the flag that passes a location to a subcommand.
@@ -187,7 +188,7 @@ impl Pods<'_> {
             let args: Vec<_> = args.split(' ').map(str::to_owned).collect();
             let mut etcd = container(
                 name,
-                &format!("{etcd_repository}:{}-0", etcd_release(&result.etcd_version)),
+                &etcd_image(etcd_repository, &result.etcd_version),
                 &args,
             );
             etcd["command"] = json!([format!("/usr/local/bin/{binary}")]);

@@ -1,12 +1,15 @@
 //! Reads the results of backup Pods and records them in status.
 
-use guestcluster_api::backup::{BackupPhase, DAMAGED, GuestClusterBackupStatus, Rehearsal};
+use guestcluster_api::backup::{
+    BackupPhase, DAMAGED, EarlierFile, GuestClusterBackupStatus, Rehearsal,
+};
 use guestcluster_api::{GuestClusterBackup, labels};
 use k8s_openapi::api::core::v1::{ContainerState, Pod, PodStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
 
+use super::MANUAL;
 use super::pod::MAIN;
 use crate::time::after;
 
@@ -170,6 +173,20 @@ fn shorten(message: &str) -> String {
     message.chars().take(MAX_MESSAGE_CHARS).collect()
 }
 
+/// Describes the file of an earlier object of this name. It counts as manual, or a tenant could
+/// have retention delete a file that was kept on purpose.
+fn adopt(status: &mut GuestClusterBackupStatus, earlier: EarlierFile) {
+    if let Some(location) = &mut status.location {
+        location.file = earlier.file;
+    }
+    status.trigger = Some(MANUAL.to_owned());
+    status.cluster_uid = earlier.cluster_uid;
+    status.cluster_generation = None;
+    status.kubernetes_version = Some(earlier.kubernetes_version);
+    status.start_time = Some(earlier.start_time);
+    status.message = Some("Found the file of an earlier backup with this name".to_owned());
+}
+
 /// Records the outcome of a task.
 pub fn record(
     status: &mut GuestClusterBackupStatus,
@@ -192,6 +209,9 @@ pub fn record(
                 ),
                 None => (BackupPhase::Failed, Some(message)),
             };
+            if let (true, Ok(earlier)) = (passed, serde_json::from_str(&output)) {
+                adopt(status, earlier);
+            }
         }
         Task::Rehearse => {
             let before = status.rehearsal.take();

@@ -2,6 +2,8 @@
 //!
 //! Usage is a lower bound: it omits CDI's filesystem overhead and temporary Pods and PVCs.
 
+mod restore;
+
 use guestcluster_api::names;
 use guestcluster_capacity::resource::{CPU, MEMORY, PODS};
 use guestcluster_capacity::{Quantity, Requests, Rounding, amount};
@@ -12,6 +14,7 @@ use crate::desired::{Desired, Pool};
 use crate::machines::{MachineView, Phase};
 use crate::observed::Infra;
 use crate::priority;
+pub(crate) use restore::restore_shortfall;
 
 const ONE: Quantity = Quantity::units(1);
 

@@ -23,6 +23,10 @@ pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
         return Flow::Stop;
     }
     set_owners(context, plan);
+    // A class can change these fields without the user, and Velero does not wait for `release`.
+    if context.previous.class.is_some() && context.initialised {
+        record_immutable_fields(context, plan);
+    }
     Flow::Next
 }
 
@@ -44,15 +48,20 @@ pub(super) fn is_orphaning<'a>(context: &Context<'a>) -> Result<bool, &'a str> {
 
 /// Removes the finalizer, after recording what a later GuestCluster must match.
 pub(super) fn release(context: &Context<'_>, plan: &mut PlanBuilder) {
+    record_immutable_fields(context, plan);
+    plan.push(Action::RemoveFinalizer);
+}
+
+fn record_immutable_fields(context: &Context<'_>, plan: &mut PlanBuilder) {
     let name = names::secrets::ca(&context.desired.identity.name);
-    if let Some(secret) = context.observed.secrets.get(&name) {
-        let fields = immutable_fields(context.desired).to_string();
+    let fields = immutable_fields(context.desired).to_string();
+    let ca = context.observed.secrets.get(&name);
+    if let Some(secret) = ca.filter(|ca| ca.immutable_spec.as_ref() != Some(&fields)) {
         plan.push(Action::Annotate {
             object: VersionedRef::new(Kind::Secret, &name, &secret.meta),
             annotations: [(labels::IMMUTABLE_SPEC, fields)].into(),
         });
     }
-    plan.push(Action::RemoveFinalizer);
 }
 
 /// Admission compares these on updates, which recreating the GuestCluster bypasses.

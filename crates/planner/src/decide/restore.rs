@@ -5,14 +5,19 @@
 //! 2. Nothing is stopped until the snapshot is verified.
 //! 3. The old and the new control plane never run together, because they share CAs and endpoint.
 //! 4. Old machines are only stopped. They are deleted once the restored guest is ready.
+//! 5. A restore that does not complete leaves the guest as it was.
 
+mod records;
 mod snapshot;
+mod survivor;
 mod verify;
 
 use guestcluster_api::Reason;
 use guestcluster_api::labels::Role;
-use guestcluster_api::restore::{RestorePhase, RestoreStatus};
+use guestcluster_api::restore::{RestorePhase, RestoreRequest, RestoreStatus};
 use guestcluster_api::spec::Cni;
+use guestcluster_bootstrap::console::Boot;
+use k8s_openapi::jiff::SignedDuration;
 
 use super::{Flow, PlanBuilder, cleanup};
 use crate::action::{Action, EtcdOperation, Kind, RestoreAction, VersionedRef};
@@ -20,9 +25,12 @@ use crate::context::{Context, count};
 use crate::machines::{MachineView, Phase};
 use crate::observed::{AlarmKind, EtcdAlarm};
 use crate::scheduling::OUT_OF_SERVICE;
+pub(super) use records::start_history;
 
 const HALTED: &str = "Halted";
 const MAX_MESSAGE_CHARS: usize = 1000;
+/// How long the first machine may report a problem before it has booted.
+const START_TIMEOUT: SignedDuration = SignedDuration::from_mins(5);
 
 pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     if let Some(status) = &new_request(context) {
@@ -41,7 +49,14 @@ pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
         plan,
         status,
     };
+    if records::copy_status(context, restore.plan, status) == Flow::Stop {
+        if !status.phase.is_finished() {
+            restore.report(&format!("entering phase {:?}", status.phase));
+        }
+        return Flow::Stop;
+    }
     restore.delete_unused_servers();
+    restore.withdraw_database_request();
     let request = context
         .desired
         .restore
@@ -67,7 +82,7 @@ pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
                 ..status.clone()
             })
         }
-        RestorePhase::Failed | RestorePhase::Cancelled => restore.prevent_empty_guest(),
+        RestorePhase::Failed | RestorePhase::Cancelled => restore.after_failure(),
         RestorePhase::Completed => Flow::Next,
     }
 }
@@ -77,7 +92,10 @@ fn new_request(context: &Context<'_>) -> Option<RestoreStatus> {
     let last = context.previous.restore.as_ref();
     let is_new = last.is_none_or(|last| last.phase.is_finished() && last.request.id < request.id);
     is_new.then(|| RestoreStatus {
-        request: request.clone(),
+        request: RestoreRequest {
+            revert_patch: None,
+            ..request.clone()
+        },
         version: context.desired.version.clone(),
         saved_snapshot: last.and_then(|last| last.saved_snapshot.clone()),
         ..RestoreStatus::default()
@@ -139,11 +157,47 @@ impl Restore<'_> {
         }
         let mut machines = self.context.machines.values();
         let first = machines.find(|m| m.role == Role::ControlPlane && m.vm.is_some());
+        if let Some(machine) = first.filter(|_| self.status.can_roll_back)
+            && let Boot::Failed { step, output } = machine.boot()
+        {
+            let message = format!(
+                "bootstrap of {} failed ({step}), so the old control plane was started again: {}",
+                machine.name,
+                output.last().map_or("no output", String::as_str)
+            );
+            return self.fail_in(RestorePhase::Cancelling, &message);
+        }
         // `cleanup` reports a failure with its console output.
         let first = first.filter(|m| m.phase() != Phase::Failed);
         let state = first.map_or("creating a machine".to_owned(), MachineView::state);
         self.report(&format!("restoring etcd: {state}"));
+        self.report_stall(first);
         Flow::Next
+    }
+
+    /// The API is down, so a machine that cannot start needs a decision.
+    fn report_stall(&mut self, first: Option<&MachineView<'_>>) {
+        let is_stuck = |m: &&MachineView<'_>| {
+            let created = m.vm.and_then(|vm| vm.meta.created);
+            m.phase() == Phase::Creating
+                && m.problem().is_some()
+                && created.is_some_and(|at| self.context.now.duration_since(at) > START_TIMEOUT)
+        };
+        let rejection = self.context.observed.rejections.values().next().cloned();
+        if let Some(cause) = first.filter(is_stuck).map(MachineView::state).or(rejection) {
+            let message = format!(
+                "Restore {} has not started a machine: {cause}. Fix that, or return to the old \
+                 machines with {}",
+                self.status.request.id,
+                self.cancel_command()
+            );
+            self.plan.block_on_user(Reason::Restoring, message);
+        }
+    }
+
+    fn cancel_command(&self) -> String {
+        let command = crate::restore::command(self.context.desired);
+        format!("{} --cancel`", command.trim_end_matches('`'))
     }
 
     fn join(&mut self) -> Flow {
@@ -213,7 +267,10 @@ impl Restore<'_> {
         if self.delete_machines(&new, "the restore was cancelled")
             && self.set_run_strategy("Always")
         {
-            return self.enter(RestorePhase::Cancelled);
+            return self.enter(match self.status.message {
+                Some(_) => RestorePhase::Failed,
+                None => RestorePhase::Cancelled,
+            });
         }
         if self.are_off(&new) {
             self.report("cancelling");
@@ -221,21 +278,34 @@ impl Restore<'_> {
         Flow::Stop
     }
 
-    fn prevent_empty_guest(&mut self) -> Flow {
-        if self.has_guest() || self.context.desired.restore.is_none() {
-            return Flow::Next;
-        }
-        self.plan.block_on_user(
-            Reason::RestoreFailed,
-            format!(
-                "Restore {} did not complete: {}. Run {} again, or remove spec.restore to create an \
-                 empty guest",
-                self.status.request.id,
-                self.status.message.as_deref().unwrap_or("it was cancelled"),
+    /// Neither applies the edit that came with the request, nor creates an empty guest.
+    fn after_failure(&mut self) -> Flow {
+        let advice = match (self.has_guest(), &self.context.desired.restore) {
+            (true, _) if self.has_pending_edit() => format!(
+                "Run {} to revert the edit that came with it, or remove spec.restore to keep that edit",
+                self.cancel_command()
+            ),
+            (false, Some(_)) => format!(
+                "Run {} again, or remove spec.restore to create an empty guest",
                 crate::restore::command(self.context.desired)
             ),
+            _ => return Flow::Next,
+        };
+        let message = format!(
+            "Restore {} did not complete: {}. {advice}",
+            self.status.request.id,
+            self.status.message.as_deref().unwrap_or("it was cancelled"),
         );
+        self.plan.block_on_user(Reason::RestoreFailed, message);
         Flow::Stop
+    }
+
+    /// Returns whether the spec was edited for the restored guest, not for the running one.
+    fn has_pending_edit(&self) -> bool {
+        let request = self.context.desired.restore.as_ref();
+        request.is_some_and(|request| {
+            request.id == self.status.request.id && request.revert_patch.is_some()
+        })
     }
 
     fn has_quorum(&self) -> bool {
@@ -337,9 +407,13 @@ impl Restore<'_> {
     }
 
     fn fail(&mut self, error: &str) -> Flow {
+        self.fail_in(RestorePhase::Failed, error)
+    }
+
+    fn fail_in(&mut self, phase: RestorePhase, error: &str) -> Flow {
         let message = Some(error.chars().take(MAX_MESSAGE_CHARS).collect());
         self.record(RestoreStatus {
-            phase: RestorePhase::Failed,
+            phase,
             message,
             ..self.status.clone()
         })

@@ -3,15 +3,19 @@
 //! The restore's Secret owns the Pod and its PVC, so that they are garbage-collected with it.
 
 use guestcluster_api::backup::mounts;
-use guestcluster_api::restore::{SNAPSHOT_PORT, SnapshotTask};
+use guestcluster_api::restore::{READY_PORT, SNAPSHOT_PORT, SnapshotTask};
 use guestcluster_api::{labels, names};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 
 use crate::action::{Kind, Object};
 use crate::backup;
+use crate::context::preflight::{host_refusals, minor_release};
 use crate::desired::Desired;
+use crate::observed::Observed;
 use crate::render;
+
+const ARCHITECTURE: &str = "kubernetes.io/arch";
 
 /// The observed state of the Pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,6 +44,8 @@ pub(crate) fn service(desired: &Desired, name: &str) -> Object {
     let spec = json!({
         "type": "ClusterIP",
         "selector": { labels::RESTORE: name },
+        // The Pod may have to receive a database before it is ready.
+        "publishNotReadyAddresses": true,
         "ports": [{ "name": "https", "port": SNAPSHOT_PORT, "protocol": "TCP" }],
     });
     render::object(Kind::Service, &metadata, &spec)
@@ -104,6 +110,47 @@ pub fn objects(
     pod["spec"]["activeDeadlineSeconds"] = Value::Null;
     pod["spec"]["terminationGracePeriodSeconds"] = json!(1);
     pod["spec"]["containers"][0]["readinessProbe"] =
-        json!({ "tcpSocket": { "port": SNAPSHOT_PORT }, "periodSeconds": 1 });
+        json!({ "tcpSocket": { "port": READY_PORT }, "periodSeconds": 1 });
     (pod, pvc)
+}
+
+/// Lets the Pod serve the etcdutl of the rehearsals, if kubeadm's etcd image may lack it.
+pub fn add_etcdutl(pod: &mut Value, desired: &Desired, observed: &Observed) {
+    if minor_release(&desired.version) != Some((1, guestcluster_bootstrap::ETCDUTL_SERVED_FOR)) {
+        return;
+    }
+    // The etcd image has no `cp`, so the operator's binary is copied first.
+    backup::pod::mount(pod, "tools", "/tools", json!({ "emptyDir": {} }));
+    let main = pod["spec"]["containers"][0].clone();
+    let copy = |name: &str, from: &str, to: &str| {
+        json!({
+            "name": name, "image": main["image"], "args": ["copy", from, to],
+            "resources": main["resources"], "securityContext": main["securityContext"],
+            "terminationMessagePolicy": main["terminationMessagePolicy"],
+            "volumeMounts": [
+                { "name": "tools", "mountPath": "/tools" },
+                { "name": "scratch", "mountPath": mounts::SCRATCH },
+            ],
+        })
+    };
+    let target = format!("{}/etcdutl", mounts::SCRATCH);
+    let mut etcd = copy("etcdutl", "/usr/local/bin/etcdutl", &target);
+    etcd["image"] = json!(backup::pod::etcd_image(
+        &desired.settings.etcd_repository,
+        "3.6.4"
+    ));
+    etcd["command"] = json!(["/tools/operator"]);
+    pod["spec"]["initContainers"] =
+        json!([copy("tools", "/proc/self/exe", "/tools/operator"), etcd]);
+    if let Some(architecture) = architecture(desired, observed) {
+        pod["spec"]["nodeSelector"][ARCHITECTURE] = json!(architecture);
+    }
+}
+
+/// Returns the CPU architecture of the control plane, which runs the binary.
+fn architecture<'a>(desired: &Desired, observed: &'a Observed) -> Option<&'a String> {
+    let refused = host_refusals(desired.pool(names::CONTROL_PLANE_POOL)?, observed);
+    let mut hosts = observed.infra.hosts.iter();
+    let host = hosts.find(|host| refused.iter().all(|(name, _)| *name != host.name))?;
+    host.labels.get(ARCHITECTURE)
 }

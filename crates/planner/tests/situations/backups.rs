@@ -2,9 +2,12 @@
 
 #![cfg(test)]
 
+#[path = "backups/ownership.rs"]
+mod ownership;
+
 use guestcluster_api::backup::{BackupPhase, BackupPolicy, BackupResult, DAMAGED};
 use guestcluster_api::{GuestCluster, GuestClusterBackup, Reason};
-use guestcluster_planner::backup::{self, BackupState, Input, Step, Task, TaskPod};
+use guestcluster_planner::backup::{self, BackupState, Input, Step, Storage, Task, TaskPod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
@@ -25,6 +28,7 @@ struct Site {
     guest: GuestCluster,
     backups: Vec<GuestClusterBackup>,
     pods: Vec<TaskPod>,
+    storage: Storage,
     now: Timestamp,
     failing: Option<Task>,
     error: &'static str,
@@ -43,6 +47,7 @@ impl Site {
             guest,
             backups: Vec::new(),
             pods: Vec::new(),
+            storage: Storage::default(),
             now,
             failing: None,
             error: DAMAGED,
@@ -77,7 +82,7 @@ impl Site {
             image: None,
             now: self.now,
         };
-        match backup::next_step(&input) {
+        match backup::next_step_with(&input, &self.storage) {
             None => return false,
             Some(Step::Create(backup)) => self.add(*backup),
             Some(Step::SetStatus(backup, status)) => {
@@ -147,9 +152,10 @@ impl Site {
     }
 
     fn state(&self) -> BackupState {
-        backup::state(
+        backup::state_with(
             &self.guest,
             &self.backups.iter().collect::<Vec<_>>(),
+            Some(&self.storage),
             self.now,
         )
         .unwrap()

@@ -84,6 +84,7 @@ fn reapply(encryption_at_rest: bool) -> (Plan, GuestClusterStatus) {
     let predecessor = Some(Predecessor {
         uid: "old".to_owned(),
         immutable_spec,
+        ..Predecessor::default()
     });
     new.dry_run_with(&Observed {
         predecessor,
@@ -139,4 +140,14 @@ fn take_back_changes_only_owners() {
 fn ca_secrets_always_get_an_owner() {
     let world = settled(prod().build());
     assert_eq!(kinds(&world, &without_owners(&world)), ["SetOwner"; 4]);
+}
+
+/// Velero brings a guest back without a release, and its class may have changed by then.
+#[test]
+fn classed_guest_records_its_immutable_fields_once() {
+    let mut world = settled(prod().build());
+    world.edit(|cluster| cluster.status.as_mut().unwrap().class = Some(Box::default()));
+    assert_eq!(kinds(&world, &world.observe()), ["Annotate"]);
+    world.reconcile(guestcluster_testkit::ReconcileFault::None);
+    assert!(kinds(&world, &world.observe()).is_empty());
 }

@@ -1,5 +1,8 @@
 //! Restores from a backup or a surviving member.
 
+#[path = "restore/setbacks.rs"]
+mod setbacks;
+
 use guestcluster_api::restore::RestorePhase::{
     self, Cancelled, CleaningUp, Completed, Failed, Joining, Restoring, Stopping, Verifying,
 };
@@ -286,7 +289,8 @@ fn restores_a_guest_without_kube_proxy() {
 
 #[test]
 fn disarms_alarms_from_the_snapshot() {
-    let world = restoring(Restoring);
+    let mut world = restoring(Restoring);
+    world.reconcile(ReconcileFault::None);
     for (member, kind) in [
         (0, AlarmKind::Corrupt),
         (9, AlarmKind::Corrupt),

@@ -201,7 +201,8 @@ impl World {
         };
         let cluster = labels[labels::CLUSTER].as_str().unwrap_or_default();
         let ordinal = names::ordinal(cluster, pool, machine);
-        if ordinal.is_none_or(|ordinal| ordinal > last) {
+        let is_first = !self.invariants.created.contains(machine);
+        if is_first && ordinal.is_none_or(|ordinal| ordinal > last) {
             self.violate(format!(
                 "{machine} was not recorded before its first object"
             ));

@@ -256,6 +256,7 @@ impl World {
                 address: text(&metadata["annotations"][labels::SERVICE_IP]),
                 version: text(&metadata["annotations"][labels::API_SERVER_VERSION]),
                 server: fields.server,
+                ..Secret::default()
             },
         );
         true

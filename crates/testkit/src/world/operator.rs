@@ -115,7 +115,7 @@ impl World {
                 former: previous,
             } => return self.issue_kubeconfig(metadata, previous.as_ref(), endpoint),
             Action::SetOwner(object) | Action::Annotate { object, .. } => {
-                self.touch(object.kind, &object.name);
+                self.annotate(object, action);
             }
             Action::Create(object) => self.create(object),
             Action::Apply(object) => self.apply(object),
@@ -287,7 +287,7 @@ impl World {
         }
         self.touch(Kind::Secret, &target.name);
         if let Some(secret) = self.objects.secrets.get_mut(&target.name) {
-            secret.scrubbed = true;
+            (secret.scrubbed, secret.restore_id) = (true, None);
         }
         Ok(())
     }

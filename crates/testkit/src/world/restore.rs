@@ -4,11 +4,14 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use guestcluster_api::backup::BackupLocation;
-use guestcluster_api::labels::Role;
-use guestcluster_api::restore::{RestorePhase, RestoreRequest, RestoreStatus};
+use guestcluster_api::labels::{self, Role};
+use guestcluster_api::restore::{
+    NO_ANSWER, RestorePhase, RestoreRequest, RestoreStatus, SnapshotTask,
+};
 use guestcluster_api::{GuestClusterStatus, names};
-use guestcluster_planner::action::{Action, CaKind, RestoreAction};
-use guestcluster_planner::observed::Probe;
+use guestcluster_planner::action::{Action, CaKind, RestoreAction, VersionedRef};
+use guestcluster_planner::desired::Identity;
+use guestcluster_planner::observed::{Observed, Predecessor, Probe};
 use guestcluster_planner::restore::server::SnapshotServer;
 
 use super::guest::Guest;
@@ -23,6 +26,7 @@ pub(super) struct Restores {
     stopped: Option<Arc<Guest>>,
     /// The Pod and the name of the Secret that owns it.
     server: Option<(String, SnapshotServer)>,
+    is_survivor_silent: bool,
 }
 
 impl World {
@@ -71,6 +75,65 @@ impl World {
         Some(world)
     }
 
+    /// Makes a surviving member ignore the snapshot server, as after a restart without quorum.
+    pub fn silence_survivor(&mut self) {
+        self.restores.is_survivor_silent = true;
+    }
+
+    /// Replaces the GuestCluster with one that has just taken the guest back.
+    pub fn orphan_and_take_back(&mut self) {
+        let ca = self
+            .objects
+            .secrets
+            .get(&names::secrets::ca(self.cluster_name()));
+        let predecessor = self.cluster.as_ref().map(|cluster| Predecessor {
+            uid: Identity::of(cluster).uid,
+            restore: ca.and_then(|ca| ca.restore.clone()),
+            ..Predecessor::default()
+        });
+        let uid = format!("uid-at-{}", self.now.as_second());
+        self.edit(|cluster| (cluster.status, cluster.metadata.uid) = (None, Some(uid.clone())));
+        let observed = Observed {
+            predecessor,
+            infra: self.infra.clone(),
+            ..Observed::default()
+        };
+        let status = self.dry_run_with(&observed).1;
+        self.edit(|cluster| cluster.status = Some(status.clone()));
+    }
+
+    pub(super) fn annotate(&mut self, object: &VersionedRef, action: &Action) {
+        self.touch(object.kind, &object.name);
+        let secret = self.objects.secrets.get_mut(&object.name);
+        let (Some(secret), Action::Annotate { annotations, .. }) = (secret, action) else {
+            return;
+        };
+        if let Some(text) = annotations.get(labels::RESTORE_STATUS) {
+            secret.restore = serde_json::from_str(text).ok();
+        }
+        if let Some(fields) = annotations.get(labels::IMMUTABLE_SPEC) {
+            secret.immutable_spec = Some(fields.clone());
+        }
+        if let Some(uid) = annotations.get(labels::HISTORY_UID) {
+            secret.history_uid = Some(uid.clone());
+        }
+    }
+
+    /// Whether the survivor has booted again, with user-data that sends its database.
+    fn has_sent_database(&self) -> Option<bool> {
+        let restore = self.restore()?;
+        let machine = restore.request.machine.as_ref()?;
+        let (vmi, user_data) = (
+            self.objects.vmis.get(machine)?,
+            self.objects
+                .secrets
+                .get(&names::user_data_secret(machine))?,
+        );
+        let has_restarted =
+            vmi.phase == "Running" && vmi.meta.uid != *restore.restarted_instance.as_ref()?;
+        Some(has_restarted && user_data.restore_id.is_some())
+    }
+
     /// Deletes the snapshot server's Pod.
     pub fn evict_snapshot_server(&mut self) {
         self.restores.server = None;
@@ -94,8 +157,15 @@ impl World {
 
     pub(super) fn snapshot_server(&self) -> Probe<SnapshotServer> {
         Probe::Known(match &self.restores.server {
-            Some((owner, state)) if self.objects.secrets.contains_key(owner) => state.clone(),
-            _ => SnapshotServer::Absent,
+            Some((owner, _)) if !self.objects.secrets.contains_key(owner) => SnapshotServer::Absent,
+            Some((_, SnapshotServer::Starting(_)))
+                if self.has_sent_database() == Some(true)
+                    || self.restore_phase() != Some(RestorePhase::Verifying) =>
+            {
+                SnapshotServer::Ready
+            }
+            Some((_, state)) => state.clone(),
+            None => SnapshotServer::Absent,
         })
     }
 
@@ -132,7 +202,7 @@ impl World {
                     self.invariants
                         .violate("the restore began without a verified snapshot");
                 }
-                if restore.phase == RestorePhase::Cancelled
+                if restore.phase.is_finished()
                     && self.restore_phase() == Some(RestorePhase::Cancelling)
                 {
                     self.return_to_old_data();
@@ -145,25 +215,13 @@ impl World {
                 self.restores.stopped = None;
                 self.create_secret(metadata, SecretFields::default());
             }
-            RestoreAction::StartServer(task) => {
-                if task.request.machine.is_some()
-                    && self.restore_phase() == Some(RestorePhase::Verifying)
-                {
-                    self.take_backup();
+            RestoreAction::StartServer(task) => self.start_server(task),
+            RestoreAction::RequestDatabase(_, secret) => {
+                let id = self.restore().map(|restore| restore.request.id);
+                self.touch(secret.kind, &secret.name);
+                if let Some(secret) = self.objects.secrets.get_mut(&secret.name) {
+                    secret.restore_id = id;
                 }
-                let state = if self.has(Fault::BackupUnreadable) || self.restores.backup.is_none() {
-                    SnapshotServer::Failed {
-                        uid: String::new(),
-                        created: self.now,
-                        message: "the backup is unreadable".to_owned(),
-                    }
-                } else {
-                    SnapshotServer::Ready
-                };
-                self.restores.server = Some((
-                    names::snapshot_server(self.cluster_name(), task.request.id),
-                    state,
-                ));
             }
             RestoreAction::RestartFlannel(_) => {}
             RestoreAction::DeleteServer(_) => self.evict_snapshot_server(),
@@ -180,6 +238,36 @@ impl World {
                 self.set_strategy(&vm.name, strategy);
             }
         }
+    }
+
+    fn start_server(&mut self, task: &SnapshotTask) {
+        if task.request.machine.is_some() && self.restore_phase() == Some(RestorePhase::Verifying) {
+            self.take_backup();
+        }
+        let state = if self.has(Fault::BackupUnreadable) || self.restores.backup.is_none() {
+            SnapshotServer::Failed {
+                uid: String::new(),
+                created: self.now,
+                message: "the backup is unreadable".to_owned(),
+            }
+        } else if task.from_disk && self.restore_phase() == Some(RestorePhase::Verifying) {
+            SnapshotServer::Starting(None)
+        } else if task.request.machine.is_some()
+            && self.restores.is_survivor_silent
+            && !task.from_disk
+        {
+            SnapshotServer::Failed {
+                uid: String::new(),
+                created: self.now,
+                message: NO_ANSWER.to_owned(),
+            }
+        } else {
+            SnapshotServer::Ready
+        };
+        self.restores.server = Some((
+            names::snapshot_server(self.cluster_name(), task.request.id),
+            state,
+        ));
     }
 
     fn return_to_old_data(&mut self) {
@@ -214,6 +302,9 @@ impl World {
             || match phase {
                 RestorePhase::CleaningUp => self.is_replaced(&object.name),
                 RestorePhase::Cancelling => !self.is_replaced(&object.name),
+                RestorePhase::Verifying => self.restore().is_some_and(|restore| {
+                    restore.restarted_instance.as_ref() == Some(&object.uid)
+                }),
                 _ => false,
             }
     }
@@ -224,6 +315,10 @@ impl World {
                 restore.phase,
                 &restore.replaced_machines,
                 self.serves_snapshot(),
+                self.objects
+                    .secrets
+                    .values()
+                    .find_map(|secret| Some(secret.restore.as_ref()?.phase)),
             )
                 .hash(hasher);
         }

@@ -8,7 +8,9 @@ use serde_json::json;
 use super::restore::{back_up, restore};
 use super::schedule::{ensure_fails, path};
 use super::{guest, storage};
+use crate::cluster::Cluster;
 use crate::env::TestEnv;
+use crate::site::kubectl;
 
 /// Each refusal names its cause, and no machine restarts.
 pub async fn refuse_bad_restores(env: &TestEnv) -> Result<()> {
@@ -43,7 +45,11 @@ pub async fn refuse_bad_restores(env: &TestEnv) -> Result<()> {
     ] {
         ensure_fails(restore(cluster, &[flag]).await, error)?;
     }
-    cluster.edit(&json!({ "version": version })).await?;
+    ensure!(
+        cluster.get().await?.spec.version == version,
+        "the patch of a refused restore stayed"
+    );
+    refuse_without_quota(cluster).await?;
     ensure_fails(
         env.plugin(&["restore", cluster.name, "-n", cluster.namespace])
             .await,
@@ -60,4 +66,26 @@ pub async fn refuse_bad_restores(env: &TestEnv) -> Result<()> {
     }
     ensure!(vmis().await? == before, "a machine was restarted");
     cluster.wait_until_healthy(1, 1).await
+}
+
+/// The quota on PVCs equals their current number.
+async fn refuse_without_quota(cluster: &Cluster<'_>) -> Result<()> {
+    let run = |line: String| async move {
+        kubectl(cluster.env, &format!("-n {} {line}", cluster.namespace)).await
+    };
+    let used = run("get pvc -oname".to_owned()).await?.lines().count();
+    run(format!(
+        "create quota disks --hard=persistentvolumeclaims={used}"
+    ))
+    .await?;
+    run(format!(
+        "wait quota/disks --for=jsonpath={{.status.used.persistentvolumeclaims}}={used}"
+    ))
+    .await?;
+    let result = restore(cluster, &["--backup=refused"]).await;
+    run("delete quota disks".to_owned()).await?;
+    ensure_fails(
+        result,
+        "ResourceQuota disks is short of persistentvolumeclaims",
+    )
 }

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use guestcluster_api::restore::RestorePhase;
-use guestcluster_api::{GuestClusterBackup, labels, names};
+use guestcluster_api::{GuestCluster, GuestClusterBackup, labels, names};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
@@ -13,6 +13,7 @@ use super::schedule::ensure_fails;
 use super::{guest, storage};
 use crate::cluster::{Cluster, READY_TIMEOUT};
 use crate::env::TestEnv;
+use crate::site::kubectl;
 use crate::wait::until;
 
 const MARKER: &str = "restore-marker";
@@ -149,6 +150,56 @@ pub async fn restore_from_member(env: &TestEnv) -> Result<()> {
     tokio::try_join!(restore(cluster, &flags), evict)?;
     cluster.wait_until_healthy(3, 1).await?;
     ensure_intact(cluster, config, "survived", revision).await
+}
+
+/// The survivor has restarted without quorum, so its etcd does not answer. Halfway through the
+/// restore, the GuestCluster is orphaned and applied again.
+pub async fn restore_from_restarted_member(env: &TestEnv) -> Result<()> {
+    let cluster = &guest(env).await?;
+    cluster
+        .edit(&json!({ "backup": null, "controlPlane": { "replicas": 3 } }))
+        .await?;
+    cluster.wait_until_healthy(3, 1).await?;
+    let (config, revision) = (
+        cluster.guest_config().await?,
+        write_marker(cluster, "on disk").await?,
+    );
+    let (survivor, _) = lose_quorum(cluster).await?;
+    let (namespace, name) = (cluster.namespace, cluster.name);
+    kubectl(env, &format!("-n {namespace} delete vmi {survivor}")).await?;
+    kubectl(env, &format!("-n {namespace} wait vmi/{survivor} --for=create --for=jsonpath={{.status.phase}}=Running")).await?;
+
+    let orphan = async {
+        wait_for_phase(cluster, &[RestorePhase::Restoring]).await?;
+        let object = cluster.get().await?;
+        let restarted = object
+            .status
+            .and_then(|status| status.restore?.restarted_instance);
+        ensure!(restarted.is_some(), "the survivor's etcd answered");
+        kubectl(
+            env,
+            &format!("-n {namespace} delete gc {name} --cascade=orphan"),
+        )
+        .await?;
+        let mut manifest = GuestCluster::new(name, object.spec);
+        manifest.spec.restore = None;
+        env.kubectl_with(
+            &["-n", namespace, "apply", "-f", "-"],
+            &json!(manifest).to_string(),
+        )
+        .await
+    };
+    let flags = [
+        "--from-member",
+        &survivor,
+        r#"--patch={"spec":{"controlPlane":{"replicas":1}}}"#,
+    ];
+    // The command may or may not notice that its GuestCluster was replaced.
+    let (followed, orphaned) = tokio::join!(restore(cluster, &flags), orphan);
+    orphaned.with_context(|| format!("{followed:?}"))?;
+    wait_for_phase(cluster, &[RestorePhase::Completed]).await?;
+    cluster.wait_until_healthy(1, 1).await?;
+    ensure_intact(cluster, config, "on disk", revision).await
 }
 
 /// Stops all control-plane machines but one. Returns that one and the others.

@@ -15,7 +15,7 @@ use crate::env::{RELEASE, SYSTEM};
 use crate::wait::until;
 
 const EVERY_MINUTE: &str = "* * * * *";
-const TIMEOUT: Duration = Duration::from_secs(300);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Retention continues across an operator restart, and a corrupted backup fails its rehearsal.
 pub async fn on_pvc(cluster: &Cluster<'_>) -> Result<()> {
@@ -131,7 +131,7 @@ async fn finish(cluster: &Cluster<'_>) -> Result<()> {
     cluster.wait_until_ready().await
 }
 
-fn api(cluster: &Cluster<'_>) -> Api<GuestClusterBackup> {
+pub(super) fn api(cluster: &Cluster<'_>) -> Api<GuestClusterBackup> {
     Api::namespaced(cluster.env.client(), cluster.namespace)
 }
 
@@ -175,7 +175,11 @@ async fn wait_until_gone(cluster: &Cluster<'_>, name: &str) -> Result<()> {
 }
 
 /// Waits longer than for other conditions, because a schedule is involved.
-async fn wait_for_health(cluster: &Cluster<'_>, reason: &str, fragment: &str) -> Result<()> {
+pub(super) async fn wait_for_health(
+    cluster: &Cluster<'_>,
+    reason: &str,
+    fragment: &str,
+) -> Result<()> {
     until(reason, TIMEOUT, || async {
         let mut conditions = cluster
             .get()

@@ -123,7 +123,12 @@ impl Reconcile<'_> {
         }
         for object in &mut objects {
             if let Some(metadata) = object["metadata"].as_object_mut() {
+                let history = metadata
+                    .get("annotations")
+                    .and_then(|all| all.get(labels::HISTORY_UID));
+                let annotations = history.map(|uid| json!({ labels::HISTORY_UID: uid }));
                 metadata.retain(|key, _| key == "name" || key == "labels");
+                metadata.extend(annotations.map(|kept| ("annotations".to_owned(), kept)));
             }
         }
         Ok(objects)

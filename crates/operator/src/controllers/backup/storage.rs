@@ -2,9 +2,11 @@
 
 use guestcluster_api::backup::{ACCESS_KEY_ID, BackupLocation, IDENTITY_KEY, SECRET_KEY};
 use guestcluster_api::labels::BACKUP_STORAGE;
+use guestcluster_planner::backup::Storage;
 use guestcluster_shell::apply::Writer;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
-use kube::{Api, Client};
+use k8s_openapi::jiff::Timestamp;
+use kube::{Api, Client, ResourceExt};
 
 use super::{Object, has_label};
 use crate::error::Error;
@@ -16,22 +18,51 @@ pub(crate) async fn check_storage(
     namespace: &str,
     location: &BackupLocation,
 ) -> Result<Result<(), String>, Error> {
-    let secrets = Api::namespaced(client.clone(), namespace);
+    let storage = read_storage(client, calls, namespace, location).await?;
+    Ok(storage.error.map_or(Ok(()), Err))
+}
+
+pub(super) async fn read_storage(
+    client: &Client,
+    calls: &Writer,
+    namespace: &str,
+    location: &BackupLocation,
+) -> Result<Storage, Error> {
+    let secrets = Api::<Secret>::namespaced(client.clone(), namespace);
     let name = &location.key_secret;
-    let mut result = check_secret(calls.read(&secrets, name).await?, name, &[IDENTITY_KEY]);
+    let key = calls.read(&secrets, name).await?;
+    let mut storage = Storage::default();
+    storage.changed = key.as_ref().and_then(last_edit);
+    let mut result = check_secret(key, name, &[IDENTITY_KEY]);
     if let Some(s3) = &location.destination.s3 {
         let name = &s3.credentials_secret;
-        result = result.and(check_secret(
-            calls.read(&secrets, name).await?,
-            name,
-            &[ACCESS_KEY_ID, SECRET_KEY],
-        ));
+        let secret = calls.read(&secrets, name).await?;
+        storage.changed = storage.changed.max(secret.as_ref().and_then(last_edit));
+        result = result.and(check_secret(secret, name, &[ACCESS_KEY_ID, SECRET_KEY]));
     }
     if let Some(pvc) = &location.destination.pvc {
         let (pvcs, name) = (Api::namespaced(client.clone(), namespace), &pvc.claim_name);
-        result = result.and(check_pvc(calls.read(&pvcs, name).await?, name));
+        let pvc: Option<PersistentVolumeClaim> = calls.read(&pvcs, name).await?;
+        let created = pvc.as_ref().and_then(ResourceExt::creation_timestamp);
+        storage.changed = storage.changed.max(created.map(|time| time.0));
+        result = result.and(check_pvc(pvc, name));
     }
-    Ok(result)
+    storage.error = result.err();
+    Ok(storage)
+}
+
+/// Session tokens are replaced so often that each cannot have a rehearsal.
+fn last_edit(secret: &Secret) -> Option<Timestamp> {
+    let is_temporary = secret
+        .data
+        .iter()
+        .any(|data| data.contains_key("sessionToken"));
+    let edits = secret.managed_fields().iter().filter(|_| !is_temporary);
+    let times = edits.filter_map(|edit| edit.time.clone());
+    times
+        .chain(secret.creation_timestamp())
+        .map(|time| time.0)
+        .max()
 }
 
 /// Without the label, a tenant could mount any Secret or disk of the namespace. Missing and

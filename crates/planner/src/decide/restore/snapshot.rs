@@ -55,8 +55,17 @@ impl Restore<'_> {
             }
             Probe::Known(SnapshotServer::Starting(None)) | Probe::NotAsked => {}
         }
+        let work = match (
+            &self.status.request.machine,
+            &self.status.restarted_instance,
+        ) {
+            (Some(machine), Some(_)) => {
+                format!("receive the database that {machine} sends when it boots")
+            }
+            _ => "verify the snapshot".to_owned(),
+        };
         self.report(&format!(
-            "waiting for Pod {name} to verify the snapshot{}",
+            "waiting for Pod {name} to {work}{}",
             detail.unwrap_or_default()
         ));
         Ok(false)
@@ -126,6 +135,7 @@ impl Restore<'_> {
         SnapshotTask {
             request,
             member_url,
+            from_disk: self.status.restarted_instance.is_some(),
             version: self.status.version.clone(),
             spec: spec
                 .map(|(path, value)| (path.to_owned(), value.clone()))

@@ -3,14 +3,16 @@
 use guestcluster_api::labels::Role;
 use guestcluster_api::names;
 use guestcluster_api::restore::{RestorePhase, RestoreStatus, SavedSnapshot};
+use guestcluster_placement::Rollout;
 
 use super::Restore;
 use crate::action::CaKind;
 use crate::context::preflight::minor_release;
-use crate::context::{Context, endpoint};
+use crate::context::{Context, endpoint, quota};
 use crate::decide::{Flow, storage};
 use crate::machines::MachineView;
 use crate::restore::{forget_probes, without};
+use crate::{priority, scheduling};
 
 impl Restore<'_> {
     pub(super) fn verify(&mut self) -> Flow {
@@ -34,6 +36,9 @@ impl Restore<'_> {
         if let Some(error) = &after.preflight_error {
             return self.fail(&error.message);
         }
+        if let Some(error) = self.shortfall(&after, &replaced_machines) {
+            return self.fail(&error);
+        }
         storage::import_images(&after, self.plan);
 
         if let Some(blocker) = self.blocker(&after, &replaced_machines) {
@@ -44,23 +49,60 @@ impl Restore<'_> {
                 None => self.ensure_server(),
             };
             match is_served {
-                Err(error) => return self.fail(&error),
-                Ok(false) => {}
+                Err(error) => {
+                    return self
+                        .switch_to_disk(&error)
+                        .unwrap_or_else(|| self.fail(&error));
+                }
+                Ok(false) => self.request_database(),
                 Ok(true) => {
                     return self.record(RestoreStatus {
                         phase: RestorePhase::Stopping,
                         replaced_machines,
+                        can_roll_back: self.has_quorum(),
                         saved_snapshot: self.snapshot_to_keep(),
                         ..self.status.clone()
                     });
                 }
             }
         }
-        if self.has_guest() {
+        if self.has_guest() && !self.has_pending_edit() && !self.plan.has_disruption() {
             Flow::Next
         } else {
             Flow::Stop
         }
+    }
+
+    /// Returns why the new machines would not start after the old ones have stopped.
+    fn shortfall(&self, after: &Context<'_>, replaced: &[String]) -> Option<String> {
+        let pool = after.desired.pool(names::CONTROL_PLANE_POOL);
+        let pool = pool.filter(|_| !replaced.is_empty())?;
+        if let Some(cause) = quota::restore_shortfall(self.context, replaced) {
+            return Some(format!(
+                "{cause}, because the old machines keep their disks until the restored guest is \
+                 ready. Raise the quota, or lower the replicas with --patch"
+            ));
+        }
+        let mut observed = after.observed.clone();
+        let infra = &mut observed.infra;
+        for held in infra
+            .holdings
+            .extract_if(.., |held| replaced.contains(&held.machine))
+        {
+            infra.usage.release(&held);
+        }
+        let hosts = &observed.infra.hosts;
+        let Rollout::Neither { why } =
+            scheduling::fit(after.desired, &observed, pool, &[], hosts, "")
+        else {
+            return priority::missing_class(&observed.infra, pool);
+        };
+        let reasons = why.iter().map(|(host, why)| format!("; {host} {why}"));
+        Some(format!(
+            "no host could run a new control-plane machine. Add a host, or change the machine with \
+             --patch{}",
+            reasons.collect::<Vec<_>>().concat()
+        ))
     }
 
     fn snapshot_to_keep(&self) -> Option<SavedSnapshot> {
@@ -99,6 +141,7 @@ impl Restore<'_> {
     fn member_refusal(&self, name: &str) -> Option<String> {
         let is_member = |m: &&MachineView<'_>| {
             self.status.saved_source().is_some()
+                || self.status.restarted_instance.is_some()
                 || (m.role == Role::ControlPlane && m.joined_before() && m.live_vmi().is_some())
         };
         let Some(machine) = self.context.machines.get(name).filter(is_member) else {

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddrV4;
 
+use guestcluster_api::labels::Role;
 use guestcluster_api::names;
 use guestcluster_api::restore::{
     KEY_DIGESTS, RestorePhase, RestoreStatus, SNAPSHOT_PORT, SnapshotTask,
@@ -44,6 +45,11 @@ impl Context {
                 self.create_server_secret(run, metadata).await?;
             }
             RestoreAction::StartServer(task) => self.start_server(run, task).await?,
+            RestoreAction::RequestDatabase(machine, secret) => {
+                let server = Some(server_address(run)?);
+                self.write_restart_user_data(run, machine, Role::ControlPlane, secret, server)
+                    .await?;
+            }
             RestoreAction::RestartFlannel(id) => {
                 let target = api_client_key(run.scope, run.observed)
                     .ok_or_else(|| Error::Gone("the guest no longer has an endpoint".to_owned()))?;
@@ -120,7 +126,8 @@ impl Context {
             .get(&name)
             .ok_or(Error::NoSecret(name))?;
         let image = self.settings.image.as_deref().unwrap_or_default();
-        let (pod, pvc) = server::objects(run.scope.desired, task, image, &secret.meta.uid);
+        let (mut pod, pvc) = server::objects(run.scope.desired, task, image, &secret.meta.uid);
+        server::add_etcdutl(&mut pod, run.scope.desired, run.observed);
         if let Some(pvc) = pvc {
             self.writer
                 .create(
@@ -147,9 +154,11 @@ fn server_name(run: &Reconcile<'_>) -> String {
 
 /// Returns where the first machine must download its etcd data, if the guest is being restored.
 pub(super) fn snapshot_address(run: &Reconcile<'_>) -> Result<Option<SocketAddrV4>, Error> {
-    if restore::phase(run.status) != Some(RestorePhase::Restoring) {
-        return Ok(None);
-    }
+    let is_restoring = restore::phase(run.status) == Some(RestorePhase::Restoring);
+    is_restoring.then(|| server_address(run)).transpose()
+}
+
+fn server_address(run: &Reconcile<'_>) -> Result<SocketAddrV4, Error> {
     let name = server_name(run);
     let ip = run
         .observed
@@ -157,5 +166,5 @@ pub(super) fn snapshot_address(run: &Reconcile<'_>) -> Result<Option<SocketAddrV
         .get(&name)
         .and_then(|service| service.cluster_ip.as_ref()?.parse().ok());
     let ip = ip.ok_or_else(|| Error::Gone(format!("Service {name} has no IPv4 address")))?;
-    Ok(Some(SocketAddrV4::new(ip, SNAPSHOT_PORT)))
+    Ok(SocketAddrV4::new(ip, SNAPSHOT_PORT))
 }

@@ -1,8 +1,12 @@
 //! Writes user-data Secrets, and scrubs their keys and token after bootstrap.
 
+use std::net::SocketAddrV4;
+
 use guestcluster_api::labels::{self, Role};
 use guestcluster_api::names;
-use guestcluster_bootstrap::{Options, Secrets, TOKEN_LIFETIME, render_with, scrubbed};
+use guestcluster_bootstrap::{
+    Options, Secrets, TOKEN_LIFETIME, render_with, scrubbed, sending_database,
+};
 use guestcluster_pki::{BootstrapToken, ClusterPki, EncryptionKey, ServiceAccountKeys};
 use guestcluster_planner::action::{CaKind, FirstBoot, UserData, VersionedRef};
 use guestcluster_planner::decide::endpoint::server;
@@ -78,14 +82,34 @@ impl Context {
         role: Role,
         secret: &VersionedRef,
     ) -> Result<(), Error> {
+        self.write_restart_user_data(run, machine, role, secret, None)
+            .await
+    }
+
+    /// With a restore's `server`, the machine sends its etcd database there when it boots.
+    pub(super) async fn write_restart_user_data(
+        &self,
+        run: &Reconcile<'_>,
+        machine: &str,
+        role: Role,
+        secret: &VersionedRef,
+        server: Option<SocketAddrV4>,
+    ) -> Result<(), Error> {
         let config = restart_config(run, machine, role)?;
-        let user_data = scrubbed(&config).map_err(|error| render_error(machine, &error))?;
+        let user_data = match server {
+            Some(server) => sending_database(&config, server),
+            None => scrubbed(&config),
+        };
+        let user_data = user_data.map_err(|error| render_error(machine, &error))?;
         let mut metadata = json!({
             "name": secret.name,
             "uid": secret.uid,
             "resourceVersion": secret.resource_version,
             "annotations": { labels::SCRUBBED: "true" },
         });
+        if let Some(restore) = run.status.restore.as_ref().filter(|_| server.is_some()) {
+            metadata["annotations"][labels::RESTORE] = json!(restore.request.id.to_string());
+        }
         // Server-side apply drops omitted fields.
         let previous = run.observed.secrets.get(&secret.name);
         if let Some(server) = previous.and_then(|secret| secret.server.as_ref()) {

@@ -54,6 +54,14 @@ pub(super) fn secret<K: Resource>(object: &K) -> Secret {
             .get(labels::RENEW_AT)
             .and_then(|time| time.parse().ok()),
         server: annotations.get(labels::SERVER).cloned(),
+        restore: annotations
+            .get(labels::RESTORE_STATUS)
+            .and_then(|text| serde_json::from_str(text).ok()),
+        immutable_spec: annotations.get(labels::IMMUTABLE_SPEC).cloned(),
+        history_uid: annotations.get(labels::HISTORY_UID).cloned(),
+        restore_id: annotations
+            .get(labels::RESTORE)
+            .and_then(|id| id.parse().ok()),
     }
 }
 

@@ -61,6 +61,7 @@ pub(super) fn predecessor(stores: &Stores, scope: &Scope<'_>) -> Option<Predeces
     is_left_behind.then(|| Predecessor {
         uid: uid.clone(),
         immutable_spec: secret.annotations().get(labels::IMMUTABLE_SPEC).cloned(),
+        restore: super::convert::secret(secret.as_ref()).restore,
     })
 }
 
