@@ -105,13 +105,19 @@ impl Command<'_> {
             .get_opt(&options.name)
             .await
             .context("cannot read the GuestCluster")?;
+        // Only a patch that the user has made or seen is sent with the user's permissions.
+        let mut approved = None;
         let id = match cluster {
             Some(cluster) if options.follow => {
                 last_id(&cluster).context("no restore was requested")?
             }
-            Some(cluster) if options.cancel => self.cancel(&cluster).await?,
+            Some(cluster) if options.cancel => {
+                approved = revert::stored(&cluster);
+                self.cancel(&cluster).await?
+            }
             Some(mut cluster) => {
                 cluster.apply_class();
+                approved = revert::patch(&cluster, options.patch.as_ref());
                 self.request(&cluster).await?
             }
             None if options.follow || options.cancel || options.from_member.is_some() => {
@@ -126,7 +132,7 @@ impl Command<'_> {
         if options.dry_run {
             Ok(())
         } else {
-            self.follow(id).await
+            self.follow(id, approved.as_ref()).await
         }
     }
 
@@ -146,12 +152,17 @@ impl Command<'_> {
                 last.request.id
             );
         }
+        ensure!(
+            !revert::is_due(cluster),
+            "the edit of the last restore is still in the spec: revert it with --cancel, or keep it by removing spec.restore"
+        );
         let source = self.source(Some(cluster)).await?;
         let request = RestoreRequest {
             id: last_id(cluster).unwrap_or_default() + 1,
             cluster_uid: cluster.uid(),
             last_ordinal: last.map_or(0, |last| last.request.last_ordinal),
-            revert_patch: revert::patch(cluster, self.options.patch.as_ref()),
+            revert_patch: revert::patch(cluster, self.options.patch.as_ref())
+                .map(|patch| patch.to_string()),
             ..source.request.clone()
         };
         self.submit(cluster, &request, &consequences(cluster, &source))
@@ -159,9 +170,13 @@ impl Command<'_> {
     }
 
     async fn cancel(&self, cluster: &GuestCluster) -> anyhow::Result<u32> {
-        let pending = revert::pending(cluster);
-        if let (Some(id), Some(patch)) = (last_id(cluster), &pending) {
-            self.confirm("The edit that came with the restore is reverted.", patch)?;
+        let revert = revert::stored(cluster);
+        let notice = revert.as_ref().map_or_else(String::new, |patch| {
+            format!("\nThe GuestCluster is then patched with its spec.restore.revertPatch: {patch}")
+        });
+        if let (Some(id), Some(patch), true) = (last_id(cluster), &revert, revert::is_due(cluster))
+        {
+            self.confirm(&format!("Restore {id} has ended.{notice}"), patch)?;
             return Ok(id);
         }
         let restore = status(cluster).filter(|restore| restore.phase.is_cancellable());
@@ -177,14 +192,10 @@ impl Command<'_> {
             cluster,
             &RestoreRequest {
                 cancel: true,
-                revert_patch: cluster
-                    .spec
-                    .restore
-                    .as_ref()
-                    .and_then(|request| request.revert_patch.clone()),
+                revert_patch: revert.map(|patch| patch.to_string()),
                 ..restore.request.clone()
             },
-            warning,
+            &format!("{warning}{notice}"),
         )
         .await
     }
@@ -220,21 +231,15 @@ impl Command<'_> {
         Ok(!self.options.dry_run)
     }
 
-    async fn follow(&self, id: u32) -> anyhow::Result<()> {
+    async fn follow(&self, id: u32, revert: Option<&Value>) -> anyhow::Result<()> {
         let (mut shown, mut failures) = (String::new(), 0);
         loop {
             match self.clusters().get(&self.options.name).await {
                 Ok(cluster) => {
-                    if let Some(patch) = revert::pending(&cluster) {
-                        self.clusters()
-                            .patch(
-                                &self.options.name,
-                                &PatchParams::default(),
-                                &Patch::Merge(patch),
-                            )
-                            .await
-                            .context("cannot revert the edit of --patch: try --cancel")?;
-                        println!("Reverted the edit of --patch");
+                    if let Some(patch) =
+                        revert.filter(|_| last_id(&cluster) == Some(id) && revert::is_due(&cluster))
+                    {
+                        self.revert(&cluster, patch.clone()).await?;
                     }
                     let (line, is_done) = progress(&cluster, id, self.options.cancel)?;
                     if line != shown {

@@ -19,7 +19,7 @@ download() {
 
 # Prints the path of one of etcd's binaries, which are static.
 from_image() {
-	find "$images" -path "*/usr/local/bin/$1" | grep -m 1 .
+	find "$images" -path "*/bin/$1" | grep -m 1 .
 }
 
 mkdir -p "$work/image" "$data"

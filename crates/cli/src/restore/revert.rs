@@ -1,46 +1,60 @@
 //! Reverts the edit of `--patch` when its restore does not complete.
 
+use anyhow::Context as _;
 use guestcluster_api::GuestCluster;
 use guestcluster_api::restore::RestorePhase;
 use kube::ResourceExt;
+use kube::api::{Patch, PatchParams};
 use serde_json::{Map, Value, json};
 
-/// Returns `spec.restore.revertPatch` for a new request. It also covers an earlier edit that has
-/// not been reverted yet.
-pub(super) fn patch(cluster: &GuestCluster, edit: Option<&Value>) -> Option<String> {
-    let current = json!({ "spec": cluster.requested_spec() });
-    let (mut original, mut edited) = (current.clone(), current);
-    for (spec, patch) in [
-        (&mut original, stored(cluster).as_ref()),
-        (&mut edited, edit),
-    ] {
-        if let Some(patch) = patch {
-            json_patch::merge(spec, patch);
-        }
+use super::Command;
+
+impl Command<'_> {
+    pub(super) async fn revert(
+        &self,
+        cluster: &GuestCluster,
+        mut patch: Value,
+    ) -> anyhow::Result<()> {
+        patch["metadata"]["uid"] = json!(cluster.uid());
+        patch["spec"]["restore"] = json!({ "revertPatch": null });
+        self.clusters()
+            .patch(
+                &self.options.name,
+                &PatchParams::default(),
+                &Patch::Merge(patch),
+            )
+            .await
+            .context("cannot revert the edit of --patch: try --cancel")?;
+        println!("Reverted the edit of --patch");
+        Ok(())
     }
-    (original != edited).then(|| difference(&edited, &original).to_string())
 }
 
-/// Returns the merge patch to send, if a restore has ended without using its edit.
-pub(super) fn pending(cluster: &GuestCluster) -> Option<Value> {
-    let mut patch = stored(cluster)?;
-    patch["metadata"]["uid"] = json!(cluster.uid());
-    patch["spec"]["restore"] = json!({ "revertPatch": null });
-    Some(patch)
+/// Returns the merge patch that reverts `edit`, unless that changes nothing.
+pub(super) fn patch(cluster: &GuestCluster, edit: Option<&Value>) -> Option<Value> {
+    let original = json!({ "spec": cluster.requested_spec() });
+    let mut edited = original.clone();
+    json_patch::merge(&mut edited, edit?);
+    (original != edited).then(|| difference(&edited, &original))
 }
 
-/// Whoever edits the GuestCluster can write this field, so it may change only the spec.
-fn stored(cluster: &GuestCluster) -> Option<Value> {
-    let (request, restore) = (cluster.spec.restore.as_ref()?, super::status(cluster)?);
-    let has_failed = matches!(
-        restore.phase,
-        RestorePhase::Failed | RestorePhase::Cancelled
-    );
-    let text = request
-        .revert_patch
-        .as_ref()
-        .filter(|_| has_failed && restore.request.id == request.id)?;
-    super::parse_patch(text).ok()
+/// Returns `spec.restore.revertPatch`. A tenant can write it, so show it before sending it.
+pub(super) fn stored(cluster: &GuestCluster) -> Option<Value> {
+    let text = cluster.spec.restore.as_ref()?.revert_patch.as_ref()?;
+    Some(super::parse_patch(text).unwrap_or_else(|_| json!({ "spec": {} })))
+}
+
+/// Returns whether a restore has ended without using its edit.
+pub(super) fn is_due(cluster: &GuestCluster) -> bool {
+    let both = cluster.spec.restore.as_ref().zip(super::status(cluster));
+    both.is_some_and(|(request, restore)| {
+        request.revert_patch.is_some()
+            && request.id == restore.request.id
+            && matches!(
+                restore.phase,
+                RestorePhase::Failed | RestorePhase::Cancelled
+            )
+    })
 }
 
 /// Returns the smallest merge patch that turns `from` into `to`.
@@ -60,40 +74,17 @@ fn difference(from: &Value, to: &Value) -> Value {
 mod tests {
     use super::*;
 
-    /// Applies a request with `edit`, and lets it end in `phase`.
-    fn request(cluster: &mut Value, id: u32, edit: &Value, phase: &str) -> GuestCluster {
-        let revert = patch(
-            &serde_json::from_value(cluster.clone()).unwrap(),
-            Some(edit),
-        );
-        json_patch::merge(cluster, edit);
-        cluster["spec"]["restore"] = json!({ "id": id, "revertPatch": revert });
-        cluster["status"]["restore"] =
-            json!({ "request": { "id": id }, "version": "", "phase": phase });
-        serde_json::from_value(cluster.clone()).unwrap()
-    }
-
     #[test]
-    fn reverts_every_edit_since_the_last_completed_restore() {
-        let spec = json!({ "version": "v1.37.0", "image": { "registry": "r" } });
-        let mut cluster = json!({ "metadata": { "uid": "u" }, "spec": spec });
-        let downgrade = json!({ "spec": { "version": "v1.36.3" } });
-        let image = json!({ "spec": { "image": { "registry": null, "pvc": { "name": "p" } } } });
-        assert_eq!(
-            pending(&request(&mut cluster.clone(), 1, &downgrade, "Verifying")),
-            None
-        );
-        assert_eq!(
-            pending(&request(&mut cluster.clone(), 1, &downgrade, "Completed")),
-            None
-        );
-        request(&mut cluster, 1, &downgrade, "Failed");
-        let revert = pending(&request(&mut cluster, 2, &image, "Cancelled")).unwrap();
-        json_patch::merge(&mut cluster, &revert);
-        assert_eq!(
-            cluster["spec"].as_object_mut().unwrap().remove("restore"),
-            Some(json!({ "id": 2 }))
-        );
-        assert_eq!(cluster["spec"], spec);
+    fn patch_reverts_exactly_the_edit() {
+        let original = json!({ "spec": { "version": "v1.37.0", "image": { "registry": "r" } } });
+        let cluster = json!({ "metadata": {}, "spec": original["spec"] });
+        let cluster = serde_json::from_value(cluster).unwrap();
+        let image = json!({ "registry": null, "pvc": { "name": "p" } });
+        let edit = json!({ "spec": { "version": "v1.36.3", "image": image } });
+        let mut object = original.clone();
+        json_patch::merge(&mut object, &edit);
+        json_patch::merge(&mut object, &patch(&cluster, Some(&edit)).unwrap());
+        assert_eq!(object, original);
+        assert_eq!(patch(&cluster, Some(&original)), None);
     }
 }

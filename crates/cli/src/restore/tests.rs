@@ -12,10 +12,13 @@ struct Line {
 }
 
 fn cluster(phase: &str) -> Value {
+    // As a tenant could write it.
+    let patch = (phase == "Failed").then_some(r#"{"spec":{"paused":true}}"#);
+    let request = json!({ "id": 4, "revertPatch": patch });
     json!({
         "apiVersion": "guestcluster.dev/v1alpha1", "kind": "GuestCluster",
         "metadata": { "name": "prod", "uid": "own" },
-        "spec": { "version": "v1.36.3", "image": { "registry": "node" } },
+        "spec": { "version": "v1.36.3", "image": { "registry": "node" }, "restore": request },
         "status": {
             "controlPlane": { "lastOrdinal": 7, "machines": [{ "name": "prod-cp-7", "phase": "Ready" }] },
             "restore": { "request": { "id": 4 }, "version": "v1.36.3", "phase": phase, "message": "cause" },
@@ -98,9 +101,14 @@ async fn dry_runs_and_refusals_write_nothing() {
             "there is no restore that can be cancelled",
         ),
         (
+            "--backup=day-1",
+            "Failed",
+            "the edit of the last restore is still in the spec: revert it with --cancel, or keep it by removing spec.restore",
+        ),
+        (
             "--follow",
             "Failed",
-            "restore 4 failed before any machine was changed: cause",
+            "restore 4 failed, and the guest keeps its machines and data: cause",
         ),
     ] {
         let options = Line::parse_from(["restore", "prod", "--yes", flag]).options;
