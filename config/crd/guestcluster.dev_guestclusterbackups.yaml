@@ -272,6 +272,11 @@ spec:
                 maxLength: 32768
                 nullable: true
                 type: string
+              trigger:
+                description: "`schedule`, `upgrade` or `manual`. Retention deletes only scheduled backups."
+                maxLength: 16
+                nullable: true
+                type: string
             type: object
         required:
         - spec

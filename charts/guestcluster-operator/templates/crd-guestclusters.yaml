@@ -2037,6 +2037,11 @@ spec:
                     nullable: true
                     pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                     type: string
+                  revertPatch:
+                    description: "A JSON merge patch that reverts the edit that came with this request. While it is set, the\nedit takes effect only through the restore. `restore --patch` sets it, and applies it if\nthe restore fails or is cancelled."
+                    maxLength: 32768
+                    nullable: true
+                    type: string
                   sha256:
                     description: Expected SHA-256 of the backup file.
                     maxLength: 64
@@ -3237,6 +3242,11 @@ spec:
                   type: string
                 maxItems: 10000
                 type: array
+              historyUID:
+                description: "Set if the guest started empty with the CAs of an earlier one. Its backups have this\n`status.clusterUID`, so that they displace none of the earlier guest's."
+                maxLength: 63
+                nullable: true
+                type: string
               initialised:
                 default: false
                 description: True once the first API server has responded. Only a restore resets it.
@@ -3282,6 +3292,9 @@ spec:
                 description: The current or last restore.
                 nullable: true
                 properties:
+                  canRollBack:
+                    description: The old control plane had quorum, so it is started again if the new one fails to bootstrap.
+                    type: boolean
                   message:
                     description: Why the restore failed.
                     maxLength: 1024
@@ -3417,6 +3430,11 @@ spec:
                         nullable: true
                         pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                         type: string
+                      revertPatch:
+                        description: "A JSON merge patch that reverts the edit that came with this request. While it is set, the\nedit takes effect only through the restore. `restore --patch` sets it, and applies it if\nthe restore fails or is cancelled."
+                        maxLength: 32768
+                        nullable: true
+                        type: string
                       sha256:
                         description: Expected SHA-256 of the backup file.
                         maxLength: 64
@@ -3429,6 +3447,11 @@ spec:
                     x-kubernetes-validations:
                     - message: a restore needs exactly one of location and machine
                       rule: has(self.location) != has(self.machine)
+                  restartedInstance:
+                    description: UID of the surviving member's VMI, if it is restarted because its etcd does not answer.
+                    maxLength: 63
+                    nullable: true
+                    type: string
                   savedSnapshot:
                     description: A surviving member's snapshot, kept until a restore completes or etcd regains quorum.
                     nullable: true

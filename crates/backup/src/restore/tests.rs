@@ -163,7 +163,12 @@ fn transfer(client: &str, method: &str, file: &Path, port: u16, tls: &Tls) -> bo
     let mut shell = std::process::Command::new("/bin/sh");
     shell.args(["-c", &script, "transfer", method]).arg(file);
     shell.args(["127.0.0.1", &port.to_string()]);
-    shell.env("PATH", root.path()).status().unwrap().success()
+    shell
+        .env("PATH", root.path())
+        .output()
+        .unwrap()
+        .status
+        .success()
 }
 
 #[test]

@@ -9,8 +9,9 @@ use guestcluster_api::backup::BackupResult;
 use guestcluster_backup::Hashed;
 use guestcluster_planner::backup::pod::{DOWNLOAD_PORT, Pods};
 use guestcluster_planner::backup::{blocked, outcome};
+use guestcluster_planner::pod_ids::PodIds;
 use http_body_util::BodyExt;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Namespace, Pod};
 use kube::api::{DeleteParams, PostParams};
 use kube::client::Body;
 use kube::{Api, Client, ResourceExt};
@@ -42,15 +43,23 @@ pub async fn to_file(
     ensure!(!path.exists(), "{} already exists", path.display());
     let mut file = NamedTempFile::new_in(path.parent().unwrap_or(path))
         .with_context(|| format!("cannot create {}", path.display()))?;
-    let pods = Api::<Pod>::namespaced(client.clone(), &backup.namespace().unwrap_or_default());
-    let pod = serde_json::from_value(
-        Pods {
-            backup,
-            location,
-            image,
-        }
-        .download(result),
-    )?;
+    let namespace = backup.namespace().unwrap_or_default();
+    let pods = Api::<Pod>::namespaced(client.clone(), &namespace);
+    let mut pod = Pods {
+        backup,
+        location,
+        image,
+    }
+    .download(result);
+    // Users who cannot read the Namespace get the default IDs.
+    let namespace = Api::<Namespace>::all(client.clone())
+        .get(&namespace)
+        .await
+        .unwrap_or_default();
+    if let Some(ids) = PodIds::of_namespace(namespace.annotations()) {
+        ids.apply(&mut pod["spec"]);
+    }
+    let pod = serde_json::from_value(pod)?;
     let name = pods.create(&PostParams::default(), &pod).await?.name_any();
     eprintln!("Downloading {} through Pod {name}", mebibytes(result.size));
     let copied =

@@ -7,7 +7,7 @@ use guestcluster_api::backup::{
 };
 use guestcluster_api::restore::RestoreRequest;
 use guestcluster_api::{GuestCluster, GuestClusterBackup};
-use guestcluster_backup::{S3Credentials, Store};
+use guestcluster_backup::{S3Credentials, S3Options, Store};
 use guestcluster_planner::backup::history_uid;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, ResourceExt};
@@ -189,7 +189,10 @@ impl Command<'_> {
             secret_key: value(&secret, SECRET_KEY)?,
             ca: value(&secret, CA_KEY).ok().map(String::into_bytes),
         };
-        Ok(Store::s3(s3, &credentials)?)
+        // The Secret's proxy is for Pods. The workstation has its own.
+        let mut options = S3Options::default();
+        options.session_token = value(&secret, S3Options::SESSION_TOKEN_KEY).ok();
+        Ok(Store::s3_with(s3, &credentials, &options)?)
     }
 
     pub(super) async fn secret(&self, name: &str) -> anyhow::Result<Secret> {

@@ -11,6 +11,7 @@ use guestcluster_api::backup::{BackupPhase, GuestClusterBackupStatus};
 use guestcluster_api::{GuestCluster, GuestClusterBackup, labels};
 use guestcluster_planner::backup::pod::Pods;
 use guestcluster_planner::backup::{Input, Step, Storage, Task, TaskPod, next_step_with, record};
+use guestcluster_planner::pod_ids::PodIds;
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::apply::{Deleted, StatusWrite, Target};
 use guestcluster_shell::clock::{monotonic, now};
@@ -208,7 +209,7 @@ impl Reconcile<'_> {
         check_storage(client, writer, &self.guest.namespace, pods.location)
             .await?
             .map_err(Error::Gone)?;
-        let pod = match task {
+        let mut pod = match task {
             Task::Save => self.prepare_save(pods, &status).await?,
             Task::Prune => pods.prune(),
             Task::Rehearse => {
@@ -219,6 +220,7 @@ impl Reconcile<'_> {
                 pods.rehearse(result, &self.context.settings.etcd_repository)
             }
         };
+        adapt_pod(self.context, &self.guest.namespace, &mut pod);
         self.create::<Pod>(&pod).await
     }
 
@@ -307,6 +309,19 @@ impl Reconcile<'_> {
 
     fn api<K: Object>(&self) -> Api<K> {
         Api::namespaced(self.context.client.clone(), &self.guest.namespace)
+    }
+}
+
+/// Gives a backup or restore Pod the site's proxy, and IDs that its namespace allows.
+pub(crate) fn adapt_pod(context: &Context, namespace: &str, pod: &mut serde_json::Value) {
+    context.settings.backup_proxy.apply(&mut pod["spec"]);
+    let namespace = context
+        .stores
+        .namespaces
+        .get(&NamespacedName::new("", namespace));
+    if let Some(ids) = namespace.and_then(|namespace| PodIds::of_namespace(namespace.annotations()))
+    {
+        ids.apply(&mut pod["spec"]);
     }
 }
 

@@ -146,7 +146,15 @@ fn ca_secrets_always_get_an_owner() {
 #[test]
 fn classed_guest_records_its_immutable_fields_once() {
     let mut world = settled(prod().build());
-    world.edit(|cluster| cluster.status.as_mut().unwrap().class = Some(Box::default()));
+    world.edit(|cluster| {
+        let class = cluster
+            .status
+            .as_mut()
+            .unwrap()
+            .class
+            .get_or_insert_default();
+        class.requested = Some(cluster.spec.clone().into());
+    });
     assert_eq!(kinds(&world, &world.observe()), ["Annotate"]);
     world.reconcile(guestcluster_testkit::ReconcileFault::None);
     assert!(kinds(&world, &world.observe()).is_empty());

@@ -2,6 +2,7 @@
 
 use guestcluster_api::backup::{ACCESS_KEY_ID, BackupLocation, IDENTITY_KEY, SECRET_KEY};
 use guestcluster_api::labels::BACKUP_STORAGE;
+use guestcluster_backup::S3Options;
 use guestcluster_planner::backup::Storage;
 use guestcluster_shell::apply::Writer;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
@@ -56,7 +57,7 @@ fn last_edit(secret: &Secret) -> Option<Timestamp> {
     let is_temporary = secret
         .data
         .iter()
-        .any(|data| data.contains_key("sessionToken"));
+        .any(|data| data.contains_key(S3Options::SESSION_TOKEN_KEY));
     let edits = secret.managed_fields().iter().filter(|_| !is_temporary);
     let times = edits.filter_map(|edit| edit.time.clone());
     times

@@ -36,9 +36,12 @@ impl Restore<'_> {
             Probe::Known(
                 SnapshotServer::Refused(message) | SnapshotServer::Failed { message, .. },
             ) => return Err(message.clone()),
-            _ if !observed.services.contains_key(&name) => self
-                .plan
-                .push(Action::Create(server::service(desired, &name))),
+            _ if !observed.services.contains_key(&name) => {
+                self.plan
+                    .push(Action::Create(render::with_ipv4(server::service(
+                        desired, &name,
+                    ))))
+            }
             _ if !observed.secrets.contains_key(&name) => {
                 self.push(RestoreAction::CreateSecret(render::secret_metadata(
                     desired,

@@ -24,6 +24,7 @@ use serde_json::{Value, json};
 use super::super::observe::api_client_key;
 use super::super::state::ClusterState;
 use super::super::{Context, Reconcile};
+use crate::controllers::backup::adapt_pod;
 use crate::error::Error;
 
 /// In seconds. A restore may wait for new hardware.
@@ -128,6 +129,7 @@ impl Context {
         let image = self.settings.image.as_deref().unwrap_or_default();
         let (mut pod, pvc) = server::objects(run.scope.desired, task, image, &secret.meta.uid);
         server::add_etcdutl(&mut pod, run.scope.desired, run.observed);
+        adapt_pod(self, &run.scope.key.namespace, &mut pod);
         if let Some(pvc) = pvc {
             self.writer
                 .create(
