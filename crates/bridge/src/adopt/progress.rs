@@ -319,7 +319,7 @@ fn replaced_error(observed: &Observed) -> String {
     format!(
         "Cluster {name} was applied again after its adoption and claims the keys and endpoint of \
          GuestCluster {name}: pause it and stop applying its manifests; deleting it would delete \
-         them too, so first read \"If the Cluster is applied again\" in docs/cluster-api.md; keep \
+         them too, so first read \"If the Cluster is applied again\" in docs/adopt.md; keep \
          {backup}, which --undo needs"
     )
 }

@@ -12,8 +12,8 @@ use crate::project::Project;
 type GuaranteeParser = fn(&str) -> Option<(&str, &str)>;
 
 const GUARANTEE_PAGES: [(&str, GuaranteeParser); 2] = [
-    ("docs/invariants.md", parse_numbered),
-    ("docs/capk-faults.md", parse_table_row),
+    ("docs/dev/invariants.md", parse_numbered),
+    ("docs/dev/capk-faults.md", parse_table_row),
 ];
 
 /// Runs the three checks.

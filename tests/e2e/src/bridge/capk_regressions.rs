@@ -1,5 +1,5 @@
 //! Regression tests for CAPK bugs that need a real API server. Every VM is stopped or rejected.
-//! `docs/capk-faults.md` lists the tests for the other bugs.
+//! `docs/dev/capk-faults.md` lists the tests for the other bugs.
 
 use std::time::Duration;
 

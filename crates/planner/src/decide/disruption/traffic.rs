@@ -13,7 +13,7 @@ use crate::observed::EtcdMember;
 use crate::time::after;
 
 /// Time a machine keeps serving after its removal from the endpoint, while load balancers and
-/// kube-proxies catch up. See `docs/measurements.md`.
+/// kube-proxies catch up. See `docs/dev/measurements.md`.
 const ENDPOINT_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(2);
 /// Keepalived takes up to 2 s to notice the cordon, and as long again to move the VIP.
 const VIP_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(6);

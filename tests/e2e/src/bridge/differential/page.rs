@@ -8,14 +8,14 @@ use super::fixtures::NAMES;
 use super::intended::INTENDED;
 
 /// Path within the project.
-pub(super) const PAGE: &str = "docs/capk-differences.md";
+pub(super) const PAGE: &str = "docs/reference/capk-differences.md";
 const MAX_VALUE_CHARS: usize = 120;
 
 const HEAD: &str = "# Differences from CAPK
 
 The table lists every field that [CAPK](https://github.com/kubernetes-sigs/cluster-api-provider-kubevirt) v0.11.2 and \
 the operator write differently for the same six Clusters. `cargo xtask e2e bridge/compare_with_capk` checks this page, \
-and generates it if it is missing. [ADR 0014](adr/0014-cluster-api-provider.md#where-it-differs-from-capk) covers \
+and generates it if it is missing. [ADR 0014](../dev/adr/0014-cluster-api-provider.md#where-it-differs-from-capk) covers \
 differences in behaviour.
 
 | Kind | Field | CAPK | Operator | Reason |
