@@ -1,4 +1,4 @@
-# promtool tests for the burn-rate alerts; see docs/slos.md.
+# promtool tests for the burn-rate alerts; see docs/alerts.md.
 rule_files: [../../charts/guestcluster-operator/files/slos.yaml]
 evaluation_interval: 30s
 tests:

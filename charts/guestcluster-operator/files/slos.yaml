@@ -1,4 +1,4 @@
-# SLOs and their burn-rate alerts; see docs/slos.md. Like alerts.yaml, this file also works directly
+# SLOs and their burn-rate alerts; see docs/alerts.md. Like alerts.yaml, this file also works directly
 # in Prometheus rule_files.
 groups:
   - name: guestcluster-slos
