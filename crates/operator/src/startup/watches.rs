@@ -29,7 +29,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use guestcluster_api::{GuestCluster, HostMaintenance, labels};
+use guestcluster_api::{GuestCluster, GuestClusterBackup, HostMaintenance, labels};
 use guestcluster_foreign::cdi::DataVolume;
 use guestcluster_foreign::core::{HostNode, LauncherPod, SlimVolume};
 use guestcluster_foreign::kubevirt::KubeVirt;
@@ -215,11 +215,7 @@ impl Builder<'_> {
         Stores {
             clusters,
             maintenances,
-            backups: self.add(
-                Watch::new(self.all()).slim(backups::slim),
-                false,
-                Triggers::backup,
-            ),
+            backups: self.backups(),
             backup_storage: backups::StorageChecks::default(),
             backup_pods: self.backup_pods(),
             classes: self.add(Watch::new(self.all()), false, Triggers::class),
@@ -275,6 +271,12 @@ impl Builder<'_> {
     {
         let watch = Watch::new(self.all()).labels(labels::CSI).slim(slim);
         self.add(watch, true, Triggers::child)
+    }
+
+    /// A tenant can make each object a megabyte, so pages are small.
+    fn backups(&mut self) -> Store<GuestClusterBackup> {
+        let watch = Watch::new(self.all()).slim(backups::slim).page_size(20);
+        self.add(watch, false, Triggers::backup)
     }
 
     fn backup_pods(&mut self) -> Store<Pod> {

@@ -71,6 +71,13 @@ where
         self
     }
 
+    /// Sets how many objects a list holds in memory before they are slimmed.
+    #[must_use]
+    pub fn page_size(mut self, objects: u32) -> Self {
+        self.config = self.config.page_size(objects);
+        self
+    }
+
     /// Streams the initial list, which saves memory on both sides. Needs the WatchList feature.
     #[must_use]
     pub fn streaming_lists(mut self, on: bool) -> Self {
