@@ -7,6 +7,7 @@
 //! 4. Old machines are only stopped. They are deleted once the restored guest is ready.
 //! 5. A restore that does not complete leaves the guest as it was.
 
+mod failure;
 mod records;
 mod snapshot;
 mod survivor;
@@ -16,8 +17,6 @@ use guestcluster_api::Reason;
 use guestcluster_api::labels::Role;
 use guestcluster_api::restore::{RestorePhase, RestoreRequest, RestoreStatus};
 use guestcluster_api::spec::Cni;
-use guestcluster_bootstrap::console::Boot;
-use k8s_openapi::jiff::SignedDuration;
 
 use super::{Flow, PlanBuilder, cleanup};
 use crate::action::{Action, EtcdOperation, Kind, RestoreAction, VersionedRef};
@@ -28,9 +27,6 @@ use crate::scheduling::OUT_OF_SERVICE;
 pub(super) use records::start_history;
 
 const HALTED: &str = "Halted";
-const MAX_MESSAGE_CHARS: usize = 1000;
-/// How long the first machine may report a problem before it has booted.
-const START_TIMEOUT: SignedDuration = SignedDuration::from_mins(5);
 
 pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     if let Some(status) = &new_request(context) {
@@ -157,15 +153,8 @@ impl Restore<'_> {
         }
         let mut machines = self.context.machines.values();
         let first = machines.find(|m| m.role == Role::ControlPlane && m.vm.is_some());
-        if let Some(machine) = first.filter(|_| self.status.can_roll_back)
-            && let Boot::Failed { step, output } = machine.boot()
-        {
-            let message = format!(
-                "bootstrap of {} failed ({step}), so the old control plane was started again: {}",
-                machine.name,
-                output.last().map_or("no output", String::as_str)
-            );
-            return self.fail_in(RestorePhase::Cancelling, &message);
+        if let Some(flow) = first.and_then(|machine| self.roll_back_after(machine)) {
+            return flow;
         }
         // `cleanup` reports a failure with its console output.
         let first = first.filter(|m| m.phase() != Phase::Failed);
@@ -173,31 +162,6 @@ impl Restore<'_> {
         self.report(&format!("restoring etcd: {state}"));
         self.report_stall(first);
         Flow::Next
-    }
-
-    /// The API is down, so a machine that cannot start needs a decision.
-    fn report_stall(&mut self, first: Option<&MachineView<'_>>) {
-        let is_stuck = |m: &&MachineView<'_>| {
-            let created = m.vm.and_then(|vm| vm.meta.created);
-            m.phase() == Phase::Creating
-                && m.problem().is_some()
-                && created.is_some_and(|at| self.context.now.duration_since(at) > START_TIMEOUT)
-        };
-        let rejection = self.context.observed.rejections.values().next().cloned();
-        if let Some(cause) = first.filter(is_stuck).map(MachineView::state).or(rejection) {
-            let message = format!(
-                "Restore {} has not started a machine: {cause}. Fix that, or return to the old \
-                 machines with {}",
-                self.status.request.id,
-                self.cancel_command()
-            );
-            self.plan.block_on_user(Reason::Restoring, message);
-        }
-    }
-
-    fn cancel_command(&self) -> String {
-        let command = crate::restore::command(self.context.desired);
-        format!("{} --cancel`", command.trim_end_matches('`'))
     }
 
     fn join(&mut self) -> Flow {
@@ -276,36 +240,6 @@ impl Restore<'_> {
             self.report("cancelling");
         }
         Flow::Stop
-    }
-
-    /// Neither applies the edit that came with the request, nor creates an empty guest.
-    fn after_failure(&mut self) -> Flow {
-        let advice = match (self.has_guest(), &self.context.desired.restore) {
-            (true, _) if self.has_pending_edit() => format!(
-                "Run {} to revert the edit that came with it, or remove spec.restore to keep that edit",
-                self.cancel_command()
-            ),
-            (false, Some(_)) => format!(
-                "Run {} again, or remove spec.restore to create an empty guest",
-                crate::restore::command(self.context.desired)
-            ),
-            _ => return Flow::Next,
-        };
-        let message = format!(
-            "Restore {} did not complete: {}. {advice}",
-            self.status.request.id,
-            self.status.message.as_deref().unwrap_or("it was cancelled"),
-        );
-        self.plan.block_on_user(Reason::RestoreFailed, message);
-        Flow::Stop
-    }
-
-    /// Returns whether the spec was edited for the restored guest, not for the running one.
-    fn has_pending_edit(&self) -> bool {
-        let request = self.context.desired.restore.as_ref();
-        request.is_some_and(|request| {
-            request.id == self.status.request.id && request.revert_patch.is_some()
-        })
     }
 
     fn has_quorum(&self) -> bool {
@@ -402,19 +336,6 @@ impl Restore<'_> {
     fn enter(&mut self, phase: RestorePhase) -> Flow {
         self.record(RestoreStatus {
             phase,
-            ..self.status.clone()
-        })
-    }
-
-    fn fail(&mut self, error: &str) -> Flow {
-        self.fail_in(RestorePhase::Failed, error)
-    }
-
-    fn fail_in(&mut self, phase: RestorePhase, error: &str) -> Flow {
-        let message = Some(error.chars().take(MAX_MESSAGE_CHARS).collect());
-        self.record(RestoreStatus {
-            phase,
-            message,
             ..self.status.clone()
         })
     }

@@ -63,7 +63,7 @@ impl Restore<'_> {
             &self.status.restarted_instance,
         ) {
             (Some(machine), Some(_)) => {
-                format!("receive the database that {machine} sends when it boots")
+                format!("receive the database that {machine} sends when it boots (see its console)")
             }
             _ => "verify the snapshot".to_owned(),
         };
