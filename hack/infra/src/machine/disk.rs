@@ -26,6 +26,8 @@ pub(super) const STATE_DIRS: [&str; 2] = ["containerd", "kubelet"];
 
 /// Parent of cloud-init's seed directories.
 const SEED_DIR: &str = "upper/var/lib/cloud/seed";
+/// Parent of cloud-init's state for each instance ID.
+const INSTANCES_DIR: &str = "upper/var/lib/cloud/instances";
 /// Selects the cloud-init data source, which a VM would detect from the seed disk's label.
 const DATASOURCE_CONFIG: &str = "upper/etc/cloud/cloud.cfg.d/91-source.cfg";
 
@@ -75,6 +77,17 @@ pub(super) fn write_seed(disk: &Path, seed: &Seed) -> Result<()> {
         &config,
         format!("datasource_list: [{source}, None]\n").as_bytes(),
     )?;
+    // cloud-init reads a NoCloud disk at every boot, but prefers its cache to a seed directory.
+    let instances = fs::read_dir(disk.join(INSTANCES_DIR))
+        .into_iter()
+        .flatten()
+        .flatten();
+    for instance in instances.filter(|_| seed.format == SeedFormat::NoCloud) {
+        let cache = instance.path().join("obj.pkl");
+        if cache.exists() {
+            fs::remove_file(cache).context("cannot remove cloud-init's cache")?;
+        }
+    }
     write_seed_files(&disk.join(SEED_DIR).join(dir), seed)
 }
 

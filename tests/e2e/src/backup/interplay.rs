@@ -31,7 +31,7 @@ pub async fn restore_keeps_released_addon(env: &TestEnv) -> Result<()> {
     let owner = maps.get("db").await?.owner_ref(&());
     let claim = json!({
         "apiVersion": "v1", "kind": "PersistentVolumeClaim",
-        "metadata": { "ownerReferences": [owner] },
+        "metadata": { "name": "data", "ownerReferences": [owner] },
         "spec": { "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } } },
     });
     let claims = Api::<PersistentVolumeClaim>::default_namespaced(cluster.guest().await?);
