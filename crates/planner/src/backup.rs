@@ -109,10 +109,11 @@ pub fn next_step_with<'a>(input: &Input<'a>, storage: &Storage) -> Option<Step<'
             .find_map(|backup| remove(input, backup))
     };
     // Manual backups take turns with the policy, so that neither starves the other.
-    let started = live().filter_map(|backup| Some((&backup.status.as_ref()?.start_time, backup)));
-    let is_manuals_turn = started
-        .max_by_key(|(time, _)| *time)
-        .is_none_or(|(_, last)| trigger(last).is_some());
+    let ended = |backup: &&GuestClusterBackup| backup.status.as_ref()?.completion_time.clone();
+    let last = live()
+        .filter(|backup| ended(backup).is_some())
+        .max_by_key(ended);
+    let is_manuals_turn = last.is_none_or(|last| trigger(last).is_some());
     is_manuals_turn
         .then(manual)
         .flatten()

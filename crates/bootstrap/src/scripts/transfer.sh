@@ -37,12 +37,13 @@ if response.status != 200 or response.length:
 ' "$method" "$file" "$ip" "$port" "$pki"
 }
 
-client=with_python
-if command -v curl >/dev/null; then client=with_curl; fi
+attempt() {
+	if command -v curl >/dev/null; then with_curl; else with_python; fi
+}
 
 # A failed attempt can mean that the Pod is being recreated.
 for _ in $(seq 30); do
-	if "$client"; then exit 0; fi
+	if attempt; then exit 0; fi
 	sleep 4
 done
 exit 1

@@ -37,10 +37,8 @@ impl Restore<'_> {
                 SnapshotServer::Refused(message) | SnapshotServer::Failed { message, .. },
             ) => return Err(message.clone()),
             _ if !observed.services.contains_key(&name) => {
-                self.plan
-                    .push(Action::Create(render::with_ipv4(server::service(
-                        desired, &name,
-                    ))))
+                let service = render::with_ipv4(server::service(desired, &name));
+                self.plan.push(Action::Create(service));
             }
             _ if !observed.secrets.contains_key(&name) => {
                 self.push(RestoreAction::CreateSecret(render::secret_metadata(

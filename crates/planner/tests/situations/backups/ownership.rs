@@ -115,6 +115,23 @@ fn manual_backups_are_limited() {
 }
 
 #[test]
+fn refused_manual_backups_do_not_hold_up_the_schedule() {
+    let mut site = Site::new();
+    site.request();
+    site.run(1);
+    site.backups.extend(vec![site.backups[0].clone(); 199]);
+    site.now += SignedDuration::from_hours(1);
+    for index in 0..20 {
+        site.forge(
+            &format!("refused-{index}"),
+            json!({ "spec": { "machine": "g-cp-1" } }),
+        );
+        site.step();
+    }
+    assert_eq!(site.scheduled(), ["00:00", "01:01"]);
+}
+
+#[test]
 fn backups_of_an_earlier_release_keep_their_trigger() {
     let mut site = Site::new();
     site.run(70);
