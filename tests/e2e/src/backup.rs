@@ -1,9 +1,9 @@
 //! Group `backup`: backups, rehearsals and restores, on one shared guest.
 
-mod interplay;
+pub(crate) mod interplay;
 mod refusals;
 pub(crate) mod restore;
-mod schedule;
+pub(crate) mod schedule;
 pub(crate) mod storage;
 
 use anyhow::Result;

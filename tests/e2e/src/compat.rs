@@ -1,5 +1,6 @@
 //! Group `compat`: a guest created by the released operator survives `helm upgrade` to this tree.
 
+pub(crate) mod backups;
 mod edits;
 mod release;
 
@@ -41,14 +42,18 @@ pub fn scenarios() -> Vec<Scenario> {
 
 /// Builds the release.
 pub fn prepare(project: &Path, progress: &Progress) -> anyhow::Result<()> {
-    release::ensure(project, progress).map(drop)
+    release::ensure(release::FIRST, project, progress).map(drop)
 }
 
 async fn create_with_release(env: &TestEnv) -> anyhow::Result<()> {
-    let release = release::ensure(&env.file("."), &Progress::plain())?;
+    create_with(env, release::FIRST).await
+}
+
+async fn create_with(env: &TestEnv, commit: &str) -> anyhow::Result<()> {
+    let release = release::ensure(commit, &env.file("."), &Progress::plain())?;
     env.infra()?.set_operator_binary(&release.operator).await?;
     // A tag of its own makes the upgrade roll the Deployment even if the chart's version is the same.
-    let tag = format!("--set=image.tag={}", release::COMMIT);
+    let tag = format!("--set-string=image.tag={commit}");
     install::install_chart(env, &release.chart.to_string_lossy(), &[&tag]).await?;
     let cluster = Cluster::new(env, NAME, NAME);
     cluster.create_namespace().await?;
@@ -99,7 +104,9 @@ async fn upgrade_touches_no_vm(env: &TestEnv) -> anyhow::Result<()> {
         READY_TIMEOUT,
         || async {
             let images = ["-n", SYSTEM, "get", "pods", "-o", "jsonpath={..image}"];
-            Ok((!env.kubectl(&images).await?.contains(release::COMMIT)).then_some(()))
+            let images = env.kubectl(&images).await?;
+            let is_old = images.contains(release::FIRST) || images.contains(release::SECOND);
+            Ok((!is_old).then_some(()))
         },
     )
     .await?;

@@ -15,6 +15,9 @@ pub fn all() -> Vec<Group> {
         Group::new("compat", crate::compat::scenarios, 5)
             .installs_operator()
             .prepare(crate::compat::prepare),
+        Group::new("compat-backups", crate::compat::backups::scenarios, 5)
+            .installs_operator()
+            .prepare(crate::compat::backups::prepare),
         Group::new("dist", crate::dist::scenarios, 2).installs_operator(),
         Group::new("guest", crate::guest::scenarios, 25),
         Group::new("life", crate::life::scenarios, 20)
@@ -23,7 +26,7 @@ pub fn all() -> Vec<Group> {
             .split_at("change_endpoint", 13),
         Group::new("layers", crate::layers::scenarios, 16),
         Group::new("safety", crate::safety::scenarios, 9),
-        Group::new("backup", crate::backup::scenarios, 27)
+        Group::new("backup", crate::backup::scenarios, 17)
             .prepare(crate::backup::storage::prepare)
             .timeout(20),
         Group::new("sequences", crate::sequences::scenarios, 2)

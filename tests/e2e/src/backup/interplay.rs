@@ -19,12 +19,7 @@ use crate::wait::until;
 pub async fn restore_keeps_released_addon(env: &TestEnv) -> Result<()> {
     let cluster = &guest(env).await?;
     for name in ["db", "other"] {
-        let text = json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": name } });
-        let source = json!({
-            "metadata": { "labels": { labels::ADDON_SOURCE: "true" } },
-            "data": { "all.yaml": text.to_string() },
-        });
-        cluster.provide("ConfigMap", name, source).await?;
+        provide_addon(cluster, name).await?;
     }
     set_addons(cluster, &[("db", true), ("other", true)]).await?;
     let maps = Api::<ConfigMap>::default_namespaced(cluster.guest().await?);
@@ -57,8 +52,18 @@ pub async fn restore_keeps_released_addon(env: &TestEnv) -> Result<()> {
         .map(drop)
 }
 
+/// Creates the source of an add-on that holds one ConfigMap, all with the same name.
+pub(crate) async fn provide_addon(cluster: &Cluster<'_>, name: &str) -> Result<()> {
+    let text = json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": name } });
+    let source = json!({
+        "metadata": { "labels": { labels::ADDON_SOURCE: "true" } },
+        "data": { "all.yaml": text.to_string() },
+    });
+    cluster.provide("ConfigMap", name, source).await
+}
+
 /// Sets the add-ons and their `prune`, and waits until exactly those are ready.
-async fn set_addons(cluster: &Cluster<'_>, addons: &[(&str, bool)]) -> Result<()> {
+pub(crate) async fn set_addons(cluster: &Cluster<'_>, addons: &[(&str, bool)]) -> Result<()> {
     let entry =
         |(name, prune): &(&str, bool)| json!({ "name": name, "configMap": name, "prune": prune });
     let manifests: Vec<_> = addons.iter().map(entry).collect();
@@ -199,7 +204,7 @@ async fn wait_for_retention(cluster: &Cluster<'_>) -> Result<()> {
 }
 
 /// Returns the completed scheduled backups, by name.
-async fn scheduled(cluster: &Cluster<'_>) -> Result<Vec<GuestClusterBackup>> {
+pub(crate) async fn scheduled(cluster: &Cluster<'_>) -> Result<Vec<GuestClusterBackup>> {
     let selector = ListParams::default().labels(&format!("{}=schedule", labels::BACKUP_TRIGGER));
     let mut all = api(cluster).list(&selector).await?.items;
     all.retain(|backup| backup.status.iter().any(|status| status.result.is_some()));

@@ -15,7 +15,7 @@ use crate::env::{RELEASE, SYSTEM};
 use crate::wait::until;
 
 const EVERY_MINUTE: &str = "* * * * *";
-pub(super) const TIMEOUT: Duration = Duration::from_secs(300);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Retention continues across an operator restart, and a corrupted backup fails its rehearsal.
 pub async fn on_pvc(cluster: &Cluster<'_>) -> Result<()> {
@@ -175,7 +175,7 @@ async fn wait_until_gone(cluster: &Cluster<'_>, name: &str) -> Result<()> {
 }
 
 /// Waits longer than for other conditions, because a schedule is involved.
-pub(super) async fn wait_for_health(
+pub(crate) async fn wait_for_health(
     cluster: &Cluster<'_>,
     reason: &str,
     fragment: &str,

@@ -8,8 +8,9 @@ use anyhow::Context as _;
 use guestcluster_infra::cache::{Cache, KeyBuilder};
 use guestcluster_infra::progress::Progress;
 
-/// The release that users upgrade from.
-pub(super) const COMMIT: &str = "c488068";
+/// The releases that users upgrade from.
+pub(super) const FIRST: &str = "c488068";
+pub(super) const SECOND: &str = "0ab9767";
 /// Name of the package, its binary and its chart.
 const OPERATOR: &str = "guestcluster-operator";
 
@@ -20,17 +21,17 @@ pub(super) struct Release {
 }
 
 /// Builds the release unless it is cached.
-pub(super) fn ensure(project: &Path, progress: &Progress) -> anyhow::Result<Release> {
-    let key = KeyBuilder::default().input("commit", COMMIT).key();
+pub(super) fn ensure(commit: &str, project: &Path, progress: &Progress) -> anyhow::Result<Release> {
+    let key = KeyBuilder::default().input("commit", commit).key();
     let root = Cache::open()?.ensure("release", &key, progress, |root| {
-        let step = progress.step(format!("build the operator of {COMMIT}"));
+        let step = progress.step(format!("build the operator of {commit}"));
         let archive = root.join("source.tar");
         run(Command::new("git")
             .current_dir(project)
-            .args(["archive", COMMIT, "--output"])
+            .args(["archive", commit, "--output"])
             .arg(&archive))
         .with_context(|| {
-            format!("cannot read {COMMIT}; in a shallow clone, run `git fetch --unshallow`")
+            format!("cannot read {commit}; in a shallow clone, run `git fetch --unshallow`")
         })?;
         // Fresh mtimes, so that cargo cannot mistake another release's artifacts for these.
         run(Command::new("tar")
