@@ -3,13 +3,14 @@
 //!
 //! `compat/objects` holds what kube-apiserver returned under that release's CRDs.
 //! `compat/hashes.json` holds what [`hashes`] returned when compiled against that release. Never
-//! regenerate either from newer code.
+//! regenerate either from newer code, nor `compat/backups`, which release 0ab9767 stored.
 
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
-use guestcluster_api::{GuestCluster, HostMaintenance};
+use guestcluster_api::{GuestCluster, GuestClusterBackup, HostMaintenance, Reason};
+use guestcluster_planner::addons::inventory::{Entry, ObjectId};
 use guestcluster_planner::desired::Settings;
-use guestcluster_planner::{Desired, render};
+use guestcluster_planner::{Desired, backup, render};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
@@ -53,4 +54,23 @@ fn a_stored_host_maintenance_keeps_its_spec() {
     for (field, value) in stored["spec"].as_object().unwrap() {
         assert_eq!(&json!(parsed.spec)[field], value, "{field}");
     }
+}
+
+#[test]
+fn stored_backups_keep_their_meaning() {
+    let cluster: GuestCluster = fixture("backups/guestcluster");
+    let backups: Vec<GuestClusterBackup> = fixture("backups/backups");
+    let backups: Vec<_> = backups.iter().collect();
+    let triggers: Vec<_> = backups.iter().map(|one| backup::trigger(one)).collect();
+    assert_eq!(triggers, [Some("schedule"), None]);
+    let state = backup::state(&cluster, &backups, "2026-12-26T17:31:00Z".parse().unwrap());
+    assert_eq!(state.unwrap().reason, Reason::BackupVerified);
+}
+
+#[test]
+fn a_stored_inventory_is_unchanged_and_still_prunes() {
+    let entries: Vec<(ObjectId, Entry)> = fixture("backups/inventory");
+    assert_eq!(json!(entries), fixture::<Value>("backups/inventory"));
+    let (id, entry) = &entries[0];
+    assert!(entry.is_prunable(id) && !entry.may_be_restored(""));
 }
