@@ -215,6 +215,8 @@ spec:
             - revision
             type: object
           status:
+            default:
+              observedGeneration: 0
             description: Observed state of the GuestClusterRollout.
             nullable: true
             properties:

@@ -2912,6 +2912,8 @@ spec:
             - message: "a pool's size needs a class: set classRef, or use machine instead"
               rule: has(self.classRef) || self.workers.all(w, !has(w.size))
           status:
+            default:
+              observedGeneration: 0
             description: Observed state of the GuestCluster.
             nullable: true
             properties:

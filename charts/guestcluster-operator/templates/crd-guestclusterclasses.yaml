@@ -2589,6 +2589,8 @@ spec:
             - message: "only quotas can change within a revision: give spec.revision a new value"
               rule: self.revision != oldSelf.revision || (self.defaultVersion == oldSelf.defaultVersion && self.versions == oldSelf.versions && self.template == oldSelf.template && self.workerTemplate == oldSelf.workerTemplate && self.sizes == oldSelf.sizes && self.addonNamespace == oldSelf.addonNamespace && self.allowedOverrides == oldSelf.allowedOverrides)
           status:
+            default:
+              observedGeneration: 0
             description: Observed state of the GuestClusterClass.
             nullable: true
             properties:

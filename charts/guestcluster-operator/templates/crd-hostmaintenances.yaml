@@ -93,6 +93,8 @@ spec:
             - nodeName
             type: object
           status:
+            default:
+              observedGeneration: 0
             description: Observed state of the HostMaintenance.
             nullable: true
             properties:

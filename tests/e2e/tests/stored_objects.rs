@@ -40,7 +40,9 @@ async fn stored_objects_are_admitted_and_keep_their_hashes() {
         ))
         .unwrap()
     };
-    create("hostmaintenance");
+    let maintenance: Value = serde_json::from_slice(&create("hostmaintenance")).unwrap();
+    // kstatus must not count an object as ready before the operator has seen it.
+    assert_eq!(maintenance["status"]["observedGeneration"], 0);
     let hashes = std::fs::read(format!("{FIXTURES}/hashes.json")).unwrap();
     let hashes: Value = serde_json::from_slice(&hashes).unwrap();
     for (name, released) in hashes.as_object().unwrap() {

@@ -39,7 +39,16 @@ fn crd<K: CustomResourceExt>() -> Result<Value> {
         serde_json::to_value(K::crd()).with_context(|| format!("serialize {}", K::crd_name()))?;
     normalize(&mut crd);
     protect_from_pruning(&mut crd);
+    start_unobserved(&mut crd);
     Ok(crd)
+}
+
+/// kstatus, and so Flux, counts an object without a status as ready.
+fn start_unobserved(crd: &mut Value) {
+    let status = crd.pointer_mut("/spec/versions/0/schema/openAPIV3Schema/properties/status");
+    if let Some(status) = status.filter(|s| s["properties"]["observedGeneration"].is_object()) {
+        status["default"] = json!({ "observedGeneration": 0 });
+    }
 }
 
 /// Deleting a CRD deletes its objects, so Argo CD and Flux must never do that on their own.
