@@ -23,6 +23,10 @@ pub const MAX_HOSTS: u8 = 250;
 /// CIDR of load balancer IPs.
 pub const LOAD_BALANCER_CIDR: &str = "10.79.0.0/24";
 
+/// The address from which the router reaches the load balancers of real hosts. Like a user's, it is outside
+/// the Pod CIDR, for which kube-proxy ignores `externalTrafficPolicy`.
+pub const EXTERNAL_CLIENT: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 1);
+
 /// Returns the kubelet IP of host number `host` (1-based).
 pub fn kubelet(host: u8) -> Ipv4Addr {
     Ipv4Addr::new(10, 78, 0, host)

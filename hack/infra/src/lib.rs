@@ -6,6 +6,7 @@ mod build_command;
 pub mod cache;
 pub mod cluster_api;
 pub mod conda;
+pub mod conformance;
 mod context;
 pub mod control;
 mod control_plane;

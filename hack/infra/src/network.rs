@@ -8,7 +8,7 @@
 //! - 10.0.2.0/24: the link between each Pod and its masqueraded machine
 //! - 10.244.N.0/24: the Pods of real host N instead
 //! - 10.78.0.0/24: kubelet IPs, on `lo` for fake hosts
-//! - 10.79.0.0/24: load balancer IPs, local to the router and translated by kube-proxy
+//! - 10.79.0.0/24: load balancer IPs; local to the router and translated by kube-proxy, or announced by real hosts
 //! - 10.96.0.0/16: ClusterIPs, translated by kube-proxy
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +18,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use anyhow::{Context, Result, bail, ensure};
 use sha2::{Digest, Sha256};
 
-use crate::addresses::{self, LOAD_BALANCER_CIDR, MAX_HOSTS, ROUTER};
+use crate::addresses::{self, EXTERNAL_CLIENT, LOAD_BALANCER_CIDR, MAX_HOSTS, ROUTER};
 use crate::cache::to_hex;
 pub use change::RouterChange;
 use ip::{batch, ip};
@@ -158,6 +158,26 @@ impl Network {
         let script =
             format!("route add {host} dev br0 src {ROUTER}\nroute add {pods} via {host}\n");
         batch(&self.namespace(), &script).await
+    }
+
+    /// Makes the router an ordinary client of load balancer IPs, which it finds on the bridge.
+    pub(crate) async fn resolve_load_balancers_by_arp(&self) -> Result<()> {
+        let script = format!(
+            "addr add {EXTERNAL_CLIENT}/32 dev lo
+route del local {LOAD_BALANCER_CIDR} dev lo
+route add {LOAD_BALANCER_CIDR} dev br0 src {EXTERNAL_CLIENT}\n"
+        );
+        batch(&self.namespace(), &script).await?;
+        // The router's own kube-proxy neither translates nor filters untracked packets.
+        for chain in ["PREROUTING", "OUTPUT"] {
+            for side in ["-s", "-d"] {
+                let rule = format!(
+                    "iptables -w -t raw -A {chain} {side} {LOAD_BALANCER_CIDR} -j CT --notrack"
+                );
+                netns_exec(&self.namespace(), &rule.split(' ').collect::<Vec<_>>()).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Removes `netns`, its bridge port and, with masquerade, its Pod's namespace. Idempotent.

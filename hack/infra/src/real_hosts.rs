@@ -6,6 +6,7 @@ mod guest;
 mod host;
 pub mod images;
 mod install;
+mod metallb;
 pub(crate) mod registry;
 mod upstream;
 
@@ -56,6 +57,8 @@ pub struct RealHosts {
     pub registry: PathBuf,
     /// The built images.
     pub images: Vec<images::Image>,
+    /// MetalLB's manifest.
+    pub metallb: PathBuf,
     /// Upstream's CDI and CSI driver. Without them, CDI is faked and guests have no volumes.
     pub upstream: Option<Upstream>,
 }
@@ -84,6 +87,8 @@ impl RealHostOptions {
         };
         let upstream = self.images.as_deref().map(Upstream::open).transpose()?;
         let mut images = images::kubevirt(accelerator, progress)?;
+        let (load_balancer, metallb) = metallb::build(progress)?;
+        images.extend(load_balancer);
         if let Some(upstream) = &upstream {
             images.push(images::container_disk(guest_image, progress)?);
             images.extend(images::sidecars(progress)?);
@@ -92,8 +97,9 @@ impl RealHostOptions {
         Ok(RealHosts {
             accelerator,
             host_image,
-            registry: registry::install(progress)?,
+            registry: crate::servers::registry::install(progress)?,
             images,
+            metallb,
             upstream,
         })
     }

@@ -1,4 +1,4 @@
-//! Standalone S3, etcd, Argo CD, Prometheus and WebDriver servers for tests and benchmarks.
+//! Standalone S3, etcd, Argo CD, Prometheus, registry and WebDriver servers for tests and benchmarks.
 
 pub mod argocd;
 pub mod browser;
@@ -6,6 +6,7 @@ pub mod other_s3;
 pub mod policy_engine;
 pub mod prometheus;
 pub mod proxy;
+pub mod registry;
 
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, TcpListener};

@@ -7,6 +7,7 @@ mod argocd;
 mod build;
 mod catalogue;
 mod cluster_api;
+mod conformance;
 mod crds;
 mod kubevirt;
 
@@ -22,12 +23,14 @@ use catalogue::Module;
 
 pub(crate) use argocd::ensure_argocd;
 pub use argocd::ensure_argocd_health;
+pub(crate) use catalogue::METALLB_VERSION;
 pub use catalogue::{
     CONTAINERD_VERSION, COREDNS_VERSION, ETCD_VERSION, FLANNEL_VERSION, HELM_VERSION,
     KUBERNETES_VERSION, KUBEVIRT_VERSION, NEXT_COREDNS_VERSION, NEXT_ETCD_VERSION,
     NEXT_KUBERNETES_VERSION, Release,
 };
 pub use cluster_api::{CAPK_VERSION, CLUSTER_API_VERSION, ClusterApi, ensure_cluster_api};
+pub(crate) use conformance::{ensure_conformance, kubernetes_source};
 pub(crate) use kubevirt::ensure_kubevirt;
 
 /// A set of built binaries.
@@ -118,6 +121,14 @@ pub(crate) fn ensure_csi_sidecars(progress: &Progress) -> Result<Binaries> {
         bin: root.join("bin"),
         digest,
     })
+}
+
+/// Builds MetalLB unless it is cached. Returns its binaries and its manifest for layer 2 and native BGP.
+pub(crate) fn ensure_metallb(progress: &Progress) -> Result<(Binaries, PathBuf)> {
+    let (root, digest) = assemble("metallb", &[&catalogue::METALLB], progress)?;
+    let bin = root.join("bin");
+    let manifest = root.join("metallb/metallb-native.yaml");
+    Ok((Binaries { bin, digest }, manifest))
 }
 
 /// Builds `modules` into one directory, and returns it with the digest of their inputs.

@@ -14,7 +14,7 @@ use crate::cache::{Cache, KeyBuilder, remove_dir_if_exists};
 use crate::host_packages::{self, Marker, package};
 use crate::node_image::{ImageFormat, NodeImage, bootable, oci, tree};
 use crate::progress::{Progress, mebibytes};
-use crate::tools::{self, KUBEVIRT_VERSION};
+use crate::tools::{self, Binaries, KUBEVIRT_VERSION};
 
 /// The repository of KubeVirt's and CDI's images.
 pub(super) const KUBEVIRT_REPOSITORY: &str = "registry.local/kubevirt";
@@ -38,13 +38,18 @@ pub(super) const SIDECARS: [(&str, &str); 4] = [
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Image {
     /// Its location, with a transport of skopeo.
-    pub(super) source: String,
-    pub(super) reference: String,
+    pub(crate) source: String,
+    pub(crate) reference: String,
 }
 
 impl Image {
     pub(super) fn archive(file: &Path, reference: String) -> Self {
         let source = format!("oci-archive:{}", file.display());
+        Self { source, reference }
+    }
+
+    pub(crate) fn in_layout(layout: &Path, name: &str, reference: String) -> Self {
+        let source = format!("oci:{}:{name}", layout.display());
         Self { source, reference }
     }
 }
@@ -107,9 +112,9 @@ pub(super) fn kubevirt(accelerator: Accelerator, progress: &Progress) -> Result<
         step.done(&mebibytes(fs::metadata(archive)?.len()));
         Ok(())
     })?;
-    let image = |(name, _)| Image {
-        source: format!("oci:{}:{name}", layout.display()),
-        reference: format!("{KUBEVIRT_REPOSITORY}/{name}:{KUBEVIRT_VERSION}"),
+    let image = |(name, _)| {
+        let reference = format!("{KUBEVIRT_REPOSITORY}/{name}:{KUBEVIRT_VERSION}");
+        Image::in_layout(&layout, name, reference)
     };
     Ok(KUBEVIRT_IMAGES.map(image).into())
 }
@@ -147,20 +152,33 @@ pub(super) fn container_disk(image: &NodeImage, progress: &Progress) -> Result<I
 /// Builds an image for each CSI sidecar.
 pub(super) fn sidecars(progress: &Progress) -> Result<Vec<Image>> {
     let binaries = tools::ensure_csi_sidecars(progress)?;
+    let images = SIDECARS.map(|(_, name)| (name, csi_reference(name)));
+    of_binaries("csi-images", &binaries, &images, progress)
+}
+
+/// Builds an image of one static binary for each name and reference.
+pub(super) fn of_binaries(
+    kind: &str,
+    binaries: &Binaries,
+    images: &[(&str, String)],
+    progress: &Progress,
+) -> Result<Vec<Image>> {
     let key = KeyBuilder::default()
         .input("binaries", &binaries.digest)
         .key();
-    let dir = Cache::open()?.ensure("csi-images", &key, progress, |dir| {
-        for (_, name) in SIDECARS {
+    let dir = Cache::open()?.ensure(kind, &key, progress, |dir| {
+        for (name, reference) in images {
             let mut files = oci::Files::default();
             files.copy(name, binaries.path(name));
             let config = json!({"Entrypoint": [format!("/{name}")]});
-            oci::write_archive(&dir.join(name), &csi_reference(name), &files, &config)?;
+            oci::write_archive(&dir.join(name), reference, &files, &config)?;
         }
         Ok(())
     })?;
-    let image = |(_, name)| Image::archive(&dir.join(name), csi_reference(name));
-    Ok(SIDECARS.map(image).into())
+    let images = images.iter().cloned();
+    Ok(images
+        .map(|(name, reference)| Image::archive(&dir.join(name), reference))
+        .collect())
 }
 
 /// Returns the reference of the CSI driver or a sidecar.

@@ -87,7 +87,7 @@ impl Installer<'_> {
             .await
     }
 
-    async fn wait_for(&self, condition: &str, object: &str) -> Result<()> {
+    pub(super) async fn wait_for(&self, condition: &str, object: &str) -> Result<()> {
         let command = format!("wait --timeout=10m --for=condition={condition} {object}");
         self.kubectl
             .run(&command.split(' ').collect::<Vec<_>>(), String::new())

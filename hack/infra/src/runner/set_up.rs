@@ -73,7 +73,6 @@ impl SetUp {
             Self::kubelet_tls(&ca, &fake_hosts)?,
             fake_hosts,
         );
-        tokio::spawn(load_balancer::run(ctx.clone()));
         Ok(RunningInfra {
             ctx,
             hosts,
@@ -115,10 +114,11 @@ impl SetUp {
 
         self.step("KubeVirt");
         kubevirt.start().await?;
+        tokio::spawn(load_balancer::run(ctx.clone()));
         Ok(ctx)
     }
 
-    /// Boots real hosts, and installs CDI and KubeVirt on them.
+    /// Boots real hosts, and installs CDI, KubeVirt and MetalLB on them.
     async fn start_real(
         &self,
         control_plane: &ControlPlane<'_>,
@@ -156,6 +156,9 @@ impl SetUp {
         installer.cdi().await?;
         self.step("KubeVirt");
         installer.kubevirt().await?;
+        self.step("MetalLB");
+        installer.metallb().await?;
+        network.resolve_load_balancers_by_arp().await?;
         let ctx = self.context(network, clients)?;
         storage::start(ctx.clone(), control_plane.ca, &kubectl).await?;
         Ok((ctx, machines))

@@ -185,11 +185,12 @@ fn arguments(module: &Module, binary: &Binary) -> Vec<String> {
     let mut link = vec!["-s -w".to_owned()];
     let variables = binary.variables.iter();
     link.extend(variables.map(|(variable, value)| format!("-X {variable}={value}")));
-    let mut arguments = vec![
-        "build".to_owned(),
-        "-trimpath".to_owned(),
-        "-buildvcs=false".to_owned(),
-    ];
+    let verb = match binary.name.rsplit_once('.') {
+        Some((_, "test")) => "test -c -vet=off",
+        _ => "build",
+    };
+    let flags = verb.split(' ').chain(["-trimpath", "-buildvcs=false"]);
+    let mut arguments: Vec<String> = flags.map(str::to_owned).collect();
     if module.cgo {
         link.push("-extldflags -static".to_owned());
     }

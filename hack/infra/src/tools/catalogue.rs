@@ -20,6 +20,8 @@ pub const COREDNS_VERSION: &str = "v1.14.2";
 pub const NEXT_COREDNS_VERSION: &str = "v1.14.6";
 /// The version of flannel.
 pub const FLANNEL_VERSION: &str = "v0.27.4";
+/// The version of MetalLB.
+pub(crate) const METALLB_VERSION: &str = "v0.16.2";
 /// The version of Helm.
 pub const HELM_VERSION: &str = "v4.2.4";
 
@@ -107,7 +109,7 @@ impl Module {
 
 /// A Go binary.
 pub(super) struct Binary {
-    /// The output file name.
+    /// The output file name. One that ends in `.test` is the package's test binary.
     pub(super) name: &'static str,
     /// The main package.
     pub(super) package: &'static str,
@@ -242,6 +244,20 @@ pub(super) const CSI: Module = Module::plain(
     ],
 );
 
+pub(super) const METALLB: Module = Module {
+    crds: Some(CrdSource::Published {
+        module: "go.universe.tf/metallb",
+        dirs: &["config/manifests"],
+    }),
+    ..Module::plain(
+        "metallb",
+        &[
+            binary("controller", "go.universe.tf/metallb/controller"),
+            binary("speaker", "go.universe.tf/metallb/speaker"),
+        ],
+    )
+};
+
 const CONTAINERD_VARIABLES: Variables = &[(
     "github.com/containerd/containerd/v2/version.Version",
     CONTAINERD_VERSION,
@@ -351,7 +367,7 @@ mod tests {
 
     fn sets() -> Vec<Vec<&'static Module>> {
         let nodes = RELEASES.map(|release| release.node_modules().to_vec());
-        [INFRASTRUCTURE.to_vec(), vec![&CSI]]
+        [INFRASTRUCTURE.to_vec(), vec![&CSI, &METALLB]]
             .into_iter()
             .chain(nodes)
             .collect()
@@ -366,7 +382,9 @@ mod tests {
                 "k8s.io/kubernetes",
                 NEXT_KUBERNETES_VERSION,
             ),
+            ("conformance", "k8s.io/kubernetes", KUBERNETES_VERSION),
             ("kubevirt", "kubevirt.io/kubevirt", KUBEVIRT_VERSION),
+            ("metallb", "go.universe.tf/metallb", METALLB_VERSION),
             ("etcd", "go.etcd.io/etcd/server/v3", ETCD_VERSION),
             ("etcd-next", "go.etcd.io/etcd/server/v3", NEXT_ETCD_VERSION),
             (
