@@ -4,6 +4,7 @@
 
 mod agent;
 mod lifecycle;
+mod load_balancers;
 mod migration;
 mod networks;
 mod node;
@@ -51,6 +52,12 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(volumes::read_the_pvc_after_the_restart, upstream),
         scenario!(lifecycle::worker_joins, two_vms),
         scenario!(lifecycle::deletion_leaves_nothing, faults),
+        scenario!(load_balancers::create_balanced, faults, prerequisite),
+        scenario!(load_balancers::metallb_announces_the_endpoint, faults),
+        scenario!(load_balancers::endpoint_source_ranges, faults),
+        scenario!(load_balancers::traffic_policies, faults),
+        scenario!(load_balancers::service_source_ranges, faults),
+        scenario!(load_balancers::deletion_releases_addresses, faults),
         scenario!(migration::create_masqueraded, faults, prerequisite),
         scenario!(migration::maintenance_live_migrates, faults),
     ]
