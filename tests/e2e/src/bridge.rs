@@ -108,6 +108,14 @@ impl Provider {
     }
 }
 
+/// Returns flannel's manifests for a guest with the CIDRs of the tests.
+pub(crate) fn pod_network(env: &TestEnv) -> anyhow::Result<String> {
+    let objects = Guest::new(env, Provider::Capk, "default", "prod").prerequisites()?;
+    let mut objects = objects.iter();
+    let manifests = objects.find_map(|object| object["data"]["objects"].as_str());
+    Ok(manifests.context("no pod network")?.to_owned())
+}
+
 /// Installs Cluster API's controllers, which were built before the scenarios started.
 async fn install_cluster_api(env: &TestEnv, provider: cluster_api::Provider) -> anyhow::Result<()> {
     let built = tokio::task::spawn_blocking(|| ensure_cluster_api(&Progress::detect()));

@@ -44,6 +44,18 @@ pub fn all() -> Vec<Group> {
         Group::new("gitops", crate::gitops::scenarios, 9)
             .installs_operator()
             .prepare(crate::gitops::prepare),
+        Group::new("manual", crate::manual::scenarios, 25)
+            .split_at("gameday", 8)
+            .split_at("cluster_api", 15)
+            .installs_operator()
+            .prepare(crate::manual::prepare)
+            .timeout(20),
+        Group::new("conformance", crate::conformance::scenarios, 20)
+            .split_at("serial", 20)
+            .split_at("load_balancers", 17)
+            .rig(|options| options.hosts = 3)
+            .prepare(crate::conformance::prepare)
+            .timeout(60),
         Group::new("guest", crate::guest::scenarios, 25),
         Group::new("lifecycle", crate::lifecycle::scenarios, 20)
             .split_at("remediate_frozen_member", 12)
@@ -75,6 +87,7 @@ pub fn all() -> Vec<Group> {
         // `create` gets a shard of its own, which it overruns under emulation.
         Group::new("kubevirt", crate::kubevirt::scenarios, 10)
             .split_at("create", 25)
+            .split_at("create_balanced", 24)
             .split_at("create_masqueraded", 22)
             .rig(crate::kubevirt::rig)
             .prepare(crate::kubevirt::prepare)

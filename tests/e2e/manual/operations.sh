@@ -1,0 +1,29 @@
+#!/usr/bin/env bash
+# Upgrades the operator, and orphans and protects the guest. No VM restarts.
+# shellcheck source=common.sh
+. "$(dirname "$0")/common.sh"
+
+vmis=$(field vmi '.items[*].metadata.uid')
+
+step upgrade the operator, and undo that
+repository=registry.local/guestcluster/operator tag=new
+image() { kubectl -n guestcluster-system get deployment guestcluster-operator -o 'jsonpath={..image}'; }
+helm upgrade guestcluster-operator charts/guestcluster-operator --namespace guestcluster-system \
+	--reset-then-reuse-values --set "image.repository=$repository,image.tag=$tag" --wait
+image | has ":$tag"
+helm rollback guestcluster-operator --namespace guestcluster-system --wait
+image | has :dist
+
+step orphan the guest and take it back
+kubectl -n tenant-a get gc prod -o json | jq '{apiVersion, kind, metadata: {name: "prod"}, spec} | del(.spec.restore)' > prod.yaml
+kubectl -n tenant-a delete gc prod --cascade=orphan
+guest get nodes
+kubectl -n tenant-a apply -f prod.yaml
+settle
+
+step follow the message of a protected guest
+edit '{"deletion": {"protected": true}}'
+refusal=$(refused kubectl delete gc "$name" -n "$ns")
+eval "${refusal##*run: }"
+field gc/prod .spec.deletion.protected | has false
+[ "$(field vmi '.items[*].metadata.uid')" = "$vmis" ]

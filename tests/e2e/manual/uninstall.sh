@@ -1,0 +1,12 @@
+#!/usr/bin/env bash
+# Removes the guests and the operator.
+# shellcheck source=common.sh
+. "$(dirname "$0")/common.sh"
+
+kubectl delete hm --all
+kubectl delete gc --all --all-namespaces
+helm uninstall guestcluster-operator --namespace guestcluster-system
+kubectl delete crd guestclusters.guestcluster.dev guestclusterbackups.guestcluster.dev \
+	guestclusterclasses.guestcluster.dev guestclusterrollouts.guestcluster.dev hostmaintenances.guestcluster.dev
+kubectl delete priorityclass guestcluster-control-plane
+kubectl get vm,crd,validatingadmissionpolicy -A -o name | refused has 'guestcluster|^virtualmachine'
