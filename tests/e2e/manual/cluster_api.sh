@@ -33,7 +33,7 @@ step adopt, and undo that
 eventually --shadow kubectl guestcluster adopt prod -n "$ns"
 kubectl guestcluster adopt prod -n "$ns" --guest-cluster | kubectl create --dry-run=server -f -
 kubectl guestcluster adopt prod -n "$ns" --shadow
-eventually 'etcd' kubectl -n "$ns" get guestcluster prod -o yaml
+eventually '1 of 1 workers are ready' kubectl -n "$ns" get guestcluster prod -o yaml
 confirm kubectl guestcluster adopt prod -n "$ns" --take-over
 kubectl -n "$ns" wait --for=condition=Ready --timeout=15m guestcluster/prod
 kubectl -n "$ns" get vm -l guestcluster.dev/adopted | has prod-
