@@ -326,6 +326,8 @@ pub struct Service {
     pub mirrored_ports: Option<Vec<(String, u16)>>,
     /// Digest of the last applied manifest.
     pub render: Option<String>,
+    /// For a machine's Service with a selector: the addresses in Kubernetes' own EndpointSlices.
+    pub selected: Option<Vec<String>>,
 }
 
 /// A managed EndpointSlice.

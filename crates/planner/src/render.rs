@@ -139,6 +139,13 @@ pub(crate) fn role_selector(desired: &Desired, role: Role) -> Value {
     })
 }
 
+/// Excludes CDI's importer Pods, which inherit the labels of their disk and must run on its host.
+fn launcher_selector(desired: &Desired, role: Role) -> Value {
+    let mut selector = role_selector(desired, role);
+    selector[labels::KUBEVIRT_APP] = json!(labels::KUBEVIRT_LAUNCHER);
+    selector
+}
+
 /// Returns the first `length` hex digits of the SHA-256 of `text`.
 pub fn digest(text: &str, length: usize) -> String {
     let mut digits = String::with_capacity(64);

@@ -15,29 +15,46 @@ use crate::desired::Pool;
 use crate::machines::{MachineView, Phase};
 use crate::render;
 
-/// Updates EndpointSlices after a restart or live migration. A stopped machine gets an empty slice,
-/// so that connections fail fast instead of timing out.
 pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
-    let needs_slice = |m: &&MachineView<'_>| {
+    let needs_route = |m: &&MachineView<'_>| {
         let is_removed = m.is_leaving() && m.vm.is_none() && m.instance.is_none();
         let has_service = m.service.is_some_and(|service| !service.meta.deleting);
         has_service && !is_removed
     };
-    for machine in context.machines.values().filter(needs_slice) {
-        let target = address(machine);
-        let current = context.observed.slices.get(&machine.name);
-        let is_current = match (current, target) {
-            (None, None) => true,
-            (None, Some(_)) => false,
-            (Some(slice), target) => slice.addresses.iter().map(String::as_str).eq(target),
-        };
-        if !is_current && let Some(pool) = pool_of(context, machine) {
-            let slice = render::address_slice(context.desired, &pool, &machine.name, target);
-            plan.push(Action::Apply(slice));
-        }
+    for machine in context.machines.values().filter(needs_route) {
+        route(context, plan, machine);
     }
     restore_services(context, plan);
     delete_wrong_services(context, plan)
+}
+
+/// Updates the operator's EndpointSlice after a restart or live migration, until a selector has
+/// taken over. A stopped machine gets an empty slice, so that connections fail fast.
+fn route(context: &Context<'_>, plan: &mut PlanBuilder, machine: &MachineView<'_>) {
+    let (desired, name, target) = (context.desired, &machine.name, address(machine));
+    let is_current = |addresses: &[String]| addresses.iter().map(String::as_str).eq(target);
+    let slice = context.observed.slices.get(name);
+    let may_switch = !desired.is_masqueraded() && !desired.identity.deleting;
+    match (machine.service.and_then(|s| s.selected.as_ref()), slice) {
+        (Some(_), None) => return,
+        (Some(selected), Some(slice)) if may_switch && is_current(selected) => {
+            let reason = "the Service selects the launcher Pod";
+            return plan.delete(Kind::EndpointSlice, name, &slice.meta, reason);
+        }
+        (None, _) if may_switch => {
+            if let Some(pool) = pool_of(context, machine) {
+                plan.push(Action::Apply(render::address_service(desired, &pool, name)));
+            }
+        }
+        _ => {}
+    }
+    if !is_current(slice.map_or(&[], |slice| &slice.addresses))
+        && let Some(pool) = pool_of(context, machine)
+    {
+        plan.push(Action::Apply(render::address_slice(
+            desired, &pool, name, target,
+        )));
+    }
 }
 
 /// A worker needs its address until it is drained, even if its pool was removed. The Service and its

@@ -63,8 +63,14 @@ pub fn managed(desired: &Desired, observed: &Observed) -> Vec<(Managed, Option<S
             .get(name)
             .is_some_and(|vm| !vm.unmanaged && !vm.meta.deleting)
         {
-            watched(Managed::Address(name.clone()), &service.meta);
-            if let Some(slice) = observed.slices.get(name) {
+            if service.selected.is_some() || desired.is_masqueraded() {
+                watched(Managed::Address(name.clone()), &service.meta);
+            }
+            if let Some(slice) = observed
+                .slices
+                .get(name)
+                .filter(|_| desired.is_masqueraded())
+            {
                 watched(Managed::AddressSlice(name.clone()), &slice.meta);
             }
         }
@@ -93,19 +99,19 @@ pub fn managed(desired: &Desired, observed: &Observed) -> Vec<(Managed, Option<S
         }
     }
     if observed.guest.known().is_some() {
-        for object in flannel(desired, observed) {
-            all.extend(
-                object["kind"]
-                    .as_str()
-                    .map(|kind| (Managed::Flannel(kind.to_owned()), None)),
-            );
-        }
-        all.extend([(Managed::KubeadmConfig, None), (Managed::CoreDns, None)]);
-        // Other CNIs may replace kube-proxy.
-        all.extend((desired.cni == Cni::Flannel).then_some((Managed::KubeProxy, None)));
+        all.extend(in_guest(desired, observed).map(|object| (object, None)));
     }
     all.extend(mirrors(desired, observed));
     all
+}
+
+fn in_guest(desired: &Desired, observed: &Observed) -> impl Iterator<Item = Managed> {
+    let flannel = flannel(desired, observed).into_iter();
+    flannel
+        .filter_map(|object| Some(Managed::Flannel(object["kind"].as_str()?.to_owned())))
+        .chain([Managed::KubeadmConfig, Managed::CoreDns])
+        // Other CNIs may replace kube-proxy.
+        .chain((desired.cni == Cni::Flannel).then_some(Managed::KubeProxy))
 }
 
 fn mirrors(

@@ -6,7 +6,7 @@ use guestcluster_api::spec::{DeviceKind, Firmware, Machine, Profile};
 use guestcluster_bootstrap::NETWORK_DATA;
 use serde_json::{Map, Value, json};
 
-use super::{digest, machine_labels, metadata, object, role_selector, template_hash};
+use super::{digest, launcher_selector, machine_labels, metadata, object, template_hash};
 use crate::action::{Kind, Object};
 use crate::desired::{Desired, Pool};
 
@@ -100,13 +100,6 @@ fn template_spec(desired: &Desired, pool: &Pool, machine: &str) -> Value {
         set("readinessProbe", readiness_probe(desired));
     }
     Value::Object(spec)
-}
-
-/// Excludes CDI's importer Pods, which inherit the labels of their disk and must run on its host.
-fn launcher_selector(desired: &Desired, role: Role) -> Value {
-    let mut selector = role_selector(desired, role);
-    selector[labels::KUBEVIRT_APP] = json!(labels::KUBEVIRT_LAUNCHER);
-    selector
 }
 
 /// Requires a separate host for each control-plane machine.

@@ -5,7 +5,10 @@ use guestcluster_api::names;
 use guestcluster_api::spec::EndpointType;
 use serde_json::{Value, json};
 
-use super::{RENDER, cluster_labels, digest, machine_labels, metadata, object, role_selector};
+use super::{
+    RENDER, cluster_labels, digest, launcher_selector, machine_labels, metadata, object,
+    role_selector,
+};
 use crate::action::{Kind, Object};
 use crate::desired::{Desired, Pool};
 
@@ -98,10 +101,17 @@ fn address_ports(desired: &Desired, pool: &Pool) -> Value {
 /// Renders the Service that gives a machine a stable IP. kubeadm writes that IP into static Pods,
 /// certificates and etcd, whereas the Pod IP changes on every restart.
 ///
-/// The Service has no selector, because two Pods have the machine's labels during a live migration.
+/// A bridged machine's Service selects its launcher Pod, so that it follows a restart without the
+/// operator. A masqueraded machine's cannot, because it has two Pods during a live migration.
 pub fn address_service(desired: &Desired, pool: &Pool, machine: &str) -> Object {
     let metadata = metadata(desired, machine, &machine_labels(desired, pool, machine));
-    let spec = json!({ "type": "ClusterIP", "ports": address_ports(desired, pool) });
+    let mut spec = json!({ "type": "ClusterIP", "ports": address_ports(desired, pool) });
+    if !desired.is_masqueraded() {
+        spec["selector"] = launcher_selector(desired, pool.role);
+        spec["selector"][labels::MACHINE] = json!(machine);
+        // A member becomes ready only after its peers have reached it.
+        spec["publishNotReadyAddresses"] = json!(true);
+    }
     object(Kind::Service, &metadata, &spec)
 }
 

@@ -4,6 +4,8 @@ use guestcluster_api::labels;
 use guestcluster_api::spec::EndpointType;
 use guestcluster_planner::Action;
 use guestcluster_planner::observed::Probe;
+use guestcluster_testkit::build::ClusterBuilder;
+use guestcluster_testkit::{ReconcileFault, cluster};
 use rstest::rstest;
 
 use super::{prod, settled};
@@ -66,4 +68,31 @@ fn records_older_machine_only_if_etcd_confirms_its_ip() {
         assert_eq!(annotations.get(labels::SERVICE_IP), expected);
         assert_eq!(annotations[labels::API_SERVER_VERSION], "v1.36.3");
     }
+}
+
+#[rstest]
+#[case::bridged(prod(), true)]
+#[case::masqueraded(prod().migratable(), false)]
+fn members_rejoin_without_a_reconcile(#[case] cluster: ClusterBuilder, #[case] rejoins: bool) {
+    let mut world = settled(cluster.build());
+    for machine in world.running() {
+        world.power_cycle(&machine);
+    }
+    world.advance(60);
+    assert_eq!(world.observe().guest.known().is_some(), rejoins);
+}
+
+#[test]
+fn deletes_own_slice_only_after_the_selector_has_taken_over() {
+    let mut world = settled(cluster("prod").build());
+    world.remove_selectors();
+    let mut step = |ticks| {
+        world.advance(ticks);
+        let plan = world.reconcile(ReconcileFault::None);
+        plan.actions.iter().map(Action::id).collect::<Vec<_>>()
+    };
+    assert_eq!(step(0), ["Apply Service prod-cp-1"]);
+    assert_eq!(step(0), [""; 0]);
+    assert_eq!(step(1), ["Delete EndpointSlice prod-cp-1"]);
+    assert!(world.is_idle() && world.is_ready());
 }

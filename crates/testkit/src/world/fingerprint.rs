@@ -87,6 +87,9 @@ impl World {
         for name in objects.services.keys().chain(pvcs) {
             name.hash(hasher);
         }
+        for service in objects.services.values() {
+            service.selected.is_some().hash(hasher);
+        }
         for (name, slice) in &objects.slices {
             let address = objects.vmis.get(name);
             let address = address.and_then(|vmi| vmi.address.as_ref());

@@ -162,12 +162,10 @@ impl World {
         let machine = self.machines.get(name);
         let on = self.powered(name) && machine.is_some_and(|m| m.epoch == self.guest.epoch);
         let address = self.objects.vmis.get(name).and_then(|i| i.address.as_ref());
-        let routed = self
-            .objects
-            .slices
-            .get(name)
-            .and_then(|slice| slice.addresses.first());
-        let routed = routed.filter(|_| self.objects.services.contains_key(name));
+        let routed = self.objects.services.get(name).and_then(|service| {
+            let own = self.objects.slices.get(name).map(|slice| &slice.addresses);
+            own.or(service.selected.as_ref())?.first()
+        });
         let known = machine.and_then(|machine| machine.address.as_ref());
         on && member.started && address.is_some() && known.or(routed) == address
     }
@@ -255,6 +253,7 @@ impl World {
 
     /// Updates VM and Node readiness, and expires tokens.
     pub(super) fn refresh(&mut self) {
+        self.select_pods();
         let names: Vec<String> = self.machines.keys().cloned().collect();
         let reachable = self.api_reachable();
         for name in &names {

@@ -107,6 +107,7 @@ impl World {
                         object.kind,
                         Kind::Migration | Kind::MigrationPolicy | Kind::NetworkPolicy
                     ) => {}
+            Action::Delete { object, .. } if self.is_redundant_slice(object) => {}
             Action::Delete { object, .. } if !desired.identity.deleting => {
                 self.check_delete(observed, object);
             }
@@ -129,6 +130,12 @@ impl World {
             }
             _ => {}
         }
+    }
+
+    /// Whether the operator's slice is one that a selector has made unnecessary.
+    fn is_redundant_slice(&self, object: &VersionedRef) -> bool {
+        let service = self.objects.services.get(&object.name);
+        object.kind == Kind::EndpointSlice && service.is_some_and(|s| s.selected.is_some())
     }
 
     /// User-data carries the IP of the machine's address Service if it needs one, and none

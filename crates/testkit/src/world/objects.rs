@@ -128,6 +128,31 @@ impl World {
         self.new_meta(label(labels::MACHINE), label(labels::POOL))
     }
 
+    /// Simulates the EndpointSlice controller.
+    pub(super) fn select_pods(&mut self) {
+        for (name, service) in &mut self.objects.services {
+            if let Some(selected) = &mut service.selected {
+                let vmi = self.objects.vmis.get(name);
+                *selected = vmi
+                    .and_then(|vmi| vmi.address.clone())
+                    .into_iter()
+                    .collect();
+            }
+        }
+    }
+
+    /// Gives the address Services the form that earlier releases wrote.
+    pub fn remove_selectors(&mut self) {
+        for (name, service) in &mut self.objects.services {
+            if let Some(addresses) = service.selected.take() {
+                let meta = service.meta.clone();
+                self.objects
+                    .slices
+                    .insert(name.clone(), Slice { meta, addresses });
+            }
+        }
+    }
+
     /// Gives an object a new resource version.
     pub(super) fn touch(&mut self, kind: Kind, name: &str) {
         let version = self.next_id().to_string();
@@ -165,15 +190,7 @@ impl World {
                 self.objects.disks.insert(name, disk);
             }
             Kind::Service => {
-                let service = Service {
-                    node_port: (body["spec"]["type"] == "NodePort").then_some(30_443),
-                    meta,
-                    cluster_ip: text(&body["spec"]["clusterIP"])
-                        .or_else(|| Some(format!("10.98.0.{}", self.next_id()))),
-                    mirrored_ports: mirrored_ports(body),
-                    render,
-                    ..Service::default()
-                };
+                let service = self.new_service(meta, body);
                 self.objects.services.insert(name, service);
             }
             Kind::EndpointSlice => {
@@ -200,6 +217,19 @@ impl World {
         }
     }
 
+    fn new_service(&mut self, meta: Meta, body: &Value) -> Service {
+        Service {
+            node_port: (body["spec"]["type"] == "NodePort").then_some(30_443),
+            meta,
+            cluster_ip: text(&body["spec"]["clusterIP"])
+                .or_else(|| Some(format!("10.98.0.{}", self.next_id()))),
+            mirrored_ports: mirrored_ports(body),
+            render: digest(body),
+            selected: selects_machine(body).then(Vec::new),
+            ..Service::default()
+        }
+    }
+
     /// Creates an object, or updates the fields that the operator manages.
     pub(super) fn apply(&mut self, object: &Object) {
         if self.objects.meta(object.kind, &object.name).is_none() {
@@ -219,6 +249,9 @@ impl World {
         {
             service.mirrored_ports = mirrored_ports(&object.body);
             service.render = digest(&object.body);
+            if selects_machine(&object.body) {
+                service.selected.get_or_insert_default();
+            }
         }
         if let Some(policy) = self.objects.network_policies.get_mut(&object.name)
             && object.kind == Kind::NetworkPolicy
@@ -295,6 +328,10 @@ impl World {
             }
         }
     }
+}
+
+fn selects_machine(service: &Value) -> bool {
+    service["spec"]["selector"][labels::MACHINE].is_string()
 }
 
 fn digest(body: &Value) -> Option<String> {

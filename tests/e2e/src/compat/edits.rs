@@ -94,7 +94,11 @@ pub(super) async fn drift_is_repaired(env: &TestEnv) -> Result<()> {
             "/spec/ports/0/name",
             json!("drifted"),
         ),
-        ("endpointslice/compat-cp-1", "/ports/0/port", json!(1)),
+        (
+            "service/compat-cp-1",
+            "/spec/selector/extra",
+            json!("drifted"),
+        ),
         ("secret/compat-kubeconfig", "/data/value", json!("AAAA")),
     ] {
         let patch = json!([{ "op": "add", "path": path, "value": value }]);

@@ -83,8 +83,8 @@ pub async fn snapshot(cluster: &Cluster<'_>, world: &GuestState) -> anyhow::Resu
 /// Describes an object of the cluster. Matches by name, because an orphan may have lost its label.
 fn line(cluster: &str, kind: &str, object: &DynamicObject, fields: &[&str]) -> Option<String> {
     let name = object.name_any();
-    let is_slice_of_controller =
-        kind == "EndpointSlice" && !object.labels().contains_key(labels::MACHINE);
+    let is_slice_of_controller = kind == "EndpointSlice"
+        && object.labels().get(labels::MACHINE) != object.metadata.name.as_ref();
     let name = match name.strip_prefix("virt-launcher-") {
         // Strip the random suffix.
         Some(launcher) => launcher.rsplit_once('-')?.0.to_owned(),

@@ -37,11 +37,9 @@ pub(super) fn control_plane_addresses(
     let services = observed.services.iter();
     let via_service = services.filter_map(move |(name, service)| {
         let vmi = observed.instances.get(name)?;
-        let is_routed = observed
-            .slices
-            .get(name)?
-            .addresses
-            .contains(vmi.address.as_ref()?);
+        let own = observed.slices.get(name).map(|slice| &slice.addresses);
+        let routed = own.or(service.selected.as_ref())?;
+        let is_routed = routed.contains(vmi.address.as_ref()?);
         let is_reachable = vmi.phase == "Running" && is_routed;
         let address = service.cluster_ip.as_ref()?;
         (is_reachable && is_control_plane(&service.meta)).then_some((name, address))

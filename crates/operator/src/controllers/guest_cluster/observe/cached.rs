@@ -15,6 +15,7 @@ use kube::{Resource, ResourceExt};
 
 use super::{convert, infra};
 use crate::cache::stores::{Stores, cluster_of, of_cluster, policies_of};
+use crate::cache::views::SlimSlice;
 use crate::cache::volume::node_affinity;
 use crate::controllers::guest_cluster::scope::Scope;
 use crate::controllers::guest_cluster::targets::etcd_endpoints;
@@ -74,20 +75,9 @@ pub(crate) fn from_stores(stores: &Stores, scope: &Scope<'_>) -> Observed {
             .get(&NamespacedName::new(&key.namespace, &name));
         disks.extend(image.map(|image| (name, convert::disk(&image))));
     }
-    let slices = of_cluster(&stores.slices, key, uid);
-    // Kubernetes creates the endpoint Service's slices and copies the Service's labels to them.
-    let (own, endpoint): (Vec<_>, Vec<_>) = slices
-        .into_iter()
-        .filter(|slice| !slice.labels().contains_key(labels::MIRROR))
-        .partition(|slice| slice.labels().contains_key(labels::MACHINE));
-    let serving = endpoint
-        .iter()
-        .flat_map(|slice| convert::ready_addresses(slice));
-    Observed {
+    let mut observed = Observed {
         secrets: convert::by_name(&of_cluster(&stores.secrets, key, uid), convert::secret),
         services: convert::by_name(&of_cluster(&stores.services, key, uid), convert::service),
-        slices: convert::by_name(&own, convert::slice),
-        serving: serving.collect(),
         claims: convert::by_name(&of_cluster(&stores.claims, key, uid), convert::meta),
         retained: retained(stores, key),
         csi: volumes::observe::csi(stores, scope),
@@ -110,6 +100,28 @@ pub(crate) fn from_stores(stores: &Stores, scope: &Scope<'_>) -> Observed {
         stale_images: stale_images(stores, &key.namespace),
         disks,
         ..Observed::default()
+    };
+    for slice in of_cluster(&stores.slices, key, uid) {
+        add_slice(&mut observed, &slice);
+    }
+    observed
+}
+
+/// Kubernetes copies a Service's labels to the slices that it creates, and gives their names a suffix.
+fn add_slice(observed: &mut Observed, slice: &SlimSlice) {
+    let name = slice.name_any();
+    match slice.labels().get(labels::MACHINE) {
+        Some(machine) if *machine == name => {
+            observed.slices.insert(name, convert::slice(slice));
+        }
+        Some(machine) => {
+            let service = observed.services.get_mut(machine);
+            if let Some(selected) = service.and_then(|service| service.selected.as_mut()) {
+                selected.extend(convert::ready_addresses(slice));
+            }
+        }
+        None if slice.labels().contains_key(labels::MIRROR) => {}
+        None => observed.serving.extend(convert::ready_addresses(slice)),
     }
 }
 

@@ -66,6 +66,9 @@ pub(super) fn service(object: &SlimService) -> Service {
             .cloned()
             .collect(),
         render: object.annotations().get(render::RENDER).cloned(),
+        selected: (object.spec.selector.as_ref())
+            .filter(|_| object.labels().contains_key(labels::MACHINE))
+            .map(|_| Vec::new()),
     }
 }
 
