@@ -37,6 +37,11 @@ data:
       return { status = "Progressing", message = "Waiting for the operator to observe the latest spec" }
     end
 
+    local hibernated = condition(status.conditions, "Hibernated")
+    if hibernated ~= nil and hibernated.status == "True" then
+      return { status = "Suspended", message = message(hibernated) }
+    end
+
     local stalled = condition(status.conditions, "Stalled")
     if stalled ~= nil and stalled.status == "True" then
       return { status = "Degraded", message = message(stalled) }
@@ -87,6 +92,11 @@ data:
     -- Ignore status from an older generation.
     if status.observedGeneration ~= nil and status.observedGeneration < obj.metadata.generation then
       return { status = "Progressing", message = "Waiting for the operator to observe the latest spec" }
+    end
+
+    local hibernated = condition(status.conditions, "Hibernated")
+    if hibernated ~= nil and hibernated.status == "True" then
+      return { status = "Suspended", message = message(hibernated) }
     end
 
     local stalled = condition(status.conditions, "Stalled")
@@ -141,6 +151,11 @@ data:
       return { status = "Progressing", message = "Waiting for the operator to observe the latest spec" }
     end
 
+    local hibernated = condition(status.conditions, "Hibernated")
+    if hibernated ~= nil and hibernated.status == "True" then
+      return { status = "Suspended", message = message(hibernated) }
+    end
+
     local stalled = condition(status.conditions, "Stalled")
     if stalled ~= nil and stalled.status == "True" then
       return { status = "Degraded", message = message(stalled) }
@@ -191,6 +206,11 @@ data:
     -- Ignore status from an older generation.
     if status.observedGeneration ~= nil and status.observedGeneration < obj.metadata.generation then
       return { status = "Progressing", message = "Waiting for the operator to observe the latest spec" }
+    end
+
+    local hibernated = condition(status.conditions, "Hibernated")
+    if hibernated ~= nil and hibernated.status == "True" then
+      return { status = "Suspended", message = message(hibernated) }
     end
 
     local stalled = condition(status.conditions, "Stalled")

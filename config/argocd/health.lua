@@ -33,6 +33,11 @@ if status.observedGeneration ~= nil and status.observedGeneration < obj.metadata
   return { status = "Progressing", message = "Waiting for the operator to observe the latest spec" }
 end
 
+local hibernated = condition(status.conditions, "Hibernated")
+if hibernated ~= nil and hibernated.status == "True" then
+  return { status = "Suspended", message = message(hibernated) }
+end
+
 local stalled = condition(status.conditions, "Stalled")
 if stalled ~= nil and stalled.status == "True" then
   return { status = "Degraded", message = message(stalled) }

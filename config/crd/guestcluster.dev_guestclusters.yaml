@@ -242,7 +242,7 @@ spec:
                 type: string
               capacityScope:
                 default: Host
-                description: "Failure domain of the N+1 check. `Host`: any one host. `Zone`: also all hosts with the same\n`topology.kubernetes.io/zone` label."
+                description: "Failure domain of the N+1 check. `Host`: any one host. `Zone`: also all hosts with the same\nvalue of the control plane's `placement.spread.topologyKey`, by default\n`topology.kubernetes.io/zone`."
                 enum:
                 - Host
                 - Zone
@@ -1229,6 +1229,27 @@ spec:
                           rule: size(self) > 32 || self.all(x, size(x) <= 317 && !format.qualifiedName().validate(x).hasValue())
                         - message: label values must have at most 63 letters, digits, '-', '_' or '.', and start and end with a letter or digit, such as team-a
                           rule: size(self) > 32 || self.all(x, size(self[x]) <= 63 && !format.labelValue().validate(self[x]).hasValue())
+                      spread:
+                        description: "Spread the machines over failure domains, such as racks. Default: zones, preferred."
+                        nullable: true
+                        properties:
+                          policy:
+                            description: "`Preferred` (the default): the scheduler spreads the machines where it can. `Required`: each\nnew machine is assigned to a domain with the fewest machines, and never leaves it."
+                            enum:
+                            - Preferred
+                            - Required
+                            type: string
+                          topologyKey:
+                            description: The host label whose values are the failure domains, such as `example.com/rack`.
+                            maxLength: 316
+                            minLength: 1
+                            type: string
+                            x-kubernetes-validations:
+                            - message: must have at most 63 letters, digits, '-', '_' or '.' after an optional DNS prefix, such as example.com/team
+                              rule: size(self) <= 317 && !format.qualifiedName().validate(self).hasValue()
+                        required:
+                        - topologyKey
+                        type: object
                       tolerations:
                         description: Tolerations for host taints.
                         items:
@@ -1302,6 +1323,37 @@ spec:
                   rule: "!(has(self.oidc) && has(self.apiServer.extraArgs) && 'authentication-config' in self.apiServer.extraArgs)"
                 - message: "encryption-provider-config conflicts with encryptionAtRest: remove it from apiServer.extraArgs"
                   rule: "!(has(self.encryptionAtRest) && self.encryptionAtRest && has(self.apiServer.extraArgs) && 'encryption-provider-config' in self.apiServer.extraArgs)"
+              credentials:
+                description: Revocation of kubeconfigs, and rotation of the CAs and keys.
+                properties:
+                  kubeconfigGeneration:
+                    description: "Any change revokes the administrator kubeconfigs issued so far, and renews the one in the\nSecret `<cluster>-kubeconfig`. No machine is replaced."
+                    format: int64
+                    maximum: 1000000.0
+                    minimum: 0.0
+                    type: integer
+                  rotation:
+                    description: "Rotate the CAs, the service account key and the encryption key.\n`kubectl guestcluster rotate` sets this."
+                    nullable: true
+                    properties:
+                      generation:
+                        description: Generation of the new CAs and keys. A guest starts with generation 1.
+                        format: int64
+                        maximum: 1000.0
+                        minimum: 2.0
+                        type: integer
+                      step:
+                        description: "`Trust`: also accept the new generation. `Sign`: issue everything with it. `Drop`: refuse the\nold one, which cannot be undone."
+                        enum:
+                        - Trust
+                        - Sign
+                        - Drop
+                        type: string
+                    required:
+                    - generation
+                    - step
+                    type: object
+                type: object
               deletion:
                 default:
                   disks: Delete
@@ -1320,6 +1372,9 @@ spec:
                     description: Block deletion of the cluster and its namespace.
                     type: boolean
                 type: object
+              hibernated:
+                description: Stop all machines, and keep their disks and addresses.
+                type: boolean
               image:
                 description: "Node image, from exactly one of `registry`, `http`, `pvc` and `dataSource`. It is imported\nonce per namespace and cloned for each root disk. Required without a class."
                 properties:
@@ -1453,6 +1508,13 @@ spec:
                   migration: {}
                 description: Settings for host drains.
                 properties:
+                  latencyTimeoutSeconds:
+                    description: "How long a move waits for the latency of the guest's API to return to normal. With 0, it does\nnot wait. Default: 300."
+                    format: int32
+                    maximum: 3600.0
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
                   migration:
                     default: {}
                     description: Live migration limits. Machines with devices never live-migrate.
@@ -1467,6 +1529,12 @@ spec:
                           rule: isQuantity(self) && quantity(self).compareTo(quantity('1Mi')) >= 0
                     type: object
                 type: object
+              maxPerHostPolicy:
+                description: "`Report` (the default): violations of `maxPerHost` appear in `PlacementHealthy`. `Enforce`:\nthe scheduler also keeps this guest's machines off hosts that have reached the lowest\n`maxPerHost` of its pools. With `Enforce`, a change of either replaces all machines."
+                enum:
+                - Report
+                - Enforce
+                type: string
               network:
                 default:
                   dnsDomain: cluster.local
@@ -2507,7 +2575,7 @@ spec:
                       - message: "workers have no etcd: remove etcdDisk"
                         rule: "!has(self.etcdDisk)"
                     maxPerHost:
-                      description: "Maximum number of the tenant's machines on one host, across the namespace's guests. The lowest\nvalue among the tenant's pools applies. The scheduler does not enforce it: violations are\nreported in `PlacementHealthy`, and the N+1 analysis respects the limit."
+                      description: "Maximum number of the tenant's machines on one host, across the namespace's guests. The lowest\nvalue among the tenant's pools applies. The N+1 analysis respects it. See\n`maxPerHostPolicy`."
                       format: int32
                       maximum: 500.0
                       minimum: 1.0
@@ -2763,6 +2831,27 @@ spec:
                             rule: size(self) > 32 || self.all(x, size(x) <= 317 && !format.qualifiedName().validate(x).hasValue())
                           - message: label values must have at most 63 letters, digits, '-', '_' or '.', and start and end with a letter or digit, such as team-a
                             rule: size(self) > 32 || self.all(x, size(self[x]) <= 63 && !format.labelValue().validate(self[x]).hasValue())
+                        spread:
+                          description: "Spread the machines over failure domains, such as racks. Default: zones, preferred."
+                          nullable: true
+                          properties:
+                            policy:
+                              description: "`Preferred` (the default): the scheduler spreads the machines where it can. `Required`: each\nnew machine is assigned to a domain with the fewest machines, and never leaves it."
+                              enum:
+                              - Preferred
+                              - Required
+                              type: string
+                            topologyKey:
+                              description: The host label whose values are the failure domains, such as `example.com/rack`.
+                              maxLength: 316
+                              minLength: 1
+                              type: string
+                              x-kubernetes-validations:
+                              - message: must have at most 63 letters, digits, '-', '_' or '.' after an optional DNS prefix, such as example.com/team
+                                rule: size(self) <= 317 && !format.qualifiedName().validate(self).hasValue()
+                          required:
+                          - topologyKey
+                          type: object
                         tolerations:
                           description: Tolerations for host taints.
                           items:
@@ -2905,6 +2994,8 @@ spec:
               rule: self.topology != 'Converged' || self.workers.size() == 0
             - message: "profile Lab allows only one control-plane machine: set controlPlane.replicas: 1, or profile: Production"
               rule: self.profile != 'Lab' || !has(self.controlPlane.replicas) || self.controlPlane.replicas == 1
+            - message: "credentials.rotation.step Drop must follow Sign of the same generation: set step: Sign, and renew your kubeconfigs and tokens first"
+              rule: "!(has(self.credentials) && has(self.credentials.rotation)) || self.credentials.rotation.step != 'Drop' || (has(oldSelf.credentials) && has(oldSelf.credentials.rotation) && (self.credentials.rotation.generation < oldSelf.credentials.rotation.generation || (self.credentials.rotation.generation == oldSelf.credentials.rotation.generation && oldSelf.credentials.rotation.step != 'Trust')))"
             - message: tenant is immutable, because it is a label on every machine
               rule: "has(self.tenant) ? has(oldSelf.tenant) && self.tenant == oldSelf.tenant : !has(oldSelf.tenant)"
             - message: "spec.version and spec.image are required: set both, or set classRef"
@@ -3167,6 +3258,11 @@ spec:
                           maxLength: 32768
                           nullable: true
                           type: string
+                        failureDomain:
+                          description: The label, as `key=value`, of the hosts that a required spread has assigned it to.
+                          maxLength: 32768
+                          nullable: true
+                          type: string
                         host:
                           description: Host that runs the VM.
                           maxLength: 32768
@@ -3225,6 +3321,28 @@ spec:
                     maxLength: 32768
                     nullable: true
                     type: string
+                type: object
+              credentials:
+                description: The credentials in use.
+                nullable: true
+                properties:
+                  adminGroup:
+                    description: The group in the certificates of administrator kubeconfigs. A revocation changes it.
+                    maxLength: 32768
+                    nullable: true
+                    type: string
+                  alsoTrusted:
+                    description: "During a rotation: the other generation that is accepted."
+                    format: int64
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                  generation:
+                    default: 0
+                    description: Generation of the CAs and keys that sign.
+                    format: int64
+                    minimum: 0.0
+                    type: integer
                 type: object
               endpoint:
                 description: "`host:port` of the guest's API."
@@ -3474,6 +3592,12 @@ spec:
                 - request
                 - version
                 type: object
+              resumeBy:
+                description: "For a hibernated guest: when it must run again, so that its certificates are renewed."
+                format: date-time
+                maxLength: 32768
+                nullable: true
+                type: string
               templateAliases:
                 additionalProperties:
                   maxLength: 32768
@@ -3539,6 +3663,11 @@ spec:
                             type: string
                           etcdMember:
                             description: etcd member ID, in hexadecimal as etcdctl prints it.
+                            maxLength: 32768
+                            nullable: true
+                            type: string
+                          failureDomain:
+                            description: The label, as `key=value`, of the hosts that a required spread has assigned it to.
                             maxLength: 32768
                             nullable: true
                             type: string

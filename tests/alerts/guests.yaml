@@ -263,6 +263,25 @@ tests:
     alert_rule_test:
       - { eval_time: 12m, alertname: GuestClustersNotReady, exp_alerts: [] }
       - { eval_time: 45m, alertname: GuestClustersNotReady, exp_alerts: [] }
+  - name: a hibernated guest counts only when it must resume
+    interval: 1m
+    input_series:
+      - series: 'guestcluster_operator_clusters{ready="False"}'
+        values: '1x120'
+      - series: 'guestcluster_operator_resume_by_seconds{namespace="tenant-a", name="prod"}'
+        values: '608400x120'
+    alert_rule_test:
+      - { eval_time: 45m, alertname: GuestClustersNotReady, exp_alerts: [] }
+      - { eval_time: 45m, alertname: GuestMustResume, exp_alerts: [] }
+      - eval_time: 90m
+        alertname: GuestMustResume
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: tenant-a, name: prod }
+            exp_annotations:
+              summary: 'Hibernated guest tenant-a/prod must resume within a week.'
+              description: >-
+                Certificates are renewed only while a guest runs. Before the time in status.resumeBy, set
+                spec.hibernated of guest tenant-a/prod to false and wait for the UpToDate condition.
   - name: fires for an unrenewed certificate that expires within two days
     interval: 1m
     input_series:

@@ -26,6 +26,7 @@ tests:
       - { eval_time: 60m, alertname: GuestClusterHostLossNotSurvived, exp_alerts: [] }
       - { eval_time: 60m, alertname: GuestClustersNotReady, exp_alerts: [] }
       - { eval_time: 60m, alertname: GuestCertificatesNotRenewed, exp_alerts: [] }
+      - { eval_time: 60m, alertname: GuestMustResume, exp_alerts: [] }
       - { eval_time: 60m, alertname: HostMaintenanceStuck, exp_alerts: [] }
       - { eval_time: 60m, alertname: GuestClusterOperatorGone, exp_alerts: [] }
       - { eval_time: 60m, alertname: GuestClusterOperatorFails, exp_alerts: [] }

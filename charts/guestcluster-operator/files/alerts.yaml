@@ -340,7 +340,8 @@ groups:
             {{ $labels.namespace }} describe guestcluster {{ $labels.name }}.
       - alert: GuestClustersNotReady
         expr: |
-          sum(max by (ready) (guestcluster_operator_clusters{ready!="True"})) > 0
+          sum(max by (ready) (guestcluster_operator_clusters{ready!="True"}))
+            - (count(max by (namespace, name) (guestcluster_operator_resume_by_seconds)) or vector(0)) > 0
         for: 30m
         labels:
           severity: warning
@@ -369,6 +370,16 @@ groups:
             {{ if lt $value 0.0 }}has expired{{ else }}expires in {{ $value | humanizeDuration }}{{ end }}. The
             rollout that renews it is blocked: see the UpToDate condition. Paused guests (spec.paused) and machines
             under manual control are not renewed.
+      - alert: GuestMustResume
+        expr: min by (namespace, name) (guestcluster_operator_resume_by_seconds) - time() < 7 * 86400
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Hibernated guest {{ $labels.namespace }}/{{ $labels.name }} must resume within a week.'
+          description: >-
+            Certificates are renewed only while a guest runs. Before the time in status.resumeBy, set
+            spec.hibernated of guest {{ $labels.namespace }}/{{ $labels.name }} to false and wait for the UpToDate condition.
 
   - name: guestcluster-backups
     rules:

@@ -429,6 +429,22 @@ spec:
                             rule: size(self) > 32 || self.all(x, size(x) <= 317 && !format.qualifiedName().validate(x).hasValue())
                           - message: label values must have at most 63 letters, digits, '-', '_' or '.', and start and end with a letter or digit, such as team-a
                             rule: size(self) > 32 || self.all(x, size(self[x]) <= 63 && !format.labelValue().validate(self[x]).hasValue())
+                        spread:
+                          nullable: true
+                          properties:
+                            policy:
+                              enum:
+                              - Preferred
+                              - Required
+                              type: string
+                            topologyKey:
+                              maxLength: 316
+                              minLength: 1
+                              type: string
+                              x-kubernetes-validations:
+                              - message: must have at most 63 letters, digits, '-', '_' or '.' after an optional DNS prefix, such as example.com/team
+                                rule: size(self) <= 317 && !format.qualifiedName().validate(self).hasValue()
+                          type: object
                         tolerations:
                           items:
                             properties:
@@ -1337,6 +1353,22 @@ spec:
                               rule: size(self) > 32 || self.all(x, size(x) <= 317 && !format.qualifiedName().validate(x).hasValue())
                             - message: label values must have at most 63 letters, digits, '-', '_' or '.', and start and end with a letter or digit, such as team-a
                               rule: size(self) > 32 || self.all(x, size(self[x]) <= 63 && !format.labelValue().validate(self[x]).hasValue())
+                          spread:
+                            nullable: true
+                            properties:
+                              policy:
+                                enum:
+                                - Preferred
+                                - Required
+                                type: string
+                              topologyKey:
+                                maxLength: 316
+                                minLength: 1
+                                type: string
+                                x-kubernetes-validations:
+                                - message: must have at most 63 letters, digits, '-', '_' or '.' after an optional DNS prefix, such as example.com/team
+                                  rule: size(self) <= 317 && !format.qualifiedName().validate(self).hasValue()
+                            type: object
                           tolerations:
                             items:
                               properties:
@@ -1391,6 +1423,31 @@ spec:
                               rule: size(self) > 64 || self.all(x, size(x) <= 128 && x.matches('^[a-z0-9][-a-z0-9.]*$'))
                         type: object
                     type: object
+                  credentials:
+                    properties:
+                      kubeconfigGeneration:
+                        format: int64
+                        maximum: 1000000.0
+                        minimum: 0.0
+                        type: integer
+                      rotation:
+                        nullable: true
+                        properties:
+                          generation:
+                            format: int64
+                            maximum: 1000.0
+                            minimum: 2.0
+                            type: integer
+                          step:
+                            enum:
+                            - Trust
+                            - Sign
+                            - Drop
+                            type: string
+                        type: object
+                    type: object
+                  hibernated:
+                    type: boolean
                   imageRepository:
                     maxLength: 253
                     nullable: true
@@ -1409,6 +1466,12 @@ spec:
                     type: object
                   maintenance:
                     properties:
+                      latencyTimeoutSeconds:
+                        format: int32
+                        maximum: 3600.0
+                        minimum: 0.0
+                        nullable: true
+                        type: integer
                       migration:
                         properties:
                           bandwidthPerMigration:
@@ -1420,6 +1483,11 @@ spec:
                               rule: isQuantity(self) && quantity(self).compareTo(quantity('1Mi')) >= 0
                         type: object
                     type: object
+                  maxPerHostPolicy:
+                    enum:
+                    - Report
+                    - Enforce
+                    type: string
                   network:
                     properties:
                       dnsDomain:
@@ -2496,6 +2564,22 @@ spec:
                           rule: size(self) > 32 || self.all(x, size(x) <= 317 && !format.qualifiedName().validate(x).hasValue())
                         - message: label values must have at most 63 letters, digits, '-', '_' or '.', and start and end with a letter or digit, such as team-a
                           rule: size(self) > 32 || self.all(x, size(self[x]) <= 63 && !format.labelValue().validate(self[x]).hasValue())
+                      spread:
+                        nullable: true
+                        properties:
+                          policy:
+                            enum:
+                            - Preferred
+                            - Required
+                            type: string
+                          topologyKey:
+                            maxLength: 316
+                            minLength: 1
+                            type: string
+                            x-kubernetes-validations:
+                            - message: must have at most 63 letters, digits, '-', '_' or '.' after an optional DNS prefix, such as example.com/team
+                              rule: size(self) <= 317 && !format.qualifiedName().validate(self).hasValue()
+                        type: object
                       tolerations:
                         items:
                           properties:

@@ -83,6 +83,11 @@ documented! {
     /// Every LoadBalancer Service of the guest has an address. Does not affect Ready.
     /// Absent until the guest uses this feature.
     LoadBalancersReady,
+    /// All machines are stopped because of `spec.hibernated`. Absent until the guest uses this feature.
+    Hibernated,
+    /// No revocation or rotation is in progress. Does not affect Ready.
+    /// Absent until the guest uses this feature.
+    CredentialsUpToDate,
 }
 
 documented! {
@@ -293,4 +298,24 @@ documented! {
     StorageError,
     /// A user paused a machine's VM. The operator leaves it paused.
     MachinePaused,
+    /// The guest keeps running until it can be stopped safely. The message says what it waits for.
+    HibernationPending,
+    /// The machines are being stopped, workers first.
+    Hibernating,
+    /// The guest is hibernated. The message says by when it must resume.
+    Hibernated,
+    /// The machines of a hibernated guest are starting.
+    Resuming,
+    /// A machine of a resuming guest fits on no host.
+    ResumeBlocked,
+    /// Not hibernated.
+    NotHibernated,
+    /// Revoked kubeconfigs may still work. The message says what the revocation waits for.
+    Revoking,
+    /// A step of a rotation is in progress. The message says what it waits for.
+    Rotating,
+    /// A step of a rotation is complete, and `spec.credentials.rotation` asks for no further one.
+    AwaitingRotationStep,
+    /// Warning: a CA expires within two years, and cannot be rotated afterwards.
+    CaExpiring as "CAExpiring",
 }

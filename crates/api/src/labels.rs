@@ -158,6 +158,19 @@ pub const API_SERVER_VERSION: &str = "guestcluster.dev/api-server-version";
 pub const SERVER: &str = "guestcluster.dev/server";
 /// Annotation on the CA Secret of an orphaned guest: its immutable spec fields, as JSON.
 pub const IMMUTABLE_SPEC: &str = "guestcluster.dev/immutable-spec";
+/// Annotation on a VM that a hibernation has stopped: when that happened (RFC 3339).
+pub const HIBERNATED_AT: &str = "guestcluster.dev/hibernated-at";
+/// Annotation on a user-data Secret and its VM: the host label, as `key=value`, that the machine needs.
+pub const FAILURE_DOMAIN: &str = "guestcluster.dev/failure-domain";
+/// Annotation on a kubeconfig Secret: the group in its certificate.
+pub const ADMIN_GROUP: &str = "guestcluster.dev/admin-group";
+/// Annotation on the CA Secret: the last `kubeconfigGeneration`, and how often it has changed.
+pub const REVOCATIONS: &str = "guestcluster.dev/revocations";
+/// On the Secrets of a guest that has rotated its keys: which generations they hold or were made from.
+/// As an annotation on the guest's `cluster-info`: which it publishes.
+pub const KEYS: &str = "guestcluster.dev/keys";
+/// Annotation on the guest's `cluster-info`: the [`KEYS`] of the last rotation that was cleaned up after.
+pub const KEYS_RETIRED: &str = "guestcluster.dev/keys-retired";
 /// Annotation on a kubeconfig Secret: when to renew it (RFC 3339).
 pub const RENEW_AT: &str = "guestcluster.dev/renew-at";
 /// Annotation on a user-data Secret: `true` once keys and tokens have been removed.

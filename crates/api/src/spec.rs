@@ -11,6 +11,7 @@
 mod addons;
 mod capacity;
 mod control_plane;
+mod credentials;
 mod device;
 mod disk;
 mod image;
@@ -32,13 +33,14 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 pub use addons::{AddonManifest, Addons};
-pub use capacity::{CapacityPolicy, CapacityScope, CoLocation, Repair};
+pub use capacity::{CapacityPolicy, CapacityScope, CoLocation, MaxPerHostPolicy, Repair};
 pub use control_plane::{Audit, Component, ControlPlane, Oidc};
+pub use credentials::{Credentials, Rotation, RotationStep};
 pub use device::{Device, DeviceKind};
 pub use disk::{AccessMode, DataDisk, Disk, VolumeMode};
 pub use image::{Image, ImageDataSource, ImageHttp, ImagePvc, PullMethod};
 pub use isolation::{Isolation, IsolationPort, IsolationRule, PortProtocol};
-pub use machine::{Firmware, Machine, Numa, Placement, Taint, Toleration};
+pub use machine::{Firmware, Machine, Numa, Placement, Spread, SpreadPolicy, Taint, Toleration};
 pub use maintenance::{Maintenance, Migration};
 pub use network::{Binding, Cni, Endpoint, EndpointType, GuestNetwork, MachineNetwork, Mtu};
 pub use node::{KeyRef, Kubelet, NodeConfig, NodeFile, Proxy, RegistryMirror};
@@ -84,6 +86,7 @@ pub use volumes::{GuestStorageClass, Volumes};
 #[x_kube(validation = Rule::new("self.profile != 'Lab' || !has(self.controlPlane.replicas) || self.controlPlane.replicas == 1")
     .message("profile Lab allows only one control-plane machine: set controlPlane.replicas: 1, or \
          profile: Production"))]
+#[x_kube(validation = credentials::no_skipped_step())]
 #[serde(rename_all = "camelCase", remote = "Self")]
 #[schemars(!remote, rename = "GuestClusterSpec")]
 #[schemars(transform = crate::rules::machine_counts, transform = crate::rules::common_node_size)]
@@ -199,9 +202,16 @@ pub struct GuestClusterSpec {
     pub capacity_policy: CapacityPolicy,
 
     /// Failure domain of the N+1 check. `Host`: any one host. `Zone`: also all hosts with the same
-    /// `topology.kubernetes.io/zone` label.
+    /// value of the control plane's `placement.spread.topologyKey`, by default
+    /// `topology.kubernetes.io/zone`.
     #[serde(default)]
     pub capacity_scope: CapacityScope,
+
+    /// `Report` (the default): violations of `maxPerHost` appear in `PlacementHealthy`. `Enforce`:
+    /// the scheduler also keeps this guest's machines off hosts that have reached the lowest
+    /// `maxPerHost` of its pools. With `Enforce`, a change of either replaces all machines.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub max_per_host_policy: MaxPerHostPolicy,
 
     /// Automatic correction of placement problems.
     #[serde(default)]
@@ -214,6 +224,14 @@ pub struct GuestClusterSpec {
     /// Restore etcd from a backup or a surviving member. `kubectl guestcluster restore` sets this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<crate::restore::RestoreRequest>,
+
+    /// Revocation of kubeconfigs, and rotation of the CAs and keys.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub credentials: Credentials,
+
+    /// Stop all machines, and keep their disks and addresses.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub hibernated: bool,
 
     /// Pause reconciliation of this cluster. The guest keeps running.
     #[serde(default)]
@@ -296,8 +314,8 @@ pub struct WorkerPool {
         .message("deviceName must be unique within a pool: use count to request several"))]
     pub devices: Vec<Device>,
     /// Maximum number of the tenant's machines on one host, across the namespace's guests. The lowest
-    /// value among the tenant's pools applies. The scheduler does not enforce it: violations are
-    /// reported in `PlacementHealthy`, and the N+1 analysis respects the limit.
+    /// value among the tenant's pools applies. The N+1 analysis respects it. See
+    /// `maxPerHostPolicy`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 500))]
     pub max_per_host: Option<i32>,

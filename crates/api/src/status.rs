@@ -51,6 +51,12 @@ pub struct GuestClusterStatus {
     /// The current or last restore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<crate::restore::RestoreStatus>,
+    /// For a hibernated guest: when it must run again, so that its certificates are renewed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub resume_by: Option<Time>,
+    /// The credentials in use.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub credentials: Option<CredentialsStatus>,
     /// Status of the control plane.
     #[serde(default)]
     pub control_plane: ControlPlaneStatus,
@@ -77,6 +83,22 @@ pub struct GuestClusterStatus {
     /// State of each add-on. A removed add-on is listed until its objects are pruned.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub addons: Vec<AddonStatus>,
+}
+
+/// The credentials in use.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct CredentialsStatus {
+    /// The group in the certificates of administrator kubeconfigs. A revocation changes it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub admin_group: Option<String>,
+    /// Generation of the CAs and keys that sign.
+    #[serde(default)]
+    pub generation: u32,
+    /// During a rotation: the other generation that is accepted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub also_trusted: Option<u32>,
 }
 
 /// The measured MTUs.
@@ -220,6 +242,9 @@ pub struct MachineStatus {
     /// Host that runs the VM.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host: Option<String>,
+    /// The label, as `key=value`, of the hosts that a required spread has assigned it to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure_domain: Option<String>,
     /// Static addresses on secondary networks, by network name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub addresses: BTreeMap<String, String>,

@@ -56,7 +56,7 @@ impl Effect {
             Self::InPlace => IN_PLACE,
             Self::Policy => POLICY,
             Self::Rollout => ROLLOUT,
-            Self::Request => &["restore", "rolloutAfter"],
+            Self::Request => &["credentials.rotation", "restore", "rolloutAfter"],
             Self::Immutable => IMMUTABLE,
         }
     }
@@ -68,6 +68,8 @@ const IN_PLACE: &[&str] = &[
     "controlPlane.endpoint.annotations",
     "controlPlane.endpoint.sourceRanges",
     "controlPlane.replicas",
+    "credentials.kubeconfigGeneration",
+    "hibernated",
     "image.caConfigMap",
     "image.pullMethod",
     "image.pullSecret",
@@ -89,6 +91,7 @@ const POLICY: &[&str] = &[
     "kubeadmTimeoutSeconds",
     "network.mtu.verify",
     "loadBalancers",
+    "maintenance.latencyTimeoutSeconds",
     "paused",
     "repair",
     "volumes.storageClasses",
@@ -116,6 +119,7 @@ const ROLLOUT: &[&str] = &[
     "image.pvc",
     "image.registry",
     "imageRepository",
+    "maxPerHostPolicy",
     "network.mtu.machine",
     "node",
     "profile",

@@ -37,7 +37,8 @@ const REVISIONS_PER_SECOND: i64 = 100_000;
 const BUFFER_BYTES: usize = 256 << 10;
 const IO_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The [`key_digest`]s that a backup must contain, by Secret name and data key.
+/// The [`key_digest`]s that a backup must contain, by Secret name and data key. Those of several
+/// generations are separated by spaces.
 pub type KeyDigests = BTreeMap<String, BTreeMap<String, String>>;
 
 /// Identifies a private key without revealing it.
@@ -125,10 +126,11 @@ fn check(header: &Header, task: &SnapshotTask, digests: &KeyDigests) -> Result<(
             let value = header.object("Secret", secret)?["data"][key].as_str()?;
             Some(key_digest(&STANDARD.decode(value).ok()?))
         };
-        if keys
-            .iter()
-            .any(|(key, digest)| saved(key).as_ref() != Some(digest))
-        {
+        if keys.iter().any(|(key, digests)| {
+            digests
+                .split(' ')
+                .all(|one| saved(key).as_deref() != Some(one))
+        }) {
             return Err(format!(
                 "the backup belongs to another guest: it does not match Secret {secret}"
             ));

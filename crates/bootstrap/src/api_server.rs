@@ -26,6 +26,8 @@ pub struct ApiServerOptions {
     pub encryption_at_rest: bool,
     /// Required to render user-data with `encryption_at_rest`.
     pub encryption_key: Option<EncryptionKey>,
+    /// Keys of other generations, which only decrypt.
+    pub decryption_keys: Vec<EncryptionKey>,
 }
 
 impl ApiServerOptions {
@@ -75,13 +77,17 @@ impl ApiServerOptions {
         }
         if let Some(key) = &self.encryption_key {
             // secretbox, unlike aesgcm, needs no rotation after a number of writes.
-            let keys = json!([{ "name": "key1", "secret": key.expose_base64().as_str() }]);
+            // All keys have one name, so that the current one is enough to read rewritten Secrets.
+            let providers = std::iter::once(key).chain(&self.decryption_keys).map(|key| {
+                json!({ "secretbox": { "keys": [{ "name": "key1", "secret": key.expose_base64().as_str() }] } })
+            });
+            let providers: Value = providers.chain([json!({ "identity": {} })]).collect();
             let config = json!({
                 "apiVersion": "apiserver.config.k8s.io/v1",
                 "kind": "EncryptionConfiguration",
                 "resources": [{
                     "resources": ["secrets"],
-                    "providers": [{ "secretbox": { "keys": keys } }, { "identity": {} }],
+                    "providers": providers,
                 }],
             });
             files.push(NodeFile::new(ENCRYPTION_CONFIG, "0600", config.to_string()));

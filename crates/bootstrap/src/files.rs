@@ -18,7 +18,7 @@ const RESOLV_CONF_SCRIPT: &str = "/usr/local/lib/guestcluster/resolv-conf";
 const RESOLV_CONF: &str = "/etc/kubernetes/resolv.conf";
 const KUBEADM_CONFIG: &str = "/run/kubeadm/kubeadm.yaml";
 const UNITS: &str = "/etc/systemd/system";
-const PKI: &str = "/etc/kubernetes/pki";
+pub(crate) const PKI: &str = "/etc/kubernetes/pki";
 
 /// Kernel modules and sysctls that kubeadm and CNIs need.
 const KERNEL: [(&str, &str); 2] = [

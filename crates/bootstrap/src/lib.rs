@@ -28,6 +28,7 @@ mod options;
 mod patches;
 mod reservation;
 mod restore;
+mod rotation;
 mod validation;
 mod version;
 
@@ -49,6 +50,7 @@ pub use options::{MAX_OPTIONS_BYTES, NodeFile, Options, PROXY_ENV, SSH_USER};
 pub use patches::{DIRECTORY as PATCHES, KubeletOptions};
 pub use reservation::{Amount, Reservation, Size};
 pub use restore::{ETCDUTL_SERVED_FOR, SNAPSHOT_SERVER_NAME, sending_database};
+pub use rotation::OtherGeneration;
 pub use validation::{argument, is_domain, is_kubelet_label, node_label, node_taint, validate_arg};
 pub use version::Version;
 
@@ -89,6 +91,9 @@ pub fn render_with(
     let mut write_files = files::machine(config, options);
     write_files.extend(options.write_files());
     write_files.extend(files::secret(config, options, secrets)?);
+    if let Some(other) = &options.other_generation {
+        other.add_to(&mut write_files);
+    }
     let subcommand = match config.role {
         Role::Init { .. } => "init",
         Role::JoinControlPlane { .. } | Role::JoinWorker => "join",

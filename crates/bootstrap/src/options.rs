@@ -59,6 +59,8 @@ pub struct Options {
     pub secondary_networks: Vec<String>,
     /// The VIP to announce on one of them; leave unset for workers.
     pub vip: Option<Vip>,
+    /// During a rotation: the CAs and key to trust too; leave unset for workers.
+    pub other_generation: Option<crate::OtherGeneration>,
 }
 
 /// A file with arbitrary bytes, owned by root.

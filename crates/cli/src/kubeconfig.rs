@@ -104,10 +104,21 @@ async fn credentials(
         .and_then(|status| status.endpoint.as_ref());
     let endpoint =
         endpoint.with_context(|| format!("GuestCluster {name} has no endpoint yet: {see}"))?;
+    // Without it, the operator is too old to have bound a group of its own.
+    let group = cluster
+        .status
+        .as_ref()
+        .and_then(|status| status.credentials.as_ref()?.admin_group.as_deref());
     let (ca, stored) = (secrets::ca(name), secrets::kubeconfig(name));
     let obstacle = match api.get_opt(&ca).await {
         Ok(Some(secret)) => {
-            match issue(&data(secret), name, endpoint, ttl.unwrap_or(DEFAULT_TTL)) {
+            match issue(
+                &data(secret),
+                name,
+                group,
+                endpoint,
+                ttl.unwrap_or(DEFAULT_TTL),
+            ) {
                 Ok(text) => return Ok(text),
                 Err(error) => format!("Secret {ca} is invalid ({error})"),
             }
@@ -141,14 +152,24 @@ fn data(secret: Secret) -> SecretData {
         .collect()
 }
 
-fn issue(ca: &SecretData, cluster: &str, endpoint: &str, ttl: SignedDuration) -> Result<String> {
+fn issue(
+    ca: &SecretData,
+    cluster: &str,
+    group: Option<&str>,
+    endpoint: &str,
+    ttl: SignedDuration,
+) -> Result<String> {
     let ca = CertificateAuthority::from_secret(ca)?;
     let validity = Validity::starting(now().as_second(), ttl.as_secs());
     let kubeconfig = Kubeconfig {
         cluster,
         server: &format!("https://{endpoint}"),
         authority: ca.certificate(),
-        credentials: &ca.issue_client(ClientProfile::Admin, validity)?,
+        credentials: &ca.issue_client_in(
+            group.or(ClientProfile::Admin.organization()),
+            ClientProfile::Admin,
+            validity,
+        )?,
     };
     Ok(kubeconfig.render()?.expose().to_owned())
 }

@@ -10,14 +10,18 @@ mod connection;
 mod create;
 mod describe;
 mod export;
+mod follow;
 mod gameday;
 mod guests;
+mod hibernate;
 mod kubeconfig;
 mod manifests;
 mod map;
 mod output;
 mod plan;
 mod restore;
+mod rotate;
+mod undrain;
 
 use std::process::ExitCode;
 
@@ -50,10 +54,14 @@ enum Command {
     Describe(describe::Options),
     Export(export::Options),
     Gameday(gameday::Options),
+    Hibernate(hibernate::Hibernate),
     Kubeconfig(kubeconfig::Options),
     Map(map::Options),
     Plan(plan::Options),
     Restore(Box<restore::Options>),
+    Resume(hibernate::Resume),
+    Rotate(rotate::Options),
+    Undrain(undrain::Options),
 }
 
 fn main() -> ExitCode {
@@ -116,6 +124,10 @@ fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
                 Box::pin(restore::run(&arguments.connection, options)).await
             }
             Command::Kubeconfig(options) => kubeconfig::run(&arguments.connection, options).await,
+            Command::Hibernate(options) => options.run(&arguments.connection).await,
+            Command::Resume(options) => options.run(&arguments.connection).await,
+            Command::Rotate(options) => rotate::run(&arguments.connection, options).await,
+            Command::Undrain(options) => undrain::run(&arguments.connection, options).await,
             Command::Map(options) => map::run(&arguments.connection, options).await,
         }?;
         Ok(ExitCode::SUCCESS)

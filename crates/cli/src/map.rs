@@ -9,7 +9,7 @@ use guestcluster_api::labels;
 use guestcluster_foreign::core::{HostNode, LauncherPod};
 use guestcluster_foreign::kubevirt::{VirtualMachine, VirtualMachineInstance};
 use guestcluster_planner::inventory::{self, Objects};
-use kube::{Api, Client};
+use kube::{Api, Client, ResourceExt};
 
 use crate::connection::{Connection, explain, is_forbidden, list};
 use crate::output;
@@ -35,6 +35,9 @@ pub struct Options {
     /// Sort order.
     #[arg(long, value_name = "KEY", default_value = "guest")]
     by: SortBy,
+    /// The host label to show as the zone, such as example.com/rack.
+    #[arg(long, value_name = "LABEL", default_value = labels::ZONE)]
+    topology_key: String,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -75,7 +78,7 @@ pub async fn run(connection: &Connection, options: &Options) -> anyhow::Result<(
     let vmis = vmis.map_err(explain::<VirtualMachineInstance>)?;
     let launchers = launchers.map_err(explain::<LauncherPod>)?;
     let hosts = match hosts {
-        Ok(hosts) => Some(hosts),
+        Ok(hosts) => Some(with_zones(hosts, &options.topology_key)),
         Err(error) if is_forbidden(&error) => {
             eprintln!("note: listing nodes is forbidden, so zones and host status are unknown");
             None
@@ -109,6 +112,15 @@ pub async fn run(connection: &Connection, options: &Options) -> anyhow::Result<(
             table(&rows, layout)
         }
     })
+}
+
+fn with_zones(mut hosts: Vec<HostNode>, key: &str) -> Vec<HostNode> {
+    for labels in hosts.iter_mut().map(ResourceExt::labels_mut) {
+        let zone = labels.get(key).cloned();
+        labels.remove(labels::ZONE);
+        labels.extend(zone.map(|zone| (labels::ZONE.to_owned(), zone)));
+    }
+    hosts
 }
 
 fn api<K>(client: &Client, namespace: Option<&str>) -> Api<K>

@@ -142,6 +142,10 @@ impl Command<'_> {
             "the guest is paused: set spec.paused to false first"
         );
         ensure!(
+            !cluster.spec.hibernated,
+            "the guest is hibernated: set spec.hibernated to false first"
+        );
+        ensure!(
             cluster.metadata.deletion_timestamp.is_none(),
             "the guest is being deleted"
         );

@@ -112,8 +112,18 @@ impl CertificateAuthority {
         profile: ClientProfile,
         validity: Validity,
     ) -> Result<ClientCredentials, Error> {
+        self.issue_client_in(profile.organization(), profile, validity)
+    }
+
+    /// Like [`Self::issue_client`], but in `group` instead of the profile's.
+    pub fn issue_client_in(
+        &self,
+        group: Option<&str>,
+        profile: ClientProfile,
+        validity: Validity,
+    ) -> Result<ClientCredentials, Error> {
         let validity = validity.until_at_most(self.certificate.not_after());
-        let mut params = params(profile.common_name(), profile.organization(), validity)?;
+        let mut params = params(profile.common_name(), group, validity)?;
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         self.issue(params)
     }
@@ -148,7 +158,7 @@ impl CertificateAuthority {
     }
 }
 
-fn issuer<'a>(
+pub(crate) fn issuer<'a>(
     certificate: &Certificate,
     key: &'a Zeroizing<KeyPair>,
 ) -> Result<Issuer<'static, &'a KeyPair>, Error> {
@@ -183,6 +193,6 @@ fn san(name: &SubjectAltName) -> Result<SanType, Error> {
 }
 
 #[allow(clippy::needless_pass_by_value, reason = "used with map_err")]
-fn generation_error(error: rcgen::Error) -> Error {
+pub(crate) fn generation_error(error: rcgen::Error) -> Error {
     Error::Generation(error.to_string())
 }

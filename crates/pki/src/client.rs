@@ -5,8 +5,8 @@ use crate::{Certificate, PrivateKey};
 /// The identity in a client certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ClientProfile {
-    /// The administrator in the kubeconfig Secret. It has the group of kubeadm's `admin.conf`, so it
-    /// cannot be revoked: without the group's ClusterRoleBinding, control-plane joins fail.
+    /// An administrator. The default group is that of kubeadm's `admin.conf`, which cannot be revoked:
+    /// without its ClusterRoleBinding, control-plane joins fail.
     Admin,
     /// The operator's guest API client. It needs `system:masters` to work while RBAC is missing or
     /// broken. The certificate stays in memory and lasts for [`crate::OPERATOR_LIFETIME`].

@@ -7,7 +7,7 @@ use zeroize::Zeroizing;
 
 use crate::{Error, SecretData};
 
-const SECRET_KEY: &str = "key";
+pub(crate) const SECRET_KEY: &str = "key";
 
 /// A secretbox key. Zeroed on drop and never printed.
 #[derive(Clone)]

@@ -23,6 +23,7 @@ mod error;
 mod kubeconfig;
 mod pem;
 mod private_key;
+mod rotation;
 mod secret;
 mod service_account;
 mod token;

@@ -21,6 +21,7 @@ use crate::observed::{GuestPod, Launcher};
 #[deprecated]
 pub use crate::compat::action::*;
 
+pub use crate::credentials::action::CredentialsAction;
 pub use crate::etcd::action::EtcdOperation;
 pub use crate::load_balancers::action::LoadBalancerAction;
 pub use crate::restore::action::RestoreAction;
@@ -297,6 +298,10 @@ pub enum Action {
     MaintainEtcd(EtcdOperation),
     /// Update a guest Service's status, or the backends of mirrors.
     LoadBalancer(LoadBalancerAction),
+    /// Revoke or rotate credentials.
+    Credentials(CredentialsAction),
+    /// Stop a VM for a hibernation at this time, or start it again. Both record that on the VM.
+    SetHibernated(VersionedRef, Option<Timestamp>),
     /// Advance a restore.
     Restore(RestoreAction),
     /// Transfer etcd leadership before the leader stops.

@@ -132,6 +132,9 @@ fn on_hold(cluster: &GuestCluster) -> Option<&'static str> {
         return Some("The guest is being deleted");
     }
     let status = cluster.status.as_ref();
+    if status.is_some_and(crate::hibernation::is_dormant) {
+        return Some("The guest is hibernated");
+    }
     // Verification can be blocked for long while the guest keeps serving.
     let is_serving = status.is_some_and(|status| status.control_plane.ready > 0);
     let is_down = |phase: RestorePhase| {

@@ -36,6 +36,8 @@ pub(crate) struct Context<'a> {
     pub(crate) initialised: bool,
     /// The API endpoint in use, once known.
     pub(crate) endpoint: Option<(String, u16)>,
+    /// The generations of CAs and keys in use.
+    pub(crate) keys: crate::credentials::Keys,
     pub(crate) preflight_error: Option<preflight::PreflightIssue>,
     /// The lowest control-plane version, while it is below `spec.version`.
     pub(crate) old_control_plane_version: Option<&'a str>,
@@ -65,6 +67,7 @@ impl<'a> Context<'a> {
             endpoint: endpoint::in_use(desired, observed, previous, &machines),
             preflight_error: preflight::preflight_error(desired, observed, previous),
             template_hashes: by_pool(desired, |pool| Some(render::template_hashes(desired, pool))),
+            keys: crate::credentials::rotation::keys(desired, observed),
             machines,
             old_control_plane_version: None,
             creation_blockers: BTreeMap::new(),

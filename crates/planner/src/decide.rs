@@ -24,7 +24,10 @@ use crate::action::{Action, Plan};
 use crate::context::Context;
 use crate::desired::Desired;
 use crate::observed::Observed;
-use crate::{addons, backup, drift, etcd, isolation, load_balancers, restore, volumes};
+use crate::{
+    addons, backup, credentials, drift, etcd, hibernation, isolation, load_balancers, restore,
+    volumes,
+};
 
 pub use crate::context::endpoint;
 pub use crate::context::preflight::{
@@ -33,6 +36,7 @@ pub use crate::context::preflight::{
 };
 pub(crate) use builder::{Flow, PlanBuilder};
 pub(crate) use deletion::remaining_objects;
+pub(crate) use disruption::has_started;
 pub(crate) use disruption::{
     MIGRATION_TIMEOUT, REMEDIATION_RESET_AFTER, Wait, next_removal, remediations,
 };
@@ -52,12 +56,15 @@ type Step = fn(&Context<'_>, &mut PlanBuilder) -> Flow;
 /// - `ownership` decides which objects are the cluster's, before any is created.
 /// - `addresses` and `join` maintain existing machines and must not wait for what new ones need.
 /// - `isolation` precedes everything that starts a machine.
+/// - `revocation` precedes `restore`, whose snapshot may bind a revoked group.
 /// - `restore` stops the later steps while one control plane makes way for another.
+/// - `hibernation` stops the later steps, which would take its machines for failed ones.
 /// - `addons` precedes whatever waits for Ready Nodes, because an add-on may be the CNI.
 /// - `disruption` precedes `preflight` because host drains wait for it. It checks the pool's
 ///   replacement blocker instead.
 /// - `load_balancers` follows `disruption`, which names the machines that are about to stop.
 /// - `preflight` guards all later steps.
+/// - `rotation` precedes everything that is issued from the keys.
 /// - `images` precedes the endpoint, which may block, because an import takes minutes.
 /// - `migration_policy` precedes the endpoint so that no machine migrates without it.
 /// - `start_history` is as late as possible, because a guest without machines can still be restored.
@@ -71,7 +78,9 @@ const STEPS: &[Step] = &[
     ownership::step,
     addresses::step,
     isolation::decide::step,
+    credentials::revocation::step,
     restore::decide::step,
+    hibernation::decide::step,
     addons::step,
     join::step,
     boot_record::step,
@@ -83,6 +92,7 @@ const STEPS: &[Step] = &[
     backup::upgrade::step,
     report_held_upgrade,
     prerequisites::certificate_authorities,
+    credentials::rotation::step,
     drift::decide::step,
     storage::images,
     migration_policy::step,

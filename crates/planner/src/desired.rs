@@ -59,6 +59,7 @@ impl Settings {
 
 /// The desired state of a guest cluster.
 #[derive(Clone, Debug, PartialEq)]
+#[allow(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct Desired {
     /// Object metadata.
     pub identity: Identity,
@@ -114,6 +115,14 @@ pub struct Desired {
     pub restore: Option<guestcluster_api::restore::RestoreRequest>,
     /// Reconciliation is paused.
     pub paused: bool,
+    /// The machines are to be stopped.
+    pub hibernated: bool,
+    /// The requested revocation and rotation.
+    pub credentials: guestcluster_api::spec::Credentials,
+    /// Whether the scheduler enforces `maxPerHost`.
+    pub max_per_host_policy: guestcluster_api::spec::MaxPerHostPolicy,
+    /// `spec.maintenance.latencyTimeoutSeconds`.
+    pub latency_timeout_seconds: Option<i32>,
     /// Whether LoadBalancer Services are mirrored.
     pub load_balancers: guestcluster_api::spec::LoadBalancers,
     /// PersistentVolumes for workloads.
@@ -157,6 +166,16 @@ fn kubeadm_timeout(spec: &GuestClusterSpec) -> SignedDuration {
     SignedDuration::from_secs(seconds.unwrap_or(guestcluster_bootstrap::DEFAULT_KUBEADM_TIMEOUT))
 }
 
+fn certificate_life(spec: &GuestClusterSpec, errors: &mut Vec<String>) -> SignedDuration {
+    let period = &spec.control_plane.certificate_validity_period;
+    period.parse().unwrap_or_else(|_| {
+            errors.push(format!(
+                "spec.controlPlane.certificateValidityPeriod: {period:?} is not a duration such as 8760h"
+            ));
+            SignedDuration::ZERO
+        })
+}
+
 fn template_aliases(cluster: &GuestCluster) -> BTreeMap<String, String> {
     let status = cluster.status.as_ref();
     status
@@ -192,13 +211,7 @@ impl Desired {
         };
         let pod_range = parse_cidr("spec.network.podCIDR", &spec.network.pod_cidr);
         let service_range = parse_cidr("spec.network.serviceCIDR", &spec.network.service_cidr);
-        let period = &spec.control_plane.certificate_validity_period;
-        let validity = period.parse().unwrap_or_else(|_| {
-            errors.push(format!(
-                "spec.controlPlane.certificateValidityPeriod: {period:?} is not a duration such as 8760h"
-            ));
-            SignedDuration::ZERO
-        });
+        let validity = certificate_life(spec, &mut errors);
         validation::check_cluster(cluster, &mut errors);
         reservations::check(spec, &mut errors);
         let pools = pool::pools(spec, &mut errors);
@@ -233,6 +246,10 @@ impl Desired {
             migration_bandwidth: spec.maintenance.migration.bandwidth_per_migration.clone(),
             restore: spec.restore.clone(),
             paused: spec.paused,
+            hibernated: spec.hibernated,
+            credentials: spec.credentials,
+            max_per_host_policy: spec.max_per_host_policy,
+            latency_timeout_seconds: spec.maintenance.latency_timeout_seconds,
             load_balancers: spec.load_balancers.clone(),
             backup: spec.backup.clone(),
             volumes: spec.volumes.clone().unwrap_or_default(),

@@ -383,6 +383,14 @@ impl MachineView<'_> {
         self.instance.filter(|vmi| !vmi.meta.deleting)
     }
 
+    /// Returns the host label, as `key=value`, that a required spread has assigned it to.
+    pub(crate) fn failure_domain(&self) -> Option<&str> {
+        let recorded = self
+            .user_data
+            .and_then(|secret| secret.failure_domain.as_deref());
+        recorded.or_else(|| self.previous?.failure_domain.as_deref())
+    }
+
     /// Returns the machine's host.
     pub fn host(&self) -> Option<&str> {
         self.instance.and_then(|vmi| vmi.host.as_deref())

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 pub use drains::Drains;
 pub use fleet::{Fleet, FleetMachine, machines, unscheduled_machine};
-pub(crate) use fleet::{guest_name, machine_builder};
+pub(crate) use fleet::{guest_name, machine_builder, tenant};
 pub use headroom::Headroom;
 
 /// Whether all machines still fit without a given host or zone.
@@ -132,7 +132,12 @@ pub fn same_namespace(one: &str, other: &str) -> bool {
 
 /// Formats a zone for messages.
 pub(crate) fn zone_label(name: &str) -> String {
-    format!("zone {name}")
+    // The domains of another topology key are named `key=value`.
+    if name.contains('=') {
+        name.to_owned()
+    } else {
+        format!("zone {name}")
+    }
 }
 
 impl GuestAnalysis {

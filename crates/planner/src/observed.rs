@@ -143,6 +143,10 @@ pub struct Observed {
     pub fleet: Option<FleetView>,
     /// Last console lines of bootstrapping machines, by machine.
     pub consoles: BTreeMap<String, Vec<String>>,
+    /// The earliest expiry of a CA.
+    pub ca_expiry: Option<Timestamp>,
+    /// How fast the guest's API responds.
+    pub latency: crate::latency::Latency,
     /// How the managed objects compare with their manifests.
     pub drift: BTreeMap<Managed, Finding>,
 }
@@ -309,6 +313,14 @@ pub struct Secret {
     pub history_uid: Option<String>,
     /// On user-data: the restore that the machine sends its etcd database to when it boots.
     pub restore_id: Option<u32>,
+    /// On user-data: the host label, as `key=value`, that the machine needs.
+    pub failure_domain: Option<String>,
+    /// On the kubeconfig: the group in its certificate.
+    pub admin_group: Option<String>,
+    /// On the CA Secret: the value of the `guestcluster.dev/revocations` annotation.
+    pub revocations: Option<String>,
+    /// The generations of keys that it holds or was made from.
+    pub keys: crate::credentials::Keys,
 }
 
 /// A managed Service.

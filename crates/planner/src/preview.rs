@@ -135,6 +135,7 @@ impl Preview {
                 let endpoint = context.endpoint;
                 for (pool, step) in new {
                     state.create(desired, pool, &step.machine, endpoint.as_ref(), now);
+                    state.assign(desired, pool, &step.machine, now);
                     self.steps.push(step);
                 }
             } else if let Some(step) = self.next_deletion(&context) {
@@ -231,6 +232,16 @@ fn notes(change: &Change<'_>, context: &Context<'_>) -> Vec<String> {
         (
             is_restoring,
             "spec.restore replaces the control plane, which these steps do not show",
+        ),
+        (
+            desired.hibernated,
+            "The guest is stopped until spec.hibernated is false, which postpones these steps",
+        ),
+        (
+            change
+                .current
+                .is_some_and(|c| c.credentials.rotation != desired.credentials.rotation),
+            "spec.credentials.rotation replaces machines, which these steps do not show",
         ),
         (takes_backup, "The upgrade waits for a backup first"),
         (

@@ -140,7 +140,7 @@ pub(crate) fn role_selector(desired: &Desired, role: Role) -> Value {
 }
 
 /// Excludes CDI's importer Pods, which inherit the labels of their disk and must run on its host.
-fn launcher_selector(desired: &Desired, role: Role) -> Value {
+pub(crate) fn launcher_selector(desired: &Desired, role: Role) -> Value {
     let mut selector = role_selector(desired, role);
     selector[labels::KUBEVIRT_APP] = json!(labels::KUBEVIRT_LAUNCHER);
     selector

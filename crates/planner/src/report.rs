@@ -60,6 +60,9 @@ pub fn status(
         template_aliases: crate::render::template_aliases(desired, observed),
         restore: crate::restore::inherited(observed, plan).or_else(|| previous.restore.clone()),
         class: previous.class.clone(),
+        resume_by: crate::hibernation::condition::resume_by(desired, &machines, &control_plane)
+            .map(Time),
+        credentials: crate::credentials::condition::status(desired, observed, previous),
         mtu: crate::mtu::status(desired, observed, previous),
         original_uid: original_uid(plan, previous),
         history_uid: crate::restore::history_uid(desired, observed, previous),
@@ -248,6 +251,7 @@ impl Pools<'_> {
         MachineStatus {
             name: machine.name.clone(),
             host: machine.host().map(str::to_owned),
+            failure_domain: machine.failure_domain().map(str::to_owned),
             addresses: machine
                 .user_data
                 .map(|secret| secret.networks.status())

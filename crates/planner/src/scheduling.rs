@@ -1,16 +1,21 @@
 //! Predicts whether a machine can be scheduled.
 
+use std::borrow::Cow;
+
 use guestcluster_api::labels::Role;
 use guestcluster_api::spec::Profile;
-use guestcluster_capacity::Host;
+use guestcluster_capacity::{Host, Quantity, Requests};
 use guestcluster_placement::{Replacement, Rollout, VolumeAffinity, rollout};
 
 use crate::desired::{Desired, Pool};
 use crate::machines::MachineView;
 use crate::observed::{Allocation, Observed};
+use crate::{n_plus_one, spread};
 
 /// Taint that marks a host as fenced (Kubernetes non-graceful node shutdown).
 pub(crate) const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
+
+const SLOTS: &str = "maxPerHost slots";
 
 /// Checks whether an extra machine of the pool fits on `hosts`, or only in place of `leaving`.
 pub fn fit(
@@ -23,23 +28,55 @@ pub fn fit(
 ) -> Rollout {
     let infra = &observed.infra;
     let of_pool = |holding: &&Allocation| machines.contains(&holding.machine.as_str());
-    let held: Vec<Allocation> = infra.holdings.iter().filter(of_pool).cloned().collect();
+    let mut held: Vec<Allocation> = infra.holdings.iter().filter(of_pool).cloned().collect();
     let is_unscheduled = |name: &&&str| held.iter().all(|holding| holding.machine != **name);
     let waiting: Vec<String> = machines
         .iter()
         .filter(is_unscheduled)
         .map(|name| (*name).to_owned())
         .collect();
+    let (mut hosts, mut usage) = (Cow::Borrowed(hosts), Cow::Borrowed(&infra.usage));
+    let mut requests = pool.requests();
+    // An enforced `maxPerHost` is a resource of which each of the tenant's machines takes one.
+    if let Some(cap) = spread::enforced_cap(desired) {
+        let one = Requests::new().with(SLOTS, Quantity::units(1));
+        for host in hosts.to_mut() {
+            host.allocatable
+                .insert(SLOTS.to_owned(), Quantity::units(cap as u64));
+        }
+        for host in tenant_hosts(desired, observed) {
+            usage.to_mut().allocate(host, &one);
+        }
+        for requests in held
+            .iter_mut()
+            .map(|held| &mut held.requests)
+            .chain([&mut requests])
+        {
+            requests.add(&one);
+        }
+    }
     rollout(&Replacement {
-        hosts,
-        usage: &infra.usage,
+        hosts: &hosts,
+        usage: &usage,
         requirements: &pool.requirements,
-        requests: &pool.requests(),
+        requests: &requests,
         held: &held,
         apart: pool.role == Role::ControlPlane && desired.profile == Profile::Production,
         waiting: &waiting,
         leaving,
     })
+}
+
+/// Returns the host of each launcher Pod of the tenant in this namespace.
+pub(crate) fn tenant_hosts<'a>(
+    desired: &Desired,
+    observed: &'a Observed,
+) -> impl Iterator<Item = &'a String> {
+    let (guest, tenant) = (n_plus_one::guest_name(desired), n_plus_one::tenant(desired));
+    let fleet = observed.fleet.iter().flat_map(|view| &view.fleet.machines);
+    let others = fleet.filter(move |m| m.tenant == tenant && m.guest != guest);
+    let own = observed.infra.holdings.iter().map(|held| &held.host);
+    own.chain(others.flat_map(|m| &m.hosts))
 }
 
 /// Returns the node affinities of the disks that move with the machine. An adopted machine has

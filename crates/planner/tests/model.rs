@@ -8,6 +8,7 @@
 //! --ignored`.
 
 use guestcluster_api::restore::RestorePhase;
+use guestcluster_api::spec::RotationStep;
 use guestcluster_testkit::model::{Bounds, explore};
 use guestcluster_testkit::{Step, Transition, World, cluster, guest_infra};
 
@@ -175,6 +176,64 @@ fn host_failure() {
         &[Transition::HostFails("host-1".to_owned())],
         1,
     );
+}
+
+#[test]
+fn hibernate() {
+    check(
+        "hibernation",
+        settled(3, 4),
+        &[Transition::User(Step::Hibernate(true))],
+        1,
+    );
+}
+
+#[test]
+fn resume() {
+    let mut world = settled(3, 4);
+    world.step(Step::Hibernate(true));
+    assert!(world.run_until(100, |world, _| world.running().is_empty()));
+    check(
+        "resume",
+        world.single_step(),
+        &[Transition::User(Step::Hibernate(false))],
+        1,
+    );
+}
+
+#[test]
+fn revoke() {
+    check(
+        "revocation",
+        settled(1, 2),
+        &[Transition::User(Step::Revoke)],
+        1,
+    );
+}
+
+const ROTATE: Transition = Transition::User(Step::Rotate(Some(RotationStep::Drop)));
+
+#[test]
+fn rotate_single_machine() {
+    check("rotation of 1", settled(1, 2), &[ROTATE], 1);
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn rotate() {
+    check("rotation", settled(3, 4), &[ROTATE], 1);
+}
+
+#[test]
+fn upgrade_with_required_spread() {
+    let mut world = settled(1, 4);
+    let spread =
+        serde_json::json!({ "topologyKey": "topology.kubernetes.io/zone", "policy": "Required" });
+    world.edit(|cluster| {
+        cluster.spec.control_plane.placement.spread = serde_json::from_value(spread).ok();
+    });
+    assert!(world.run_until_settled(600), "{}", world.log());
+    check("upgrade of 1, spread", world.single_step(), &[UPGRADE], 1);
 }
 
 fn restoring(machines: i32) -> World {

@@ -23,6 +23,8 @@ mod class_rollouts;
 mod classes;
 #[path = "situations/corrected_spec.rs"]
 mod corrected_spec;
+#[path = "situations/credentials.rs"]
+mod credentials;
 #[path = "situations/deletion.rs"]
 mod deletion;
 #[path = "situations/devices.rs"]
@@ -43,12 +45,16 @@ mod failover;
 mod failures;
 #[path = "situations/headroom.rs"]
 mod headroom;
+#[path = "situations/hibernation.rs"]
+mod hibernation;
 #[path = "situations/images.rs"]
 mod images;
 #[path = "situations/infrastructure.rs"]
 mod infrastructure;
 #[path = "situations/isolation.rs"]
 mod isolation;
+#[path = "situations/latency.rs"]
+mod latency;
 #[path = "situations/load_balancer_limits.rs"]
 mod load_balancer_limits;
 #[path = "situations/load_balancers.rs"]
@@ -95,6 +101,8 @@ mod settings;
 mod spec;
 #[path = "situations/spelling.rs"]
 mod spelling;
+#[path = "situations/spread.rs"]
+mod spread;
 #[path = "situations/start_failures.rs"]
 mod start_failures;
 #[path = "situations/storage.rs"]

@@ -6,6 +6,7 @@
 
 mod adopted;
 mod boot;
+mod day_two;
 mod devices;
 mod fingerprint;
 mod guest;

@@ -49,11 +49,7 @@ host=$(host_of)
 stop_operator
 refused timeout 8 kubectl drain "$host" --ignore-daemonsets --delete-emptydir-data
 field "vmi/$machine" .status.evacuationNodeName | has "$host"
-kubectl uncordon "$host"
-for vmi in $(kubectl -n "$ns" get vmi -l "kubevirt.io/nodeName=$host" -o 'jsonpath={.items[*].metadata.name}'); do
-	echo "{\"evacuationNodeName\":\"$host\"}" | kubectl replace -f - --raw \
-		"/apis/subresources.kubevirt.io/v1/namespaces/$ns/virtualmachineinstances/$vmi/evacuate/cancel"
-done
+kubectl guestcluster undrain "$host" | has "$machine"
 field "vmi/$machine" .status.evacuationNodeName | refused has host
 
 step move a machine without the operator

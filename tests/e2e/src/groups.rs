@@ -26,6 +26,7 @@ pub(crate) fn current_name(name: &str) -> String {
 }
 
 /// Every group.
+#[allow(clippy::too_many_lines, reason = "a table")]
 pub fn all() -> Vec<Group> {
     vec![
         Group::new("install", crate::install::scenarios, 1).installs_operator(),
@@ -44,9 +45,10 @@ pub fn all() -> Vec<Group> {
         Group::new("gitops", crate::gitops::scenarios, 9)
             .installs_operator()
             .prepare(crate::gitops::prepare),
-        Group::new("manual", crate::manual::scenarios, 25)
-            .split_at("gameday", 8)
-            .split_at("cluster_api", 15)
+        Group::new("manual", crate::manual::scenarios, 18)
+            .split_at("gameday", 6)
+            .split_at("day_two", 7)
+            .split_at("cluster_api", 6)
             .installs_operator()
             .prepare(crate::manual::prepare)
             .timeout(20),
@@ -66,6 +68,9 @@ pub fn all() -> Vec<Group> {
         Group::new("backup", crate::backup::scenarios, 17)
             .prepare(crate::backup::storage::prepare)
             .timeout(20),
+        Group::new("day-two", crate::day_two::scenarios, 28)
+            .rig(|options| options.hosts = 6)
+            .timeout(30),
         Group::new("sequences", crate::sequences::scenarios, 2)
             .rig(|options| options.fake_vms = true)
             .timeout(24 * 60),

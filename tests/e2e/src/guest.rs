@@ -10,7 +10,10 @@ mod validation;
 
 pub(crate) use delete::ensure_no_leftovers;
 pub(crate) use endpoints::node_addresses;
-pub(crate) use faults::{kill_operators, operator_arguments, restart, set_operator_arguments};
+pub(crate) use faults::{
+    addresses, kill_operators, member_ids, operator_arguments, restart, scale_operator,
+    set_operator_arguments,
+};
 
 use crate::scenario;
 use crate::suite::Scenario;

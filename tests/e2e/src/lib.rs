@@ -9,6 +9,7 @@ pub mod cluster;
 pub mod compat;
 pub mod conformance;
 pub mod crash;
+pub mod day_two;
 pub mod dist;
 pub mod env;
 pub mod etcd;

@@ -36,6 +36,7 @@ pub fn scenarios() -> Vec<Scenario> {
         script!("classes"),
         script!("uninstall"),
         script!("gameday"),
+        script!("day_two"),
         scenario!(cluster_api, cluster_api),
     ]
 }

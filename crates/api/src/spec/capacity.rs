@@ -45,3 +45,14 @@ pub enum CoLocation {
     /// Report it in a condition.
     Report,
 }
+
+/// Whether `maxPerHost` constrains the scheduler.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum MaxPerHostPolicy {
+    /// Report violations in a condition.
+    #[default]
+    Report,
+    /// Leave a machine pending rather than exceed the limit.
+    Enforce,
+}

@@ -180,6 +180,34 @@ pub struct Placement {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(transform = crate::rules::tolerations)]
     pub tolerations: Vec<Toleration>,
+    /// Spread the machines over failure domains, such as racks. Default: zones, preferred.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spread: Option<Spread>,
+}
+
+/// How machines are spread over failure domains.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Spread {
+    /// The host label whose values are the failure domains, such as `example.com/rack`.
+    #[schemars(length(min = 1, max = 316), transform = crate::rules::qualified_name)]
+    pub topology_key: String,
+    /// `Preferred` (the default): the scheduler spreads the machines where it can. `Required`: each
+    /// new machine is assigned to a domain with the fewest machines, and never leaves it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub policy: SpreadPolicy,
+}
+
+/// Whether a spread may be violated.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum SpreadPolicy {
+    /// A machine runs wherever it fits.
+    #[default]
+    Preferred,
+    /// A machine stays pending while its domain has no room.
+    Required,
 }
 
 /// A toleration, as in a Pod spec.

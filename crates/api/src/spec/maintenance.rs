@@ -11,6 +11,11 @@ pub struct Maintenance {
     /// Live migration limits. Machines with devices never live-migrate.
     #[serde(default)]
     pub migration: Migration,
+    /// How long a move waits for the latency of the guest's API to return to normal. With 0, it does
+    /// not wait. Default: 300.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 3600))]
+    pub latency_timeout_seconds: Option<i32>,
 }
 
 /// Live migration limits.

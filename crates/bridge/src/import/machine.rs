@@ -94,6 +94,7 @@ pub(super) fn placement(vmi: &Value) -> Placement {
     Placement {
         node_selector: parsed(vmi, "/nodeSelector"),
         tolerations: parsed(vmi, "/tolerations"),
+        spread: None,
     }
 }
 

@@ -53,7 +53,7 @@ pub(super) fn disposable(template: &GuestCluster, name: &str, checks_mtu: bool) 
         .insert(labels::GAMEDAY.to_owned(), name.to_owned());
     let spec = &mut cluster.spec;
     spec.deletion = Deletion::default();
-    spec.paused = false;
+    (spec.paused, spec.hibernated) = (false, false);
     spec.restore = None;
     // A class may forbid the remaining fields.
     if spec.class_ref.is_none() {

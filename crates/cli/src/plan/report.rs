@@ -90,11 +90,16 @@ impl NPlusOne {
 
 fn worst(guest: &GuestAnalysis) -> Option<String> {
     let zone = || {
-        guest
-            .zones
-            .as_ref()?
-            .worst()
-            .map(|(zone, loss)| (format!("zone {zone}"), loss))
+        guest.zones.as_ref()?.worst().map(|(zone, loss)| {
+            (
+                if zone.contains('=') {
+                    zone.clone()
+                } else {
+                    format!("zone {zone}")
+                },
+                loss,
+            )
+        })
     };
     let (lost, loss) = guest
         .worst()

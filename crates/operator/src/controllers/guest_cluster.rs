@@ -8,6 +8,7 @@
 //! - Cluster-scoped objects orphaned by a deleted cluster are removed.
 
 mod context;
+mod credentials;
 mod drift;
 pub(crate) mod etcd;
 pub(super) mod events;

@@ -6,6 +6,7 @@
 //! - Every call ends within the writer's timeout.
 
 mod components;
+mod credentials;
 mod drain;
 mod endpoint;
 mod kubeadm;
@@ -150,13 +151,14 @@ impl GuestApi<'_> {
         filter: &NodeFilter,
     ) -> Result<Guest, Error> {
         let client = self.client().await?;
-        let ((), nodes, tokens, cni, (configuration, addons), server) = futures::try_join!(
+        let ((), nodes, tokens, cni, (configuration, addons), info, admin_group) = futures::try_join!(
             self.ready(&client),
             self.nodes(&client, filter),
             self.tokens(&client, known_tokens),
             self.cni(&client),
             self.configuration(&client),
-            self.server(&client),
+            self.cluster_info(&client),
+            self.admin_group(&client),
         )?;
         let pods = self.pods_to_evict(&client, &nodes, filter).await?;
         Ok(Guest {
@@ -164,7 +166,10 @@ impl GuestApi<'_> {
             tokens,
             cni,
             configuration,
-            server,
+            server: endpoint::server(&info),
+            admin_group,
+            published_keys: credentials::keys(&info, labels::KEYS),
+            retired_keys: credentials::keys(&info, labels::KEYS_RETIRED),
             addons,
             pods,
         })

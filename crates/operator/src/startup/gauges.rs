@@ -118,6 +118,22 @@ fn cluster_health(sink: &mut Sink<'_>, clusters: &[Arc<GuestCluster>]) {
         },
     );
     per_cluster(
+        "resume_by_seconds",
+        "When a hibernated guest must run again, in Unix seconds; absent for other guests",
+        |cluster| {
+            Some(
+                cluster
+                    .status
+                    .as_ref()?
+                    .resume_by
+                    .as_ref()?
+                    .0
+                    .as_duration()
+                    .as_secs_f64(),
+            )
+        },
+    );
+    per_cluster(
         "survives_host_loss",
         "Whether a guest's machines can be rescheduled after any one host fails (1 or 0); \
          absent if unknown",
@@ -147,7 +163,9 @@ fn cluster_health(sink: &mut Sink<'_>, clusters: &[Arc<GuestCluster>]) {
 
 /// Emits one info series per VM, like kube-state-metrics, for joins with Pod and host metrics.
 fn machines(sink: &mut Sink<'_>, stores: &Stores) {
-    let (vms, vmis) = (stores.vms.all(), stores.instances.all());
+    let (mut vms, vmis) = (stores.vms.all(), stores.instances.all());
+    // Alerts take a machine without a host for one that is down.
+    vms.retain(|vm| !vm.annotations().contains_key(labels::HIBERNATED_AT));
     let launchers = stores.launchers.all();
     let zones = stores.hosts.fold(BTreeMap::new(), |mut zones, host| {
         let zone = host.labels().get(labels::ZONE);

@@ -5,6 +5,8 @@
 values:
   spec.version: [v1.36.3, v1.36.4]
   spec.restore: [{id: 1, machine: a}, {id: 2, machine: a}]
+  rotation: [{generation: 2, step: Trust}, {generation: 2, step: Sign}]
+  topologyKey: [topology.kubernetes.io/zone, cpumanager]
   kubeadmTimeoutSeconds: [900, 1200]
   rolloutAfter: ["2040-01-01T00:00:00Z", "2041-01-01T00:00:00Z"]
   image.registry: ["example.com/a:1", "example.com/a:2"]
@@ -65,6 +67,7 @@ siblings:
   maintenance:
     network: {machine: {binding: Masquerade}}
     controlPlane: {machine: {rootDisk: {accessMode: ReadWriteMany}}}
+  maxPerHostPolicy: {workers: [{name: w, replicas: 1, maxPerHost: 9}]}
   kubeProxy: {cni: None}
   manifests[].name: {configMap: a}
   manifests[].prune: {configMap: a}

@@ -11,7 +11,8 @@ impl Action {
             Apply WriteUserData ScrubUserData ExtendToken DeleteToken LabelNode UpdateNode ApplyCni
             WriteConfiguration MoveEndpoint UpgradeAddons RecordDeparture SetServing
             RuleOutMigration MoveLeader MaintainEtcd Restore SetDrain Evict DeleteNode
-            RemoveEtcdMember Delete RetainDisk;
+            RemoveEtcdMember Delete RetainDisk SetHibernated;
+            Self::Credentials(action) => action.kind(),
             Self::LoadBalancer(action) => action.kind(),
         }
     }
@@ -74,8 +75,10 @@ impl Action {
             }
             Self::MoveLeader { .. } => done("Transferred"),
             Self::MaintainEtcd(EtcdOperation::Disarm(_)) => done("Disarmed"),
-            Self::MaintainEtcd(_) => done("Started"),
+            Self::MaintainEtcd(_) | Self::SetHibernated(_, None) => done("Started"),
             Self::Restore(action) => action.describe(),
+            Self::Credentials(action) => action.describe(),
+            Self::SetHibernated(_, Some(_)) => done("Stopped"),
             Self::SetDrain { node, since, .. } => match since {
                 Some(_) => format!("Cordoned guest Node {node}"),
                 None => format!("Uncordoned guest Node {node}"),
@@ -91,6 +94,7 @@ impl Action {
     }
 
     /// Returns the target of the action, such as `Secret prod-kubeconfig`.
+    #[allow(clippy::too_many_lines, reason = "one arm for each action")]
     pub fn subject(&self) -> String {
         match self {
             Self::AddFinalizer | Self::RemoveFinalizer | Self::RecordOrdinals(_) => {
@@ -133,6 +137,7 @@ impl Action {
             Self::RuleOutMigration { machine, .. } => format!("live migration of {machine}"),
             Self::MaintainEtcd(operation) => operation.to_string(),
             Self::Restore(action) => action.subject(),
+            Self::Credentials(action) => action.subject().to_owned(),
             Self::LoadBalancer(action) => action.subject(),
             Self::MoveLeader { from, to } => format!("etcd leadership from {from} to {to:x}"),
             Self::SetDrain { node, since, .. } => match since {
@@ -144,6 +149,7 @@ impl Action {
             Self::Delete { object, .. }
             | Self::RetainDisk { object, .. }
             | Self::SetOwner(object)
+            | Self::SetHibernated(object, _)
             | Self::Annotate { object, .. } => {
                 format!("{} {}", object.kind.name(), object.name)
             }

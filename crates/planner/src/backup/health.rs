@@ -48,8 +48,16 @@ pub fn state_with(
             now,
         ),
     };
+    let is_dormant = cluster
+        .status
+        .as_ref()
+        .is_some_and(crate::hibernation::is_dormant);
     let (reason, message) = match checked {
         Ok(summary) => (Reason::BackupVerified, summary),
+        Err((Reason::BackupOverdue, _)) if is_dormant => (
+            Reason::Pending,
+            "No backups are taken while the guest is hibernated".to_owned(),
+        ),
         Err(problem) => problem,
     };
     let covers_spec = history

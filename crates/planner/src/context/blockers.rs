@@ -51,6 +51,8 @@ pub(crate) fn replacement(context: &Context<'_>, pool: &str) -> Option<String> {
 /// Returns why no machine can be created in the pool.
 pub(super) fn creation(context: &Context<'_>, pool: &Pool) -> Option<Blocker> {
     user_data_blocker(context, pool)
+        .or_else(|| crate::credentials::rotation::creation_blocker(context))
+        .or_else(|| crate::spread::creation_blocker(context, pool))
         .or_else(|| crate::etcd::checks::creation_blocker(context, pool))
         .or_else(|| checks::check_pool(context, pool).err())
         .or_else(|| image_blocker(context, pool))

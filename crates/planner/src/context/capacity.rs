@@ -24,10 +24,21 @@ pub(crate) fn fit(context: &Context<'_>, pool: &Pool, hosts: &[Host], leaving: &
     scheduling::fit(desired, observed, pool, &names, hosts, leaving)
 }
 
-/// Returns the machine's pool, restricted to the hosts that can attach its disks.
+/// Checks whether one machine fits on `hosts`, whatever other machines are pending.
+pub(crate) fn fit_one(context: &Context<'_>, pool: &Pool, hosts: &[Host]) -> Rollout {
+    let machines = context
+        .active_machines(&pool.name)
+        .into_iter()
+        .filter(|m| m.host().is_some());
+    let names: Vec<&str> = machines.map(|m| m.name.as_str()).collect();
+    scheduling::fit(context.desired, context.observed, pool, &names, hosts, "")
+}
+
+/// Returns the machine's pool, restricted to the hosts in its domain that can attach its disks.
 pub(crate) fn pool_with_disks(context: &Context<'_>, machine: &MachineView<'_>) -> Option<Pool> {
     let mut pool = context.desired.pool(&machine.pool)?.clone();
     pool.requirements.volumes = scheduling::volumes(context.observed, machine);
+    crate::spread::confine(&mut pool.requirements, machine.failure_domain());
     Some(pool)
 }
 
@@ -65,7 +76,6 @@ pub(crate) fn refusal(
     after.machines.extend(new_machines(context, pool, extra));
     let infra = &context.observed.infra;
     let after = after.analyze(&infra.hosts, &infra.usage);
-    // The result includes zones if any guest asks for them.
     let checks_zones = context.desired.capacity_scope == CapacityScope::Zone;
     let zones = after.zones.values().filter(|_| checks_zones);
     let fits = |result: &Feasibility| *result == Feasibility::Fits;
@@ -144,7 +154,7 @@ fn fleet(
     let mut fleet = Fleet {
         machines: others.cloned().collect(),
         caps: known.caps.clone(),
-        zones_asked_by: known.zones_asked_by.clone(),
+        ..Fleet::default()
     };
     fleet.add(desired, context.previous, &context.observed.infra.holdings);
     for other in desired.pools.iter().filter(|other| other.name != pool.name) {

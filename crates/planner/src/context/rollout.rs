@@ -46,6 +46,8 @@ pub(crate) enum Cause {
     CertificateSettings,
     /// It uses this previous endpoint.
     StaleEndpoint(String),
+    /// It has the keys of another step of a rotation.
+    Rotation,
     /// It was adopted, and has to move or has restarted.
     Displaced,
 }
@@ -57,6 +59,7 @@ impl Cause {
             Self::Template => "spec changed".to_owned(),
             Self::Requested => "created before spec.rolloutAfter".to_owned(),
             Self::CertificateSettings => "certificate settings changed".to_owned(),
+            Self::Rotation => "CAs and keys are rotated".to_owned(),
             Self::Expiring => "certificates expire soon".to_owned(),
             Self::MissingSan(name) => format!("certificate lacks SAN {name}"),
             Self::StaleEndpoint(server) => format!("still using endpoint {server}"),
@@ -79,6 +82,9 @@ fn cause(context: &Context<'_>, machine: &MachineView<'_>) -> Option<Cause> {
     }
     if predates_rollout_after(context, machine) {
         return Some(Cause::Requested);
+    }
+    if crate::credentials::rotation::is_outdated(context, machine) {
+        return Some(Cause::Rotation);
     }
     if is_expiring(context, machine) {
         return Some(Cause::Expiring);
@@ -175,7 +181,7 @@ fn choose_strategy(
     if existing < attainable_size(context, pool, existing) {
         return "waiting for a missing machine to be created".to_owned();
     }
-    let fit = capacity::fit(context, pool, &context.observed.infra.hosts, &outdated.name);
+    let fit = crate::spread::fit(context, pool, &outdated.name);
     let admitted = quota::surge(context, pool, max_surge);
     let exceeded = admitted.clone().err();
     if exceeded.is_some() && quota::is_being_released(context) {

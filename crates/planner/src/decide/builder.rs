@@ -54,6 +54,17 @@ impl PlanBuilder {
         self.inner.actions.iter().any(starts)
     }
 
+    /// Returns the failure domains that this plan assigns machines of `pool` to.
+    pub(crate) fn failure_domains(&self, pool: &str) -> Vec<&str> {
+        let domains = self.inner.actions.iter().filter_map(|action| match action {
+            Action::WriteUserData(data) if data.pool == pool => {
+                data.metadata["annotations"][guestcluster_api::labels::FAILURE_DOMAIN].as_str()
+            }
+            _ => None,
+        });
+        domains.collect()
+    }
+
     pub(crate) fn block(&mut self, reason: Reason, message: impl Into<String>) {
         self.inner.holds.push(Blocker::wait(reason, message));
     }

@@ -112,7 +112,7 @@ fn is_disruptable(machine: &MachineView<'_>) -> bool {
 }
 
 /// Returns whether the machine's disruption is already in progress.
-fn has_started(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
+pub(crate) fn has_started(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
     let launcher = machine.instance.and_then(|i| i.launcher.as_ref());
     machine
         .node

@@ -1,12 +1,13 @@
 //! Creates the cluster-wide objects: CAs, endpoint Service, kubeconfig and CNI.
 
-use guestcluster_api::labels::secret_purpose;
+use guestcluster_api::labels::{self, secret_purpose};
 use guestcluster_api::spec::{Cni, EndpointType};
 use guestcluster_api::{Reason, names};
 
 use super::{Flow, PlanBuilder};
 use crate::action::{Action, CaKind, Kind, VersionedRef};
 use crate::context::{Context, endpoint};
+use crate::credentials::{revocation, rotation};
 use crate::drift::Managed;
 use crate::render;
 
@@ -115,10 +116,13 @@ pub(super) fn kubeconfig(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow 
     let existing = context.observed.secrets.get(&name);
     let has_drifted = crate::drift::decide::repairs(context)
         .any(|object| matches!(object, Managed::Kubeconfig | Managed::KubeconfigRole));
+    let group = revocation::group_to_issue(context, existing);
     let is_current = |server: &str| {
         existing.is_some_and(|existing| {
             let is_fresh = existing.renew_at.is_none_or(|at| context.now < at);
-            is_fresh && !has_drifted && existing.server.as_deref() == Some(server)
+            let is_accepted =
+                existing.admin_group == group && existing.keys.signing == context.keys.signing;
+            is_fresh && is_accepted && !has_drifted && existing.server.as_deref() == Some(server)
         })
     };
     let endpoint = endpoint.filter(|endpoint| !is_current(&endpoint::server(endpoint)));
@@ -127,6 +131,10 @@ pub(super) fn kubeconfig(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow 
             return Flow::Stop;
         }
         let metadata = render::secret_metadata(context.desired, &name, secret_purpose::KUBECONFIG);
+        let mut metadata = rotation::label(context.keys, metadata);
+        if let Some(group) = group {
+            metadata["annotations"][labels::ADMIN_GROUP] = group.into();
+        }
         let existing = existing.map(|secret| VersionedRef::new(Kind::Secret, &name, &secret.meta));
         plan.push(Action::MintKubeconfig {
             endpoint,

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use guestcluster_api::labels::Role;
+use guestcluster_api::labels::{self, Role};
 use guestcluster_api::spec::DataDisk;
 use guestcluster_api::{Reason, names};
 use k8s_openapi::jiff::SignedDuration;
@@ -13,11 +13,12 @@ use k8s_openapi::jiff::SignedDuration;
 use super::{Flow, PlanBuilder, addresses, boot_record, disruption, kubeadm, scale, storage};
 use crate::action::{Action, FirstBoot, UserData};
 use crate::context::{Context, count};
+use crate::credentials::rotation;
 use crate::desired::{Desired, Pool};
 use crate::machines::{MachineView, Phase};
 use crate::networks::{self, NicRecord};
 use crate::observed::Probe;
-use crate::{priority, render};
+use crate::{priority, render, spread};
 
 /// Number of workers whose manifests one plan may hold. The next reconcile follows immediately.
 const WORKERS_PER_PLAN: usize = 32;
@@ -206,30 +207,58 @@ fn create_machine(context: &Context<'_>, plan: &mut PlanBuilder, pool: &Pool, na
     if machine.is_some_and(|machine| storage::delete_outdated_disks(context, plan, pool, machine)) {
         return;
     }
+    let domain = match machine.filter(|_| has_user_data) {
+        Some(machine) => machine.failure_domain().map(str::to_owned),
+        None => spread::assign(context, pool, name, &plan.failure_domains(&pool.name)),
+    };
+    let identity = Identity { name, nics, domain };
     // Recreate a deleted VM even if the guest is unreachable, which may be because of this VM.
-    if !(has_user_data && context.initialised) {
-        let address = service.and_then(|service| service.cluster_ip.clone());
-        let has_address = !desired.has_service_address(pool.role) || address.is_some();
-        let boot = first_boot(context, plan, pool, name);
-        let (Some(boot), true, Some(endpoint)) = (boot, has_address, context.endpoint.clone())
-        else {
-            return;
-        };
-        if !has_user_data {
-            plan.push(Action::WriteUserData(Box::new(UserData {
-                machine: name.to_owned(),
-                pool: pool.name.clone(),
-                boot,
-                endpoint,
-                metadata: boot_record::metadata(desired, pool, name, address.as_deref(), &nics),
-                address,
-            })));
-        }
-    }
+    let may_boot =
+        (has_user_data && context.initialised) || ensure_user_data(context, plan, pool, &identity);
     // Conflicts over addresses show only once the Secret is cached.
-    if has_user_data || nics.nics.is_empty() {
-        create_vm(context, plan, pool, name, &nics);
+    if may_boot && (has_user_data || identity.nics.nics.is_empty()) {
+        create_vm(context, plan, pool, &identity);
     }
+}
+
+/// What a machine keeps for life. It is recorded on the user-data Secret.
+struct Identity<'a> {
+    name: &'a str,
+    nics: NicRecord,
+    domain: Option<String>,
+}
+
+/// Returns whether the machine may boot.
+fn ensure_user_data(
+    context: &Context<'_>,
+    plan: &mut PlanBuilder,
+    pool: &Pool,
+    identity: &Identity<'_>,
+) -> bool {
+    let (desired, name) = (context.desired, identity.name);
+    let machine = context.machines.get(name);
+    let address = machine.and_then(|machine| machine.service?.cluster_ip.clone());
+    let has_address = !desired.has_service_address(pool.role) || address.is_some();
+    let boot = first_boot(context, plan, pool, name);
+    let (Some(boot), true, Some(endpoint)) = (boot, has_address, context.endpoint.clone()) else {
+        return false;
+    };
+    if machine.is_none_or(|machine| machine.user_data.is_none()) {
+        let mut metadata =
+            boot_record::metadata(desired, pool, name, address.as_deref(), &identity.nics);
+        if let Some(domain) = &identity.domain {
+            metadata["annotations"][labels::FAILURE_DOMAIN] = domain.clone().into();
+        }
+        plan.push(Action::WriteUserData(Box::new(UserData {
+            machine: name.to_owned(),
+            pool: pool.name.clone(),
+            boot,
+            endpoint,
+            metadata: rotation::label(rotation::keys_for(context, pool.role), metadata),
+            address,
+        })));
+    }
+    true
 }
 
 fn create_address_service(desired: &Desired, plan: &mut PlanBuilder, pool: &Pool, name: &str) {
@@ -237,19 +266,15 @@ fn create_address_service(desired: &Desired, plan: &mut PlanBuilder, pool: &Pool
     plan.push(Action::Create(render::with_ipv4(service)));
 }
 
-fn create_vm(
-    context: &Context<'_>,
-    plan: &mut PlanBuilder,
-    pool: &Pool,
-    name: &str,
-    nics: &NicRecord,
-) {
+fn create_vm(context: &Context<'_>, plan: &mut PlanBuilder, pool: &Pool, identity: &Identity<'_>) {
+    let name = identity.name;
     let (desired, machine) = (context.desired, context.machines.get(name));
     let disk = machine.and_then(|machine| machine.root_disk);
     let template_hash = disk.and_then(|disk| disk.template_hash.as_deref());
     let pool = with_existing_disks(context, pool, name);
     let mut vm = render::virtual_machine(desired, &pool, name, template_hash);
-    networks::render::add_nics(&mut vm, desired, nics);
+    networks::render::add_nics(&mut vm, desired, &identity.nics);
+    spread::confine_vm(&mut vm, identity.domain.as_deref());
     let vm = priority::protect(vm, &context.observed.infra, &pool);
     plan.push(Action::Create(vm));
 }

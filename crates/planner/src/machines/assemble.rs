@@ -12,7 +12,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use super::{MachineView, is_member_of, recorded};
 use crate::desired::Desired;
 use crate::observed::{Disk, Meta, Observed, Secret, Vm};
-use crate::{render, scheduling};
+use crate::{render, scheduling, spread};
 
 /// An outdated VM without console output for this long probably cannot boot its image.
 const SILENT_BOOT_TIMEOUT: SignedDuration = SignedDuration::from_mins(5);
@@ -209,6 +209,22 @@ impl<'a> Assembler<'_, 'a> {
             return true;
         }
         let hosts = &self.observed.infra.hosts;
+        let member = |other: &&str| {
+            let user_data = self.observed.secrets.get(&names::user_data_secret(other));
+            let assigned = user_data.and_then(|secret| secret.failure_domain.as_deref());
+            let host = self
+                .observed
+                .instances
+                .get(*other)
+                .and_then(|vmi| vmi.host.as_deref());
+            Some((spread::of_machine(desired, hosts, assigned, host)?, false))
+        };
+        let members: Vec<_> = machines
+            .iter()
+            .filter(|other| **other != name)
+            .filter_map(member)
+            .collect();
+        let hosts = &spread::hosts_for_next(desired, hosts, &members);
         let fit = scheduling::fit(self.desired, self.observed, desired, &machines, hosts, name);
         !matches!(fit, Rollout::Neither { .. })
     }

@@ -1,6 +1,6 @@
 //! Simulates the failure of each host and zone.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use guestcluster_api::labels;
 use guestcluster_capacity::{Host, Usage};
@@ -48,22 +48,31 @@ impl Fleet {
             }
             analysis.hosts.insert(host.to_owned(), feasibility);
         }
-        self.analyze_zones(&mut evaluator, &mut analysis);
+        let keys = self.zones_asked_by.iter().map(|guest| self.zone_key(guest));
+        for key in keys.collect::<BTreeSet<_>>() {
+            self.analyze_zones(key, &mut evaluator, &mut analysis);
+        }
         analysis
     }
 
-    /// Analyses zone failures for the guests that ask for it.
-    fn analyze_zones(&self, evaluator: &mut Evaluator<'_>, analysis: &mut Analysis) {
-        if self.zones_asked_by.is_empty() {
-            return;
-        }
+    fn zone_key(&self, guest: &str) -> &str {
+        self.zone_keys
+            .get(guest)
+            .map_or(labels::ZONE, String::as_str)
+    }
+
+    /// Analyses zone failures for the guests that ask for it, and whose zones have this label.
+    fn analyze_zones(&self, key: &str, evaluator: &mut Evaluator<'_>, analysis: &mut Analysis) {
         // Guests without machines get no result.
         let requesting = analysis.guests.iter_mut();
-        let requesting = requesting.filter(|(guest, _)| self.zones_asked_by.contains(*guest));
+        let requesting = requesting.filter(|(guest, _)| {
+            self.zones_asked_by.contains(*guest) && self.zone_key(guest) == key
+        });
         let mut results: BTreeMap<&String, &mut Zones> = requesting
             .map(|(guest, result)| (guest, result.zones.get_or_insert_default()))
             .collect();
-        for (zone, outcome) in evaluator.what_if.each_zone(labels::ZONE) {
+        for (zone, outcome) in evaluator.what_if.each_zone(key) {
+            let zone = &*zone_name(key, zone);
             let (feasibility, mut losses) = evaluator.evaluate(outcome);
             for (guest, zones) in &mut results {
                 zones.count += 1;
@@ -121,6 +130,14 @@ impl Fleet {
                 not_known.push(host.to_owned());
             }
         }
+    }
+}
+
+pub(super) fn zone_name(key: &str, value: &str) -> String {
+    if key == labels::ZONE {
+        value.to_owned()
+    } else {
+        format!("{key}={value}")
     }
 }
 

@@ -12,6 +12,7 @@ use guestcluster_placement::Requirements;
 
 use crate::desired::{Desired, Pool};
 use crate::machines::Phase;
+use crate::spread;
 
 /// A machine that needs a host.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -43,6 +44,8 @@ pub struct Fleet {
     pub caps: BTreeMap<String, usize>,
     /// Guests with `capacityScope: Zone`, as `namespace/name`.
     pub zones_asked_by: BTreeSet<String>,
+    /// The host label of their zones, by guest. Default: the standard one.
+    pub zone_keys: BTreeMap<String, String>,
 }
 
 impl Fleet {
@@ -54,6 +57,8 @@ impl Fleet {
             && desired.capacity_scope == CapacityScope::Zone;
         self.zones_asked_by
             .extend(checks_zones.then(|| guest_name(desired)));
+        let key = || (guest_name(desired), spread::zone_key(desired).to_owned());
+        self.zone_keys.extend(checks_zones.then(key));
         let caps = desired.pools.iter().filter_map(|pool| pool.max_per_host);
         if let Some(cap) = caps.min() {
             let lowest = self.caps.entry(tenant(desired)).or_insert(cap);
@@ -98,7 +103,12 @@ fn recorded_machines(
                     .iter()
                     .filter(|holding| holding.machine == entry.name)
             };
-            let base = build(&entry.name);
+            let mut base = build(&entry.name);
+            if let (Some(domain), Some(shared)) =
+                (&entry.failure_domain, &mut base.pool_requirements)
+            {
+                spread::confine(Arc::make_mut(shared), Some(domain));
+            }
             all.push(FleetMachine {
                 hosts: own().map(|holding| holding.host.clone()).collect(),
                 requests: own()
@@ -119,7 +129,7 @@ pub(super) fn with_own_requirements(mut machine: FleetMachine) -> FleetMachine {
 }
 
 /// Anyone can claim any `spec.tenant`, so it counts only within the namespace.
-fn tenant(desired: &Desired) -> String {
+pub(crate) fn tenant(desired: &Desired) -> String {
     let (tenant, namespace) = (&desired.tenant, &desired.identity.namespace);
     if tenant == namespace {
         tenant.clone()

@@ -1,16 +1,17 @@
 //! Counts how many more copies of a guest fit on the hosts.
 
 use guestcluster_api::spec::CapacityScope;
-use guestcluster_api::{GuestClusterStatus, labels, names};
+use guestcluster_api::{GuestClusterStatus, names};
 use guestcluster_capacity::{Host, Usage};
 use guestcluster_placement::{
     Fleet as Input, Needs, Outcome, Refusal, Shortfall, WhatIf, fit, reasons,
 };
 use serde::Serialize;
 
-use super::analyze::to_placement;
+use super::analyze::{to_placement, zone_name};
 use super::{Fleet, machine_builder, zone_label};
 use crate::desired::Desired;
+use crate::spread;
 
 /// The search stops at this many extra machines.
 const MAX_MACHINES: u32 = 5000;
@@ -37,7 +38,10 @@ impl Fleet {
         hosts: &[Host],
         usage: &Usage,
     ) -> Headroom {
-        let mut baseline = Vec::new();
+        let (mut baseline, failure) = (
+            Vec::new(),
+            failure.map(|scope| (scope, spread::zone_key(guest))),
+        );
         let mut check = |copies| {
             let fleet = self.with_copies(guest, copies);
             let machines: Vec<_> = fleet.machines.iter().map(to_placement).collect();
@@ -97,22 +101,22 @@ impl Fleet {
 /// Solves the fleet as it is, then without each host or zone.
 fn outcomes<'a>(
     what_if: &WhatIf<'a>,
-    failure: Option<CapacityScope>,
+    failure: Option<(CapacityScope, &str)>,
 ) -> impl Iterator<Item = (Option<String>, Outcome<'a>)> {
     let hosts = failure.map(|_| what_if.each_host()).into_iter().flatten();
-    let zones = (failure == Some(CapacityScope::Zone)).then(|| what_if.each_zone(labels::ZONE));
+    let zones = failure
+        .filter(|(scope, _)| *scope == CapacityScope::Zone)
+        .map(|(_, key)| {
+            let zones = what_if.each_zone(key);
+            zones.map(move |(zone, outcome)| (Some(zone_label(&zone_name(key, zone))), outcome))
+        });
     let intact = what_if
         .without(&[])
         .into_iter()
         .map(|outcome| (None, outcome));
     intact
         .chain(hosts.map(|(host, outcome)| (Some(host.to_owned()), outcome)))
-        .chain(
-            zones
-                .into_iter()
-                .flatten()
-                .map(|(zone, outcome)| (Some(zone_label(zone)), outcome)),
-        )
+        .chain(zones.into_iter().flatten())
 }
 
 fn unplaced(outcome: &Outcome<'_>) -> usize {
@@ -126,7 +130,7 @@ fn unplaced(outcome: &Outcome<'_>) -> usize {
 fn compare(
     input: &Input<'_>,
     what_if: &WhatIf<'_>,
-    failure: Option<CapacityScope>,
+    failure: Option<(CapacityScope, &str)>,
     baseline: &[usize],
 ) -> Result<(), Option<String>> {
     let mut pairs = outcomes(what_if, failure).zip(baseline);

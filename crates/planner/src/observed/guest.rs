@@ -21,6 +21,12 @@ pub struct Guest {
     pub server: Option<String>,
     /// Revision of the last add-on upgrade.
     pub addons: Option<String>,
+    /// The group that the operator's ClusterRoleBinding makes administrators.
+    pub admin_group: Option<String>,
+    /// The keys whose CAs `cluster-info` publishes.
+    pub published_keys: crate::credentials::Keys,
+    /// The keys of the last rotation that was cleaned up after.
+    pub retired_keys: crate::credentials::Keys,
     /// Pods to evict, for each Node that the operator cordoned.
     pub pods: BTreeMap<String, Vec<GuestPod>>,
 }

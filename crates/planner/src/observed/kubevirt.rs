@@ -25,6 +25,8 @@ pub struct Vm {
     pub unmanaged: bool,
     /// It has the annotation `cluster.x-k8s.io/delete-machine`.
     pub delete_first: bool,
+    /// When a hibernation stopped it.
+    pub hibernated_at: Option<Timestamp>,
     /// `metadata.generation`.
     pub generation: i64,
 }

@@ -127,7 +127,21 @@ fn unlimited_hosts(desired: &mut Desired, status: &GuestClusterStatus) -> Vec<Ho
         largest.raise(&pool.requests());
     }
     let with_surge = 2 * u64::from(desired.control_plane_size() + desired.worker_count());
-    let spare = (0..=desired.control_plane_size()).map(|number| format!("<spare {number}>"));
+    let has_cap = crate::spread::enforced_cap(desired).is_some();
+    let spare = desired.control_plane_size()
+        + if has_cap {
+            2 * desired.worker_count()
+        } else {
+            0
+        };
+    let spreads = desired
+        .pools
+        .iter()
+        .filter_map(|pool| pool.placement.spread.as_ref());
+    let labels = spreads
+        .map(|spread| &*spread.topology_key)
+        .chain(["kubevirt.io/schedulable"]);
+    let spare = (0..=spare).map(|number| format!("<spare {number}>"));
     let names: BTreeSet<_> = recorded(status)
         .filter_map(|m| m.host.clone())
         .chain(spare)
@@ -135,7 +149,10 @@ fn unlimited_hosts(desired: &mut Desired, status: &GuestClusterStatus) -> Vec<Ho
     let host = |name| Host {
         name,
         ready: true,
-        labels: [("kubevirt.io/schedulable".to_owned(), "true".to_owned())].into(),
+        labels: labels
+            .clone()
+            .map(|key| (key.to_owned(), "true".to_owned()))
+            .collect(),
         allocatable: largest
             .iter()
             .map(|(resource, amount)| (resource.to_owned(), amount * with_surge))

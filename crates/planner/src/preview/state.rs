@@ -8,14 +8,16 @@ use guestcluster_api::status::{MachineStatus, PoolStatus};
 use guestcluster_api::{GuestClusterStatus, names};
 use guestcluster_capacity::Requests;
 use guestcluster_capacity::resource::MEMORY;
+use guestcluster_placement::Refusal;
 use guestcluster_placement::{Needs, fit, reasons};
 use k8s_openapi::jiff::Timestamp;
 
+use crate::context::Context;
 use crate::context::{count, endpoint, quota};
 use crate::desired::{Desired, Pool};
 use crate::machines::Phase;
 use crate::observed::{Allocation, Certificate, Meta, Observed, Secret, Vm, Vmi};
-use crate::{priority, render};
+use crate::{priority, render, scheduling, spread};
 
 /// Number of hosts whose refusal a message explains.
 const MAX_LISTED_HOSTS: usize = 6;
@@ -43,6 +45,18 @@ impl State {
         machines.push(entry(name.to_owned(), Phase::Creating));
         self.add_vm(desired, &pool.name, name, Some(now));
         self.add_credentials(desired, name, server.map(endpoint::server));
+    }
+
+    /// Chooses the failure domain of a machine that was just created.
+    pub(super) fn assign(&mut self, desired: &Desired, pool: &Pool, name: &str, now: Timestamp) {
+        if pool.placement.spread.is_none() {
+            return;
+        }
+        let context = Context::new(desired, &self.observed, &self.status, now);
+        let domain = spread::assign(&context, pool, name, &[]);
+        if let Some(machine) = self.pool(&pool.name).0.iter_mut().find(|m| m.name == name) {
+            machine.failure_domain = domain;
+        }
     }
 
     pub(super) fn add_vm(
@@ -87,6 +101,7 @@ impl State {
         let user_data = Secret {
             meta,
             server,
+            keys: crate::credentials::rotation::keys(spec, &self.observed),
             ..Secret::default()
         };
         self.observed
@@ -116,12 +131,20 @@ impl State {
             machine.phase == Phase::Creating.as_str()
                 && hash.is_some_and(|hash| hashes.contains(hash))
         });
-        for MachineStatus { name, .. } in pending {
+        for MachineStatus {
+            name,
+            failure_domain,
+            ..
+        } in pending
+        {
             let infra = &self.observed.infra;
             let usage = quota::machine_usage(desired, infra, pool);
             let rejection = priority::missing_class(infra, pool)
                 .or_else(|| quota::shortfall(infra, pool, &usage));
-            let host = rejection.map_or_else(|| self.pick_host(desired, pool), Err);
+            let host = rejection.map_or_else(
+                || self.pick_host(desired, pool, failure_domain.as_deref()),
+                Err,
+            );
             let host = host.map_err(|cause| format!("{name} cannot start: {cause}"))?;
             self.run_on(&name, &host);
             self.set_ready(&pool.name, &name);
@@ -138,7 +161,12 @@ impl State {
     }
 
     /// Like the scheduler, spreads the pool and then prefers the emptiest host.
-    fn pick_host(&self, desired: &Desired, pool: &Pool) -> Result<String, String> {
+    fn pick_host(
+        &self,
+        desired: &Desired,
+        pool: &Pool,
+        domain: Option<&str>,
+    ) -> Result<String, String> {
         let Observed { infra, vms, .. } = &self.observed;
         let mut peers = infra.holdings.clone();
         peers.retain(|held| {
@@ -147,8 +175,10 @@ impl State {
         });
         let has_anti_affinity =
             pool.role == Role::ControlPlane && desired.profile == Profile::Production;
+        let mut requirements = pool.requirements.clone();
+        spread::confine(&mut requirements, domain);
         let needs = Needs {
-            requirements: &pool.requirements,
+            requirements: &requirements,
             requests: &pool.requests(),
             apart_from: if has_anti_affinity { &peers } else { &[] },
         };
@@ -156,7 +186,17 @@ impl State {
         for host in &infra.hosts {
             let free = infra.usage.free(host);
             let colocated = peers.iter().filter(|peer| peer.host == host.name).count();
-            match fit(host, &needs, &free) {
+            let used = || {
+                scheduling::tenant_hosts(desired, &self.observed)
+                    .filter(|own| **own == host.name)
+                    .count()
+            };
+            let cap = spread::enforced_cap(desired).filter(|cap| used() >= *cap);
+            let refusal = cap.map(|cap| Refusal::TenantCap {
+                tenant: desired.tenant.clone(),
+                cap,
+            });
+            match refusal.map_or_else(|| fit(host, &needs, &free), Err) {
                 Ok(()) => feasible.push((colocated, Reverse(free.of(MEMORY)), &host.name)),
                 Err(refusal) => refusals.push((host.name.clone(), refusal)),
             }

@@ -72,6 +72,9 @@ fn template(desired: &Desired, pool: &Pool) -> Value {
     if let Some(mtu) = desired.network.mtu.machine {
         template["mtu"] = json!(mtu);
     }
+    if let Some(cap) = crate::spread::enforced_cap(desired) {
+        template["maxPerHost"] = json!(cap);
+    }
     let node = pool.node.merged();
     if node != NodeConfig::default() {
         template["node"] = json!(node);

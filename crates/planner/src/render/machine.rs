@@ -80,7 +80,10 @@ fn template_spec(desired: &Desired, pool: &Pool, machine: &str) -> Value {
         "terminationGracePeriodSeconds",
         json!(TERMINATION_GRACE_SECONDS),
     );
-    set("topologySpreadConstraints", topology_spread(desired, pool));
+    set(
+        "topologySpreadConstraints",
+        crate::spread::constraints(desired, pool),
+    );
     set("domain", domain(desired, pool, machine));
     set("networks", json!([{ "name": "default", "pod": {} }]));
     set("volumes", volumes(desired, &pool.machine, machine));
@@ -108,28 +111,6 @@ fn anti_affinity(desired: &Desired) -> Value {
         "topologyKey": "kubernetes.io/hostname",
         "labelSelector": { "matchLabels": launcher_selector(desired, Role::ControlPlane) },
     }]}})
-}
-
-/// Spreads machines over zones, and workers also over hosts. The constraints are soft, so that a
-/// zone failure does not block recovery.
-fn topology_spread(desired: &Desired, pool: &Pool) -> Value {
-    let mut selector = launcher_selector(desired, pool.role);
-    let constraint = |key: &str, selector: &Value| {
-        json!({
-            "maxSkew": 1,
-            "topologyKey": key,
-            "whenUnsatisfiable": "ScheduleAnyway",
-            "labelSelector": { "matchLabels": selector },
-        })
-    };
-    if pool.role == Role::ControlPlane {
-        return json!([constraint(labels::ZONE, &selector)]);
-    }
-    selector[labels::POOL] = json!(pool.name);
-    json!([
-        constraint(labels::ZONE, &selector),
-        constraint("kubernetes.io/hostname", &selector),
-    ])
 }
 
 /// Probes the machine's API server. The period is short because the Service keeps sending

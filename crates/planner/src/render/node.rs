@@ -44,6 +44,7 @@ pub fn bootstrap_options(desired: &Desired, pool: &Pool, endpoint_host: Option<&
         skip_kube_proxy: !desired.kube_proxy,
         cluster_ip_probe: None,
         snapshot_server: None,
+        other_generation: None,
         secondary_networks: pool
             .machine
             .networks
@@ -106,6 +107,7 @@ fn api_server(control_plane: &ControlPlane) -> ApiServerOptions {
         oidc_ca: oidc.and_then(|oidc| oidc.ca.clone()),
         encryption_at_rest: control_plane.encryption_at_rest,
         encryption_key: None,
+        decryption_keys: Vec::new(),
     }
 }
 

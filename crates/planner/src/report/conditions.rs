@@ -16,7 +16,10 @@ use k8s_openapi::jiff::Timestamp;
 
 use super::{Facts, Status, Verdict, blocked_by, no, unknown, yes};
 use crate::action::Blocker;
-use crate::{addons, backup, class, drift, etcd, load_balancers, mtu, restore, volumes};
+use crate::{
+    addons, backup, class, credentials, drift, etcd, hibernation, load_balancers, mtu, restore,
+    volumes,
+};
 
 pub(super) use capacity::status as capacity;
 pub(super) use storage::sharing as disks_sharing_storage;
@@ -26,10 +29,12 @@ const MAX_MESSAGE_BYTES: usize = 2000;
 
 /// Conditions that appear once their feature is used, and then stay. `BackupHealthy` is not one:
 /// a guest without backups is worth a line, and released plugins read it.
-const OPTIONAL: [ConditionType; 3] = [
+const OPTIONAL: [ConditionType; 5] = [
     ConditionType::MtuVerified,
     ConditionType::VolumesReady,
     ConditionType::LoadBalancersReady,
+    ConditionType::Hibernated,
+    ConditionType::CredentialsUpToDate,
 ];
 
 fn is_omitted(type_: ConditionType, previous: &[Condition]) -> bool {
@@ -59,11 +64,14 @@ pub(super) fn conditions(
     verdicts.insert(ConditionType::Ready, ready);
     verdicts.insert(ConditionType::Stalled, stalled);
     verdicts.insert(ConditionType::Reconciling, reconciling);
+    hibernation::condition::add(facts, previous, &mut verdicts);
     class::condition::add_admission(facts, &mut verdicts);
     let in_use = [
         facts.desired.network.mtu.verify,
         volumes::needs_driver(facts.desired, facts.observed),
         facts.desired.load_balancers.enabled,
+        facts.desired.hibernated || hibernation::has_stopped_vm(facts.observed),
+        credentials::condition::is_in_use(facts),
     ];
     for (type_, in_use) in OPTIONAL.into_iter().zip(in_use) {
         if !in_use && is_omitted(type_, previous) {
@@ -210,7 +218,11 @@ pub(crate) fn new_condition(
 /// Evaluates one condition. Returns `None` for those that summarise others.
 fn evaluate(type_: ConditionType, facts: &Facts<'_>) -> Option<Verdict> {
     Some(match type_ {
-        ConditionType::Ready | ConditionType::Reconciling | ConditionType::Stalled => return None,
+        ConditionType::Ready
+        | ConditionType::Reconciling
+        | ConditionType::Stalled
+        | ConditionType::Hibernated => return None,
+        ConditionType::CredentialsUpToDate => credentials::condition::up_to_date(facts),
         ConditionType::Accepted => infrastructure::accepted(facts),
         ConditionType::CapacityAvailable => capacity::available(facts),
         ConditionType::PlacementHealthy => infrastructure::placement(facts),

@@ -8,7 +8,7 @@ use crate::action::{Action, Kind, NodeAnnotation, VersionedRef};
 use crate::context::Context;
 use crate::decide::{Flow, PlanBuilder};
 use crate::desired::Desired;
-use crate::observed::{Meta, Observed};
+use crate::observed::{Meta, Observed, Secret};
 use crate::render;
 use crate::volumes::{controller, needs_driver};
 
@@ -28,8 +28,13 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     if !context.initialised || observed.taken.contains_key(&name) {
         return Flow::Next;
     }
-    if secret.is_none_or(|secret| secret.renew_at.is_some_and(|at| at <= context.now)) {
+    let is_due = |secret: &Secret| {
+        secret.renew_at.is_some_and(|at| at <= context.now)
+            || secret.keys.signing != context.keys.signing
+    };
+    if secret.is_none_or(is_due) {
         let metadata = render::secret_metadata(desired, &name, secret_purpose::CSI);
+        let metadata = crate::credentials::rotation::label(context.keys, metadata);
         let previous = secret.map(|secret| VersionedRef::new(Kind::Secret, &name, &secret.meta));
         plan.push(Action::IssueCsiKubeconfig(metadata, previous));
     }

@@ -213,3 +213,19 @@ fn rejected_edit_of_a_tenant_does_not_halt() {
     fleet.guests[0].status.as_mut().unwrap().class = from_value(class).unwrap();
     fleet.after(0, Updating, "21111");
 }
+
+#[test]
+fn passes_over_hibernated_guests() {
+    let hibernate = |guest: &mut GuestCluster| {
+        let ready = &mut guest.status.as_mut().unwrap().conditions[0];
+        (ready.status, ready.reason) = ("False".to_owned(), "Hibernated".to_owned());
+    };
+    let mut fleet =
+        Fleet::new(&json!({ "canary": { "soakSeconds": 0 }, "includeUnhealthy": true }));
+    hibernate(&mut fleet.guests[1]);
+    fleet.after(0, Updating, "21111");
+    fleet.set(&[0], HEALTHY);
+    fleet.after(1, Updating, "21221");
+    hibernate(&mut fleet.guests[0]);
+    fleet.after(1, Updating, "21221");
+}

@@ -70,7 +70,7 @@ fn retries_interrupted_init() {
 
 #[test]
 fn updates_slice_after_restart() {
-    let mut world = settled(prod().build());
+    let mut world = settled(prod().migratable().build());
     world.power_cycle("prod-cp-2");
     until_planned(&mut world, |action| matches!(action, Action::Apply(_)));
     assert_plan!("machine_is_off", world);
@@ -227,7 +227,7 @@ fn unreachable_guest_starts_no_unhealthy_timer() {
 /// Otherwise its etcd peers would keep dialling the old Pod IP.
 #[test]
 fn updates_slice_despite_invalid_spec() {
-    let mut world = settled(prod().build());
+    let mut world = settled(prod().migratable().build());
     world.edit(|cluster| {
         let labels = &mut cluster.spec.workers[0].labels;
         labels.insert("no label".to_owned(), String::new());

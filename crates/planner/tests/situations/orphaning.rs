@@ -120,8 +120,8 @@ fn take_back_changes_only_owners() {
             ..GuestClusterStatus::default()
         });
     });
-    // Nine Secrets, four Services, three EndpointSlices and four VMs.
-    assert_eq!(kinds(&world, &without_owners(&world)), ["SetOwner"; 20]);
+    // Nine Secrets, four Services and four VMs.
+    assert_eq!(kinds(&world, &without_owners(&world)), ["SetOwner"; 17]);
     assert_eq!(
         world.dry_run().1.original_uid.as_deref(),
         Some("uid-of-prod")

@@ -44,6 +44,17 @@ fn apply(world: &mut World, edit: impl FnOnce(&mut GuestClusterSpec)) -> [Previe
     })
 }
 
+#[test]
+fn follows_a_required_spread() {
+    let spread = json!({ "topologyKey": "topology.kubernetes.io/zone", "policy": "Required" });
+    let spread = serde_json::from_value(spread).unwrap();
+    let mut world = settled(guest());
+    let [observed, unobserved] =
+        apply(&mut world, |spec| spec.workers[0].placement.spread = spread);
+    assert_eq!(unobserved.blockers, [""; 0]);
+    assert_happens(&mut world, &[observed]);
+}
+
 /// Runs the operator, and compares each pool's steps with the previews.
 fn assert_happens(world: &mut World, previews: &[Preview]) {
     let (mut actual, mut quiet_ticks) = (Vec::new(), 0);

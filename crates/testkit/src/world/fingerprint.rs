@@ -51,6 +51,16 @@ impl World {
         };
         let control_plane = &cluster.spec.control_plane;
         (control_plane.replicas, &cluster.spec.version).hash(hasher);
+        let credentials = cluster.spec.credentials;
+        let rotation = credentials
+            .rotation
+            .map(|to| (to.generation, to.step as u8));
+        (
+            cluster.spec.hibernated,
+            credentials.kubeconfig_generation,
+            rotation,
+        )
+            .hash(hasher);
         let Some(status) = &cluster.status else {
             return;
         };
@@ -82,6 +92,13 @@ impl World {
             let left = token.and_then(|id| self.guest.tokens.get(id));
             let left = left.map(|expiry| expiry.duration_since(self.now).as_mins().max(-1));
             (name, secret.scrubbed, token.is_some(), left).hash(hasher);
+            (
+                secret.keys,
+                &secret.admin_group,
+                &secret.revocations,
+                &secret.failure_domain,
+            )
+                .hash(hasher);
         }
         let pvcs = objects.pvcs.keys();
         for name in objects.services.keys().chain(pvcs) {
@@ -152,6 +169,7 @@ impl World {
         }
         (&guest.cni, &guest.configuration, &guest.addons).hash(hasher);
         (&guest.sans, &guest.server).hash(hasher);
+        (&guest.admin_group, guest.published_keys, guest.retired_keys).hash(hasher);
         for (name, node) in &guest.nodes {
             write_node(name, node, hasher);
         }
@@ -189,7 +207,7 @@ impl World {
 
 fn write_vm(name: &str, vm: &Vm, hasher: &mut impl Hasher) {
     (name, &vm.template_hash, &vm.run_strategy).hash(hasher);
-    (vm.ready, vm.meta.deleting).hash(hasher);
+    (vm.ready, vm.meta.deleting, vm.hibernated_at.is_some()).hash(hasher);
 }
 
 fn write_node(name: &str, node: &GuestNode, hasher: &mut impl Hasher) {

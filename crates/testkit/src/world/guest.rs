@@ -33,6 +33,9 @@ pub(super) struct Guest {
     pub(super) sans: BTreeSet<String>,
     /// The API address that joining machines discover.
     pub(super) server: Option<String>,
+    pub(super) admin_group: Option<String>,
+    pub(super) published_keys: guestcluster_planner::credentials::Keys,
+    pub(super) retired_keys: guestcluster_planner::credentials::Keys,
     /// Version of the add-ons.
     pub(super) addons: Option<String>,
     pub(super) services: Vec<guestcluster_planner::load_balancers::GuestService>,

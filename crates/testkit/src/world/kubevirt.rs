@@ -310,7 +310,14 @@ impl World {
                         control_plane(other) && vmi.host.as_deref() == Some(host)
                     })
         };
+        let user_data = self.objects.secrets.get(&names::user_data_secret(name));
+        let domain = user_data.and_then(|secret| secret.failure_domain.as_ref()?.split_once('='));
         let fits = |host: &&guestcluster_planner::observed::Host| {
+            if domain
+                .is_some_and(|(key, value)| host.labels.get(key).is_none_or(|own| own != value))
+            {
+                return false;
+            }
             let unavailable = self.hosts_down.contains(&host.name) || self.is_cordoned(&host.name);
             !unavailable && !taken(&host.name) && self.has_devices(host, name)
         };

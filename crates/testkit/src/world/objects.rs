@@ -274,24 +274,23 @@ impl World {
             return false;
         }
         let meta = self.meta_of(metadata);
-        self.objects.secrets.insert(
-            name,
-            Secret {
-                meta,
-                networks: metadata["annotations"][labels::NETWORKS]
-                    .as_str()
-                    .and_then(NicRecord::parse)
-                    .unwrap_or_default(),
-                token_id: fields.token_id,
-                from_pool: text(&metadata["annotations"][labels::FROM_POOL]),
-                scrubbed: false,
-                renew_at: None,
-                address: text(&metadata["annotations"][labels::SERVICE_IP]),
-                version: text(&metadata["annotations"][labels::API_SERVER_VERSION]),
-                server: fields.server,
-                ..Secret::default()
-            },
-        );
+        let mut secret = Secret {
+            meta,
+            networks: metadata["annotations"][labels::NETWORKS]
+                .as_str()
+                .and_then(NicRecord::parse)
+                .unwrap_or_default(),
+            token_id: fields.token_id,
+            from_pool: text(&metadata["annotations"][labels::FROM_POOL]),
+            scrubbed: false,
+            renew_at: None,
+            address: text(&metadata["annotations"][labels::SERVICE_IP]),
+            version: text(&metadata["annotations"][labels::API_SERVER_VERSION]),
+            server: fields.server,
+            ..Secret::default()
+        };
+        super::day_two::set_credentials(&mut secret, metadata);
+        self.objects.secrets.insert(name, secret);
         true
     }
 

@@ -155,6 +155,9 @@ impl World {
             configuration: self.guest.configuration.clone(),
             server: self.guest.server.clone(),
             addons: self.guest.addons.clone(),
+            admin_group: self.guest.admin_group.clone(),
+            published_keys: self.guest.published_keys,
+            retired_keys: self.guest.retired_keys,
             pods: self.pods_of_drained_nodes(),
         })
     }

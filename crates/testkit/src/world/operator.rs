@@ -103,6 +103,7 @@ impl World {
         plan
     }
 
+    #[allow(clippy::too_many_lines, reason = "one arm for each action")]
     fn act(&mut self, action: &Action, status: &GuestClusterStatus) -> Result<(), String> {
         match action {
             Action::AddFinalizer
@@ -112,7 +113,11 @@ impl World {
             | Action::RecordDeparture { .. } => {
                 self.act_on_cluster(action, status);
             }
-            Action::MintAuthority { metadata, .. } | Action::IssueCsiKubeconfig(metadata, _) => {
+            Action::IssueCsiKubeconfig(metadata, Some(former)) => {
+                self.objects.secrets.remove(&former.name);
+                self.create_secret(metadata, SecretFields::default());
+            }
+            Action::MintAuthority { metadata, .. } | Action::IssueCsiKubeconfig(metadata, None) => {
                 self.create_secret(metadata, SecretFields::default());
             }
             Action::MintKubeconfig {
@@ -139,6 +144,8 @@ impl World {
                 return self.remove_member(*id);
             }
             Action::Restore(action) => self.act_on_restore(action, status),
+            Action::Credentials(action) => return self.act_on_credentials(action),
+            Action::SetHibernated(vm, since) => return self.set_hibernated(vm, *since),
             Action::LoadBalancer(action) => return self.update_load_balancer(action),
             Action::MaintainEtcd(_) => return self.reach_guest(),
             Action::MoveLeader { to, .. } => {
@@ -316,6 +323,7 @@ impl World {
         self.touch(Kind::Secret, &previous.name);
         if let Some(secret) = self.objects.secrets.get_mut(&previous.name) {
             secret.server = server;
+            super::day_two::set_credentials(secret, metadata);
         }
         Ok(())
     }

@@ -72,6 +72,10 @@ impl World {
         world.restores.backup.clone_from(&self.restores.backup);
         world.objects.secrets = self.objects.secrets.clone();
         world.objects.secrets.retain(|name, _| cas.contains(name));
+        for secret in world.objects.secrets.values_mut() {
+            secret.meta.uid.insert_str(0, "new-");
+            secret.revocations = None;
+        }
         Some(world)
     }
 
@@ -114,6 +118,9 @@ impl World {
         if let Some(fields) = annotations.get(labels::IMMUTABLE_SPEC) {
             secret.immutable_spec = Some(fields.clone());
         }
+        if let Some(record) = annotations.get(labels::REVOCATIONS) {
+            secret.revocations = Some(record.clone());
+        }
         if let Some(uid) = annotations.get(labels::HISTORY_UID) {
             secret.history_uid = Some(uid.clone());
         }
@@ -148,7 +155,7 @@ impl World {
         self.cluster.as_ref()?.status.as_ref()?.restore.as_ref()
     }
 
-    fn cluster_name(&self) -> &str {
+    pub(super) fn cluster_name(&self) -> &str {
         self.cluster
             .as_ref()
             .and_then(|cluster| cluster.metadata.name.as_deref())

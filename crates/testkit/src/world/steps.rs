@@ -1,6 +1,7 @@
 //! Simulation steps, user actions and run helpers.
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
+use guestcluster_api::spec::{Rotation, RotationStep};
 use guestcluster_api::{GuestClusterSpec, GuestClusterStatus};
 use guestcluster_planner::action::Kind;
 use guestcluster_planner::desired::Settings;
@@ -65,6 +66,12 @@ pub enum Step {
     Upgrade(u8),
     /// A user changes the endpoint's hostname.
     Rename(u8),
+    /// A user sets `spec.hibernated`.
+    Hibernate(bool),
+    /// A user revokes the kubeconfigs.
+    Revoke,
+    /// A user asks for this step of a rotation to generation 2, or cancels it.
+    Rotate(Option<RotationStep>),
     /// A user drains the n-th host.
     Drain(usize),
     /// A user uncordons the n-th host.
@@ -111,6 +118,9 @@ impl World {
             | Step::RemoveWorker
             | Step::Scale(_)
             | Step::Upgrade(_)
+            | Step::Hibernate(_)
+            | Step::Revoke
+            | Step::Rotate(_)
             | Step::Rename(_) => {
                 self.edit(|cluster| edit_spec(&mut cluster.spec, step));
             }
@@ -355,6 +365,9 @@ impl World {
 fn edit_spec(spec: &mut GuestClusterSpec, step: Step) {
     match step {
         Step::Scale(replicas) => spec.control_plane.replicas = replicas,
+        Step::Hibernate(hibernated) => spec.hibernated = hibernated,
+        Step::Revoke => spec.credentials.kubeconfig_generation += 1,
+        Step::Rotate(step) => spec.credentials.rotation = step.map(|step| Rotation::new(2, step)),
         Step::Rename(number) => {
             spec.control_plane.endpoint.host = Some(format!("api-{number}.example.com"));
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
-use guestcluster_api::{Reason, labels};
+use guestcluster_api::{ConditionType, Reason, labels};
 use guestcluster_planner::Blocker;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
@@ -306,6 +306,15 @@ impl World {
         let mut world = self.clone();
         for _ in 0..2 {
             world.transition(&Transition::Reconcile(ReconcileFault::None));
+        }
+        if world
+            .cluster
+            .as_ref()
+            .is_some_and(|cluster| cluster.spec.hibernated)
+        {
+            let is_off = world.is_true(ConditionType::Hibernated) && world.objects.vmis.is_empty();
+            return (!(is_off && world.is_idle()))
+                .then(|| format!("not hibernated: {:#?}", world.status().conditions));
         }
         if !(world.is_ready() && world.is_up_to_date()) {
             return Some(format!("not settled: {:#?}", world.status().conditions));

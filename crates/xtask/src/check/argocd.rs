@@ -31,6 +31,7 @@ pub fn check(project: &Project) -> Result<()> {
 }
 
 /// Returns (description, object, expected health) for each case.
+#[allow(clippy::too_many_lines, reason = "a table")]
 fn cases() -> Vec<(&'static str, Value, &'static str)> {
     vec![
         (
@@ -62,6 +63,11 @@ fn cases() -> Vec<(&'static str, Value, &'static str)> {
         (
             "paused",
             guest_cluster(1, &[("Paused", "True"), ("Ready", "True")]),
+            "Suspended",
+        ),
+        (
+            "hibernated",
+            guest_cluster(1, &[("Hibernated", "True"), ("Ready", "False")]),
             "Suspended",
         ),
         (

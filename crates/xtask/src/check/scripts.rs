@@ -21,7 +21,6 @@ const EXCLUDED: &[&str] = &[
     "hack/infra/node-image/import.sh",
     "hack/infra/node-image/kube-proxy/kube-proxy",
     "hack/infra/node-image/root/usr/bin/kubeadm",
-    "hack/prototypes/ca-rotation.sh",
 ];
 
 /// Runs shellcheck on every file that ends in `.sh` or starts with a shell's shebang.

@@ -97,7 +97,15 @@ pub async fn restore_from_bucket(env: &TestEnv) -> Result<()> {
     let url = cluster.guest_config().await?.cluster_url;
     ensure!(config.cluster_url != url, "the endpoint is still {url}");
     config.cluster_url = url;
-    ensure_intact(cluster, config, "in the bucket", revision).await
+    // The backup cannot know whether this kubeconfig was revoked later.
+    crate::day_two::ensure_refused(config, 403).await?;
+    ensure_intact(
+        cluster,
+        cluster.guest_config().await?,
+        "in the bucket",
+        revision,
+    )
+    .await
 }
 
 /// Two of three members lose their disks, and there is no backup. The snapshot outlives its Pod.
@@ -278,7 +286,7 @@ pub(crate) async fn wait_for_phase(cluster: &Cluster<'_>, phases: &[RestorePhase
 }
 
 /// Writes a Secret in the guest and returns its revision.
-async fn write_marker(cluster: &Cluster<'_>, value: &str) -> Result<u64> {
+pub(crate) async fn write_marker(cluster: &Cluster<'_>, value: &str) -> Result<u64> {
     let secret = json!({ "apiVersion": "v1", "kind": "Secret", "metadata": { "name": MARKER }, "stringData": { "value": value } });
     let secrets = Api::<Secret>::default_namespaced(cluster.guest().await?);
     let written = secrets
@@ -291,17 +299,12 @@ async fn write_marker(cluster: &Cluster<'_>, value: &str) -> Result<u64> {
     Ok(written.resource_version().unwrap_or_default().parse()?)
 }
 
-/// Checks the Secret, the revision and the workload, and that the restore left nothing behind.
-async fn ensure_intact(
-    cluster: &Cluster<'_>,
-    config: Config,
-    marker: &str,
-    revision: u64,
-) -> Result<()> {
-    let client = Client::try_from(config)?;
-    let secret = Api::<Secret>::default_namespaced(client.clone())
+/// Checks the value that [`write_marker`] wrote, and returns its revision.
+pub(crate) async fn ensure_marker(client: Client, marker: &str) -> Result<u64> {
+    let secret = Api::<Secret>::default_namespaced(client)
         .get(MARKER)
         .await?;
+    let revision = secret.resource_version().unwrap_or_default().parse()?;
     let value = secret
         .data
         .unwrap_or_default()
@@ -312,6 +315,18 @@ async fn ensure_intact(
         "the Secret holds {:?}",
         String::from_utf8(value.0)
     );
+    Ok(revision)
+}
+
+/// Checks the Secret, the revision and the workload, and that the restore left nothing behind.
+async fn ensure_intact(
+    cluster: &Cluster<'_>,
+    config: Config,
+    marker: &str,
+    revision: u64,
+) -> Result<()> {
+    let client = Client::try_from(config)?;
+    ensure_marker(client.clone(), marker).await?;
     let now = write_marker(cluster, "checked").await?;
     println!("  revision {revision} before, {now} after");
     ensure!(now > revision, "the revision went back");

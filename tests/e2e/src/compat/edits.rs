@@ -94,11 +94,7 @@ pub(super) async fn drift_is_repaired(env: &TestEnv) -> Result<()> {
             "/spec/ports/0/name",
             json!("drifted"),
         ),
-        (
-            "service/compat-cp-1",
-            "/spec/selector/extra",
-            json!("drifted"),
-        ),
+        ("service/compat-cp-1", "/spec/selector/a", json!("b")),
         ("secret/compat-kubeconfig", "/data/value", json!("AAAA")),
     ] {
         let patch = json!([{ "op": "add", "path": path, "value": value }]);

@@ -88,7 +88,7 @@ async fn wait_for_recovery(
     cluster.wait_until_ready().await
 }
 
-async fn addresses(cluster: &Cluster<'_>) -> anyhow::Result<BTreeMap<String, String>> {
+pub(crate) async fn addresses(cluster: &Cluster<'_>) -> anyhow::Result<BTreeMap<String, String>> {
     let vmis = cluster.vmis().await?.into_iter();
     Ok(vmis
         .filter_map(|(name, vmi)| {
@@ -100,7 +100,10 @@ async fn addresses(cluster: &Cluster<'_>) -> anyhow::Result<BTreeMap<String, Str
         .collect())
 }
 
-async fn member_ids(cluster: &Cluster<'_>, machine: &str) -> anyhow::Result<BTreeMap<String, u64>> {
+pub(crate) async fn member_ids(
+    cluster: &Cluster<'_>,
+    machine: &str,
+) -> anyhow::Result<BTreeMap<String, u64>> {
     let members = cluster.etcd_members(machine).await?;
     Ok(members
         .into_iter()
@@ -132,7 +135,7 @@ pub async fn restart_member_without_operator(env: &TestEnv) -> anyhow::Result<()
     wait_for_recovery(&cluster, &[machine], &before).await
 }
 
-async fn scale_operator(env: &TestEnv, replicas: u32) -> anyhow::Result<()> {
+pub(crate) async fn scale_operator(env: &TestEnv, replicas: u32) -> anyhow::Result<()> {
     let deployment = format!("deployment/{RELEASE}");
     let replicas_flag = format!("--replicas={replicas}");
     env.kubectl(&["-n", SYSTEM, "scale", &deployment, &replicas_flag])

@@ -25,6 +25,11 @@ impl Sequence<'_> {
                 self.edit(json!({ "deletion": { "disks": disks } })).await
             }
             Action::Pause(paused) => self.edit(json!({ "paused": paused })).await,
+            Action::Hibernate => self.edit(json!({ "hibernated": true })).await,
+            Action::Revoke => {
+                let credentials = json!({ "kubeconfigGeneration": self.next_number() });
+                self.edit(json!({ "credentials": credentials })).await
+            }
             Action::OfferClass => self.offer_class().await,
             Action::UseClass => self.use_class().await,
             Action::ReviseClass => self.publish_class(&self.offered_class()?).await,

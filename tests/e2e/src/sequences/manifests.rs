@@ -117,7 +117,10 @@ impl Sequence<'_> {
             "versions": [{ "version": VERSION, "image": { "registry": IMAGE } }],
             "template": template(self.plan.schedule),
             "workerTemplate": { "machine": { "cpu": 1, "memory": "2Gi", "rootDisk": { "size": format!("{}Gi", 20 + revision) } } },
-            "allowedOverrides": [{ "path": "workers[].machine.cpu", "max": MAX_CPU }, { "path": "addons.manifests" }],
+            "allowedOverrides": [
+                { "path": "workers[].machine.cpu", "max": MAX_CPU }, { "path": "addons.manifests" },
+                { "path": "hibernated" }, { "path": "credentials" },
+            ],
             "quota": { "cpu": QUOTA_CPU },
         });
         let rollout = json!({

@@ -17,6 +17,10 @@ pub enum Action {
     RetainDisks(bool),
     /// Sets `spec.paused`.
     Pause(bool),
+    /// Sets `spec.hibernated`. The user resumes the guest when a message says so.
+    Hibernate,
+    /// Revokes the kubeconfigs.
+    Revoke,
     /// Ties the namespace to a class, or to the other class.
     OfferClass,
     /// Sets `classRef` to the offered class.
@@ -119,9 +123,28 @@ impl Plan {
             } else {
                 "@yearly"
             },
-            steps: generator.steps,
+            steps: with_interludes(generator.steps, &mut generator.rng),
         }
     }
+}
+
+/// Adds actions that any other may follow, where the guest is ready.
+fn with_interludes(steps: Vec<(Action, Wait)>, rng: &mut impl rand::Rng) -> Vec<(Action, Wait)> {
+    let (mut all, last) = (Vec::new(), steps.len() - 1);
+    for (index, step) in steps.into_iter().enumerate() {
+        all.push(step);
+        if step.1 == Wait::Ready && index < last && rng.random_ratio(1, 3) {
+            all.push((
+                if rng.random() {
+                    Action::Hibernate
+                } else {
+                    Action::Revoke
+                },
+                Wait::Idle,
+            ));
+        }
+    }
+    all
 }
 
 impl Generator {
@@ -227,8 +250,7 @@ mod tests {
     #[test]
     fn default_seeds_use_every_feature() {
         let text = format!("{:?}", SEEDS.map(|seed| Plan::generate(seed, STEPS)));
-        let features =
-            "Resize,Pause(true),OfferClass,UseClass,RemoveAddon,(Restore ,Cancel,Orphan,Recreate";
+        let features = "Resize,Pause(true),OfferClass,UseClass,RemoveAddon,(Restore ,Cancel,Orphan,Recreate,Hibernate,Revoke";
         for feature in features.split(',') {
             assert!(text.contains(feature), "no {feature} in {text}");
         }

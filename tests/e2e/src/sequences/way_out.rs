@@ -52,7 +52,10 @@ fn progress(guest: &GuestCluster, has_classes: bool) -> Progress {
         conditions.find(|c| c.type_ == type_ && c.status == value)
     };
     let show = |c: &Condition| format!("{}={} {}: {}", c.type_, c.status, c.reason, c.message);
-    if let Some(blocker) = find("Paused", "True").or_else(|| find("Stalled", "True")) {
+    if let Some(blocker) = ["Paused", "Stalled", "Hibernated"]
+        .into_iter()
+        .find_map(|type_| find(type_, "True"))
+    {
         return Progress::Blocked(show(blocker));
     }
     let unmet =
@@ -172,6 +175,8 @@ impl Sequence<'_> {
         };
         if says("set spec.paused to false") {
             self.edit(json!({ "paused": false })).await
+        } else if says("set spec.hibernated to false") {
+            self.edit(json!({ "hibernated": null })).await
         } else if says("spec.classRef.name") && after("use one of ") == self.offered.as_deref() {
             self.use_class().await
         } else if let Some(class) = after("create GuestClusterClass ") {

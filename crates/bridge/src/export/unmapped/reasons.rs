@@ -16,6 +16,36 @@ pub(super) const REASONS: &[Caveat<'_>] = &[
         "nothing; remove the field once the restore has ended",
     ),
     (
+        "/hibernated",
+        "Cluster API cannot stop a cluster",
+        "pause the Cluster and stop its VMs",
+    ),
+    (
+        "/credentials",
+        "Cluster API neither revokes kubeconfigs nor rotates CAs",
+        "nothing; finish a rotation before you export the CAs",
+    ),
+    (
+        "/maxPerHostPolicy",
+        "CAPK knows no tenants",
+        "add a topology spread constraint with minDomains to the KubevirtMachineTemplates",
+    ),
+    (
+        "/maintenance/latencyTimeoutSeconds",
+        "CAPK does not pace evictions",
+        "drain one host at a time",
+    ),
+    (
+        "/controlPlane/placement/spread",
+        "CAPK has failure domains only for zones",
+        "add a topology spread constraint to the KubevirtMachineTemplate",
+    ),
+    (
+        "/workers/*/placement/spread",
+        "CAPK has failure domains only for zones",
+        "use one MachineDeployment for each domain, with a node selector",
+    ),
+    (
         "/kubeadmTimeoutSeconds",
         "Cluster API has a field for each of kubeadm's timeouts",
         "set initConfiguration.timeouts and joinConfiguration.timeouts",

@@ -65,8 +65,12 @@ fn emit(
             continue;
         };
         let history = History::of(cluster, &backups);
+        let is_dormant = cluster
+            .status
+            .as_ref()
+            .is_some_and(guestcluster_planner::hibernation::is_dormant);
         let values = [
-            Some(f64::from(state.reason == Reason::BackupVerified)),
+            (!is_dormant).then(|| f64::from(state.reason == Reason::BackupVerified)),
             history.completed().next().map(|last| seconds(last.started)),
             history.proven().map(|(_, time)| seconds(time)),
             history

@@ -1,7 +1,7 @@
 //! Publishes events for actions, failures and condition transitions.
 
 use guestcluster_api::{ConditionType, GuestCluster, GuestClusterStatus, Reason};
-use guestcluster_planner::action::{Kind, RestoreAction};
+use guestcluster_planner::action::{CredentialsAction, Kind, RestoreAction};
 use guestcluster_planner::{Action, Observed};
 use guestcluster_shell::error::{Class, Classify};
 use guestcluster_shell::events::{EventRecord, Events, Severity};
@@ -88,6 +88,7 @@ fn action_event(action: &Action, namespace: &str, observed: &Observed) -> Option
         Action::Restore(RestoreAction::Record(_)) => ("Restore", None),
         Action::RepairAttachment(_) => ("AttachmentRepaired", None),
         Action::MaintainEtcd(_) => ("EtcdMaintenance", None),
+        Action::Credentials(CredentialsAction::RotateKeys(_)) => ("KeysRotated", None),
         Action::MintKubeconfig { .. } => ("KubeconfigCreated", None),
         Action::ApplyCni { .. } => ("PodNetworkApplied", None),
         Action::MoveEndpoint { .. } => ("EndpointMoved", None),
@@ -121,6 +122,8 @@ const fn is_warning(type_: ConditionType, reason: Reason) -> bool {
             ConditionType::Accepted,
             Reason::KubeVirtUntested | Reason::ImageVersionMismatch
         ) | (ConditionType::AddonsReady, Reason::AddonFailed)
+            | (ConditionType::Hibernated, Reason::ResumeBlocked)
+            | (ConditionType::CertificatesReady, Reason::CaExpiring)
     )
 }
 
@@ -138,9 +141,33 @@ fn transition_event(before: &[Condition], after: &Condition) -> Option<EventReco
         .iter()
         .find(|reason| reason.as_str() == after.reason)?;
     let is_new_warning = previous.reason != after.reason && is_warning(type_, *reason);
-    let severity = match type_ {
-        _ if is_new_warning => Severity::Warning,
-        ConditionType::AddonsReady if *reason == Reason::Available => Severity::Normal,
+    let severity = if is_new_warning {
+        Severity::Warning
+    } else {
+        severity(type_, *reason, was, after)?
+    };
+    let text = format!("{} is {}: {}", after.type_, after.status, after.message);
+    let event = EventRecord {
+        severity,
+        reason: reason.as_str(),
+        action: type_.as_str(),
+        text,
+        about: None,
+    };
+    (was != after.status || is_new_warning).then_some(event)
+}
+
+fn severity(
+    type_: ConditionType,
+    reason: Reason,
+    was: &str,
+    after: &Condition,
+) -> Option<Severity> {
+    Some(match type_ {
+        _ if matches!(reason, Reason::Hibernating | Reason::Hibernated) => {
+            (type_ == ConditionType::Hibernated).then_some(Severity::Normal)?
+        }
+        ConditionType::AddonsReady if reason == Reason::Available => Severity::Normal,
         // The first two only summarize the other conditions.
         ConditionType::Reconciling | ConditionType::Stalled | ConditionType::AddonsReady => {
             return None;
@@ -159,6 +186,8 @@ fn transition_event(before: &[Condition], after: &Condition) -> Option<EventReco
         | ConditionType::UpToDate
         | ConditionType::LiveMigratable
         | ConditionType::LoadBalancersReady
+        | ConditionType::Hibernated
+        | ConditionType::CredentialsUpToDate
         | ConditionType::Paused
         | ConditionType::Deleting => Severity::Normal,
         ConditionType::Ready
@@ -177,16 +206,7 @@ fn transition_event(before: &[Condition], after: &Condition) -> Option<EventReco
             ("Unknown", "False") if type_ == ConditionType::Accepted => Severity::Warning,
             _ => return None,
         },
-    };
-    let text = format!("{} is {}: {}", after.type_, after.status, after.message);
-    let event = EventRecord {
-        severity,
-        reason: reason.as_str(),
-        action: type_.as_str(),
-        text,
-        about: None,
-    };
-    (was != after.status || is_new_warning).then_some(event)
+    })
 }
 
 #[cfg(test)]

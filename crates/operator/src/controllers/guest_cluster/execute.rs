@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use guestcluster_api::{labels, names};
 use guestcluster_pki::ServiceAccountKeys;
-use guestcluster_planner::action::{Action, CaKind, Executor, Outcome};
+use guestcluster_planner::action::{Action, CaKind, CredentialsAction, Executor, Outcome};
 use guestcluster_shell::clock::{Instant, monotonic};
 use guestcluster_shell::error::{Classify, Error as CallError};
 use guestcluster_shell::metrics::ActionOutcome;
@@ -249,6 +249,17 @@ async fn execute_action(
             };
             restore.execute(action, state).await
         }
+        Action::Credentials(action) => {
+            Box::pin(super::credentials::execute(
+                credentials,
+                guest,
+                action,
+                key,
+                state,
+            ))
+            .await
+        }
+        Action::SetHibernated(vm, since) => disruption::set_hibernated(objects, vm, *since).await,
         Action::LoadBalancer(action) => {
             load_balancers::execute::execute(objects, guest, action, state).await
         }
@@ -285,7 +296,7 @@ fn needs_key(action: &Action) -> bool {
         Action::MintAuthority {
             authority: CaKind::ServiceAccount,
             ..
-        }
+        } | Action::Credentials(CredentialsAction::RotateKeys(_))
     )
 }
 

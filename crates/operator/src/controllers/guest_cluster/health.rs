@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use guestcluster_api::GuestClusterStatus;
+use guestcluster_planner::hibernation::is_dormant;
 use guestcluster_planner::observed::{Observed, Pause, Probe};
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::{Instant, monotonic};
@@ -139,10 +140,10 @@ impl Reports {
     }
 }
 
-/// Returns `None` if the state is unknown or the guest has never been up.
+/// Returns `None` if the state is unknown or the guest is hibernated or has never been up.
 fn api_up(observed: &Observed, status: &GuestClusterStatus) -> Option<bool> {
     // A restore resets `initialised`, but its downtime counts.
-    if !status.initialised && status.restore.is_none() {
+    if (!status.initialised && status.restore.is_none()) || is_dormant(status) {
         return None;
     }
     // With an alarm, etcd serves reads and rejects writes.

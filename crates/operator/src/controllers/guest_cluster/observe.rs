@@ -41,6 +41,7 @@ impl Context {
         observed.networks = Box::pin(networks).await;
         observed.damaged_secrets =
             ca_secrets::validate(&self.secrets, scope, &observed, state).await;
+        observed.ca_expiry = state.ca_expiries.values().min().copied();
         let tasks = &mut state.etcd_tasks;
         etcd::execute::collect(guests, &self.events, scope, &mut observed, tasks).await;
         observed.unreachable = self

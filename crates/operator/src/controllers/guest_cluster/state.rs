@@ -40,6 +40,10 @@ pub struct ClusterState {
     pub taken: BTreeMap<String, (String, Instant)>,
     /// The resourceVersion and validation error of each CA Secret.
     pub authorities: BTreeMap<String, (String, Option<String>)>,
+    /// The expiry of each CA, by Secret.
+    pub ca_expiries: BTreeMap<String, k8s_openapi::jiff::Timestamp>,
+    /// How far the guest's Secrets have been rewritten: for which keys and restore, and the next page.
+    pub rewrite: Option<(String, String)>,
     /// Why machines and guest components do not start.
     pub diagnostics: Diagnostics,
     /// The guest's LoadBalancer Services.

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use guestcluster_api::{ConditionType, GuestCluster, GuestClusterStatus, labels};
 use guestcluster_planner::action::{Action, RestoreAction};
+use guestcluster_planner::hibernation::is_dormant;
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::apply::Object;
 use guestcluster_shell::apply::Writer;
@@ -37,7 +38,7 @@ const MIN_WRITE_INTERVAL: Duration = Duration::from_secs(10);
 const CREATION_WRITE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Conditions that clients may wait for.
-const URGENT_CONDITIONS: [ConditionType; 9] = [
+const URGENT_CONDITIONS: [ConditionType; 11] = [
     ConditionType::Ready,
     ConditionType::UpToDate,
     ConditionType::AddonsReady,
@@ -47,6 +48,8 @@ const URGENT_CONDITIONS: [ConditionType; 9] = [
     ConditionType::PlacementHealthy,
     ConditionType::Paused,
     ConditionType::Deleting,
+    ConditionType::Hibernated,
+    ConditionType::CredentialsUpToDate,
 ];
 
 /// Whether to write a status.
@@ -279,6 +282,8 @@ fn is_urgent(before: &GuestClusterStatus, after: &GuestClusterStatus) -> bool {
     let is_reconciling =
         |status| condition_status(status, ConditionType::Reconciling).is_some_and(|s| s == "True");
     before.initialised != after.initialised
+        || before.credentials != after.credentials
+        || is_dormant(before) != is_dormant(after)
         || (is_reconciling(before) && !is_reconciling(after))
         || before.observed_generation != after.observed_generation
         || counts_remediation(before, after)

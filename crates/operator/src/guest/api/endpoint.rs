@@ -15,14 +15,14 @@ use crate::error::Error;
 use crate::json_pointer;
 
 /// A ConfigMap key that holds a kubeconfig.
-struct KubeconfigRef {
-    namespace: &'static str,
-    name: &'static str,
-    key: &'static str,
+pub(super) struct KubeconfigRef {
+    pub namespace: &'static str,
+    pub name: &'static str,
+    pub key: &'static str,
 }
 
 /// Read during join discovery. Written by kubeadm's `bootstrap-token` phase.
-const CLUSTER_INFO: KubeconfigRef = KubeconfigRef {
+pub(super) const CLUSTER_INFO: KubeconfigRef = KubeconfigRef {
     namespace: "kube-public",
     name: "cluster-info",
     key: "kubeconfig",
@@ -36,11 +36,17 @@ const KUBE_PROXY: KubeconfigRef = KubeconfigRef {
 const API_SERVER_SLICE: (&str, &str) = ("default", "kubernetes");
 const SCHEME: &str = "https://";
 
+/// Returns the `host:port` in cluster-info, if any.
+pub(super) fn server(cluster_info: &ConfigMap) -> Option<String> {
+    server_of(&parse(cluster_info.data.as_ref()?.get(CLUSTER_INFO.key)?).ok()?)
+}
+
 impl GuestApi<'_> {
-    /// Returns the `host:port` in cluster-info, if any.
-    pub(super) async fn server(&self, client: &Client) -> Result<Option<String>, Error> {
-        let map = self.read_kubeconfig(client, &CLUSTER_INFO).await?;
-        Ok(map.and_then(|(_, text)| server_of(&parse(&text).ok()?)))
+    /// Returns cluster-info, which is empty if it does not exist.
+    pub(super) async fn cluster_info(&self, client: &Client) -> Result<ConfigMap, Error> {
+        let api = Api::<ConfigMap>::namespaced(client.clone(), CLUSTER_INFO.namespace);
+        let found = self.calls.read(&api, CLUSTER_INFO.name).await;
+        Ok(found.map_err(Error::Guest)?.unwrap_or_default())
     }
 
     /// Returns the addresses that ready API servers advertise.
@@ -149,7 +155,7 @@ fn restart_patch(has_annotations: bool, key: &str, value: &str) -> Value {
     json!([{ "op": "add", "path": path, "value": {} }, annotate])
 }
 
-fn parse(text: &str) -> Result<Kubeconfig, Error> {
+pub(super) fn parse(text: &str) -> Result<Kubeconfig, Error> {
     Kubeconfig::from_yaml(text)
         .map_err(|error| Error::Malformed(format!("kubeconfig in the guest: {error}")))
 }

@@ -35,6 +35,12 @@ impl Member<'_> {
         let (spec, now) = (&input.rollout.spec, input.now);
         let has_moved = has_revision(self.guest, &spec.revision);
         let problem = match (self.entry.state, has_moved) {
+            // A hibernated guest is not unhealthy, and must not hold up its wave.
+            (GuestState::Updated, true) if self.is_dormant() => return,
+            _ if self.is_dormant() => {
+                self.entry.wave = None;
+                return self.enter(GuestState::Pending, now);
+            }
             (GuestState::Pending | GuestState::Retrying, false) => return,
             // Another rollout has moved the guest since.
             (GuestState::Updated, false) => {
@@ -75,6 +81,8 @@ impl Member<'_> {
             !input.rollout.spec.include_unhealthy && self.entry.state != GuestState::Retrying;
         let blocker = if self.guest.spec.paused {
             "the guest is paused".to_owned()
+        } else if self.is_dormant() {
+            "the guest is hibernated".to_owned()
         } else if restore.is_some_and(|phase| !phase.is_finished()) {
             "the guest is being restored".to_owned()
         } else {
@@ -83,6 +91,13 @@ impl Member<'_> {
                 .or_else(|| (input.rejection)(self.guest))?
         };
         Some(format!("{blocker:.MAX_MESSAGE$}"))
+    }
+
+    /// Includes a resume, during which the guest is not Ready.
+    fn is_dormant(&self) -> bool {
+        let ready = self.condition(ConditionType::Ready);
+        let reasons = [Reason::Hibernating, Reason::Hibernated, Reason::Resuming];
+        ready.is_some_and(|ready| reasons.iter().any(|reason| ready.reason == reason.as_str()))
     }
 
     fn condition(&self, type_: ConditionType) -> Option<&Condition> {

@@ -114,7 +114,13 @@ fn next_in_pool<'c, 'a>(context: &'c Context<'a>, pool: &Pool) -> Option<Disrupt
         candidates.retain(|m| m.removal_reason().is_some() || Some(preference(m)) == first);
     }
     let machine = pick_for_removal(&candidates, |m| {
-        (!is_displaced(context, m), preference(m), !outdated(m))
+        let crowding = std::cmp::Reverse(crate::spread::crowding(context, pool, m));
+        (
+            !is_displaced(context, m),
+            preference(m),
+            !outdated(m),
+            crowding,
+        )
     })?;
     let reason = match reason {
         DisruptionReason::Outdated if is_displaced(context, machine) => DisruptionReason::Displaced,

@@ -9,6 +9,7 @@ use crate::action::{Action, Kind};
 use crate::context::{Context, eviction, quorum};
 use crate::decide::{PlanBuilder, kubeadm};
 use crate::disruption::{DisruptionReason, WAIT_SEPARATOR};
+use crate::latency;
 use crate::machines::{MachineView, Phase};
 
 /// Time after which an unfinished eviction is reported as stuck.
@@ -37,7 +38,7 @@ pub(super) fn advance(
     };
     let mut message = reason.message(&machine.name, &cause) + &waiting;
     if !waiting.is_empty() && is_stuck(context, disruption) {
-        message.push_str(&cancel_hint(context, machine));
+        message.push_str(&cancel_hint(machine));
         plan.block(Reason::EvictionStuck, message);
     } else {
         plan.block(reason.reason(), message);
@@ -67,18 +68,14 @@ fn is_stuck(context: &Context<'_>, disruption: Disruption<'_, '_>) -> bool {
 }
 
 /// Explains how to cancel the eviction.
-fn cancel_hint(context: &Context<'_>, machine: &MachineView<'_>) -> String {
+fn cancel_hint(machine: &MachineView<'_>) -> String {
     let marked = machine.instance.and_then(|i| i.evicted_from.as_ref());
     let Some(host) = marked else {
         return ". Stuck for more than 10 minutes. To cancel, delete the HostMaintenance"
             .to_owned();
     };
-    let namespace = &context.desired.identity.namespace;
     format!(
-        ". Stuck for more than 10 minutes. To cancel, run `kubectl uncordon {host}` and `echo \
-         '{{\"evacuationNodeName\":\"{host}\"}}' | kubectl replace -f - --raw \
-         /apis/subresources.kubevirt.io/v1/namespaces/{namespace}/virtualmachineinstances/{}/evacuate/cancel`",
-        machine.name
+        ". Stuck for more than 10 minutes. To cancel, run `kubectl guestcluster undrain {host}`"
     )
 }
 
@@ -105,18 +102,11 @@ fn run_steps(
         return Err(Wait::For(blocker));
     }
     wait_for_other_disruptions(context, machine)?;
-    // The guest may reject the configuration that the replacement needs. Find out first.
-    let deletes_first = context
-        .desired
-        .pool(&machine.pool)
-        .is_some_and(|pool| context.rollout(pool).deletes_first);
-    if reason == DisruptionReason::Outdated
-        && deletes_first
-        && machine.member.is_some()
-        && !kubeadm::ensure_config(context, plan)
-    {
-        return Err(Wait::Acting);
+    let may_wait = !super::has_started(context, machine) && !eviction::is_forced(context, machine);
+    if let Some(cause) = latency::blocker(context).filter(|_| reason.is_temporary() && may_wait) {
+        return Err(Wait::For(cause));
     }
+    ensure_replaceable(context, plan, disruption)?;
     if reason.is_temporary() {
         live_migration::step(context, plan, machine)?;
     }
@@ -136,6 +126,26 @@ fn run_steps(
     remove_etcd_member(plan, machine)?;
     if let Some(vm) = machine.vm.filter(|_| !plan.has_disruption()) {
         plan.delete(Kind::VirtualMachine, &machine.name, &vm.meta, cause);
+    }
+    Ok(())
+}
+
+/// The guest may reject the configuration that the replacement needs. This finds out first.
+fn ensure_replaceable(
+    context: &Context<'_>,
+    plan: &mut PlanBuilder,
+    Disruption { machine, reason }: Disruption<'_, '_>,
+) -> Result<(), Wait> {
+    let deletes_first = context
+        .desired
+        .pool(&machine.pool)
+        .is_some_and(|pool| context.rollout(pool).deletes_first);
+    if reason == DisruptionReason::Outdated
+        && deletes_first
+        && machine.member.is_some()
+        && !kubeadm::ensure_config(context, plan)
+    {
+        return Err(Wait::Acting);
     }
     Ok(())
 }

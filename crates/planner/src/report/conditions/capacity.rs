@@ -91,7 +91,10 @@ pub(super) fn available(facts: &Facts<'_>) -> Verdict {
         ),
         Some(zones) if zones.count == 0 => unknown(
             Reason::CapacityUnknown,
-            "spec.capacityScope is Zone, but no host has the label topology.kubernetes.io/zone",
+            format!(
+                "spec.capacityScope is Zone, but no host has the label {}",
+                crate::spread::zone_key(facts.desired)
+            ),
         ),
         Some(_) => yes(
             Reason::SurvivesHostLoss,

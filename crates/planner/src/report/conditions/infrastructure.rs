@@ -215,6 +215,11 @@ fn lab_message<'a>(facts: &Facts<'_>, control_plane: impl Iterator<Item = &'a st
 
 fn zones<'a>(facts: &Facts<'_>, hosts: impl Iterator<Item = &'a str>) -> String {
     let named: BTreeSet<&str> = hosts.collect();
+    if let Some(summary) =
+        crate::spread::summary(facts.desired, &facts.observed.infra.hosts, &named)
+    {
+        return summary;
+    }
     let zones: BTreeSet<&String> = facts
         .observed
         .infra
@@ -248,7 +253,8 @@ pub(super) fn certificates(facts: &Facts<'_>) -> Verdict {
         .iter()
         .find(|name| !facts.observed.secrets.contains_key(*name))
     {
-        None => yes(Reason::Settled, "All CA Secrets and the kubeconfig exist"),
+        None => crate::credentials::condition::problem(facts)
+            .unwrap_or_else(|| yes(Reason::Settled, "All CA Secrets and the kubeconfig exist")),
         Some(name) => no(
             Reason::CertificatesPending,
             format!("Secret {name} has not been created yet"),

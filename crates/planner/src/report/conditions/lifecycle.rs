@@ -10,7 +10,7 @@ use crate::render;
 use crate::report::{Facts, Verdict, blocked_by, no, unknown, yes};
 
 /// Blocker reasons that indicate a change in progress.
-const IN_PROGRESS: [Reason; 8] = [
+const IN_PROGRESS: [Reason; 10] = [
     Reason::Unhealthy,
     Reason::Lost,
     Reason::Evicted,
@@ -19,6 +19,8 @@ const IN_PROGRESS: [Reason; 8] = [
     Reason::Surplus,
     Reason::Outdated,
     Reason::NoOtherHost,
+    Reason::Revoking,
+    Reason::Rotating,
 ];
 
 /// Returns the Reconciling condition for a change in progress.

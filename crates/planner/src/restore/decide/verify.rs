@@ -128,6 +128,14 @@ impl Restore<'_> {
                  spec.restore.clusterUID to {uid} and raise spec.restore.id"
             ));
         }
+        if self.context.desired.hibernated
+            && crate::hibernation::has_stopped_vm(self.context.observed)
+        {
+            return Some(
+                "the guest is hibernated: set spec.hibernated to false, and raise spec.restore.id"
+                    .to_owned(),
+            );
+        }
         self.version_change()
             .or_else(|| self.member_refusal(request.machine.as_ref()?))
     }

@@ -39,13 +39,25 @@ impl Credentials<'_> {
         key: Option<ServiceAccountKeys>,
         metadata: &Value,
     ) -> Result<(), Error> {
+        let data = self.generate(ca, key.as_ref())?;
+        self.create_secret(metadata, CLUSTER_SECRET_TYPE, &data)
+            .await
+            .map(drop)
+    }
+
+    /// Generates the data of a CA or key Secret.
+    pub fn generate(
+        self,
+        ca: CaKind,
+        key: Option<&ServiceAccountKeys>,
+    ) -> Result<SecretData, Error> {
         let validity = Validity::starting(self.objects.run.now.as_second(), CA_LIFETIME);
         let generate = |signer| {
             CertificateAuthority::generate(signer, validity)
                 .map(|ca| ca.to_secret())
                 .map_err(Error::Minting)
         };
-        let data = match ca {
+        Ok(match ca {
             CaKind::Kubernetes => generate(Signer::Kubernetes)?,
             CaKind::Etcd => generate(Signer::Etcd)?,
             CaKind::FrontProxy => generate(Signer::FrontProxy)?,
@@ -58,10 +70,7 @@ impl Credentials<'_> {
                 let missing = || Error::Malformed("no service-account key was prepared".to_owned());
                 key.ok_or_else(missing)?.to_secret()
             }
-        };
-        self.create_secret(metadata, CLUSTER_SECRET_TYPE, &data)
-            .await
-            .map(drop)
+        })
     }
 
     /// Writes the admin kubeconfig. Its reader Role is created first, so the Secret never lacks it.
@@ -90,11 +99,13 @@ impl Credentials<'_> {
         let ca = self.read_ca(CaKind::Kubernetes).await?;
         let lifetime = MAX_KUBECONFIG_LIFETIME.min(self.objects.run.scope.desired.certificate_life);
         let validity = Validity::starting(self.objects.run.now.as_second(), lifetime.as_secs());
+        let group = metadata["annotations"][labels::ADMIN_GROUP].as_str();
+        let issued = ca.issue_client_in(group.or(profile.organization()), profile, validity);
         let kubeconfig = Kubeconfig {
             cluster: &self.objects.run.scope.desired.identity.name,
             server: &format!("https://{address}"),
             authority: ca.certificate(),
-            credentials: &ca.issue_client(profile, validity).map_err(Error::Minting)?,
+            credentials: &issued.map_err(Error::Minting)?,
         };
         let document = server_name.map_or_else(
             || kubeconfig.render(),

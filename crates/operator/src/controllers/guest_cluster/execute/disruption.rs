@@ -2,10 +2,12 @@
 
 use guestcluster_api::labels;
 use guestcluster_foreign::core::LauncherPod;
+use guestcluster_planner::action::VersionedRef;
 use guestcluster_planner::observed::GuestPod;
 use guestcluster_planner::observed::Launcher;
 use guestcluster_shell::clock::monotonic;
 use k8s_openapi::jiff::Timestamp;
+use kube::core::ObjectMeta;
 use serde_json::{Value, json};
 
 use super::objects::Objects;
@@ -76,6 +78,30 @@ fn serving_patch(pod: &Launcher, out_since: Option<Timestamp>) -> Value {
     Value::Array(ops)
 }
 
+/// Stops or starts a VM, and records that in the same write. A stale plan must not take over a
+/// user's stop, or undo one.
+pub(super) async fn set_hibernated(
+    objects: Objects<'_>,
+    vm: &VersionedRef,
+    since: Option<Timestamp>,
+) -> Result<(), Error> {
+    let observed = objects.run.observed.vms.get(&vm.name);
+    let strategy = observed.and_then(|vm| vm.run_strategy.as_ref());
+    let patch = |live: &ObjectMeta| {
+        let mut annotations = live.annotations.clone().unwrap_or_default();
+        annotations.remove(labels::HIBERNATED_AT);
+        annotations
+            .extend(since.map(|time| (labels::HIBERNATED_AT.to_owned(), format!("{time:.0}"))));
+        json!([
+            { "op": "test", "path": "/metadata/uid", "value": vm.uid },
+            { "op": "test", "path": "/metadata/annotations", "value": live.annotations },
+            { "op": "test", "path": "/spec/runStrategy", "value": strategy },
+            { "op": "add", "path": "/metadata/annotations", "value": annotations },
+            { "op": "add", "path": "/spec/runStrategy", "value": since.map_or("Always", |_| "Halted") },
+        ])
+    };
+    objects.patch_metadata(vm, patch).await
+}
 #[cfg(test)]
 mod tests {
     use guestcluster_planner::observed::Meta;

@@ -5,10 +5,11 @@ use std::net::SocketAddrV4;
 use guestcluster_api::labels::{self, Role};
 use guestcluster_api::names;
 use guestcluster_bootstrap::{
-    Options, Secrets, TOKEN_LIFETIME, render_with, scrubbed, sending_database,
+    Options, OtherGeneration, Secrets, TOKEN_LIFETIME, render_with, scrubbed, sending_database,
 };
-use guestcluster_pki::{BootstrapToken, ClusterPki, EncryptionKey, ServiceAccountKeys};
+use guestcluster_pki::{BootstrapToken, ClusterPki};
 use guestcluster_planner::action::{CaKind, FirstBoot, UserData, VersionedRef};
+use guestcluster_planner::credentials::Keys;
 use guestcluster_planner::decide::endpoint::server;
 use guestcluster_planner::decide::is_minor_upgrade;
 use guestcluster_shell::error::{Class, Classify};
@@ -24,6 +25,7 @@ use zeroize::Zeroizing;
 use super::credentials::Credentials;
 use super::machine_config::{machine_config, render_error, restart_config};
 use super::objects::Objects;
+use crate::controllers::guest_cluster::credentials::KeySecrets;
 use crate::controllers::guest_cluster::guest_clients::GuestClients;
 use crate::controllers::guest_cluster::node_files::bootstrap_options;
 use crate::controllers::guest_cluster::restore::server::snapshot_address;
@@ -33,11 +35,6 @@ use crate::error::Error;
 use crate::secrets::body::secret_body;
 
 const OPAQUE: &str = "Opaque";
-
-enum MachinePki {
-    ControlPlane(Box<ClusterPki>),
-    Worker(Box<guestcluster_pki::CertificateAuthority>),
-}
 
 /// Creates a machine's user-data Secret. The join token is created first, so that no machine
 /// boots with an invalid token.
@@ -49,15 +46,21 @@ pub(super) async fn write_user_data(
     let run = credentials.objects.run;
     let config = machine_config(run.scope.desired, request)?;
     let token = generate_token()?;
-    let machine_pki = read_machine_pki(credentials, request.boot).await?;
-    let secrets = match &machine_pki {
-        MachinePki::ControlPlane(pki) => Secrets::ControlPlane { pki, token: &token },
-        MachinePki::Worker(ca) => Secrets::Worker {
+    let mut options = machine_options(credentials, request).await?;
+    let (ca, pki);
+    let secrets = if request.boot == FirstBoot::JoinWorker {
+        ca = credentials.read_ca(CaKind::Kubernetes).await?;
+        Secrets::Worker {
             authority: ca.certificate(),
             token: &token,
-        },
+        }
+    } else {
+        pki = add_keys(credentials, request, &mut options).await?;
+        Secrets::ControlPlane {
+            pki: &pki,
+            token: &token,
+        }
     };
-    let options = machine_options(credentials, request).await?;
     let user_data = render_with(&config, &options, &secrets)
         .map_err(|error| render_error(&request.machine, &error))?;
     let joins = request.boot != FirstBoot::Init;
@@ -129,12 +132,6 @@ async fn machine_options(
     // If a source has changed since the plan, the next check reports it.
     let options = bootstrap_options(infra, desired, pool, Some(&request.endpoint.0)).await?;
     let mut options = options.map_err(Error::Gone)?;
-    if options.api_server.encryption_at_rest {
-        let (secret, data) = credentials.read_ca_secret(CaKind::EncryptionKey).await?;
-        let key = EncryptionKey::from_secret(&data)
-            .map_err(|source| Error::DamagedSecret { secret, source })?;
-        options.api_server.encryption_key = Some(key);
-    }
     options.snapshot_server = snapshot_address(run)?;
     options.require_matching_kubeadm =
         request.boot == FirstBoot::JoinControlPlane && is_minor_upgrade(desired, run.observed);
@@ -150,30 +147,40 @@ async fn machine_options(
     Ok(options)
 }
 
-async fn read_machine_pki(
+/// Returns a control-plane machine's CAs, and adds its other keys to `options`.
+async fn add_keys(
     credentials: Credentials<'_>,
-    boot: FirstBoot,
-) -> Result<MachinePki, Error> {
-    let read = |ca| credentials.read_ca(ca);
-    if boot == FirstBoot::JoinWorker {
-        return Ok(MachinePki::Worker(Box::new(
-            read(CaKind::Kubernetes).await?,
-        )));
+    request: &UserData,
+    options: &mut Options,
+) -> Result<ClusterPki, Error> {
+    let (run, secrets) = (
+        credentials.objects.run,
+        KeySecrets::read(credentials).await?,
+    );
+    let (pki, api_server) = (secrets.pki(false)?, &mut options.api_server);
+    if api_server.encryption_at_rest {
+        let (key, others) = secrets.encryption_keys()?;
+        (api_server.encryption_key, api_server.decryption_keys) = (Some(key), others);
     }
-    let (kubernetes, etcd, front_proxy, (secret, keys)) = futures::try_join!(
-        read(CaKind::Kubernetes),
-        read(CaKind::Etcd),
-        read(CaKind::FrontProxy),
-        credentials.read_ca_secret(CaKind::ServiceAccount),
-    )?;
-    let service_account = ServiceAccountKeys::from_secret(&keys)
-        .map_err(|source| Error::DamagedSecret { secret, source })?;
-    Ok(MachinePki::ControlPlane(Box::new(ClusterPki {
-        kubernetes,
-        etcd,
-        front_proxy,
-        service_account,
-    })))
+    if Keys::parse(request.metadata["labels"][labels::KEYS].as_str())
+        .other
+        .is_some()
+    {
+        let other = OtherGeneration::new(&pki, &secrets.pki(true)?, run.now.as_second());
+        let other = options
+            .other_generation
+            .insert(other.map_err(Error::Minting)?);
+        let mut flags = run
+            .scope
+            .desired
+            .control_plane
+            .controller_manager
+            .extra_args
+            .keys();
+        other.has_custom_signer =
+            flags.any(|flag| flag.starts_with("cluster-signing-") && flag.ends_with("-cert-file"));
+    }
+    Ok(pki)
 }
 
 /// Creates what a joining machine needs in the guest.

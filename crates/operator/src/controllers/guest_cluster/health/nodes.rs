@@ -37,11 +37,15 @@ pub(super) fn not_ready<'a>(
     status: &'a GuestClusterStatus,
 ) -> impl Iterator<Item = &'a str> {
     let in_service = [Phase::Ready, Phase::Unhealthy].map(Phase::as_str);
-    recorded(status).filter_map(move |machine| {
-        let node = observed.guest.known()?.nodes.get(&machine.name);
-        let is_down = in_service.contains(&&*machine.phase) && node.is_none_or(|node| !node.ready);
-        is_down.then_some(&*machine.name)
-    })
+    let is_dormant = guestcluster_planner::hibernation::is_dormant(status);
+    recorded(status)
+        .filter(move |_| !is_dormant)
+        .filter_map(move |machine| {
+            let node = observed.guest.known()?.nodes.get(&machine.name);
+            let is_down =
+                in_service.contains(&&*machine.phase) && node.is_none_or(|node| !node.ready);
+            is_down.then_some(&*machine.name)
+        })
 }
 
 impl NotReadyNode {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use guestcluster_pki::{CertificateAuthority, EncryptionKey, SecretData, ServiceAccountKeys};
 use guestcluster_planner::Observed;
 use guestcluster_planner::action::CaKind;
+use k8s_openapi::jiff::Timestamp;
 use tracing::debug;
 
 use crate::controllers::guest_cluster::scope::Scope;
@@ -36,6 +37,12 @@ pub(super) async fn validate(
     for (ca, name, version, data) in futures::future::join_all(read).await {
         match data {
             Ok(data) => {
+                let certificate = CertificateAuthority::from_secret(&data).ok();
+                let expiry = certificate
+                    .and_then(|ca| Timestamp::from_second(ca.certificate().not_after()).ok());
+                state
+                    .ca_expiries
+                    .extend(expiry.map(|expiry| (name.clone(), expiry)));
                 state
                     .authorities
                     .insert(name, (version, validation_error(ca, &data)));

@@ -12,6 +12,7 @@ use guestcluster_foreign::core::{LauncherPod, SlimService};
 use guestcluster_foreign::kubevirt::{
     InstanceInterface, VirtualMachine, VirtualMachineInstance, VmCondition,
 };
+use guestcluster_planner::credentials::Keys;
 use guestcluster_planner::observed::{
     Launcher, NetworkPolicy, Pause, Secret, Service, Slice, Vm, Vmi,
 };
@@ -49,6 +50,10 @@ pub(super) fn secret<K: Resource>(object: &K) -> Secret {
         restore_id: annotations
             .get(labels::RESTORE)
             .and_then(|id| id.parse().ok()),
+        failure_domain: annotations.get(labels::FAILURE_DOMAIN).cloned(),
+        admin_group: annotations.get(labels::ADMIN_GROUP).cloned(),
+        revocations: annotations.get(labels::REVOCATIONS).cloned(),
+        keys: Keys::parse(object.labels().get(labels::KEYS).map(String::as_str)),
     }
 }
 
@@ -123,6 +128,8 @@ pub(super) fn vm(object: &VirtualMachine) -> Vm {
         ready: status.is_some_and(|status| status.ready),
         failure: status.and_then(|status| message(&status.conditions, "Failure", "True")),
         delete_first: object.annotations().contains_key(labels::DELETE_MACHINE),
+        hibernated_at: (object.annotations().get(labels::HIBERNATED_AT))
+            .and_then(|time| time.parse().ok()),
         generation: object.metadata.generation.unwrap_or_default(),
         unmanaged: object
             .annotations()

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use guestcluster_planner::hibernation::has_stopped_vm;
 use guestcluster_planner::observed::{Observed, Probe};
-use guestcluster_shell::clock::{Instant, monotonic};
+use guestcluster_shell::clock::{Instant, monotonic, now};
 use tokio::time::timeout;
 
 use super::certificates::certificates;
@@ -53,8 +54,15 @@ pub(super) async fn probe(
         } else {
             BOOTING_TIMEOUT
         };
+        let latency = &mut probes.latency;
         let results = futures::future::join4(
-            timeout(limit, probe_api(guests, scope, observed)),
+            timeout(limit, async {
+                let guest = probe_api(guests, scope, observed).await;
+                if guest.known().is_some() {
+                    latency.record(monotonic().saturating_duration_since(time), settled, now());
+                }
+                guest
+            }),
             timeout(limit, probe_etcd(guests, scope, observed)),
             timeout(limit, probe_init(guests, scope, observed, init_finished)),
             timeout(limit, probe_endpoint(guests, scope, observed, initialised)),
@@ -74,6 +82,17 @@ pub(super) async fn probe(
         probes.etcd.record(etcd);
         probes.quorum_lost = quorum_lost;
     }
+    report(state, observed, initialised, time);
+    observed.certificates = certificates(guests.cache, scope, observed, state).await;
+}
+
+/// Copies the latest results.
+fn report(state: &ClusterState, observed: &mut Observed, initialised: bool, time: Instant) {
+    let (probes, should_respond) = (
+        &state.probes,
+        initialised || has_ready_control_plane(observed),
+    );
+    observed.latency = probes.latency;
     observed.init_unfinished = !initialised && !probes.init_finished;
     let result = probes.guest.answer.clone();
     observed.guest = match result {
@@ -88,7 +107,6 @@ pub(super) async fn probe(
         pod.refused = denial.map(|denial| denial.why.clone());
         pod.due = denial.is_none_or(|r| time.saturating_duration_since(r.at) >= EVICTION_RETRY);
     }
-    observed.certificates = certificates(guests.cache, scope, observed, state).await;
 }
 
 async fn probe_api(
@@ -161,6 +179,7 @@ fn should_probe(scope: &Scope<'_>, observed: &Observed) -> bool {
     let is_running = || control_plane_addresses(observed).next().is_some();
     // A forced drain needs etcd's health even if a deletion is blocked.
     (!scope.desired.identity.deleting || !observed.infra.forced.is_empty())
+        && (!has_stopped_vm(observed) || is_running())
         && (scope.is_initialised() || has_ready_control_plane(observed) || is_running())
 }
 

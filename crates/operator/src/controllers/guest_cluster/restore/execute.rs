@@ -1,5 +1,9 @@
 //! Executes the actions of a restore.
 
+use std::collections::BTreeMap;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use guestcluster_api::labels::Role;
 use guestcluster_api::restore::{KEY_DIGESTS, SnapshotTask};
 use guestcluster_backup::restore::{KeyDigests, key_digest};
@@ -95,15 +99,7 @@ impl Restore<'_> {
         let mut digests = KeyDigests::new();
         for kind in CaKind::required(run.scope.desired) {
             let (name, data) = self.credentials.read_ca_secret(kind).await?;
-            // A CA certificate may have been renewed since the backup.
-            let keys = data
-                .iter()
-                .filter(|(key, _)| kind == CaKind::EncryptionKey || *key == TLS_PRIVATE_KEY_KEY);
-            digests.insert(
-                name,
-                keys.map(|(key, value)| (key.to_owned(), key_digest(value)))
-                    .collect(),
-            );
+            digests.insert(name, key_digests(kind, &data));
         }
         let ca = self.credentials.read_ca(CaKind::Etcd).await?;
         let name = SubjectAltName::Dns(SNAPSHOT_SERVER_NAME.to_owned());
@@ -143,4 +139,27 @@ impl Restore<'_> {
         writer.create(&pods, &pod).await?;
         Ok(())
     }
+}
+
+/// Identifies every generation of a key. A CA certificate may have been renewed since the backup.
+fn key_digests(kind: CaKind, data: &SecretData) -> BTreeMap<String, String> {
+    let is_raw = kind == CaKind::EncryptionKey;
+    let entry = if is_raw { "key" } else { TLS_PRIVATE_KEY_KEY };
+    let other = data.other().unwrap_or_default();
+    let current = [data, &other]
+        .into_iter()
+        .filter_map(|data| data.get(entry))
+        .map(key_digest);
+    let retired = data.retired().map(|key| {
+        if is_raw {
+            key_digest(key)
+        } else {
+            STANDARD.encode(key)
+        }
+    });
+    [(
+        entry.to_owned(),
+        current.chain(retired).collect::<Vec<_>>().join(" "),
+    )]
+    .into()
 }

@@ -25,6 +25,8 @@ pub struct Probes {
     pub asked: Option<Instant>,
     /// How long it took.
     pub duration: Duration,
+    /// How long the guest API probes take.
+    pub latency: guestcluster_planner::latency::Latency,
 }
 
 impl Probes {

@@ -1,0 +1,111 @@
+//! `kubectl guestcluster rotate`: requests the next step of a rotation, and shows its progress.
+
+use anyhow::{Context as _, Result, ensure};
+use clap::Args;
+use guestcluster_api::spec::{Rotation, RotationStep};
+use guestcluster_api::{ConditionType, GuestCluster, Reason};
+use serde_json::json;
+
+use crate::adopt::execute::prompt;
+use crate::connection::Connection;
+use crate::follow::{Target, condition};
+
+const TRUST: &str =
+    "Step 1 of 3, Trust: the guest also accepts new CAs and keys. The control plane is replaced.";
+const SIGN: &str =
+    "Step 2 of 3, Sign: everything is issued with the new CAs and keys. All machines are replaced.
+The old credentials keep working.";
+const DROP: &str = "Step 3 of 3, Drop: the old CAs and keys are refused. All machines are replaced. This cannot be undone.
+First make sure that, since the end of step 2:
+  - every user and program has fetched the kubeconfig again
+  - certificates from the guest's CSR API were issued again
+  - service account tokens that are stored in Secrets or outside the guest were issued again
+  - outside copies of the CA and of the token keys (JWKS) were updated";
+const CANCEL: &str =
+    "The guest returns to its old CAs and keys, and machines that have the new ones are replaced.
+Credentials that were issued since step 2 began stop working.";
+
+/// Rotate a guest's CAs, service account key and encryption key, one step for each call.
+///
+/// The steps are Trust, Sign and Drop. Each replaces machines while the guest keeps serving. If one
+/// is in progress, the command only shows it. Interrupting the command does not stop it.
+#[derive(Args)]
+pub struct Options {
+    #[command(flatten)]
+    target: Target,
+    /// Return to the old CAs and keys. Not possible after Drop.
+    #[arg(long)]
+    cancel: bool,
+    /// Print the next step and its edit, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Skip the confirmation.
+    #[arg(short, long)]
+    yes: bool,
+}
+
+pub async fn run(connection: &Connection, options: &Options) -> Result<()> {
+    let guest = options.target.open(connection).await?;
+    if let Some((rotation, text)) = next(&guest.cluster, options.cancel)? {
+        let spec = json!({ "credentials": { "rotation": rotation } });
+        if options.dry_run {
+            eprintln!("{text}");
+            println!("{:#}", json!({ "spec": spec }));
+            return Ok(());
+        }
+        if options.yes {
+            println!("{text}");
+        } else {
+            prompt(text)?;
+        }
+        guest.edit(spec).await?;
+    }
+    ensure!(
+        !options.dry_run,
+        "a step is in progress: omit --dry-run to follow it"
+    );
+    let waits = Reason::AwaitingRotationStep.as_str();
+    guest
+        .follow(ConditionType::CredentialsUpToDate, |c| {
+            c.status == "True" || c.reason == waits
+        })
+        .await
+}
+
+/// Returns the next value of `spec.credentials.rotation` and what it does, unless a step is in progress.
+fn next(cluster: &GuestCluster, cancel: bool) -> Result<Option<(Option<Rotation>, &'static str)>> {
+    let status = cluster
+        .status
+        .as_ref()
+        .and_then(|status| status.credentials.as_ref());
+    let status =
+        status.context("the guest has no keys yet, or the operator is too old to rotate them")?;
+    let requested = cluster.spec.credentials.rotation;
+    if cancel {
+        let is_ahead = requested.is_some_and(|rotation| rotation.generation > status.generation);
+        ensure!(
+            status.also_trusted.is_some() || is_ahead,
+            "there is no rotation that can be cancelled"
+        );
+        return Ok(Some((None, CANCEL)));
+    }
+    ensure!(
+        !cluster.spec.hibernated,
+        "the guest is hibernated: resume it first"
+    );
+    let is_busy = cluster
+        .status
+        .as_ref()
+        .and_then(|status| status.observed_generation)
+        != cluster.metadata.generation
+        || condition(cluster, ConditionType::CredentialsUpToDate).is_some_and(|c| {
+            c.status != "True" && c.reason != Reason::AwaitingRotationStep.as_str()
+        });
+    let (generation, step, text) = match status.also_trusted {
+        _ if is_busy => return Ok(None),
+        None => (status.generation + 1, RotationStep::Trust, TRUST),
+        Some(other) if other > status.generation => (other, RotationStep::Sign, SIGN),
+        Some(_) => (status.generation, RotationStep::Drop, DROP),
+    };
+    Ok(Some((Some(Rotation::new(generation, step)), text)))
+}

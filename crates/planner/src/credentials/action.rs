@@ -1,0 +1,43 @@
+//! The actions of a revocation and a rotation.
+
+use serde_json::Value;
+
+use super::Keys;
+
+/// An action on a guest's credentials.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub enum CredentialsAction {
+    /// Apply this ClusterRoleBinding in the guest, which unbinds every earlier group.
+    BindAdmins(Value),
+    /// Bring each CA and key Secret to this state, which is at most one step ahead of it.
+    RotateKeys(Keys),
+    /// Write the trusted CAs to the guest's `cluster-info`, which joins read.
+    PublishKeys(Keys),
+    /// Remove what is left of the old keys in the guest. One action does a part of that.
+    RetireKeys(Keys),
+}
+
+impl CredentialsAction {
+    pub(crate) const fn kind(&self) -> &'static str {
+        guestcluster_api::variant_name! { self => BindAdmins RotateKeys PublishKeys RetireKeys }
+    }
+
+    pub(crate) const fn subject(&self) -> &'static str {
+        match self {
+            Self::BindAdmins(_) => "guest ClusterRoleBinding of the administrators",
+            Self::RotateKeys(_) => "CA and key Secrets",
+            Self::PublishKeys(_) => "guest ConfigMap cluster-info",
+            Self::RetireKeys(_) => "guest objects that depend on the old keys",
+        }
+    }
+
+    pub(crate) fn describe(&self) -> String {
+        match self {
+            Self::RotateKeys(keys) => {
+                format!("Updated the {}: {}", self.subject(), keys.describe())
+            }
+            _ => format!("Updated the {}", self.subject()),
+        }
+    }
+}

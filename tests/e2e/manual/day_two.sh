@@ -1,0 +1,38 @@
+#!/usr/bin/env bash
+# Hibernates a small guest, changes its credentials, and undoes a drain.
+# shellcheck source=common.sh
+. "$(dirname "$0")/common.sh"
+
+ensure_operator
+small_guest | kubectl apply -f -
+settle
+
+step hibernate and resume
+kubectl guestcluster hibernate prod -n tenant-a | has 'All machines are stopped'
+kubectl guestcluster resume prod -n tenant-a | has 'not hibernated'
+
+step revoke
+kubectl guestcluster kubeconfig prod -n tenant-a > prod.kubeconfig
+kubectl -n tenant-a patch gc prod --type=merge -p '{"spec": {"credentials": {"kubeconfigGeneration": 1}}}'
+kubectl -n tenant-a wait --for=condition=CredentialsUpToDate gc/prod
+refused guest get nodes | has Forbidden
+
+step rotate, and cancel that
+refused edit '{"credentials": {"rotation": {"generation": 2, "step": "Drop"}}}' | has 'must follow Sign'
+kubectl guestcluster rotate prod -n tenant-a --dry-run | has Trust
+confirm kubectl guestcluster rotate prod -n tenant-a | has 'For the next step'
+confirm kubectl guestcluster rotate prod -n tenant-a --cancel | has 'of generation 1'
+settle
+
+step show racks
+kubectl label nodes --all example.com/rack=rack-1
+kubectl guestcluster map -n tenant-a --topology-key example.com/rack | has rack-1
+
+step undo a drain
+host=$(field vmi '.items[0].status.nodeName')
+edit '{"paused": true}'
+refused timeout 8 kubectl drain "$host" --ignore-daemonsets --delete-emptydir-data
+kubectl guestcluster undrain "$host" | has 'Cancelled the eviction'
+field vmi '.items[*].status.evacuationNodeName' | refused has host
+edit '{"paused": false}'
+kubectl -n tenant-a delete gc prod
