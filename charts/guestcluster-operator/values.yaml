@@ -67,6 +67,16 @@ volumes:
     registrar: ""
   imagePullPolicy: IfNotPresent
 
+# Gateways that guests may name in endpoint.gateway, such as
+# {shared: {namespace: edge, domain: k8s.example.com}}.
+gateways: {}
+
+autoscaler:
+  # Repository of the Cluster Autoscaler. Default: registry.k8s.io/autoscaling/cluster-autoscaler.
+  repository: ""
+  # Tags that replace the default one of their minor version, such as [v1.36.2].
+  tags: []
+
 capkProvider:
   # Act as the Cluster API infrastructure provider for KubeVirt. CAPK's CRDs must be installed, and
   # its controller manager must not run.

@@ -791,6 +791,12 @@ spec:
                             x-kubernetes-validations:
                             - message: certSANs must be IP addresses or lowercase DNS names, such as api.example.com or *.example.com
                               rule: self.all(n, isIP(n) || (n.matches('^([*][.])?[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$') && !n.matches('^[0-9.*]*$|[^.]{64}')))
+                          gateway:
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
                           host:
                             maxLength: 253
                             minLength: 1
@@ -2040,6 +2046,129 @@ spec:
                         rule: has(self.registry) || has(self.http) || !(has(self.pullSecret) || has(self.caConfigMap))
                       - message: "pullMethod Node needs a registry source and uses the hosts' credentials and CAs: set registry, and remove pullSecret and caConfigMap"
                         rule: "!has(self.pullMethod) || self.pullMethod == 'Pod' || (has(self.registry) && !has(self.caConfigMap) && !has(self.pullSecret))"
+                    sizeImages:
+                      description: Node images for the pools of single sizes, for example with GPU drivers.
+                      items:
+                        description: The node image of the pools of one size.
+                        properties:
+                          image:
+                            description: Node image, as in a GuestCluster.
+                            properties:
+                              caConfigMap:
+                                description: ConfigMap with the CA certificates of `registry` or `http`. Changing it replaces no machine.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                                type: string
+                              dataSource:
+                                description: A CDI DataSource. It is copied once, so later updates of the DataSource do not reach the guest.
+                                nullable: true
+                                properties:
+                                  name:
+                                    description: Name of the DataSource.
+                                    maxLength: 253
+                                    minLength: 1
+                                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                                    type: string
+                                  namespace:
+                                    description: "Namespace of the DataSource; it must have the label `guestcluster.dev/shared-images=true`.\nDefault: the GuestCluster's namespace."
+                                    maxLength: 253
+                                    minLength: 1
+                                    nullable: true
+                                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                                    type: string
+                                required:
+                                - name
+                                type: object
+                              http:
+                                description: A file served over HTTP. Needs CDI v1.65 or later, which verifies the checksum.
+                                nullable: true
+                                properties:
+                                  checksum:
+                                    description: Checksum of the file, as `sha256:<64 hexadecimal digits>`.
+                                    maxLength: 71
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: image.http.checksum must be sha256:<64 hexadecimal digits>
+                                      rule: self.matches('^sha256:[0-9a-f]{64}$')
+                                  url:
+                                    description: HTTP or HTTPS URL of the disk image.
+                                    maxLength: 1000
+                                    minLength: 1
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: image.http.url must start with https:// or http:// and a host
+                                      rule: self.matches('^https?://[^/[:space:]]+(/|$)')
+                                required:
+                                - checksum
+                                - url
+                                type: object
+                              pullMethod:
+                                description: "How to pull from `registry`. `Pod` (the default): with CDI's importer. `Node`: with a host's\ncontainer runtime and its credentials, CAs and mirrors. Changing it replaces no machine."
+                                enum:
+                                - Pod
+                                - Node
+                                type: string
+                              pullSecret:
+                                description: "Secret with the credentials for `registry` or `http`, in CDI's format: the keys `accessKeyId`\n(user) and `secretKey` (password). Setting it, or changing the image's server, needs permission\nto get the Secret. Changing it replaces no machine."
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                                type: string
+                              pvc:
+                                description: A PVC that holds the disk.
+                                nullable: true
+                                properties:
+                                  name:
+                                    description: Name of the PVC.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: must be an object name of lowercase letters, digits, '-' or '.'
+                                      rule: "!format.dns1123Subdomain().validate(self).hasValue()"
+                                  namespace:
+                                    description: "Namespace of the PVC. Default: the GuestCluster's namespace. Any other needs the label\n`guestcluster.dev/shared-images=true`."
+                                    maxLength: 253
+                                    minLength: 1
+                                    nullable: true
+                                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                                    type: string
+                                required:
+                                - name
+                                type: object
+                              registry:
+                                description: A container disk in a registry, with tag or digest.
+                                maxLength: 500
+                                minLength: 1
+                                nullable: true
+                                type: string
+                                x-kubernetes-validations:
+                                - message: image.registry needs a registry and a tag or digest, such as registry.example.com/guest/node:v1.36.3@sha256:<64 hexadecimal digits>
+                                  rule: self.matches('^[^@]+@sha256:[0-9a-f]{64}$') || self.matches('^[^@]*/[^/:@]+:[A-Za-z0-9_][A-Za-z0-9_.-]*$')
+                                - message: image.registry must have no scheme or spaces, such as registry.example.com/guest/node:v1.36.3
+                                  rule: self.matches('^[!-~]+$') && !self.contains('//')
+                            type: object
+                            x-kubernetes-validations:
+                            - message: "image needs exactly one source: set registry, http, pvc or dataSource"
+                              rule: "[has(self.registry), has(self.pvc), has(self.http), has(self.dataSource)].filter(x, x).size() == 1"
+                            - message: "pullSecret and caConfigMap apply only to a registry or http source: remove them"
+                              rule: has(self.registry) || has(self.http) || !(has(self.pullSecret) || has(self.caConfigMap))
+                            - message: "pullMethod Node needs a registry source and uses the hosts' credentials and CAs: set registry, and remove pullSecret and caConfigMap"
+                              rule: "!has(self.pullMethod) || self.pullMethod == 'Pod' || (has(self.registry) && !has(self.caConfigMap) && !has(self.pullSecret))"
+                          size:
+                            description: Name of one of `sizes`.
+                            maxLength: 63
+                            minLength: 1
+                            type: string
+                        required:
+                        - image
+                        - size
+                        type: object
+                      maxItems: 8
+                      type: array
                     version:
                       description: Kubernetes version, such as `v1.36.3`.
                       maxLength: 20
@@ -2061,6 +2190,21 @@ spec:
                 default: {}
                 description: Fields of every worker pool, except `name`, `replicas` and `size`.
                 properties:
+                  autoscaling:
+                    nullable: true
+                    properties:
+                      maxReplicas:
+                        format: int32
+                        maximum: 500.0
+                        minimum: 1.0
+                        type: integer
+                      scaleDownAfterSeconds:
+                        format: int64
+                        maximum: 86400.0
+                        minimum: 10.0
+                        nullable: true
+                        type: integer
+                    type: object
                   devices:
                     items:
                       properties:
@@ -2100,6 +2244,86 @@ spec:
                     maximum: 86400.0
                     minimum: 0.0
                     type: integer
+                  image:
+                    nullable: true
+                    properties:
+                      caConfigMap:
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                        type: string
+                      dataSource:
+                        nullable: true
+                        properties:
+                          name:
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                          namespace:
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                        type: object
+                      http:
+                        nullable: true
+                        properties:
+                          checksum:
+                            maxLength: 71
+                            type: string
+                            x-kubernetes-validations:
+                            - message: image.http.checksum must be sha256:<64 hexadecimal digits>
+                              rule: self.matches('^sha256:[0-9a-f]{64}$')
+                          url:
+                            maxLength: 1000
+                            minLength: 1
+                            type: string
+                            x-kubernetes-validations:
+                            - message: image.http.url must start with https:// or http:// and a host
+                              rule: self.matches('^https?://[^/[:space:]]+(/|$)')
+                        type: object
+                      pullMethod:
+                        enum:
+                        - Pod
+                        - Node
+                        type: string
+                      pullSecret:
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                        type: string
+                      pvc:
+                        nullable: true
+                        properties:
+                          name:
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                            x-kubernetes-validations:
+                            - message: must be an object name of lowercase letters, digits, '-' or '.'
+                              rule: "!format.dns1123Subdomain().validate(self).hasValue()"
+                          namespace:
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                        type: object
+                      registry:
+                        maxLength: 500
+                        minLength: 1
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: image.registry needs a registry and a tag or digest, such as registry.example.com/guest/node:v1.36.3@sha256:<64 hexadecimal digits>
+                          rule: self.matches('^[^@]+@sha256:[0-9a-f]{64}$') || self.matches('^[^@]*/[^/:@]+:[A-Za-z0-9_][A-Za-z0-9_.-]*$')
+                        - message: image.registry must have no scheme or spaces, such as registry.example.com/guest/node:v1.36.3
+                          rule: self.matches('^[!-~]+$') && !self.contains('//')
+                    type: object
                   labels:
                     additionalProperties:
                       maxLength: 63
@@ -2668,6 +2892,8 @@ spec:
             x-kubernetes-validations:
             - message: defaultVersion must be one of versions
               rule: self.versions.exists(v, v.version == self.defaultVersion)
+            - message: each entry of sizeImages must name one of sizes
+              rule: self.versions.all(v, !has(v.sizeImages) || v.sizeImages.all(i, self.sizes.exists(s, s.name == i.size)))
             - message: size names must be unique
               rule: self.sizes.all(s, self.sizes.exists_one(o, o.name == s.name))
             - message: "only quotas can change within a revision: give spec.revision a new value"

@@ -513,6 +513,13 @@ spec:
                         x-kubernetes-validations:
                         - message: certSANs must be IP addresses or lowercase DNS names, such as api.example.com or *.example.com
                           rule: self.all(n, isIP(n) || (n.matches('^([*][.])?[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$') && !n.matches('^[0-9.*]*$|[^.]{64}')))
+                      gateway:
+                        description: "For type `External`, instead of `host`: one of the Gateways in the chart value `gateways`. The\nhost is then `<cluster>.<namespace>.<its domain>`, and `port` is that of its listener. Immutable."
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                        type: string
                       host:
                         description: "DNS name or IP address that clients connect to. Required for `External` and `NodePort`; for\n`LoadBalancer` and `VIP`, an optional DNS name that points to it. After a change, both the old and the\nnew host must work until every machine has been replaced."
                         maxLength: 253
@@ -594,7 +601,7 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - message: "endpoint types External and NodePort require host: set it to the DNS name or IP address that clients use"
-                      rule: "!(self.type in ['External', 'NodePort']) || has(self.host)"
+                      rule: "!(self.type in ['External', 'NodePort']) || has(self.host) || has(self.gateway)"
                     - message: "endpoint type External requires port: set it to the port that clients use"
                       rule: self.type != 'External' || self.port > 0
                     - message: "endpoint type NodePort requires a port in 30000-32767: set one, or omit port to have one allocated"
@@ -611,6 +618,10 @@ spec:
                       rule: self.type != 'VIP' || self.port == 6443
                     - message: "vip is immutable, because all control-plane machines must agree on it: create a new cluster"
                       rule: "!has(self.vip) || !has(oldSelf.vip) || self.vip == oldSelf.vip"
+                    - message: "a gateway provides the host: set type: External, and remove host"
+                      rule: "!has(self.gateway) || (self.type == 'External' && !has(self.host))"
+                    - message: "gateway is immutable, because existing kubeconfigs depend on it: create a new cluster"
+                      rule: "has(self.gateway) ? has(oldSelf.gateway) && self.gateway == oldSelf.gateway : !has(oldSelf.gateway)"
                   etcd:
                     default: {}
                     description: Extra arguments of etcd.
@@ -2211,6 +2222,26 @@ spec:
                 items:
                   description: A pool of worker machines.
                   properties:
+                    autoscaling:
+                      description: Let the Cluster Autoscaler resize the pool. Adding or removing this removes no machine.
+                      nullable: true
+                      properties:
+                        maxReplicas:
+                          description: Largest number of machines. `replicas` is the smallest.
+                          format: int32
+                          maximum: 500.0
+                          minimum: 1.0
+                          type: integer
+                        scaleDownAfterSeconds:
+                          description: "How long a Node must be unneeded before it is removed. Default: 600."
+                          format: int64
+                          maximum: 86400.0
+                          minimum: 10.0
+                          nullable: true
+                          type: integer
+                      required:
+                      - maxReplicas
+                      type: object
                     devices:
                       description: "GPUs and other host devices assigned to each machine. They count in capacity checks like CPU\nand memory. Machines with devices cannot live-migrate: a host drain restarts them on a host\nwith free devices. A change replaces the machines."
                       items:
@@ -2257,6 +2288,114 @@ spec:
                       maximum: 86400.0
                       minimum: 0.0
                       type: integer
+                    image:
+                      description: "Node image of this pool, for example with GPU drivers. It must contain `spec.version` too.\nDefault: `spec.image`."
+                      nullable: true
+                      properties:
+                        caConfigMap:
+                          description: ConfigMap with the CA certificates of `registry` or `http`. Changing it replaces no machine.
+                          maxLength: 253
+                          minLength: 1
+                          nullable: true
+                          pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                          type: string
+                        dataSource:
+                          description: A CDI DataSource. It is copied once, so later updates of the DataSource do not reach the guest.
+                          nullable: true
+                          properties:
+                            name:
+                              description: Name of the DataSource.
+                              maxLength: 253
+                              minLength: 1
+                              pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                              type: string
+                            namespace:
+                              description: "Namespace of the DataSource; it must have the label `guestcluster.dev/shared-images=true`.\nDefault: the GuestCluster's namespace."
+                              maxLength: 253
+                              minLength: 1
+                              nullable: true
+                              pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                              type: string
+                          required:
+                          - name
+                          type: object
+                        http:
+                          description: A file served over HTTP. Needs CDI v1.65 or later, which verifies the checksum.
+                          nullable: true
+                          properties:
+                            checksum:
+                              description: Checksum of the file, as `sha256:<64 hexadecimal digits>`.
+                              maxLength: 71
+                              type: string
+                              x-kubernetes-validations:
+                              - message: image.http.checksum must be sha256:<64 hexadecimal digits>
+                                rule: self.matches('^sha256:[0-9a-f]{64}$')
+                            url:
+                              description: HTTP or HTTPS URL of the disk image.
+                              maxLength: 1000
+                              minLength: 1
+                              type: string
+                              x-kubernetes-validations:
+                              - message: image.http.url must start with https:// or http:// and a host
+                                rule: self.matches('^https?://[^/[:space:]]+(/|$)')
+                          required:
+                          - checksum
+                          - url
+                          type: object
+                        pullMethod:
+                          description: "How to pull from `registry`. `Pod` (the default): with CDI's importer. `Node`: with a host's\ncontainer runtime and its credentials, CAs and mirrors. Changing it replaces no machine."
+                          enum:
+                          - Pod
+                          - Node
+                          type: string
+                        pullSecret:
+                          description: "Secret with the credentials for `registry` or `http`, in CDI's format: the keys `accessKeyId`\n(user) and `secretKey` (password). Setting it, or changing the image's server, needs permission\nto get the Secret. Changing it replaces no machine."
+                          maxLength: 253
+                          minLength: 1
+                          nullable: true
+                          pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                          type: string
+                        pvc:
+                          description: A PVC that holds the disk.
+                          nullable: true
+                          properties:
+                            name:
+                              description: Name of the PVC.
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                              x-kubernetes-validations:
+                              - message: must be an object name of lowercase letters, digits, '-' or '.'
+                                rule: "!format.dns1123Subdomain().validate(self).hasValue()"
+                            namespace:
+                              description: "Namespace of the PVC. Default: the GuestCluster's namespace. Any other needs the label\n`guestcluster.dev/shared-images=true`."
+                              maxLength: 253
+                              minLength: 1
+                              nullable: true
+                              pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                              type: string
+                          required:
+                          - name
+                          type: object
+                        registry:
+                          description: A container disk in a registry, with tag or digest.
+                          maxLength: 500
+                          minLength: 1
+                          nullable: true
+                          type: string
+                          x-kubernetes-validations:
+                          - message: image.registry needs a registry and a tag or digest, such as registry.example.com/guest/node:v1.36.3@sha256:<64 hexadecimal digits>
+                            rule: self.matches('^[^@]+@sha256:[0-9a-f]{64}$') || self.matches('^[^@]*/[^/:@]+:[A-Za-z0-9_][A-Za-z0-9_.-]*$')
+                          - message: image.registry must have no scheme or spaces, such as registry.example.com/guest/node:v1.36.3
+                            rule: self.matches('^[!-~]+$') && !self.contains('//')
+                      type: object
+                      x-kubernetes-validations:
+                      - message: "image needs exactly one source: set registry, http, pvc or dataSource"
+                        rule: "[has(self.registry), has(self.pvc), has(self.http), has(self.dataSource)].filter(x, x).size() == 1"
+                      - message: "pullSecret and caConfigMap apply only to a registry or http source: remove them"
+                        rule: has(self.registry) || has(self.http) || !(has(self.pullSecret) || has(self.caConfigMap))
+                      - message: "pullMethod Node needs a registry source and uses the hosts' credentials and CAs: set registry, and remove pullSecret and caConfigMap"
+                        rule: "!has(self.pullMethod) || self.pullMethod == 'Pod' || (has(self.registry) && !has(self.caConfigMap) && !has(self.pullSecret))"
                     labels:
                       additionalProperties:
                         maxLength: 63
@@ -2895,7 +3034,7 @@ spec:
                             rule: size(self) > 32 || self.all(x, !has(x.effect) || x.effect in ['', 'NoSchedule', 'PreferNoSchedule', 'NoExecute'])
                       type: object
                     replicas:
-                      description: Number of machines.
+                      description: Number of machines. With `autoscaling`, the smallest.
                       format: int32
                       maximum: 500.0
                       minimum: 0.0
@@ -2971,6 +3110,9 @@ spec:
                   - name
                   - replicas
                   type: object
+                  x-kubernetes-validations:
+                  - message: "replicas is the minimum of an autoscaled pool: lower it, or raise autoscaling.maxReplicas"
+                    rule: "!has(self.autoscaling) || self.replicas <= self.autoscaling.maxReplicas"
                 maxItems: 50
                 type: array
                 x-kubernetes-list-map-keys:
@@ -2978,16 +3120,16 @@ spec:
                 x-kubernetes-list-type: map
             type: object
             x-kubernetes-validations:
-            - message: "a guest can have at most 1000 workers: lower replicas"
+            - message: "a guest can have at most 1000 workers: lower replicas or autoscaling.maxReplicas"
               optionalOldSelf: true
-              rule: oldSelf.hasValue() || (self.workers.map(w, w.replicas).sum() - 1000) <= 0
-            - message: "a guest can have at most 1000 workers: lower replicas"
-              rule: (self.workers.map(w, w.replicas).sum() - 1000) <= [0, oldSelf.workers.map(w, w.replicas).sum() - 1000].max()
-            - message: "network.podCIDR is too small: each machine needs a /24, including each pool's maxSurge and one extra control-plane machine. Lower replicas or maxSurge, or create the cluster with a larger podCIDR (/20 holds 16 machines, /16 holds 256, /14 holds 1024)"
+              rule: "oldSelf.hasValue() || (self.workers.map(w, (has(w.autoscaling) ? w.autoscaling.maxReplicas : w.replicas)).sum() - 1000) <= 0"
+            - message: "a guest can have at most 1000 workers: lower replicas or autoscaling.maxReplicas"
+              rule: "(self.workers.map(w, (has(w.autoscaling) ? w.autoscaling.maxReplicas : w.replicas)).sum() - 1000) <= [0, oldSelf.workers.map(w, (has(w.autoscaling) ? w.autoscaling.maxReplicas : w.replicas)).sum() - 1000].max()"
+            - message: "network.podCIDR is too small: each machine needs a /24, including each pool's maxSurge and one extra control-plane machine. Lower replicas, maxReplicas or maxSurge, or create the cluster with a larger podCIDR (/20 holds 16 machines, /16 holds 256, /14 holds 1024)"
               optionalOldSelf: true
-              rule: "oldSelf.hasValue() || (self.addons.cni == 'Flannel' && isCIDR(self.network.podCIDR) && self.network.podCIDR.matches('/(1[3-9]|20)$') && !(has(self.controlPlane.controllerManager.extraArgs) && ['node-cidr-mask-size', 'node-cidr-mask-size-ipv4'].exists(k, k in self.controlPlane.controllerManager.extraArgs)) ? (has(self.controlPlane.replicas) ? self.controlPlane.replicas : self.profile == 'Lab' ? 1 : 3) + self.workers.map(w, w.replicas).sum() + 1 + self.workers.map(w, type(w.rollout.maxSurge) == int ? (int(w.rollout.maxSurge) < w.replicas ? int(w.rollout.maxSurge) : w.replicas) : (int(w.rollout.maxSurge.replace('%', '')) * w.replicas + 99) / 100).sum() - [2048, 1024, 512, 256, 128, 64, 32, 16][cidr(self.network.podCIDR).prefixLength() - 13] : 0) <= 0"
-            - message: "network.podCIDR is too small: each machine needs a /24, including each pool's maxSurge and one extra control-plane machine. Lower replicas or maxSurge, or create the cluster with a larger podCIDR (/20 holds 16 machines, /16 holds 256, /14 holds 1024)"
-              rule: "(self.addons.cni == 'Flannel' && isCIDR(self.network.podCIDR) && self.network.podCIDR.matches('/(1[3-9]|20)$') && !(has(self.controlPlane.controllerManager.extraArgs) && ['node-cidr-mask-size', 'node-cidr-mask-size-ipv4'].exists(k, k in self.controlPlane.controllerManager.extraArgs)) ? (has(self.controlPlane.replicas) ? self.controlPlane.replicas : self.profile == 'Lab' ? 1 : 3) + self.workers.map(w, w.replicas).sum() + 1 + self.workers.map(w, type(w.rollout.maxSurge) == int ? (int(w.rollout.maxSurge) < w.replicas ? int(w.rollout.maxSurge) : w.replicas) : (int(w.rollout.maxSurge.replace('%', '')) * w.replicas + 99) / 100).sum() - [2048, 1024, 512, 256, 128, 64, 32, 16][cidr(self.network.podCIDR).prefixLength() - 13] : 0) <= [0, oldSelf.addons.cni == 'Flannel' && isCIDR(oldSelf.network.podCIDR) && oldSelf.network.podCIDR.matches('/(1[3-9]|20)$') && !(has(oldSelf.controlPlane.controllerManager.extraArgs) && ['node-cidr-mask-size', 'node-cidr-mask-size-ipv4'].exists(k, k in oldSelf.controlPlane.controllerManager.extraArgs)) ? (has(oldSelf.controlPlane.replicas) ? oldSelf.controlPlane.replicas : oldSelf.profile == 'Lab' ? 1 : 3) + oldSelf.workers.map(w, w.replicas).sum() + 1 + oldSelf.workers.map(w, type(w.rollout.maxSurge) == int ? (int(w.rollout.maxSurge) < w.replicas ? int(w.rollout.maxSurge) : w.replicas) : (int(w.rollout.maxSurge.replace('%', '')) * w.replicas + 99) / 100).sum() - [2048, 1024, 512, 256, 128, 64, 32, 16][cidr(oldSelf.network.podCIDR).prefixLength() - 13] : 0].max()"
+              rule: "oldSelf.hasValue() || (self.addons.cni == 'Flannel' && isCIDR(self.network.podCIDR) && self.network.podCIDR.matches('/(1[3-9]|20)$') && !(has(self.controlPlane.controllerManager.extraArgs) && ['node-cidr-mask-size', 'node-cidr-mask-size-ipv4'].exists(k, k in self.controlPlane.controllerManager.extraArgs)) ? (has(self.controlPlane.replicas) ? self.controlPlane.replicas : self.profile == 'Lab' ? 1 : 3) + self.workers.map(w, (has(w.autoscaling) ? w.autoscaling.maxReplicas : w.replicas)).sum() + 1 + self.workers.map(w, type(w.rollout.maxSurge) == int ? (int(w.rollout.maxSurge) < (has(w.autoscaling) ? w.autoscaling.maxReplicas : w.replicas) ? int(w.rollout.maxSurge) : (has(w.autoscaling) ? w.autoscaling.maxReplicas : w.replicas)) : (int(w.rollout.maxSurge.replace('%', '')) * (has(w.autoscaling) ? w.autoscaling.maxReplicas : w.replicas) + 99) / 100).sum() - [2048, 1024, 512, 256, 128, 64, 32, 16][cidr(self.network.podCIDR).prefixLength() - 13] : 0) <= 0"
+            - message: "network.podCIDR is too small: each machine needs a /24, including each pool's maxSurge and one extra control-plane machine. Lower replicas, maxReplicas or maxSurge, or create the cluster with a larger podCIDR (/20 holds 16 machines, /16 holds 256, /14 holds 1024)"
+              rule: "(self.addons.cni == 'Flannel' && isCIDR(self.network.podCIDR) && self.network.podCIDR.matches('/(1[3-9]|20)$') && !(has(self.controlPlane.controllerManager.extraArgs) && ['node-cidr-mask-size', 'node-cidr-mask-size-ipv4'].exists(k, k in self.controlPlane.controllerManager.extraArgs)) ? (has(self.controlPlane.replicas) ? self.controlPlane.replicas : self.profile == 'Lab' ? 1 : 3) + self.workers.map(w, (has(w.autoscaling) ? w.autoscaling.maxReplicas : w.replicas)).sum() + 1 + self.workers.map(w, type(w.rollout.maxSurge) == int ? (int(w.rollout.maxSurge) < (has(w.autoscaling) ? w.autoscaling.maxReplicas : w.replicas) ? int(w.rollout.maxSurge) : (has(w.autoscaling) ? w.autoscaling.maxReplicas : w.replicas)) : (int(w.rollout.maxSurge.replace('%', '')) * (has(w.autoscaling) ? w.autoscaling.maxReplicas : w.replicas) + 99) / 100).sum() - [2048, 1024, 512, 256, 128, 64, 32, 16][cidr(self.network.podCIDR).prefixLength() - 13] : 0) <= [0, oldSelf.addons.cni == 'Flannel' && isCIDR(oldSelf.network.podCIDR) && oldSelf.network.podCIDR.matches('/(1[3-9]|20)$') && !(has(oldSelf.controlPlane.controllerManager.extraArgs) && ['node-cidr-mask-size', 'node-cidr-mask-size-ipv4'].exists(k, k in oldSelf.controlPlane.controllerManager.extraArgs)) ? (has(oldSelf.controlPlane.replicas) ? oldSelf.controlPlane.replicas : oldSelf.profile == 'Lab' ? 1 : 3) + oldSelf.workers.map(w, (has(w.autoscaling) ? w.autoscaling.maxReplicas : w.replicas)).sum() + 1 + oldSelf.workers.map(w, type(w.rollout.maxSurge) == int ? (int(w.rollout.maxSurge) < (has(w.autoscaling) ? w.autoscaling.maxReplicas : w.replicas) ? int(w.rollout.maxSurge) : (has(w.autoscaling) ? w.autoscaling.maxReplicas : w.replicas)) : (int(w.rollout.maxSurge.replace('%', '')) * (has(w.autoscaling) ? w.autoscaling.maxReplicas : w.replicas) + 99) / 100).sum() - [2048, 1024, 512, 256, 128, 64, 32, 16][cidr(oldSelf.network.podCIDR).prefixLength() - 13] : 0].max()"
             - message: "the files, commands, CAs and keys in spec.node, times the number of pools, must not exceed 4 MiB: move large files to a ConfigMap and use configMapKeyRef"
               rule: "!has(self.node) || ((has(self.node.files) ? self.node.files.map(x, size(x.path) + (has(x.content) ? size(x.content) : 0)).sum() : 0) + (has(self.node.preKubeadmCommands) ? self.node.preKubeadmCommands.map(x, size(x)).sum() : 0) + (has(self.node.postKubeadmCommands) ? self.node.postKubeadmCommands.map(x, size(x)).sum() : 0) + (has(self.node.trustedCAs) ? self.node.trustedCAs.map(x, size(x)).sum() : 0) + (has(self.node.sshAuthorizedKeys) ? self.node.sshAuthorizedKeys.map(x, size(x)).sum() : 0)) * size(self.workers) <= 4194304"
             - message: worker pool names must be unique
@@ -3618,6 +3760,29 @@ spec:
                 items:
                   description: State of a worker pool.
                   properties:
+                    autoscaling:
+                      description: The size that autoscaling has given the pool.
+                      nullable: true
+                      properties:
+                        minReplicas:
+                          description: The pool's `replicas` in the spec. Without autoscaling, the size is kept until that changes.
+                          format: int64
+                          minimum: 0.0
+                          type: integer
+                        refusal:
+                          description: Why the last request to grow was refused.
+                          maxLength: 32768
+                          nullable: true
+                          type: string
+                        replicas:
+                          description: Desired number of machines.
+                          format: int64
+                          minimum: 0.0
+                          type: integer
+                      required:
+                      - minReplicas
+                      - replicas
+                      type: object
                     drainTimeoutSeconds:
                       description: "The pool's last `drainTimeoutSeconds`, which still applies after the pool is removed from the\nspec."
                       format: int64

@@ -90,6 +90,15 @@ spec:
             {{- end }}
             {{- end }}
             {{- end }}
+            {{- range $name, $gateway := .Values.gateways }}
+            - --gateway={{ $gateway.namespace }}/{{ $name }}={{ $gateway.domain }}
+            {{- end }}
+            {{- with (.Values.autoscaler).repository }}
+            - --autoscaler-repository={{ . }}
+            {{- end }}
+            {{- range (.Values.autoscaler).tags }}
+            - --autoscaler-tag={{ . }}
+            {{- end }}
             {{- range .Values.infra.podCIDRs }}
             - --infra-pod-cidr={{ . }}
             {{- end }}

@@ -79,6 +79,8 @@ spec:
         !container.?ports.orValue([]).exists(port, has(port.hostPort))))
     - name: isCSI
       expression: variables.versions[0].metadata.name.endsWith('-guest-csi')
+    - name: isAutoscaler
+      expression: variables.versions[0].metadata.name.endsWith('-guest-autoscaler')
   validations:
     - expression: variables.resource == 'nodes' || variables.inScope || variables.isManaged || variables.isClusterAPI
       reason: Forbidden
@@ -107,15 +109,18 @@ spec:
         resource in ['datavolumes', 'persistentvolumeclaims'] ? rule.verbs.all(verb, verb in ['get', 'create', 'patch', 'delete']) :
         resource in ['virtualmachines', 'virtualmachineinstances'] ? rule.verbs.all(verb, verb in ['get', 'list']) :
         resource.matches('/(add|remove)volume$') && has(rule.resourceNames)))) ||
+        (variables.isAutoscaler && variables.new.rules.all(rule, rule.apiGroups == ['guestcluster.dev'] &&
+        rule.resources.all(resource, resource in ['machines', 'machinesets', 'machinesets/scale']) &&
+        rule.verbs.all(verb, verb in ['get', 'list', 'watch'] || (verb in ['patch', 'update'] && has(rule.resourceNames))))) ||
         variables.new.rules.all(rule, rule.verbs == ['get'] && has(rule.resourceNames) &&
         rule.resourceNames.all(name, name.endsWith('-kubeconfig')))
       reason: Forbidden
-      message: the operator may grant only read access to kubeconfigs, and what a CSI controller needs
+      message: the operator may grant only read access to kubeconfigs, and what a CSI controller or an autoscaler needs
     - expression: >-
         !(variables.resource in ['deployments', 'rolebindings', 'serviceaccounts']) ||
-        variables.isCSI || (request.operation == 'DELETE' && variables.isClusterAPI)
+        variables.isCSI || variables.isAutoscaler || (request.operation == 'DELETE' && variables.isClusterAPI)
       reason: Forbidden
-      message: the operator may write only the Deployment, RoleBinding and ServiceAccount of a CSI controller
+      message: the operator may write only the Deployment, RoleBinding and ServiceAccount of a CSI controller or an autoscaler
     - expression: >-
         variables.resource != 'rolebindings' || request.operation == 'DELETE' || (
         variables.new.roleRef.kind == 'Role' && variables.new.roleRef.name == request.name &&

@@ -46,6 +46,18 @@ rules:
   - apiGroups: ["guestcluster.dev"]
     resources: ["guestclusterbackups/status"]
     verbs: ["patch"]
+  # show pools to the autoscaler, and let it mark Machines
+  - apiGroups: ["guestcluster.dev"]
+    resources: ["machinesets", "machines"]
+    verbs: ["get", "list", "watch", "create", "patch", "update", "delete"]
+  # grant it to the autoscaler
+  - apiGroups: ["guestcluster.dev"]
+    resources: ["machinesets/scale"]
+    verbs: ["get", "patch", "update"]
+  # serve an API through a Gateway
+  - apiGroups: ["gateway.networking.k8s.io"]
+    resources: ["tlsroutes"]
+    verbs: ["get", "list", "watch", "create", "patch", "delete"]
   # manage VMs
   - apiGroups: ["kubevirt.io"]
     resources: ["virtualmachines"]
@@ -98,19 +110,19 @@ rules:
   - apiGroups: [""]
     resources: ["secrets"]
     verbs: ["get", "list", "watch", "create", "patch", "delete"]
-  # manage the Roles for a kubeconfig and for the CSI controller
+  # manage the Roles for a kubeconfig, the CSI controller and the autoscaler
   - apiGroups: ["rbac.authorization.k8s.io"]
     resources: ["roles"]
     verbs: ["get", "list", "watch", "create", "patch", "delete"]
-  # run the CSI controller
+  # run the CSI controller and the autoscaler
   - apiGroups: ["rbac.authorization.k8s.io"]
     resources: ["rolebindings"]
     verbs: ["get", "list", "watch", "create", "patch", "delete"]
-  # run the CSI controller
+  # run the CSI controller and the autoscaler
   - apiGroups: [""]
     resources: ["serviceaccounts"]
     verbs: ["get", "list", "watch", "create", "patch", "delete"]
-  # run the CSI controller
+  # run the CSI controller and the autoscaler
   - apiGroups: ["apps"]
     resources: ["deployments"]
     verbs: ["get", "list", "watch", "create", "patch", "delete"]

@@ -18,14 +18,18 @@ spec:
       expression: {{ include "operator.celString" "variables.spec.?maintenance.?migration.?bandwidthPerMigration" }}
     - name: validity
       expression: variables.spec.?controlPlane.?certificateValidityPeriod.orValue('')
-    - name: pullSecret
-      expression: {{ include "operator.celString" "variables.spec.?image.?pullSecret" }}
-    # The servers that receive the pull Secret after and before the change.
-    - name: imageServers
+    {{- range $variable, $prefix := dict "new" (list "spec" "pools") "old" (list "oldSpec" "oldPools") }}
+    - name: {{ $variable }}Images
       expression: >-
-        [variables.spec, variables.oldSpec].map(spec,
-        {{ include "operator.celString" "spec.?image.?registry" }}.find('^[^/]*') +
-        spec.?image.?http.?url.orValue('').find('^[a-z]+://[^/]*'))
+        ([variables.{{ first $prefix }}] + variables.{{ last $prefix }}).map(owner, has(owner.image), owner.image)
+    # Each pull Secret, with the server that receives it.
+    - name: {{ $variable }}Pulls
+      expression: >-
+        variables.{{ $variable }}Images.map(image, has(image.pullSecret), [
+        {{ include "operator.celString" "image.?pullSecret" }},
+        {{ include "operator.celString" "image.?registry" }}.find('^[^/]*') +
+        image.?http.?url.orValue('').find('^[a-z]+://[^/]*')])
+    {{- end }}
   validations:
     - expression: >-
         variables.pools.all(pool,
@@ -60,17 +64,16 @@ spec:
       message: only an administrator may add allowFrom, allowTo or restrictEgress to network.isolation
     # Matching by name also covers retained disks and those that do not exist yet.
     - expression: >-
-        !variables.spec.?image.?pvc.?name.orValue('').matches('^[a-z][^.]*-[a-z][^.]*-[1-9][0-9]*-(root|etcd|data-.+)$|-pv-[0-9a-f]{28}$') ||
-        variables.spec.?image.?pvc == variables.oldSpec.?image.?pvc || variables.privileged
+        variables.newImages.all(image,
+        !image.?pvc.?name.orValue('').matches('^[a-z][^.]*-[a-z][^.]*-[1-9][0-9]*-(root|etcd|data-.+)$|-pv-[0-9a-f]{28}$') ||
+        variables.oldImages.exists(old, old.?pvc == image.?pvc)) || variables.privileged
       reason: Forbidden
       message: >-
         only an administrator may use a machine's disk as an image: set image.pvc to a PVC that is not named
         CLUSTER-POOL-N-root, -etcd or -data-NAME, or CLUSTER-pv-ID
     - expression: >-
-        variables.pullSecret == '' ||
-        (variables.pullSecret == variables.oldSpec.?image.?pullSecret.orValue('') &&
-        variables.imageServers[0] == variables.imageServers[1]) ||
-        authorizer.group('').resource('secrets').namespace(request.namespace).name(variables.pullSecret).check('get').allowed()
+        variables.newPulls.all(pull, pull in variables.oldPulls ||
+        authorizer.group('').resource('secrets').namespace(request.namespace).name(pull[0]).check('get').allowed())
       reason: Forbidden
       message: >-
         image.pullSecret is sent to the image's server, so changing either needs permission to get that Secret: ask an

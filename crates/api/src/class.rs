@@ -58,6 +58,8 @@ pub(crate) const REVISION: &str = "^[A-Za-z0-9][-A-Za-z0-9_.]*$";
 )]
 #[x_kube(validation = Rule::new("self.versions.exists(v, v.version == self.defaultVersion)")
     .message("defaultVersion must be one of versions"))]
+#[x_kube(validation = Rule::new("self.versions.all(v, !has(v.sizeImages) || v.sizeImages.all(i, self.sizes.exists(s, s.name == i.size)))")
+    .message("each entry of sizeImages must name one of sizes"))]
 #[x_kube(validation = Rule::new("self.sizes.all(s, self.sizes.exists_one(o, o.name == s.name))")
     .message("size names must be unique"))]
 #[x_kube(validation = Rule::new("self.revision != oldSelf.revision || (self.defaultVersion == oldSelf.defaultVersion \
@@ -143,6 +145,21 @@ pub struct ClassVersion {
     /// Kubernetes version, such as `v1.36.3`.
     #[schemars(schema_with = "schema::version")]
     pub version: String,
+    /// Node image, as in a GuestCluster.
+    pub image: Image,
+    /// Node images for the pools of single sizes, for example with GPU drivers.
+    #[serde(default, rename = "sizeImages", skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 8))]
+    pub size_images: Vec<SizeImage>,
+}
+
+/// The node image of the pools of one size.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct SizeImage {
+    /// Name of one of `sizes`.
+    #[schemars(length(min = 1, max = 63))]
+    pub size: String,
     /// Node image, as in a GuestCluster.
     pub image: Image,
 }

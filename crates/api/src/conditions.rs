@@ -88,6 +88,8 @@ documented! {
     /// No revocation or rotation is in progress. Does not affect Ready.
     /// Absent until the guest uses this feature.
     CredentialsUpToDate,
+    /// The Cluster Autoscaler runs. Does not affect Ready. Absent until the guest uses this feature.
+    AutoscalerReady,
 }
 
 documented! {
@@ -318,4 +320,12 @@ documented! {
     AwaitingRotationStep,
     /// Warning: a CA expires within two years, and cannot be rotated afterwards.
     CaExpiring as "CAExpiring",
+    /// The Gateway does not serve the endpoint's TLSRoute. The message says why.
+    RouteNotAccepted,
+    /// No pool has `autoscaling`.
+    AutoscalingDisabled,
+    /// The autoscaler's Pod is not running. The message says why.
+    AutoscalerUnavailable,
+    /// Warning: the autoscaler's last request to grow a pool was refused. The message says why.
+    GrowthRefused,
 }

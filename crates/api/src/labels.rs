@@ -114,6 +114,8 @@ pub const DISK: &str = "guestcluster.dev/disk";
 pub const DISK_GOLDEN: &str = "golden";
 /// Value of [`DISK`] on the DataVolume behind a guest's PersistentVolume.
 pub const DISK_VOLUME: &str = "volume";
+/// On the autoscaler's Pod: the name of the GuestCluster.
+pub const AUTOSCALER: &str = "guestcluster.dev/autoscaler";
 /// On the CSI controller's objects and Pod: the name of the GuestCluster.
 pub const CSI: &str = "guestcluster.dev/csi";
 /// On a PVC that outlived its cluster because of `deletion.disks: Retain`.
@@ -139,6 +141,8 @@ pub mod secret_purpose {
     pub const RESTORE: &str = "restore";
     /// The CSI controller's kubeconfig.
     pub const CSI: &str = "csi";
+    /// The autoscaler's kubeconfig.
+    pub const AUTOSCALER: &str = "autoscaler";
     /// The backup for undoing an adoption.
     pub const ADOPTION: &str = "adoption";
 }

@@ -1,5 +1,6 @@
 //! The CRDs, with their conditions, labels and object names.
 
+pub mod autoscaler;
 pub mod backup;
 pub mod class;
 mod compat;

@@ -51,6 +51,17 @@ pub fn is_snapshot_server(cluster: &str, name: &str) -> bool {
         .is_some_and(|name| ordinal(cluster, "restore", name).is_some())
 }
 
+/// The autoscaler's Deployment, ServiceAccount, Role, RoleBinding and Secret. The chart's admission
+/// policies rely on the suffix.
+pub fn autoscaler(cluster: &str) -> String {
+    format!("{cluster}-guest-autoscaler")
+}
+
+/// The MachineSet of a pool. Neither name has dots, so no other guest has this one.
+pub fn machine_set(cluster: &str, pool: &str) -> String {
+    format!("{cluster}.{pool}")
+}
+
 /// The CSI controller's Deployment, ServiceAccount, Role, RoleBinding and Secret. The chart's
 /// admission policies derive the cluster from this name.
 pub fn csi_controller(cluster: &str) -> String {

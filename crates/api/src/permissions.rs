@@ -100,6 +100,26 @@ pub const RULES: &[Rule] = &[
         "update status",
     ),
     rule(
+        "guestcluster.dev",
+        &["machinesets", "machines"],
+        &[
+            "get", "list", "watch", "create", "patch", "update", "delete",
+        ],
+        "show pools to the autoscaler, and let it mark Machines",
+    ),
+    rule(
+        "guestcluster.dev",
+        &["machinesets/scale"],
+        &["get", "patch", "update"],
+        "grant it to the autoscaler",
+    ),
+    rule(
+        "gateway.networking.k8s.io",
+        &["tlsroutes"],
+        &["get", "list", "watch", "create", "patch", "delete"],
+        "serve an API through a Gateway",
+    ),
+    rule(
         "kubevirt.io",
         &["virtualmachines"],
         &["get", "list", "watch", "create", "patch", "delete"],
@@ -181,25 +201,25 @@ pub const RULES: &[Rule] = &[
         "rbac.authorization.k8s.io",
         &["roles"],
         &["get", "list", "watch", "create", "patch", "delete"],
-        "manage the Roles for a kubeconfig and for the CSI controller",
+        "manage the Roles for a kubeconfig, the CSI controller and the autoscaler",
     ),
     rule(
         "rbac.authorization.k8s.io",
         &["rolebindings"],
         &["get", "list", "watch", "create", "patch", "delete"],
-        "run the CSI controller",
+        "run the CSI controller and the autoscaler",
     ),
     rule(
         "",
         &["serviceaccounts"],
         &["get", "list", "watch", "create", "patch", "delete"],
-        "run the CSI controller",
+        "run the CSI controller and the autoscaler",
     ),
     rule(
         "apps",
         &["deployments"],
         &["get", "list", "watch", "create", "patch", "delete"],
-        "run the CSI controller",
+        "run the CSI controller and the autoscaler",
     ),
     rule(
         "subresources.kubevirt.io",

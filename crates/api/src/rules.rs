@@ -223,17 +223,22 @@ pub(crate) fn amounts(schema: &mut Schema, keys: &[&str], pattern: &str, example
 
 /// Limits the number of machines in a GuestCluster spec.
 pub(crate) fn machine_counts(schema: &mut Schema) {
-    let workers = "self.workers.map(w, w.replicas).sum()";
+    let size = "(has(w.autoscaling) ? w.autoscaling.maxReplicas : w.replicas)";
+    let workers = format!("self.workers.map(w, {size}).sum()");
     no_excess(
         schema,
         &format!("{workers} - {MAX_WORKERS}"),
-        &format!("a guest can have at most {MAX_WORKERS} workers: lower replicas"),
+        &format!(
+            "a guest can have at most {MAX_WORKERS} workers: lower replicas or autoscaling.maxReplicas"
+        ),
     );
 
     let control_plane = "(has(self.controlPlane.replicas) ? self.controlPlane.replicas : self.profile == 'Lab' ? 1 : 3)";
-    let surge = "1 + self.workers.map(w, type(w.rollout.maxSurge) == int \
-        ? (int(w.rollout.maxSurge) < w.replicas ? int(w.rollout.maxSurge) : w.replicas) \
-        : (int(w.rollout.maxSurge.replace('%', '')) * w.replicas + 99) / 100).sum()";
+    let surge = format!(
+        "1 + self.workers.map(w, type(w.rollout.maxSurge) == int \
+        ? (int(w.rollout.maxSurge) < {size} ? int(w.rollout.maxSurge) : {size}) \
+        : (int(w.rollout.maxSurge.replace('%', '')) * {size} + 99) / 100).sum()"
+    );
     let subnets =
         "[2048, 1024, 512, 256, 128, 64, 32, 16][cidr(self.network.podCIDR).prefixLength() - 13]";
     // Another CNI may have its own IPAM, and the flags change the size of a Node's subnet.
@@ -245,7 +250,7 @@ pub(crate) fn machine_counts(schema: &mut Schema) {
         schema,
         &format!("{applies} ? {control_plane} + {workers} + {surge} - {subnets} : 0"),
         "network.podCIDR is too small: each machine needs a /24, including each pool's maxSurge and one \
-         extra control-plane machine. Lower replicas or maxSurge, or create the cluster with a larger \
+         extra control-plane machine. Lower replicas, maxReplicas or maxSurge, or create the cluster with a larger \
          podCIDR (/20 holds 16 machines, /16 holds 256, /14 holds 1024)",
     );
 }

@@ -238,6 +238,14 @@ pub struct GuestClusterSpec {
     pub paused: bool,
 }
 
+impl GuestClusterSpec {
+    /// Returns `image`, and those of the pools.
+    pub fn images(&self) -> impl Iterator<Item = &Image> {
+        let of_pools = self.workers.iter().filter_map(|pool| pool.image.as_ref());
+        std::iter::once(&self.image).chain(of_pools)
+    }
+}
+
 impl Serialize for GuestClusterSpec {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         Self::serialize(self, serializer)
@@ -283,6 +291,8 @@ pub enum Profile {
 /// A pool of worker machines.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
+#[x_kube(validation = Rule::new("!has(self.autoscaling) || self.replicas <= self.autoscaling.maxReplicas")
+    .message("replicas is the minimum of an autoscaled pool: lower it, or raise autoscaling.maxReplicas"))]
 pub struct WorkerPool {
     /// Name of the pool. Its machines are named `<cluster>-<pool>-<n>`.
     #[schemars(length(min = 1, max = 20))]
@@ -290,9 +300,12 @@ pub struct WorkerPool {
         .message("pool name must have at most 20 lowercase letters, digits or '-', start with a letter \
              and end with a letter or digit; 'cp' is reserved for the control plane"))]
     pub name: String,
-    /// Number of machines.
+    /// Number of machines. With `autoscaling`, the smallest.
     #[schemars(range(min = 0, max = 500))]
     pub replicas: i32,
+    /// Let the Cluster Autoscaler resize the pool. Adding or removing this removes no machine.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub autoscaling: Option<crate::autoscaler::Autoscaling>,
     /// One of the class's sizes. Default: its first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
@@ -301,6 +314,10 @@ pub struct WorkerPool {
     #[serde(default)]
     #[x_kube(validation = Rule::new("!has(self.etcdDisk)").message("workers have no etcd: remove etcdDisk"))]
     pub machine: Machine,
+    /// Node image of this pool, for example with GPU drivers. It must contain `spec.version` too.
+    /// Default: `spec.image`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image: Option<Image>,
     /// Node settings for this pool, merged over `spec.node`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub node: NodeConfig,

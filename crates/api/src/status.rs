@@ -227,6 +227,9 @@ pub struct PoolStatus {
     /// spec.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub drain_timeout_seconds: u32,
+    /// The size that autoscaling has given the pool.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub autoscaling: Option<crate::autoscaler::AutoscalingStatus>,
     /// Status of each machine.
     #[serde(default)]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".to_string()]))]

@@ -6,5 +6,6 @@ pub mod capk;
 pub mod cdi;
 pub mod core;
 pub mod etcd;
+pub mod gateway;
 pub mod kubevirt;
 pub mod multus;

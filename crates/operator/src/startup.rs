@@ -167,6 +167,11 @@ fn settings(args: &Args) -> Settings {
             force_cluster_traffic_policy: args.force_cluster_traffic_policy,
         },
         backup_proxy: args.proxy.clone().into(),
+        gateways: args.gateways.clone(),
+        autoscaler: guestcluster_planner::autoscaling::Images::new(
+            args.autoscaler_repository.clone(),
+            args.autoscaler_tags.clone(),
+        ),
     }
 }
 

@@ -15,6 +15,8 @@ pub enum ClientProfile {
     Etcd,
     /// The CSI controller, whose user is bound to a ClusterRole for storage objects.
     Csi,
+    /// The Cluster Autoscaler, whose user is bound to a ClusterRole of its own.
+    Autoscaler,
 }
 
 impl ClientProfile {
@@ -25,6 +27,7 @@ impl ClientProfile {
             Self::Operator => "guestcluster-operator",
             Self::Etcd => "guestcluster-operator-etcd",
             Self::Csi => "guestcluster-csi-controller",
+            Self::Autoscaler => "guestcluster-autoscaler",
         }
     }
 
@@ -33,7 +36,7 @@ impl ClientProfile {
         match self {
             Self::Admin => Some("kubeadm:cluster-admins"),
             Self::Operator => Some("system:masters"),
-            Self::Etcd | Self::Csi => None,
+            Self::Etcd | Self::Csi | Self::Autoscaler => None,
         }
     }
 }

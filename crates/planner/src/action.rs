@@ -195,6 +195,8 @@ pub enum Action {
     RemoveFinalizer,
     /// Record each pool's highest ordinal in status before creating objects with that name.
     RecordOrdinals(BTreeMap<String, u32>),
+    /// Record the sizes of these autoscaled pools in status.
+    RecordPoolSizes(BTreeMap<String, guestcluster_api::autoscaler::AutoscalingStatus>),
     /// Record in status that the objects labelled with this UID belong to the GuestCluster.
     RecordTakeBack(String),
     /// Make the GuestCluster the controller of an object that has none.
@@ -224,6 +226,8 @@ pub enum Action {
     },
     /// Write the CSI controller's kubeconfig Secret with this metadata, replacing the given one.
     IssueCsiKubeconfig(Value, Option<VersionedRef>),
+    /// The same for the autoscaler.
+    IssueAutoscalerKubeconfig(Value, Option<VersionedRef>),
     /// Create an object that must not exist yet.
     Create(Object),
     /// Apply an object server-side.

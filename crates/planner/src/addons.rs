@@ -76,6 +76,10 @@ pub fn built_in(desired: &Desired, observed: &Observed) -> Vec<BuiltIn> {
             objects: crate::volumes::guest::objects(desired, observed).unwrap_or_default(),
         },
         BuiltIn {
+            name: "autoscaler",
+            objects: crate::autoscaling::guest::objects(desired),
+        },
+        BuiltIn {
             name: "mtu-check",
             objects: crate::mtu::deployment(desired, observed)
                 .into_iter()

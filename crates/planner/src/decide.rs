@@ -57,6 +57,7 @@ type Step = fn(&Context<'_>, &mut PlanBuilder) -> Flow;
 /// - `addresses` and `join` maintain existing machines and must not wait for what new ones need.
 /// - `isolation` precedes everything that starts a machine.
 /// - `revocation` precedes `restore`, whose snapshot may bind a revoked group.
+/// - `autoscaling` precedes everything that acts on a pool's size.
 /// - `restore` stops the later steps while one control plane makes way for another.
 /// - `hibernation` stops the later steps, which would take its machines for failed ones.
 /// - `addons` precedes whatever waits for Ready Nodes, because an add-on may be the CNI.
@@ -79,6 +80,7 @@ const STEPS: &[Step] = &[
     addresses::step,
     isolation::decide::step,
     credentials::revocation::step,
+    crate::autoscaling::decide::step,
     restore::decide::step,
     hibernation::decide::step,
     addons::step,

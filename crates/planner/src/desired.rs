@@ -5,7 +5,7 @@ mod pool;
 mod reservations;
 mod validation;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use guestcluster_api::backup::BackupPolicy;
 use guestcluster_api::labels::{self, Role};
@@ -45,6 +45,10 @@ pub struct Settings {
     pub load_balancers: crate::load_balancers::Limits,
     /// The proxy of backup and restore Pods.
     pub backup_proxy: crate::backup::proxy::BackupProxy,
+    /// The Gateways that guests may use.
+    pub gateways: Vec<crate::gateway::Gateway>,
+    /// Images of the Cluster Autoscaler.
+    pub autoscaler: crate::autoscaling::Images,
 }
 
 impl Settings {
@@ -214,7 +218,7 @@ impl Desired {
         let validity = certificate_life(spec, &mut errors);
         validation::check_cluster(cluster, &mut errors);
         reservations::check(spec, &mut errors);
-        let pools = pool::pools(spec, &mut errors);
+        let pools = pool::pools(spec, cluster.status.as_ref(), &mut errors);
         let identity = Identity::of(cluster);
         identity.check_name(&mut errors);
         let tenant = spec.tenant.as_ref().unwrap_or(&identity.namespace);
@@ -264,6 +268,28 @@ impl Desired {
     /// Returns the named pool.
     pub fn pool(&self, name: &str) -> Option<&Pool> {
         self.pools.iter().find(|pool| pool.name == name)
+    }
+
+    /// Returns the source of a pool's root disks.
+    pub fn image_of<'a>(&'a self, pool: &'a Pool) -> &'a Image {
+        pool.image.as_ref().unwrap_or(&self.image)
+    }
+
+    /// Returns the namespaces that must share their images. A DataSource can point into any
+    /// namespace, so even the guest's own must.
+    pub fn shared_image_namespaces(&self) -> BTreeSet<&str> {
+        let own = &*self.identity.namespace;
+        let images = self.pools.iter().map(|pool| self.image_of(pool));
+        images
+            .map(|image| {
+                (
+                    image.namespace().unwrap_or(own),
+                    image.data_source.is_some(),
+                )
+            })
+            .filter(|(namespace, is_indirect)| *namespace != own || *is_indirect)
+            .map(|(namespace, _)| namespace)
+            .collect()
     }
 
     /// Returns whether machines of this role have an address Service. Workers need one only with

@@ -17,6 +17,7 @@
 
 pub mod action;
 pub mod addons;
+pub mod autoscaling;
 pub mod backup;
 pub mod cidr;
 pub mod class;
@@ -28,6 +29,7 @@ pub mod desired;
 pub mod disruption;
 pub mod drift;
 mod etcd;
+pub mod gateway;
 pub mod hibernation;
 pub mod inventory;
 mod isolation;
@@ -48,6 +50,7 @@ pub mod render;
 pub mod report;
 pub mod restore;
 mod scheduling;
+mod sidecar;
 mod spread;
 pub mod time;
 pub mod volumes;

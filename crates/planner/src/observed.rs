@@ -79,6 +79,10 @@ pub struct Observed {
     pub volumes: Option<BTreeMap<String, Volume>>,
     /// The CSI driver and its volumes.
     pub csi: crate::volumes::CsiState,
+    /// The Cluster Autoscaler and its requests.
+    pub autoscaler: crate::autoscaling::AutoscalerState,
+    /// The endpoint's TLSRoute.
+    pub route: Option<crate::gateway::Route>,
     /// VirtualMachines of this cluster, by name.
     pub vms: BTreeMap<String, Vm>,
     /// VMIs of this cluster, by name.
@@ -236,7 +240,7 @@ pub struct Infra {
     pub kubevirt: Option<String>,
     /// Installed CDI release, if known.
     pub cdi: Option<String>,
-    /// The namespace that `spec.image` names is labelled as a source of shared images.
+    /// The namespaces that the images come from are labelled as sources of shared images.
     pub image_namespace_shared: bool,
     /// The volume modes for which CDI knows an access mode, by StorageClass.
     pub storage_profiles: BTreeMap<String, BTreeSet<String>>,

@@ -194,6 +194,12 @@ impl Pools<'_> {
                 .max(self.recorded_now(name).unwrap_or_default()),
             repairs,
             last_repair,
+            autoscaling: crate::autoscaling::status(
+                self.desired,
+                self.plan,
+                self.ordinals.previous,
+                name,
+            ),
             drain_timeout_seconds: self.drain_timeout_seconds(name, !machines.is_empty()),
             machines,
         }

@@ -151,7 +151,3 @@ fn allowed_classes(desired: &Desired) -> Vec<GuestStorageClass> {
     classes.retain(|class| desired.settings.csi.allows(class));
     classes
 }
-
-fn rbac_rule(group: &str, resources: &[&str], verbs: &[&str]) -> Value {
-    serde_json::json!({ "apiGroups": [group], "resources": resources, "verbs": verbs })
-}

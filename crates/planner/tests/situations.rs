@@ -11,6 +11,8 @@ mod addons;
 mod addresses;
 #[path = "situations/attachments.rs"]
 mod attachments;
+#[path = "situations/autoscaling.rs"]
+mod autoscaling;
 #[path = "situations/backups.rs"]
 mod backups;
 #[path = "situations/capacity.rs"]
@@ -43,6 +45,8 @@ mod external_changes;
 mod failover;
 #[path = "situations/failures.rs"]
 mod failures;
+#[path = "situations/gateway.rs"]
+mod gateway;
 #[path = "situations/headroom.rs"]
 mod headroom;
 #[path = "situations/hibernation.rs"]
@@ -73,6 +77,8 @@ mod optional_conditions;
 mod orphaning;
 #[path = "situations/paused_vms.rs"]
 mod paused_vms;
+#[path = "situations/pool_images.rs"]
+mod pool_images;
 #[path = "situations/preflight.rs"]
 mod preflight;
 #[path = "situations/preview.rs"]

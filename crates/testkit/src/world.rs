@@ -5,6 +5,7 @@
 //! checked at every action, and failures are collected in [`World::violations`].
 
 mod adopted;
+mod autoscaler;
 mod boot;
 mod day_two;
 mod devices;

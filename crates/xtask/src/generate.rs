@@ -54,7 +54,9 @@ fn from_code(project: &Project) -> Result<Vec<Generated>> {
         (crd::rollout()?, reference::rollout),
         (crd::host_maintenance()?, reference::host_maintenance),
     ];
-    for (crd, page) in crds {
+    let internal = crd::autoscaler()?;
+    let documented = crds.iter().map(|(crd, page)| (crd, Some(page)));
+    for (crd, page) in documented.chain(internal.iter().map(|crd| (crd, None))) {
         let [plural, singular] = ["plural", "singular"]
             .map(|name| crd["spec"]["names"][name].as_str().unwrap_or_default());
         add(
@@ -65,7 +67,9 @@ fn from_code(project: &Project) -> Result<Vec<Generated>> {
             &format!("charts/guestcluster-operator/templates/crd-{plural}.yaml"),
             crd::chart_template(crd)?,
         );
-        add(&format!("docs/reference/{singular}.md"), page(crd)?);
+        if let Some(page) = page {
+            add(&format!("docs/reference/{singular}.md"), page(crd)?);
+        }
     }
     add(
         "charts/guestcluster-operator/templates/roles.yaml",

@@ -27,6 +27,8 @@ pub enum Request {
     Fault(Fault),
     /// Use this binary for the operator image. Running Pods pick it up on restart.
     OperatorBinary(PathBuf),
+    /// Use this binary as the image of a repository, under its file name in the root directory.
+    Image(String, PathBuf),
     /// Install Cluster API.
     ClusterApi(InstallOptions),
     /// Run a command inside a machine.

@@ -114,23 +114,23 @@ impl ControlPlane<'_> {
         self.start("kube-proxy", flags(&[("config", &path_string(&file))]))
     }
 
-    /// Starts the DNS server for Pods and machines, which serves [`RunDir::site_hosts`]. For real
-    /// hosts it also serves Services and the registry.
+    /// Starts the DNS server for Pods and machines, which serves Services and
+    /// [`RunDir::site_hosts`]. For real hosts it also serves the registry.
     ///
     /// Without it, lookups would hang for seconds, because the kernel rate-limits ICMP errors.
     pub fn start_dns(&self, has_real_hosts: bool) -> anyhow::Result<()> {
         let file = self.run.root().join("Corefile");
         std::fs::write(self.run.site_hosts(), "")?;
         let hosts = path_string(&self.run.site_hosts());
+        let kubeconfig = self.kubeconfig(Identity::Admin);
         let mut config = format!(
-            "site.test {{\n    bind {ROUTER}\n    hosts {hosts} {{\n        reload 1s\n    }}\n}}\n\
+            "cluster.local {{\n    bind {ROUTER}\n    kubernetes {{\n        kubeconfig {kubeconfig}\n    }}\n}}\n\
+             site.test {{\n    bind {ROUTER}\n    hosts {hosts} {{\n        reload 1s\n    }}\n}}\n\
              . {{\n    bind {ROUTER}\n    template ANY ANY {{\n        rcode NXDOMAIN\n    }}\n}}\n"
         );
         if has_real_hosts {
-            let kubeconfig = self.kubeconfig(Identity::Admin);
             config = format!(
-                "{config}cluster.local {{\n    bind {ROUTER}\n    kubernetes {{\n        kubeconfig {kubeconfig}\n    }}\n}}\n\
-                 {REGISTRY} {{\n    bind {ROUTER}\n    hosts /dev/null {{\n        {ROUTER} {REGISTRY}\n    }}\n}}\n"
+                "{config}{REGISTRY} {{\n    bind {ROUTER}\n    hosts /dev/null {{\n        {ROUTER} {REGISTRY}\n    }}\n}}\n"
             );
         }
         std::fs::write(&file, config)?;

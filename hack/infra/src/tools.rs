@@ -114,6 +114,13 @@ pub fn ensure_policy_engine(progress: &Progress) -> Result<PathBuf> {
     Ok(root.join("bin/kube-network-policies"))
 }
 
+/// Returns a directory with the Gateway API's CRDs.
+pub fn ensure_gateway_crds(progress: &Progress) -> Result<PathBuf> {
+    Ok(assemble("gateway-api", &[&crds::GATEWAY_API], progress)?
+        .0
+        .join("gateway-crds"))
+}
+
 /// Builds the CSI sidecars unless they are cached.
 pub(crate) fn ensure_csi_sidecars(progress: &Progress) -> Result<Binaries> {
     let (root, digest) = assemble("csi-sidecars", &[&catalogue::CSI], progress)?;

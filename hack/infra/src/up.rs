@@ -184,6 +184,13 @@ impl Infra {
         self.call(Request::OperatorBinary(binary)).await
     }
 
+    /// Lets fake hosts run the images of `repository`, which have only `binary` in their root directory.
+    pub async fn set_image(&self, repository: &str, binary: &Path) -> anyhow::Result<()> {
+        let binary = static_binary::check(binary)?;
+        self.call(Request::Image(repository.to_owned(), binary))
+            .await
+    }
+
     /// Installs Cluster API with `provider` and waits for its controllers and webhooks.
     pub async fn install_cluster_api(
         &self,

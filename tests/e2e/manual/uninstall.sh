@@ -8,5 +8,6 @@ kubectl delete gc --all --all-namespaces
 helm uninstall guestcluster-operator --namespace guestcluster-system
 kubectl delete crd guestclusters.guestcluster.dev guestclusterbackups.guestcluster.dev \
 	guestclusterclasses.guestcluster.dev guestclusterrollouts.guestcluster.dev hostmaintenances.guestcluster.dev
+kubectl delete crd machinesets.guestcluster.dev machines.guestcluster.dev
 kubectl delete priorityclass guestcluster-control-plane
 kubectl get vm,crd,validatingadmissionpolicy -A -o name | refused has 'guestcluster|^virtualmachine'

@@ -71,6 +71,9 @@ pub fn all() -> Vec<Group> {
         Group::new("day-two", crate::day_two::scenarios, 28)
             .rig(|options| options.hosts = 6)
             .timeout(30),
+        Group::new("elastic", crate::elastic::scenarios, 12)
+            .rig(|_| {})
+            .prepare(|_, progress| crate::elastic::gateway::prepare(progress)),
         Group::new("sequences", crate::sequences::scenarios, 2)
             .rig(|options| options.fake_vms = true)
             .timeout(24 * 60),

@@ -1,7 +1,7 @@
 //! Group `hosts`: features that span hosts and guests. Covers admission policies, resource
 //! accounting, N+1 analysis, co-location and host maintenance.
 
-mod admission;
+pub(crate) mod admission;
 mod colocation;
 mod host_labels;
 mod live_migration;

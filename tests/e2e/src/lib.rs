@@ -11,6 +11,7 @@ pub mod conformance;
 pub mod crash;
 pub mod day_two;
 pub mod dist;
+mod elastic;
 pub mod env;
 pub mod etcd;
 pub mod examples;

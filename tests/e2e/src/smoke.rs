@@ -23,6 +23,7 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(restart, faults),
         scenario!(drain, faults),
         scenario!(replace, faults),
+        scenario!(autoscale),
         scenario!(delete),
         scenario!(backup_and_restore, faults),
         scenario!(bridge::smoke::capk_provider, faults),
@@ -46,6 +47,11 @@ async fn create(env: &TestEnv) -> anyhow::Result<()> {
     let hosts = cluster.control_plane_hosts().await?;
     anyhow::ensure!(hosts.len() == 3, "the control plane runs on {hosts:?}");
     cluster.deploy_workload("web", 1, None).await
+}
+
+/// The autoscaler's requests add a worker, and remove the one that it names.
+async fn autoscale(env: &TestEnv) -> anyhow::Result<()> {
+    crate::elastic::autoscaler::replay(&cluster(env)).await
 }
 
 /// A control-plane machine restarts with a new IP and rejoins as the same etcd member.

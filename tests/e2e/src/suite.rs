@@ -27,6 +27,8 @@ enum Needs {
     PolicyEngine,
     /// Real hosts with upstream's CDI and CSI driver.
     Upstream,
+    /// The Cluster Autoscaler's binary.
+    Autoscaler,
     /// Real hosts that can carry two VMs.
     TwoVms,
 }
@@ -80,6 +82,13 @@ impl Scenario {
     #[must_use]
     pub const fn upstream(mut self) -> Self {
         self.needs = Needs::Upstream;
+        self
+    }
+
+    /// Needs the Cluster Autoscaler, and is skipped without its binary.
+    #[must_use]
+    pub const fn autoscaler(mut self) -> Self {
+        self.needs = Needs::Autoscaler;
         self
     }
 
@@ -223,6 +232,10 @@ pub async fn run(group: &Group, env: &mut TestEnv) -> anyhow::Result<Outcome> {
         }
         if scenario.needs == Needs::Upstream && !env.infra()?.options().has_upstream_images() {
             println!("{name}: skipped, it needs --images");
+            continue;
+        }
+        if scenario.needs == Needs::Autoscaler && crate::elastic::autoscaler::binary().is_none() {
+            println!("{name}: skipped, it needs GUESTCLUSTER_AUTOSCALER");
             continue;
         }
         if scenario.needs == Needs::TwoVms && !env.infra()?.options().carries_two_vms() {

@@ -156,7 +156,7 @@ pub enum Binding {
 
 /// How the guest's API server is exposed.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
-#[x_kube(validation = Rule::new("!(self.type in ['External', 'NodePort']) || has(self.host)")
+#[x_kube(validation = Rule::new("!(self.type in ['External', 'NodePort']) || has(self.host) || has(self.gateway)")
     .message("endpoint types External and NodePort require host: set it to the DNS name or IP address \
          that clients use"))]
 #[x_kube(validation = Rule::new("self.type != 'External' || self.port > 0")
@@ -178,6 +178,10 @@ pub enum Binding {
     .message("a VIP leads directly to an API server on port 6443: remove port"))]
 #[x_kube(validation = Rule::new("!has(self.vip) || !has(oldSelf.vip) || self.vip == oldSelf.vip")
     .message("vip is immutable, because all control-plane machines must agree on it: create a new cluster"))]
+#[x_kube(validation = Rule::new("!has(self.gateway) || (self.type == 'External' && !has(self.host))")
+    .message("a gateway provides the host: set type: External, and remove host"))]
+#[x_kube(validation = Rule::new("has(self.gateway) ? has(oldSelf.gateway) && self.gateway == oldSelf.gateway : !has(oldSelf.gateway)")
+    .message("gateway is immutable, because existing kubeconfigs depend on it: create a new cluster"))]
 pub struct Endpoint {
     /// `LoadBalancer`, `NodePort`, `ClusterIP`, `VIP`, or `External` if you forward `host` and `port` to
     /// the Service `<cluster>-api` yourself. Immutable.
@@ -186,6 +190,11 @@ pub struct Endpoint {
     /// The virtual IP, for type `VIP`. The node image needs Keepalived and curl. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub vip: Option<Vip>,
+    /// For type `External`, instead of `host`: one of the Gateways in the chart value `gateways`. The
+    /// host is then `<cluster>.<namespace>.<its domain>`, and `port` is that of its listener. Immutable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253), pattern(super::schema::OBJECT_NAME))]
+    pub gateway: Option<String>,
     /// DNS name or IP address that clients connect to. Required for `External` and `NodePort`; for
     /// `LoadBalancer` and `VIP`, an optional DNS name that points to it. After a change, both the old and the
     /// new host must work until every machine has been replaced.
@@ -229,6 +238,7 @@ impl Default for Endpoint {
     fn default() -> Self {
         Self {
             type_: EndpointType::default(),
+            gateway: None,
             vip: None,
             host: None,
             port: api_port(),

@@ -49,6 +49,8 @@ fn pool(all: &Objects<'_>, cluster: &Value, deployment: &Value) -> Result<Worker
         devices: machine::devices(vmi),
         max_per_host: None,
         size: None,
+        image: None,
+        autoscaling: None,
         labels: node_labels(config, machine),
         taints: parsed(
             config,

@@ -1,4 +1,4 @@
-//! Stores for the objects of the guests' CSI controllers.
+//! Stores for the objects of the guests' CSI controllers and autoscalers.
 
 use guestcluster_foreign::core::PodCondition;
 use guestcluster_shell::store::Store;
@@ -9,7 +9,7 @@ use kube::Resource;
 use kube::core::{ObjectMeta, PartialObjectMeta};
 use serde::Deserialize;
 
-/// The objects labelled `guestcluster.dev/csi`.
+/// The objects that run a controller beside a guest's VMs.
 #[derive(Clone, Debug, Default)]
 pub struct CsiStores {
     /// ServiceAccounts.

@@ -3,12 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use guestcluster_api::autoscaler::{Machine, MachineSet};
 use guestcluster_api::{
     GuestCluster, GuestClusterBackup, GuestClusterClass, GuestClusterRollout, HostMaintenance,
     labels,
 };
 use guestcluster_foreign::cdi::{Cdi, DataVolume, StorageProfile};
 use guestcluster_foreign::core::{HostNode, LauncherPod, SlimService, SlimVolume};
+use guestcluster_foreign::gateway::TlsRoute;
 use guestcluster_foreign::kubevirt::{
     KubeVirt, MigrationPolicy, VirtualMachine, VirtualMachineInstance,
     VirtualMachineInstanceMigration,
@@ -61,8 +63,14 @@ pub struct Stores {
     pub claims: Store<PartialObjectMeta<PersistentVolumeClaim>>,
     /// All PVs. Empty if RBAC forbids listing them.
     pub volumes: Store<SlimVolume>,
-    /// The CSI controllers' objects.
+    /// The objects of CSI controllers and autoscalers.
     pub csi: super::csi::CsiStores,
+    /// The autoscalers' MachineSets. Not ready while the CRD is missing.
+    pub machine_sets: Store<MachineSet>,
+    /// Their Machines.
+    pub machines: Store<PartialObjectMeta<Machine>>,
+    /// TLSRoutes. Not ready while the CRD is missing.
+    pub routes: Store<TlsRoute>,
     /// Secret metadata.
     pub secrets: Store<PartialObjectMeta<Secret>>,
     /// Endpoint and address Services.
@@ -111,6 +119,9 @@ impl Stores {
             .with(&self.csi.roles)
             .with(&self.csi.role_bindings)
             .with(&self.csi.deployments)
+            .with(&self.machine_sets)
+            .with(&self.machines)
+            .with(&self.routes)
             .with(&self.services)
             .with(&self.slices)
     }

@@ -7,12 +7,14 @@
 //! - An unchanged cluster causes no writes.
 //! - Cluster-scoped objects orphaned by a deleted cluster are removed.
 
+mod autoscaler;
 mod context;
 mod credentials;
 mod drift;
 pub(crate) mod etcd;
 pub(super) mod events;
 mod execute;
+mod gateway;
 mod guest_clients;
 pub(crate) mod health;
 mod load_balancers;

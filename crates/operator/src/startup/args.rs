@@ -119,6 +119,18 @@ pub struct Args {
     #[command(flatten)]
     pub csi: csi::CsiArgs,
 
+    /// Gateway through which guests may serve their API, as `<cluster>.<namespace>.DOMAIN`. Repeatable.
+    #[arg(long = "gateway", value_name = "NAMESPACE/NAME=DOMAIN")]
+    pub gateways: Vec<guestcluster_planner::gateway::Gateway>,
+
+    /// Repository of the Cluster Autoscaler's images. Defaults to upstream's.
+    #[arg(long, value_name = "REPOSITORY")]
+    pub autoscaler_repository: Option<String>,
+
+    /// Tag of the autoscaler for guests of the same minor version, such as v1.36.1. Repeatable.
+    #[arg(long = "autoscaler-tag", value_name = "TAG")]
+    pub autoscaler_tags: Vec<String>,
+
     /// Run one task instead of the controllers.
     #[command(subcommand)]
     pub command: Option<crate::subcommands::Command>,

@@ -13,7 +13,7 @@
 //! | DataVolume | partial, owned | owner, or the whole namespace for a golden image |
 //! | PV | `claimRef` and node affinity | owner of the PVC |
 //! | PVC, Secret, NetworkPolicy | metadata, owned | owner |
-//! | CSI controller's Deployment, ServiceAccount, Role, RoleBinding | partial, owned | owner |
+//! | Deployment, ServiceAccount, Role, RoleBinding, MachineSet, Machine, TLSRoute | partial, owned | owner |
 //! | launcher Pod | partial, owned | owner, maintenances |
 //! | scheduled Pod | requests | N+1 analysis |
 //! | Node | partial | all clusters, maintenances, N+1 analysis |
@@ -104,6 +104,10 @@ pub struct Installed {
     pub cdi: bool,
     /// ServiceCIDR, which came with Kubernetes 1.33.
     pub service_ranges: bool,
+    /// MachineSet and Machine.
+    pub machine_sets: bool,
+    /// The Gateway API's TLSRoute.
+    pub routes: bool,
 }
 
 impl Installed {
@@ -121,6 +125,8 @@ impl Installed {
             .await,
             cdi: serves_resource(client, "cdi.kubevirt.io/v1beta1", "datavolumes").await,
             service_ranges: serves_resource(client, "networking.k8s.io/v1", "servicecidrs").await,
+            machine_sets: serves_resource(client, "guestcluster.dev/v1alpha1", "machinesets").await,
+            routes: serves_resource(client, "gateway.networking.k8s.io/v1", "tlsroutes").await,
         }
     }
 }
@@ -232,11 +238,14 @@ impl Builder<'_> {
             services: self.owned(Triggers::child, true),
             slices: self.owned(Triggers::child, true),
             csi: CsiStores {
-                service_accounts: self.csi(),
-                roles: self.csi(),
-                role_bindings: self.csi(),
-                deployments: self.csi(),
+                service_accounts: self.owned(Triggers::child, true),
+                roles: self.owned(Triggers::child, true),
+                role_bindings: self.owned(Triggers::child, true),
+                deployments: self.owned(Triggers::child, true),
             },
+            machine_sets: self.owned(Triggers::child, installed.machine_sets),
+            machines: self.owned(Triggers::child, installed.machine_sets),
+            routes: self.owned(Triggers::child, installed.routes),
             launchers: self.launchers(),
             host_pods: self.host_pods(),
             hosts: self.hosts(),
@@ -260,11 +269,6 @@ impl Builder<'_> {
             .indexed_by(labels::CLUSTER_UID)
             .slim(slim);
         self.add(watch, must_sync, on_change)
-    }
-
-    fn csi<K: Cached>(&mut self) -> Store<K> {
-        let watch = Watch::new(self.all()).labels(labels::CSI).slim(slim);
-        self.add(watch, true, Triggers::child)
     }
 
     /// A tenant can make each object a megabyte, so pages are small.

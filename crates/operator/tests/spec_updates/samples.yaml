@@ -7,6 +7,8 @@ values:
   spec.restore: [{id: 1, machine: a}, {id: 2, machine: a}]
   rotation: [{generation: 2, step: Trust}, {generation: 2, step: Sign}]
   topologyKey: [topology.kubernetes.io/zone, cpumanager]
+  maxReplicas: [5, 6]
+  scaleDownAfterSeconds: [60, 120]
   kubeadmTimeoutSeconds: [900, 1200]
   rolloutAfter: ["2040-01-01T00:00:00Z", "2041-01-01T00:00:00Z"]
   image.registry: ["example.com/a:1", "example.com/a:2"]
@@ -74,10 +76,12 @@ siblings:
   image.dataSource: {registry: null}
   image.http: {registry: null}
   image.pvc: {registry: null}
+  workers[].image: {image: {registry: "example.com/b:1"}}
   spec.backup: {backup: {keySecret: a, destination: {pvc: {claimName: a}}}}
   destination.s3: {pvc: null}
   endpoint.type: {host: a.example.com}
   endpoint.vip: {type: VIP}
+  endpoint.gateway: {type: External}
   cpuOvercommit: {dedicatedCPU: false}
   allowTo: {restrictEgress: true}
   numa: {hugepages: 2Mi}

@@ -11,7 +11,7 @@ impl Action {
             Apply WriteUserData ScrubUserData ExtendToken DeleteToken LabelNode UpdateNode ApplyCni
             WriteConfiguration MoveEndpoint UpgradeAddons RecordDeparture SetServing
             RuleOutMigration MoveLeader MaintainEtcd Restore SetDrain Evict DeleteNode
-            RemoveEtcdMember Delete RetainDisk SetHibernated;
+            RemoveEtcdMember Delete RetainDisk SetHibernated RecordPoolSizes IssueAutoscalerKubeconfig;
             Self::Credentials(action) => action.kind(),
             Self::LoadBalancer(action) => action.kind(),
         }
@@ -42,6 +42,7 @@ impl Action {
     }
 
     /// Describes the completed action for an event, such as `Created Secret prod-kubeconfig`.
+    #[allow(clippy::too_many_lines, reason = "one arm for each action")]
     pub fn describe(&self) -> String {
         let done = |verb: &str| format!("{verb} {}", self.subject());
         match self {
@@ -89,7 +90,16 @@ impl Action {
             Self::RecordTakeBack(_) => done("Took back the"),
             Self::SetOwner(_) => done("Set the owner of"),
             Self::AnnotateNode(_) | Self::Annotate { .. } => done("Annotated"),
-            Self::IssueCsiKubeconfig(..) => done("Issued"),
+            Self::IssueCsiKubeconfig(..) | Self::IssueAutoscalerKubeconfig(..) => done("Issued"),
+            Self::RecordPoolSizes(records) => {
+                let sizes = records
+                    .iter()
+                    .map(|(pool, record)| format!("{pool}: {}", record.replicas));
+                format!(
+                    "Set the size of pool {}",
+                    sizes.collect::<Vec<_>>().join(", ")
+                )
+            }
         }
     }
 
@@ -97,11 +107,13 @@ impl Action {
     #[allow(clippy::too_many_lines, reason = "one arm for each action")]
     pub fn subject(&self) -> String {
         match self {
-            Self::AddFinalizer | Self::RemoveFinalizer | Self::RecordOrdinals(_) => {
-                "GuestCluster".to_owned()
-            }
+            Self::AddFinalizer
+            | Self::RemoveFinalizer
+            | Self::RecordOrdinals(_)
+            | Self::RecordPoolSizes(_) => "GuestCluster".to_owned(),
             Self::MintAuthority { metadata, .. }
             | Self::MintKubeconfig { metadata, .. }
+            | Self::IssueAutoscalerKubeconfig(metadata, _)
             | Self::IssueCsiKubeconfig(metadata, _) => {
                 format!("Secret {}", metadata["name"].as_str().unwrap_or_default())
             }

@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use crate::observed::Meta;
+use crate::render;
 
 /// Kinds that the operator manages in the infrastructure cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -27,14 +28,20 @@ pub enum Kind {
     Secret,
     /// NetworkPolicy.
     NetworkPolicy,
-    /// ServiceAccount of the CSI controller.
+    /// ServiceAccount of the CSI controller or the autoscaler.
     ServiceAccount,
-    /// Role of the CSI controller.
+    /// Role of the CSI controller or the autoscaler.
     Role,
-    /// RoleBinding of the CSI controller.
+    /// RoleBinding of the CSI controller or the autoscaler.
     RoleBinding,
-    /// Deployment of the CSI controller.
+    /// Deployment of the CSI controller or the autoscaler.
     Deployment,
+    /// `gateway.networking.k8s.io/v1` TLSRoute.
+    TlsRoute,
+    /// The autoscaler's view of a pool.
+    MachineSet,
+    /// The autoscaler's view of a machine.
+    Machine,
 }
 
 impl Kind {
@@ -49,6 +56,8 @@ impl Kind {
             Self::Claim | Self::Service | Self::Secret | Self::ServiceAccount => "v1",
             Self::Role | Self::RoleBinding => "rbac.authorization.k8s.io/v1",
             Self::Deployment => "apps/v1",
+            Self::TlsRoute => "gateway.networking.k8s.io/v1",
+            Self::MachineSet | Self::Machine => "guestcluster.dev/v1alpha1",
         }
     }
 
@@ -56,7 +65,8 @@ impl Kind {
     pub const fn name(self) -> &'static str {
         guestcluster_api::variant_name! { self =>
             VirtualMachine MigrationPolicy DataVolume Service EndpointSlice Secret NetworkPolicy
-            ServiceAccount Role RoleBinding Deployment;
+            ServiceAccount Role RoleBinding Deployment MachineSet Machine;
+            Self::TlsRoute => "TLSRoute",
             Self::Instance => "VirtualMachineInstance",
             Self::Migration => "VirtualMachineInstanceMigration",
             Self::Claim => "PersistentVolumeClaim",
@@ -73,6 +83,20 @@ pub struct Object {
     pub name: String,
     /// Full manifest.
     pub body: Value,
+}
+
+impl Object {
+    /// Records a digest of the manifest in it. That covers the owner, so a take-back applies the
+    /// object again.
+    pub(crate) fn with_digest(mut self) -> Self {
+        let digest = render::digest(&self.body.to_string(), 16);
+        self.body["metadata"]["annotations"][render::RENDER] = digest.into();
+        self
+    }
+
+    pub(crate) fn digest(&self) -> Option<&str> {
+        self.body["metadata"]["annotations"][render::RENDER].as_str()
+    }
 }
 
 /// A reference to the exact version of an object that was observed.

@@ -43,14 +43,15 @@ pub fn merge(
     };
     let (template, tenant) = (json!(class.template), json!(requested));
     let mut spec = Value::Object(merger.fields(&SPEC, "", &template, &tenant));
+    let offer = version(requested, class);
     spec["workers"] = requested
         .workers
         .iter()
-        .map(|pool| merger.worker_pool(class, pool))
+        .map(|pool| merger.worker_pool(class, pool, offer.as_ref().ok().copied()))
         .collect();
     let mut errors = merger.errors;
-    match version(requested, class) {
-        Ok(offer) => overwrite(&mut spec, &json!(offer)),
+    match offer {
+        Ok(offer) => (spec["version"], spec["image"]) = (json!(offer.version), json!(offer.image)),
         Err(error) => errors.push(error),
     }
     errors.extend(merger.explicit.iter().map(|path| {
@@ -128,12 +129,21 @@ impl Merger<'_> {
             .push(format!("spec.{}{message}", self.with_pool(path)));
     }
 
-    fn worker_pool(&mut self, class: &GuestClusterClassSpec, pool: &WorkerPool) -> Value {
+    fn worker_pool(
+        &mut self,
+        class: &GuestClusterClassSpec,
+        pool: &WorkerPool,
+        offer: Option<&ClassVersion>,
+    ) -> Value {
         self.pool.clone_from(&pool.name);
         let mut template = json!(class.worker_template);
         let is_chosen = |size: &&Value| pool.size.as_ref().is_none_or(|name| size["name"] == *name);
         if let Some(size) = class.sizes.iter().find(is_chosen) {
             overwrite(&mut template, size);
+            let mut images = offer.into_iter().flat_map(|offer| &offer.size_images);
+            if let Some(own) = images.find(|own| size["name"] == own.size) {
+                template["image"] = json!(own.image);
+            }
         } else if let Some(name) = &pool.size {
             let names: Vec<_> = class
                 .sizes

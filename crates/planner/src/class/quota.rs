@@ -1,19 +1,18 @@
 //! Enforces a tenant's quota over its guests of one class.
 
+use guestcluster_api::GuestClusterStatus;
 use guestcluster_api::class::Quota;
 use guestcluster_api::{GuestClusterSpec, Reason};
 use guestcluster_capacity::Quantity;
 
 use super::{Admission, Checked, tenant_of};
 
-/// Returns the number of guests, vCPUs and bytes of memory that a spec asks for.
-fn usage(spec: &GuestClusterSpec) -> [Quantity; 3] {
+/// Returns the number of guests, vCPUs and bytes of memory that a spec can grow to.
+fn usage(spec: &GuestClusterSpec, status: Option<&GuestClusterStatus>) -> [Quantity; 3] {
     let count = |number: i32| u64::try_from(number).unwrap_or_default();
     let (mut cpu, mut memory) = (Quantity::default(), Quantity::default());
-    let workers = spec
-        .workers
-        .iter()
-        .map(|pool| (&pool.machine, pool.replicas));
+    let most = |pool| crate::autoscaling::most_replicas(pool, status).cast_signed();
+    let workers = spec.workers.iter().map(|pool| (&pool.machine, most(pool)));
     for (machine, replicas) in
         workers.chain([(&spec.control_plane.machine, spec.control_plane.replicas)])
     {
@@ -31,7 +30,8 @@ pub(super) fn check(
     before: Option<&GuestClusterSpec>,
     after: &GuestClusterSpec,
 ) -> Checked<()> {
-    let (before, after) = (before.map(usage).unwrap_or_default(), usage(after));
+    let own = |spec| usage(spec, input.cluster.status.as_ref());
+    let (before, after) = (before.map(own).unwrap_or_default(), own(after));
     let units = |number: u32| Quantity::units(number.into());
     let limits = [
         ("guests", quota.guests.map(units)),
@@ -54,7 +54,7 @@ pub(super) fn check(
                 .class()
                 .is_some_and(|applied| applied.name.as_deref() == Some(class));
             if is_of_class && guest.metadata.uid != input.cluster.metadata.uid {
-                used += usage(&guest.spec)[index];
+                used += usage(&guest.spec, guest.status.as_ref())[index];
             }
         }
         if used + after[index] > limit {

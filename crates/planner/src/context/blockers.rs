@@ -71,10 +71,12 @@ fn user_data_blocker(context: &Context<'_>, pool: &Pool) -> Option<Blocker> {
 fn image_blocker(context: &Context<'_>, pool: &Pool) -> Option<Blocker> {
     let name = clone_source(context, pool);
     let image = context.observed.disks.get(&name);
-    if render::local_pvc(context.desired).is_some() || image.is_some_and(Disk::is_populated) {
+    if render::local_pvc(context.desired, context.desired.image_of(pool)).is_some()
+        || image.is_some_and(Disk::is_populated)
+    {
         return None;
     }
-    if let (None, Some(release)) = (image, unverifying_cdi(context)) {
+    if let (None, Some(release)) = (image, unverifying_cdi(context, pool)) {
         return Some(Blocker::for_user(
             Reason::CdiUnsupported,
             format!(
@@ -96,7 +98,7 @@ pub(crate) fn clone_source(context: &Context<'_>, pool: &Pool) -> String {
     let disks = &context.observed.disks;
     let is_populated = |name: &String| disks.get(name).is_some_and(Disk::is_populated);
     let own = render::golden_name_for(context.desired, pool);
-    if is_populated(&own) || !context.initialised {
+    if is_populated(&own) || !context.initialised || pool.image.is_some() {
         return own;
     }
     Some(render::golden_name(context.desired))
@@ -105,7 +107,9 @@ pub(crate) fn clone_source(context: &Context<'_>, pool: &Pool) -> String {
 }
 
 /// Returns the CDI release if it would import `image.http` without verifying it.
-pub(crate) fn unverifying_cdi<'a>(context: &Context<'a>) -> Option<&'a str> {
+pub(crate) fn unverifying_cdi<'a>(context: &Context<'a>, pool: &Pool) -> Option<&'a str> {
     let release = context.observed.infra.cdi.as_deref();
-    release.filter(|release| context.desired.image.http.is_some() && cdi_ignores_checksums(release))
+    release.filter(|release| {
+        context.desired.image_of(pool).http.is_some() && cdi_ignores_checksums(release)
+    })
 }

@@ -35,7 +35,12 @@ pub fn requested(desired: &Desired, observed: &Observed) -> Option<(String, u16)
     let port = u16::try_from(settings.port).ok()?;
     let host = settings.host.clone();
     match settings.type_ {
-        EndpointType::External => Some((host?, port)),
+        EndpointType::External => {
+            // Only a preview gives this Service an address, in place of the Gateway's.
+            let assumed = || service.load_balancer.first().cloned();
+            let host = host.or_else(|| crate::gateway::host(desired, observed));
+            Some((host.or_else(assumed)?, port))
+        }
         EndpointType::Vip => Some((
             host.unwrap_or(settings.vip.as_ref()?.address.to_string()),
             port,

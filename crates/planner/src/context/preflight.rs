@@ -67,20 +67,28 @@ fn older_image(desired: &Desired, observed: &Observed) -> Option<PreflightIssue>
                 return None;
             }
             let vm = observed.vms.get(name)?;
-            let current = render::template_hashes(desired, desired.pool(vm.meta.pool.as_ref()?)?);
+            let pool = desired.pool(vm.meta.pool.as_ref()?)?;
+            let current = render::template_hashes(desired, pool);
             current
                 .contains(vm.template_hash.as_ref()?)
                 .then(|| PreflightIssue {
                     reason: Reason::ImageVersionMismatch,
-                    message: version_mismatch(desired, name, &node.kubelet_version),
+                    message: version_mismatch(desired, &pool.name, name, &node.kubelet_version),
                 })
         })
 }
 
-pub(crate) fn version_mismatch(desired: &Desired, machine: &str, installed: &str) -> String {
+pub(crate) fn version_mismatch(
+    desired: &Desired,
+    pool: &str,
+    machine: &str,
+    installed: &str,
+) -> String {
+    let own = desired.pool(pool).and_then(|pool| pool.image.as_ref());
+    let parent = own.map(|_| format!("workers[{pool}].")).unwrap_or_default();
     format!(
         "The image of {machine} contains Kubernetes {installed}, but spec.version is {}: change \
-         spec.image or spec.version",
+         spec.{parent}image or spec.version",
         desired.version
     )
 }
@@ -97,13 +105,10 @@ pub fn cdi_ignores_checksums(release: &str) -> bool {
     minor_release(release).is_some_and(|minor| minor < (1, 65))
 }
 
-/// The operator may clone any PVC, so it must check on the tenant's behalf. A DataSource can point into
-/// any namespace, so it needs the label even in the guest's own.
+/// The operator may clone any PVC, so it must check on the tenant's behalf.
 fn image_namespace(desired: &Desired, observed: &Observed) -> Option<PreflightIssue> {
-    let own = &desired.identity.namespace;
-    let namespace = desired.image.namespace().unwrap_or(own);
-    let needs_label = namespace != own || desired.image.data_source.is_some();
-    (needs_label && !observed.infra.image_namespace_shared).then(|| PreflightIssue {
+    let namespace = Vec::from_iter(desired.shared_image_namespaces()).join(" ");
+    (!namespace.is_empty() && !observed.infra.image_namespace_shared).then(|| PreflightIssue {
         reason: Reason::ImageNotShared,
         message: format!(
             "Namespace {namespace} does not share its images: an administrator must run \

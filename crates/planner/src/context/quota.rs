@@ -31,6 +31,15 @@ pub(super) fn surge(context: &Context<'_>, pool: &Pool, wanted: usize) -> Result
     Ok(wanted)
 }
 
+/// Returns why `extra` machines would exceed a quota.
+pub(crate) fn growth_shortfall(context: &Context<'_>, pool: &Pool, extra: u32) -> Option<String> {
+    let infra = &context.observed.infra;
+    let machine = machine_usage(context.desired, infra, pool);
+    let mut needed = pending_usage(context, pool);
+    (0..extra).for_each(|_| needed.add(&machine));
+    shortfall(infra, pool, &needed)
+}
+
 /// Returns the usage of one machine by quota key.
 pub(crate) fn machine_usage(desired: &Desired, infra: &Infra, pool: &Pool) -> Requests {
     let mut usage = pod_usage(pool, &pool.requests());

@@ -83,6 +83,7 @@ fn image_mismatch(context: &Context<'_>, machine: &MachineView<'_>) -> Option<St
     }
     Some(version_mismatch(
         context.desired,
+        &machine.pool,
         &machine.name,
         machine.boot().mismatched_version()?,
     ))

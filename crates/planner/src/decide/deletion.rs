@@ -48,6 +48,11 @@ fn remove(context: &Context<'_>, plan: &mut PlanBuilder) {
         context.desired.identity.name
     );
     volumes::delete_controller(context, plan, &reason);
+    crate::autoscaling::decide::delete_all(context, plan, &reason);
+    if let Some(route) = &observed.route {
+        let name = guestcluster_api::names::endpoint_service(&context.desired.identity.name);
+        plan.delete(Kind::TlsRoute, &name, &route.meta, &reason);
+    }
     for (name, vm) in &observed.vms {
         plan.delete(Kind::VirtualMachine, name, &vm.meta, &reason);
     }
@@ -154,5 +159,7 @@ pub(crate) fn remaining_objects(desired: &Desired, observed: &Observed) -> Vec<S
 /// Returns whether a disk is deleted with the cluster. Shared golden images and user PVCs are not.
 fn is_owned(desired: &Desired, observed: &Observed, disk: &str) -> bool {
     let is_image = render::golden_names(desired).contains(disk);
-    !is_image || (!observed.image_shared && render::local_pvc(desired).is_none())
+    let mut images = desired.pools.iter().map(|pool| desired.image_of(pool));
+    let is_users = images.any(|image| render::local_pvc(desired, image) == Some(disk));
+    !is_image || !(observed.image_shared || is_users)
 }

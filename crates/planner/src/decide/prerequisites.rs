@@ -9,6 +9,7 @@ use crate::action::{Action, CaKind, Kind, VersionedRef};
 use crate::context::{Context, endpoint};
 use crate::credentials::{revocation, rotation};
 use crate::drift::Managed;
+use crate::gateway;
 use crate::render;
 
 /// Generates missing CAs, but only before any machine exists. A new CA would not match existing
@@ -78,8 +79,13 @@ pub(super) fn endpoint(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
         }
         plan.push(Action::Apply(object));
     }
+    gateway::apply_route(context, plan);
     if context.endpoint.is_some() {
         return Flow::Next;
+    }
+    if let Some(blocker) = gateway::problem(context.desired, context.observed) {
+        plan.block_once(blocker);
+        return Flow::Stop;
     }
     let message = match (service, desired.endpoint().type_) {
         (None, _) => format!("Creating Service {name}"),

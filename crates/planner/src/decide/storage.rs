@@ -15,13 +15,15 @@ use crate::render;
 
 pub(crate) fn import_images(context: &Context<'_>, plan: &mut PlanBuilder) {
     let (desired, observed) = (context.desired, context.observed);
-    if render::local_pvc(desired).is_none() && unverifying_cdi(context).is_none() {
-        let mut created = BTreeSet::new();
-        for pool in &desired.pools {
-            let name = clone_source(context, pool);
-            if !observed.disks.contains_key(&name) && created.insert(name) {
-                create(context, plan, render::golden_for(desired, pool));
-            }
+    let is_imported = |pool: &&Pool| {
+        render::local_pvc(desired, desired.image_of(pool)).is_none()
+            && unverifying_cdi(context, pool).is_none()
+    };
+    let mut created = BTreeSet::new();
+    for pool in desired.pools.iter().filter(is_imported) {
+        let name = clone_source(context, pool);
+        if !observed.disks.contains_key(&name) && created.insert(name) {
+            create(context, plan, render::golden_for(desired, pool));
         }
     }
 }

@@ -3,15 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use guestcluster_api::GuestClusterSpec;
 use guestcluster_api::labels::Role;
 use guestcluster_api::limits::{MAX_KEY, MAX_LABEL_VALUE, MAX_PLACEMENT_TERMS};
 use guestcluster_api::names;
-use guestcluster_api::spec::{Device, Machine, NodeConfig, Placement, Taint, WorkerPool};
+use guestcluster_api::spec::{Device, Image, Machine, NodeConfig, Placement, Taint, WorkerPool};
+use guestcluster_api::{GuestClusterSpec, GuestClusterStatus};
 use guestcluster_bootstrap::{Size, node_label, node_taint};
 use guestcluster_capacity::{Launcher, Quantity, Requests, resource};
 use guestcluster_placement::{Requirements, Toleration};
 use k8s_openapi::jiff::SignedDuration;
+
+use crate::autoscaling;
 
 /// The control plane or a worker pool.
 #[derive(Clone, Debug, PartialEq)]
@@ -22,8 +24,14 @@ pub struct Pool {
     pub role: Role,
     /// Desired number of machines.
     pub replicas: u32,
+    /// `replicas` is the number in the spec, and not one that autoscaling chose.
+    pub has_own_size: bool,
+    /// The range within which the autoscaler may resize it.
+    pub autoscaling: Option<autoscaling::Range>,
     /// Size and disks.
     pub machine: Machine,
+    /// Its own node image.
+    pub image: Option<Image>,
     /// Operating system and kubelet settings.
     pub node: NodeSettings,
     /// Host devices passed through to each machine.
@@ -103,7 +111,11 @@ impl Pool {
 }
 
 /// Builds all pools, control plane first.
-pub(super) fn pools(spec: &GuestClusterSpec, errors: &mut Vec<String>) -> Vec<Pool> {
+pub(super) fn pools(
+    spec: &GuestClusterSpec,
+    status: Option<&GuestClusterStatus>,
+    errors: &mut Vec<String>,
+) -> Vec<Pool> {
     let control_plane = &spec.control_plane;
     let common = Arc::new(spec.node.clone());
     let node = |own: &NodeConfig| NodeSettings {
@@ -122,6 +134,9 @@ pub(super) fn pools(spec: &GuestClusterSpec, errors: &mut Vec<String>) -> Vec<Po
             errors,
         ),
         machine: control_plane.machine.clone(),
+        image: None,
+        has_own_size: true,
+        autoscaling: None,
         node: node(&control_plane.node),
         devices: Vec::new(),
         placement: control_plane.placement.clone(),
@@ -132,36 +147,48 @@ pub(super) fn pools(spec: &GuestClusterSpec, errors: &mut Vec<String>) -> Vec<Po
         max_unavailable: 0,
         drain_timeout: drain_timeout(control_plane.drain_timeout_seconds),
     }];
-    for worker in &spec.workers {
-        let path = format!("spec.workers[{}]", worker.name);
-        let (max_surge, max_unavailable) = rollout(&path, worker, errors);
-        check_labels_and_taints(&path, worker, errors);
-        pools.push(Pool {
-            name: worker.name.clone(),
-            role: Role::Worker,
-            replicas: u32::try_from(worker.replicas).unwrap_or_default(),
-            requirements: requirements(
-                &path,
-                &worker.machine,
-                &worker.devices,
-                &worker.placement,
-                errors,
-            ),
-            machine: worker.machine.clone(),
-            node: node(&worker.node),
-            devices: worker.devices.clone(),
-            placement: worker.placement.clone(),
-            node_labels: worker.labels.clone(),
-            node_taints: worker.taints.clone(),
-            max_per_host: worker
-                .max_per_host
-                .and_then(|cap| usize::try_from(cap).ok()),
-            max_surge,
-            max_unavailable,
-            drain_timeout: drain_timeout(worker.drain_timeout_seconds),
-        });
-    }
+    let workers = spec.workers.iter();
+    pools.extend(workers.map(|worker| worker_pool(worker, node(&worker.node), status, errors)));
     pools
+}
+
+fn worker_pool(
+    worker: &WorkerPool,
+    node: NodeSettings,
+    status: Option<&GuestClusterStatus>,
+    errors: &mut Vec<String>,
+) -> Pool {
+    let path = format!("spec.workers[{}]", worker.name);
+    let replicas = autoscaling::replicas(worker, status);
+    let (max_surge, max_unavailable) = rollout(&path, worker, replicas, errors);
+    check_labels_and_taints(&path, worker, errors);
+    Pool {
+        name: worker.name.clone(),
+        role: Role::Worker,
+        replicas,
+        has_own_size: replicas == autoscaling::replicas(worker, None),
+        autoscaling: autoscaling::Range::of(worker),
+        requirements: requirements(
+            &path,
+            &worker.machine,
+            &worker.devices,
+            &worker.placement,
+            errors,
+        ),
+        machine: worker.machine.clone(),
+        image: worker.image.clone(),
+        node,
+        devices: worker.devices.clone(),
+        placement: worker.placement.clone(),
+        node_labels: worker.labels.clone(),
+        node_taints: worker.taints.clone(),
+        max_per_host: worker
+            .max_per_host
+            .and_then(|cap| usize::try_from(cap).ok()),
+        max_surge,
+        max_unavailable,
+        drain_timeout: drain_timeout(worker.drain_timeout_seconds),
+    }
 }
 
 /// One invalid label or taint would block all later writes to the guest.
@@ -181,16 +208,13 @@ fn check_labels_and_taints(path: &str, worker: &WorkerPool, errors: &mut Vec<Str
     errors.extend(invalid);
 }
 
-fn rollout(path: &str, worker: &WorkerPool, errors: &mut Vec<String>) -> (u32, u32) {
-    worker
-        .rollout
-        .resolve(worker.replicas.unsigned_abs())
-        .unwrap_or_else(|| {
-            errors.push(format!(
-                "{path}.rollout: maxSurge or maxUnavailable must be at least 1"
-            ));
-            (0, 0)
-        })
+fn rollout(path: &str, worker: &WorkerPool, replicas: u32, errors: &mut Vec<String>) -> (u32, u32) {
+    worker.rollout.resolve(replicas).unwrap_or_else(|| {
+        errors.push(format!(
+            "{path}.rollout: maxSurge or maxUnavailable must be at least 1"
+        ));
+        (0, 0)
+    })
 }
 
 fn overcommitted_cpu(machine: &Machine) -> Option<Quantity> {

@@ -20,7 +20,8 @@ const KUBELET_CERTIFICATE_LIFE: SignedDuration = SignedDuration::from_hours(8760
 const RENEWAL_TIME: SignedDuration = SignedDuration::from_hours(24);
 
 /// Conditions that need a running guest.
-const NEED_GUEST: [ConditionType; 8] = [
+const NEED_GUEST: [ConditionType; 9] = [
+    ConditionType::AutoscalerReady,
     ConditionType::PlacementHealthy,
     ConditionType::ControlPlaneAvailable,
     ConditionType::EtcdHealthy,

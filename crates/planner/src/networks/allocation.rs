@@ -75,6 +75,19 @@ pub(crate) fn replacement_shortfall(context: &Context<'_>, pool: &Pool) -> Optio
     running.find_map(|machine| allocate(context, pool, &machine.name, &[]).err())
 }
 
+/// Returns why `extra` machines would not all get addresses.
+pub(crate) fn growth_shortfall(context: &Context<'_>, pool: &Pool, extra: u32) -> Option<String> {
+    let mut planned = Vec::new();
+    for _ in 0..extra {
+        match allocate(context, pool, "", &planned) {
+            Ok(record) if record.nics.is_empty() => break,
+            Ok(record) => planned.push(record),
+            Err(blocker) => return Some(blocker.message),
+        }
+    }
+    None
+}
+
 /// Returns why one more machine would get no address.
 pub(crate) fn shortfall(context: &Context<'_>, pool: &Pool) -> Option<Blocker> {
     allocate(context, pool, "", &[])

@@ -56,7 +56,7 @@ fn template(desired: &Desired, pool: &Pool) -> Value {
         pull_secret: None,
         ca_config_map: None,
         pull_method: PullMethod::default(),
-        ..desired.image.clone()
+        ..desired.image_of(pool).clone()
     };
     let mut template = json!({
         "version": desired.version,

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use guestcluster_api::spec::{Disk, PullMethod};
+use guestcluster_api::spec::{Disk, Image, PullMethod};
 use guestcluster_api::{labels, names};
 use guestcluster_capacity::Quantity;
 use serde_json::{Value, json};
@@ -16,8 +16,8 @@ use crate::action::Object;
 use crate::desired::{Desired, Pool};
 
 /// Returns the source PVC if it is in the guest's namespace. It is cloned without a golden image.
-pub(crate) fn local_pvc(desired: &Desired) -> Option<&str> {
-    let pvc = desired.image.pvc.as_ref()?;
+pub(crate) fn local_pvc<'a>(desired: &Desired, image: &'a Image) -> Option<&'a str> {
+    let pvc = image.pvc.as_ref()?;
     let is_local = pvc
         .namespace
         .as_ref()
@@ -27,22 +27,22 @@ pub(crate) fn local_pvc(desired: &Desired) -> Option<&str> {
 
 /// Returns the name of the PVC that a pool's root disks are cloned from.
 pub fn golden_name_for(desired: &Desired, pool: &Pool) -> String {
-    name(desired, &disk_for(desired, pool))
+    name(desired, desired.image_of(pool), &disk_for(desired, pool))
 }
 
 /// Renders a pool's golden image. The namespace's guests share it, so it has no owner.
 pub fn golden_for(desired: &Desired, pool: &Pool) -> Object {
-    render(desired, &disk_for(desired, pool))
+    render(desired, desired.image_of(pool), &disk_for(desired, pool))
 }
 
 /// Returns the name of [`golden`].
 pub fn golden_name(desired: &Desired) -> String {
-    name(desired, &common_disk(desired))
+    name(desired, &desired.image, &common_disk(desired))
 }
 
 /// Renders the single golden image that the first release imported for all pools.
 pub fn golden(desired: &Desired) -> Object {
-    render(desired, &common_disk(desired))
+    render(desired, &desired.image, &common_disk(desired))
 }
 
 /// Returns the names of all PVCs that the guest may clone from.
@@ -57,13 +57,13 @@ pub fn golden_names(desired: &Desired) -> BTreeSet<String> {
 fn common_disk(desired: &Desired) -> Disk {
     Disk {
         access_mode: None,
-        ..smallest_root(desired, |_| true).clone()
+        ..smallest_root(desired, &desired.image, |_| true).clone()
     }
 }
 
 fn disk_for(desired: &Desired, pool: &Pool) -> Disk {
     let own = &pool.machine.root_disk;
-    let smallest = smallest_root(desired, |disk| {
+    let smallest = smallest_root(desired, desired.image_of(pool), |disk| {
         disk.storage_class_name == own.storage_class_name
             && disk.access_mode == own.access_mode
             && disk.volume_mode == own.volume_mode
@@ -75,20 +75,28 @@ fn disk_for(desired: &Desired, pool: &Pool) -> Disk {
 }
 
 /// A clone may be larger than its source, never smaller.
-fn smallest_root(desired: &Desired, filter: impl Fn(&&Disk) -> bool) -> &Disk {
-    let roots = desired.pools.iter().map(|pool| &pool.machine.root_disk);
+fn smallest_root<'a>(
+    desired: &'a Desired,
+    image: &Image,
+    filter: impl Fn(&&Disk) -> bool,
+) -> &'a Disk {
+    let pools = desired
+        .pools
+        .iter()
+        .filter(|pool| desired.image_of(pool) == image);
+    let roots = pools.map(|pool| &pool.machine.root_disk);
     let smallest = roots
         .filter(filter)
         .min_by_key(|disk| disk.size.parse::<Quantity>().unwrap_or_default());
     smallest.unwrap_or(&desired.control_plane.machine.root_disk)
 }
 
-fn name(desired: &Desired, disk: &Disk) -> String {
-    if let Some(pvc) = local_pvc(desired) {
+fn name(desired: &Desired, image: &Image, disk: &Disk) -> String {
+    if let Some(pvc) = local_pvc(desired, image) {
         return pvc.to_owned();
     }
     let mut spec = vec![
-        source(desired).1,
+        source(desired, image).1,
         json!(disk.size),
         json!(disk.storage_class_name),
     ];
@@ -97,8 +105,8 @@ fn name(desired: &Desired, disk: &Disk) -> String {
     names::golden_image(&digest(&Value::Array(spec).to_string(), 64))
 }
 
-fn render(desired: &Desired, disk: &Disk) -> Object {
-    let (name, (field, source)) = (name(desired, disk), source(desired));
+fn render(desired: &Desired, image: &Image, disk: &Disk) -> Object {
+    let (name, (field, source)) = (name(desired, image, disk), source(desired, image));
     let labels = json!({
         labels::MANAGED_BY: labels::OPERATOR,
         labels::DISK: labels::DISK_GOLDEN,
@@ -114,8 +122,7 @@ fn render(desired: &Desired, disk: &Disk) -> Object {
 }
 
 /// Returns the name and value of the DataVolume's source field.
-fn source(desired: &Desired) -> (&'static str, Value) {
-    let image = &desired.image;
+fn source(desired: &Desired, image: &Image) -> (&'static str, Value) {
     let namespace = image.namespace().unwrap_or(&desired.identity.namespace);
     if let Some(source) = &image.data_source {
         return (

@@ -16,6 +16,7 @@ use k8s_openapi::jiff::Timestamp;
 
 use super::{Facts, Status, Verdict, blocked_by, no, unknown, yes};
 use crate::action::Blocker;
+use crate::autoscaling;
 use crate::{
     addons, backup, class, credentials, drift, etcd, hibernation, load_balancers, mtu, restore,
     volumes,
@@ -29,12 +30,13 @@ const MAX_MESSAGE_BYTES: usize = 2000;
 
 /// Conditions that appear once their feature is used, and then stay. `BackupHealthy` is not one:
 /// a guest without backups is worth a line, and released plugins read it.
-const OPTIONAL: [ConditionType; 5] = [
+const OPTIONAL: [ConditionType; 6] = [
     ConditionType::MtuVerified,
     ConditionType::VolumesReady,
     ConditionType::LoadBalancersReady,
     ConditionType::Hibernated,
     ConditionType::CredentialsUpToDate,
+    ConditionType::AutoscalerReady,
 ];
 
 fn is_omitted(type_: ConditionType, previous: &[Condition]) -> bool {
@@ -72,6 +74,7 @@ pub(super) fn conditions(
         facts.desired.load_balancers.enabled,
         facts.desired.hibernated || hibernation::has_stopped_vm(facts.observed),
         credentials::condition::is_in_use(facts),
+        autoscaling::is_enabled(facts.desired),
     ];
     for (type_, in_use) in OPTIONAL.into_iter().zip(in_use) {
         if !in_use && is_omitted(type_, previous) {
@@ -223,6 +226,7 @@ fn evaluate(type_: ConditionType, facts: &Facts<'_>) -> Option<Verdict> {
         | ConditionType::Stalled
         | ConditionType::Hibernated => return None,
         ConditionType::CredentialsUpToDate => credentials::condition::up_to_date(facts),
+        ConditionType::AutoscalerReady => autoscaling::condition::ready(facts),
         ConditionType::Accepted => infrastructure::accepted(facts),
         ConditionType::CapacityAvailable => capacity::available(facts),
         ConditionType::PlacementHealthy => infrastructure::placement(facts),

@@ -3,67 +3,39 @@
 use std::collections::BTreeSet;
 
 use guestcluster_api::{labels, names};
-use guestcluster_pki::KUBECONFIG_KEY;
 use serde_json::{Value, json};
 
-use super::{allowed_classes, rbac_rule};
+use super::allowed_classes;
 use crate::action::{Kind, Object};
 use crate::desired::Desired;
 use crate::observed::Observed;
-use crate::render;
+use crate::sidecar::{self, Parts, rbac_rule};
 
 /// The controller's objects in creation order, apart from its Secret.
-pub const KINDS: [Kind; 4] = [
-    Kind::ServiceAccount,
-    Kind::Role,
-    Kind::RoleBinding,
-    Kind::Deployment,
-];
+pub const KINDS: [Kind; 4] = sidecar::KINDS;
 /// A volume is named `<cluster>-pv-<digits>`, and KubeVirt allows 63 characters. The chart's
 /// admission policies rely on this format.
 const VOLUME_NAME_DIGITS: usize = 28;
-const KUBECONFIG_DIR: &str = "/var/run/secrets/guest";
-/// The images would run as root.
-const USER: u32 = 65532;
 
 /// Renders one of [`KINDS`]. Returns `None` for the Deployment until its Secret exists.
 pub fn object(desired: &Desired, observed: &Observed, kind: Kind) -> Option<Object> {
-    let identity = &desired.identity;
-    let name = names::csi_controller(&identity.name);
-    let mut body = match kind {
-        Kind::ServiceAccount => json!({}),
-        Kind::Role => json!({ "rules": rules(observed) }),
-        Kind::RoleBinding => json!({
-            "roleRef": { "apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": name },
-            "subjects": [{ "kind": "ServiceAccount", "name": name, "namespace": identity.namespace }],
-        }),
-        Kind::Deployment => {
-            let renew_at = observed.secrets.get(&name)?.renew_at.unwrap_or_default();
-            let mut spec = deployment(desired, &name, &renew_at.to_string());
-            if let Some(ids) = observed.infra.pod_ids {
-                ids.apply(&mut spec["template"]["spec"]);
-            }
-            json!({ "spec": spec })
-        }
-        _ => return None,
+    let name = names::csi_controller(&desired.identity.name);
+    let parts = Parts {
+        name: &name,
+        label: labels::CSI,
+        rules: rules(observed),
+        containers: containers(desired),
     };
-    body["apiVersion"] = json!(kind.api_version());
-    body["kind"] = json!(kind.name());
-    body["metadata"] = render::metadata(desired, &name, &render::cluster_labels(desired));
-    body["metadata"]["labels"][labels::CSI] = json!(identity.name);
-    // The digest covers the owner, so a take-back applies the object again.
-    body["metadata"]["annotations"][render::RENDER] = json!(render::digest(&body.to_string(), 16));
-    Some(Object { kind, name, body })
+    parts.render(desired, observed, kind)
 }
 
 /// Returns whether this version of the object was the last to be applied.
 pub(crate) fn is_applied(observed: &Observed, object: &Object) -> bool {
-    let digest = object.body["metadata"]["annotations"][render::RENDER].as_str();
     observed
         .csi
         .objects
         .get(&object.kind)
-        .is_some_and(|live| live.render.as_deref() == digest)
+        .is_some_and(|live| live.render.as_deref() == object.digest())
 }
 
 /// RBAC cannot match a prefix, so an admission policy confines the writes to DataVolumes and PVCs.
@@ -101,39 +73,9 @@ fn rules(observed: &Observed) -> Vec<Value> {
     rules
 }
 
-fn deployment(desired: &Desired, name: &str, renew_at: &str) -> Value {
-    let selector = json!({ labels::CSI: desired.identity.name });
-    json!({
-        "replicas": 1,
-        // There is no leader election, so two Pods must not overlap.
-        "strategy": { "type": "Recreate" },
-        // A container that crashes on start is ready for a moment.
-        "minReadySeconds": 10,
-        "revisionHistoryLimit": 1,
-        "selector": { "matchLabels": selector },
-        "template": {
-            // The containers read the kubeconfig only once, so a new one must restart them.
-            "metadata": { "labels": selector, "annotations": { labels::RENEW_AT: renew_at } },
-            "spec": {
-                "serviceAccountName": name,
-                "enableServiceLinks": false,
-                "securityContext": {
-                    "runAsNonRoot": true, "runAsUser": USER, "runAsGroup": USER,
-                    "seccompProfile": { "type": "RuntimeDefault" },
-                },
-                "containers": containers(desired),
-                "volumes": [
-                    { "name": "socket", "emptyDir": {} },
-                    { "name": "kubeconfig", "secret": { "secretName": name } },
-                ],
-            },
-        },
-    })
-}
-
 fn containers(desired: &Desired) -> Vec<Value> {
     let (identity, settings) = (&desired.identity, &desired.settings.csi);
-    let kubeconfig = format!("{KUBECONFIG_DIR}/{KUBECONFIG_KEY}");
+    let kubeconfig = sidecar::kubeconfig_path();
     let prefix = format!("{}-pv", identity.name);
     // No cluster UID: a guest that is restored from a backup must recognize its volumes.
     let volume_labels = format!(
@@ -202,20 +144,7 @@ fn enforcement(desired: &Desired) -> String {
 }
 
 fn container(desired: &Desired, name: &str, image: &str, args: &[&str]) -> Value {
-    json!({
-        "name": name,
-        "image": image,
-        "imagePullPolicy": desired.settings.csi.pull_policy,
-        "args": args,
-        // A ResourceQuota may require limits.
-        "resources": {
-            "requests": { "cpu": "10m", "memory": "48Mi" },
-            "limits": { "cpu": "500m", "memory": "512Mi" },
-        },
-        "securityContext": { "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] } },
-        "volumeMounts": [
-            { "name": "socket", "mountPath": "/csi" },
-            { "name": "kubeconfig", "mountPath": KUBECONFIG_DIR, "readOnly": true },
-        ],
-    })
+    let mut container = sidecar::container(name, image, args);
+    container["imagePullPolicy"] = json!(desired.settings.csi.pull_policy);
+    container
 }

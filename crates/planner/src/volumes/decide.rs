@@ -4,12 +4,11 @@ use guestcluster_api::labels::{self, secret_purpose};
 use guestcluster_api::names;
 use guestcluster_api::spec::DiskPolicy;
 
-use crate::action::{Action, Kind, NodeAnnotation, VersionedRef};
+use crate::action::{Action, Kind, NodeAnnotation};
 use crate::context::Context;
 use crate::decide::{Flow, PlanBuilder};
 use crate::desired::Desired;
-use crate::observed::{Meta, Observed, Secret};
-use crate::render;
+use crate::observed::{Meta, Observed};
 use crate::volumes::{controller, needs_driver};
 
 /// Never blocks the plan: problems appear only in the VolumesReady condition.
@@ -28,14 +27,9 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     if !context.initialised || observed.taken.contains_key(&name) {
         return Flow::Next;
     }
-    let is_due = |secret: &Secret| {
-        secret.renew_at.is_some_and(|at| at <= context.now)
-            || secret.keys.signing != context.keys.signing
-    };
-    if secret.is_none_or(is_due) {
-        let metadata = render::secret_metadata(desired, &name, secret_purpose::CSI);
-        let metadata = crate::credentials::rotation::label(context.keys, metadata);
-        let previous = secret.map(|secret| VersionedRef::new(Kind::Secret, &name, &secret.meta));
+    if let Some((metadata, previous)) =
+        crate::sidecar::due_kubeconfig(context, &name, secret_purpose::CSI)
+    {
         plan.push(Action::IssueCsiKubeconfig(metadata, previous));
     }
     for kind in controller::KINDS {

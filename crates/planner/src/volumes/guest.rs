@@ -5,13 +5,13 @@ use guestcluster_api::spec::GuestStorageClass;
 use guestcluster_pki::ClientProfile;
 use serde_json::{Value, json};
 
-use super::{CsiSettings, DRIVER, allowed_classes, needs_driver, rbac_rule};
+use super::{CsiSettings, DRIVER, allowed_classes, needs_driver};
 use crate::desired::Desired;
 use crate::observed::Observed;
+use crate::sidecar::{grant, rbac_rule, user};
 
 const NAMESPACE: &str = "kube-system";
 const NODE_PLUGIN: &str = "guestcluster-csi-node";
-const RBAC: &str = "rbac.authorization.k8s.io";
 const STORAGE: &str = "storage.k8s.io";
 
 /// Returns the objects, or `None` if the guest needs no driver.
@@ -27,9 +27,7 @@ pub fn objects(desired: &Desired, observed: &Observed) -> Option<Vec<Value>> {
         }),
         json!({ "apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata }),
     ];
-    let controller =
-        json!({ "apiGroup": RBAC, "kind": "User", "name": ClientProfile::Csi.common_name() });
-    objects.extend(grant(&controller, &controller_rules()));
+    objects.extend(grant(&user(ClientProfile::Csi), &controller_rules()));
     let node = json!({ "kind": "ServiceAccount", "name": NODE_PLUGIN, "namespace": NAMESPACE });
     objects.extend(grant(&node, &[rbac_rule("", &["nodes"], &["get"])]));
     let selector = json!({ "app.kubernetes.io/name": NODE_PLUGIN });
@@ -42,19 +40,6 @@ pub fn objects(desired: &Desired, observed: &Observed) -> Option<Vec<Value>> {
     }));
     objects.extend(allowed_classes(desired).iter().map(storage_class));
     Some(objects)
-}
-
-/// Renders a ClusterRole and its binding, both named after the subject.
-fn grant(subject: &Value, rules: &[Value]) -> [Value; 2] {
-    let (version, name) = (format!("{RBAC}/v1"), &subject["name"]);
-    [
-        json!({ "apiVersion": version, "kind": "ClusterRole", "metadata": { "name": name }, "rules": rules }),
-        json!({
-            "apiVersion": version, "kind": "ClusterRoleBinding", "metadata": { "name": name },
-            "roleRef": { "apiGroup": RBAC, "kind": "ClusterRole", "name": name },
-            "subjects": [subject],
-        }),
-    ]
 }
 
 /// What the provisioner, attacher and resizer need.

@@ -103,6 +103,8 @@ impl World {
             // These deletions do not disrupt a machine.
             Action::Delete { object, .. }
                 if object.name == names::csi_controller(&desired.identity.name)
+                    || object.name == names::autoscaler(&desired.identity.name)
+                    || super::autoscaler::owns(object.kind, &object.name)
                     || matches!(
                         object.kind,
                         Kind::Migration | Kind::MigrationPolicy | Kind::NetworkPolicy
@@ -338,6 +340,9 @@ impl World {
             | Kind::Role
             | Kind::RoleBinding
             | Kind::Deployment
+            | Kind::MachineSet
+            | Kind::Machine
+            | Kind::TlsRoute
             | Kind::NetworkPolicy
             | Kind::MigrationPolicy => None,
             Kind::DataVolume => objects.disks.get(&object.name).map(|o| &o.meta),

@@ -13,6 +13,7 @@ use guestcluster_planner::volumes::{CsiObject, CsiState};
 use serde_json::Value;
 
 use super::World;
+use super::autoscaler;
 use super::live_migration::MigrationState;
 use super::load_balancers::mirrored_ports;
 
@@ -27,6 +28,7 @@ pub(super) struct Objects {
     pub(super) disks: BTreeMap<String, Disk>,
     pub(super) pvcs: BTreeMap<String, Meta>,
     pub(super) csi: CsiState,
+    pub(super) autoscaler: guestcluster_planner::autoscaling::AutoscalerState,
     pub(super) vms: BTreeMap<String, Vm>,
     pub(super) vmis: BTreeMap<String, Vmi>,
     pub(super) migrations: BTreeMap<String, MigrationState>,
@@ -61,6 +63,12 @@ impl Objects {
         all.into_iter()
             .flat_map(named)
             .chain(csi)
+            .chain(
+                self.autoscaler
+                    .objects
+                    .keys()
+                    .map(|(kind, name)| format!("{} {name}", kind.name())),
+            )
             .chain(self.csi.data_volumes.keys().cloned())
             .collect()
     }
@@ -82,6 +90,12 @@ impl Objects {
 
     fn meta(&mut self, kind: Kind, name: &str) -> Option<&mut Meta> {
         match kind {
+            _ if autoscaler::owns(kind, name) => self
+                .autoscaler
+                .objects
+                .get_mut(&(kind, name.to_owned()))
+                .map(|o| &mut o.meta),
+            Kind::MachineSet | Kind::Machine | Kind::TlsRoute => None,
             Kind::VirtualMachine => self.vms.get_mut(name).map(|vm| &mut vm.meta),
             Kind::Instance => self.vmis.get_mut(name).map(|i| &mut i.meta),
             Kind::Migration => self.migrations.get_mut(name).map(|t| &mut t.migration.meta),
@@ -213,7 +227,12 @@ impl World {
                 let live = CsiObject { meta, render };
                 self.objects.csi.objects.insert(object.kind, live);
             }
-            Kind::Claim | Kind::Secret | Kind::Instance => {}
+            Kind::Claim
+            | Kind::Secret
+            | Kind::Instance
+            | Kind::MachineSet
+            | Kind::Machine
+            | Kind::TlsRoute => {}
         }
     }
 
@@ -232,6 +251,9 @@ impl World {
 
     /// Creates an object, or updates the fields that the operator manages.
     pub(super) fn apply(&mut self, object: &Object) {
+        if autoscaler::owns(object.kind, &object.name) {
+            return self.apply_autoscaler_object(object);
+        }
         if self.objects.meta(object.kind, &object.name).is_none() {
             return self.create(object);
         }
@@ -304,6 +326,8 @@ impl World {
     pub(super) fn delete(&mut self, kind: Kind, name: &str) {
         self.objects.csi.data_volumes.remove(name);
         match kind {
+            _ if autoscaler::owns(kind, name) => self.delete_autoscaler_object(kind, name),
+            Kind::MachineSet | Kind::Machine | Kind::TlsRoute => {}
             Kind::VirtualMachine
             | Kind::Instance
             | Kind::Migration

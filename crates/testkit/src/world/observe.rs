@@ -31,6 +31,11 @@ impl World {
         self.place(&mut infra);
         let fleet = self.fleet_view(&infra);
         let probed = self.should_probe();
+        let (guest, etcd) = if probed {
+            (self.probe_guest(), self.probe_etcd())
+        } else {
+            (Probe::NotAsked, Probe::NotAsked)
+        };
         Observed {
             rejections: self.rejections.clone(),
             retained: self
@@ -48,6 +53,7 @@ impl World {
             volumes: self.volumes(),
             vms: objects.vms.clone(),
             csi: objects.csi.clone(),
+            autoscaler: objects.autoscaler.clone(),
             instances: self.labelled_vmis(),
             migrations: objects
                 .migrations
@@ -62,16 +68,8 @@ impl World {
             damaged_secrets: self.damaged.clone(),
             taken: self.taken.clone(),
             init_unfinished: probed && !self.guest.complete,
-            guest: if probed {
-                self.probe_guest()
-            } else {
-                Probe::NotAsked
-            },
-            etcd: if probed {
-                self.probe_etcd()
-            } else {
-                Probe::NotAsked
-            },
+            guest,
+            etcd,
             endpoint: Probe::NotAsked,
             guest_services: self.probe_services(),
             fleet,

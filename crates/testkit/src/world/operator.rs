@@ -109,15 +109,19 @@ impl World {
             Action::AddFinalizer
             | Action::RemoveFinalizer
             | Action::RecordOrdinals(_)
+            | Action::RecordPoolSizes(_)
             | Action::RecordTakeBack(_)
             | Action::RecordDeparture { .. } => {
                 self.act_on_cluster(action, status);
             }
-            Action::IssueCsiKubeconfig(metadata, Some(former)) => {
+            Action::IssueCsiKubeconfig(metadata, Some(former))
+            | Action::IssueAutoscalerKubeconfig(metadata, Some(former)) => {
                 self.objects.secrets.remove(&former.name);
                 self.create_secret(metadata, SecretFields::default());
             }
-            Action::MintAuthority { metadata, .. } | Action::IssueCsiKubeconfig(metadata, None) => {
+            Action::MintAuthority { metadata, .. }
+            | Action::IssueCsiKubeconfig(metadata, None)
+            | Action::IssueAutoscalerKubeconfig(metadata, None) => {
                 self.create_secret(metadata, SecretFields::default());
             }
             Action::MintKubeconfig {

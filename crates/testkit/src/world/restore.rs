@@ -108,6 +108,11 @@ impl World {
 
     pub(super) fn annotate(&mut self, object: &VersionedRef, action: &Action) {
         self.touch(object.kind, &object.name);
+        if let (Some(vm), Action::Annotate { annotations, .. }) =
+            (self.objects.vms.get_mut(&object.name), action)
+        {
+            vm.delete_first |= annotations.contains_key(labels::DELETE_MACHINE);
+        }
         let secret = self.objects.secrets.get_mut(&object.name);
         let (Some(secret), Action::Annotate { annotations, .. }) = (secret, action) else {
             return;

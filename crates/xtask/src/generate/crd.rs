@@ -1,6 +1,7 @@
 //! Generates the CRDs as plain manifests and as chart templates.
 
 use anyhow::{Context, Result};
+use guestcluster_api::autoscaler::{Machine, MachineSet};
 use guestcluster_api::{
     GuestCluster, GuestClusterBackup, GuestClusterClass, GuestClusterRollout, HostMaintenance,
 };
@@ -32,6 +33,16 @@ pub fn class() -> Result<Value> {
 /// Returns the GuestClusterRollout CRD.
 pub fn rollout() -> Result<Value> {
     crd::<GuestClusterRollout>()
+}
+
+/// Returns the CRDs through which the autoscaler resizes pools.
+pub fn autoscaler() -> Result<[Value; 2]> {
+    let mut machine = crd::<Machine>()?;
+    // Only the operator writes a Machine's status, so one write can do.
+    if let Some(version) = machine["spec"]["versions"][0].as_object_mut() {
+        version.remove("subresources");
+    }
+    Ok([crd::<MachineSet>()?, machine])
 }
 
 fn crd<K: CustomResourceExt>() -> Result<Value> {

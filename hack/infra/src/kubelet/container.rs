@@ -86,9 +86,14 @@ fn build_root(config: &ContainerConfig) -> anyhow::Result<()> {
     let none = None::<&str>;
     mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none)?;
     bind(root, root, false)?;
-    for dir in ["proc", "dev"] {
+    for dir in ["proc", "dev", "etc"] {
         fs::create_dir_all(root.join(dir))?;
     }
+    let resolver = format!(
+        "nameserver {}\nsearch cluster.local\n",
+        crate::addresses::ROUTER
+    );
+    fs::write(root.join("etc/resolv.conf"), resolver)?;
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
     mount(Some("proc"), &root.join("proc"), Some("proc"), flags, none).context("mount /proc")?;
     for device in ["null", "zero", "random", "urandom"] {

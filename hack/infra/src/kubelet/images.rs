@@ -43,6 +43,19 @@ impl Images {
         self.set("registry.k8s.io/etcd", image);
     }
 
+    /// Registers an image that has only `binary`, in its root directory.
+    pub fn set_binary(&mut self, reference: &str, binary: PathBuf) {
+        let entry_point = format!("/{}", binary.file_name().unwrap_or_default().display());
+        self.set(
+            reference,
+            Image {
+                entry_point,
+                binary,
+                siblings: &[],
+            },
+        );
+    }
+
     /// Registers `image` under `reference`.
     pub fn set(&mut self, reference: &str, image: Image) {
         self.0.insert(repository(reference).to_owned(), image);

@@ -107,6 +107,13 @@ async fn handle(infra: &RunningInfra, request: Request) -> Response {
                 .send_modify(|images| images.set_operator(&binary));
             Response::from_result(Ok(()))
         }
+        Request::Image(repository, binary) => {
+            infra
+                .ctx
+                .images
+                .send_modify(|images| images.set_binary(&repository, binary));
+            Response::from_result(Ok(()))
+        }
         Request::ClusterApi(options) => {
             let installer = Installer {
                 ca: &infra.ca,

@@ -59,6 +59,13 @@ pub(super) const CAPK: Module = crd_module(
     &["config/crd/bases"],
 );
 
+/// The Gateway API's CRDs.
+pub(super) const GATEWAY_API: Module = crd_module(
+    "gateway-crds",
+    "sigs.k8s.io/gateway-api",
+    &["config/crd/standard"],
+);
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -66,7 +73,7 @@ mod tests {
 
     #[test]
     fn crd_sources_are_pinned() {
-        for module in [CLUSTER_API, CAPK] {
+        for module in [CLUSTER_API, CAPK, GATEWAY_API] {
             let pins = std::fs::read_to_string(module_dir(module.name).join("go.mod")).unwrap();
             let Some(CrdSource::Published { module: path, .. }) = module.crds else {
                 unreachable!("{} publishes nothing", module.name);

@@ -127,11 +127,15 @@ async fn check_audit_mode(env: &TestEnv, bad: &cases::Rejected) -> anyhow::Resul
 }
 
 async fn set_mode(env: &TestEnv, mode: &str) -> anyhow::Result<()> {
+    set_value(env, &format!("admission.guests={mode}")).await
+}
+
+/// Upgrades the chart with one more `--set`.
+pub(crate) async fn set_value(env: &TestEnv, value: &str) -> anyhow::Result<()> {
     let chart = env.file("charts/guestcluster-operator");
     let chart = chart.display().to_string();
-    let value = format!("admission.guests={mode}");
     let arguments = ["upgrade", "--namespace", SYSTEM, RELEASE, &chart];
-    let values = ["--reset-then-reuse-values", "--set", &value];
+    let values = ["--reset-then-reuse-values", "--set", value];
     // An earlier group may have patched the operator's arguments.
     let force = ["--force-conflicts", "--wait", "--timeout", "120s"];
     env.helm(&[&arguments[..], &values, &force].concat())

@@ -16,6 +16,16 @@ pub(super) const REASONS: &[Caveat<'_>] = &[
         "nothing; remove the field once the restore has ended",
     ),
     (
+        "/controlPlane/endpoint/gateway",
+        "CAPK creates no routes",
+        "create a TLSRoute to the Cluster's Service, and set controlPlaneEndpoint",
+    ),
+    (
+        "/workers/*/autoscaling",
+        "Cluster API deploys no autoscaler",
+        "deploy the Cluster Autoscaler, and annotate the MachineDeployment with its range",
+    ),
+    (
         "/hibernated",
         "Cluster API cannot stop a cluster",
         "pause the Cluster and stop its VMs",

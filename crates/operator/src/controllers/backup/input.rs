@@ -232,10 +232,10 @@ fn references(spec: &GuestClusterSpec) -> (Usages<'_>, Usages<'_>) {
             }
         }
     }
-    if let Some(name) = &spec.image.pull_secret {
+    for name in spec.images().flat_map(|image| &image.pull_secret) {
         secrets.entry(name).or_default().image_credentials = true;
     }
-    if let Some(name) = &spec.image.ca_config_map {
+    for name in spec.images().flat_map(|image| &image.ca_config_map) {
         maps.entry(name).or_default().image_ca = true;
     }
     (secrets, maps)

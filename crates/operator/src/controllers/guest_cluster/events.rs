@@ -81,6 +81,7 @@ fn action_event(action: &Action, namespace: &str, observed: &Observed) -> Option
         Action::RemoveEtcdMember { machine, .. } => ("EtcdMemberRemoved", vm(machine)),
         Action::RecordDeparture { machine, .. } => ("MachineLeaves", vm(machine)),
         Action::RetainDisk { object, .. } => ("DiskRetained", related(Kind::Claim, &object.name)),
+        Action::RecordPoolSizes(_) => ("PoolScaled", None),
         Action::RecordTakeBack(_) => ("TakenBack", None),
         Action::Restore(RestoreAction::Record(restore)) if restore.message.is_some() => {
             ("RestoreFailed", None)
@@ -188,6 +189,7 @@ fn severity(
         | ConditionType::LoadBalancersReady
         | ConditionType::Hibernated
         | ConditionType::CredentialsUpToDate
+        | ConditionType::AutoscalerReady
         | ConditionType::Paused
         | ConditionType::Deleting => Severity::Normal,
         ConditionType::Ready

@@ -14,6 +14,7 @@ pub(super) mod user_data;
 use std::time::Duration;
 
 use guestcluster_api::{labels, names};
+use guestcluster_pki::ClientProfile;
 use guestcluster_pki::ServiceAccountKeys;
 use guestcluster_planner::action::{Action, CaKind, CredentialsAction, Executor, Outcome};
 use guestcluster_shell::clock::{Instant, monotonic};
@@ -195,7 +196,10 @@ async fn execute_action(
     match action {
         Action::AddFinalizer => objects.add_finalizer().await,
         Action::RemoveFinalizer => objects.remove_finalizer().await,
-        Action::RecordTakeBack(_) | Action::RecordOrdinals(_) | Action::RecordDeparture { .. } => {
+        Action::RecordTakeBack(_)
+        | Action::RecordOrdinals(_)
+        | Action::RecordPoolSizes(_)
+        | Action::RecordDeparture { .. } => {
             reporter.write_status(run.scope, run.status, state).await
         }
         Action::Create(object) => objects.create(object).await,
@@ -264,7 +268,22 @@ async fn execute_action(
             load_balancers::execute::execute(objects, guest, action, state).await
         }
         Action::IssueCsiKubeconfig(metadata, former) => {
-            volumes::execute::issue_kubeconfig(credentials, metadata, former.as_ref()).await
+            volumes::execute::issue_kubeconfig(
+                credentials,
+                ClientProfile::Csi,
+                metadata,
+                former.as_ref(),
+            )
+            .await
+        }
+        Action::IssueAutoscalerKubeconfig(metadata, former) => {
+            volumes::execute::issue_kubeconfig(
+                credentials,
+                ClientProfile::Autoscaler,
+                metadata,
+                former.as_ref(),
+            )
+            .await
         }
         Action::RepairAttachment(mismatch) => {
             volumes::execute::repair_attachment(objects, guest, mismatch, state).await
@@ -305,6 +324,7 @@ fn conflict_names(action: &Action, cluster: &str) -> Vec<String> {
     match action {
         Action::MintAuthority { authority: ca, .. } => vec![ca.secret(cluster)],
         Action::IssueCsiKubeconfig(..) => vec![names::csi_controller(cluster)],
+        Action::IssueAutoscalerKubeconfig(..) => vec![names::autoscaler(cluster)],
         Action::MintKubeconfig { .. } => vec![names::secrets::kubeconfig(cluster)],
         Action::WriteUserData(request) => {
             vec![

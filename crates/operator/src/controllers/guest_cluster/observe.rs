@@ -65,6 +65,12 @@ impl Context {
         let found = &mut state.diagnostics;
         let diagnosis = diagnostics::diagnose(api, guests, scope, &mut observed, found);
         Box::pin(diagnosis).await;
+        Box::pin(super::autoscaler::read_marks(
+            api,
+            scope,
+            &mut observed.autoscaler,
+        ))
+        .await;
         let check = &mut state.volume_attachments;
         observed.csi.mismatches =
             volumes::attachments::check(guests, scope, &observed, check).await;

@@ -109,6 +109,8 @@ pub struct Diagnostics {
     pub mtu: Probe<guestcluster_planner::mtu::Measurement>,
     /// Why the CSI controller's Pod does not run.
     pub csi_failure: Option<String>,
+    /// Why the autoscaler's Pod does not run.
+    pub autoscaler_failure: Option<String>,
 }
 
 /// An eviction that the guest denied.

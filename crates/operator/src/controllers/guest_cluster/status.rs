@@ -92,6 +92,7 @@ impl Reporter<'_> {
                 Action::Restore(RestoreAction::Record(_))
                     | Action::RecordTakeBack(_)
                     | Action::RecordOrdinals(_)
+                    | Action::RecordPoolSizes(_)
                     | Action::RecordDeparture { .. }
             )
         }) {

@@ -158,7 +158,12 @@ impl Triggers {
     pub(super) fn namespace<K: Resource>(&self, namespace: &K) {
         let name = namespace.name_any();
         self.clusters_in(&name);
-        for cluster in self.keys(|cluster| cluster.spec.image.namespace() == Some(&name)) {
+        for cluster in self.keys(|cluster| {
+            cluster
+                .spec
+                .images()
+                .any(|image| image.namespace() == Some(&name))
+        }) {
             self.queues.clusters.add(cluster);
         }
     }

@@ -263,6 +263,9 @@ pub(super) fn certificates(facts: &Facts<'_>) -> Verdict {
 }
 
 pub(super) fn endpoint_ready(facts: &Facts<'_>) -> Verdict {
+    if let Some(blocker) = crate::gateway::problem(facts.desired, facts.observed) {
+        return no(blocker.reason, blocker.message);
+    }
     let (Some(new), Some(current)) = (
         endpoint::requested(facts.desired, facts.observed),
         facts.status.endpoint.as_deref(),

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use guestcluster_api::GuestCluster;
+use guestcluster_api::autoscaler::{Machine, MachineSet};
 use guestcluster_api::labels;
 use guestcluster_foreign::cdi::DataVolume;
 use guestcluster_foreign::core::SlimService;
+use guestcluster_foreign::gateway::TlsRoute;
 use guestcluster_foreign::kubevirt::{
     MigrationPolicy, VirtualMachine, VirtualMachineInstance, VirtualMachineInstanceMigration,
 };
@@ -46,6 +48,9 @@ macro_rules! with_api {
             Role: PartialObjectMeta<Role>,
             RoleBinding: PartialObjectMeta<RoleBinding>,
             Deployment: SlimDeployment,
+            TlsRoute: TlsRoute,
+            MachineSet: MachineSet,
+            Machine: PartialObjectMeta<Machine>,
             NetworkPolicy: PartialObjectMeta<NetworkPolicy>,
             Secret: PartialObjectMeta<Secret>,
         )
@@ -299,11 +304,25 @@ fn observed_uid(run: &Reconcile<'_>, object: &Object) -> Option<String> {
             .get(name)
             .map(|policy| &policy.meta),
         Kind::Claim => observed.claims.get(name),
-        Kind::ServiceAccount | Kind::Role | Kind::RoleBinding | Kind::Deployment => observed
-            .csi
-            .objects
-            .get(&object.kind)
+        Kind::ServiceAccount | Kind::Role | Kind::RoleBinding | Kind::Deployment
+            if *name == guestcluster_api::names::csi_controller(&run.scope.key.name) =>
+        {
+            observed
+                .csi
+                .objects
+                .get(&object.kind)
+                .map(|live| &live.meta)
+        }
+        Kind::ServiceAccount
+        | Kind::Role
+        | Kind::RoleBinding
+        | Kind::Deployment
+        | Kind::MachineSet
+        | Kind::Machine => observed
+            .autoscaler
+            .get(object.kind, name)
             .map(|live| &live.meta),
+        Kind::TlsRoute => observed.route.as_ref().map(|route| &route.meta),
         Kind::Service => observed.services.get(name).map(|service| &service.meta),
         Kind::EndpointSlice => observed.slices.get(name).map(|slice| &slice.meta),
         Kind::Secret => observed.secrets.get(name).map(|secret| &secret.meta),

@@ -77,6 +77,8 @@ fn context(client: &Client, leader: Leader) -> Context {
     };
     let states = ClusterStates::default();
     let installed = Installed {
+        machine_sets: false,
+        routes: false,
         maintenance: true,
         kubevirt: true,
         migration_policies: true,

@@ -20,6 +20,7 @@ use crate::cache::volume::node_affinity;
 use crate::controllers::guest_cluster::scope::Scope;
 use crate::controllers::guest_cluster::targets::etcd_endpoints;
 use crate::controllers::guest_cluster::volumes;
+use crate::controllers::guest_cluster::{autoscaler, gateway};
 
 /// Returns the running etcd members and their URLs, those of ready VMs first.
 pub(crate) fn etcd_urls(
@@ -81,6 +82,8 @@ pub(crate) fn from_stores(stores: &Stores, scope: &Scope<'_>) -> Observed {
         claims: convert::by_name(&of_cluster(&stores.claims, key, uid), convert::meta),
         retained: retained(stores, key),
         csi: volumes::observe::csi(stores, scope),
+        autoscaler: autoscaler::observe(stores, scope),
+        route: gateway::route(stores, scope),
         volumes: persistent_volumes(stores, key, &disks),
         vms: convert::by_name(&of_cluster(&stores.vms, key, uid), convert::vm),
         instances: convert::by_name(&of_cluster(&stores.instances, key, uid), vmi),

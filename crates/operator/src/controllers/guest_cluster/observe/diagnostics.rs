@@ -11,6 +11,7 @@ use guestcluster_shell::clock::monotonic;
 use k8s_openapi::api::core::v1::Event;
 use tracing::debug;
 
+use crate::controllers::guest_cluster::autoscaler;
 use crate::controllers::guest_cluster::guest_clients::GuestClients;
 use crate::controllers::guest_cluster::scope::Scope;
 use crate::controllers::guest_cluster::state::Diagnostics;
@@ -35,6 +36,8 @@ pub(super) async fn diagnose(
     {
         read_diagnostics(infra, guests, scope, observed, state).await;
         volumes::observe::diagnose(infra, scope.key, &observed.csi, state).await;
+        state.autoscaler_failure =
+            autoscaler::diagnose(infra, scope.key, &observed.autoscaler).await;
         state.read = Some(monotonic());
     }
     for vmi in observed.instances.values_mut() {
@@ -46,6 +49,12 @@ pub(super) async fn diagnose(
             disk.message =
                 Some(own.map_or_else(|| warning.clone(), |own| format!("{own}; {warning}")));
         }
+    }
+    if observed.autoscaler.failure.is_none() {
+        observed
+            .autoscaler
+            .failure
+            .clone_from(&state.autoscaler_failure);
     }
     if observed.csi.failure.is_none() {
         observed.csi.failure.clone_from(&state.csi_failure);

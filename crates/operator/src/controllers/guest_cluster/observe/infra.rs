@@ -39,10 +39,10 @@ pub(super) fn infra(stores: &Stores, settings: &Settings, scope: &Scope<'_>) -> 
         let namespace = stores.namespaces.get(&NamespacedName::new("", namespace));
         namespace.is_some_and(|namespace| is_true(namespace.labels(), label))
     };
-    let image_namespace = scope.desired.image.namespace().unwrap_or(&key.namespace);
+    let mut image_namespaces = scope.desired.shared_image_namespaces().into_iter();
     Infra {
         namespace_for_guests: has_label(&key.namespace, labels::GUESTS_NAMESPACE),
-        image_namespace_shared: has_label(image_namespace, labels::SHARED_IMAGES),
+        image_namespace_shared: image_namespaces.all(|name| has_label(name, labels::SHARED_IMAGES)),
         pod_ids: pod_ids(stores, &key.namespace),
         pod_ranges: pods.into_iter().collect(),
         service_ranges: services.into_iter().collect(),

@@ -65,9 +65,10 @@ async fn unplug(objects: Objects<'_>, machine: &str, volume: &str) -> Result<(),
     Ok(())
 }
 
-/// Writes the CSI controller's kubeconfig. It bypasses the load balancer and its source ranges.
+/// Writes the kubeconfig of a controller beside the VMs. It bypasses the load balancer and its source ranges.
 pub(crate) async fn issue_kubeconfig(
     credentials: Credentials<'_>,
+    profile: ClientProfile,
     metadata: &Value,
     previous: Option<&VersionedRef>,
 ) -> Result<(), Error> {
@@ -79,7 +80,7 @@ pub(crate) async fn issue_kubeconfig(
         key.namespace
     );
     let (metadata, data) = credentials
-        .kubeconfig(ClientProfile::Csi, &address, Some(API_SERVER_SAN), metadata)
+        .kubeconfig(profile, &address, Some(API_SERVER_SAN), metadata)
         .await?;
     credentials
         .write_kubeconfig(metadata, previous, &data)

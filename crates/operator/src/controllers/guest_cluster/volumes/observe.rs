@@ -92,22 +92,40 @@ pub(crate) async fn diagnose(
         state.csi_failure = None;
         return;
     }
-    let api = infra.api::<Pod>(&key.namespace);
-    let params = ListParams::default().labels(&format!("{}={}", labels::CSI, key.name));
-    match infra
-        .writer
-        .with_timeout("list CSI Pods".to_owned(), api.list(&params))
+    let selector = format!("{}={}", labels::CSI, key.name);
+    state.csi_failure = pod_failure(infra, key, &selector, "volumes.images")
         .await
-    {
-        Ok(pods) => {
-            state.csi_failure = pods.iter().find_map(|pod| failure(pod.status.as_ref()?));
-        }
-        Err(error) => debug!(%error, "cannot read the CSI controller's Pod"),
-    }
+        .unwrap_or_else(|| state.csi_failure.take());
 }
 
+/// Returns why a controller's Pod does not run, if it could be read. `values` sets its image in the chart.
+pub(crate) async fn pod_failure(
+    infra: InfraApi<'_>,
+    key: &NamespacedName,
+    selector: &str,
+    values: &str,
+) -> Option<Failure> {
+    let (api, params) = (
+        infra.api::<Pod>(&key.namespace),
+        ListParams::default().labels(selector),
+    );
+    let pods = infra
+        .writer
+        .with_timeout(format!("list Pods {selector}"), api.list(&params))
+        .await;
+    let pods = pods
+        .inspect_err(|error| debug!(%error, "cannot read a controller's Pod"))
+        .ok()?;
+    Some(
+        pods.iter()
+            .find_map(|pod| failure(pod.status.as_ref()?, values)),
+    )
+}
+
+type Failure = Option<String>;
+
 /// The kubelet alternates between an error and its back-off. Quoting it would rewrite status each time.
-fn failure(status: &PodStatus) -> Option<String> {
+fn failure(status: &PodStatus, values: &str) -> Option<String> {
     let mut containers = status.container_statuses.iter().flatten();
     let cause = containers.find_map(|container| {
         let waiting = container
@@ -116,7 +134,7 @@ fn failure(status: &PodStatus) -> Option<String> {
             .and_then(|state| state.waiting.as_ref()?.reason.as_ref());
         if waiting.is_some_and(|reason| reason.contains("Image")) {
             return Some(format!(
-                "cannot pull {}; check the chart values under volumes.images",
+                "cannot pull {}; check the chart values under {values}",
                 container.image
             ));
         }
@@ -139,8 +157,11 @@ mod tests {
                 "name": "driver", "image": "csi:1", "restartCount": restarts,
                 "state": { "waiting": { "reason": reason, "message": format!("{reason} {restarts}") } },
             });
-            failure(&serde_json::from_value(json!({ "containerStatuses": [container] })).unwrap())
-                .unwrap()
+            failure(
+                &serde_json::from_value(json!({ "containerStatuses": [container] })).unwrap(),
+                "images",
+            )
+            .unwrap()
         };
         assert!(cause("ErrImagePull", 0).starts_with("cannot pull csi:1"));
         assert_eq!(cause("ErrImagePull", 0), cause("ImagePullBackOff", 0));

@@ -1,0 +1,138 @@
+//! Renders the autoscaler, which runs in the guest's namespace of the infrastructure cluster.
+
+use guestcluster_api::{labels, names};
+use serde_json::{Value, json};
+
+use super::pools;
+use crate::action::{Kind, Object};
+use crate::context::Context;
+use crate::context::preflight::minor_release;
+use crate::sidecar::{self, rbac_rule};
+
+const REPOSITORY: &str = "registry.k8s.io/autoscaling/cluster-autoscaler";
+const TAGS: [&str; 6] = [
+    "v1.31.5", "v1.32.7", "v1.33.6", "v1.34.5", "v1.35.2", "v1.36.1",
+];
+
+/// Images of the Cluster Autoscaler.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Images {
+    repository: Option<String>,
+    tags: Vec<String>,
+}
+
+impl Images {
+    /// Replaces the default repository, and the default tags of some minor versions.
+    pub const fn new(repository: Option<String>, tags: Vec<String>) -> Self {
+        Self { repository, tags }
+    }
+
+    /// The autoscaler embeds the scheduler of its minor version. A newer guest gets the newest.
+    fn for_version(&self, version: &str) -> String {
+        let tags = TAGS.into_iter().chain(self.tags.iter().map(String::as_str));
+        let tag = tags
+            .filter(|tag| minor_release(tag) <= minor_release(version))
+            .max_by_key(|tag| minor_release(tag));
+        format!(
+            "{}:{}",
+            self.repository.as_deref().unwrap_or(REPOSITORY),
+            tag.unwrap_or(TAGS[0])
+        )
+    }
+}
+
+/// Renders the objects that run the autoscaler, which may write only `published`.
+pub(super) fn objects(context: &Context<'_>, published: &[Object]) -> Vec<Object> {
+    let (desired, observed) = (context.desired, context.observed);
+    let name = names::autoscaler(&desired.identity.name);
+    let mut rules = vec![rbac_rule(
+        labels::GROUP,
+        &["machinesets", "machines"],
+        &["get", "list", "watch"],
+    )];
+    for (kind, resource) in [
+        (Kind::MachineSet, "machinesets/scale"),
+        (Kind::Machine, "machines"),
+    ] {
+        let names: Vec<_> = published
+            .iter()
+            .filter(|o| o.kind == kind)
+            .map(|o| &o.name)
+            .collect();
+        // An empty list would allow them all.
+        if !names.is_empty() {
+            let mut rule = rbac_rule(labels::GROUP, &[resource], &["get", "patch", "update"]);
+            rule["resourceNames"] = json!(names);
+            rules.push(rule);
+        }
+    }
+    let parts = sidecar::Parts {
+        name: &name,
+        label: labels::AUTOSCALER,
+        rules,
+        containers: vec![container(context)],
+    };
+    // It would crash while the guest is hibernated.
+    let is_awake = !crate::hibernation::has_stopped_vm(observed);
+    let kinds = sidecar::KINDS
+        .into_iter()
+        .filter(|kind| is_awake || *kind != Kind::Deployment);
+    kinds
+        .filter_map(|kind| parts.render(desired, observed, kind))
+        .collect()
+}
+
+fn container(context: &Context<'_>) -> Value {
+    let (desired, identity) = (context.desired, &context.desired.identity);
+    let delay = pools(desired)
+        .map(|(_, range)| range.scale_down_seconds)
+        .min()
+        .unwrap_or_default();
+    let args = [
+        "--cloud-provider=clusterapi",
+        &format!("--kubeconfig={}", sidecar::kubeconfig_path()),
+        "--clusterapi-cloud-config-authoritative",
+        &format!(
+            "--node-group-auto-discovery=clusterapi:namespace={},clusterName={}",
+            identity.namespace, identity.name
+        ),
+        "--leader-elect=false",
+        "--expander=least-waste",
+        // An unready Node is for remediation or fencing, or was stopped on purpose.
+        "--scale-down-unready-enabled=false",
+        &format!("--status-taint={}", labels::OUTDATED_TAINT),
+        &format!("--scale-down-delay-after-add={delay}s"),
+        &format!("--unremovable-node-recheck-timeout={}s", delay.min(300)),
+    ];
+    let version = context
+        .previous
+        .version
+        .as_ref()
+        .unwrap_or(&desired.version);
+    let mut container = sidecar::container(
+        "autoscaler",
+        &desired.settings.autoscaler.for_version(version),
+        &args,
+    );
+    // The image has no entry point.
+    container["command"] = json!(["/cluster-autoscaler"]);
+    container["env"] = json!([
+        { "name": "CAPI_GROUP", "value": labels::GROUP },
+        { "name": "CAPI_VERSION", "value": "v1alpha1" },
+    ]);
+    // It caches every Pod of the guest.
+    container["resources"]["limits"] = json!({ "cpu": "1", "memory": "2Gi" });
+    container
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn image_follows_the_minor_version() {
+        let images = Images::new(Some("r".to_owned()), vec!["v1.36.9".to_owned()]);
+        let chosen = ["v1.33.0", "v1.36.3", "v1.37.2"].map(|version| images.for_version(version));
+        assert_eq!(chosen, ["r:v1.33.6", "r:v1.36.9", "r:v1.36.9"]);
+    }
+}

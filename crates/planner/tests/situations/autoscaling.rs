@@ -1,0 +1,140 @@
+//! The operator grants or refuses the autoscaler's requests.
+
+#![cfg(test)]
+
+use guestcluster_capacity::Quantity;
+use guestcluster_testkit::{Step, World};
+use rstest::rstest;
+use serde_json::{Value, json};
+
+use super::spec::{assert_has, condition, merge};
+use super::{MAX_TICKS, prod, settled, until};
+
+const SET: &str = "prod.general";
+
+fn settle(world: &mut World) {
+    world.run_until(4, |_, _| false);
+    assert!(world.run_until_settled(MAX_TICKS), "{}", world.log());
+    assert_eq!(world.violations(), [""; 0]);
+}
+
+fn set_pool(world: &mut World, replicas: u32, autoscaling: &Value) {
+    let pool = json!({ "name": "general", "replicas": replicas, "autoscaling": autoscaling });
+    world.edit(|cluster| merge(cluster, &json!({ "workers": [pool] })));
+    settle(world);
+}
+
+fn autoscaled(size: u32) -> World {
+    let mut world = settled(prod().build());
+    set_pool(&mut world, 0, &json!({ "maxReplicas": 9 }));
+    world.autoscale(SET, size, &[]);
+    settle(&mut world);
+    world
+}
+
+fn workers(world: &World) -> String {
+    let running = world.running();
+    running
+        .iter()
+        .filter_map(|name| name.strip_prefix("prod-general-"))
+        .collect()
+}
+
+#[test]
+fn grows_and_removes_the_marked_machine() {
+    let mut world = autoscaled(3);
+    assert_eq!(workers(&world), "123");
+    world.autoscale(SET, 3, &["prod-general-2"]);
+    assert!(world.is_idle(), "a mark alone removes nothing");
+    world.autoscale(SET, 2, &[]);
+    settle(&mut world);
+    assert_eq!(workers(&world), "13");
+    assert_has(
+        &condition(&world.status(), "AutoscalerReady"),
+        "general has 2 of 0 to 9",
+    );
+    world.autoscale(SET, 0, &[]);
+    settle(&mut world);
+    assert_eq!(workers(&world), "");
+}
+
+#[test]
+fn waits_for_fresh_marks_before_it_shrinks() {
+    let mut world = autoscaled(2);
+    world.autoscale(SET, 1, &[]);
+    let mut observed = world.observe();
+    observed.autoscaler.has_stale_marks = true;
+    assert_eq!(world.dry_run_with(&observed).0.actions, []);
+}
+
+#[test]
+fn turning_it_on_or_off_or_a_take_back_removes_nothing() {
+    let mut world = autoscaled(3);
+    world.orphan_and_take_back();
+    settle(&mut world);
+    set_pool(&mut world, 0, &Value::Null);
+    assert_eq!(workers(&world), "123");
+    assert_has(
+        &condition(&world.status(), "AutoscalerReady"),
+        "keeps its 3 machines",
+    );
+    assert!(!world.object_names().concat().contains("autoscaler"));
+    set_pool(&mut world, 2, &Value::Null);
+    set_pool(&mut world, 0, &json!({ "maxReplicas": 9 }));
+    assert_eq!(workers(&world).len(), 2);
+}
+
+fn shrink_hosts(world: &mut World) {
+    for host in &mut world.infra_mut().hosts {
+        host.allocatable.insert("cpu".into(), Quantity::units(9));
+    }
+}
+
+fn fill_quota(world: &mut World) {
+    let quota =
+        json!({ "spec": { "hard": { "pods": "4" } }, "status": { "used": { "pods": "4" } } });
+    world.infra_mut().quotas =
+        [("tenant".to_owned(), serde_json::from_value(quota).unwrap())].into();
+}
+
+#[rstest]
+#[case(shrink_hosts, "fails")]
+#[case(fill_quota, "ResourceQuota tenant is short of pods")]
+fn shows_a_refusal_as_failed_machines(#[case] limit: fn(&mut World), #[case] cause: &str) {
+    let mut world = autoscaled(1);
+    limit(&mut world);
+    world.autoscale(SET, 9, &[]);
+    settle(&mut world);
+    let refused = |world: &World| world.object_names().concat().matches("refused").count();
+    let granted = workers(&world).len();
+    assert!(
+        granted < 9 && refused(&world) == 9 - granted,
+        "{:?}",
+        world.object_names()
+    );
+    assert_has(&condition(&world.status(), "AutoscalerReady"), cause);
+    // The autoscaler withdraws them one by one, and must still find the others.
+    world.autoscale(SET, 8, &["prod.general.refused-1"]);
+    settle(&mut world);
+    assert!(!world.object_names().concat().contains("refused-1"));
+    assert_eq!(
+        (workers(&world).len(), refused(&world)),
+        (granted, 8 - granted)
+    );
+}
+
+#[test]
+fn keeps_its_size_through_a_hibernation_and_is_deleted_whole() {
+    let mut world = autoscaled(2);
+    world.step(Step::Hibernate(true));
+    until(&mut world, |world| world.running().is_empty());
+    world.autoscale(SET, 0, &[]);
+    world.run_until(4, |_, _| false);
+    assert!(!world.observe().autoscaler.available);
+    world.step(Step::Hibernate(false));
+    settle(&mut world);
+    assert_eq!(workers(&world), "12");
+    world.delete_cluster();
+    until(&mut world, |world| world.cluster().is_none());
+    assert_eq!(world.object_names(), [""; 0]);
+}
