@@ -77,7 +77,7 @@ jobs:
           set +e
           export KUBECONFIG="$HOME/.kube/kind-guestcluster"
           kubectl get nodes,pods,services,pvc --all-namespaces -o wide
-          kubectl -n tenant-a describe gc,vmi,datavolumes
+          kubectl -n tenant-a describe guestcluster,vmi,datavolumes
           kubectl -n guestcluster-system logs -l app.kubernetes.io/name=guestcluster-operator --prefix --tail=300
           kubectl -n tenant-a logs -l kubevirt.io=virt-launcher -c guest-console-log --prefix --tail=300
       - if: always()

@@ -36,7 +36,7 @@ kubectl apply -f "$here/../../examples/namespace.yaml"
 "$dist/kubectl-guestcluster" check -n tenant-a
 
 sed "s|NODE_IMAGE|$image|" "$here/guest.yaml" | kubectl apply -f -
-kubectl -n tenant-a wait gc/smoke --for=condition=Ready --timeout=30m
+kubectl -n tenant-a wait guestcluster/smoke --for=condition=Ready --timeout=30m
 kubectl -n tenant-a get secret smoke-kubeconfig -o 'jsonpath={.data.value}' | base64 -d >"$guest_kubeconfig"
 retry guest -n kube-system wait deployment/coredns --for=condition=Available --timeout=0
 guest create configmap survives-restart
@@ -47,8 +47,8 @@ for node in $nodes; do
   kubectl -n tenant-a delete vmi "$node"
   retry has_rebooted "$node" "$before"
 done
-kubectl -n tenant-a wait gc/smoke --for=condition=Ready --timeout=10m
+kubectl -n tenant-a wait guestcluster/smoke --for=condition=Ready --timeout=10m
 guest get configmap survives-restart
 
-kubectl -n tenant-a delete gc/smoke --timeout=10m
+kubectl -n tenant-a delete guestcluster/smoke --timeout=10m
 echo "Passed. For more guests, use spec.image.registry: $image"

@@ -16,7 +16,7 @@ tests:
           - exp_labels: { severity: warning, namespace: tenant-a, name: prod }
             exp_annotations:
               summary: 'Backups or rehearsals of guest tenant-a/prod are failing or overdue.'
-              description: 'For the cause, see the BackupHealthy condition in kubectl -n tenant-a describe gc prod.'
+              description: 'For the cause, see the BackupHealthy condition in kubectl -n tenant-a describe guestcluster prod.'
   - name: GuestBackupRehearsalFailed fires unless a retry succeeds
     interval: 1m
     input_series:
@@ -31,4 +31,4 @@ tests:
           - exp_labels: { severity: critical, namespace: tenant-a, name: prod }
             exp_annotations:
               summary: 'The newest backup of guest tenant-a/prod failed its rehearsal.'
-              description: 'For the cause, see the BackupHealthy condition in kubectl -n tenant-a describe gc prod.'
+              description: 'For the cause, see the BackupHealthy condition in kubectl -n tenant-a describe guestcluster prod.'

@@ -390,7 +390,7 @@ groups:
           severity: warning
         annotations:
           summary: 'Backups or rehearsals of guest {{ $labels.namespace }}/{{ $labels.name }} are failing or overdue.'
-          description: 'For the cause, see the BackupHealthy condition in kubectl -n {{ $labels.namespace }} describe gc {{ $labels.name }}.'
+          description: 'For the cause, see the BackupHealthy condition in kubectl -n {{ $labels.namespace }} describe guestcluster {{ $labels.name }}.'
       - alert: GuestBackupRehearsalFailed
         expr: max by (namespace, name) (guestcluster_operator_backup_rehearsal_failed) == 1
         for: 30m
@@ -398,7 +398,7 @@ groups:
           severity: critical
         annotations:
           summary: 'The newest backup of guest {{ $labels.namespace }}/{{ $labels.name }} failed its rehearsal.'
-          description: 'For the cause, see the BackupHealthy condition in kubectl -n {{ $labels.namespace }} describe gc {{ $labels.name }}.'
+          description: 'For the cause, see the BackupHealthy condition in kubectl -n {{ $labels.namespace }} describe guestcluster {{ $labels.name }}.'
 
   - name: guestcluster-operator
     rules:

@@ -26,7 +26,7 @@ spec:
     - name: {{ $variable }}Pulls
       expression: >-
         variables.{{ $variable }}Images.map(image, has(image.pullSecret), [
-        {{ include "operator.celString" "image.?pullSecret" }},
+        string(image.pullSecret),
         {{ include "operator.celString" "image.?registry" }}.find('^[^/]*') +
         image.?http.?url.orValue('').find('^[a-z]+://[^/]*')])
     {{- end }}

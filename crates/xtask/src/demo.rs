@@ -187,7 +187,9 @@ fn apply_manifest(mut kubectl: Command, manifest: &str) -> Result<()> {
 
 /// Runs `kubectl wait` and shows the Ready condition's message meanwhile.
 fn wait_until_ready(infra: &Infra, progress: &Progress) -> Result<()> {
-    let step = progress.step(format!("kubectl wait --for=condition=Ready gc/{CLUSTER}"));
+    let step = progress.step(format!(
+        "kubectl wait --for=condition=Ready guestcluster/{CLUSTER}"
+    ));
     let mut command = kubectl_guest_cluster(infra, &["wait", "--for=condition=Ready"]);
     command
         .arg(format!("--timeout={}s", READY_TIMEOUT.as_secs()))

@@ -15,7 +15,7 @@ guest create configmap in-the-bucket
 create_s3_secret
 edit "{\"backup\": {\"destination\": {\"pvc\": null, \"s3\": {\"endpoint\": \"$S3_ENDPOINT\",
 	\"region\": \"eu-west-1\", \"bucket\": \"$bucket\", \"credentialsSecret\": \"backup-s3\"}}}}"
-kubectl -n tenant-a wait gc/prod --for=condition=BackupHealthy --timeout=10m
+kubectl -n tenant-a wait guestcluster/prod --for=condition=BackupHealthy --timeout=10m
 
 step lose the namespace
 kubectl delete namespace tenant-a
@@ -27,4 +27,4 @@ kubectl -n tenant-a create secret generic backup-key --from-file=identity=key.tx
 create_s3_secret
 confirm kubectl guestcluster restore prod -n tenant-a --key-secret backup-key --s3-secret backup-s3 \
 	--s3-endpoint "$S3_ENDPOINT" --s3-region eu-west-1 --s3-bucket "$bucket"
-guest --server "https://$(field gc/prod .status.endpoint)" get configmap in-the-bucket
+guest --server "https://$(field guestcluster/prod .status.endpoint)" get configmap in-the-bucket

@@ -6,8 +6,8 @@
 step create a guest of a class
 kubectl apply -f examples/classes/class.yaml
 kubectl apply -f examples/classes/guest.yaml
-eventually 'standard +1 ' kubectl -n acme-prod get gc shop -o wide
-kubectl -n acme-prod get gc shop -o jsonpath='{.status.class.effectiveSpec}' | jq | has encryptionAtRest
+eventually 'standard +1 ' kubectl -n acme-prod get guestcluster shop -o wide
+kubectl -n acme-prod get guestcluster shop -o jsonpath='{.status.class.effectiveSpec}' | jq | has encryptionAtRest
 eventually 'Guests: +1' kubectl describe gcc
 kubectl annotate namespace tenant-a guestcluster.dev/classes=standard
 kubectl annotate namespace tenant-a guestcluster.dev/classes-

@@ -67,7 +67,7 @@ xtask_infra() {
 
 # edit SPEC: merges JSON into the guest's spec.
 edit() {
-	kubectl -n "$ns" patch gc "$name" --type=merge -p "{\"spec\": $1}"
+	kubectl -n "$ns" patch guestcluster "$name" --type=merge -p "{\"spec\": $1}"
 }
 
 # Waits until the guest is Ready and has nothing left to do.
@@ -76,7 +76,7 @@ settle() {
 	local check=".metadata.generation == .status.observedGeneration and ([.status | $true]
 		| index(\"UpToDate\") and index(\"Ready\") and (index(\"Reconciling\") | not))"
 	local end=$((SECONDS + 600))
-	until kubectl -n "$ns" get gc "$name" -o json | jq -e "$check" > /dev/null; do
+	until kubectl -n "$ns" get guestcluster "$name" -o json | jq -e "$check" > /dev/null; do
 		[ "$SECONDS" -lt "$end" ]
 		sleep 2
 	done

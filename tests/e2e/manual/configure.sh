@@ -9,7 +9,7 @@ helm template --include-crds --no-hooks ingress ingress-chart -s templates/servi
 kubectl -n tenant-a create configmap ingress --from-file=ingress.yaml
 kubectl -n tenant-a label configmap ingress guestcluster.dev/addon=true
 edit '{"addons": {"manifests": [{"name": "ingress", "configMap": "ingress"}]}, "loadBalancers": {"enabled": true}}'
-kubectl -n tenant-a wait gc/prod --for=condition=AddonsReady --timeout=10m
+kubectl -n tenant-a wait guestcluster/prod --for=condition=AddonsReady --timeout=10m
 guest get serviceaccount ingress-ingress-chart
 kubectl apply --server-side --dry-run=server -f ingress.yaml --kubeconfig prod.kubeconfig
 
@@ -25,8 +25,8 @@ guest apply -f examples/apps/hello.yaml
 eventually 'LoadBalancer +[0-9.]+ +10\.' guest get service hello
 kubectl get service -A -l guestcluster.dev/mirror | has prod-lb-
 guest get nodes -L guestcluster.dev/host | has host-
-infra -n "$ns" get gc,vm,pvc,svc | has prod-api
-infra -n "$ns" describe gc "$name" | has LoadBalancersReady
+infra -n "$ns" get guestcluster,vm,pvc,svc | has prod-api
+infra -n "$ns" describe guestcluster "$name" | has LoadBalancersReady
 guest delete -f examples/apps/hello.yaml
 
 step images, files and volumes
@@ -47,10 +47,10 @@ kubectl -n tenant-a annotate vm prod-cp-1 guestcluster.dev/unmanaged=true
 kubectl -n tenant-a annotate vm prod-cp-1 guestcluster.dev/unmanaged-
 kubectl -n tenant-a annotate vm prod-cp-1 guestcluster.dev/unmanaged=true
 kubectl annotate vm prod-cp-1 -n tenant-a guestcluster.dev/unmanaged-
-kubectl -n tenant-a annotate gc prod guestcluster.dev/repair-drift=true
+kubectl -n tenant-a annotate guestcluster prod guestcluster.dev/repair-drift=true
 
 step scale
-kubectl -n tenant-a patch gc prod --type=json \
+kubectl -n tenant-a patch guestcluster prod --type=json \
 	-p '[{"op":"replace","path":"/spec/workers/0/replicas","value":5}]'
 settle
 guest get nodes | grep -c 'prod-general.* Ready' | has 5

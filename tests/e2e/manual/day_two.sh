@@ -13,8 +13,8 @@ kubectl guestcluster resume prod -n tenant-a | has 'not hibernated'
 
 step revoke
 kubectl guestcluster kubeconfig prod -n tenant-a > prod.kubeconfig
-kubectl -n tenant-a patch gc prod --type=merge -p '{"spec": {"credentials": {"kubeconfigGeneration": 1}}}'
-kubectl -n tenant-a wait --for=condition=CredentialsUpToDate gc/prod
+kubectl -n tenant-a patch guestcluster prod --type=merge -p '{"spec": {"credentials": {"kubeconfigGeneration": 1}}}'
+kubectl -n tenant-a wait --for=condition=CredentialsUpToDate guestcluster/prod
 refused guest get nodes | has Forbidden
 
 step rotate, and cancel that
@@ -35,4 +35,4 @@ refused timeout 8 kubectl drain "$host" --ignore-daemonsets --delete-emptydir-da
 kubectl guestcluster undrain "$host" | has 'Cancelled the eviction'
 field vmi '.items[*].status.evacuationNodeName' | refused has host
 edit '{"paused": false}'
-kubectl -n tenant-a delete gc prod
+kubectl -n tenant-a delete guestcluster prod

@@ -15,8 +15,8 @@ kubectl apply -f examples/namespace.yaml -f examples/guestcluster.yaml
 kubectl apply -f examples/guestcluster.yaml 2>&1 | refused has Warning
 cp examples/guestcluster.yaml .
 kubectl -n tenant-a apply -f guestcluster.yaml
-field gc/prod .metadata.generation | has '^1$'
-kubectl -n tenant-a wait --for=condition=Ready --timeout=15m gc/prod
+field guestcluster/prod .metadata.generation | has '^1$'
+kubectl -n tenant-a wait --for=condition=Ready --timeout=15m guestcluster/prod
 kubectl -n tenant-a wait --for=condition=Ready --timeout=15m guestcluster --all
 
 step use it

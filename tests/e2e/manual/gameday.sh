@@ -16,7 +16,7 @@ jq . report.json | has restore
 step clean up after a killed game day
 kubectl guestcluster gameday -f guest.yaml &
 killed=$!
-name=$(eventually gameday- kubectl -n tenant-a get gc --no-headers -o custom-columns=:metadata.name)
+name=$(eventually gameday- kubectl -n tenant-a get guestcluster --no-headers -o custom-columns=:metadata.name)
 kill -KILL "$killed"
-kubectl -n tenant-a delete hm,gc,gcb,pvc,secret -l "guestcluster.dev/gameday=$name" | has deleted
-kubectl -n tenant-a get gc,vm -o name | refused has gameday
+kubectl -n tenant-a delete hm,guestcluster,gcb,pvc,secret -l "guestcluster.dev/gameday=$name" | has deleted
+kubectl -n tenant-a get guestcluster,vm -o name | refused has gameday

@@ -31,8 +31,8 @@ kubectl get node "$host" | has ' Ready '
 moved
 
 step the tour
-infra -n "$ns" patch gc "$name" --type=merge -p '{"spec":{"controlPlane":{"replicas":3}}}'
-limit=3 refused infra -n "$ns" get gc "$name" --watch | has 3/3
+infra -n "$ns" patch guestcluster "$name" --type=merge -p '{"spec":{"controlPlane":{"replicas":3}}}'
+limit=3 refused infra -n "$ns" get guestcluster "$name" --watch | has 3/3
 host=$(kubectl get nodes -o name | grep -vFf <(field vmi '.items[*].status.nodeName' | tr ' ' '\n') | head -n 1)
 infra create -f - <<YAML
 apiVersion: guestcluster.dev/v1alpha1

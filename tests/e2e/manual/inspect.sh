@@ -6,12 +6,12 @@
 settle
 machine=prod-cp-1
 step status
-kubectl get gc -A | has 'tenant-a +prod +True'
+kubectl get guestcluster -A | has 'tenant-a +prod +True'
 kubectl get guestclusters -A | has 'tenant-a +prod'
-kubectl -n tenant-a describe gc prod | has EtcdHealthy
+kubectl -n tenant-a describe guestcluster prod | has EtcdHealthy
 kubectl -n tenant-a describe guestcluster prod | has CapacityAvailable
 kubectl -n tenant-a get guestcluster prod -o yaml | has 'endpoint: '
-kubectl -n tenant-a get gc prod -o jsonpath='{.status.conditions[?(@.type=="CapacityAvailable")]}' | has '"True"'
+kubectl -n tenant-a get guestcluster prod -o jsonpath='{.status.conditions[?(@.type=="CapacityAvailable")]}' | has '"True"'
 kubectl guestcluster describe "$name" -n "$ns" | has "$machine"
 kubectl guestcluster describe -n "$ns" "$name" | has "$machine"
 kubectl describe service -n "$ns" prod-api | has 'LoadBalancer Ingress'

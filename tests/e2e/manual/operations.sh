@@ -15,15 +15,15 @@ helm rollback guestcluster-operator --namespace guestcluster-system --wait
 image | has :dist
 
 step orphan the guest and take it back
-kubectl -n tenant-a get gc prod -o json | jq '{apiVersion, kind, metadata: {name: "prod"}, spec} | del(.spec.restore)' > prod.yaml
-kubectl -n tenant-a delete gc prod --cascade=orphan
+kubectl -n tenant-a get guestcluster prod -o json | jq '{apiVersion, kind, metadata: {name: "prod"}, spec} | del(.spec.restore)' > prod.yaml
+kubectl -n tenant-a delete guestcluster prod --cascade=orphan
 guest get nodes
 kubectl -n tenant-a apply -f prod.yaml
 settle
 
 step follow the message of a protected guest
 edit '{"deletion": {"protected": true}}'
-refusal=$(refused kubectl delete gc "$name" -n "$ns")
+refusal=$(refused kubectl delete guestcluster "$name" -n "$ns")
 eval "${refusal##*run: }"
-field gc/prod .spec.deletion.protected | has false
+field guestcluster/prod .spec.deletion.protected | has false
 [ "$(field vmi '.items[*].metadata.uid')" = "$vmis" ]

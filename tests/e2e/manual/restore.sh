@@ -14,7 +14,7 @@ spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 10Gi}}}
 YAML
 kubectl -n tenant-a label secret/backup-key pvc/backups guestcluster.dev/backup-storage=true
 edit '{"backup": {"keySecret": "backup-key", "destination": {"pvc": {"claimName": "backups"}}}}'
-kubectl -n tenant-a wait gc/prod --for=condition=BackupHealthy --timeout=10m
+kubectl -n tenant-a wait guestcluster/prod --for=condition=BackupHealthy --timeout=10m
 
 step take, list, download and delete
 kubectl guestcluster backup create prod --name before-migration -n tenant-a
@@ -29,7 +29,7 @@ settle
 guest create configmap precious
 xtask_infra fault cut tenant-a/prod-cp-1
 xtask_infra fault cut tenant-a/prod-cp-2
-eventually QuorumLost kubectl -n tenant-a describe gc prod
+eventually QuorumLost kubectl -n tenant-a describe guestcluster prod
 # One machine is enough for the scripts that follow.
 edit '{"controlPlane": {"replicas": 1}}'
 confirm kubectl guestcluster restore prod -n tenant-a --from-member prod-cp-3

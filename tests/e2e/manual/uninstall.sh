@@ -4,7 +4,7 @@
 . "$(dirname "$0")/common.sh"
 
 kubectl delete hm --all
-kubectl delete gc --all --all-namespaces
+kubectl delete guestcluster --all --all-namespaces
 helm uninstall guestcluster-operator --namespace guestcluster-system
 kubectl delete crd guestclusters.guestcluster.dev guestclusterbackups.guestcluster.dev \
 	guestclusterclasses.guestcluster.dev guestclusterrollouts.guestcluster.dev hostmaintenances.guestcluster.dev

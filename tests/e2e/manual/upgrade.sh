@@ -7,12 +7,12 @@ backup=before-upgrade
 kubectl guestcluster backup create prod --name "$backup" -n tenant-a
 
 step upgrade
-kubectl -n tenant-a patch gc prod --type=merge \
+kubectl -n tenant-a patch guestcluster prod --type=merge \
 	-p "{\"spec\":{\"version\":\"$NEXT_VERSION\",\"image\":{\"registry\":\"$NEXT_IMAGE\"}}}"
-infra -n "$ns" patch gc "$name" --type=merge \
+infra -n "$ns" patch guestcluster "$name" --type=merge \
 	-p '{"spec":{"version":"v1.37.2","image":{"registry":"'"$NEXT_IMAGE"'"}}}' | has 'no change'
-kubectl -n tenant-a wait --for=condition=UpToDate --timeout=60m gc/prod
-infra -n "$ns" wait "gc/$name" --for=condition=UpToDate --timeout=20m
+kubectl -n tenant-a wait --for=condition=UpToDate --timeout=60m guestcluster/prod
+infra -n "$ns" wait "guestcluster/$name" --for=condition=UpToDate --timeout=20m
 guest get nodes | refused has v1.36
 
 step undo the upgrade
@@ -23,6 +23,6 @@ guest get nodes | refused has "$NEXT_VERSION"
 
 step replace all machines
 kubectl -n tenant-a get vm -o name > before
-kubectl -n tenant-a patch gc prod --type=merge -p "{\"spec\":{\"rolloutAfter\":\"$(date -u +%FT%TZ)\"}}"
+kubectl -n tenant-a patch guestcluster prod --type=merge -p "{\"spec\":{\"rolloutAfter\":\"$(date -u +%FT%TZ)\"}}"
 settle
 kubectl -n tenant-a get vm -o name | refused grep -xFf before

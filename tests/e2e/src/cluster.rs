@@ -86,7 +86,7 @@ impl<'a> Cluster<'a> {
 
     /// Deletes the cluster and waits until it is gone.
     pub async fn delete(&self) -> anyhow::Result<()> {
-        let arguments = ["-n", self.namespace, "delete", "gc", self.name];
+        let arguments = ["-n", self.namespace, "delete", "guestcluster", self.name];
         let arguments = [&arguments[..], &["--timeout=240s"]].concat();
         self.env.kubectl(&arguments).await.map(drop)
     }
@@ -102,7 +102,7 @@ impl<'a> Cluster<'a> {
     /// Waits for Ready with `kubectl wait`.
     pub async fn wait_until_ready(&self) -> anyhow::Result<()> {
         let timeout = format!("--timeout={}s", READY_TIMEOUT.as_secs());
-        let object = format!("gc/{}", self.name);
+        let object = format!("guestcluster/{}", self.name);
         let arguments = [
             "-n",
             self.namespace,

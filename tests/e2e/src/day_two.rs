@@ -157,7 +157,9 @@ async fn revoke(env: &TestEnv) -> Result<()> {
         .await?;
     kubectl(
         env,
-        &format!("-n {NAME} wait --for=condition=CredentialsUpToDate --timeout=120s gc/{NAME}"),
+        &format!(
+            "-n {NAME} wait --for=condition=CredentialsUpToDate --timeout=120s guestcluster/{NAME}"
+        ),
     )
     .await?;
     for config in old {

@@ -259,10 +259,10 @@ impl TestEnv {
     /// Prints objects, conditions and operator logs after a failure.
     pub async fn describe_failure(&self) {
         let commands: [&[&str]; 3] = [
-            &["get", "gc,vmi,pod", "-A", "-o", "wide"],
+            &["get", "guestcluster,vmi,pod", "-A", "-o", "wide"],
             &[
                 "get",
-                "gc",
+                "guestcluster",
                 "-A",
                 "-o",
                 "jsonpath={range .items[*]}{.metadata.name}{'\\n'}{range .status.conditions[*]}  {.type}={.status} {.reason}: {.message}{'\\n'}{end}{end}",

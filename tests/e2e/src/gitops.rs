@@ -190,7 +190,7 @@ async fn create_guest(env: &TestEnv) -> Result<()> {
     guest(env).provide("Secret", "backup-key", key).await?;
 
     tenant(env).settle().await?;
-    let ready = format!("-n {NAMESPACE} wait gc/shop --for=condition=Ready --timeout=0");
+    let ready = format!("-n {NAMESPACE} wait guestcluster/shop --for=condition=Ready --timeout=0");
     kubectl(env, &ready)
         .await
         .context("Healthy before the guest is Ready")?;
@@ -229,7 +229,7 @@ async fn self_heal_fights_nothing(env: &TestEnv) -> Result<()> {
     let edit = json!({ "spec": { "deletion": { "protected": false } } });
     kubectl(
         env,
-        &format!("-n {NAMESPACE} patch gc shop --type=merge -p {edit}"),
+        &format!("-n {NAMESPACE} patch guestcluster shop --type=merge -p {edit}"),
     )
     .await?;
     until("the edit is undone", READY_TIMEOUT, || async {
@@ -364,7 +364,7 @@ async fn pruning_loses_nothing(env: &TestEnv) -> Result<()> {
     .await?;
 
     let kept = "priorityclass/guestcluster-control-plane crd/guestclusters.guestcluster.dev \
-                gc/shop pvc/backups gcb/before-upgrade";
+                guestcluster/shop pvc/backups gcb/before-upgrade";
     let deleted = "jsonpath={.items[*].metadata.deletionTimestamp}";
     let deleted = kubectl(env, &format!("-n {NAMESPACE} get {kept} -o {deleted}")).await?;
     ensure!(deleted.is_empty(), "deleted at {deleted}");

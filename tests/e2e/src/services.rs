@@ -118,7 +118,7 @@ async fn deletion_leaves_nothing(env: &TestEnv) -> anyhow::Result<()> {
     );
     kubectl(
         env,
-        &format!("-n {NAMESPACE} delete gc --all --timeout=240s"),
+        &format!("-n {NAMESPACE} delete guestcluster --all --timeout=240s"),
     )
     .await?;
     until("nothing is left", Duration::from_secs(60), || async {

@@ -195,17 +195,18 @@ fn every_command_is_in_a_script() {
 
 #[test]
 fn only_names_may_differ() {
-    let page =
-        "```sh\nkubectl -n NAMESPACE get gc \\\n  -o wide | jq  # all\n```\nRun `helm list`.";
+    let page = "```sh\nkubectl -n NAMESPACE get guestcluster \\\n  -o wide | jq  # all\n```\nRun `helm list`.";
     let [block, prose] = &in_markdown(page)[..] else {
         panic!("{:?}", in_markdown(page));
     };
     let script = |text| in_script(text).remove(0);
     assert!(block.is(&script(
-        r#"timeout 5 kubectl -n "$ns" get gc -o wide > out"#
+        r#"timeout 5 kubectl -n "$ns" get guestcluster -o wide > out"#
     )));
     assert!(!block.is(&script(r#"kubectl -n "$ns" get guestcluster -o wide"#)));
-    assert!(!block.is(&script(r#"kubectl -n "$ns" get gc -o wide --force"#)));
+    assert!(!block.is(&script(
+        r#"kubectl -n "$ns" get guestcluster -o wide --force"#
+    )));
     assert!(prose.is(&script("helm list -A")) && !prose.is(&script("helm status")));
 }
 
@@ -214,6 +215,9 @@ fn finds_commands_in_messages() {
     let words = |found: Vec<Mention>| found.iter().map(|m| m.words.join(" ")).collect::<Vec<_>>();
     let rust = "// kubectl is\nformat!(\"run `kubectl taint node {host} \\\n   a=b`, or wait\")";
     assert_eq!(words(in_messages(rust, true)), ["kubectl taint node * a=b"]);
-    let alert = "Run kubectl -n\n  {{ $labels.namespace }} get gc. Then wait.";
-    assert_eq!(words(in_messages(alert, false)), ["kubectl -n * get gc"]);
+    let alert = "Run kubectl -n\n  {{ $labels.namespace }} get guestcluster. Then wait.";
+    assert_eq!(
+        words(in_messages(alert, false)),
+        ["kubectl -n * get guestcluster"]
+    );
 }

@@ -15,7 +15,7 @@ use crate::connection::list;
 impl Guest {
     pub fn cleanup_command(&self) -> String {
         format!(
-            "kubectl -n {} delete hm,gc,gcb,pvc,secret -l {}={}",
+            "kubectl -n {} delete hm,guestcluster,gcb,pvc,secret -l {}={}",
             self.namespace,
             labels::GAMEDAY,
             self.name

@@ -16,6 +16,8 @@ use super::contents::{Contents, Entry};
 use super::guarded::Guarded;
 use super::{NamespacedName, Store, slim_meta};
 
+const ABSENT_RETRY: std::time::Duration = std::time::Duration::from_secs(10);
+
 /// Balances list speed against peak memory.
 const PAGE_SIZE: u32 = 100;
 
@@ -147,6 +149,13 @@ where
         while let Some(event) = events.next().await {
             match event {
                 Ok(event) => self.writer.handle(event, &mut on_change),
+                // An optional API may never be installed.
+                Err(watcher::Error::InitialListFailed(error))
+                    if crate::error::is_absent(&error) =>
+                {
+                    tracing::debug!(kind = %K::kind(&()), "API is not installed");
+                    tokio::time::sleep(ABSENT_RETRY).await;
+                }
                 // Usually a dropped connection, but administrators must see RBAC errors.
                 Err(error) => warn!(kind = %K::kind(&()), %error, "watch interrupted"),
             }

@@ -15,7 +15,7 @@ type Descriptions = Vec<(&'static str, &'static str)>;
 
 /// Renders the GuestCluster reference page.
 pub fn guest_cluster(crd: &Value) -> Result<String> {
-    let head = "# GuestCluster\n\n`guestcluster.dev/v1alpha1`, namespaced, short name `gc`.\n";
+    let head = "# GuestCluster\n\n`guestcluster.dev/v1alpha1`, namespaced, short name `gc`. Where the Gateway API is installed, `gc` means GatewayClass.\n";
     let conditions = ConditionType::VARIANTS
         .iter()
         .map(|c| (c.as_str(), c.meaning()));

@@ -186,7 +186,7 @@ pub async fn restore_from_restarted_member(env: &TestEnv) -> Result<()> {
         ensure!(restarted.is_some(), "the survivor's etcd answered");
         kubectl(
             env,
-            &format!("-n {namespace} delete gc {name} --cascade=orphan"),
+            &format!("-n {namespace} delete guestcluster {name} --cascade=orphan"),
         )
         .await?;
         let mut manifest = GuestCluster::new(name, object.spec);

@@ -151,7 +151,7 @@ async fn patch(cluster: &Cluster<'_>, object: &str, patch: Value) -> Result<()> 
 async fn patch_guest(cluster: &Cluster<'_>, spec: Value) -> Result<()> {
     patch(
         cluster,
-        &format!("gc/{}", cluster.name),
+        &format!("guestcluster/{}", cluster.name),
         json!({ "spec": spec }),
     )
     .await

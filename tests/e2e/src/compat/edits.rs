@@ -134,7 +134,10 @@ pub(super) async fn drift_is_repaired(env: &TestEnv) -> Result<()> {
 
     kubectl(
         env,
-        &format!("-n {NAME} annotate gc {NAME} {}=true", labels::REPAIR_DRIFT),
+        &format!(
+            "-n {NAME} annotate guestcluster {NAME} {}=true",
+            labels::REPAIR_DRIFT
+        ),
     )
     .await?;
     let reverted = || async { Ok((!is_tuned(&cluster).await?).then_some(())) };

@@ -147,7 +147,7 @@ pub async fn image_version_mismatch(env: &TestEnv) -> anyhow::Result<()> {
         .apply(0, &single(&json!({ "version": WRONG })))
         .await?;
     // The mismatch is found only once a machine has booted.
-    let stalled = "-n version-mismatch wait gc/g --for=condition=Stalled --timeout=280s";
+    let stalled = "-n version-mismatch wait guestcluster/g --for=condition=Stalled --timeout=280s";
     kubectl(env, stalled).await?;
     cluster
         .wait_for_message("Ready", "False", REASON, &[WRONG, KUBERNETES_VERSION])

@@ -75,7 +75,7 @@ pub async fn interrupted_gameday_cleans_up(env: &TestEnv) -> Result<()> {
         || async {
             let phase = kubectl(
                 env,
-                &format!("-n {NAMESPACE} get gc -o jsonpath={{..status.restore.phase}}"),
+                &format!("-n {NAMESPACE} get guestcluster -o jsonpath={{..status.restore.phase}}"),
             )
             .await?;
             Ok((!phase.is_empty()).then_some(()))
@@ -121,7 +121,8 @@ const fn template(env: &TestEnv) -> Cluster<'_> {
 }
 
 async fn ensure_clean(env: &TestEnv) -> Result<()> {
-    let line = format!("-n {NAMESPACE} get hm,gc,gcb,vm,vmi,dv,pvc,pod,service,secret -o name");
+    let line =
+        format!("-n {NAMESPACE} get hm,guestcluster,gcb,vm,vmi,dv,pvc,pod,service,secret -o name");
     until("nothing is left", Duration::from_secs(60), || async {
         let left = kubectl(env, &line).await?;
         ensure!(left.is_empty(), left);

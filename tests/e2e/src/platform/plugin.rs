@@ -239,7 +239,7 @@ pub async fn capacity_agrees_with_scheduler(env: &TestEnv) -> Result<()> {
     )?;
     admin.kubectl("apply -f FILE").await?;
     let left_over = until("all guests but one are Ready", READY_TIMEOUT, || async {
-        let table = admin.kubectl("get gc --no-headers").await?;
+        let table = admin.kubectl("get guestcluster --no-headers").await?;
         let pending = table.lines().find(|line| line.contains("Unschedulable"));
         ensure!(table.matches(" True ").count() == count, "{table}");
         Ok(pending

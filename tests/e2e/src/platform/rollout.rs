@@ -37,12 +37,16 @@ pub(super) async fn rollout_stops_at_bad_canary(env: &TestEnv) -> Result<()> {
         .await?;
     kubectl(
         env,
-        &format!("-n {NAME} wait gc --all --for=condition=Ready --timeout=280s"),
+        &format!("-n {NAME} wait guestcluster --all --for=condition=Ready --timeout=280s"),
     )
     .await?;
     bad_revision(env).await?;
     corrected_revision(env).await?;
-    kubectl(env, &format!("-n {NAME} delete gc --all --timeout=240s")).await?;
+    kubectl(
+        env,
+        &format!("-n {NAME} delete guestcluster --all --timeout=240s"),
+    )
+    .await?;
     kubectl(env, &format!("delete gcr,gcc,ns {NAME} --wait=false"))
         .await
         .map(drop)

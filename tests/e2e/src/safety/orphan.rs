@@ -34,7 +34,7 @@ pub async fn orphan_and_take_back(env: &TestEnv) -> anyhow::Result<()> {
 
 async fn orphan(cluster: &Cluster<'_>) -> anyhow::Result<()> {
     let (namespace, name) = (cluster.namespace, cluster.name);
-    let delete = format!("-n {namespace} delete gc {name} --cascade=orphan --wait=false");
+    let delete = format!("-n {namespace} delete guestcluster {name} --cascade=orphan --wait=false");
     kubectl(cluster.env, &delete).await.map(drop)
 }
 
@@ -53,7 +53,7 @@ async fn orphan_without_operator(cluster: &Cluster<'_>) -> anyhow::Result<()> {
 
 async fn wait_until_gone(cluster: &Cluster<'_>) -> anyhow::Result<()> {
     let (namespace, name) = (cluster.namespace, cluster.name);
-    let wait = format!("-n {namespace} wait gc/{name} --for=delete --timeout=120s");
+    let wait = format!("-n {namespace} wait guestcluster/{name} --for=delete --timeout=120s");
     kubectl(cluster.env, &wait).await.map(drop)
 }
 

@@ -219,7 +219,7 @@ impl Sequence<'_> {
         }
         let cascade = if orphans { "orphan" } else { "background" };
         self.kubectl(&format!(
-            "delete gc {} --wait=false --cascade={cascade}",
+            "delete guestcluster {} --wait=false --cascade={cascade}",
             self.guest.name
         ))
         .await
