@@ -44,12 +44,15 @@ spec:
             properties:
               failureMessage:
                 description: Why it will not join.
+                maxLength: 32768
                 nullable: true
                 type: string
               nodeRef:
                 additionalProperties:
+                  maxLength: 32768
                   type: string
                 description: Kind and name of its Node, once it has joined.
+                maxProperties: 10000
                 nullable: true
                 type: object
             type: object

@@ -44,8 +44,10 @@ spec:
                 properties:
                   matchLabels:
                     additionalProperties:
+                      maxLength: 32768
                       type: string
                     description: Their labels.
+                    maxProperties: 10000
                     type: object
                 required:
                 - matchLabels

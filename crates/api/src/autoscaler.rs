@@ -70,6 +70,7 @@ pub struct MachineSetSpec {
 /// Selects the pool's Machines.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default)]
 #[serde(rename_all = "camelCase")]
+#[schemars(transform = crate::limits::status)]
 struct Selector {
     /// Their labels.
     match_labels: BTreeMap<String, String>,
@@ -111,6 +112,7 @@ pub struct MachineSpec {
 /// How far a machine has come.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default)]
 #[serde(rename_all = "camelCase")]
+#[schemars(transform = crate::limits::status)]
 pub struct MachineStatus {
     /// Kind and name of its Node, once it has joined.
     node_ref: Option<BTreeMap<String, String>>,

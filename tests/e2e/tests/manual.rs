@@ -203,7 +203,7 @@ fn only_names_may_differ() {
     assert!(block.is(&script(
         r#"timeout 5 kubectl -n "$ns" get guestcluster -o wide > out"#
     )));
-    assert!(!block.is(&script(r#"kubectl -n "$ns" get guestcluster -o wide"#)));
+    assert!(!block.is(&script(r#"kubectl -n "$ns" get vm -o wide"#)));
     assert!(!block.is(&script(
         r#"kubectl -n "$ns" get guestcluster -o wide --force"#
     )));

@@ -86,6 +86,7 @@ fn every_field_is_exported_or_listed() {
     let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"];
     let mut known = BTreeSet::new();
     fields(schema, "", &mut known);
+    known.retain(|path| !day_two().iter().any(|(prefix, _)| path.starts_with(prefix)));
     known.retain(|path| !SKIPPED.iter().any(|prefix| path.starts_with(prefix)));
     // A guest with a class is exported with its effective spec, which has neither field.
     known.retain(|path| !path.starts_with("/classRef/") && path != "/workers/0/size");
@@ -112,6 +113,34 @@ fn every_field_is_exported_or_listed() {
         let place = changed.pointer_mut(path);
         *place.unwrap_or_else(|| panic!("{path} is not filled")) = other.clone();
         assert_export_differs(path, &before, &changed);
+    }
+}
+
+/// Settings that the other specs of these tests lack.
+fn day_two() -> [(&'static str, Value); 9] {
+    let spread = json!({ "topologyKey": "example.com/rack" });
+    [
+        ("/hibernated", json!(true)),
+        ("/credentials", json!({ "kubeconfigGeneration": 1 })),
+        ("/maxPerHostPolicy", json!("Enforce")),
+        ("/maintenance/latencyTimeoutSeconds", json!(1)),
+        ("/controlPlane/endpoint/gateway", json!("shared")),
+        ("/controlPlane/placement/spread", spread.clone()),
+        ("/workers/0/placement/spread", spread),
+        ("/workers/0/autoscaling", json!({ "maxReplicas": 9 })),
+        (
+            "/workers/0/image",
+            json!({ "registry": "r.example/gpu:v1" }),
+        ),
+    ]
+}
+
+#[test]
+fn day_two_settings_are_exported_or_listed() {
+    for (path, value) in day_two() {
+        let ((parent, key), mut changed) = (path.rsplit_once('/').unwrap(), full());
+        changed.pointer_mut(parent).unwrap()[key] = value;
+        assert_export_differs(path, &full(), &changed);
     }
 }
 

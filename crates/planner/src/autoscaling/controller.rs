@@ -7,6 +7,7 @@ use super::pools;
 use crate::action::{Kind, Object};
 use crate::context::Context;
 use crate::context::preflight::minor_release;
+use crate::machines::Phase;
 use crate::sidecar::{self, rbac_rule};
 
 const REPOSITORY: &str = "registry.k8s.io/autoscaling/cluster-autoscaler";
@@ -72,11 +73,16 @@ pub(super) fn objects(context: &Context<'_>, published: &[Object]) -> Vec<Object
         rules,
         containers: vec![container(context)],
     };
-    // It would crash while the guest is hibernated.
-    let is_awake = !crate::hibernation::has_stopped_vm(observed);
+    // It would crash during a hibernation, and add a worker for the Pods that wait for a starting guest.
+    let is_up = context
+        .active_machines(names::CONTROL_PLANE_POOL)
+        .iter()
+        .any(|m| m.phase() == Phase::Ready);
+    let is_running = observed.autoscaler.get(Kind::Deployment, &name).is_some();
+    let may_run = !crate::hibernation::has_stopped_vm(observed) && (is_running || is_up);
     let kinds = sidecar::KINDS
         .into_iter()
-        .filter(|kind| is_awake || *kind != Kind::Deployment);
+        .filter(|kind| may_run || *kind != Kind::Deployment);
     kinds
         .filter_map(|kind| parts.render(desired, observed, kind))
         .collect()
@@ -97,6 +103,8 @@ fn container(context: &Context<'_>) -> Value {
             identity.namespace, identity.name
         ),
         "--leader-elect=false",
+        // A new Pod may only be waiting for a Node to lose its startup taints.
+        "--new-pod-scale-up-delay=10s",
         "--expander=least-waste",
         // An unready Node is for remediation or fencing, or was stopped on purpose.
         "--scale-down-unready-enabled=false",

@@ -38,7 +38,7 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     Flow::Stop
 }
 
-/// A rollout need not end: it continues after the resume.
+/// A rollout that cannot proceed does not hold this up.
 fn blocker(context: &Context<'_>) -> Option<Blocker> {
     let wait = |cause: &str| Some(Blocker::wait(Reason::HibernationPending, cause));
     let (observed, machines) = (context.observed, || context.machines.values());

@@ -157,7 +157,7 @@ fn eviction_waits_for_quorum_with_cancel_hint(#[case] age: i64, #[case] reason: 
     let blocker = blockers.find(|blocker| blocker.reason == reason).unwrap();
     let has_hint = blocker
         .message
-        .contains("/namespaces/tenant-a/virtualmachineinstances/prod-cp-1/evacuate/cancel");
+        .contains("kubectl guestcluster undrain host-1");
     assert_eq!(has_hint, reason == Reason::EvictionStuck, "{blocker:?}");
     // HostMaintenance reads the progress back from the condition message.
     let (_, status) = world.dry_run_with(&observed);
@@ -231,7 +231,7 @@ fn stuck_eviction_reports_cancel_hint(#[case] age: i64, #[case] reason: Reason) 
         blocker.message.contains("disruption budget web"),
         "{blocker:?}"
     );
-    let has_hint = blocker.message.contains("evacuate/cancel");
+    let has_hint = blocker.message.contains("kubectl guestcluster undrain");
     assert_eq!(has_hint, reason == Reason::EvictionStuck, "{blocker:?}");
     // HostMaintenance reads the progress back from the condition message.
     let (_, status) = world.dry_run_with(&observed);

@@ -26,6 +26,7 @@ fn set_pool(world: &mut World, replicas: u32, autoscaling: &Value) {
 
 fn autoscaled(size: u32) -> World {
     let mut world = settled(prod().build());
+    world.set_n_plus_one(true);
     set_pool(&mut world, 0, &json!({ "maxReplicas": 9 }));
     world.autoscale(SET, size, &[]);
     settle(&mut world);

@@ -89,12 +89,12 @@ fn waits_while_the_guest_could_not_start_again() {
 }
 
 #[test]
-fn continues_a_rollout_after_the_resume() {
+fn lets_a_running_rollout_finish() {
     let mut world = settled(prod().build());
     world.step(Step::Upgrade(4));
     until(&mut world, |world| world.running().len() == 5);
     hibernate(&mut world);
-    assert!(!world.is_up_to_date(), "{}", world.log());
+    assert!(world.is_up_to_date(), "{}", world.log());
     resume(&mut world);
 }
 

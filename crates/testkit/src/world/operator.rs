@@ -51,6 +51,22 @@ impl Executor for Run<'_> {
             _ => (true, Outcome::Done),
         };
         let (world, mut result) = (&mut *self.world, Ok(()));
+        if let Action::RemoveEtcdMember { machine, .. } = action {
+            // The operator reads the VMI again first.
+            let known = self
+                .observed
+                .instances
+                .get(machine)
+                .map(|vmi| &vmi.meta.uid);
+            if world
+                .objects
+                .vmis
+                .get(machine)
+                .is_some_and(|vmi| Some(&vmi.meta.uid) != known)
+            {
+                return Outcome::Stop;
+            }
+        }
         if takes_effect {
             world.check_action(self.desired, self.observed, action);
             let before = world.has_quorum();

@@ -238,6 +238,7 @@ async fn execute_action(
         Action::RuleOutMigration { pod, .. } => disruption::rule_out_migration(objects, pod).await,
         Action::Evict { pods, .. } => disruption::evict(guest, pods, state).await,
         Action::RemoveEtcdMember { id, machine } => {
+            disruption::ensure_not_restarted(objects, machine).await?;
             etcd::execute::remove_member(guests, run, *id, machine).await
         }
         Action::MoveLeader { from, to } => etcd::execute::move_leader(guests, run, from, *to).await,

@@ -2,11 +2,13 @@
 
 use guestcluster_api::labels;
 use guestcluster_foreign::core::LauncherPod;
+use guestcluster_foreign::kubevirt::VirtualMachineInstance;
 use guestcluster_planner::action::VersionedRef;
 use guestcluster_planner::observed::GuestPod;
 use guestcluster_planner::observed::Launcher;
 use guestcluster_shell::clock::monotonic;
 use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt;
 use kube::core::ObjectMeta;
 use serde_json::{Value, json};
 
@@ -102,6 +104,20 @@ pub(super) async fn set_hibernated(
     };
     objects.patch_metadata(vm, patch).await
 }
+/// A machine that has restarted since it was observed rejoins and serves again by itself.
+pub(super) async fn ensure_not_restarted(objects: Objects<'_>, machine: &str) -> Result<(), Error> {
+    let (scope, observed) = (objects.run.scope, objects.run.observed);
+    let live: Option<VirtualMachineInstance> =
+        objects.infra.read(&scope.key.namespace, machine).await?;
+    let own = live
+        .filter(|vmi| vmi.labels().get(labels::CLUSTER_UID) == Some(&scope.desired.identity.uid));
+    let known = observed.instances.get(machine).map(|vmi| &vmi.meta.uid);
+    if own.is_some_and(|vmi| vmi.metadata.uid.as_ref() != known) {
+        return Err(Error::Gone(format!("{machine} has restarted")));
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use guestcluster_planner::observed::Meta;
