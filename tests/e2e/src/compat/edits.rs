@@ -132,14 +132,8 @@ pub(super) async fn drift_is_repaired(env: &TestEnv) -> Result<()> {
         "the repair reverted the DaemonSet"
     );
 
-    kubectl(
-        env,
-        &format!(
-            "-n {NAME} annotate guestcluster {NAME} {}=true",
-            labels::REPAIR_DRIFT
-        ),
-    )
-    .await?;
+    let request = format!("guestcluster {NAME} {}=true", labels::REPAIR_DRIFT);
+    kubectl(env, &format!("-n {NAME} annotate {request}")).await?;
     let reverted = || async { Ok((!is_tuned(&cluster).await?).then_some(())) };
     until("flannel is reverted on request", READY_TIMEOUT, reverted).await?;
     cluster
