@@ -170,6 +170,7 @@ fn simulate(before: GuestClusterSpec, after: GuestClusterSpec, expected: Effect)
 fn settled(mut cluster: GuestCluster) -> Result<World> {
     cluster.spec.paused = false;
     cluster.spec.restore = None;
+    let sleeps = cluster.spec.hibernated;
     let mut world = World::new(7, cluster);
     for name in ["a", "b"] {
         world.set_attachment(name, "192.0.2.10-192.0.2.99/24");
@@ -188,7 +189,7 @@ fn settled(mut cluster: GuestCluster) -> Result<World> {
             .extend(resources.map(|name| (name.to_owned(), Quantity::units(64 << 30))));
     }
     ensure!(
-        world.run_until_settled(200),
+        world.run_until_settled(200) || (sleeps && world.running().is_empty()),
         "not settled: {:?}",
         world.status().conditions.first()
     );

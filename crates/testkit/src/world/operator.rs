@@ -58,12 +58,9 @@ impl Executor for Run<'_> {
                 .instances
                 .get(machine)
                 .map(|vmi| &vmi.meta.uid);
-            if world
-                .objects
-                .vmis
-                .get(machine)
-                .is_some_and(|vmi| Some(&vmi.meta.uid) != known)
-            {
+            let live = world.objects.vmis.get(machine);
+            let own = live.filter(|vmi| vmi.meta.machine.is_some());
+            if own.is_some_and(|vmi| Some(&vmi.meta.uid) != known) {
                 return Outcome::Stop;
             }
         }

@@ -42,7 +42,15 @@ pub fn autoscaler() -> Result<[Value; 2]> {
     if let Some(version) = machine["spec"]["versions"][0].as_object_mut() {
         version.remove("subresources");
     }
-    Ok([crd::<MachineSet>()?, machine])
+    let mut set = crd::<MachineSet>()?;
+    let spec = &mut set["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"];
+    let labels = &mut spec["properties"]["selector"]["properties"]["matchLabels"];
+    labels["maxProperties"] = json!(8);
+    labels["x-kubernetes-validations"] = json!([{
+        "rule": "self.all(x, size(x) <= 317)",
+        "message": "label keys must have at most 317 characters",
+    }]);
+    Ok([set, machine])
 }
 
 fn crd<K: CustomResourceExt>() -> Result<Value> {

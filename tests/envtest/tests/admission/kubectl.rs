@@ -40,6 +40,11 @@ async fn every_name_selects_exactly_its_kind() {
     for file in std::fs::read_dir(format!("{ROOT}/config/crd")).unwrap() {
         let crd = read_yaml(file.unwrap().path());
         let names = &crd["spec"]["names"];
+        // Only the Cluster Autoscaler uses these.
+        if names["kind"] == "MachineSet" || names["kind"] == "Machine" {
+            assert!(names["categories"].as_array().is_none_or(Vec::is_empty));
+            continue;
+        }
         let expected = format!(
             "{}.guestcluster.dev/one",
             names["singular"].as_str().unwrap()
