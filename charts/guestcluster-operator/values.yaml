@@ -65,6 +65,10 @@ volumes:
     resizer: ""
     # Default: registry.k8s.io/sig-storage/csi-node-driver-registrar:v2.16.0.
     registrar: ""
+    # Default: registry.k8s.io/sig-storage/csi-snapshotter:v8.6.0.
+    snapshotter: ""
+    # Default: registry.k8s.io/sig-storage/snapshot-controller:v8.6.0.
+    snapshotController: ""
   imagePullPolicy: IfNotPresent
 
 # Gateways that guests may name in endpoint.gateway, such as

@@ -603,6 +603,8 @@ spec:
                           rule: self.matches('^(@(yearly|annually|monthly|weekly|daily|midnight|hourly)|[-0-9A-Za-z*?,/]+( +[-0-9A-Za-z*?,/]+){4})$')
                       suspend:
                         type: boolean
+                      volumeSnapshots:
+                        type: boolean
                     type: object
                   capacityPolicy:
                     enum:
@@ -1856,6 +1858,8 @@ spec:
                     nullable: true
                     properties:
                       enabled:
+                        type: boolean
+                      snapshots:
                         type: boolean
                       storageClasses:
                         items:

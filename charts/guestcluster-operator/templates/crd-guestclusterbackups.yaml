@@ -279,6 +279,28 @@ spec:
                 maxLength: 16
                 nullable: true
                 type: string
+              volumes:
+                description: The snapshots of the guest's volumes, with `spec.backup.volumeSnapshots`.
+                nullable: true
+                properties:
+                  error:
+                    description: Why the volumes cannot be restored. The file is not affected.
+                    maxLength: 32768
+                    nullable: true
+                    type: string
+                  ready:
+                    default: 0
+                    description: Number of snapshots that are ready to use.
+                    format: int64
+                    minimum: 0.0
+                    type: integer
+                  total:
+                    description: Number of volumes. Unset until the snapshots are requested.
+                    format: int64
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                type: object
             type: object
         required:
         - spec

@@ -230,6 +230,9 @@ spec:
                     default: false
                     description: Stop scheduled backups and retention. Other backups and rehearsals still run.
                     type: boolean
+                  volumeSnapshots:
+                    description: "Also snapshot the guest's PersistentVolumes. The snapshots are crash-consistent, and stay on\nthe infrastructure cluster's storage."
+                    type: boolean
                 required:
                 - destination
                 - keySecret
@@ -2126,12 +2129,17 @@ spec:
                     nullable: true
                     pattern: ^[0-9a-f]{64}$
                     type: string
+                  volumes:
+                    description: "Also replace the data of the guest's volumes with the backup's snapshots. This restarts all\nworkers."
+                    type: boolean
                 required:
                 - id
                 type: object
                 x-kubernetes-validations:
                 - message: a restore needs exactly one of location and machine
                   rule: has(self.location) != has(self.machine)
+                - message: "volumes can be restored only from a backup: set location, or remove volumes"
+                  rule: "!has(self.volumes) || !self.volumes || has(self.location)"
               rolloutAfter:
                 description: Once this time (RFC 3339) has passed, machines created before it are replaced in a rollout.
                 format: date-time
@@ -2171,6 +2179,9 @@ spec:
                 properties:
                   enabled:
                     description: "Deploy the driver and its StorageClasses. Once disabled, the driver stays until the last\nvolume is deleted."
+                    type: boolean
+                  snapshots:
+                    description: "Serve VolumeSnapshots in the guest. Once disabled, their controllers stay until the last\nsnapshot is deleted."
                     type: boolean
                   storageClasses:
                     description: "StorageClasses to create in the guest. A change affects only new volumes. If empty, the guest\ngets the default class `kubevirt`, backed by the infrastructure cluster's default class."
@@ -3699,17 +3710,29 @@ spec:
                         nullable: true
                         pattern: ^[0-9a-f]{64}$
                         type: string
+                      volumes:
+                        description: "Also replace the data of the guest's volumes with the backup's snapshots. This restarts all\nworkers."
+                        type: boolean
                     required:
                     - id
                     type: object
                     x-kubernetes-validations:
                     - message: a restore needs exactly one of location and machine
                       rule: has(self.location) != has(self.machine)
+                    - message: "volumes can be restored only from a backup: set location, or remove volumes"
+                      rule: "!has(self.volumes) || !self.volumes || has(self.location)"
                   restartedInstance:
                     description: UID of the surviving member's VMI, if it is restarted because its etcd does not answer.
                     maxLength: 63
                     nullable: true
                     type: string
+                  restartedMachines:
+                    description: Workers that are stopped while the volumes are replaced, and then started again.
+                    items:
+                      maxLength: 253
+                      type: string
+                    maxItems: 30000
+                    type: array
                   savedSnapshot:
                     description: A surviving member's snapshot, kept until a restore completes or etcd regains quorum.
                     nullable: true
@@ -3731,6 +3754,13 @@ spec:
                     description: "`spec.version` at that time."
                     maxLength: 20
                     type: string
+                  volumes:
+                    description: The volumes whose data is replaced.
+                    items:
+                      maxLength: 63
+                      type: string
+                    maxItems: 1000
+                    type: array
                 required:
                 - phase
                 - request

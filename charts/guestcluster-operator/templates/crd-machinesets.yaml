@@ -47,8 +47,11 @@ spec:
                       maxLength: 32768
                       type: string
                     description: Their labels.
-                    maxProperties: 10000
+                    maxProperties: 8
                     type: object
+                    x-kubernetes-validations:
+                    - message: label keys must have at most 317 characters
+                      rule: self.all(x, size(x) <= 317)
                 required:
                 - matchLabels
                 type: object

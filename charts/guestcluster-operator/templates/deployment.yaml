@@ -86,7 +86,7 @@ spec:
             - --csi-pull-policy={{ dig "imagePullPolicy" "IfNotPresent" . }}
             {{- range $name, $image := .images }}
             {{- if $image }}
-            - --csi-{{ $name }}-image={{ $image }}
+            - --csi-{{ kebabcase $name }}-image={{ $image }}
             {{- end }}
             {{- end }}
             {{- end }}

@@ -107,6 +107,7 @@ spec:
         (request.operation == 'UPDATE' && variables.new.?rules == variables.old.?rules) ||
         (variables.isCSI && variables.new.rules.all(rule, rule.resources.all(resource,
         resource in ['datavolumes', 'persistentvolumeclaims'] ? rule.verbs.all(verb, verb in ['get', 'create', 'patch', 'delete']) :
+        resource == 'volumesnapshots' ? rule.verbs.all(verb, verb in ['get', 'list', 'create', 'delete']) :
         resource in ['virtualmachines', 'virtualmachineinstances'] ? rule.verbs.all(verb, verb in ['get', 'list']) :
         resource.matches('/(add|remove)volume$') && has(rule.resourceNames)))) ||
         (variables.isAutoscaler && variables.new.rules.all(rule, rule.apiGroups == ['guestcluster.dev'] &&

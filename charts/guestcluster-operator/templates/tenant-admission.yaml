@@ -21,11 +21,11 @@ spec:
     {{- range $variable, $prefix := dict "new" (list "spec" "pools") "old" (list "oldSpec" "oldPools") }}
     - name: {{ $variable }}Images
       expression: >-
-        ([variables.{{ first $prefix }}] + variables.{{ last $prefix }}).map(owner, has(owner.image), owner.image)
+        ([variables.{{ first $prefix }}] + variables.{{ last $prefix }}).map(owner, has(owner.image) && owner.image != null, owner.image)
     # Each pull Secret, with the server that receives it.
     - name: {{ $variable }}Pulls
       expression: >-
-        variables.{{ $variable }}Images.map(image, has(image.pullSecret), [
+        variables.{{ $variable }}Images.map(image, {{ include "operator.celString" "image.?pullSecret" }} != '', [
         string(image.pullSecret),
         {{ include "operator.celString" "image.?registry" }}.find('^[^/]*') +
         image.?http.?url.orValue('').find('^[a-z]+://[^/]*')])

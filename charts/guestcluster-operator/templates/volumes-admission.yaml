@@ -1,7 +1,8 @@
 {{- if .Values.admission.enabled }}
 {{- $name := printf "%s-csi" (include "operator.name" .) }}
 {{- $volumes := .Values.volumes | default dict }}
-# Confines each guest's CSI controller to that guest's volumes, which are named CLUSTER-pv-ID.
+# Confines each guest's CSI controller to that guest's volumes, which are named CLUSTER-pv-ID, and to
+# their snapshots, CLUSTER-snap-ID.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -12,9 +13,9 @@ spec:
   failurePolicy: Fail
   matchConstraints:
     resourceRules:
-      - apiGroups: ["", cdi.kubevirt.io]
+      - apiGroups: ["", cdi.kubevirt.io, snapshot.storage.k8s.io]
         apiVersions: ["*"]
-        resources: [persistentvolumeclaims, datavolumes]
+        resources: [persistentvolumeclaims, datavolumes, volumesnapshots]
         operations: [CREATE, UPDATE, DELETE]
   matchConditions:
     - name: is-csi-controller
@@ -26,6 +27,10 @@ spec:
       expression: variables.account.substring(0, size(variables.account) - size('-guest-csi'))
     - name: pattern
       expression: "'^' + variables.cluster + '-pv-[0-9a-f]{28}$'"
+    - name: snapshotPattern
+      expression: "'^' + variables.cluster + '-snap-[0-9a-f]{28}$'"
+    - name: isSnapshot
+      expression: request.resource.resource == 'volumesnapshots'
     - name: new
       expression: dyn(object)
     - name: old
@@ -33,7 +38,7 @@ spec:
     - name: labels
       expression: variables.new.metadata.?labels.orValue({})
   validations:
-    - expression: request.name.matches(variables.pattern)
+    - expression: "request.name.matches(variables.isSnapshot ? variables.snapshotPattern : variables.pattern)"
       reason: Forbidden
       message: a CSI controller may write only the volumes of its own guest
     - expression: >-
@@ -44,16 +49,24 @@ spec:
       reason: Forbidden
       message: a CSI controller may label a volume only as that of its own guest
     - expression: >-
-        request.operation != 'CREATE' || (
+        request.operation != 'CREATE' || !variables.isSnapshot || (
+        variables.new.spec.all(key, key == 'source') && variables.new.spec.source.all(key, key == 'persistentVolumeClaimName') &&
+        variables.new.spec.source.?persistentVolumeClaimName.orValue('').matches(variables.pattern))
+      reason: Forbidden
+      message: a CSI controller may snapshot only the volumes of its own guest, with the default VolumeSnapshotClass
+    - expression: >-
+        request.operation != 'CREATE' || variables.isSnapshot || (
         has(variables.new.spec.storage) && variables.new.spec.all(key, key in ['source', 'storage']) &&
-        variables.new.spec.?source.orValue({}).all(key, key == 'blank') &&
+        variables.new.spec.?source.orValue({}).all(key, key == 'blank' ||
+        (key == 'snapshot' && variables.new.spec.source[key].name.matches(variables.snapshotPattern) &&
+        variables.new.spec.source[key]['namespace'] == request.namespace)) &&
         variables.new.spec.storage.all(key, key in ['accessModes', 'resources', 'storageClassName'] ||
         (key == 'dataSourceRef' && variables.new.spec.storage[key].name.matches(variables.pattern) &&
         !('namespace' in variables.new.spec.storage[key]))))
       reason: Forbidden
-      message: a CSI controller may create only blank volumes, and clones of its own
+      message: a CSI controller may create only blank volumes, and clones of its own volumes and snapshots
     - expression: >-
-        request.operation != 'CREATE' || (variables.new.spec.?storage.?storageClassName.hasValue() ?
+        request.operation != 'CREATE' || variables.isSnapshot || (variables.new.spec.?storage.?storageClassName.hasValue() ?
         variables.new.spec.storage.storageClassName in {{ $volumes.allowedStorageClasses | default list | toJson }} :
         {{ dig "allowDefaultStorageClass" true $volumes }})
       reason: Forbidden

@@ -73,6 +73,10 @@ pub struct BackupPolicy {
     /// Start a Kubernetes upgrade only after a new backup has completed.
     #[serde(default = "default_before_upgrade")]
     pub before_upgrade: bool,
+    /// Also snapshot the guest's PersistentVolumes. The snapshots are crash-consistent, and stay on
+    /// the infrastructure cluster's storage.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub volume_snapshots: bool,
 }
 
 fn default_schedule() -> String {
@@ -251,6 +255,24 @@ pub struct GuestClusterBackupStatus {
     /// When deleting the file last failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deletion_failure_time: Option<Time>,
+    /// The snapshots of the guest's volumes, with `spec.backup.volumeSnapshots`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub volumes: Option<VolumeSnapshots>,
+}
+
+/// The volume snapshots of a backup. They are taken once its file is stored.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct VolumeSnapshots {
+    /// Number of volumes. Unset until the snapshots are requested.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub total: Option<u32>,
+    /// Number of snapshots that are ready to use.
+    #[serde(default)]
+    pub ready: u32,
+    /// Why the volumes cannot be restored. The file is not affected.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
 }
 
 /// Phase of a backup.

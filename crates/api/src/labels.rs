@@ -114,6 +114,18 @@ pub const DISK: &str = "guestcluster.dev/disk";
 pub const DISK_GOLDEN: &str = "golden";
 /// Value of [`DISK`] on the DataVolume behind a guest's PersistentVolume.
 pub const DISK_VOLUME: &str = "volume";
+/// Value of [`DISK`] on a backup's VolumeSnapshot.
+pub const DISK_BACKUP: &str = "backup";
+/// Value of [`DISK`] on a copy of a volume that a restore keeps until it ends.
+pub const DISK_COPY: &str = "copy";
+/// On a backup's VolumeSnapshot: a digest of the name of the backup's file.
+pub const BACKUP_FILE: &str = "guestcluster.dev/backup-file";
+/// Annotation on a backup's VolumeSnapshot: how many the backup has.
+pub const BACKUP_VOLUMES: &str = "guestcluster.dev/backup-volumes";
+/// Annotation on a backup's VolumeSnapshot: the class, modes and size of its PVC, as JSON.
+pub const CLAIM: &str = "guestcluster.dev/claim";
+/// Annotation on a restored volume: the copy that it was cloned from.
+pub const CLONED_FROM: &str = "guestcluster.dev/cloned-from";
 /// On the autoscaler's Pod: the name of the GuestCluster.
 pub const AUTOSCALER: &str = "guestcluster.dev/autoscaler";
 /// On the CSI controller's objects and Pod: the name of the GuestCluster.

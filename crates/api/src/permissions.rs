@@ -168,6 +168,12 @@ pub const RULES: &[Rule] = &[
         "clone disks from the golden image",
     ),
     rule(
+        "snapshot.storage.k8s.io",
+        &["volumesnapshots"],
+        &["get", "list", "watch", "create", "delete"],
+        "back up volumes, and delete a guest's snapshots with it",
+    ),
+    rule(
         "cdi.kubevirt.io",
         &["cdis", "storageprofiles"],
         WATCH,

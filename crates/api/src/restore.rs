@@ -22,6 +22,8 @@ pub const KEY_DIGESTS: &str = "key-digests.json";
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[x_kube(validation = Rule::new("has(self.location) != has(self.machine)")
     .message("a restore needs exactly one of location and machine"))]
+#[x_kube(validation = Rule::new("!has(self.volumes) || !self.volumes || has(self.location)")
+    .message("volumes can be restored only from a backup: set location, or remove volumes"))]
 #[serde(rename_all = "camelCase")]
 pub struct RestoreRequest {
     /// The restore runs once, and only if this is higher than `status.restore.request.id`.
@@ -58,6 +60,10 @@ pub struct RestoreRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 32_768))]
     pub revert_patch: Option<String>,
+    /// Also replace the data of the guest's volumes with the backup's snapshots. This restarts all
+    /// workers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub volumes: bool,
     /// Abandon the restore: delete the new control-plane machines and start the old ones.
     #[serde(default)]
     pub cancel: bool,
@@ -83,6 +89,14 @@ pub struct RestoreStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 30_000), inner(length(max = 253)))]
     pub replaced_machines: Vec<String>,
+    /// The volumes whose data is replaced.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 1000), inner(length(max = 63)))]
+    pub volumes: Vec<String>,
+    /// Workers that are stopped while the volumes are replaced, and then started again.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 30_000), inner(length(max = 253)))]
+    pub restarted_machines: Vec<String>,
     /// The old control plane had quorum, so it is started again if the new one fails to bootstrap.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub can_roll_back: bool,

@@ -98,6 +98,7 @@ const POLICY: &[&str] = &[
     "maintenance.latencyTimeoutSeconds",
     "paused",
     "repair",
+    "volumes.snapshots",
     "volumes.storageClasses",
     "workers[].drainTimeoutSeconds",
     "workers[].maxPerHost",

@@ -174,7 +174,7 @@ async fn create(
                 mebibytes(result.size),
                 result.revision
             );
-            return Ok(());
+            return wait_for_volumes(api, &name).await;
         }
         ensure!(
             status.phase != BackupPhase::Failed,
@@ -192,6 +192,29 @@ async fn create(
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+async fn wait_for_volumes(api: &Api<GuestClusterBackup>, name: &str) -> anyhow::Result<()> {
+    let mut shown = None;
+    for _ in 0..MAX_PENDING_POLLS {
+        let status = api.get(name).await?.status.unwrap_or_default();
+        let Some(volumes) = status.volumes else {
+            return Ok(());
+        };
+        if let Some(error) = volumes.error {
+            bail!("backup {name} has etcd, but not all volumes: {error}");
+        }
+        if let Some(total) = volumes.total {
+            if shown.replace(volumes.ready) != Some(volumes.ready) {
+                println!("{} of {total} volume snapshots are ready", volumes.ready);
+            }
+            if volumes.ready >= total {
+                return Ok(());
+            }
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    bail!("the volume snapshots of {name} are not ready yet: see its status.volumes")
 }
 
 #[allow(clippy::cast_precision_loss, reason = "only displayed")]

@@ -54,6 +54,9 @@ pub struct Options {
     /// Also change the GuestCluster with this JSON merge patch, unless the restore fails.
     #[arg(long, value_name = "JSON", value_parser = parse_patch, conflicts_with_all = ["cancel", "follow"])]
     patch: Option<Value>,
+    /// Also replace the data of the guest's volumes with the backup's snapshots.
+    #[arg(long, conflicts_with_all = ["from_member", "cancel", "follow"])]
+    volumes: bool,
     /// Abandon the restore in progress, and return to the old machines.
     #[arg(long, group = "mode")]
     cancel: bool,

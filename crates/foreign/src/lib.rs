@@ -9,3 +9,4 @@ pub mod etcd;
 pub mod gateway;
 pub mod kubevirt;
 pub mod multus;
+pub mod snapshot;

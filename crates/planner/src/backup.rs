@@ -16,9 +16,11 @@ pub(crate) mod schedule;
 mod storage;
 mod task;
 pub(crate) mod upgrade;
+pub mod volumes;
 
 use guestcluster_api::backup::{
     BackupLocation, BackupPhase, BackupPolicy, FILE_SUFFIX, GuestClusterBackupStatus,
+    VolumeSnapshots,
 };
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_api::{GuestCluster, GuestClusterBackup};
@@ -261,6 +263,7 @@ fn begin<'a>(input: &Input<'a>, backup: &'a GuestClusterBackup, trigger: &str) -
         kubernetes_version: cluster.status.as_ref()?.version.clone(),
         image: input.image.map(str::to_owned),
         start_time: Some(Time(input.now)),
+        volumes: policy.volume_snapshots.then(VolumeSnapshots::default),
         ..status
     };
     set_status(backup, status)

@@ -8,6 +8,7 @@ pub(crate) mod condition;
 pub mod controller;
 pub(crate) mod decide;
 pub mod guest;
+pub mod snapshots;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,6 +44,10 @@ pub struct CsiSettings {
     pub resizer_image: String,
     /// Image of node-driver-registrar.
     pub registrar_image: String,
+    /// Image of external-snapshotter's sidecar.
+    pub snapshotter_image: String,
+    /// Image of the snapshot controller.
+    pub snapshot_controller_image: String,
     /// Pull policy of these images.
     pub pull_policy: String,
 }
@@ -60,6 +65,8 @@ impl Default for CsiSettings {
             attacher_image: sidecar("csi-attacher:v4.11.0"),
             resizer_image: sidecar("csi-resizer:v2.1.0"),
             registrar_image: sidecar("csi-node-driver-registrar:v2.16.0"),
+            snapshotter_image: sidecar("csi-snapshotter:v8.6.0"),
+            snapshot_controller_image: sidecar("snapshot-controller:v8.6.0"),
             pull_policy: "IfNotPresent".to_owned(),
         }
     }
@@ -87,6 +94,12 @@ pub struct CsiState {
     pub data_volumes: BTreeMap<String, Disk>,
     /// Their PVCs by name.
     pub pvcs: BTreeMap<String, Meta>,
+    /// The VolumeSnapshots of the guest and of its backups. `None` if that kind is not served.
+    pub snapshots: Option<BTreeMap<String, snapshots::Snapshot>>,
+    /// The DataVolumes that restores keep copies in.
+    pub copies: BTreeMap<String, Disk>,
+    /// The copy that each restored volume was cloned from.
+    pub cloned_from: BTreeMap<String, String>,
     /// The result of [`missing_gates`].
     pub missing_gates: Vec<&'static str>,
     /// Differences in attachments that have lasted, and that this reconcile has read again.
@@ -130,7 +143,8 @@ pub fn gate_advice(gate: &str) -> String {
 /// Returns whether the driver should run. Without it, existing volumes could not even be unmounted.
 pub(crate) fn needs_driver(desired: &Desired, observed: &Observed) -> bool {
     let csi = &observed.csi;
-    desired.volumes.enabled || (!csi.objects.is_empty() && !csi.data_volumes.is_empty())
+    let is_used = || !csi.data_volumes.is_empty() || snapshots::of_guest(csi).next().is_some();
+    desired.volumes.enabled || (!csi.objects.is_empty() && is_used())
 }
 
 /// Returns the StorageClasses that the spec asks for, whether or not they are allowed.

@@ -21,6 +21,7 @@ mod objects;
 mod observe;
 mod operator;
 mod restore;
+mod snapshots;
 mod steps;
 mod transitions;
 mod volumes;

@@ -8,6 +8,7 @@ pub mod images;
 mod install;
 mod metallb;
 pub(crate) mod registry;
+pub mod snapshots;
 mod upstream;
 
 use std::ffi::OsString;
@@ -61,6 +62,8 @@ pub struct RealHosts {
     pub metallb: PathBuf,
     /// Upstream's CDI and CSI driver. Without them, CDI is faked and guests have no volumes.
     pub upstream: Option<Upstream>,
+    /// The directory of the snapshot CRDs, with [`Self::upstream`].
+    pub snapshot_crds: Option<PathBuf>,
 }
 
 impl RealHostOptions {
@@ -89,9 +92,12 @@ impl RealHostOptions {
         let mut images = images::kubevirt(accelerator, progress)?;
         let (load_balancer, metallb) = metallb::build(progress)?;
         images.extend(load_balancer);
+        let mut snapshot_crds = None;
         if let Some(upstream) = &upstream {
             images.push(images::container_disk(guest_image, progress)?);
-            images.extend(images::sidecars(progress)?);
+            let (sidecars, crds) = images::sidecars(progress)?;
+            images.extend(sidecars);
+            snapshot_crds = Some(crds);
             images.extend(upstream.images());
         }
         Ok(RealHosts {
@@ -101,6 +107,7 @@ impl RealHostOptions {
             images,
             metallb,
             upstream,
+            snapshot_crds,
         })
     }
 }

@@ -121,13 +121,12 @@ pub fn ensure_gateway_crds(progress: &Progress) -> Result<PathBuf> {
         .join("gateway-crds"))
 }
 
-/// Builds the CSI sidecars unless they are cached.
-pub(crate) fn ensure_csi_sidecars(progress: &Progress) -> Result<Binaries> {
-    let (root, digest) = assemble("csi-sidecars", &[&catalogue::CSI], progress)?;
-    Ok(Binaries {
-        bin: root.join("bin"),
-        digest,
-    })
+/// Builds the CSI sidecars unless they are cached. Returns them and the directory of the snapshot CRDs.
+pub(crate) fn ensure_csi_sidecars(progress: &Progress) -> Result<(Binaries, PathBuf)> {
+    let modules = [&catalogue::CSI, &catalogue::SNAPSHOTTER];
+    let (root, digest) = assemble("csi-sidecars", &modules, progress)?;
+    let bin = root.join("bin");
+    Ok((Binaries { bin, digest }, root.join("snapshotter")))
 }
 
 /// Builds MetalLB unless it is cached. Returns its binaries and its manifest for layer 2 and native BGP.

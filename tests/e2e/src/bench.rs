@@ -1,6 +1,7 @@
 //! Benchmarks: lifecycle durations against a baseline without the operator, and resource use with
 //! many guests.
 
+pub mod autoscaling;
 pub mod backup;
 mod baseline;
 pub mod fleet;

@@ -95,6 +95,7 @@ pub fn all() -> Vec<Group> {
         // `create` gets a shard of its own, which it overruns under emulation.
         Group::new("kubevirt", crate::kubevirt::scenarios, 10)
             .split_at("create", 25)
+            .split_at("create_with_snapshots", 25)
             .split_at("create_balanced", 24)
             .split_at("create_masqueraded", 22)
             .rig(crate::kubevirt::rig)

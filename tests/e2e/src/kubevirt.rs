@@ -8,6 +8,7 @@ mod load_balancers;
 mod migration;
 mod networks;
 mod node;
+mod snapshots;
 mod volumes;
 mod workload;
 
@@ -52,6 +53,10 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(volumes::read_the_pvc_after_the_restart, upstream),
         scenario!(lifecycle::worker_joins, two_vms),
         scenario!(lifecycle::deletion_leaves_nothing, faults),
+        scenario!(snapshots::create_with_snapshots, upstream, prerequisite),
+        scenario!(snapshots::file_comes_back_from_a_snapshot, upstream),
+        scenario!(snapshots::restore_puts_volumes_back, upstream),
+        scenario!(snapshots::deletion_keeps_only_the_backup, upstream),
         scenario!(load_balancers::create_balanced, faults, prerequisite),
         scenario!(load_balancers::metallb_announces_the_endpoint, faults),
         scenario!(load_balancers::endpoint_source_ranges, faults),

@@ -19,6 +19,10 @@ pub struct Volumes {
     #[x_kube(validation = Rule::new("self.filter(c, has(c.default) && c.default).size() <= 1")
         .message("only one StorageClass can be the default: remove default from the others"))]
     pub storage_classes: Vec<GuestStorageClass>,
+    /// Serve VolumeSnapshots in the guest. Once disabled, their controllers stay until the last
+    /// snapshot is deleted.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub snapshots: bool,
 }
 
 /// A StorageClass in the guest.

@@ -98,8 +98,14 @@ impl Command<'_> {
         ) {
             location.key_secret.clone_from(key);
         }
+        source.request.volumes = self.options.volumes;
+        let volumes = if self.options.volumes {
+            "\nSo will all later writes to the backup's volumes. Every worker is restarted."
+        } else {
+            ""
+        };
         source.summary = format!(
-            "Restoring {}/{} from {origin}.\n{loss} will be lost.",
+            "Restoring {}/{} from {origin}.\n{loss} will be lost.{volumes}",
             self.namespace, self.options.name
         );
         Ok(source)

@@ -15,6 +15,7 @@ use guestcluster_foreign::kubevirt::{
     KubeVirt, MigrationPolicy, VirtualMachine, VirtualMachineInstance,
     VirtualMachineInstanceMigration,
 };
+use guestcluster_foreign::snapshot::VolumeSnapshot;
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::monotonic;
 use guestcluster_shell::expectations::Expectations;
@@ -71,6 +72,8 @@ pub struct Stores {
     pub machines: Store<PartialObjectMeta<Machine>>,
     /// TLSRoutes. Not ready while the CRD is missing.
     pub routes: Store<TlsRoute>,
+    /// The VolumeSnapshots of guests and backups. Not ready while the CRD is missing.
+    pub snapshots: Store<VolumeSnapshot>,
     /// Secret metadata.
     pub secrets: Store<PartialObjectMeta<Secret>>,
     /// Endpoint and address Services.
@@ -122,6 +125,7 @@ impl Stores {
             .with(&self.machine_sets)
             .with(&self.machines)
             .with(&self.routes)
+            .with(&self.snapshots)
             .with(&self.services)
             .with(&self.slices)
     }

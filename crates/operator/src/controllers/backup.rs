@@ -6,6 +6,7 @@ pub(crate) mod pod;
 pub(crate) mod storage;
 pub(crate) mod stores;
 pub mod subcommands;
+mod volumes;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,7 +53,8 @@ pub(crate) async fn run(
 ) {
     let expectations = Expectations::new()
         .with(&context.stores.backups)
-        .with(&context.stores.backup_pods);
+        .with(&context.stores.backup_pods)
+        .with(&context.stores.snapshots);
     let reconcile = |guest| {
         Reconcile {
             context,
@@ -115,6 +117,9 @@ impl Reconcile<'_> {
             image: self.context.settings.image.as_deref(),
             now: now(),
         };
+        if Box::pin(self.snapshot_volumes(&input)).await? {
+            return Ok(Requeue::After(STALE_CACHE_RETRY));
+        }
         let Some(step) = next_step_with(&input, &storage) else {
             let to_next_minute = 60 - input.now.as_second().unsigned_abs() % 60;
             return Ok(Requeue::After(Duration::from_secs(to_next_minute)));
@@ -162,7 +167,10 @@ impl Reconcile<'_> {
             }
             Step::SetStatus(backup, status) => self.set_status(backup, &status).await,
             Step::Start(backup, task) => self.start_or_fail(backup, task).await,
-            Step::Delete(backup) => self.delete_cached(backup).await,
+            Step::Delete(backup) => {
+                self.delete_snapshots(backup).await?;
+                self.delete_cached(backup).await
+            }
             Step::DeletePod(task) => {
                 if task.task == Task::Save {
                     self.delete_input(&task.name, &task.owner).await?;

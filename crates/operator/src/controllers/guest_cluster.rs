@@ -27,7 +27,7 @@ mod scope;
 pub mod state;
 pub(super) mod status;
 mod targets;
-mod volumes;
+pub(crate) mod volumes;
 
 use std::time::Duration;
 

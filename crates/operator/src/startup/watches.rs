@@ -11,6 +11,7 @@
 //! | VirtualMachine, VMI | partial, owned | owner (invalidating its probes), maintenances |
 //! | Service, EndpointSlice, migration, MigrationPolicy | partial, owned | owner |
 //! | DataVolume | partial, owned | owner, or the whole namespace for a golden image |
+//! | VolumeSnapshot | partial, owned | its guest and that guest's backups |
 //! | PV | `claimRef` and node affinity | owner of the PVC |
 //! | PVC, Secret, NetworkPolicy | metadata, owned | owner |
 //! | Deployment, ServiceAccount, Role, RoleBinding, MachineSet, Machine, TLSRoute | partial, owned | owner |
@@ -108,6 +109,8 @@ pub struct Installed {
     pub machine_sets: bool,
     /// The Gateway API's TLSRoute.
     pub routes: bool,
+    /// VolumeSnapshot.
+    pub snapshots: bool,
 }
 
 impl Installed {
@@ -127,6 +130,8 @@ impl Installed {
             service_ranges: serves_resource(client, "networking.k8s.io/v1", "servicecidrs").await,
             machine_sets: serves_resource(client, "guestcluster.dev/v1alpha1", "machinesets").await,
             routes: serves_resource(client, "gateway.networking.k8s.io/v1", "tlsroutes").await,
+            snapshots: serves_resource(client, "snapshot.storage.k8s.io/v1", "volumesnapshots")
+                .await,
         }
     }
 }
@@ -246,6 +251,7 @@ impl Builder<'_> {
             machine_sets: self.owned(Triggers::child, installed.machine_sets),
             machines: self.owned(Triggers::child, installed.machine_sets),
             routes: self.owned(Triggers::child, installed.routes),
+            snapshots: self.owned(Triggers::snapshot, installed.snapshots),
             launchers: self.launchers(),
             host_pods: self.host_pods(),
             hosts: self.hosts(),

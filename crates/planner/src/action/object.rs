@@ -42,6 +42,8 @@ pub enum Kind {
     MachineSet,
     /// The autoscaler's view of a machine.
     Machine,
+    /// `snapshot.storage.k8s.io/v1` VolumeSnapshot.
+    VolumeSnapshot,
 }
 
 impl Kind {
@@ -56,6 +58,7 @@ impl Kind {
             Self::Claim | Self::Service | Self::Secret | Self::ServiceAccount => "v1",
             Self::Role | Self::RoleBinding => "rbac.authorization.k8s.io/v1",
             Self::Deployment => "apps/v1",
+            Self::VolumeSnapshot => "snapshot.storage.k8s.io/v1",
             Self::TlsRoute => "gateway.networking.k8s.io/v1",
             Self::MachineSet | Self::Machine => "guestcluster.dev/v1alpha1",
         }
@@ -65,7 +68,7 @@ impl Kind {
     pub const fn name(self) -> &'static str {
         guestcluster_api::variant_name! { self =>
             VirtualMachine MigrationPolicy DataVolume Service EndpointSlice Secret NetworkPolicy
-            ServiceAccount Role RoleBinding Deployment MachineSet Machine;
+            ServiceAccount Role RoleBinding Deployment MachineSet Machine VolumeSnapshot;
             Self::TlsRoute => "TLSRoute",
             Self::Instance => "VirtualMachineInstance",
             Self::Migration => "VirtualMachineInstanceMigration",

@@ -118,6 +118,11 @@ fn check(
             format!("Backup {name} failed: {cause}"),
         ));
     }
+    let volumes = last.status.volumes.as_ref();
+    if let Some(cause) = volumes.and_then(|volumes| volumes.error.as_ref()) {
+        let message = format!("Backup {name} has etcd, but not all volumes: {cause}");
+        return Err((Reason::BackupFailed, message));
+    }
     let summary = format!("Last backup: {name} at {:.0}", last.started);
     if is_late(&backups, last.started, now) {
         let hint = "The next is overdue: check spec.backup.suspend, spec.paused and status.restore";

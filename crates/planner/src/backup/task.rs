@@ -169,7 +169,7 @@ pub fn blocked(status: &PodStatus) -> Option<String> {
         .or_else(|| nothing_ran.then(|| "no container has started".to_owned()))
 }
 
-fn shorten(message: &str) -> String {
+pub(super) fn shorten(message: &str) -> String {
     message.chars().take(MAX_MESSAGE_CHARS).collect()
 }
 

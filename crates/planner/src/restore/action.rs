@@ -3,7 +3,7 @@
 use guestcluster_api::restore::{RestoreStatus, SnapshotTask};
 use serde_json::Value;
 
-use crate::action::VersionedRef;
+use crate::action::{Object, VersionedRef};
 
 /// An action of a restore.
 #[derive(Clone, Debug, PartialEq)]
@@ -22,6 +22,8 @@ pub enum RestoreAction {
     RestartFlannel(u32),
     /// Set a VM's `runStrategy`. Only its UID is a precondition.
     SetRunStrategy(VersionedRef, &'static str),
+    /// Create this DataVolume, with the class, modes and size of the PVC that it clones.
+    CloneVolume(Object),
 }
 
 impl RestoreAction {
@@ -33,6 +35,7 @@ impl RestoreAction {
             Self::RequestDatabase(_, secret) => format!("Secret {}", secret.name),
             Self::RestartFlannel(_) => "guest DaemonSet kube-flannel".to_owned(),
             Self::SetRunStrategy(vm, _) => format!("VirtualMachine {}", vm.name),
+            Self::CloneVolume(volume) => format!("DataVolume {}", volume.name),
         }
     }
 
@@ -48,6 +51,7 @@ impl RestoreAction {
             Self::CreateSecret(_) | Self::StartServer(_) => {
                 format!("Created the {}", self.subject())
             }
+            Self::CloneVolume(_) => format!("Created {}", self.subject()),
             Self::DeleteServer(_) => format!("Deleted the {}", self.subject()),
             Self::RequestDatabase(machine, _) => format!("Asked {machine} for its etcd database"),
             Self::RestartFlannel(_) => format!("Restarted {}", self.subject()),

@@ -12,6 +12,7 @@ mod records;
 mod snapshot;
 mod survivor;
 mod verify;
+mod volumes;
 
 use guestcluster_api::Reason;
 use guestcluster_api::labels::Role;
@@ -25,6 +26,7 @@ use crate::machines::{MachineView, Phase};
 use crate::observed::{AlarmKind, EtcdAlarm};
 use crate::scheduling::OUT_OF_SERVICE;
 pub(crate) use records::start_history;
+use volumes::Data;
 
 const HALTED: &str = "Halted";
 
@@ -52,6 +54,7 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
         return Flow::Stop;
     }
     restore.delete_unused_servers();
+    restore.delete_unused_copies();
     restore.withdraw_database_request();
     let request = context
         .desired
@@ -107,7 +110,7 @@ struct Restore<'a> {
 impl Restore<'_> {
     fn stop_old_machines(&mut self) -> Flow {
         self.set_run_strategy(HALTED);
-        if self.are_off(&self.status.replaced_machines) {
+        if self.are_off(&self.status.replaced_machines) && self.switch_volumes(Data::New) {
             return self.enter(RestorePhase::Restoring);
         }
         Flow::Stop
@@ -229,6 +232,7 @@ impl Restore<'_> {
             .filter(|m| m.role == Role::ControlPlane);
         let new: Vec<String> = machines.map(|m| m.name.clone()).collect();
         if self.delete_machines(&new, "the restore was cancelled")
+            && self.switch_volumes(Data::Old)
             && self.set_run_strategy("Always")
         {
             return self.enter(match self.status.message {
@@ -257,8 +261,12 @@ impl Restore<'_> {
 
     /// Returns whether all replaced VMs have this strategy already.
     fn set_run_strategy(&mut self, strategy: &'static str) -> bool {
+        self.set_run_strategy_of(&self.status.replaced_machines, strategy)
+    }
+
+    fn set_run_strategy_of(&mut self, machines: &[String], strategy: &'static str) -> bool {
         let mut done = true;
-        for name in &self.status.replaced_machines {
+        for name in machines {
             let vm = self.context.unfiltered.vms.get(name);
             if let Some(vm) =
                 vm.filter(|vm| !vm.meta.deleting && vm.run_strategy.as_deref() != Some(strategy))
@@ -344,8 +352,16 @@ impl Restore<'_> {
         if status.phase == RestorePhase::CleaningUp {
             status.saved_snapshot = None;
         }
+        if matches!(
+            status.phase,
+            RestorePhase::Stopping | RestorePhase::Cancelling
+        ) {
+            self.record_running_workers(&mut status);
+        }
         if status.phase.is_finished() {
             status.replaced_machines.clear();
+            status.restarted_machines.clear();
+            status.volumes.clear();
         }
         self.report(&format!("entering phase {:?}", status.phase));
         self.push(RestoreAction::Record(Box::new(status)));

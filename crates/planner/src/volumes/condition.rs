@@ -7,7 +7,9 @@ use guestcluster_api::{Reason, names};
 
 use crate::observed::Probe;
 use crate::report::{Facts, Verdict, no, unknown, yes};
-use crate::volumes::{HOTPLUG_GATE, gate_advice, needs_driver, requested_classes};
+use crate::volumes::{
+    CsiState, HOTPLUG_GATE, gate_advice, needs_driver, requested_classes, snapshots,
+};
 
 pub(crate) fn ready(facts: &Facts<'_>) -> Verdict {
     let (desired, csi) = (facts.desired, &facts.observed.csi);
@@ -17,16 +19,7 @@ pub(crate) fn ready(facts: &Facts<'_>) -> Verdict {
             "The guest has no CSI driver: set spec.volumes.enabled",
         );
     }
-    if let Some(volume) = csi
-        .data_volumes
-        .keys()
-        .next()
-        .filter(|_| !desired.volumes.enabled)
-    {
-        let message = format!(
-            "The CSI driver stays until all volumes are deleted ({} left, such as DataVolume {volume})",
-            csi.data_volumes.len()
-        );
+    if let Some(message) = remaining(csi).filter(|_| !desired.volumes.enabled) {
         return no(Reason::VolumesRemain, message);
     }
     let classes = requested_classes(desired);
@@ -48,7 +41,26 @@ pub(crate) fn ready(facts: &Facts<'_>) -> Verdict {
             format!("Guest StorageClass {} is unusable: {problem}", class.name),
         ))
     });
-    problem.unwrap_or_else(|| controller(facts))
+    let lacks_snapshots = snapshots::are_requested(desired) && csi.snapshots.is_none();
+    let unserved = lacks_snapshots.then(|| {
+        let message = format!(
+            "spec.volumes.snapshots is set, but {}",
+            snapshots::NOT_SERVED
+        );
+        no(Reason::StorageClassUnusable, message)
+    });
+    problem.or(unserved).unwrap_or_else(|| controller(facts))
+}
+
+fn remaining(csi: &CsiState) -> Option<String> {
+    let volumes = csi.data_volumes.keys().map(|name| ("DataVolume", name));
+    let snapshots = snapshots::of_guest(csi).map(|(name, _)| ("VolumeSnapshot", name));
+    let all: Vec<_> = volumes.chain(snapshots).collect();
+    let (kind, name) = all.first()?;
+    Some(format!(
+        "The CSI driver stays until all volumes are deleted ({} left, such as {kind} {name})",
+        all.len()
+    ))
 }
 
 fn class_problem(facts: &Facts<'_>, class: &GuestStorageClass) -> Option<(Reason, String)> {
@@ -116,6 +128,12 @@ fn controller(facts: &Facts<'_>) -> Verdict {
             ". DataVolume {name} is not ready: {}",
             disk.message.as_ref()?
         ))
+    });
+    let note = note.or_else(|| {
+        snapshots::of_guest(csi).find_map(|(name, snapshot)| {
+            let error = snapshot.error.as_ref()?;
+            Some(format!(". VolumeSnapshot {name} is not ready: {error}"))
+        })
     });
     yes(
         Reason::Available,

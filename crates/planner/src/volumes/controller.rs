@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use guestcluster_api::{labels, names};
 use serde_json::{Value, json};
 
-use super::allowed_classes;
+use super::{allowed_classes, snapshots};
 use crate::action::{Kind, Object};
 use crate::desired::Desired;
 use crate::observed::Observed;
@@ -20,12 +20,19 @@ const VOLUME_NAME_DIGITS: usize = 28;
 /// Renders one of [`KINDS`]. Returns `None` for the Deployment until its Secret exists.
 pub fn object(desired: &Desired, observed: &Observed, kind: Kind) -> Option<Object> {
     let name = names::csi_controller(&desired.identity.name);
-    let parts = Parts {
+    let has_snapshots = snapshots::are_served(desired, observed);
+    let mut parts = Parts {
         name: &name,
         label: labels::CSI,
         rules: rules(observed),
-        containers: containers(desired),
+        containers: containers(desired, has_snapshots),
     };
+    if has_snapshots {
+        let verbs = ["get", "list", "create", "delete"];
+        let rule = rbac_rule(snapshots::GROUP, &["volumesnapshots"], &verbs);
+        parts.rules.push(rule);
+        parts.containers.extend(snapshot_containers(desired));
+    }
     parts.render(desired, observed, kind)
 }
 
@@ -38,7 +45,7 @@ pub(crate) fn is_applied(observed: &Observed, object: &Object) -> bool {
         .is_some_and(|live| live.render.as_deref() == object.digest())
 }
 
-/// RBAC cannot match a prefix, so an admission policy confines the writes to DataVolumes and PVCs.
+/// RBAC cannot match a prefix, so an admission policy confines the writes.
 fn rules(observed: &Observed) -> Vec<Value> {
     let mut rules = vec![
         rbac_rule(
@@ -73,7 +80,7 @@ fn rules(observed: &Observed) -> Vec<Value> {
     rules
 }
 
-fn containers(desired: &Desired) -> Vec<Value> {
+fn containers(desired: &Desired, has_snapshots: bool) -> Vec<Value> {
     let (identity, settings) = (&desired.identity, &desired.settings.csi);
     let kubeconfig = sidecar::kubeconfig_path();
     let prefix = format!("{}-pv", identity.name);
@@ -94,18 +101,8 @@ fn containers(desired: &Desired) -> Vec<Value> {
         &format!("--volume-prefix={prefix}"),
     ];
     let mut driver = container(desired, "driver", &settings.driver_image, &args);
-    driver["env"] =
-        json!([{ "name": "INFRA_STORAGE_CLASS_ENFORCEMENT", "value": enforcement(desired) }]);
-    let sidecar = |name: &str, image: &str, extra: &[&str]| {
-        // The timeout must exceed the two minutes for which the driver waits.
-        let common = [
-            "--csi-address=/csi/csi.sock",
-            &format!("--kubeconfig={kubeconfig}"),
-            "--timeout=3m",
-            "--retry-interval-max=1m",
-        ];
-        container(desired, name, image, &[&common[..], extra].concat())
-    };
+    let enforcement = enforcement(desired, has_snapshots);
+    driver["env"] = json!([{ "name": "INFRA_STORAGE_CLASS_ENFORCEMENT", "value": enforcement }]);
     let provisioner = [
         "--default-fstype=ext4",
         &format!("--volume-name-prefix={prefix}"),
@@ -113,14 +110,20 @@ fn containers(desired: &Desired) -> Vec<Value> {
     ];
     let mut containers = vec![
         driver,
-        sidecar("provisioner", &settings.provisioner_image, &provisioner),
-        sidecar("attacher", &settings.attacher_image, &[]),
+        csi_sidecar(
+            desired,
+            "provisioner",
+            &settings.provisioner_image,
+            &provisioner,
+        ),
+        csi_sidecar(desired, "attacher", &settings.attacher_image, &[]),
     ];
     if allowed_classes(desired)
         .iter()
         .any(|class| class.allow_volume_expansion)
     {
-        containers.push(sidecar(
+        containers.push(csi_sidecar(
+            desired,
             "resizer",
             &settings.resizer_image,
             &["--handle-volume-inuse-error=false"],
@@ -129,18 +132,59 @@ fn containers(desired: &Desired) -> Vec<Value> {
     containers
 }
 
+/// A snapshot is named `<cluster>-snap-<digits>`.
+fn snapshot_containers(desired: &Desired) -> [Value; 2] {
+    let settings = &desired.settings.csi;
+    let names = [
+        format!("--snapshot-name-prefix={}-snap", desired.identity.name),
+        format!("--snapshot-name-uuid-length={VOLUME_NAME_DIGITS}"),
+    ];
+    let (names, image) = (
+        names.each_ref().map(String::as_str),
+        &settings.snapshot_controller_image,
+    );
+    let kubeconfig = format!("--kubeconfig={}", sidecar::kubeconfig_path());
+    // It exits if the CRDs do not appear in time.
+    let args = [
+        &kubeconfig,
+        "--retry-interval-max=1m",
+        "--retry-crd-interval-max=10m",
+    ];
+    [
+        csi_sidecar(desired, "snapshotter", &settings.snapshotter_image, &names),
+        container(desired, "snapshot-controller", image, &args),
+    ]
+}
+
+fn csi_sidecar(desired: &Desired, name: &str, image: &str, extra: &[&str]) -> Value {
+    // The timeout must exceed the two minutes for which the driver waits.
+    let common = [
+        "--csi-address=/csi/csi.sock",
+        &format!("--kubeconfig={}", sidecar::kubeconfig_path()),
+        "--timeout=3m",
+        "--retry-interval-max=1m",
+    ];
+    container(desired, name, image, &[&common[..], extra].concat())
+}
+
 /// The guest's administrators can create StorageClasses of their own, which this limits.
-fn enforcement(desired: &Desired) -> String {
+fn enforcement(desired: &Desired, has_snapshots: bool) -> String {
     let classes = allowed_classes(desired).into_iter();
     let names: BTreeSet<_> = classes
         .map(|class| class.infra_storage_class_name)
         .collect();
     let named: Vec<_> = names.iter().flatten().collect();
-    format!(
+    let mut lines = vec![format!(
         "allowAll: false\nallowDefault: {}\nallowList: {}\n",
         names.contains(&None),
         json!(named)
-    )
+    )];
+    if has_snapshots {
+        // The driver refuses a class without a mapping. The empty name selects the default.
+        let mapping = json!([{ "storageClasses": named, "volumeSnapshotClasses": [""] }]);
+        lines.push(format!("storageSnapshotMapping: {mapping}\n"));
+    }
+    lines.concat()
 }
 
 fn container(desired: &Desired, name: &str, image: &str, args: &[&str]) -> Value {

@@ -9,7 +9,7 @@ use crate::context::Context;
 use crate::decide::{Flow, PlanBuilder};
 use crate::desired::Desired;
 use crate::observed::{Meta, Observed};
-use crate::volumes::{controller, needs_driver};
+use crate::volumes::{controller, needs_driver, snapshots};
 
 /// Never blocks the plan: problems appear only in the VolumesReady condition.
 pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
@@ -73,7 +73,7 @@ pub(crate) fn delete_controller(context: &Context<'_>, plan: &mut PlanBuilder, r
 pub(crate) fn ensure_deleted(context: &Context<'_>, plan: &mut PlanBuilder, reason: &str) -> bool {
     for (kind, name, meta) in volumes_to_delete(context.desired, context.observed) {
         // PVCs are garbage-collected with their DataVolume.
-        if kind == Kind::DataVolume {
+        if kind != Kind::Claim {
             plan.delete(kind, name, meta, reason);
         }
     }
@@ -113,12 +113,17 @@ fn volumes_to_delete<'a>(
     let data_volumes = csi
         .data_volumes
         .iter()
+        .chain(&csi.copies)
         .map(|(name, disk)| (Kind::DataVolume, name, &disk.meta));
+    // Those of backups outlive the guest.
+    let snapshots = snapshots::of_guest(csi);
+    let snapshots = snapshots.map(|(name, snapshot)| (Kind::VolumeSnapshot, name, &snapshot.meta));
     let pvcs = csi
         .pvcs
         .iter()
         .filter(|(name, meta)| !meta.ownerless && !csi.data_volumes.contains_key(*name));
-    data_volumes
+    snapshots
+        .chain(data_volumes)
         .chain(pvcs.map(|(name, meta)| (Kind::Claim, name, meta)))
         .filter(|(_, _, meta)| meta.created >= created)
         .collect()

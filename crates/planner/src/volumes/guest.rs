@@ -5,7 +5,7 @@ use guestcluster_api::spec::GuestStorageClass;
 use guestcluster_pki::ClientProfile;
 use serde_json::{Value, json};
 
-use super::{CsiSettings, DRIVER, allowed_classes, needs_driver};
+use super::{CsiSettings, DRIVER, allowed_classes, needs_driver, snapshots};
 use crate::desired::Desired;
 use crate::observed::Observed;
 use crate::sidecar::{grant, rbac_rule, user};
@@ -27,7 +27,12 @@ pub fn objects(desired: &Desired, observed: &Observed) -> Option<Vec<Value>> {
         }),
         json!({ "apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata }),
     ];
-    objects.extend(grant(&user(ClientProfile::Csi), &controller_rules()));
+    let mut rules = controller_rules();
+    if snapshots::are_served(desired, observed) {
+        rules.extend(snapshots::guest_rules());
+        objects.extend(snapshots::guest_objects(desired));
+    }
+    objects.extend(grant(&user(ClientProfile::Csi), &rules));
     let node = json!({ "kind": "ServiceAccount", "name": NODE_PLUGIN, "namespace": NAMESPACE });
     objects.extend(grant(&node, &[rbac_rule("", &["nodes"], &["get"])]));
     let selector = json!({ "app.kubernetes.io/name": NODE_PLUGIN });

@@ -4,6 +4,8 @@
 
 #[path = "backups/ownership.rs"]
 mod ownership;
+#[path = "backups/volumes.rs"]
+mod volumes;
 
 use guestcluster_api::backup::{BackupPhase, BackupPolicy, BackupResult, DAMAGED};
 use guestcluster_api::{GuestCluster, GuestClusterBackup, Reason};

@@ -2,6 +2,8 @@
 
 #[path = "restore/setbacks.rs"]
 mod setbacks;
+#[path = "restore/volumes.rs"]
+mod volumes;
 
 use guestcluster_api::restore::RestorePhase::{
     self, Cancelled, CleaningUp, Completed, Failed, Joining, Restoring, Stopping, Verifying,
@@ -36,7 +38,8 @@ fn restoring(phase: RestorePhase) -> World {
 
 fn finish(world: &mut World, phase: RestorePhase, machines: &[&str]) {
     reach(world, phase);
-    assert!(world.run_until_settled(MAX_TICKS), "{}", world.log());
+    let is_settled = world.run_until_settled(MAX_TICKS);
+    assert!(is_settled, "{:?}\n{}", world.status(), world.log());
     assert!(world.violations().is_empty(), "{}", world.log());
     assert_eq!(world.running(), machines, "{}", world.log());
     let objects = world.object_names();

@@ -236,3 +236,48 @@ fn deletion_spares_volumes_of_an_earlier_guest(#[case] change: fn(&mut Observed)
         "{planned:?}"
     );
 }
+
+fn with_snapshot(for_backup: bool) -> World {
+    let mut world = with_attached_volume();
+    world.edit(|cluster| cluster.spec.volumes.as_mut().unwrap().snapshots = true);
+    assert!(condition(&world, &world.observe()).contains("does not serve VolumeSnapshots"));
+    world.snapshot_volumes(for_backup);
+    assert!(world.run_until_settled(MAX_TICKS));
+    world
+}
+
+#[rstest]
+#[case::of_the_guest(false, DiskPolicy::Delete, 0)]
+#[case::retained(false, DiskPolicy::Retain, 1)]
+#[case::of_a_backup(true, DiskPolicy::Delete, 1)]
+fn deletion_covers_snapshots(
+    #[case] for_backup: bool,
+    #[case] policy: DiskPolicy,
+    #[case] left: usize,
+) {
+    let mut world = with_snapshot(for_backup);
+    world.edit(|cluster| cluster.spec.deletion.disks = policy);
+    world.delete_cluster();
+    until(&mut world, |world| world.cluster().is_none());
+    assert_eq!(world.observe().csi.snapshots.unwrap().len(), left);
+}
+
+#[test]
+fn controllers_stay_until_the_last_snapshot_is_deleted() {
+    let mut world = with_snapshot(false);
+    world.edit(|cluster| cluster.spec.volumes = None);
+    world.delete_volume(VOLUME);
+    assert!(world.run_until_settled(MAX_TICKS));
+    let observed = world.observe();
+    assert!(condition(&world, &observed).contains("1 left, such as VolumeSnapshot"));
+    let desired = Desired::parse(world.cluster().unwrap(), &Settings::default()).unwrap();
+    let deployment = controller::object(&desired, &observed, Kind::Deployment).unwrap();
+    assert!(
+        deployment
+            .body
+            .to_string()
+            .contains("--snapshot-name-prefix=prod-snap")
+    );
+    world.delete_volume(&format!("snap.{VOLUME}"));
+    until(&mut world, |world| world.observe().csi.objects.is_empty());
+}

@@ -343,6 +343,7 @@ impl World {
             | Kind::MachineSet
             | Kind::Machine
             | Kind::TlsRoute
+            | Kind::VolumeSnapshot
             | Kind::NetworkPolicy
             | Kind::MigrationPolicy => None,
             Kind::DataVolume => objects.disks.get(&object.name).map(|o| &o.meta),

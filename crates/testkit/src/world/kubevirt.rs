@@ -11,6 +11,7 @@ use super::{Fault, World};
 impl World {
     pub(super) fn run_kubevirt(&mut self) {
         self.populate_disks();
+        self.populate_volumes();
         self.remove_disks();
         self.evict();
         self.stop_vmis();

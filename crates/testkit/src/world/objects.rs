@@ -28,6 +28,8 @@ pub(super) struct Objects {
     pub(super) disks: BTreeMap<String, Disk>,
     pub(super) pvcs: BTreeMap<String, Meta>,
     pub(super) csi: CsiState,
+    /// The data in each volume, copy and snapshot.
+    pub(super) volume_data: BTreeMap<String, String>,
     pub(super) autoscaler: guestcluster_planner::autoscaling::AutoscalerState,
     pub(super) vms: BTreeMap<String, Vm>,
     pub(super) vmis: BTreeMap<String, Vmi>,
@@ -70,6 +72,7 @@ impl Objects {
                     .map(|(kind, name)| format!("{} {name}", kind.name())),
             )
             .chain(self.csi.data_volumes.keys().cloned())
+            .chain(self.csi.copies.keys().cloned())
             .collect()
     }
 
@@ -96,6 +99,7 @@ impl Objects {
                 .get_mut(&(kind, name.to_owned()))
                 .map(|o| &mut o.meta),
             Kind::MachineSet | Kind::Machine | Kind::TlsRoute => None,
+            Kind::VolumeSnapshot => Some(&mut self.csi.snapshots.as_mut()?.get_mut(name)?.meta),
             Kind::VirtualMachine => self.vms.get_mut(name).map(|vm| &mut vm.meta),
             Kind::Instance => self.vmis.get_mut(name).map(|i| &mut i.meta),
             Kind::Migration => self.migrations.get_mut(name).map(|t| &mut t.migration.meta),
@@ -104,6 +108,7 @@ impl Objects {
                 .disks
                 .get_mut(name)
                 .or(self.csi.data_volumes.get_mut(name))
+                .or(self.csi.copies.get_mut(name))
                 .map(|disk| &mut disk.meta),
             Kind::NetworkPolicy => self.network_policies.get_mut(name).map(|p| &mut p.meta),
             Kind::Claim => self.pvcs.get_mut(name),
@@ -193,16 +198,8 @@ impl World {
                 };
                 self.objects.vms.insert(name, vm);
             }
-            Kind::DataVolume => {
-                let version = self.cluster.as_ref().map(|c| c.spec.version.clone());
-                self.images.extend(meta.machine.clone().zip(version));
-                let disk = Disk {
-                    meta,
-                    template_hash: text(&body["metadata"]["labels"][labels::TEMPLATE_HASH]),
-                    ..Disk::default()
-                };
-                self.objects.disks.insert(name, disk);
-            }
+            Kind::DataVolume if name.contains("-pv-") => self.clone_volume(object, meta),
+            Kind::DataVolume => self.create_disk(object, meta),
             Kind::Service => {
                 let service = self.new_service(meta, body);
                 self.objects.services.insert(name, service);
@@ -232,8 +229,20 @@ impl World {
             | Kind::Instance
             | Kind::MachineSet
             | Kind::Machine
+            | Kind::VolumeSnapshot
             | Kind::TlsRoute => {}
         }
+    }
+
+    fn create_disk(&mut self, object: &Object, meta: Meta) {
+        let version = self.cluster.as_ref().map(|c| c.spec.version.clone());
+        self.images.extend(meta.machine.clone().zip(version));
+        let disk = Disk {
+            meta,
+            template_hash: text(&object.body["metadata"]["labels"][labels::TEMPLATE_HASH]),
+            ..Disk::default()
+        };
+        self.objects.disks.insert(object.name.clone(), disk);
     }
 
     fn new_service(&mut self, meta: Meta, body: &Value) -> Service {
@@ -324,10 +333,10 @@ impl World {
 
     /// Deletes an object, or marks it as deleting if its kind has finalizers.
     pub(super) fn delete(&mut self, kind: Kind, name: &str) {
-        self.objects.csi.data_volumes.remove(name);
+        self.delete_volume(name);
         match kind {
             _ if autoscaler::owns(kind, name) => self.delete_autoscaler_object(kind, name),
-            Kind::MachineSet | Kind::Machine | Kind::TlsRoute => {}
+            Kind::MachineSet | Kind::Machine | Kind::TlsRoute | Kind::VolumeSnapshot => {}
             Kind::VirtualMachine
             | Kind::Instance
             | Kind::Migration

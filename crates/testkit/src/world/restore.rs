@@ -187,7 +187,11 @@ impl World {
 
     /// Returns the data that `kubeadm init` starts with, or `None` while it cannot be downloaded.
     pub(super) fn restored_or(&mut self, empty: Guest) -> Option<Guest> {
-        if self.restore_phase() != Some(RestorePhase::Restoring) {
+        let phase = self.restore_phase();
+        if !matches!(
+            phase,
+            Some(RestorePhase::Restoring | RestorePhase::Cancelling)
+        ) {
             return Some(empty);
         }
         let data = self
@@ -237,14 +241,17 @@ impl World {
             }
             RestoreAction::RestartFlannel(_) => {}
             RestoreAction::DeleteServer(_) => self.evict_snapshot_server(),
+            RestoreAction::CloneVolume(volume) => self.create(volume),
             RestoreAction::SetRunStrategy(vm, strategy) => {
-                if !self.is_replaced(&vm.name) {
+                let restore = self.restore();
+                let is_restarted = restore.is_some_and(|r| r.restarted_machines.contains(&vm.name));
+                if !self.is_replaced(&vm.name) && !is_restarted {
                     self.invariants.violate(format!(
                         "{} was set to {strategy} before status recorded it",
                         vm.name
                     ));
                 }
-                if *strategy == "Always" {
+                if *strategy == "Always" && !is_restarted {
                     self.return_to_old_data();
                 }
                 self.set_strategy(&vm.name, strategy);
@@ -310,7 +317,10 @@ impl World {
         let (Action::Delete { object, .. }, Some(phase)) = (action, self.restore_phase()) else {
             return false;
         };
+        let is_switched = |restore: &RestoreStatus| restore.volumes.contains(&object.name);
         names::is_snapshot_server(self.cluster_name(), &object.name)
+            || self.objects.csi.copies.contains_key(&object.name)
+            || (self.restore().is_some_and(is_switched) && self.running().is_empty())
             || match phase {
                 RestorePhase::CleaningUp => self.is_replaced(&object.name),
                 RestorePhase::Cancelling => !self.is_replaced(&object.name),

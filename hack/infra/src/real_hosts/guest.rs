@@ -16,6 +16,10 @@ pub fn chart_flags(infra: &Infra) -> Vec<String> {
     if infra.options().real.is_some() {
         // A rebuilt operator is pushed under the same tag.
         values.push("image.pullPolicy=Always".to_owned());
+        values.push(format!(
+            "volumes.allowedStorageClasses={{{}}}",
+            super::snapshots::CLASS
+        ));
         let images = SIDECARS.into_iter().chain([("driver", CSI_DRIVER)]);
         values.extend(
             images.map(|(key, name)| format!("volumes.images.{key}={}", csi_reference(name))),

@@ -27,11 +27,13 @@ const KUBEVIRT_IMAGES: [(&str, &str); 5] = [
     ("virt-launcher", "0"),
 ];
 /// The CSI sidecars, by their key in the chart's `volumes.images`.
-pub(super) const SIDECARS: [(&str, &str); 4] = [
+pub(super) const SIDECARS: [(&str, &str); 6] = [
     ("provisioner", "csi-provisioner"),
     ("attacher", "csi-attacher"),
     ("resizer", "csi-resizer"),
     ("registrar", "csi-node-driver-registrar"),
+    ("snapshotter", "csi-snapshotter"),
+    ("snapshotController", "snapshot-controller"),
 ];
 
 /// An image to push to the registry.
@@ -149,11 +151,14 @@ pub(super) fn container_disk(image: &NodeImage, progress: &Progress) -> Result<I
     Ok(Image::archive(&dir.join(FILE), image.reference.clone()))
 }
 
-/// Builds an image for each CSI sidecar.
-pub(super) fn sidecars(progress: &Progress) -> Result<Vec<Image>> {
-    let binaries = tools::ensure_csi_sidecars(progress)?;
+/// Builds an image for each CSI sidecar. Also returns the directory of the snapshot CRDs.
+pub(super) fn sidecars(progress: &Progress) -> Result<(Vec<Image>, PathBuf)> {
+    let (binaries, crds) = tools::ensure_csi_sidecars(progress)?;
     let images = SIDECARS.map(|(_, name)| (name, csi_reference(name)));
-    of_binaries("csi-images", &binaries, &images, progress)
+    Ok((
+        of_binaries("csi-images", &binaries, &images, progress)?,
+        crds,
+    ))
 }
 
 /// Builds an image of one static binary for each name and reference.

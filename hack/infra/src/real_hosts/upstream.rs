@@ -1,4 +1,4 @@
-//! CDI and KubeVirt's CSI driver, which the user provides because they cannot be built from a Go module.
+//! CDI and two CSI drivers, which the user provides because they cannot be built from a Go module.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -22,6 +22,8 @@ const CDI_IMAGES: [&str; 7] = [
 ];
 /// The CSI driver's image.
 pub(super) const CSI_DRIVER: &str = "kubevirt-csi-driver";
+/// The image of csi-driver-host-path, which takes snapshots.
+pub(super) const HOST_PATH: &str = "hostpathplugin";
 
 /// A directory with CDI's manifest, and an OCI archive `NAME.tar` for each image.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,7 +37,7 @@ impl Upstream {
     pub(crate) fn open(dir: &Path) -> Result<Self> {
         let archives = CDI_IMAGES
             .iter()
-            .chain(&[CSI_DRIVER])
+            .chain(&[CSI_DRIVER, HOST_PATH])
             .map(|name| format!("{name}.tar"));
         let files = archives.chain([MANIFEST.to_owned()]);
         let missing: Vec<_> = files.filter(|file| !dir.join(file).is_file()).collect();
@@ -67,7 +69,7 @@ impl Upstream {
         });
         let all = cdi
             .into_iter()
-            .chain([(CSI_DRIVER, csi_reference(CSI_DRIVER))]);
+            .chain([CSI_DRIVER, HOST_PATH].map(|name| (name, csi_reference(name))));
         all.map(|(name, reference)| {
             Image::archive(&self.dir.join(format!("{name}.tar")), reference)
         })
@@ -89,7 +91,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| fs::write(dir.path().join(name), text).unwrap();
         let error = || Upstream::open(dir.path()).unwrap_err().to_string();
-        for name in CDI_IMAGES {
+        for name in CDI_IMAGES.into_iter().chain([HOST_PATH]) {
             write(&format!("{name}.tar"), "");
         }
         assert!(error().contains("lacks kubevirt-csi-driver.tar, cdi-operator.yaml:"));

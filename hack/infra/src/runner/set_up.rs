@@ -153,6 +153,7 @@ impl SetUp {
             kubectl: &kubectl,
         };
         self.step("CDI");
+        installer.snapshots().await?;
         installer.cdi().await?;
         self.step("KubeVirt");
         installer.kubevirt().await?;

@@ -244,6 +244,26 @@ pub(super) const CSI: Module = Module::plain(
     ],
 );
 
+pub(super) const SNAPSHOTTER: Module = Module {
+    crds: Some(CrdSource::Published {
+        module: "github.com/kubernetes-csi/external-snapshotter/client/v8",
+        dirs: &["config/crd"],
+    }),
+    ..Module::plain(
+        "snapshotter",
+        &[
+            binary(
+                "csi-snapshotter",
+                "github.com/kubernetes-csi/external-snapshotter/v8/cmd/csi-snapshotter",
+            ),
+            binary(
+                "snapshot-controller",
+                "github.com/kubernetes-csi/external-snapshotter/v8/cmd/snapshot-controller",
+            ),
+        ],
+    )
+};
+
 pub(super) const METALLB: Module = Module {
     crds: Some(CrdSource::Published {
         module: "go.universe.tf/metallb",
@@ -367,7 +387,7 @@ mod tests {
 
     fn sets() -> Vec<Vec<&'static Module>> {
         let nodes = RELEASES.map(|release| release.node_modules().to_vec());
-        [INFRASTRUCTURE.to_vec(), vec![&CSI, &METALLB]]
+        [INFRASTRUCTURE.to_vec(), vec![&CSI, &SNAPSHOTTER, &METALLB]]
             .into_iter()
             .chain(nodes)
             .collect()

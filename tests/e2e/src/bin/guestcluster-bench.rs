@@ -4,7 +4,9 @@ use std::path::PathBuf;
 
 use anyhow::Context as _;
 use clap::Parser;
-use guestcluster_e2e::bench::{Results, backup, fleet, guest, life, restore, services, vip};
+use guestcluster_e2e::bench::{
+    Results, autoscaling, backup, fleet, guest, life, restore, services, vip,
+};
 use guestcluster_e2e::bridge::bench::{self as bridge, Stack, replay::Order};
 use guestcluster_e2e::env::{Backend, TestEnv};
 use guestcluster_e2e::install::install_operator;
@@ -37,6 +39,8 @@ struct Arguments {
 /// Benchmarks that share an infrastructure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Group {
+    /// Time from the autoscaler's request to a new VM.
+    Autoscaling,
     /// Backups of a standalone etcd, against stock tools. Needs no infrastructure.
     BackupSave,
     /// Restores of a one-machine guest, against its creation plus etcdutl.
@@ -65,7 +69,8 @@ enum Group {
 }
 
 impl Group {
-    const ALL: [Self; 14] = [
+    const ALL: [Self; 15] = [
+        Self::Autoscaling,
         Self::BackupSave,
         Self::BackupRestore,
         Self::Guest,
@@ -84,6 +89,7 @@ impl Group {
 
     fn name(self) -> String {
         match self {
+            Self::Autoscaling => "autoscaling".to_owned(),
             Self::BackupSave => "backup/save".to_owned(),
             Self::BackupRestore => "backup/restore".to_owned(),
             Self::Guest => "guest".to_owned(),
@@ -116,6 +122,7 @@ impl Group {
     const fn hosts(self) -> u8 {
         match self {
             Self::Guest
+            | Self::Autoscaling
             | Self::BackupRestore
             | Self::BridgeGuest
             | Self::LoadBalancer
@@ -143,7 +150,8 @@ impl Group {
     /// The default number of samples. A Cluster API guest takes minutes.
     const fn rounds(self) -> usize {
         match self {
-            Self::BackupRestore
+            Self::Autoscaling
+            | Self::BackupRestore
             | Self::BackupSave
             | Self::Guest
             | Self::Life
@@ -244,6 +252,7 @@ async fn measure(arguments: &Arguments, group: Group) -> anyhow::Result<()> {
     match group {
         Group::BackupSave => anyhow::bail!("backup/save runs without an infrastructure"),
         Group::BackupRestore => Box::pin(restore::run(&env, &mut results, rounds)).await?,
+        Group::Autoscaling => Box::pin(autoscaling::run(&env, &mut results, rounds)).await?,
         Group::Guest => guest::run(&env, &mut results, rounds).await?,
         Group::Life => life::run(&env, &mut results, rounds).await?,
         Group::LoadBalancer => {

@@ -11,6 +11,7 @@ use crate::least_privilege::OPERATOR;
 const DRIVER: &str = "system:serviceaccount:tenant-a:prod-guest-csi";
 const DATA_VOLUMES: &str = "/apis/cdi.kubevirt.io/v1beta1/namespaces/tenant-a/datavolumes";
 const OWN: &str = "prod-pv-0123456789abcdef0123456789ab";
+const SNAPSHOT: &str = "prod-snap-0123456789abcdef0123456789ab";
 /// A volume of the guest `prod-pv`.
 const FOREIGN: &str = "prod-pv-pv-0123456789abcdef0123456789ab";
 
@@ -27,6 +28,7 @@ async fn confines_csi_controller() {
     check_operator(&cluster.user(OPERATOR)).await;
     check_creates(&cluster.user(DRIVER)).await;
     check_changes(&cluster).await;
+    check_snapshots(&cluster).await;
     check_hotplug(&cluster.admin()).await;
 }
 
@@ -47,7 +49,7 @@ fn schemaless_crd(group: &str, version: &str, kind: &str) -> String {
 /// Creates the driver's objects. The same API server stands in for the guest.
 async fn deploy(cluster: &Cluster) {
     let (admin, operator) = (cluster.admin(), cluster.user(OPERATOR));
-    let spec = json!({ "volumes": { "enabled": true, "storageClasses": [{ "name": "a", "allowVolumeExpansion": true }] } });
+    let spec = json!({ "volumes": { "enabled": true, "snapshots": true, "storageClasses": [{ "name": "a", "allowVolumeExpansion": true }] } });
     let object = admin
         .send("POST", GUESTS, &crate::cluster::guest("prod", &spec))
         .await
@@ -63,8 +65,13 @@ async fn deploy(cluster: &Cluster) {
         .secrets
         .entry("prod-guest-csi".to_owned())
         .or_default();
-    let objects = guest::objects(&desired, &observed).unwrap();
-    cluster.apply(&json!({ "apiVersion": "v1", "kind": "List", "items": objects }).to_string());
+    let objects = guest::objects(&desired, &observed).unwrap().into_iter();
+    let (crds, others): (Vec<_>, _) =
+        objects.partition(|one| one["kind"] == "CustomResourceDefinition");
+    for items in [crds, others] {
+        cluster.apply(&json!({ "apiVersion": "v1", "kind": "List", "items": items }).to_string());
+        cluster.kubectl("wait --for=condition=Established crd --all");
+    }
 
     cluster.kubectl("label namespace tenant-a pod-security.kubernetes.io/enforce=restricted");
     let other = json!({ "metadata": { "name": "other" } });
@@ -146,7 +153,11 @@ may label | metadata: {labels: {guestcluster.dev/cluster: other}}
 may label | metadata: {labels: {guestcluster.dev/cluster-uid: u}}
 only blank | spec: {source: {blank: null, pvc: {name: other-cp-1-etcd}}}
 only blank | spec: {source: null, storage: {dataSourceRef: {name: other-cp-1-etcd}}}
-only blank | spec: {storage: {volumeName: other}}".replace("OWN", OWN);
+only blank | spec: {storage: {volumeName: other}}
+ok | spec: {source: {blank: null, snapshot: {name: SNAPSHOT, namespace: tenant-a}}}
+only blank | spec: {source: {blank: null, snapshot: {name: SNAPSHOT, namespace: other}}}
+only blank | spec: {source: {blank: null, snapshot: {name: prod-SNAPSHOT, namespace: tenant-a}}}";
+    let table = table.replace("OWN", OWN).replace("SNAPSHOT", SNAPSHOT);
     for (expected, patch) in cases(&table) {
         let mut volume = data_volume(OWN);
         json_patch::merge(&mut volume, &patch);
@@ -207,6 +218,39 @@ async fn check_changes(cluster: &Cluster) {
     }
 }
 
+async fn check_snapshots(cluster: &Cluster) {
+    let path = "/apis/snapshot.storage.k8s.io/v1/namespaces/tenant-a/volumesnapshots";
+    let (admin, driver) = (cluster.admin(), cluster.user(DRIVER));
+    let mut own = data_volume(SNAPSHOT);
+    own["apiVersion"] = json!("snapshot.storage.k8s.io/v1");
+    own["kind"] = json!("VolumeSnapshot");
+    own["spec"] = json!({ "source": { "persistentVolumeClaimName": OWN } });
+    let table = format!(
+        "
+ok | spec: {{}}
+may write only | metadata: {{name: prod-{SNAPSHOT}}}
+may label | metadata: {{labels: {{guestcluster.dev/backup-file: a}}}}
+may snapshot only | spec: {{source: {{persistentVolumeClaimName: {FOREIGN}}}}}
+may snapshot only | spec: {{source: {{persistentVolumeClaimName: prod-cp-1-etcd}}}}
+may snapshot only | spec: {{source: {{persistentVolumeClaimName: null, volumeSnapshotContentName: a}}}}
+may snapshot only | spec: {{volumeSnapshotClassName: other}}"
+    );
+    for (expected, patch) in cases(&table) {
+        let mut snapshot = own.clone();
+        json_patch::merge(&mut snapshot, &patch);
+        assert_response(driver.dry_run(path, &snapshot).await, expected, &patch);
+    }
+    let of_backup = format!("backup-0123456789abcdef.{OWN}");
+    for (name, expected) in [(SNAPSHOT, "ok"), (&of_backup, "may write only")] {
+        own["metadata"]["name"] = json!(name);
+        admin.send("POST", path, &own).await.unwrap();
+        let deleted = driver
+            .send("DELETE", &format!("{path}/{name}"), &json!({}))
+            .await;
+        assert_response(deleted, expected, &own);
+    }
+}
+
 /// Makes the writes that virt-api makes for `addvolume`, under either feature gate.
 async fn check_hotplug(admin: &User) {
     let vms = "/apis/kubevirt.io/v1/namespaces/default/virtualmachines";
@@ -217,6 +261,10 @@ async fn check_hotplug(admin: &User) {
     for (name, expected) in [
         (FOREIGN, denied),
         ("other-cp-1-etcd", denied),
+        (
+            "old-1-01234567.prod-pv-0123456789abcdef0123456789ab",
+            denied,
+        ),
         (OWN, "ok"),
         ("scratch", "ok"),
     ] {

@@ -4,7 +4,7 @@ mod ca_secrets;
 pub(crate) mod cached;
 mod certificates;
 mod consoles;
-pub(super) mod convert;
+pub(crate) mod convert;
 mod diagnostics;
 mod infra;
 pub(super) mod ownership;

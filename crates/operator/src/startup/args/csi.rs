@@ -27,6 +27,12 @@ pub struct CsiArgs {
     /// Image of node-driver-registrar.
     #[arg(long = "csi-registrar-image", value_name = "IMAGE", default_value_t = CsiSettings::default().registrar_image)]
     registrar_image: String,
+    /// Image of external-snapshotter's sidecar.
+    #[arg(long = "csi-snapshotter-image", value_name = "IMAGE", default_value_t = CsiSettings::default().snapshotter_image)]
+    snapshotter_image: String,
+    /// Image of the snapshot controller.
+    #[arg(long = "csi-snapshot-controller-image", value_name = "IMAGE", default_value_t = CsiSettings::default().snapshot_controller_image)]
+    snapshot_controller_image: String,
     /// Pull policy of the CSI images.
     #[arg(long = "csi-pull-policy", value_name = "POLICY", value_parser = ["Always", "IfNotPresent", "Never"], default_value_t = CsiSettings::default().pull_policy)]
     pull_policy: String,
@@ -43,6 +49,8 @@ impl Default for CsiArgs {
             attacher_image: settings.attacher_image,
             resizer_image: settings.resizer_image,
             registrar_image: settings.registrar_image,
+            snapshotter_image: settings.snapshotter_image,
+            snapshot_controller_image: settings.snapshot_controller_image,
             pull_policy: settings.pull_policy,
         }
     }
@@ -58,6 +66,8 @@ impl From<CsiArgs> for CsiSettings {
             attacher_image: args.attacher_image,
             resizer_image: args.resizer_image,
             registrar_image: args.registrar_image,
+            snapshotter_image: args.snapshotter_image,
+            snapshot_controller_image: args.snapshot_controller_image,
             pull_policy: args.pull_policy,
         }
     }

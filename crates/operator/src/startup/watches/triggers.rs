@@ -126,6 +126,13 @@ impl Triggers {
         }
     }
 
+    pub(super) fn snapshot<K: Resource>(&self, snapshot: &K) {
+        if let Some(guest) = cluster_of(snapshot) {
+            self.backups.add(guest);
+        }
+        self.child(snapshot);
+    }
+
     pub(super) fn launcher(&self, pod: &LauncherPod) {
         self.all_maintenances();
         self.child(pod);

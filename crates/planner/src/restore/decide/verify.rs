@@ -40,8 +40,12 @@ impl Restore<'_> {
             return self.fail(&error);
         }
         storage::import_images(&after, self.plan);
+        let (volumes, staging) = match self.stage_volumes() {
+            Ok(staged) => staged,
+            Err(error) => return self.fail(&error),
+        };
 
-        if let Some(blocker) = self.blocker(&after, &replaced_machines) {
+        if let Some(blocker) = self.blocker(&after, &replaced_machines).or(staging) {
             self.report(&blocker);
         } else {
             let is_served = match self.status.saved_source() {
@@ -59,6 +63,7 @@ impl Restore<'_> {
                     return self.record(RestoreStatus {
                         phase: RestorePhase::Stopping,
                         replaced_machines,
+                        volumes,
                         can_roll_back: self.has_quorum(),
                         saved_snapshot: self.snapshot_to_keep(),
                         ..self.status.clone()

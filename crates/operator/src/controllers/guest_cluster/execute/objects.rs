@@ -11,6 +11,7 @@ use guestcluster_foreign::gateway::TlsRoute;
 use guestcluster_foreign::kubevirt::{
     MigrationPolicy, VirtualMachine, VirtualMachineInstance, VirtualMachineInstanceMigration,
 };
+use guestcluster_foreign::snapshot::VolumeSnapshot;
 use guestcluster_planner::action::{Kind, Object, VersionedRef};
 use guestcluster_shell::apply::{self, Created, Deleted, Target};
 use guestcluster_shell::clock::monotonic;
@@ -49,6 +50,7 @@ macro_rules! with_api {
             RoleBinding: PartialObjectMeta<RoleBinding>,
             Deployment: SlimDeployment,
             TlsRoute: TlsRoute,
+            VolumeSnapshot: VolumeSnapshot,
             MachineSet: MachineSet,
             Machine: PartialObjectMeta<Machine>,
             NetworkPolicy: PartialObjectMeta<NetworkPolicy>,
@@ -322,6 +324,7 @@ fn observed_uid(run: &Reconcile<'_>, object: &Object) -> Option<String> {
             .autoscaler
             .get(object.kind, name)
             .map(|live| &live.meta),
+        Kind::VolumeSnapshot => None,
         Kind::TlsRoute => observed.route.as_ref().map(|route| &route.meta),
         Kind::Service => observed.services.get(name).map(|service| &service.meta),
         Kind::EndpointSlice => observed.slices.get(name).map(|slice| &slice.meta),

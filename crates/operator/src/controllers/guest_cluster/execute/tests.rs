@@ -79,6 +79,7 @@ fn context(client: &Client, leader: Leader) -> Context {
     let installed = Installed {
         machine_sets: false,
         routes: false,
+        snapshots: false,
         maintenance: true,
         kubevirt: true,
         migration_policies: true,

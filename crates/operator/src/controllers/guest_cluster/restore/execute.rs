@@ -29,6 +29,7 @@ use crate::controllers::guest_cluster::guest_clients::GuestClients;
 use crate::controllers::guest_cluster::state::ClusterState;
 use crate::controllers::guest_cluster::status::Reporter;
 use crate::controllers::guest_cluster::targets::required_api_key;
+use crate::controllers::guest_cluster::volumes::stored::claim_like;
 use crate::error::Error;
 
 /// In seconds. A restore may wait for new hardware.
@@ -78,6 +79,14 @@ impl Restore<'_> {
                 };
                 let pods = objects.api::<PartialObjectMeta<Pod>>();
                 objects.infra.writer.delete(&pods, target).await?;
+            }
+            RestoreAction::CloneVolume(volume) => {
+                let (mut volume, namespace) = (volume.clone(), &run.scope.key.namespace);
+                let source = volume.body["spec"]["source"]["pvc"]["name"].as_str();
+                let claim =
+                    claim_like(objects.infra, namespace, source.unwrap_or_default()).await?;
+                volume.body["spec"]["pvc"] = claim;
+                objects.create(&volume).await?;
             }
             RestoreAction::SetRunStrategy(vm, strategy) => {
                 // An adopted VM may use `running`, which excludes `runStrategy`.

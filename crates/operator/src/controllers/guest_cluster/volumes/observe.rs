@@ -13,7 +13,8 @@ use kube::api::ListParams;
 use kube::{Resource, ResourceExt};
 use tracing::debug;
 
-use crate::cache::stores::{Stores, cluster_of};
+use super::stored::{snapshots, volumes};
+use crate::cache::stores::Stores;
 use crate::controllers::guest_cluster::observe::convert;
 use crate::controllers::guest_cluster::scope::Scope;
 use crate::controllers::guest_cluster::state::Diagnostics;
@@ -48,12 +49,21 @@ pub(crate) fn csi(stores: &Stores, scope: &Scope<'_>) -> CsiState {
             .as_ref()?;
         Some(missing_gates(version, &kubevirt.spec.configuration))
     });
+    let sources = volumes(&stores.disks, key, labels::DISK_VOLUME, |volume| {
+        volume.annotations().get(labels::CLONED_FROM).cloned()
+    })
+    .into_iter();
     CsiState {
         objects,
         available: deployment.as_ref().is_some_and(|live| live.is_available()),
         failure: deployment.and_then(|live| live.replica_failure()),
-        data_volumes: volumes(&stores.disks, key, convert::disk),
-        pvcs: volumes(&stores.claims, key, convert::meta),
+        data_volumes: volumes(&stores.disks, key, labels::DISK_VOLUME, convert::disk),
+        pvcs: volumes(&stores.claims, key, labels::DISK_VOLUME, convert::meta),
+        snapshots: snapshots(stores, key),
+        copies: volumes(&stores.disks, key, labels::DISK_COPY, convert::disk),
+        cloned_from: sources
+            .filter_map(|(name, source)| Some((name, source?)))
+            .collect(),
         missing_gates: gates.unwrap_or_default(),
         ..CsiState::default()
     }
@@ -65,20 +75,6 @@ fn object<K: Resource>(store: &Store<K>, name: &NamespacedName, uid: &str) -> Op
         meta: convert::meta(live.as_ref()),
         render: live.annotations().get(render::RENDER).cloned(),
     })
-}
-
-fn volumes<K: Resource, T>(
-    store: &Store<K>,
-    key: &NamespacedName,
-    convert: impl Fn(&K) -> T,
-) -> BTreeMap<String, T> {
-    let mut objects = store.in_namespace(&key.namespace);
-    objects.retain(|object| {
-        let purpose = object.labels().get(labels::DISK);
-        purpose.is_some_and(|purpose| purpose == labels::DISK_VOLUME)
-            && cluster_of(object.as_ref()).as_ref() == Some(key)
-    });
-    convert::by_name(&objects, convert)
 }
 
 /// Finds out why the controller's Pod does not run.

@@ -1,0 +1,124 @@
+//! Restores that also replace the data of volumes.
+
+use guestcluster_api::spec::{DiskPolicy, Volumes};
+use rstest::rstest;
+
+use super::*;
+
+const VOLUMES: [&str; 3] = ["prod-pv-1", "prod-pv-2", "prod-pv-3"];
+const CURRENT: [Option<&str>; 3] = [Some("later"), None, Some("later")];
+
+/// Since the backup, the first volume has changed, the second was deleted and the third created.
+fn requested() -> World {
+    let volumes = Volumes {
+        enabled: true,
+        ..Volumes::default()
+    };
+    let mut world = settled(prod().with(|spec| spec.volumes = Some(volumes)).build());
+    world.write_volume(VOLUMES[0], "first");
+    world.write_volume(VOLUMES[1], "second");
+    world.take_backup();
+    world.snapshot_volumes(true);
+    world.write_volume(VOLUMES[0], "later");
+    world.delete_volume(VOLUMES[1]);
+    world.write_volume(VOLUMES[2], "later");
+    world.request_restore(None);
+    edit_request(&mut world, |request| request.volumes = true);
+    world
+}
+
+fn data(world: &World) -> [Option<&str>; 3] {
+    VOLUMES.map(|volume| world.read_volume(volume))
+}
+
+#[rstest]
+fn puts_the_snapshots_into_the_volumes(
+    #[values(
+        ReconcileFault::None,
+        ReconcileFault::Crash(1),
+        ReconcileFault::LostResponse(0),
+        ReconcileFault::StaleCache
+    )]
+    fault: ReconcileFault,
+) {
+    let mut world = requested();
+    reach(&mut world, Stopping);
+    for _ in 0..MAX_TICKS {
+        if world.restore_phase() == Some(Stopping) {
+            world.reconcile(fault);
+            world.run_until(1, |_, _| false);
+        }
+    }
+    finish(&mut world, Completed, &NEW);
+    assert_eq!(data(&world), [Some("first"), Some("second"), Some("later")]);
+    assert!(world.observe().csi.copies.is_empty());
+}
+
+#[test]
+fn cancelling_at_any_time_brings_the_current_data_back() {
+    let (mut running, mut phases) = (requested(), Vec::new());
+    reach(&mut running, Verifying);
+    while let Some(phase) = running
+        .restore_phase()
+        .filter(|phase| phase.is_cancellable())
+    {
+        let mut world = running.clone();
+        world.cancel_restore();
+        finish(&mut world, Cancelled, &OLD);
+        assert_eq!(data(&world)[0], CURRENT[0], "{}", world.log());
+        assert_eq!(data(&world)[2], CURRENT[2]);
+        assert!(world.observe().csi.copies.is_empty());
+        phases.push(phase);
+        assert!(phases.len() < 200, "the restore does not end");
+        running.run_until(1, |_, _| false);
+    }
+    phases.dedup();
+    assert_eq!(phases, [Verifying, Stopping, Restoring, Joining]);
+}
+
+#[rstest]
+#[case(1, "only 1 of its 2 volume snapshots")]
+#[case(2, "no volume snapshots")]
+fn refuses_a_backup_that_lacks_snapshots(#[case] deleted: usize, #[case] message: &str) {
+    let mut world = requested();
+    for volume in &VOLUMES[..deleted] {
+        world.delete_volume(&format!("snap.{volume}"));
+    }
+    finish(&mut world, Failed, &OLD);
+    assert_reports(&mut world, message);
+    assert_eq!(data(&world), CURRENT);
+}
+
+#[test]
+fn leaves_the_volumes_alone_unless_asked() {
+    let mut world = requested();
+    edit_request(&mut world, |request| request.volumes = false);
+    finish(&mut world, Completed, &NEW);
+    assert_eq!(data(&world), CURRENT);
+}
+
+#[rstest]
+#[case(DiskPolicy::Delete, 0)]
+#[case(DiskPolicy::Retain, 3)]
+fn deletion_midway_treats_copies_like_volumes(#[case] policy: DiskPolicy, #[case] left: usize) {
+    let mut world = requested();
+    world.edit(|cluster| cluster.spec.deletion.disks = policy);
+    reach(&mut world, Restoring);
+    world.delete_cluster();
+    until(&mut world, |world| world.cluster().is_none());
+    let copies = world
+        .object_names()
+        .into_iter()
+        .filter(|name| name.contains(".prod-pv-"));
+    assert_eq!(copies.count(), left);
+}
+
+/// Some storage deletes a volume's snapshots with it.
+#[test]
+fn needs_no_snapshot_once_the_guest_stops() {
+    let mut world = requested();
+    reach(&mut world, Stopping);
+    world.delete_volume("snap.prod-pv-1");
+    finish(&mut world, Completed, &NEW);
+    assert_eq!(data(&world)[0], Some("first"));
+}

@@ -1,0 +1,99 @@
+//! Simulates the data of a guest's volumes, their snapshots and their copies.
+
+use guestcluster_api::labels;
+use guestcluster_planner::action::Object;
+use guestcluster_planner::backup::volumes::key;
+use guestcluster_planner::observed::{Disk, Meta};
+use guestcluster_planner::volumes::snapshots::Snapshot;
+use serde_json::json;
+
+use super::World;
+
+impl World {
+    /// Writes to a volume, which is created if needed.
+    pub fn write_volume(&mut self, volume: &str, data: &str) {
+        if !self.objects.csi.data_volumes.contains_key(volume) {
+            self.set_csi_volume(volume, None);
+            self.populate_volumes();
+        }
+        self.objects
+            .volume_data
+            .insert(volume.to_owned(), data.to_owned());
+    }
+
+    /// Returns the data of a volume, if it is populated.
+    pub fn read_volume(&self, volume: &str) -> Option<&str> {
+        let disk = self.objects.csi.data_volumes.get(volume)?;
+        let data = self.objects.volume_data.get(volume);
+        data.filter(|_| disk.is_populated()).map(String::as_str)
+    }
+
+    /// Snapshots every volume, for the backup or else for the guest. The names are `snap.<volume>`.
+    pub fn snapshot_volumes(&mut self, for_backup: bool) {
+        let volumes: Vec<_> = self.objects.csi.data_volumes.keys().cloned().collect();
+        for volume in &volumes {
+            let (name, mut snapshot) = (format!("snap.{volume}"), Snapshot::default());
+            (snapshot.meta, snapshot.ready) = (self.new_meta(None, None), true);
+            snapshot.volume.clone_from(volume);
+            snapshot.backup = for_backup.then(|| key(""));
+            snapshot.total = volumes.len().try_into().unwrap_or_default();
+            snapshot.claim = json!({ "resources": { "requests": { "storage": "1Gi" } } });
+            self.copy_data(volume, &name);
+            let all = self.objects.csi.snapshots.get_or_insert_default();
+            all.insert(name, snapshot);
+        }
+    }
+
+    /// Deletes a volume, a copy or a snapshot.
+    pub fn delete_volume(&mut self, name: &str) {
+        let csi = &mut self.objects.csi;
+        csi.data_volumes.remove(name);
+        csi.copies.remove(name);
+        csi.cloned_from.remove(name);
+        self.objects.volume_data.remove(name);
+        if let Some(snapshots) = &mut csi.snapshots {
+            snapshots.remove(name);
+        }
+    }
+
+    pub(super) fn clone_volume(&mut self, object: &Object, meta: Meta) {
+        let (name, body) = (object.name.clone(), &object.body);
+        let source = &body["spec"]["source"];
+        let source = source["pvc"]["name"]
+            .as_str()
+            .or(source["snapshot"]["name"].as_str());
+        let source = source.unwrap_or_default();
+        if !body["spec"]["source"]["pvc"].is_null() && !self.running().is_empty() {
+            self.invariants
+                .violate(format!("{name} was cloned while a machine ran"));
+        }
+        self.copy_data(source, &name);
+        let (csi, disk) = (
+            &mut self.objects.csi,
+            Disk {
+                meta,
+                ..Disk::default()
+            },
+        );
+        if let Some(copy) = body["metadata"]["annotations"][labels::CLONED_FROM].as_str() {
+            csi.cloned_from.insert(name.clone(), copy.to_owned());
+            csi.data_volumes.insert(name, disk);
+        } else {
+            csi.copies.insert(name, disk);
+        }
+    }
+
+    pub(super) fn populate_volumes(&mut self) {
+        let csi = &mut self.objects.csi;
+        for disk in csi.data_volumes.values_mut().chain(csi.copies.values_mut()) {
+            disk.phase = Some("Succeeded".to_owned());
+        }
+    }
+
+    fn copy_data(&mut self, from: &str, to: &str) {
+        let data = self.objects.volume_data.get(from).cloned();
+        self.objects
+            .volume_data
+            .extend(data.map(|data| (to.to_owned(), data)));
+    }
+}
