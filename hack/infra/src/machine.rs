@@ -71,6 +71,12 @@ impl MachineHost {
         })
     }
 
+    /// Lets the running machines outweigh other processes. Otherwise an emulated VM gets too little
+    /// CPU time to finish kubeadm.
+    pub(crate) fn favour_machines(&self) -> Result<()> {
+        self.cgroup.favour()
+    }
+
     /// Starts a machine and returns once its init is running.
     ///
     /// # Errors

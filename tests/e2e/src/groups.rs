@@ -68,6 +68,7 @@ pub fn all() -> Vec<Group> {
         Group::new("backup", crate::backup::scenarios, 17)
             .prepare(crate::backup::storage::prepare)
             .timeout(20),
+        // Its scenarios share one guest, and overrun a shard.
         Group::new("day-two", crate::day_two::scenarios, 28)
             .rig(|options| options.hosts = 6)
             .timeout(30),
@@ -92,7 +93,7 @@ pub fn all() -> Vec<Group> {
             .timeout(25),
         Group::new("live-migration", crate::hosts::migration_scenarios, 4),
         Group::new("fake-conformance", crate::fake_conformance::scenarios, 1),
-        // `create` gets a shard of its own, which it overruns under emulation.
+        // The first two parts get shards of their own, which they overrun under emulation.
         Group::new("kubevirt", crate::kubevirt::scenarios, 10)
             .split_at("create", 25)
             .split_at("create_with_snapshots", 25)
@@ -100,7 +101,7 @@ pub fn all() -> Vec<Group> {
             .split_at("create_masqueraded", 22)
             .rig(crate::kubevirt::rig)
             .prepare(crate::kubevirt::prepare)
-            .timeout(25),
+            .timeout(35),
         Group::new("bridge", crate::bridge::scenarios, 9)
             .split_at("remediate_drain_upgrade", 19)
             .split_at("template_options", 15)

@@ -134,6 +134,15 @@ impl Cgroup {
         Ok(())
     }
 
+    /// Gives the cgroup eight times the default share of a busy CPU.
+    pub(super) fn favour(&self) -> Result<()> {
+        for (_, dir) in self.dirs() {
+            write_if_exists(&dir.join("cpu.shares"), "8192")?;
+            write_if_exists(&dir.join("cpu.weight"), "800")?;
+        }
+        Ok(())
+    }
+
     /// Creates the cgroup and its ancestors, each configured to allow children.
     fn create_dirs(&self, hierarchy: &Hierarchy) -> Result<()> {
         let mut dir = hierarchy.mount.clone();

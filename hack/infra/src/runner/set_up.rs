@@ -135,6 +135,7 @@ impl SetUp {
             network: &network,
         };
         let machines = try_join_all(hosts.iter().map(|host| booter.boot(host))).await?;
+        booter.machines.favour_machines()?;
         control_plane.start_proxy(hosts)?;
 
         self.step("push images");

@@ -38,7 +38,7 @@ pub async fn create_with_snapshots(env: &TestEnv) -> Result<()> {
 /// A PVC made from a snapshot has the file that was deleted from the original.
 pub async fn file_comes_back_from_a_snapshot(env: &TestEnv) -> Result<()> {
     let vm = Vm::new(env, NAME);
-    apply(&vm, &claim("first", &Value::Null)).await?;
+    apply(&vm, &claim("first", "128Mi", &Value::Null)).await?;
     run(&vm, "first", "echo precious > file").await?;
     let snapshot = json!({
         "apiVersion": format!("{API}/v1"), "kind": "VolumeSnapshot", "metadata": { "name": "before" },
@@ -50,7 +50,9 @@ pub async fn file_comes_back_from_a_snapshot(env: &TestEnv) -> Result<()> {
         .await?;
     run(&vm, "first", "rm file").await?;
     let source = json!({ "apiGroup": API, "kind": "VolumeSnapshot", "name": "before" });
-    apply(&vm, &claim("second", &source)).await?;
+    let size = "get volumesnapshot/before -o jsonpath={.status.restoreSize}";
+    let size = poll("the size", || in_guest(&vm, size, "")).await?;
+    apply(&vm, &claim("second", &size, &source)).await?;
     run(&vm, "second", "grep -x precious file").await
 }
 
@@ -87,7 +89,11 @@ pub async fn restore_puts_volumes_back(env: &TestEnv) -> Result<()> {
         &patch,
     ])
     .await?;
-    for phase in [RestorePhase::Restoring, RestorePhase::Completed] {
+    for phase in [
+        RestorePhase::Restoring,
+        RestorePhase::Joining,
+        RestorePhase::Completed,
+    ] {
         vm.wait(&format!("restore {phase:?}"), || async {
             let status = vm.cluster.get().await?.status.unwrap_or_default();
             let restore = status.restore.unwrap_or_default();
@@ -129,12 +135,12 @@ async fn wait_for_count(vm: &Vm<'_>, objects: &str, count: usize) -> Result<()> 
     .await
 }
 
-fn claim(name: &str, source: &Value) -> Value {
+fn claim(name: &str, size: &str, source: &Value) -> Value {
     json!({
         "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": { "name": name },
         "spec": {
             "accessModes": ["ReadWriteOnce"], "dataSource": source,
-            "resources": { "requests": { "storage": "128Mi" } },
+            "resources": { "requests": { "storage": size } },
         },
     })
 }
