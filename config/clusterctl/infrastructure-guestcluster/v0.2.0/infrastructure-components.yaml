@@ -1717,13 +1717,13 @@ spec:
     name: bandwidth
   - expression: variables.spec.?controlPlane.?certificateValidityPeriod.orValue('')
     name: validity
-  - expression: ([variables.spec] + variables.pools).map(owner, has(owner.image), owner.image)
+  - expression: ([variables.spec] + variables.pools).map(owner, has(owner.image) && owner.image != null, owner.image)
     name: newImages
-  - expression: variables.newImages.map(image, has(image.pullSecret), [ string(image.pullSecret), optional.ofNonZeroValue(image.?registry.orValue('')).orValue('').find('^[^/]*') + image.?http.?url.orValue('').find('^[a-z]+://[^/]*')])
+  - expression: variables.newImages.map(image, optional.ofNonZeroValue(image.?pullSecret.orValue('')).orValue('') != '', [ string(image.pullSecret), optional.ofNonZeroValue(image.?registry.orValue('')).orValue('').find('^[^/]*') + image.?http.?url.orValue('').find('^[a-z]+://[^/]*')])
     name: newPulls
-  - expression: ([variables.oldSpec] + variables.oldPools).map(owner, has(owner.image), owner.image)
+  - expression: ([variables.oldSpec] + variables.oldPools).map(owner, has(owner.image) && owner.image != null, owner.image)
     name: oldImages
-  - expression: variables.oldImages.map(image, has(image.pullSecret), [ string(image.pullSecret), optional.ofNonZeroValue(image.?registry.orValue('')).orValue('').find('^[^/]*') + image.?http.?url.orValue('').find('^[a-z]+://[^/]*')])
+  - expression: variables.oldImages.map(image, optional.ofNonZeroValue(image.?pullSecret.orValue('')).orValue('') != '', [ string(image.pullSecret), optional.ofNonZeroValue(image.?registry.orValue('')).orValue('').find('^[^/]*') + image.?http.?url.orValue('').find('^[a-z]+://[^/]*')])
     name: oldPulls
 ---
 apiVersion: admissionregistration.k8s.io/v1
