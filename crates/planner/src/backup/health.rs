@@ -6,7 +6,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
 use super::schedule::Schedule;
-use super::{History, Storage, TIMEOUT};
+use super::{History, Storage, TIMEOUT, has_passed};
 use crate::time::after;
 
 /// What a guest's plan and status need to know about its backups.
@@ -118,8 +118,7 @@ fn check(
             format!("Backup {name} failed: {cause}"),
         ));
     }
-    let volumes = last.status.volumes.as_ref();
-    if let Some(cause) = volumes.and_then(|volumes| volumes.error.as_ref()) {
+    if let Some((name, cause)) = volume_problem(history, now) {
         let message = format!("Backup {name} has etcd, but not all volumes: {cause}");
         return Err((Reason::BackupFailed, message));
     }
@@ -129,6 +128,27 @@ fn check(
         return Err((Reason::BackupOverdue, format!("{summary}. {hint}")));
     }
     check_rehearsal(&rehearsals, history, storage, &summary, now)
+}
+
+/// Describes the newest backup whose snapshots have had time to become ready, unless they have.
+fn volume_problem(history: &History<'_>, now: Timestamp) -> Option<(String, String)> {
+    for entry in history.completed() {
+        let (volumes, name) = (entry.status.volumes.as_ref()?, entry.backup.name_any());
+        if let Some(error) = &volumes.error {
+            return Some((name, error.clone()));
+        }
+        if volumes.total == Some(volumes.ready) {
+            return None;
+        }
+        if has_passed(entry.status.completion_time.as_ref(), TIMEOUT, now) {
+            let cause = format!(
+                "only {} VolumeSnapshots are ready after an hour",
+                volumes.ready
+            );
+            return Some((name, cause));
+        }
+    }
+    None
 }
 
 fn is_late(schedule: &Schedule, last: Timestamp, now: Timestamp) -> bool {

@@ -67,6 +67,12 @@ impl Entry<'_> {
                 .is_none_or(|created| created.0 <= self.started)
     }
 
+    /// Returns whether it has snapshots, and all are ready.
+    fn has_volumes(&self) -> bool {
+        let volumes = self.status.volumes.as_ref();
+        volumes.is_some_and(|volumes| volumes.ready > 0 && volumes.total == Some(volumes.ready))
+    }
+
     pub(super) fn is_usable(&self) -> bool {
         self.status.phase == BackupPhase::Completed && !self.backup.spec.expire
     }
@@ -132,13 +138,18 @@ impl<'a> History<'a> {
     }
 
     /// Returns what retention deletes. A backup displaces none at another destination, and none
-    /// at all if it is damaged.
+    /// at all if it is damaged. The newest one with all its volumes stays.
     pub(super) fn surplus(&self, policy: &BackupPolicy) -> Vec<Entry<'a>> {
         let failed = self
             .entries()
             .filter(|entry| entry.status.phase == BackupPhase::Failed && entry.trigger().is_some());
         let mut surplus: Vec<_> = failed.skip(KEEP_FAILED).collect();
         let proven = self.proven().map(|(entry, _)| entry.backup.name_any());
+        let whole = self
+            .completed()
+            .find(Entry::has_volumes)
+            .filter(|_| policy.volume_snapshots);
+        let whole = whole.map(|entry| entry.backup.name_any());
         let mut kept = 0;
         for entry in self
             .completed()
@@ -159,7 +170,7 @@ impl<'a> History<'a> {
                         .as_ref()
                         .is_none_or(|last| !last.damaged),
                 );
-            } else if entry.backup.metadata.name != proven {
+            } else if ![&proven, &whole].contains(&&entry.backup.metadata.name) {
                 surplus.push(entry);
             }
         }

@@ -199,23 +199,31 @@ pub(crate) fn object_usage(desired: &Desired, infra: &Infra, pool: &Pool) -> Req
     if desired.has_service_address(pool.role) {
         counted.extend(["services", "count/services"]);
     }
-    let default_class = infra.default_storage_class.as_ref();
-    let mut usage = Vec::new();
+    let mut usage: Requests = counted
+        .into_iter()
+        .map(|key| (key.to_owned(), ONE))
+        .collect();
     for disk in pool.machine.disks() {
-        counted.extend([
-            "count/persistentvolumeclaims",
-            "count/datavolumes.cdi.kubevirt.io",
-        ]);
-        let class = disk.storage_class_name.as_ref().or(default_class);
-        let by_class = class.map(|class| format!("{class}.storageclass.storage.k8s.io/"));
-        for prefix in by_class.into_iter().chain([String::new()]) {
-            usage.push((format!("{prefix}persistentvolumeclaims"), ONE));
-            usage.push((
-                format!("{prefix}requests.storage"),
-                disk.size.parse().unwrap_or_default(),
-            ));
-        }
+        let class = disk.storage_class_name.as_ref();
+        let class = class.or(infra.default_storage_class.as_ref());
+        usage.add(&disk_usage(class.map(String::as_str), &disk.size));
     }
-    usage.extend(counted.into_iter().map(|key| (key.to_owned(), ONE)));
-    usage.into_iter().collect()
+    usage
+}
+
+/// Returns the usage of a DataVolume and its PVC by quota key.
+pub(crate) fn disk_usage(class: Option<&str>, size: &str) -> Requests {
+    let mut usage = Requests::new()
+        .with("count/persistentvolumeclaims", ONE)
+        .with("count/datavolumes.cdi.kubevirt.io", ONE);
+    let by_class = class.map(|class| format!("{class}.storageclass.storage.k8s.io/"));
+    for prefix in by_class.into_iter().chain([String::new()]) {
+        usage = usage
+            .with(&format!("{prefix}persistentvolumeclaims"), ONE)
+            .with(
+                &format!("{prefix}requests.storage"),
+                size.parse().unwrap_or_default(),
+            );
+    }
+    usage
 }

@@ -65,6 +65,10 @@ fn remove(context: &Context<'_>, plan: &mut PlanBuilder) {
         plan.requeue_at(context.in_seconds(10), "VM shutdown");
         return;
     }
+    let retains = context.desired.disks == DiskPolicy::Retain;
+    if retains && !crate::restore::decide::undo_switch(context, plan) {
+        return;
+    }
     // The CA Secret must outlast the volumes, because its age identifies them.
     if !volumes::ensure_deleted(context, plan, &reason) {
         plan.requeue_at(context.in_seconds(10), "volume deletion");

@@ -27,6 +27,7 @@ use crate::observed::{AlarmKind, EtcdAlarm};
 use crate::scheduling::OUT_OF_SERVICE;
 pub(crate) use records::start_history;
 use volumes::Data;
+pub(crate) use volumes::undo_switch;
 
 const HALTED: &str = "Halted";
 

@@ -9,8 +9,12 @@ use crate::context::{Context, count};
 const VMIS: &str = "count/virtualmachineinstances.kubevirt.io";
 
 /// Describes the first limit that the restored guest exceeds. Until it is ready, the replaced
-/// machines give back only their Pods and VMIs.
-pub(crate) fn restore_shortfall(context: &Context<'_>, replaced: &[String]) -> Option<String> {
+/// machines give back only their Pods and VMIs. `copies` is what the volumes' old data needs.
+pub(crate) fn restore_shortfall(
+    context: &Context<'_>,
+    replaced: &[String],
+    copies: &Requests,
+) -> Option<String> {
     let (desired, mut infra) = (context.desired, context.observed.infra.clone());
     for held in &context.observed.infra.holdings {
         let machine = context.machines.get(&held.machine);
@@ -29,6 +33,7 @@ pub(crate) fn restore_shortfall(context: &Context<'_>, replaced: &[String]) -> O
             needed.add(&machine_usage(desired, &infra, pool));
         }
         if pool.name == names::CONTROL_PLANE_POOL {
+            needed.add(copies);
             // CDI fills each disk through a temporary PVC.
             let mut root_only = pool.clone();
             (root_only.machine.etcd_disk, root_only.machine.data_disks) = (None, Vec::new());

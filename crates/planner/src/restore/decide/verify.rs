@@ -3,6 +3,7 @@
 use guestcluster_api::labels::Role;
 use guestcluster_api::names;
 use guestcluster_api::restore::{RestorePhase, RestoreStatus, SavedSnapshot};
+use guestcluster_capacity::Requests;
 use guestcluster_placement::Rollout;
 
 use super::Restore;
@@ -11,6 +12,7 @@ use crate::context::preflight::minor_release;
 use crate::context::{Context, endpoint};
 use crate::decide::{Flow, storage};
 use crate::machines::MachineView;
+use crate::restore::quota::restore_shortfall;
 use crate::restore::{forget_probes, without};
 use crate::{priority, scheduling};
 
@@ -40,7 +42,7 @@ impl Restore<'_> {
             return self.fail(&error);
         }
         storage::import_images(&after, self.plan);
-        let (volumes, staging) = match self.stage_volumes() {
+        let (volumes, staging) = match self.stage_volumes(&replaced_machines) {
             Ok(staged) => staged,
             Err(error) => return self.fail(&error),
         };
@@ -82,7 +84,7 @@ impl Restore<'_> {
     fn shortfall(&self, after: &Context<'_>, replaced: &[String]) -> Option<String> {
         let pool = after.desired.pool(names::CONTROL_PLANE_POOL);
         let pool = pool.filter(|_| !replaced.is_empty())?;
-        if let Some(cause) = crate::restore::quota::restore_shortfall(self.context, replaced) {
+        if let Some(cause) = restore_shortfall(self.context, replaced, &Requests::new()) {
             return Some(format!(
                 "{cause}, because the old machines keep their disks until the restored guest is \
                  ready. Raise the quota, or lower the replicas with --patch"

@@ -3,18 +3,20 @@
 //! A PersistentVolume names its DataVolume, so that has to be deleted and created again. Some storage
 //! deletes a volume's snapshots with it, so both the new and the old data are first copied in full.
 
-use guestcluster_api::restore::RestoreStatus;
+use guestcluster_api::restore::{RestorePhase, RestoreStatus};
 use guestcluster_api::{labels, names};
 use guestcluster_capacity::Requests;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{HALTED, Restore};
 use crate::action::{Action, Kind, Object, RestoreAction};
 use crate::backup::volumes::{expected, of_file};
-use crate::context::count;
-use crate::context::quota::{ONE, shortfall};
+use crate::context::quota::disk_usage;
+use crate::context::{Context, count};
+use crate::decide::PlanBuilder;
 use crate::observed::Disk;
 use crate::render;
+use crate::restore::quota::restore_shortfall;
 use crate::volumes::snapshots::{NOT_SERVED, Snapshot};
 
 /// The limit of `status.restore.volumes`.
@@ -29,10 +31,33 @@ pub(super) enum Data {
     New,
 }
 
+/// Undoes a half-finished switch, so that each volume that a deletion retains has its own name again.
+/// Returns whether that is done.
+pub(crate) fn undo_switch(context: &Context<'_>, plan: &mut PlanBuilder) -> bool {
+    let is_switching = |status: &&RestoreStatus| {
+        matches!(
+            status.phase,
+            RestorePhase::Stopping | RestorePhase::Cancelling
+        )
+    };
+    let status = context.previous.restore.as_ref().filter(is_switching);
+    status.is_none_or(|status| {
+        Restore {
+            context,
+            plan,
+            status,
+        }
+        .switch_volumes(Data::Old)
+    })
+}
+
 impl<'a> Restore<'a> {
     /// Copies each snapshot while the guest still runs. Returns the volumes and what to wait for, or
     /// why they cannot be restored.
-    pub(super) fn stage_volumes(&mut self) -> Result<(Vec<String>, Option<String>), String> {
+    pub(super) fn stage_volumes(
+        &mut self,
+        replaced: &[String],
+    ) -> Result<(Vec<String>, Option<String>), String> {
         if !self.status.request.volumes {
             return Ok((Vec::new(), None));
         }
@@ -52,7 +77,7 @@ impl<'a> Restore<'a> {
                 }
             }
         }
-        let wait = wait.or_else(|| self.volume_blocker(&snapshots));
+        let wait = wait.or_else(|| self.volume_blocker(&snapshots, replaced));
         let volumes = snapshots.iter().map(|(_, one)| one.volume.clone());
         Ok((volumes.collect(), wait))
     }
@@ -81,7 +106,11 @@ impl<'a> Restore<'a> {
     }
 
     /// Returns why the volumes could not be switched after the guest has stopped.
-    fn volume_blocker(&self, snapshots: &[(&String, &Snapshot)]) -> Option<String> {
+    fn volume_blocker(
+        &self,
+        snapshots: &[(&String, &Snapshot)],
+        replaced: &[String],
+    ) -> Option<String> {
         let mut machines = self.context.machines.values();
         if let Some(machine) = machines.find(|machine| machine.is_unmanaged()) {
             return Some(format!(
@@ -91,10 +120,11 @@ impl<'a> Restore<'a> {
         }
         let mut needed = Requests::new();
         for (_, snapshot) in snapshots {
-            needed.add(&claim_usage(&snapshot.claim));
+            let size = snapshot.claim["resources"]["requests"]["storage"].as_str();
+            let class = snapshot.claim["storageClassName"].as_str();
+            needed.add(&disk_usage(class, size.unwrap_or_default()));
         }
-        let pool = self.context.desired.pool(names::CONTROL_PLANE_POOL)?;
-        let cause = shortfall(&self.context.observed.infra, pool, &needed)?;
+        let cause = restore_shortfall(self.context, replaced, &needed)?;
         Some(format!(
             "{cause}, because the volumes' current data is kept until the restore ends. Raise the quota"
         ))
@@ -246,22 +276,4 @@ fn progress(name: &str, disk: Option<&Disk>) -> String {
     let detail = disk.and_then(|disk| disk.message.as_ref());
     let detail = detail.map(|detail| format!(" ({detail})"));
     format!("filling DataVolume {name}{}", detail.unwrap_or_default())
-}
-
-/// Returns the usage of a DataVolume by quota key.
-fn claim_usage(claim: &Value) -> Requests {
-    let size = claim["resources"]["requests"]["storage"].as_str();
-    let size = size.and_then(|size| size.parse().ok()).unwrap_or_default();
-    let class = claim["storageClassName"].as_str();
-    let by_class = class.map(|class| format!("{class}.storageclass.storage.k8s.io/"));
-    let counts = [
-        "count/persistentvolumeclaims",
-        "count/datavolumes.cdi.kubevirt.io",
-    ];
-    let mut usage = counts.map(|key| (key.to_owned(), ONE)).to_vec();
-    for prefix in by_class.into_iter().chain([String::new()]) {
-        usage.push((format!("{prefix}persistentvolumeclaims"), ONE));
-        usage.push((format!("{prefix}requests.storage"), size));
-    }
-    usage.into_iter().collect()
 }

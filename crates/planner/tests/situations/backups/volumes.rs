@@ -98,3 +98,26 @@ fn keeps_the_file_without_a_snapshot_api() {
             .contains("does not serve VolumeSnapshots")
     );
 }
+
+#[test]
+fn reports_snapshots_that_never_become_ready() {
+    let (mut site, mut snapshots) = (backed_up(), Snapshots::new());
+    run(&mut site, Some(&mut snapshots));
+    assert_eq!(site.state().reason, Reason::BackupVerified);
+    site.run(65);
+    assert_eq!(site.completed(), ["00:00", "01:00"]);
+    assert_eq!(site.state().reason, Reason::BackupFailed);
+    assert!(site.state().message.ends_with("are ready after an hour"));
+}
+
+#[test]
+fn retention_keeps_the_last_backup_with_volumes() {
+    let mut site = backed_up();
+    site.backups[0].status.as_mut().unwrap().volumes =
+        from_value(json!({ "total": 2, "ready": 2 })).unwrap();
+    site.run(185);
+    assert_eq!(site.completed(), ["00:00", "02:00", "03:00"]);
+    site.policy().volume_snapshots = false;
+    site.run(2);
+    assert_eq!(site.completed(), ["02:00", "03:00"]);
+}

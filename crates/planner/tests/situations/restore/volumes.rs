@@ -1,7 +1,10 @@
 //! Restores that also replace the data of volumes.
 
+#![cfg(test)]
+
 use guestcluster_api::spec::{DiskPolicy, Volumes};
 use rstest::rstest;
+use serde_json::{from_value, json};
 
 use super::*;
 
@@ -119,6 +122,52 @@ fn needs_no_snapshot_once_the_guest_stops() {
     let mut world = requested();
     reach(&mut world, Stopping);
     world.delete_volume("snap.prod-pv-1");
+    finish(&mut world, Completed, &NEW);
+    assert_eq!(data(&world)[0], Some("first"));
+}
+
+/// The machines alone need four more PVCs, and the volumes' current data two.
+#[rstest]
+#[case("9", Verifying)]
+#[case("10", Completed)]
+fn quota_must_hold_machines_and_copies_together(#[case] hard: &str, #[case] phase: RestorePhase) {
+    let (mut world, key) = (requested(), "persistentvolumeclaims");
+    let quota = json!({ "spec": { "hard": { key: hard } }, "status": { "used": { key: "4" } } });
+    world.infra_mut().quotas = [("tenant".to_owned(), from_value(quota).unwrap())].into();
+    if phase == Verifying {
+        assert_reports(
+            &mut world,
+            "by 1, because the volumes' current data is kept",
+        );
+        assert_eq!(data(&world), CURRENT);
+    }
+    reach(&mut world, phase);
+}
+
+#[test]
+fn deletion_during_the_switch_retains_the_current_data() {
+    let mut running = requested();
+    running.edit(|cluster| cluster.spec.deletion.disks = DiskPolicy::Retain);
+    reach(&mut running, Stopping);
+    while running.restore_phase() == Some(Stopping) {
+        let mut world = running.clone();
+        world.delete_cluster();
+        until(&mut world, |world| world.cluster().is_none());
+        assert_eq!(data(&world)[0], CURRENT[0], "{}", world.log());
+        running.run_until(1, |_, _| false);
+    }
+}
+
+#[test]
+fn a_pause_holds_the_switch_at_any_step() {
+    let mut world = requested();
+    reach(&mut world, Stopping);
+    while world.restore_phase() == Some(Stopping) {
+        world.edit(|cluster| cluster.spec.paused = true);
+        assert_eq!(world.reconcile(ReconcileFault::None).actions, []);
+        world.edit(|cluster| cluster.spec.paused = false);
+        world.run_until(1, |_, _| false);
+    }
     finish(&mut world, Completed, &NEW);
     assert_eq!(data(&world)[0], Some("first"));
 }
