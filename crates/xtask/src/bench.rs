@@ -14,15 +14,22 @@ use crate::{build, operator, process};
 #[derive(Args)]
 pub struct Options {
     /// Groups to run (default: all): guest (time to Ready, against a baseline without the
-    /// operator), life (upgrades, scaling and remediation), fleet (up to 1,000 fake guests; parts
+    /// operator), growth (create one machine and 3 + 3, and scale to five members), life (upgrades, scaling and remediation), fleet (up to 1,000 fake guests; parts
     /// fleet/scale and fleet/hanging), bridge (comparison with Cluster API and CAPK). Parts of bridge:
-    /// bridge/guest, bridge/fleet/capk, bridge/fleet/native, bridge/fleet/replay, bridge/fleet/vms-last.
+    /// bridge/guest/capk, bridge/guest/native, bridge/guest/provider,
+    /// bridge/fleet/capk, bridge/fleet/native, bridge/fleet/replay, bridge/fleet/vms-last.
     /// backup (backup and restore, against stock tools) has the parts backup/save and backup/restore.
     /// services has the parts services/load-balancer, services/vip and services/memory.
     names: Vec<String>,
     /// Number of repetitions; the median is reported [default: 3, or 1 for bridge].
     #[arg(long)]
     rounds: Option<usize>,
+    /// Make each machine wait 15 s for its disk and 40 s to boot, as on real hardware.
+    #[arg(long)]
+    delays: bool,
+    /// Also run this past commit, in turns with the current tree. Both operators are dev builds.
+    #[arg(long, value_name = "COMMIT")]
+    against: Option<String>,
     /// Also write the results to this file as a flat JSON object.
     #[arg(long)]
     json: Option<PathBuf>,
@@ -36,7 +43,15 @@ pub fn run(project: &Project, options: &Options) -> Result<ExitCode> {
     if let Some(rounds) = options.rounds {
         command.arg("--rounds").arg(rounds.to_string());
     }
-    command.arg("--operator").arg(operator::build(project)?);
+    command.args(options.delays.then_some("--delays"));
+    let operator = match &options.against {
+        Some(commit) => {
+            command.args(["--against", commit]);
+            build::dev_operator(project)?
+        }
+        None => operator::build(project)?,
+    };
+    command.arg("--operator").arg(operator);
     if let Some(json) = &options.json {
         command.arg("--json").arg(json);
     }

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use guestcluster_infra::faults::{Fault, Target, USAGE};
+use guestcluster_infra::options::Delays;
 use guestcluster_infra::progress::Progress;
 use guestcluster_infra::real_hosts::RealHostOptions;
 use guestcluster_infra::tools::Release;
@@ -48,6 +49,9 @@ enum Task {
         /// Fake the machines: VMIs report Running once scheduled, without booting.
         #[arg(long, alias = "paper")]
         fake_vms: bool,
+        /// Make each machine wait 15 s for its disk and 40 s to boot, as on real hardware.
+        #[arg(long, conflicts_with_all = ["fake_vms", "kubevirt"])]
+        delays: bool,
         /// Also build the operator, so that its Pods can run.
         #[arg(long)]
         operator: bool,
@@ -118,6 +122,7 @@ async fn perform(project: &Project, Options { name, verb: task }: Options) -> Re
             kubevirt,
             real,
             fake_vms,
+            delays,
             operator,
             upgrades,
         } => {
@@ -128,6 +133,7 @@ async fn perform(project: &Project, Options { name, verb: task }: Options) -> Re
                 name,
                 hosts: hosts.unwrap_or(defaults.hosts),
                 fake_vms,
+                delays: Delays::new(delays),
                 upgrades,
                 operator_binary,
                 ..defaults

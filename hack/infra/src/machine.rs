@@ -53,6 +53,7 @@ pub struct MachineHost {
     network: Arc<Network>,
     cgroup: Cgroup,
     helper: PathBuf,
+    boot_delay: Duration,
 }
 
 impl MachineHost {
@@ -68,7 +69,13 @@ impl MachineHost {
             network,
             cgroup,
             helper,
+            boot_delay: Duration::ZERO,
         })
+    }
+
+    /// Makes each machine wait before it starts its init system.
+    pub(crate) fn with_boot_delay(self, boot_delay: Duration) -> Self {
+        Self { boot_delay, ..self }
     }
 
     /// Lets the running machines outweigh other processes. Otherwise an emulated VM gets too little
@@ -101,7 +108,7 @@ impl MachineHost {
         let ImageFormat::Layers(image) = &spec.image.format else {
             bail!("machine {}: a bootable image needs real hosts", spec.id);
         };
-        match namespaces::start(&self.helper, spec, image, &resources).await {
+        match namespaces::start(self, spec, image, &resources).await {
             Ok((child, pid)) => Ok(Machine::watch(spec, &self.helper, resources, child, pid)),
             Err(error) => {
                 // Report the original error.

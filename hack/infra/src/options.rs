@@ -1,6 +1,7 @@
 //! Options of the local infrastructure's runner.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
@@ -9,6 +10,26 @@ use crate::addresses::MAX_HOSTS;
 use crate::node_image::NodeImage;
 use crate::real_hosts::{Accelerator, RealHosts};
 use crate::run_dir::RunDir;
+
+/// Waits that stand in for real hardware. They cost no CPU time.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Delays {
+    /// From a running VMI to the start of its init system.
+    pub boot: Duration,
+    /// To fill a machine's disk, whether by a clone or by the VM's own import.
+    pub disk: Duration,
+}
+
+impl Delays {
+    /// Returns the model of real hardware, or no delays.
+    pub const fn new(enabled: bool) -> Self {
+        let (boot, disk) = if enabled { (40, 15) } else { (0, 0) };
+        Self {
+            boot: Duration::from_secs(boot),
+            disk: Duration::from_secs(disk),
+        }
+    }
+}
 
 /// Runner options, written to a file by `up`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,6 +41,9 @@ pub struct RunnerOptions {
     /// Use fake VMs: VMIs become Running without booting anything.
     #[serde(alias = "paper")]
     pub fake_vms: bool,
+    /// Delays of each machine.
+    #[serde(default)]
+    pub delays: Delays,
     /// Directory of the binaries.
     pub programs: PathBuf,
     /// Directory of the CDI CRDs.

@@ -22,7 +22,7 @@ use crate::cluster_api::{InstallOptions, Provider};
 use crate::control::{Control, ExecOutput, Request, StartUp};
 use crate::faults::{Fault, Target};
 use crate::machine::{HELPER, clean_up, delete_disk, raise_limits};
-use crate::options::RunnerOptions;
+use crate::options::{Delays, RunnerOptions};
 use crate::progress::{Progress, Step};
 use crate::real_hosts::{RealHostOptions, Upstream};
 use crate::run_dir::RunDir;
@@ -44,6 +44,8 @@ pub struct UpOptions {
     pub hosts: u8,
     /// Use fake VMs: VMIs become Running without booting anything.
     pub fake_vms: bool,
+    /// Delays of each machine.
+    pub delays: Delays,
     /// Also build the node image of the next minor version, for upgrades.
     pub upgrades: bool,
     /// Use real hosts, which run all of KubeVirt.
@@ -60,6 +62,7 @@ impl UpOptions {
             // Real hosts cost CPU time, and two are enough for a live migration.
             hosts: if real.is_some() { 2 } else { 4 },
             fake_vms: false,
+            delays: Delays::default(),
             upgrades: false,
             real,
             operator_binary: None,
@@ -279,6 +282,7 @@ fn prepare(options: UpOptions, progress: &Progress) -> anyhow::Result<RunnerOpti
         name: options.name,
         hosts: options.hosts,
         fake_vms: options.fake_vms,
+        delays: options.delays,
         programs: tools.binaries.bin,
         cdi_crds: tools.cdi_crds,
         image,

@@ -2,7 +2,7 @@
 
 pub(crate) mod backups;
 mod edits;
-mod release;
+pub mod release;
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -40,6 +40,8 @@ pub(super) struct BootConfig {
     pub(super) console: PathBuf,
     /// DNS server.
     pub(super) name_server: Ipv4Addr,
+    /// Time until init starts.
+    pub(super) delay: std::time::Duration,
 }
 
 impl BootConfig {

@@ -138,11 +138,13 @@ fn report_boot(machine: &Child, mut progress: PipeReader) -> Result<()> {
 fn boot_machine(config_path: &Path, console: &Path) -> Result<ExitCode> {
     // Standard input is the pipe to `launch`.
     let mut report = File::from(io::stdin().as_fd().try_clone_to_owned()?);
+    let delay = BootConfig::read(config_path)?.delay;
     let error = match enter_machine(config_path, console) {
         Ok(()) => {
             report.write_all(BOOTED.as_bytes())?;
             drop(report);
             dup2_stdin(File::open("/dev/null")?)?;
+            thread::sleep(delay);
             let mut init = Command::new("/sbin/init");
             // With `container` set, systemd does not touch kernel modules, devices or the clock.
             init.env_clear()

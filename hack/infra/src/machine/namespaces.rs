@@ -12,14 +12,14 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
 use super::boot::BootConfig;
-use super::{HostResources, MachineSpec, attach, console_path, delete_disk, disk};
+use super::{HostResources, MachineHost, MachineSpec, attach, console_path, delete_disk, disk};
 use crate::addresses::ROUTER;
 use crate::node_image::Layers;
 use crate::process;
 
 /// Starts a machine. Returns the helper process and the PID of the machine's init.
 pub(super) async fn start(
-    helper: &Path,
+    host: &MachineHost,
     spec: &MachineSpec,
     image: &Layers,
     resources: &HostResources,
@@ -35,14 +35,14 @@ pub(super) async fn start(
     let config = config_path(&spec.run);
     prepare_run(&spec.run)?;
     resources.etcd.attach().await?;
-    boot_config(spec, image, resources).write(&config)?;
+    boot_config(host, spec, image, resources).write(&config)?;
     resources.cgroup.create(spec.cpus, spec.memory_bytes)?;
     attach(spec, resources).await?;
     resources
         .network
         .set_machine_mtu(&resources.namespace, spec.seed.network_config.as_deref())
         .await?;
-    let mut child = Command::new(helper)
+    let mut child = Command::new(&host.helper)
         .arg("launch")
         .arg(&config)
         .stdin(Stdio::null())
@@ -87,7 +87,12 @@ pub(super) async fn exec(helper: &Path, run: &Path, init: Pid, argv: &[&str]) ->
         .await?)
 }
 
-fn boot_config(spec: &MachineSpec, image: &Layers, resources: &HostResources) -> BootConfig {
+fn boot_config(
+    host: &MachineHost,
+    spec: &MachineSpec,
+    image: &Layers,
+    resources: &HostResources,
+) -> BootConfig {
     let state = |name: &str| Path::new("/var/lib").join(name);
     let state_mounts = disk::STATE_DIRS.map(|name| (spec.disk.join(name), state(name)));
     BootConfig {
@@ -112,6 +117,7 @@ fn boot_config(spec: &MachineSpec, image: &Layers, resources: &HostResources) ->
         files: spec.run.join("files"),
         console: console_path(&spec.run),
         name_server: ROUTER,
+        delay: host.boot_delay,
     }
 }
 

@@ -200,10 +200,10 @@ impl SetUp {
         clients: Clients,
     ) -> anyhow::Result<Arc<InfraContext>> {
         let machine_host = match self.options.image {
-            Some(_) => Some(MachineHost::new(
-                network.clone(),
-                &self.options.machine_helper,
-            )?),
+            Some(_) => Some(
+                MachineHost::new(network.clone(), &self.options.machine_helper)?
+                    .with_boot_delay(self.options.delays.boot),
+            ),
             None => None,
         };
         let vms = Vms::new(machine_host, network.clone());

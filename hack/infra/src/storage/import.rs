@@ -164,11 +164,9 @@ impl Import<'_> {
             };
             let since = running_since(&self.volume.data["status"]);
             let elapsed = since.map_or(0, |since| Timestamp::now().duration_since(since).as_secs());
-            if elapsed < class.transfer_seconds {
-                return Ok(Status::running(
-                    in_progress,
-                    100 * elapsed / class.transfer_seconds,
-                ));
+            let seconds = class.transfer_seconds + self.delay_seconds();
+            if elapsed < seconds {
+                return Ok(Status::running(in_progress, 100 * elapsed / seconds));
             }
             let disk = ctx.run.disk(&volume_name(pvc));
             match content {
@@ -193,6 +191,15 @@ impl Import<'_> {
             worker::delete(&ctx.clients.storage, pvc).await?;
         }
         Ok(Status::stopped(SUCCEEDED, "Completed", "Transfer complete"))
+    }
+
+    /// A golden image has no delay, so that each machine waits for one transfer, whoever creates it.
+    fn delay_seconds(&self) -> i64 {
+        let mut owners = self.volume.owner_references().iter();
+        let is_machines = matches!(self.source, Source::Pvc { .. })
+            || owners.any(|owner| owner.kind == "VirtualMachine");
+        let delay = self.storage.ctx.options.delays.disk.as_secs();
+        i64::try_from(delay).unwrap_or_default() * i64::from(is_machines)
     }
 
     /// Returns a waiting status while the volume has no consumer or its worker Pod is unscheduled.

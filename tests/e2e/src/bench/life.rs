@@ -4,12 +4,13 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::Results;
 use super::baseline::time_joins;
 use super::results::median;
 use super::stages::Stages;
+use super::{Results, phases};
 use crate::audit::Mark;
 use crate::cluster::Cluster;
 use crate::env::TestEnv;
@@ -55,7 +56,6 @@ struct Samples {
     lost: Vec<f64>,
     remediations: Vec<f64>,
     remediation_writes: Vec<f64>,
-    scale_ups: Vec<f64>,
     scale_up_writes: Vec<f64>,
     scale_downs: Vec<f64>,
     scale_down_writes: Vec<f64>,
@@ -105,8 +105,7 @@ impl Samples {
     /// Scales the control plane from three to five and back.
     async fn scale(&mut self, cluster: &Cluster<'_>) -> anyhow::Result<()> {
         let to = |replicas: u32| json!({ "controlPlane": { "replicas": replicas } });
-        let (elapsed, writes) = measure_change(cluster, &to(5), 5, 3).await?;
-        self.scale_ups.push(elapsed);
+        let (_, writes) = measure_change(cluster, &to(5), 5, 3).await?;
         self.scale_up_writes.push(writes);
         let (elapsed, writes) = measure_change(cluster, &to(3), 3, 3).await?;
         self.scale_downs.push(elapsed);
@@ -128,7 +127,6 @@ impl Samples {
         results.add_median("upgrade_3_3_writes", &self.upgrade_writes);
         results.add_median("member_death_to_3_of_3_seconds", &self.remediations);
         results.add_median("member_death_to_3_of_3_writes", &self.remediation_writes);
-        results.add_median("from_3_to_5_members_seconds", &self.scale_ups);
         results.add_median("from_3_to_5_members_writes", &self.scale_up_writes);
         results.add_median("from_5_to_3_members_seconds", &self.scale_downs);
         results.add_median("from_5_to_3_members_writes", &self.scale_down_writes);
@@ -136,13 +134,14 @@ impl Samples {
 }
 
 /// Returns the seconds and writes from a spec change until the guest is healthy at the given size.
-async fn measure_change(
+pub(super) async fn measure_change(
     cluster: &Cluster<'_>,
     spec: &Value,
     control_plane: usize,
     workers: usize,
 ) -> anyhow::Result<(f64, f64)> {
     let (started, mark) = (Instant::now(), Mark::now(cluster.env)?);
+    let since = Timestamp::now();
     cluster.edit(spec).await?;
     until("the change is rolled out", ROLLOUT_TIMEOUT, || async {
         cluster.ensure_settled().await.map(Some)
@@ -150,6 +149,8 @@ async fn measure_change(
     .await?;
     cluster.wait_until_healthy(control_plane, workers).await?;
     let elapsed = started.elapsed().as_secs_f64();
+    let nodes = cluster.nodes().await?.into_values();
+    phases::print(cluster.env, cluster.namespace, nodes, since).await?;
     Ok((elapsed, to_f64(mark.writes(cluster.env)?.len())?))
 }
 

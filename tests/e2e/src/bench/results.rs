@@ -46,6 +46,14 @@ impl Results {
         }
     }
 
+    /// Records the median of each value of several runs, with a prefix.
+    pub fn add_medians(&mut self, prefix: &str, runs: &[Self]) {
+        for name in runs.iter().take(1).flat_map(|run| run.0.keys()) {
+            let values: Vec<_> = runs.iter().filter_map(|run| run.get(name)).collect();
+            self.add_median(&format!("{prefix}_{name}"), &values);
+        }
+    }
+
     /// Merges the results of another run.
     pub fn extend(&mut self, others: Self) {
         self.0.extend(others.0);

@@ -5,17 +5,19 @@ use std::path::PathBuf;
 use anyhow::Context as _;
 use clap::Parser;
 use guestcluster_e2e::bench::{
-    Results, autoscaling, backup, fleet, guest, life, restore, services, vip,
+    Results, autoscaling, backup, fleet, growth, guest, life, restore, services, vip,
 };
 use guestcluster_e2e::bridge::bench::{self as bridge, Stack, replay::Order};
+use guestcluster_e2e::compat::release;
 use guestcluster_e2e::env::{Backend, TestEnv};
-use guestcluster_e2e::install::install_operator;
+use guestcluster_e2e::install::{install_chart, install_operator};
+use guestcluster_infra::options::Delays;
 use guestcluster_infra::progress::Progress;
 use guestcluster_infra::tools::ensure_cluster_api;
 use guestcluster_infra::up::{Infra, UpOptions, down, up};
 
 /// Runs benchmark groups, each on a dedicated infrastructure.
-#[derive(Parser)]
+#[derive(Clone, Parser)]
 struct Arguments {
     /// Groups or subgroups to run (default: all).
     names: Vec<String>,
@@ -25,6 +27,15 @@ struct Arguments {
     /// Number of samples for repeated measurements; the median is reported.
     #[arg(long)]
     rounds: Option<usize>,
+    /// Make each machine wait for its disk and its boot, as on real hardware.
+    #[arg(long)]
+    delays: bool,
+    /// Also run this past commit, in turns with the operator.
+    #[arg(long, value_name = "COMMIT")]
+    against: Option<String>,
+    /// The chart of a past commit.
+    #[arg(long, hide = true)]
+    chart: Option<PathBuf>,
     /// The operator's static binary.
     #[arg(long)]
     operator: PathBuf,
@@ -47,6 +58,8 @@ enum Group {
     BackupRestore,
     /// Time to a Ready guest, against a baseline without the operator.
     Guest,
+    /// Time to create one machine and six, and to add two members.
+    Growth,
     /// Upgrades, remediation and scaling, against baseline joins.
     Life,
     /// Memory, CPU and writes of up to 1,000 idle fake guests.
@@ -60,7 +73,7 @@ enum Group {
     /// Failover of a VIP endpoint.
     Vip,
     /// A Cluster API guest against a GuestCluster.
-    BridgeGuest,
+    BridgeGuest(Stack),
     /// 100 fake guests. Each stack gets a fresh infrastructure, so leftovers cannot skew its
     /// results.
     BridgeFleet(Stack),
@@ -69,18 +82,21 @@ enum Group {
 }
 
 impl Group {
-    const ALL: [Self; 15] = [
+    const ALL: [Self; 18] = [
         Self::Autoscaling,
         Self::BackupSave,
         Self::BackupRestore,
         Self::Guest,
+        Self::Growth,
         Self::Life,
         Self::FleetScale,
         Self::FleetHanging,
         Self::LoadBalancer,
         Self::WatchMemory,
         Self::Vip,
-        Self::BridgeGuest,
+        Self::BridgeGuest(Stack::Capk),
+        Self::BridgeGuest(Stack::Native),
+        Self::BridgeGuest(Stack::Provider),
         Self::BridgeFleet(Stack::Capk),
         Self::BridgeFleet(Stack::Native),
         Self::BridgeReplay(Order::Operator),
@@ -100,7 +116,8 @@ impl Group {
             Self::LoadBalancer => "services/load-balancer".to_owned(),
             Self::Vip => "services/vip".to_owned(),
             Self::WatchMemory => "services/memory".to_owned(),
-            Self::BridgeGuest => "bridge/guest".to_owned(),
+            Self::BridgeGuest(stack) => format!("bridge/guest/{}", stack.name()),
+            Self::Growth => "growth".to_owned(),
             Self::BridgeFleet(stack) => format!("bridge/fleet/{}", stack.name()),
         }
     }
@@ -124,12 +141,12 @@ impl Group {
             Self::Guest
             | Self::Autoscaling
             | Self::BackupRestore
-            | Self::BridgeGuest
+            | Self::BridgeGuest(_)
             | Self::LoadBalancer
             | Self::Vip
             | Self::FleetHanging
             | Self::WatchMemory => 4,
-            Self::Life => 5,
+            Self::Growth | Self::Life => 5,
             Self::BackupSave => 0,
             Self::FleetScale => 80,
             Self::BridgeFleet(_) | Self::BridgeReplay(_) => 30,
@@ -144,7 +161,10 @@ impl Group {
     }
 
     fn needs_cluster_api(self) -> bool {
-        matches!(self, Self::BridgeGuest | Self::BridgeFleet(Stack::Capk))
+        matches!(
+            self,
+            Self::BridgeGuest(Stack::Capk | Stack::Provider) | Self::BridgeFleet(Stack::Capk)
+        )
     }
 
     /// The default number of samples. A Cluster API guest takes minutes.
@@ -154,13 +174,14 @@ impl Group {
             | Self::BackupRestore
             | Self::BackupSave
             | Self::Guest
+            | Self::Growth
             | Self::Life
             | Self::Vip
             | Self::LoadBalancer => 3,
             Self::FleetScale
             | Self::FleetHanging
             | Self::BridgeReplay(_)
-            | Self::BridgeGuest
+            | Self::BridgeGuest(_)
             | Self::BridgeFleet(_)
             | Self::WatchMemory => 1,
         }
@@ -197,7 +218,10 @@ async fn main() -> anyhow::Result<()> {
     }
     let mut all = Results::default();
     for group in groups {
-        all.extend(enter(&arguments, group).await?);
+        all.extend(match &arguments.against {
+            Some(commit) => take_turns(&arguments, group, commit).await?,
+            None => enter(&arguments, group).await?,
+        });
     }
     all.compare(Stack::Capk.name(), Stack::Native.name());
     for order in [Order::Operator, Order::VmsLast] {
@@ -207,6 +231,37 @@ async fn main() -> anyhow::Result<()> {
         Some(file) => all.write(file),
         None => Ok(()),
     }
+}
+
+/// Alternates between a past commit and the current operator, so that both see the same machine.
+async fn take_turns(arguments: &Arguments, group: Group, commit: &str) -> anyhow::Result<Results> {
+    anyhow::ensure!(
+        !group.matches("bridge"),
+        "the bridge groups cannot run with --against"
+    );
+    let release = release::ensure(commit, &arguments.project, &Progress::detect())?;
+    let current = Arguments {
+        rounds: Some(1),
+        ..arguments.clone()
+    };
+    let past = Arguments {
+        operator: release.operator,
+        chart: Some(release.chart),
+        ..current.clone()
+    };
+    let mut turns = [(commit, past, Vec::new()), ("current", current, Vec::new())];
+    for _ in 0..arguments.rounds.unwrap_or(group.rounds()) {
+        for (name, arguments, runs) in &mut turns {
+            println!("{name}:");
+            runs.push(enter(arguments, group).await?);
+        }
+    }
+    let mut results = Results::default();
+    for (name, _, runs) in &turns {
+        results.add_medians(name, runs);
+    }
+    results.compare("current", commit);
+    Ok(results)
 }
 
 /// Starts the group's infrastructure, runs the group in its network namespace, and tears it down.
@@ -221,6 +276,7 @@ async fn enter(arguments: &Arguments, group: Group) -> anyhow::Result<Results> {
         name: group.infra(),
         hosts: group.hosts(),
         fake_vms: group.uses_fake_vms(),
+        delays: Delays::new(arguments.delays),
         upgrades: group == Group::Life,
         operator_binary: Some(arguments.operator.clone()),
         ..UpOptions::default()
@@ -229,7 +285,17 @@ async fn enter(arguments: &Arguments, group: Group) -> anyhow::Result<Results> {
     let results = infra.run_dir().root().join("results.json");
     let status = infra
         .command(std::env::current_exe()?)
-        .args(std::env::args_os().skip(1))
+        .arg("--operator")
+        .arg(&arguments.operator)
+        .arg("--project")
+        .arg(&arguments.project)
+        .args(arguments.rounds.map(|rounds| format!("--rounds={rounds}")))
+        .args(
+            arguments
+                .chart
+                .iter()
+                .map(|chart| format!("--chart={}", chart.display())),
+        )
         .arg("--inside")
         .arg(group.name())
         .status()
@@ -246,7 +312,9 @@ async fn measure(arguments: &Arguments, group: Group) -> anyhow::Result<()> {
     let env = TestEnv::connect(Backend::Local(Box::new(infra)), &arguments.project, false).await?;
     let rounds = arguments.rounds.unwrap_or(group.rounds());
     let mut results = Results::default();
-    if !group.matches("bridge") {
+    if let Some(chart) = &arguments.chart {
+        install_chart(&env, &chart.to_string_lossy(), &[]).await?;
+    } else if !group.matches("bridge") {
         install_operator(&env).await?;
     }
     match group {
@@ -263,7 +331,8 @@ async fn measure(arguments: &Arguments, group: Group) -> anyhow::Result<()> {
         Group::FleetScale => fleet::scale::run(&env, &mut results).await?,
         Group::FleetHanging => fleet::hanging::run(&env, &mut results).await?,
         Group::BridgeReplay(order) => bridge::replay::run(&env, &mut results, order).await?,
-        Group::BridgeGuest => bridge::guest::run(&env, &mut results, rounds).await?,
+        Group::BridgeGuest(stack) => bridge::guest::run(&env, &mut results, stack, rounds).await?,
+        Group::Growth => Box::pin(growth::run(&env, &mut results, rounds)).await?,
         Group::BridgeFleet(stack) => {
             bridge::fleet::run(&env, &mut results, stack).await?;
         }
@@ -295,7 +364,7 @@ mod tests {
                 "bridge/fleet/vms-last"
             ]
         );
-        assert_eq!(names(&["bridge"]).len(), 5);
+        assert_eq!(names(&["bridge"]).len(), 7);
         assert_eq!(names(&["fleet"]), ["fleet/scale", "fleet/hanging"]);
         assert_eq!(names(&[]).len(), Group::ALL.len());
         assert!(selected(&["bri".to_owned()]).is_err());

@@ -282,7 +282,7 @@ impl<'a> Guest<'a> {
         self.env.kubectl(&arguments).await.map(drop)
     }
 
-    async fn nodes(&self) -> anyhow::Result<Vec<Node>> {
+    pub(super) async fn nodes(&self) -> anyhow::Result<Vec<Node>> {
         let nodes = Api::<Node>::all(Client::try_from(self.config().await?)?);
         Ok(nodes.list(&ListParams::default()).await?.items)
     }

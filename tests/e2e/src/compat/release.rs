@@ -15,13 +15,15 @@ pub(super) const SECOND: &str = "0ab9767";
 const OPERATOR: &str = "guestcluster-operator";
 
 /// Artifacts of the release.
-pub(super) struct Release {
-    pub(super) operator: PathBuf,
-    pub(super) chart: PathBuf,
+pub struct Release {
+    /// The operator's static binary.
+    pub operator: PathBuf,
+    /// The directory of its chart.
+    pub chart: PathBuf,
 }
 
 /// Builds the release unless it is cached.
-pub(super) fn ensure(commit: &str, project: &Path, progress: &Progress) -> anyhow::Result<Release> {
+pub fn ensure(commit: &str, project: &Path, progress: &Progress) -> anyhow::Result<Release> {
     let key = KeyBuilder::default().input("commit", commit).key();
     let root = Cache::open()?.ensure("release", &key, progress, |root| {
         let step = progress.step(format!("build the operator of {commit}"));

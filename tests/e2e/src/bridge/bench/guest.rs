@@ -3,13 +3,14 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use k8s_openapi::jiff::Timestamp;
 use serde_json::json;
 
 use super::super::Provider;
 use super::super::guest::Guest;
 use super::{SIZE, Stack, to_f64, vm_creation_times, with_replicas};
 use crate::audit::Mark;
-use crate::bench::Results;
+use crate::bench::{Results, phases};
 use crate::cluster::Cluster;
 use crate::env::TestEnv;
 
@@ -22,27 +23,27 @@ struct Timings {
     writes: usize,
 }
 
-/// Benchmarks each stack `rounds` times.
-pub async fn run(env: &TestEnv, results: &mut Results, rounds: usize) -> anyhow::Result<()> {
-    for stack in [Stack::Capk, Stack::Native, Stack::Provider] {
-        stack.start(env).await?;
-        let (mut first, mut available, mut writes) = (Vec::new(), Vec::new(), Vec::new());
-        for round in 0..rounds {
-            let name = format!("{}-{round}", stack.name());
-            println!("  creating {name}");
-            let timings = time_creation(env, stack, &name).await?;
-            first.push(timings.first_vm);
-            available.push(timings.available.as_secs_f64());
-            writes.push(to_f64(timings.writes)?);
-        }
-        if stack == Stack::Capk {
-            stack.stop(env).await?;
-        }
-        let stack = stack.name();
-        results.add_median(&format!("{stack}_first_vm_seconds"), &first);
-        results.add_median(&format!("{stack}_3_3_available_seconds"), &available);
-        results.add_median(&format!("{stack}_3_3_writes"), &writes);
+/// Benchmarks one stack `rounds` times.
+pub async fn run(
+    env: &TestEnv,
+    results: &mut Results,
+    stack: Stack,
+    rounds: usize,
+) -> anyhow::Result<()> {
+    stack.start(env).await?;
+    let (mut first, mut available, mut writes) = (Vec::new(), Vec::new(), Vec::new());
+    for round in 0..rounds {
+        let name = format!("{}-{round}", stack.name());
+        println!("  creating {name}");
+        let timings = time_creation(env, stack, &name).await?;
+        first.push(timings.first_vm);
+        available.push(timings.available.as_secs_f64());
+        writes.push(to_f64(timings.writes)?);
     }
+    let stack = stack.name();
+    results.add_median(&format!("{stack}_first_vm_seconds"), &first);
+    results.add_median(&format!("{stack}_3_3_available_seconds"), &available);
+    results.add_median(&format!("{stack}_3_3_writes"), &writes);
     Ok(())
 }
 
@@ -57,6 +58,7 @@ async fn time_creation(env: &TestEnv, stack: Stack, name: &str) -> anyhow::Resul
         env.kubectl(&["create", "namespace", name]).await?;
     }
     let (started, mark) = (Instant::now(), Mark::now(env)?);
+    let since = Timestamp::now();
     if is_native {
         let document = cluster.manifest(SIZE.1, &native_spec())?;
         let apply = ["apply", "--server-side", "-f", "-"];
@@ -72,6 +74,7 @@ async fn time_creation(env: &TestEnv, stack: Stack, name: &str) -> anyhow::Resul
         wait_until_available(&guest, name).await?;
     }
     let available = started.elapsed();
+    phases::print(env, name, guest.nodes().await?, since).await?;
     for (user, writes) in mark.writes_by_user(env)? {
         println!("  {writes:5} writes by {user}");
     }
@@ -124,9 +127,11 @@ async fn wait_until_available(guest: &Guest<'_>, name: &str) -> anyhow::Result<(
         ),
     ];
     for (object, condition) in waits {
-        guest
-            .kubectl(&["wait", &object, &condition, "--timeout=290s"])
-            .await?;
+        // With delays, this takes longer than one kubectl call may.
+        let wait = ["wait", &object, &condition, "--timeout=290s"];
+        if guest.kubectl(&wait).await.is_err() {
+            guest.kubectl(&wait).await?;
+        }
     }
     Ok(())
 }
