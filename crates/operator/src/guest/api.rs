@@ -10,6 +10,7 @@ mod credentials;
 mod drain;
 mod endpoint;
 mod kubeadm;
+mod leases;
 pub(crate) mod list;
 mod mtu;
 mod node_update;

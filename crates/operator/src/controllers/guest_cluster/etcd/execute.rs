@@ -1,14 +1,20 @@
 //! Executes etcd actions, and collects the results of those that run in the background.
 
+use std::time::Duration;
+
 use guestcluster_planner::Observed;
 use guestcluster_planner::action::EtcdOperation;
 use guestcluster_shell::clock::now;
 use guestcluster_shell::events::{EventRecord, Events, Severity};
+use tracing::debug;
 
 use super::tasks::EtcdTasks;
 use crate::controllers::guest_cluster::guest_clients::GuestClients;
 use crate::controllers::guest_cluster::scope::{Reconcile, Scope};
+use crate::controllers::guest_cluster::targets::api_client_key;
 use crate::error::Error;
+
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) async fn maintain(
     guests: GuestClients<'_>,
@@ -70,7 +76,16 @@ pub(crate) async fn remove_member(
     let result = guests.etcd(&members).remove(id, machine).await;
     // A pooled connection may lead to that machine's API server, which now hangs.
     guests.cache.disconnect(run.scope.key);
-    result
+    result?;
+    // Best effort: the Leases expire anyway.
+    if let Some(target) = api_client_key(run.scope, run.observed) {
+        let api = guests.api(&target);
+        let released = tokio::time::timeout(RELEASE_TIMEOUT, api.release_leases(machine)).await;
+        if !matches!(released, Ok(Ok(()))) {
+            debug!(machine, "cannot release the Leases of a removed machine");
+        }
+    }
+    Ok(())
 }
 
 pub(crate) async fn move_leader(
