@@ -160,6 +160,9 @@ pub mod secret_purpose {
 }
 /// Annotation on a user-data Secret: the ID of its bootstrap token.
 pub const TOKEN_ID: &str = "guestcluster.dev/token-id";
+/// Annotation on the user-data Secret of a machine that boots before it may join: `waiting`, and then
+/// the time at which its turn came (RFC 3339).
+pub const JOIN_TURN: &str = "guestcluster.dev/join-turn";
 /// Annotation on a user-data Secret: the ClusterIP that the machine's Service must have.
 pub const SERVICE_IP: &str = "guestcluster.dev/service-ip";
 /// Annotation on a user-data Secret and its VM: the machine's secondary NICs and addresses, as JSON.

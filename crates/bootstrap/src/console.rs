@@ -14,6 +14,7 @@ const WARNING: &str = "warning: ";
 const IMAGE_VERSION: &str = "the image contains Kubernetes ";
 const EXITED: &str = " exited: ";
 const OUTPUT: &str = "| ";
+const WAITING: &str = "waiting: ";
 
 /// Bootstrap state according to the console log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,6 +52,11 @@ impl Boot {
 /// Extracts the warning from a console line, if any.
 pub fn warning(line: &str) -> Option<&str> {
     line.split_once(PREFIX)?.1.strip_prefix(WARNING)
+}
+
+/// Returns why a machine has not started to join, if that is the last thing that it said.
+pub fn wait_cause(lines: &[String]) -> Option<&str> {
+    lines.last()?.split_once(PREFIX)?.1.strip_prefix(WAITING)
 }
 
 /// Returns the latest report of a Kubernetes component that exited while kubeadm was running.

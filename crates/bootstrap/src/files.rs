@@ -16,7 +16,7 @@ const ETCD_DISK: &str = "/usr/local/lib/guestcluster/etcd-disk";
 const RESOLV_CONF_SCRIPT: &str = "/usr/local/lib/guestcluster/resolv-conf";
 
 const RESOLV_CONF: &str = "/etc/kubernetes/resolv.conf";
-const KUBEADM_CONFIG: &str = "/run/kubeadm/kubeadm.yaml";
+pub(crate) const KUBEADM_CONFIG: &str = "/run/kubeadm/kubeadm.yaml";
 const UNITS: &str = "/etc/systemd/system";
 pub(crate) const PKI: &str = "/etc/kubernetes/pki";
 

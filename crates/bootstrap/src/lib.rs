@@ -29,6 +29,7 @@ mod patches;
 mod reservation;
 mod restore;
 mod rotation;
+mod turn;
 mod validation;
 mod version;
 
@@ -51,6 +52,7 @@ pub use patches::{DIRECTORY as PATCHES, KubeletOptions};
 pub use reservation::{Amount, Reservation, Size};
 pub use restore::{ETCDUTL_SERVED_FOR, SNAPSHOT_SERVER_NAME, sending_database};
 pub use rotation::OtherGeneration;
+pub use turn::join_token;
 pub use validation::{argument, is_domain, is_kubelet_label, node_label, node_taint, validate_arg};
 pub use version::Version;
 
@@ -91,6 +93,7 @@ pub fn render_with(
     let mut write_files = files::machine(config, options);
     write_files.extend(options.write_files());
     write_files.extend(files::secret(config, options, secrets)?);
+    write_files.extend(turn::files(config, options, secrets));
     if let Some(other) = &options.other_generation {
         other.add_to(&mut write_files);
     }

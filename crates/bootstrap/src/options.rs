@@ -49,6 +49,8 @@ pub struct Options {
     pub api_server: ApiServerOptions,
     /// A ClusterIP of the infrastructure that is known to serve. The machine warns if it cannot connect.
     pub cluster_ip_probe: Option<SocketAddrV4>,
+    /// Wait without a time limit until the guest knows the join token.
+    pub waits_for_turn: bool,
     /// Fail unless the image's kubeadm has the cluster's minor version.
     pub require_matching_kubeadm: bool,
     /// How long kubeadm waits for each step. Default: [`crate::DEFAULT_KUBEADM_TIMEOUT`].

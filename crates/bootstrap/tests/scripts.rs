@@ -13,6 +13,8 @@ mod fake_machine;
 mod options;
 #[path = "scripts/restore.rs"]
 mod restore;
+#[path = "scripts/turn.rs"]
+mod turn;
 
 use std::fs;
 

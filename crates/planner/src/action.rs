@@ -175,6 +175,13 @@ pub struct UserData {
     pub metadata: Value,
 }
 
+impl UserData {
+    /// Returns whether the machine boots before its turn, so that its token is issued later.
+    pub fn waits(&self) -> bool {
+        self.metadata["annotations"][guestcluster_api::labels::JOIN_TURN].is_string()
+    }
+}
+
 /// An annotation to set on a guest Node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeAnnotation {
@@ -232,7 +239,7 @@ pub enum Action {
     Create(Object),
     /// Apply an object server-side.
     Apply(Object),
-    /// Create a machine's user-data Secret and, for a join, its bootstrap token.
+    /// Create a machine's user-data Secret and, for a join that need not wait, its bootstrap token.
     WriteUserData(Box<UserData>),
     /// Remove keys and tokens from a machine's user-data Secret.
     ScrubUserData {
@@ -242,6 +249,13 @@ pub enum Action {
         role: Role,
         /// The observed Secret.
         secret: VersionedRef,
+    },
+    /// Create the bootstrap token of a machine whose turn has come.
+    IssueToken {
+        /// Name of the machine.
+        machine: String,
+        /// Its role.
+        role: Role,
     },
     /// Extend the bootstrap token of a machine that has not joined yet.
     ExtendToken {

@@ -40,6 +40,7 @@ pub(crate) use disruption::has_started;
 pub(crate) use disruption::{
     MIGRATION_TIMEOUT, REMEDIATION_RESET_AFTER, Wait, next_removal, remediations,
 };
+pub(crate) use scale::waits_for_control_plane;
 
 #[doc(hidden)]
 #[deprecated]

@@ -53,6 +53,7 @@ mod scheduling;
 mod sidecar;
 mod spread;
 pub mod time;
+pub mod turns;
 pub mod volumes;
 
 pub use action::{Action, Blocker, Plan, Requeue};

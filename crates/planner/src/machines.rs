@@ -11,6 +11,7 @@
 //! never start a removal: deleting a machine's Secret does not delete the machine.
 
 mod assemble;
+mod problem;
 
 pub use assemble::machines;
 use guestcluster_api::labels::Role;
@@ -90,7 +91,7 @@ pub struct MachineView<'a> {
     pub console: &'a [String],
     /// Whether its membership is known: the probes succeeded, or the guest is not initialised yet.
     pub asked: bool,
-    /// Time since its VMI was scheduled.
+    /// Time since its VMI was scheduled, without the wait for its turn.
     pub boot_age: SignedDuration,
     /// How long kubeadm waits for each step of its bootstrap.
     pub kubeadm_timeout: SignedDuration,
@@ -110,18 +111,6 @@ pub struct MachineView<'a> {
 const RESTART_BOOT_TIMEOUT: SignedDuration = SignedDuration::from_mins(20);
 /// Upper limit for a bootstrap. It is at least three times kubeadm's timeout.
 const BOOT_TIMEOUT: SignedDuration = SignedDuration::from_mins(30);
-
-/// Values of a VM's `printableStatus` that waiting does not resolve.
-const ERROR_STATUSES: [&str; 8] = [
-    "CrashLoopBackOff",
-    "DataVolumeError",
-    "ErrImagePull",
-    "ErrorDataVolumeNotFound",
-    "ErrorPvcNotFound",
-    "ErrorUnschedulable",
-    "ImagePullBackOff",
-    "Unknown",
-];
 
 impl MachineView<'_> {
     /// Returns whether the machine has a Node and, on the control plane, votes in etcd.
@@ -144,6 +133,13 @@ impl MachineView<'_> {
     fn was_in(&self, phases: &[Phase]) -> bool {
         self.previous
             .is_some_and(|p| phases.iter().any(|phase| p.phase == phase.as_str()))
+    }
+
+    /// Returns whether the machine waits for its turn to join. It then holds no data.
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.user_data.is_some_and(Secret::is_waiting)
+            && self.node.is_none()
+            && self.member.is_none()
     }
 
     /// Returns whether the machine is an etcd voter.
@@ -189,18 +185,6 @@ impl MachineView<'_> {
     /// Quotes a component that has exited, while kubeadm still waits for it.
     pub(crate) fn exited_component(&self) -> Option<&str> {
         console::exited_component(self.console).filter(|_| self.boot() != Boot::Succeeded)
-    }
-
-    /// Returns warnings, and as many final lines as fit in a condition. The error comes last.
-    fn console_tail(&self) -> String {
-        const MAX_BYTES: usize = 1500;
-        let mut remaining: usize = self.console.iter().map(String::len).sum();
-        let kept = self.console.iter().filter(|line| {
-            let fits = remaining <= MAX_BYTES;
-            remaining -= line.len();
-            fits || console::warning(line).is_some()
-        });
-        kept.cloned().collect::<Vec<_>>().join("\n")
     }
 
     /// Returns whether the VMI differs from the one that first booted.
@@ -331,40 +315,6 @@ impl MachineView<'_> {
             // The guest was not probed. Keep the last status while the readiness probe agrees.
             None => probe && self.was_in(&[Phase::Ready]),
         }
-    }
-
-    /// Returns why the machine is not ready, from its console, KubeVirt, CDI or the kubelet.
-    pub fn problem(&self) -> Option<String> {
-        if self.boot_failed() && !self.console.is_empty() {
-            return Some(self.console_tail());
-        }
-        let mut pending = self.disks.iter().filter(|(_, disk)| !disk.is_populated());
-        let disk = pending.find_map(|(name, disk)| {
-            Some(format!("DataVolume {name}: {}", disk.message.as_ref()?))
-        });
-        let status = self.vm.and_then(|vm| vm.printable_status.as_deref());
-        self.vm
-            .and_then(|vm| vm.failure.as_deref())
-            .or(disk.as_deref())
-            .or(self.pause().map(|_| "the VM is paused"))
-            .or_else(|| self.instance?.failure.as_deref())
-            .or_else(|| self.instance.and_then(|i| i.unschedulable.as_deref()))
-            .or_else(|| self.instance?.warning.as_deref())
-            .or_else(|| status.filter(|status| ERROR_STATUSES.contains(status)))
-            .or_else(|| self.exited_component())
-            .or_else(|| self.node.and_then(|node| node.trouble.as_deref()))
-            .or_else(|| self.console.iter().find_map(|line| console::warning(line)))
-            .or(self
-                .never_started
-                .then_some("the spec changed before it started"))
-            .map(str::to_owned)
-    }
-
-    /// Describes the phase and any problem, such as `prod-cp-1 is creating (ErrImagePull)`.
-    pub fn state(&self) -> String {
-        let phase = self.phase().as_str().to_lowercase();
-        let problem = self.problem().map(|reason| format!(" ({reason})"));
-        format!("{} is {phase}{}", self.name, problem.unwrap_or_default())
     }
 
     /// Returns why KubeVirt cannot create the launcher Pod.

@@ -24,6 +24,7 @@ use crate::cidr::Cidr;
 use crate::drift::{Finding, Managed};
 use crate::n_plus_one::{Feasibility, FleetView};
 use crate::networks::{Networks, NicRecord};
+use crate::turns::Turn;
 
 pub use crate::etcd::observed::{AlarmKind, EtcdAlarm, EtcdDatabase, EtcdMaintenance};
 pub use crate::isolation::observed::NetworkPolicy;
@@ -156,6 +157,12 @@ pub struct Observed {
 }
 
 impl Observed {
+    /// Returns whether the machine's user-data says that it may not join yet.
+    pub fn is_waiting(&self, machine: &str) -> bool {
+        let user_data = self.secrets.get(&names::user_data_secret(machine));
+        user_data.is_some_and(Secret::is_waiting)
+    }
+
     /// Returns whether the endpoint is down for everyone. If a worker is ready, only the operator's
     /// route is broken.
     pub fn is_endpoint_down(&self) -> bool {
@@ -295,6 +302,8 @@ pub struct Secret {
     pub meta: Meta,
     /// ID of the bootstrap token that it contains.
     pub token_id: Option<String>,
+    /// On the user-data of a machine that booted before it could join: whether it may by now.
+    pub turn: Option<Turn>,
     /// Keys and tokens have been removed.
     pub scrubbed: bool,
     /// The Service IP that the machine was bootstrapped with.
@@ -325,6 +334,12 @@ pub struct Secret {
     pub revocations: Option<String>,
     /// The generations of keys that it holds or was made from.
     pub keys: crate::credentials::Keys,
+}
+
+impl Secret {
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.turn == Some(Turn::Waiting) && !self.scrubbed
+    }
 }
 
 /// A managed Service.

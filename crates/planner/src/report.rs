@@ -223,7 +223,9 @@ impl Pools<'_> {
         };
         let has_failed = |machine: &String| {
             let machine = self.ordinals.machines.get(machine);
-            machine.is_some_and(|machine| machine.phase() == Phase::Failed)
+            let counts =
+                |m: &MachineView<'_>| self.ordinals.previous.initialised || !m.is_waiting();
+            machine.is_some_and(|machine| machine.phase() == Phase::Failed && counts(machine))
         };
         let remediates = self.plan.actions.iter().any(|action| match action {
             Action::RecordDeparture {

@@ -64,9 +64,11 @@ pub(crate) fn visible<'a>(
     if restore.phase == RestorePhase::Restoring {
         // The snapshot is a complete cluster, with or without kube-proxy. It counts as soon as the
         // first machine joins, unless that machine has been given up.
-        let mut vms = visible.vms.values();
-        visible.init_unfinished = !vms.any(|vm| {
-            vm.meta.pool.as_deref() == Some(names::CONTROL_PLANE_POOL) && !vm.meta.deleting
+        let mut vms = visible.vms.iter();
+        visible.init_unfinished = !vms.any(|(name, vm)| {
+            vm.meta.pool.as_deref() == Some(names::CONTROL_PLANE_POOL)
+                && !vm.meta.deleting
+                && !observed.is_waiting(name)
         });
     }
     Cow::Owned(visible)

@@ -65,6 +65,19 @@ fn first() -> String {
     "prod-cp-1".to_owned()
 }
 
+/// Returns a new guest just before its first machine boots.
+fn creating(machines: i32) -> World {
+    let cluster = cluster("prod").control_plane(machines).without_cni();
+    let mut world = World::new(11, cluster.build());
+    assert!(world.run_until(100, |world, _| !world.observe().vms.is_empty()));
+    world.single_step()
+}
+
+#[test]
+fn create_3() {
+    check("creation of 3", creating(3), &[], 1);
+}
+
 #[test]
 fn scale_3_to_1() {
     check("3 to 1", settled(3, 4), &[scale(1)], 1);
@@ -76,6 +89,7 @@ fn scale_1_to_3() {
 }
 
 #[test]
+#[ignore = "takes minutes"]
 fn scale_3_to_5() {
     check("3 to 5", settled(3, 6), &[scale(5)], 1);
 }

@@ -229,16 +229,10 @@ fn machine_with_user_data_joins_first() {
     reconcile(&mut world, 2);
     world.transition(&Transition::Reconcile(ReconcileFault::Crash(1)));
     reconcile(&mut world, 2);
-    let vms = world
-        .object_names()
-        .into_iter()
-        .filter(|name| name.starts_with("VirtualMachine "));
-    assert_eq!(
-        vms.collect::<Vec<_>>(),
-        ["VirtualMachine prod-cp-1", "VirtualMachine prod-cp-2"],
-        "{}",
-        world.log()
-    );
+    let observed = world.observe();
+    let waits = ["prod-cp-2", "prod-cp-3"].map(|name| observed.is_waiting(name));
+    assert_eq!(waits, [false, true], "{}", world.log());
+    assert!(observed.vms.contains_key("prod-cp-2"));
     settle(&mut world);
 }
 

@@ -115,6 +115,8 @@ mod start_failures;
 mod storage;
 #[path = "situations/tenancy.rs"]
 mod tenancy;
+#[path = "situations/turns.rs"]
+mod turns;
 #[path = "situations/upgrades.rs"]
 mod upgrades;
 #[path = "situations/volumes.rs"]

@@ -132,11 +132,18 @@ impl World {
     }
 
     fn join(&mut self, machine: Machine<'_>, now: Instant) -> Outcome {
+        let limit = |own| {
+            if machine.boot.waits_for_turn {
+                Duration::MAX
+            } else {
+                own
+            }
+        };
         let Some((&id, guest)) = self.available(&machine.boot.ca_hash).next() else {
-            return Outcome::Waits(DISCOVERY_TIMEOUT);
+            return Outcome::Waits(limit(DISCOVERY_TIMEOUT));
         };
         if !guest.accepts_token(&machine.boot.token) {
-            return Outcome::Waits(DISCOVERY_TIMEOUT);
+            return Outcome::Waits(limit(DISCOVERY_TIMEOUT));
         }
         if machine.boot.is_control_plane() {
             let connected = self.connected(id);
@@ -158,7 +165,7 @@ impl World {
             };
             let via = guest.etcd.leader.unwrap_or_default();
             if guest.etcd.add(member, via, env).is_err() {
-                return Outcome::Waits(ETCD_TIMEOUT);
+                return Outcome::Waits(limit(ETCD_TIMEOUT));
             }
         }
         self.assign_to_guest(machine.key, id);

@@ -37,6 +37,8 @@ pub struct FirstBoot {
     pub mark_control_plane: bool,
     /// The server of the snapshot that etcd starts from.
     pub snapshot_server: Option<SocketAddrV4>,
+    /// Whether the machine waits for its token before it runs kubeadm.
+    pub waits_for_turn: bool,
     /// The token, `<id>.<secret>`.
     pub token: String,
     /// Hash of the CA's public key, `sha256:…`.
@@ -93,6 +95,7 @@ impl UserData {
             .collect::<Result<_, _>>()?;
         Ok(Self::FirstBoot(Box::new(FirstBoot {
             snapshot_server: file(BOOTSTRAP_PATH).and_then(snapshot_server),
+            waits_for_turn: file("/run/guestcluster/turn").is_some(),
             ..first_boot(&documents, file(CA_CERT_PATH))?
         })))
     }
@@ -156,6 +159,7 @@ fn first_boot(documents: &[Value], ca: Option<&str>) -> anyhow::Result<FirstBoot
             .to_string()
             .contains("mark-control-plane"),
         snapshot_server: None,
+        waits_for_turn: false,
         token: token.context("no token")?,
         ca_hash: ca.context("no CA hash")?,
         endpoint: endpoint.context("no endpoint")?,

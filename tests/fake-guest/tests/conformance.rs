@@ -105,6 +105,7 @@ fn boot(name: &str, command: Command) -> FirstBoot {
         taints,
         mark_control_plane: true,
         snapshot_server: None,
+        waits_for_turn: false,
         token: TOKEN.to_owned(),
         ca_hash: "sha256:1".to_owned(),
         endpoint: "10.79.0.1:6443".to_owned(),

@@ -10,7 +10,7 @@ state=/var/lib/guestcluster
 config=/run/kubeadm/kubeadm.yaml
 log=/var/log/guestcluster-bootstrap.log
 step='preparing the machine'
-watcher=
+watchers=
 components='etcd kube-apiserver kube-controller-manager kube-scheduler'
 
 # kubeadm prints no keys. Anything that looks like a token, key or digest is removed anyway.
@@ -105,15 +105,27 @@ watch_components() {
     done
 }
 
-stop_watcher() {
-    [ -z "$watcher" ] || kill "$watcher" 2>/dev/null || true
-    watcher=
+# The kubelet of a joining control-plane machine calls its own API server, which starts late, and backs
+# off for up to 30 s. After a restart it calls at once. `kubeadm init` does that itself.
+restart_kubelet() {
+    systemctl restart --no-block kubelet.service
+    : >"$inputs/kubelet-restarted"
+}
+
+restart_kubelet_when_served() {
+    exec >/dev/null 2>&1
+    /bin/sh "$inputs/wait-for-api" 127.0.0.1 6443 /readyz ok $$ 0.5 && restart_kubelet
+}
+
+stop_watchers() {
+    for watcher in $watchers; do kill "$watcher" 2>/dev/null || true; done
+    watchers=
 }
 
 finish() {
     status=$?
     trap - EXIT
-    stop_watcher
+    stop_watchers
     remove_secrets
     if [ "$status" -ne 0 ]; then
         case $step in kubeadm*) exited_components >>"$log" || true ;; esac
@@ -180,6 +192,13 @@ if [ -e "$inputs/require-matching-kubeadm" ]; then
     [ "$(minor "$installed")" = "$wants" ] || exit 1
 fi
 
+# If this fails, kubeadm waits for the same signature, but only for its own timeout.
+if [ -e "$inputs/turn" ]; then
+    read -r host port token_id interval <"$inputs/turn"
+    /bin/sh "$inputs/wait-for-api" "$host" "$port" /api/v1/namespaces/kube-public/configmaps/cluster-info \
+        "jws-kubeconfig-$token_id" $$ "$interval" 2>>"$log" | while IFS= read -r cause; do say "waiting: $cause"; done
+fi
+
 check_cluster_ip
 
 step="kubeadm $verb"
@@ -190,16 +209,16 @@ else
     set --
 fi
 watch_components &
-watcher=$!
-kubeadm "$verb" --config "$config" "$@" >>"$log" 2>&1
-stop_watcher
-
-# Until now the kubelet of a control-plane machine has asked an API server that was not there, the
-# machine's own, and asks ever more seldom: started anew, it asks at once. `kubeadm init` does so
-# itself.
-if [ "$verb" = join ] && [ -e /etc/kubernetes/manifests/kube-apiserver.yaml ]; then
-    systemctl restart --no-block kubelet.service
+watchers=$!
+is_member=
+if [ "$verb" = join ] && [ -e /etc/kubernetes/pki/ca.key ]; then
+    is_member=true
+    restart_kubelet_when_served &
+    watchers="$watchers $!"
 fi
+kubeadm "$verb" --config "$config" "$@" >>"$log" 2>&1
+stop_watchers
+[ -z "$is_member" ] || [ -e "$inputs/kubelet-restarted" ] || restart_kubelet
 
 : >"$state/succeeded"
 mark_success

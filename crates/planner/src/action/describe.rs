@@ -8,7 +8,7 @@ impl Action {
         guestcluster_api::variant_name! { self =>
             AddFinalizer RecordTakeBack SetOwner Annotate RemoveFinalizer RecordOrdinals
             MintAuthority MintKubeconfig IssueCsiKubeconfig AnnotateNode RepairAttachment Create
-            Apply WriteUserData ScrubUserData ExtendToken DeleteToken LabelNode UpdateNode ApplyCni
+            Apply WriteUserData ScrubUserData IssueToken ExtendToken DeleteToken LabelNode UpdateNode ApplyCni
             WriteConfiguration MoveEndpoint UpgradeAddons RecordDeparture SetServing
             RuleOutMigration MoveLeader MaintainEtcd Restore SetDrain Evict DeleteNode
             RemoveEtcdMember Delete RetainDisk SetHibernated RecordPoolSizes IssueAutoscalerKubeconfig;
@@ -90,7 +90,9 @@ impl Action {
             Self::RecordTakeBack(_) => done("Took back the"),
             Self::SetOwner(_) => done("Set the owner of"),
             Self::AnnotateNode(_) | Self::Annotate { .. } => done("Annotated"),
-            Self::IssueCsiKubeconfig(..) | Self::IssueAutoscalerKubeconfig(..) => done("Issued"),
+            Self::IssueCsiKubeconfig(..)
+            | Self::IssueAutoscalerKubeconfig(..)
+            | Self::IssueToken { .. } => done("Issued"),
             Self::RecordPoolSizes(records) => {
                 let sizes = records
                     .iter()
@@ -123,6 +125,7 @@ impl Action {
             Self::RecordTakeBack(uid) => format!("objects of GuestCluster UID {uid}"),
             Self::WriteUserData(data) => format!("user-data of {}", data.machine),
             Self::ScrubUserData { machine, .. } => format!("user-data of {machine}"),
+            Self::IssueToken { machine, .. } => format!("bootstrap token of {machine}"),
             Self::ExtendToken { token } | Self::DeleteToken { token } => {
                 format!("bootstrap token {token}")
             }

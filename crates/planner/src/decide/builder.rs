@@ -47,13 +47,6 @@ impl PlanBuilder {
         )
     }
 
-    /// Returns whether this plan bootstraps a machine of `pool`.
-    pub(crate) fn starts_join(&self, pool: &str) -> bool {
-        let starts =
-            |action: &Action| matches!(action, Action::WriteUserData(data) if data.pool == pool);
-        self.inner.actions.iter().any(starts)
-    }
-
     /// Returns the failure domains that this plan assigns machines of `pool` to.
     pub(crate) fn failure_domains(&self, pool: &str) -> Vec<&str> {
         let domains = self.inner.actions.iter().filter_map(|action| match action {

@@ -21,6 +21,7 @@ use crate::context::preflight::version_mismatch;
 use crate::context::{Context, quorum};
 use crate::machines::{MachineView, Phase};
 use crate::observed::{EtcdMember, GuestNode, Meta, Observed};
+use crate::turns;
 
 pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     for machine in context.machines.values().filter(|m| !m.is_unmanaged()) {
@@ -43,7 +44,9 @@ pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
 fn remove_failed(context: &Context<'_>, plan: &mut PlanBuilder, machine: &MachineView<'_>) {
     // The replacement of an outdated machine may succeed, so it is never delayed.
     let pool = context.desired.pool(&machine.pool);
-    let is_current = pool.is_some() && !context.is_outdated(machine);
+    let is_current = pool.is_some()
+        && !context.is_outdated(machine)
+        && turns::unwanted(context, machine).is_none();
     if is_current && let Some(message) = image_mismatch(context, machine) {
         plan.block_on_user(Reason::ImageVersionMismatch, message);
         return;
@@ -61,7 +64,9 @@ fn remove_failed(context: &Context<'_>, plan: &mut PlanBuilder, machine: &Machin
     if !is_recorded || plan.has_disruption() || !ensure_out_of_guest(context, plan, machine) {
         return;
     }
-    if is_current && !backoff_elapsed(context, plan, machine) {
+    // Until the guest exists, the pool's attempts are kept for the machine that runs `kubeadm init`.
+    let can_stay = machine.is_waiting() && !context.initialised;
+    if is_current && (can_stay || !backoff_elapsed(context, plan, machine)) {
         return;
     }
     if let Some(vm) = machine.vm {

@@ -15,6 +15,7 @@ use crate::machines::{MachineView, Phase};
 use crate::node_update;
 use crate::observed::{Guest, GuestNode};
 use crate::time::after;
+use crate::turns::Turn;
 
 const CONTROL_PLANE_ROLE: &str = "node-role.kubernetes.io/control-plane";
 const WORKER_ROLE: &str = "node-role.kubernetes.io/worker";
@@ -148,6 +149,15 @@ fn maintain_token(
     let id = machine
         .user_data
         .and_then(|secret| secret.token_id.as_ref());
+    let turn = machine.user_data.and_then(|secret| secret.turn);
+    if matches!(turn, Some(Turn::Since(_)))
+        && machine.phase() == Phase::Booting
+        && machine.removal_reason().is_none()
+        && id.is_some_and(|id| !guest.tokens.contains_key(id))
+    {
+        let (machine, role) = (machine.name.clone(), machine.role);
+        return plan.push(Action::IssueToken { machine, role });
+    }
     let Some((id, Some(expiry))) = id.and_then(|id| guest.tokens.get_key_value(id)) else {
         return;
     };

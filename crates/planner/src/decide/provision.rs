@@ -1,7 +1,4 @@
-//! Creates missing machines.
-//!
-//! The first control-plane machine runs `kubeadm init`. Workers then join in parallel, and each
-//! further control-plane machine once the previous one votes in etcd (ADR 0005).
+//! Creates missing machines. [`turns`] decides when each may boot and join.
 
 use std::collections::BTreeMap;
 
@@ -10,14 +7,15 @@ use guestcluster_api::spec::DataDisk;
 use guestcluster_api::{Reason, names};
 use k8s_openapi::jiff::SignedDuration;
 
-use super::{Flow, PlanBuilder, addresses, boot_record, disruption, kubeadm, scale, storage};
-use crate::action::{Action, FirstBoot, UserData};
+use super::{Flow, PlanBuilder, addresses, boot_record, disruption, scale, storage};
+use crate::action::{Action, UserData};
 use crate::context::{Context, count};
 use crate::credentials::rotation;
 use crate::desired::{Desired, Pool};
 use crate::machines::{MachineView, Phase};
 use crate::networks::{self, NicRecord};
 use crate::observed::Probe;
+use crate::turns::{self, Turn};
 use crate::{priority, render, spread};
 
 /// Number of workers whose manifests one plan may hold. The next reconcile follows immediately.
@@ -31,6 +29,7 @@ pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
         .map(|pool| (pool, machine_names(context, plan, pool)))
         .collect::<Vec<_>>();
     report_stopped(context, plan);
+    turns::call_next(context, plan);
     let unrecorded = pools
         .iter()
         .filter_map(|(pool, names)| Some((pool.name.clone(), names.record?)))
@@ -80,11 +79,12 @@ fn init_machine<'a>(
     context: &Context<'_>,
     machines: &[(&'a Pool, &'a String)],
 ) -> Option<(&'a Pool, &'a String)> {
-    if context.initialised || context.machines.values().any(|m| m.instance.is_some()) {
+    let has_started = |m: &MachineView<'_>| m.instance.is_some() && !m.is_waiting();
+    if context.initialised || context.machines.values().any(has_started) {
         return None;
     }
     let initialises = |(pool, name): &(&Pool, &String)| {
-        pool.role == Role::ControlPlane && runs_init(context, pool, name)
+        pool.role == Role::ControlPlane && turns::runs_init(context, name)
     };
     machines.iter().copied().find(initialises)
 }
@@ -178,7 +178,7 @@ fn create_machine(context: &Context<'_>, plan: &mut PlanBuilder, pool: &Pool, na
         return;
     }
     let must_skip = |m: &MachineView<'_>| {
-        has_vm_or_vmi(m)
+        !m.is_lost()
             || is_abandoned(context, m)
             || addresses::is_service_missing(m)
             || disruption::will_replace(context, m)
@@ -239,8 +239,8 @@ fn ensure_user_data(
     let machine = context.machines.get(name);
     let address = machine.and_then(|machine| machine.service?.cluster_ip.clone());
     let has_address = !desired.has_service_address(pool.role) || address.is_some();
-    let boot = first_boot(context, plan, pool, name);
-    let (Some(boot), true, Some(endpoint)) = (boot, has_address, context.endpoint.clone()) else {
+    let start = turns::start(context, plan, pool, name);
+    let (Some(start), true, Some(endpoint)) = (start, has_address, context.endpoint.clone()) else {
         return false;
     };
     if machine.is_none_or(|machine| machine.user_data.is_none()) {
@@ -249,10 +249,13 @@ fn ensure_user_data(
         if let Some(domain) = &identity.domain {
             metadata["annotations"][labels::FAILURE_DOMAIN] = domain.clone().into();
         }
+        if start.waits {
+            metadata["annotations"][labels::JOIN_TURN] = Turn::WAITING.into();
+        }
         plan.push(Action::WriteUserData(Box::new(UserData {
             machine: name.to_owned(),
             pool: pool.name.clone(),
-            boot,
+            boot: start.boot,
             endpoint,
             metadata: rotation::label(rotation::keys_for(context, pool.role), metadata),
             address,
@@ -334,56 +337,4 @@ fn check_root_disk(
         ),
     );
     false
-}
-
-/// Returns the kubeadm command for the machine, or `None` if it must wait.
-fn first_boot(
-    context: &Context<'_>,
-    plan: &mut PlanBuilder,
-    pool: &Pool,
-    name: &str,
-) -> Option<FirstBoot> {
-    if !context.initialised {
-        let is_first = pool.role == Role::ControlPlane && runs_init(context, pool, name);
-        return is_first.then_some(FirstBoot::Init);
-    }
-    context.observed.guest.known()?;
-    if pool.role == Role::Worker {
-        let is_early = scale::waits_for_control_plane(context, plan, pool);
-        return (!is_early).then_some(FirstBoot::JoinWorker);
-    }
-    // etcd allows one learner at a time, and the kubelet of a second joiner would back off while it
-    // waits. A new voter also enlarges the quorum, so all members must be healthy. A machine counts
-    // as started once its user-data exists.
-    let is_started = |m: &&MachineView<'_>| {
-        let is_other = m.pool == pool.name && m.name != name;
-        is_other && (m.vm.is_some() || m.user_data.is_some())
-    };
-    let control_plane = context.machines.values().filter(is_started);
-    let mut others = control_plane.filter(|m| m.phase() != Phase::Leaving);
-    let no_join_in_progress =
-        others.all(|m| m.has_joined() || m.votes()) && !plan.starts_join(&pool.name);
-    let members = &context.observed.etcd.known()?.members;
-    let is_etcd_healthy = members.iter().all(|m| m.healthy && !m.learner);
-    let ready = no_join_in_progress && is_etcd_healthy && kubeadm::ensure_config(context, plan);
-    ready.then_some(FirstBoot::JoinControlPlane)
-}
-
-fn has_vm_or_vmi(machine: &MachineView<'_>) -> bool {
-    machine.vm.is_some() || machine.instance.is_some()
-}
-
-/// Returns whether this machine runs `kubeadm init`: it has started to, or has the lowest ordinal.
-/// A failed predecessor must be off first, or kubeadm could write to the old API server through the
-/// endpoint.
-fn runs_init(context: &Context<'_>, pool: &Pool, name: &str) -> bool {
-    let of_pool = || context.machines.values().filter(|m| m.pool == pool.name);
-    if of_pool().any(|m| m.name != name && has_vm_or_vmi(m)) {
-        return false;
-    }
-    let is_kept = |m: &&MachineView<'_>| !matches!(m.phase(), Phase::Leaving | Phase::Failed);
-    let first = of_pool()
-        .filter(is_kept)
-        .min_by_key(|m| (m.user_data.is_none(), m.ordinal));
-    first.is_none_or(|first| first.name == name)
 }

@@ -41,7 +41,7 @@ pub(super) fn target_size(
 
 /// A kubelet must not be newer than any API server, so new workers wait for the control-plane
 /// upgrade.
-pub(super) fn waits_for_control_plane(
+pub(crate) fn waits_for_control_plane(
     context: &Context<'_>,
     plan: &mut PlanBuilder,
     pool: &Pool,

@@ -12,6 +12,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use super::{MachineView, is_member_of, recorded};
 use crate::desired::Desired;
 use crate::observed::{Disk, Meta, Observed, Secret, Vm};
+use crate::turns::Turn;
 use crate::{render, scheduling, spread};
 
 /// An outdated VM without console output for this long probably cannot boot its image.
@@ -83,7 +84,6 @@ impl<'a> Assembler<'_, 'a> {
         let guest = observed.guest.known().filter(|_| exists);
         let etcd = observed.etcd.known().filter(|_| exists);
         let vmi = observed.instances.get(name);
-        let placed = vmi.and_then(|vmi| vmi.placed);
         let host = vmi.and_then(|vmi| vmi.host.as_ref());
         let is_ready = |host: &String| {
             observed
@@ -120,9 +120,7 @@ impl<'a> Assembler<'_, 'a> {
             previous: recorded(self.previous).find(|machine| machine.name == name),
             console: observed.consoles.get(name).map_or(&[], Vec::as_slice),
             asked: !self.initialised || (guest.is_some() && (etcd.is_some() || !control_plane)),
-            boot_age: placed.map_or(SignedDuration::ZERO, |placed| {
-                self.now.duration_since(placed)
-            }),
+            boot_age: SignedDuration::ZERO,
             kubeadm_timeout: self.desired.kubeadm_timeout,
             host_is_dead: host.is_some() && !has_live_host,
             waits_for_host: vmi.is_some() && !has_live_host && !self.replacement_fits(name, pool),
@@ -132,10 +130,25 @@ impl<'a> Assembler<'_, 'a> {
         // Workers outlive the control plane during a restore, and their state is unknown.
         view.asked &=
             self.initialised || self.previous.restore.is_none() || !view.is_bootstrapped();
+        view.boot_age = self.boot_age(&view);
         view.waits_for_host |= scheduling::waits_for_uncordon(observed, &view);
         view.never_started =
-            (!self.initialised && self.is_outdated_and_stuck(&view)) || self.is_stranded(&view);
+            (!self.initialised && !view.is_waiting() && self.is_outdated_and_stuck(&view))
+                || self.is_stranded(&view);
         Some(view)
+    }
+
+    fn boot_age(&self, machine: &MachineView<'_>) -> SignedDuration {
+        let Some((vmi, placed)) = machine.instance.and_then(|vmi| Some((vmi, vmi.placed?))) else {
+            return SignedDuration::ZERO;
+        };
+        let can_wait = vmi.phase == "Running" && !machine.host_is_dead;
+        let since = match machine.user_data.and_then(|secret| secret.turn) {
+            Some(Turn::Waiting) if can_wait && machine.is_waiting() => self.now,
+            Some(Turn::Since(turn)) => turn.max(placed),
+            Some(Turn::Waiting) | None => placed,
+        };
+        self.now.duration_since(since)
     }
 
     /// Returns whether the machine's volumes pin it to a full host while another host has capacity.

@@ -57,6 +57,7 @@ pub fn bootstrap_options(desired: &Desired, pool: &Pool, endpoint_host: Option<&
             .clone()
             .filter(|_| pool.role == Role::ControlPlane),
         require_matching_kubeadm: false,
+        waits_for_turn: false,
         kubeadm_timeout_seconds: Some(desired.kubeadm_timeout.as_secs()),
     }
 }

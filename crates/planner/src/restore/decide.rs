@@ -155,8 +155,7 @@ impl Restore<'_> {
         if !self.keep_server_running() {
             return Flow::Stop;
         }
-        let mut machines = self.context.machines.values();
-        let first = machines.find(|m| m.role == Role::ControlPlane && m.vm.is_some());
+        let first = crate::turns::first_machine(self.context);
         if let Some(flow) = first.and_then(|machine| self.roll_back_after(machine)) {
             return flow;
         }

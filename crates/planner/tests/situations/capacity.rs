@@ -179,7 +179,10 @@ fn separates_colocated_machines() {
 fn colocation_waits_for_feasible_host() {
     let mut world = settled(prod().build());
     world.infra_mut().hosts.truncate(3);
-    world.infra_mut().hosts[2].unschedulable = true;
+    let own = world.observe().instances["prod-cp-3"].host.clone();
+    for host in &mut world.infra_mut().hosts {
+        host.unschedulable = own.as_ref() == Some(&host.name);
+    }
     world.bind("prod-cp-3", "host-1");
     assert_plan!("host_shared_without_another", world);
 }

@@ -215,7 +215,8 @@ fn new_worker_waits_for_upgrade() {
     assert!(world.run_until(MAX_TICKS, boots), "{}", world.log());
     let observed = world.observe();
     let nodes = observed.guest.known().unwrap().nodes.iter();
-    let mut members = nodes.filter(|(name, _)| name.contains("-cp-"));
+    let stays = |name: &str| observed.vms.get(name).is_some_and(|vm| !vm.meta.deleting);
+    let mut members = nodes.filter(|(name, _)| name.contains("-cp-") && stays(name));
     assert!(members.all(|(_, node)| node.kubelet_version == "v1.36.4"));
 }
 

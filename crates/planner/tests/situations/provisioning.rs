@@ -59,7 +59,7 @@ fn only_one_machine_runs_init() {
 #[test]
 fn joins_start_after_init() {
     let mut world = world(prod().build());
-    let joins = |action: &Action| matches!(action, Action::WriteUserData(data) if data.machine == "prod-cp-2");
+    let joins = |action: &Action| matches!(action, Action::IssueToken { .. });
     until_planned(&mut world, joins);
     assert_plan!("init_complete", world);
 }

@@ -16,8 +16,8 @@ const ERROR: &str = "denied by policy";
 #[case("MintKubeconfig Secret prod-kubeconfig", 4)]
 #[case("Create DataVolume prod-general-1-root", 3)]
 #[case("WriteUserData user-data of prod-general-1", 3)]
-#[case("Create VirtualMachine prod-cp-2", 2)]
-#[case("WriteConfiguration guest ConfigMap kubeadm-config", 2)]
+#[case("Create VirtualMachine prod-cp-2", 3)]
+#[case("WriteConfiguration guest ConfigMap kubeadm-config", 4)]
 #[case("ApplyCni CNI manifests", 4)]
 #[case("LabelNode guest Node prod-cp-1", 4)]
 fn rejected_write_is_reported_and_holds_up_only_dependents(#[case] id: &str, #[case] vms: usize) {

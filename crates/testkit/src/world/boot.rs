@@ -78,7 +78,7 @@ impl World {
             self.fail(name, "this machine has joined before, but its disk is new");
             return;
         };
-        let boot = config.boot;
+        let (boot, waits) = (config.boot, config.waits());
         let token = self
             .objects
             .secrets
@@ -90,6 +90,7 @@ impl World {
             machine.version = version.unwrap_or_default();
             machine.boot = Some(boot);
             machine.token = token;
+            machine.waits = waits;
             machine.since = now;
         }
         self.set_stage(name, Stage::Started);
@@ -157,7 +158,14 @@ impl World {
 
     /// Runs kubeadm's discovery. A control-plane machine then joins etcd as a learner.
     fn discover(&mut self, name: &str, machine: &Machine) {
-        let waited = self.now.duration_since(machine.since);
+        if machine.waits && !self.can_join(machine) {
+            return;
+        }
+        let now = self.now;
+        if let Some(own) = self.machines.get_mut(name).filter(|own| own.waits) {
+            (own.waits, own.since) = (false, now);
+        }
+        let waited = now.duration_since(self.machines[name].since);
         if !(self.can_join(machine) && self.guest.complete) {
             if waited > DISCOVERY_TIMEOUT {
                 self.fail(name, "kubeadm join");

@@ -11,6 +11,7 @@ use guestcluster_api::status::MachineStatus;
 use guestcluster_planner::desired::Settings;
 use guestcluster_planner::machines::recorded;
 use guestcluster_planner::observed::{GuestNode, GuestPod, Vm, Vmi};
+use guestcluster_planner::turns::Turn;
 use k8s_openapi::jiff::Timestamp;
 
 use super::World;
@@ -85,13 +86,19 @@ impl World {
         (&machine.version, first.is_some(), first == vmi, since).hash(hasher);
     }
 
-    fn write_objects(&self, hasher: &mut impl Hasher) {
-        let objects = &self.objects;
-        for (name, secret) in &objects.secrets {
+    fn write_secrets(&self, hasher: &mut impl Hasher) {
+        for (name, secret) in &self.objects.secrets {
             let token = secret.token_id.as_ref();
             let left = token.and_then(|id| self.guest.tokens.get(id));
             let left = left.map(|expiry| expiry.duration_since(self.now).as_mins().max(-1));
-            (name, secret.scrubbed, token.is_some(), left).hash(hasher);
+            let turn = secret
+                .turn
+                .filter(|_| !secret.scrubbed)
+                .map(|turn| match turn {
+                    Turn::Since(time) => self.minutes_since(time, 31),
+                    _ => -1,
+                });
+            (name, secret.scrubbed, token.is_some(), left, turn).hash(hasher);
             (
                 secret.keys,
                 &secret.admin_group,
@@ -100,6 +107,11 @@ impl World {
             )
                 .hash(hasher);
         }
+    }
+
+    fn write_objects(&self, hasher: &mut impl Hasher) {
+        self.write_secrets(hasher);
+        let objects = &self.objects;
         let pvcs = objects.pvcs.keys();
         for name in objects.services.keys().chain(pvcs) {
             name.hash(hasher);
@@ -195,7 +207,9 @@ impl World {
         let expiry = machine.token.as_ref();
         let expiry = expiry.and_then(|token| self.guest.tokens.get(token));
         (machine.stage < Stage::Node && expiry.is_some()).hash(hasher);
-        if machine.stage == Stage::Started {
+        if machine.stage == Stage::Started && machine.waits {
+            (-1_i64).hash(hasher);
+        } else if machine.stage == Stage::Started {
             self.minutes_since(machine.since, 11).hash(hasher);
         }
     }

@@ -59,6 +59,8 @@ pub(super) struct Machine {
     pub(super) boot: Option<FirstBoot>,
     /// Whether kubeadm is running or about to start.
     pub(super) kubeadm: bool,
+    /// Whether the bootstrap script still waits for its token.
+    pub(super) waits: bool,
     pub(super) epoch: u64,
     pub(super) console: Vec<String>,
     pub(super) token: Option<String>,
@@ -129,6 +131,7 @@ impl World {
             console: Vec::new(),
             token: None,
             since: now,
+            waits: false,
             version: String::new(),
             sans: BTreeSet::new(),
             address: None,

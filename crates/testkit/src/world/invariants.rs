@@ -98,7 +98,11 @@ impl World {
             Action::WriteUserData(config) => {
                 self.check_name(&config.metadata);
                 self.check_address(desired, config);
+                if !config.waits() {
+                    self.check_turn(&config.machine);
+                }
             }
+            Action::IssueToken { machine, .. } => self.check_turn(machine),
             Action::ScrubUserData { machine, .. } => self.check_scrub(machine),
             // These deletions do not disrupt a machine.
             Action::Delete { object, .. }
@@ -220,6 +224,36 @@ impl World {
             self.violate(format!("the name {machine} was used twice"));
         }
         self.invariants.created.insert(machine.to_owned());
+    }
+
+    /// A control-plane machine gets its token only while no other one is about to become a learner.
+    fn check_turn(&mut self, machine: &str) {
+        let joins = |other: &&String| {
+            let secret = self.objects.secrets.get(&names::user_data_secret(other));
+            let token = secret
+                .filter(|secret| !secret.scrubbed)
+                .and_then(|secret| secret.token_id.as_ref());
+            let is_stopping = self
+                .objects
+                .vms
+                .get(*other)
+                .is_some_and(|vm| vm.meta.deleting);
+            let is_early = self
+                .machines
+                .get(*other)
+                .is_none_or(|own| own.kubeadm && own.stage < Stage::Voter);
+            *other != machine
+                && role_of(other) == Role::ControlPlane
+                && token.is_some_and(|token| self.guest.tokens.contains_key(token))
+                && is_early
+                && !is_stopping
+        };
+        let other = self.objects.vms.keys().find(joins).cloned();
+        if let Some(other) =
+            other.filter(|_| role_of(machine) == Role::ControlPlane && self.status().initialised)
+        {
+            self.violate(format!("{machine} got its token while {other} was joining"));
+        }
     }
 
     fn check_scrub(&mut self, machine: &str) {

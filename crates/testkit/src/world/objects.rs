@@ -9,6 +9,7 @@ use guestcluster_planner::observed::{
     Disk, Meta, MigrationPolicy, NetworkPolicy, Secret, Service, Slice, Vm, Vmi,
 };
 use guestcluster_planner::render;
+use guestcluster_planner::turns::Turn;
 use guestcluster_planner::volumes::{CsiObject, CsiState};
 use serde_json::Value;
 
@@ -312,6 +313,9 @@ impl World {
                 .and_then(NicRecord::parse)
                 .unwrap_or_default(),
             token_id: fields.token_id,
+            turn: metadata["annotations"][labels::JOIN_TURN]
+                .as_str()
+                .and_then(Turn::parse),
             from_pool: text(&metadata["annotations"][labels::FROM_POOL]),
             scrubbed: false,
             renew_at: None,

@@ -148,6 +148,7 @@ impl World {
             Action::Create(object) => self.create(object),
             Action::Apply(object) => self.apply(object),
             Action::WriteUserData(config) => return self.write_user_data(config),
+            Action::IssueToken { machine, .. } => return self.issue_token(machine),
             Action::ScrubUserData { secret, .. } => return self.scrub(secret),
             Action::Delete { object, .. } => return self.delete_if_unchanged(object),
             Action::RetainDisk { object, labels } => {
@@ -350,7 +351,7 @@ impl World {
         config: &guestcluster_planner::action::UserData,
     ) -> Result<(), String> {
         let token = format!("t{:05}", self.next_id());
-        if config.boot != FirstBoot::Init {
+        if config.boot != FirstBoot::Init && !config.waits() {
             self.reach_guest()?;
             let expiry = self.now + TOKEN_TTL;
             self.guest.tokens.insert(token.clone(), expiry);
@@ -365,6 +366,20 @@ impl World {
         } else {
             self.guest.tokens.remove(&token);
         }
+        Ok(())
+    }
+
+    fn issue_token(&mut self, machine: &str) -> Result<(), String> {
+        self.reach_guest()?;
+        let secret = self.objects.secrets.get(&names::user_data_secret(machine));
+        let token = secret
+            .filter(|secret| !secret.scrubbed)
+            .and_then(|secret| secret.token_id.clone());
+        let expiry = self.now + TOKEN_TTL;
+        self.guest
+            .tokens
+            .entry(token.ok_or("no join token")?)
+            .or_insert(expiry);
         Ok(())
     }
 

@@ -117,6 +117,9 @@ impl World {
         let (Some(secret), Action::Annotate { annotations, .. }) = (secret, action) else {
             return;
         };
+        if let Some(text) = annotations.get(labels::JOIN_TURN) {
+            secret.turn = guestcluster_planner::turns::Turn::parse(text);
+        }
         if let Some(text) = annotations.get(labels::RESTORE_STATUS) {
             secret.restore = serde_json::from_str(text).ok();
         }

@@ -227,6 +227,9 @@ async fn execute_action(
         Action::WriteUserData(request) => {
             Box::pin(user_data::write_user_data(credentials, guests, request)).await
         }
+        Action::IssueToken { machine, role } => {
+            Box::pin(user_data::issue_token(credentials, guests, machine, *role)).await
+        }
         Action::ScrubUserData {
             machine,
             role,

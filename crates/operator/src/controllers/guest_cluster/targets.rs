@@ -30,7 +30,7 @@ pub(super) fn is_control_plane(meta: &Meta) -> bool {
 
 /// Returns the Service IP of each running control-plane machine, or its Pod IP if it is adopted or
 /// its Service was deleted. Skips a machine with a stale EndpointSlice: the probe would time out
-/// and delay the update.
+/// and delay the update. A machine that waits for its turn serves nothing.
 pub(super) fn control_plane_addresses(
     observed: &Observed,
 ) -> impl Iterator<Item = (&String, &String)> {
@@ -40,7 +40,7 @@ pub(super) fn control_plane_addresses(
         let own = observed.slices.get(name).map(|slice| &slice.addresses);
         let routed = own.or(service.selected.as_ref())?;
         let is_routed = routed.contains(vmi.address.as_ref()?);
-        let is_reachable = vmi.phase == "Running" && is_routed;
+        let is_reachable = vmi.phase == "Running" && is_routed && !observed.is_waiting(name);
         let address = service.cluster_ip.as_ref()?;
         (is_reachable && is_control_plane(&service.meta)).then_some((name, address))
     });

@@ -9,12 +9,13 @@ use crate::decide::PlanBuilder;
 use crate::desired::Pool;
 use crate::disruption::DisruptionReason;
 use crate::machines::{MachineView, Phase};
+use crate::turns;
 
 /// Selects the next machine of `role` to disrupt.
 ///
-/// The priority is: irreversible removals, remediation, eviction, co-location, then rollout and
-/// scale-down. Remediation precedes eviction because an eviction waits for the other machines to be
-/// healthy.
+/// The priority is: irreversible removals, unwanted machines that wait to join, remediation, eviction,
+/// co-location, then rollout and scale-down. Remediation precedes eviction because an eviction waits for
+/// the other machines to be healthy.
 pub(super) fn next_disruption<'c, 'a>(
     context: &'c Context<'a>,
     plan: &mut PlanBuilder,
@@ -25,6 +26,13 @@ pub(super) fn next_disruption<'c, 'a>(
     if let Some(machine) = disruptable(context, role).find(is_committed) {
         let reason = machine.removal_reason()?;
         return Some(Disruption { machine, reason });
+    }
+    let unwanted = |machine: &'c MachineView<'a>| {
+        let reason = turns::unwanted(context, machine)?;
+        (machine.asked && !machine.is_held_by_user()).then_some(Disruption { machine, reason })
+    };
+    if let Some(disruption) = disruptable(context, role).find_map(unwanted) {
+        return Some(disruption);
     }
     let may_replace = context.may_replace();
     if may_replace && let Some(disruption) = remediation::next_remediation(context, plan, role) {

@@ -86,6 +86,9 @@ fn run_steps(
     cause: &str,
 ) -> Result<(), Wait> {
     let (machine, reason) = (disruption.machine, disruption.reason);
+    if machine.is_waiting() && machine.asked {
+        return take_down_waiting(context, plan, disruption, cause);
+    }
     // A live migration drains no Node, so only etcd has a say while the guest API is unreachable.
     if reason.is_temporary()
         && context.observed.guest.known().is_none()
@@ -126,6 +129,26 @@ fn run_steps(
     remove_etcd_member(plan, machine)?;
     if let Some(vm) = machine.vm.filter(|_| !plan.has_disruption()) {
         plan.delete(Kind::VirtualMachine, &machine.name, &vm.meta, cause);
+    }
+    Ok(())
+}
+
+/// A machine that waits to join has no Pods and no vote.
+fn take_down_waiting(
+    context: &Context<'_>,
+    plan: &mut PlanBuilder,
+    Disruption { machine, reason }: Disruption<'_, '_>,
+    cause: &str,
+) -> Result<(), Wait> {
+    let object = if reason.is_temporary() {
+        wait_for_other_disruptions(context, machine)?;
+        live_migration::step(context, plan, machine)?;
+        machine.instance.map(|vmi| (Kind::Instance, &vmi.meta))
+    } else {
+        machine.vm.map(|vm| (Kind::VirtualMachine, &vm.meta))
+    };
+    if let Some((kind, meta)) = object.filter(|_| !plan.has_disruption()) {
+        plan.delete(kind, &machine.name, meta, cause);
     }
     Ok(())
 }

@@ -42,7 +42,7 @@ fn first_machine(facts: &Facts<'_>) -> String {
     let first = facts
         .machines
         .values()
-        .find(|m| m.role == Role::ControlPlane && m.vm.is_some());
+        .find(|m| m.role == Role::ControlPlane && m.vm.is_some() && !m.is_waiting());
     match first {
         None => "The first control-plane VM has not been created yet".to_owned(),
         Some(machine) => machine.state(),

@@ -5,7 +5,8 @@ use std::net::SocketAddrV4;
 use guestcluster_api::labels::{self, Role};
 use guestcluster_api::names;
 use guestcluster_bootstrap::{
-    Options, OtherGeneration, Secrets, TOKEN_LIFETIME, render_with, scrubbed, sending_database,
+    Options, OtherGeneration, Secrets, TOKEN_LIFETIME, USER_DATA_KEY, join_token, render_with,
+    scrubbed, sending_database,
 };
 use guestcluster_pki::{BootstrapToken, ClusterPki};
 use guestcluster_planner::action::{CaKind, FirstBoot, UserData, VersionedRef};
@@ -36,8 +37,8 @@ use crate::secrets::body::secret_body;
 
 const OPAQUE: &str = "Opaque";
 
-/// Creates a machine's user-data Secret. The join token is created first, so that no machine
-/// boots with an invalid token.
+/// Creates a machine's user-data Secret. Unless the machine waits for its turn, the join token is
+/// created first.
 pub(super) async fn write_user_data(
     credentials: Credentials<'_>,
     guests: GuestClients<'_>,
@@ -63,9 +64,10 @@ pub(super) async fn write_user_data(
     };
     let user_data = render_with(&config, &options, &secrets)
         .map_err(|error| render_error(&request.machine, &error))?;
-    let joins = request.boot != FirstBoot::Init;
+    let joins = request.boot != FirstBoot::Init && !request.waits();
     if joins {
-        prepare_join(guests, run, &token, request).await?;
+        let is_member = request.boot == FirstBoot::JoinControlPlane;
+        prepare_join(guests, run, &token, &request.machine, is_member).await?;
     }
     let metadata = secret_metadata(request, token.id());
     let created = credentials
@@ -80,6 +82,23 @@ pub(super) async fn write_user_data(
         delete_unused_token(guests, run, token.id()).await;
     }
     created.map(drop)
+}
+
+/// Creates the token that a waiting machine has booted with.
+pub(super) async fn issue_token(
+    credentials: Credentials<'_>,
+    guests: GuestClients<'_>,
+    machine: &str,
+    role: Role,
+) -> Result<(), Error> {
+    let (run, name) = (credentials.objects.run, names::user_data_secret(machine));
+    let data = credentials
+        .secrets
+        .read(&run.scope.key.namespace, &name)
+        .await?;
+    let token = data.get(USER_DATA_KEY).and_then(join_token);
+    let token = token.ok_or_else(|| Error::Gone(format!("Secret {name} has no join token")))?;
+    prepare_join(guests, run, &token, machine, role == Role::ControlPlane).await
 }
 
 /// Replaces a machine's user-data with a version without secrets. With a restore's `server`, the
@@ -133,6 +152,7 @@ async fn machine_options(
     let options = bootstrap_options(infra, desired, pool, Some(&request.endpoint.0)).await?;
     let mut options = options.map_err(Error::Gone)?;
     options.snapshot_server = snapshot_address(run)?;
+    options.waits_for_turn = request.waits();
     options.require_matching_kubeadm =
         request.boot == FirstBoot::JoinControlPlane && is_minor_upgrade(desired, run.observed);
     if request.boot != FirstBoot::Init {
@@ -188,20 +208,17 @@ async fn prepare_join(
     guests: GuestClients<'_>,
     run: &Reconcile<'_>,
     token: &BootstrapToken,
-    request: &UserData,
+    machine: &str,
+    is_control_plane: bool,
 ) -> Result<(), Error> {
     guests.states.invalidate(run.scope.key);
     let target = required_api_key(run)?;
     let guest = guests.api(&target);
-    if request.boot == FirstBoot::JoinControlPlane {
+    if is_control_plane {
         guest.ensure_kubelet_access().await?;
     }
     guest
-        .create_token(
-            token,
-            &request.machine,
-            run.now.as_second() + TOKEN_LIFETIME,
-        )
+        .create_token(token, machine, run.now.as_second() + TOKEN_LIFETIME)
         .await
 }
 

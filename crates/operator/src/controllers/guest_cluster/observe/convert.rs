@@ -17,6 +17,7 @@ use guestcluster_planner::observed::{
     Launcher, NetworkPolicy, Pause, Secret, Service, Slice, Vm, Vmi,
 };
 use guestcluster_planner::render;
+use guestcluster_planner::turns::Turn;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::{Resource, ResourceExt};
 
@@ -35,6 +36,9 @@ pub(super) fn secret<K: Resource>(object: &K) -> Secret {
         from_pool: annotations.get(labels::FROM_POOL).cloned(),
         networks: nic_record(object).unwrap_or_default(),
         token_id: annotations.get(labels::TOKEN_ID).cloned(),
+        turn: annotations
+            .get(labels::JOIN_TURN)
+            .and_then(|text| Turn::parse(text)),
         scrubbed: annotations
             .get(labels::SCRUBBED)
             .is_some_and(|value| value == "true"),

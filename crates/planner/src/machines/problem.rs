@@ -1,0 +1,77 @@
+//! Says why a machine is not ready.
+
+use guestcluster_bootstrap::console;
+use k8s_openapi::jiff::SignedDuration;
+
+use super::{MachineView, Phase};
+
+/// Values of a VM's `printableStatus` that waiting does not resolve.
+const ERROR_STATUSES: [&str; 8] = [
+    "CrashLoopBackOff",
+    "DataVolumeError",
+    "ErrImagePull",
+    "ErrorDataVolumeNotFound",
+    "ErrorPvcNotFound",
+    "ErrorUnschedulable",
+    "ImagePullBackOff",
+    "Unknown",
+];
+
+impl MachineView<'_> {
+    /// Returns why the machine is not ready, from its console, KubeVirt, CDI or the kubelet.
+    pub fn problem(&self) -> Option<String> {
+        if self.boot_failed() && !self.console.is_empty() {
+            return Some(self.console_tail());
+        }
+        let mut pending = self.disks.iter().filter(|(_, disk)| !disk.is_populated());
+        let disk = pending.find_map(|(name, disk)| {
+            Some(format!("DataVolume {name}: {}", disk.message.as_ref()?))
+        });
+        let status = self.vm.and_then(|vm| vm.printable_status.as_deref());
+        self.vm
+            .and_then(|vm| vm.failure.as_deref())
+            .or(disk.as_deref())
+            .or(self.pause().map(|_| "the VM is paused"))
+            .or_else(|| self.instance?.failure.as_deref())
+            .or_else(|| self.instance.and_then(|i| i.unschedulable.as_deref()))
+            .or_else(|| self.instance?.warning.as_deref())
+            .or_else(|| status.filter(|status| ERROR_STATUSES.contains(status)))
+            .or_else(|| self.exited_component())
+            .or_else(|| self.overdue_wait())
+            .or_else(|| self.node.and_then(|node| node.trouble.as_deref()))
+            .or_else(|| self.console.iter().find_map(|line| console::warning(line)))
+            .or(self
+                .never_started
+                .then_some("the spec changed before it started"))
+            .map(str::to_owned)
+    }
+
+    /// Describes the phase and any problem, such as `prod-cp-1 is creating (ErrImagePull)`.
+    pub fn state(&self) -> String {
+        let phase = self.phase().as_str().to_lowercase();
+        let waits = self.is_waiting() && self.phase() == Phase::Booting;
+        let wait = || waits.then(|| "waiting for its turn to join".to_owned());
+        let problem = self
+            .problem()
+            .or_else(wait)
+            .map(|reason| format!(" ({reason})"));
+        format!("{} is {phase}{}", self.name, problem.unwrap_or_default())
+    }
+
+    /// Quotes why the machine still waits although its turn has come.
+    fn overdue_wait(&self) -> Option<&str> {
+        console::wait_cause(self.console).filter(|_| self.boot_age > SignedDuration::from_mins(1))
+    }
+
+    /// Returns warnings, and as many final lines as fit in a condition. The error comes last.
+    fn console_tail(&self) -> String {
+        const MAX_BYTES: usize = 1500;
+        let mut remaining: usize = self.console.iter().map(String::len).sum();
+        let kept = self.console.iter().filter(|line| {
+            let fits = remaining <= MAX_BYTES;
+            remaining -= line.len();
+            fits || console::warning(line).is_some()
+        });
+        kept.cloned().collect::<Vec<_>>().join("\n")
+    }
+}
