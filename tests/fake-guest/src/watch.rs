@@ -1,6 +1,6 @@
 //! Mirrors VMIs and EndpointSlices into the simulation.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::net::Ipv4Addr;
 use std::pin::pin;
 use std::sync::Arc;
@@ -215,29 +215,47 @@ async fn version(shared: &Shared, namespace: &str, disk: &str) -> anyhow::Result
         .filter(|tag| tag.starts_with('v')))
 }
 
-/// Watches the EndpointSlices of address Services.
+/// Watches the EndpointSlices of address Services. A Service can have two: the operator's, and
+/// that of its selector.
 pub async fn slices(shared: Arc<Shared>) {
     let api = Api::<EndpointSlice>::all(shared.client.clone());
     let config = Config::default().labels(labels::MACHINE);
     let mut events = pin!(watcher(api, config));
+    let mut services: HashMap<Key, BTreeMap<String, Ipv4Addr>> = HashMap::new();
     while let Some(event) = events.next().await {
-        match event {
-            Ok(Event::InitApply(slice) | Event::Apply(slice)) => {
-                let addresses = slice.endpoints.first().map(|endpoint| &endpoint.addresses);
-                let address = addresses.and_then(|all| all.first()?.parse().ok());
-                shared
-                    .world()
-                    .set_service_endpoint(&key(&slice), address, Instant::now());
+        let (address, slice) = match event {
+            Ok(Event::InitApply(slice) | Event::Apply(slice)) => (ready_address(&slice), slice),
+            Ok(Event::Delete(slice)) => (None, slice),
+            Ok(Event::Init | Event::InitDone) => continue,
+            Err(_) => {
+                tokio::time::sleep(RETRY_DELAY).await;
+                continue;
             }
-            Ok(Event::Delete(slice)) => {
-                shared
-                    .world()
-                    .set_service_endpoint(&key(&slice), None, Instant::now());
-            }
-            Ok(Event::Init | Event::InitDone) => {}
-            Err(_) => tokio::time::sleep(RETRY_DELAY).await,
-        }
+        };
+        let Some(name) = slice.labels().get("kubernetes.io/service-name") else {
+            continue;
+        };
+        let service = (slice.namespace().unwrap_or_default(), name.clone());
+        let addresses = services.entry(service.clone()).or_default();
+        match address {
+            Some(address) => addresses.insert(slice.name_any(), address),
+            None => addresses.remove(&slice.name_any()),
+        };
+        let address = addresses.values().next().copied();
+        shared
+            .world()
+            .set_service_endpoint(&service, address, Instant::now());
     }
+}
+
+/// Skips the old launcher Pod, which stays listed during a restart.
+fn ready_address(slice: &EndpointSlice) -> Option<Ipv4Addr> {
+    let endpoints = slice.endpoints.iter().filter(|endpoint| {
+        let conditions = endpoint.conditions.as_ref();
+        conditions.is_none_or(|c| c.ready != Some(false) && c.terminating != Some(true))
+    });
+    let mut addresses = endpoints.flat_map(|endpoint| &endpoint.addresses);
+    addresses.find_map(|address| address.parse().ok())
 }
 
 fn key<K: kube::Resource>(object: &K) -> Key {
