@@ -10,6 +10,7 @@ pub(crate) mod preflight;
 pub(crate) mod quorum;
 pub(crate) mod quota;
 pub(crate) mod rollout;
+pub(crate) mod standby;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,6 +46,8 @@ pub(crate) struct Context<'a> {
     pub(crate) creation_blockers: BTreeMap<String, Blocker>,
     /// Why a machine must be replaced, by machine.
     pub(crate) outdated: BTreeMap<String, rollout::Cause>,
+    /// Machines that wait for a place in a rollout, by name.
+    pub(crate) standbys: BTreeMap<String, standby::Standby>,
     template_hashes: BTreeMap<String, BTreeSet<String>>,
     rollouts: BTreeMap<String, rollout::Target>,
 }
@@ -72,12 +75,14 @@ impl<'a> Context<'a> {
             old_control_plane_version: None,
             creation_blockers: BTreeMap::new(),
             outdated: BTreeMap::new(),
+            standbys: BTreeMap::new(),
             rollouts: BTreeMap::new(),
         };
         // Each of these may read only the facts above it.
         context.old_control_plane_version = rollout::old_control_plane_version(&context);
         context.creation_blockers = by_pool(desired, |pool| blockers::creation(&context, pool));
         context.outdated = rollout::outdated_machines(&context);
+        context.standbys = standby::machines(&context);
         context.rollouts = by_pool(desired, |pool| Some(rollout::target(&context, pool)));
         context
     }
@@ -117,6 +122,13 @@ impl<'a> Context<'a> {
     pub(crate) fn active_machines(&self, pool: &str) -> Vec<&MachineView<'a>> {
         let is_active = |m: &&MachineView<'_>| m.pool == pool && !m.is_leaving();
         self.machines.values().filter(is_active).collect()
+    }
+
+    /// Returns the machines that count towards a pool's replicas and surge.
+    pub(crate) fn members(&self, pool: &str) -> Vec<&MachineView<'a>> {
+        let mut machines = self.active_machines(pool);
+        machines.retain(|m| !self.standbys.contains_key(&m.name));
+        machines
     }
 
     /// Returns the operator's migration from the machine's current launcher Pod.

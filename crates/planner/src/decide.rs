@@ -146,7 +146,7 @@ pub fn plan_for_invalid_spec(
 pub(crate) fn plan_sizes(context: &Context<'_>) -> Plan {
     let mut plan = PlanBuilder::default();
     for pool in &context.desired.pools {
-        let existing = crate::context::count(context.active_machines(&pool.name).len());
+        let existing = crate::context::count(context.members(&pool.name).len());
         let size = scale::target_size(context, &mut plan, pool, existing);
         plan.inner.sizes.insert(pool.name.clone(), size);
     }

@@ -170,7 +170,7 @@ impl Preview {
             .filter(|_| reason == DisruptionReason::Outdated);
         let mut text = cause.map_or_else(|| reason.description().to_owned(), Cause::description);
         if let Some(pool) = context.desired.pool(&machine.pool)
-            && count(context.active_machines(&pool.name).len()) <= pool.replicas
+            && count(context.members(&pool.name).len()) <= pool.replicas
         {
             text.push_str(", before its replacement exists");
             if self
@@ -192,10 +192,7 @@ impl Preview {
 
 /// Names the machines that bring a pool to `size`.
 fn creations(context: &Context<'_>, pool: &Pool, size: u32) -> Vec<Step> {
-    let (ordinals, existing) = (
-        context.ordinals(),
-        count(context.active_machines(&pool.name).len()),
-    );
+    let (ordinals, existing) = (context.ordinals(), count(context.members(&pool.name).len()));
     let unused =
         (ordinals.last(&pool.name) + 1..).map(|n| names::machine(ordinals.cluster, &pool.name, n));
     let machines = ordinals.reserved(&pool.name).into_iter().chain(unused);

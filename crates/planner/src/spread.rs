@@ -20,7 +20,7 @@ use crate::machines::MachineView;
 /// A machine's failure domain, and whether a rollout is going to remove it.
 pub(crate) type Member = (String, bool);
 
-fn required_key(pool: &Pool) -> Option<&str> {
+pub(crate) fn required_key(pool: &Pool) -> Option<&str> {
     let spread = pool.placement.spread.as_ref()?;
     (spread.policy == SpreadPolicy::Required).then_some(&spread.topology_key)
 }

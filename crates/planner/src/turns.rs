@@ -11,6 +11,7 @@ use guestcluster_api::names;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::action::{Action, FirstBoot, Kind, VersionedRef};
+use crate::context::standby::{self, Standby};
 use crate::context::{Context, count, endpoint, eviction};
 use crate::credentials::rotation;
 use crate::decide::{PlanBuilder, kubeadm, waits_for_control_plane};
@@ -72,6 +73,9 @@ fn may_boot_early(context: &Context<'_>, plan: &PlanBuilder, pool: &Pool, name: 
     if let Some(machine) = machine.filter(|machine| machine.user_data.is_some()) {
         return machine.is_waiting() && unwanted(context, machine).is_none();
     }
+    if is_standby(context, pool, name) {
+        return context.standbys.get(name) != Some(&Standby::Surplus);
+    }
     let machines = context.active_machines(&pool.name);
     let started = machines
         .iter()
@@ -95,6 +99,11 @@ fn may_boot_early(context: &Context<'_>, plan: &PlanBuilder, pool: &Pool, name: 
             && !first.host_is_dead
             && !context.is_outdated(first)
     })
+}
+
+fn is_standby(context: &Context<'_>, pool: &Pool, name: &str) -> bool {
+    context.standbys.contains_key(name)
+        || (!context.machines.contains_key(name) && standby::may_add(context, pool))
 }
 
 /// Records the turn of each running machine that may join now.
@@ -127,7 +136,7 @@ pub(crate) fn call_next(context: &Context<'_>, plan: &mut PlanBuilder) {
 }
 
 fn has_turn(context: &Context<'_>, plan: &mut PlanBuilder, pool: &Pool, name: &str) -> bool {
-    if context.initialised_guest().is_none() {
+    if context.initialised_guest().is_none() || is_standby(context, pool, name) {
         return false;
     }
     if pool.role == Role::Worker {
@@ -189,7 +198,8 @@ pub(crate) fn unwanted(
     context: &Context<'_>,
     machine: &MachineView<'_>,
 ) -> Option<DisruptionReason> {
-    if !machine.is_waiting() || !context.may_replace() {
+    let standby = context.standbys.get(&machine.name);
+    if !(machine.is_waiting() || standby.is_some()) || !context.may_replace() {
         return None;
     }
     let Some(pool) = context.desired.pool(&machine.pool) else {
@@ -200,6 +210,9 @@ pub(crate) fn unwanted(
     if context.is_outdated(machine) || configured.zip(current).is_some_and(|(old, new)| old != new)
     {
         return Some(DisruptionReason::Outdated);
+    }
+    if let Some(standby) = standby {
+        return (*standby == Standby::Surplus).then_some(DisruptionReason::Surplus);
     }
     let machines = context.active_machines(&pool.name);
     let (waiting, others): (Vec<_>, Vec<_>) = machines.into_iter().partition(|m| m.is_waiting());

@@ -105,6 +105,17 @@ fn upgrade_with_surge() {
 }
 
 #[test]
+fn upgrade_with_standby() {
+    check("upgrade, standby", settled(3, 5), &[UPGRADE], 0);
+}
+
+#[test]
+#[ignore = "takes three minutes"]
+fn upgrade_with_standby_and_a_fault() {
+    check("upgrade, standby, fault", settled(3, 5), &[UPGRADE], 1);
+}
+
+#[test]
 fn upgrade_delete_first() {
     check("upgrade, delete-first", settled(3, 3), &[UPGRADE], 1);
 }

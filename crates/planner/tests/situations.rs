@@ -109,6 +109,8 @@ mod spec;
 mod spelling;
 #[path = "situations/spread.rs"]
 mod spread;
+#[path = "situations/standbys.rs"]
+mod standbys;
 #[path = "situations/start_failures.rs"]
 mod start_failures;
 #[path = "situations/storage.rs"]

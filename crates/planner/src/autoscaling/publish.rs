@@ -45,7 +45,7 @@ pub(super) fn objects(
         object.body["status"] = status;
         object.with_digest()
     };
-    for own in context.active_machines(&pool.name) {
+    for own in context.members(&pool.name) {
         // An adopted Node may have another. The fallback keeps it stable while the guest is unreachable.
         let id = own.node.and_then(|node| node.provider_id.clone());
         let id = id.unwrap_or_else(|| format!("kubevirt://{}", own.name));

@@ -35,10 +35,7 @@ pub(super) fn grant(
     range: Range,
     sizes: &BTreeMap<String, u32>,
 ) -> Grant {
-    let (state, machines) = (
-        &context.observed.autoscaler,
-        context.active_machines(&pool.name),
-    );
+    let (state, machines) = (&context.observed.autoscaler, context.members(&pool.name));
     let before = recorded(context.previous, &pool.name);
     let mut record = before.cloned().unwrap_or_default();
     record.min_replicas = range.min;

@@ -53,7 +53,7 @@ fn keeps_cluster_size(
 ) -> bool {
     let pool = context.desired.pool(&machine.pool);
     let replicas = pool.map_or(0, |pool| pool.replicas);
-    let others = context.active_machines(&machine.pool).into_iter();
+    let others = context.members(&machine.pool).into_iter();
     let remaining = others.filter(|m| m.name != machine.name).count();
     reason.is_temporary() || count(remaining) < replicas
 }
@@ -137,7 +137,9 @@ pub(crate) fn unready_peer(
     reason: DisruptionReason,
 ) -> Option<String> {
     let mut others = context.machines.values().filter(|m| {
-        let counts = (!reason.is_temporary() || m.joined_before()) && !is_stranded(m, reason);
+        let counts = (!reason.is_temporary() || m.joined_before())
+            && !is_stranded(m, reason)
+            && !context.standbys.contains_key(&m.name);
         m.role == Role::ControlPlane && m.name != machine.name && !m.is_leaving() && counts
     });
     // If the old spec keeps all Nodes from becoming ready, only replacing them helps.

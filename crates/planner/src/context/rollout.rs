@@ -133,7 +133,7 @@ pub(super) fn target(context: &Context<'_>, pool: &Pool) -> Target {
         max_unavailable: usize::try_from(pool.max_unavailable).unwrap_or(usize::MAX),
         ..Target::default()
     };
-    let mut outdated = context.active_machines(&pool.name);
+    let mut outdated = context.members(&pool.name);
     let total = outdated.len();
     outdated.retain(|machine| context.is_outdated(machine));
     let Some(first) = outdated.first() else {
@@ -169,7 +169,7 @@ fn choose_strategy(
     target: &mut Target,
 ) -> String {
     const SURGE: &str = "creating replacements first (surge)";
-    let existing = context.active_machines(&pool.name).len();
+    let existing = context.members(&pool.name).len();
     let max_surge = usize::try_from(pool.max_surge).unwrap_or(usize::MAX);
     let max_surge = max_surge.min(target.outdated);
     target.deletes_first = pool.role == Role::Worker && target.max_unavailable > 0;
@@ -259,7 +259,7 @@ pub(crate) fn old_control_plane_version<'a>(context: &Context<'a>) -> Option<&'a
 }
 
 /// Workers are rolled out after the control plane. Machines that only need to move do not count.
-fn is_control_plane_outdated(context: &Context<'_>) -> bool {
+pub(super) fn is_control_plane_outdated(context: &Context<'_>) -> bool {
     let machines = context.active_machines(names::CONTROL_PLANE_POOL);
     let mut causes = machines
         .iter()

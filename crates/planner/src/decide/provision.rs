@@ -9,7 +9,7 @@ use k8s_openapi::jiff::SignedDuration;
 
 use super::{Flow, PlanBuilder, addresses, boot_record, disruption, scale, storage};
 use crate::action::{Action, UserData};
-use crate::context::{Context, count};
+use crate::context::{Context, count, standby};
 use crate::credentials::rotation;
 use crate::desired::{Desired, Pool};
 use crate::machines::{MachineView, Phase};
@@ -133,8 +133,9 @@ fn machine_names(context: &Context<'_>, plan: &mut PlanBuilder, pool: &Pool) -> 
     // replacement surplus.
     let machines = context.active_machines(&pool.name);
     let mut all: Vec<_> = machines.iter().map(|m| m.name.clone()).collect();
-    let existing = count(all.len());
-    let size = scale::target_size(context, plan, pool, existing);
+    let (existing, members) = (count(all.len()), count(context.members(&pool.name).len()));
+    let standbys = existing - members + u32::from(standby::may_add(context, pool));
+    let size = scale::target_size(context, plan, pool, members).saturating_add(standbys);
     plan.inner.sizes.insert(pool.name.clone(), size);
     let missing = size.saturating_sub(existing);
     let reserved = context.ordinals().reserved(&pool.name);

@@ -70,7 +70,11 @@ fn assert_happens(world: &mut World, previews: &[Preview]) {
         }
         for action in actions {
             match action {
-                Action::WriteUserData(data) => actual.push((Operation::Create, data.machine)),
+                // A preview lists a machine when it may join.
+                Action::WriteUserData(data) if !data.waits() => {
+                    actual.push((Operation::Create, data.machine));
+                }
+                Action::IssueToken { machine, .. } => actual.push((Operation::Create, machine)),
                 Action::Delete { object, .. } if object.kind == Kind::VirtualMachine => {
                     actual.push((Operation::Delete, object.name));
                 }

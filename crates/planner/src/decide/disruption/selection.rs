@@ -94,7 +94,7 @@ pub(super) fn next_planned<'c, 'a>(
 
 fn next_in_pool<'c, 'a>(context: &'c Context<'a>, pool: &Pool) -> Option<Disruption<'c, 'a>> {
     let target = context.rollout(pool);
-    let machines = context.active_machines(&pool.name);
+    let machines = context.members(&pool.name);
     let outdated = |m: &MachineView<'_>| context.is_outdated(m);
     let excess = machines.len().saturating_sub(target.replicas);
     let reason = match (excess, target.outdated) {
