@@ -74,6 +74,8 @@ enum Group {
     Vip,
     /// A Cluster API guest against a GuestCluster.
     BridgeGuest(Stack),
+    /// The same guest, which is then upgraded.
+    BridgeUpgrade(Stack),
     /// 100 fake guests. Each stack gets a fresh infrastructure, so leftovers cannot skew its
     /// results.
     BridgeFleet(Stack),
@@ -82,7 +84,7 @@ enum Group {
 }
 
 impl Group {
-    const ALL: [Self; 18] = [
+    const ALL: [Self; 20] = [
         Self::Autoscaling,
         Self::BackupSave,
         Self::BackupRestore,
@@ -97,6 +99,8 @@ impl Group {
         Self::BridgeGuest(Stack::Capk),
         Self::BridgeGuest(Stack::Native),
         Self::BridgeGuest(Stack::Provider),
+        Self::BridgeUpgrade(Stack::Capk),
+        Self::BridgeUpgrade(Stack::Native),
         Self::BridgeFleet(Stack::Capk),
         Self::BridgeFleet(Stack::Native),
         Self::BridgeReplay(Order::Operator),
@@ -117,6 +121,7 @@ impl Group {
             Self::Vip => "services/vip".to_owned(),
             Self::WatchMemory => "services/memory".to_owned(),
             Self::BridgeGuest(stack) => format!("bridge/guest/{}", stack.name()),
+            Self::BridgeUpgrade(stack) => format!("bridge/upgrade/{}", stack.name()),
             Self::Growth => "growth".to_owned(),
             Self::BridgeFleet(stack) => format!("bridge/fleet/{}", stack.name()),
         }
@@ -146,7 +151,7 @@ impl Group {
             | Self::Vip
             | Self::FleetHanging
             | Self::WatchMemory => 4,
-            Self::Growth | Self::Life => 5,
+            Self::Growth | Self::Life | Self::BridgeUpgrade(_) => 5,
             Self::BackupSave => 0,
             Self::FleetScale => 80,
             Self::BridgeFleet(_) | Self::BridgeReplay(_) => 30,
@@ -163,7 +168,9 @@ impl Group {
     fn needs_cluster_api(self) -> bool {
         matches!(
             self,
-            Self::BridgeGuest(Stack::Capk | Stack::Provider) | Self::BridgeFleet(Stack::Capk)
+            Self::BridgeGuest(Stack::Capk | Stack::Provider)
+                | Self::BridgeFleet(Stack::Capk)
+                | Self::BridgeUpgrade(Stack::Capk)
         )
     }
 
@@ -182,6 +189,7 @@ impl Group {
             | Self::FleetHanging
             | Self::BridgeReplay(_)
             | Self::BridgeGuest(_)
+            | Self::BridgeUpgrade(_)
             | Self::BridgeFleet(_)
             | Self::WatchMemory => 1,
         }
@@ -277,7 +285,7 @@ async fn enter(arguments: &Arguments, group: Group) -> anyhow::Result<Results> {
         hosts: group.hosts(),
         fake_vms: group.uses_fake_vms(),
         delays: Delays::new(arguments.delays),
-        upgrades: group == Group::Life,
+        upgrades: matches!(group, Group::Life | Group::BridgeUpgrade(_)),
         operator_binary: Some(arguments.operator.clone()),
         ..UpOptions::default()
     };
@@ -331,7 +339,10 @@ async fn measure(arguments: &Arguments, group: Group) -> anyhow::Result<()> {
         Group::FleetScale => fleet::scale::run(&env, &mut results).await?,
         Group::FleetHanging => fleet::hanging::run(&env, &mut results).await?,
         Group::BridgeReplay(order) => bridge::replay::run(&env, &mut results, order).await?,
-        Group::BridgeGuest(stack) => bridge::guest::run(&env, &mut results, stack, rounds).await?,
+        Group::BridgeGuest(stack) | Group::BridgeUpgrade(stack) => {
+            let upgrades = group == Group::BridgeUpgrade(stack);
+            bridge::guest::run(&env, &mut results, stack, rounds, upgrades).await?;
+        }
         Group::Growth => Box::pin(growth::run(&env, &mut results, rounds)).await?,
         Group::BridgeFleet(stack) => {
             bridge::fleet::run(&env, &mut results, stack).await?;
@@ -364,7 +375,7 @@ mod tests {
                 "bridge/fleet/vms-last"
             ]
         );
-        assert_eq!(names(&["bridge"]).len(), 7);
+        assert_eq!(names(&["bridge"]).len(), 9);
         assert_eq!(names(&["fleet"]), ["fleet/scale", "fleet/hanging"]);
         assert_eq!(names(&[]).len(), Group::ALL.len());
         assert!(selected(&["bri".to_owned()]).is_err());

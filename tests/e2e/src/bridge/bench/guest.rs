@@ -1,8 +1,9 @@
-//! Creates and boots one guest with three control-plane machines and three workers.
+//! Creates one guest with three control-plane machines and three workers, and can upgrade it.
 
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::json;
 
@@ -11,16 +12,21 @@ use super::super::guest::Guest;
 use super::{SIZE, Stack, to_f64, vm_creation_times, with_replicas};
 use crate::audit::Mark;
 use crate::bench::{Results, phases};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, is_ready};
 use crate::env::TestEnv;
+use crate::prober::Prober;
 
 /// The namespace already exists, and no machine fails.
 const EXCLUDED_KINDS: [&str; 2] = ["Namespace", "MachineHealthCheck"];
+
+const UPGRADE_TIMEOUT: Duration = Duration::from_secs(1800);
 
 struct Timings {
     first_vm: f64,
     available: Duration,
     writes: usize,
+    /// Seconds and failed requests.
+    upgrade: Option<(f64, f64)>,
 }
 
 /// Benchmarks one stack `rounds` times.
@@ -29,26 +35,39 @@ pub async fn run(
     results: &mut Results,
     stack: Stack,
     rounds: usize,
+    upgrades: bool,
 ) -> anyhow::Result<()> {
     stack.start(env).await?;
     let (mut first, mut available, mut writes) = (Vec::new(), Vec::new(), Vec::new());
+    let mut upgraded = Vec::new();
     for round in 0..rounds {
         let name = format!("{}-{round}", stack.name());
         println!("  creating {name}");
-        let timings = time_creation(env, stack, &name).await?;
+        let timings = Box::pin(time_guest(env, stack, &name, upgrades)).await?;
         first.push(timings.first_vm);
         available.push(timings.available.as_secs_f64());
         writes.push(to_f64(timings.writes)?);
+        upgraded.extend(timings.upgrade);
     }
     let stack = stack.name();
     results.add_median(&format!("{stack}_first_vm_seconds"), &first);
     results.add_median(&format!("{stack}_3_3_available_seconds"), &available);
     results.add_median(&format!("{stack}_3_3_writes"), &writes);
+    if upgrades {
+        let (seconds, lost): (Vec<_>, Vec<_>) = upgraded.into_iter().unzip();
+        results.add_median(&format!("{stack}_upgrade_seconds"), &seconds);
+        results.add_median(&format!("{stack}_upgrade_lost_requests"), &lost);
+    }
     Ok(())
 }
 
 /// Creates a guest in its own namespace, then deletes both.
-async fn time_creation(env: &TestEnv, stack: Stack, name: &str) -> anyhow::Result<Timings> {
+async fn time_guest(
+    env: &TestEnv,
+    stack: Stack,
+    name: &str,
+    upgrades: bool,
+) -> anyhow::Result<Timings> {
     let cluster = Cluster::new(env, name, name);
     let guest = Guest::new(env, provider(stack), name, name);
     let is_native = stack == Stack::Native;
@@ -80,6 +99,11 @@ async fn time_creation(env: &TestEnv, stack: Stack, name: &str) -> anyhow::Resul
     }
     let writes = stack.writes(env, mark)?.len();
     let vms = vm_creation_times(env, mark, name).await?;
+    let upgrade = if upgrades {
+        Some(time_upgrade(stack, &cluster, &guest).await?)
+    } else {
+        None
+    };
     if is_native {
         cluster.delete().await?;
     } else {
@@ -92,7 +116,49 @@ async fn time_creation(env: &TestEnv, stack: Stack, name: &str) -> anyhow::Resul
         first_vm: *vms.first().context("no VM was created")?,
         available,
         writes,
+        upgrade,
     })
+}
+
+/// Returns the seconds and failed requests until only Ready Nodes of the next minor remain.
+async fn time_upgrade(
+    stack: Stack,
+    cluster: &Cluster<'_>,
+    guest: &Guest<'_>,
+) -> anyhow::Result<(f64, f64)> {
+    let (version, image) = cluster.env.next_image()?;
+    let prober = Prober::start(guest.config().await?);
+    let (started, since) = (Instant::now(), Timestamp::now());
+    if stack == Stack::Native {
+        cluster
+            .edit(&json!({ "version": version, "image": { "registry": image } }))
+            .await?;
+    } else {
+        guest.upgrade().await?;
+    }
+    let is_upgraded = |node: &Node| {
+        let info = node
+            .status
+            .as_ref()
+            .and_then(|status| status.node_info.as_ref());
+        is_ready(node) && info.is_some_and(|info| info.kubelet_version == version)
+    };
+    let nodes = loop {
+        anyhow::ensure!(
+            started.elapsed() < UPGRADE_TIMEOUT,
+            "the upgrade did not finish"
+        );
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        let nodes = guest.nodes().await.unwrap_or_default();
+        if nodes.len() == usize::try_from(SIZE.0 + SIZE.1)? && nodes.iter().all(is_upgraded) {
+            break nodes;
+        }
+    };
+    let seconds = started.elapsed().as_secs_f64();
+    let (_, lost) = prober.stop().await?.since(Duration::ZERO);
+    println!("  upgraded in {seconds:.0} s, with {lost} failed requests");
+    phases::print(cluster.env, cluster.namespace, nodes, since).await?;
+    Ok((seconds, to_f64(lost)?))
 }
 
 /// Selects the manifests, which differ by the provider's defaults.
