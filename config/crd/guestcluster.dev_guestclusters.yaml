@@ -3056,7 +3056,7 @@ spec:
                       properties:
                         maxSurge:
                           default: 1
-                          description: "Machines that may exist beyond `replicas`: a number, or a percentage such as `25%` (rounded up)."
+                          description: "Machines that may join beyond `replicas`: a number, or a percentage such as `25%` (rounded up).\nUnless it is 0, one more may boot and wait for its turn."
                           maxLength: 4
                           maximum: 500.0
                           minimum: 0.0

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 #[serde(try_from = "Serialized", into = "Serialized")]
 #[schemars(with = "Serialized", !try_from, !into)]
 pub struct Rollout {
-    /// Machines that may exist beyond `replicas`.
+    /// Machines that may join beyond `replicas`.
     pub max_surge: i32,
     /// Machines that may be missing from `replicas`.
     pub max_unavailable: i32,
@@ -60,7 +60,8 @@ impl Rollout {
          the hosts have no spare capacity"))]
 #[serde(rename_all = "camelCase")]
 struct Serialized {
-    /// Machines that may exist beyond `replicas`: a number, or a percentage such as `25%` (rounded up).
+    /// Machines that may join beyond `replicas`: a number, or a percentage such as `25%` (rounded up).
+    /// Unless it is 0, one more may boot and wait for its turn.
     #[serde(default = "one")]
     #[schemars(schema_with = "count_or_percent")]
     max_surge: IntOrString,
