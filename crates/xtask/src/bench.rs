@@ -15,7 +15,7 @@ use crate::{build, operator, process};
 pub struct Options {
     /// Groups to run (default: all): guest (time to Ready, against a baseline without the
     /// operator), growth (create one machine and 3 + 3, and scale to five members), life (upgrades, scaling and remediation), fleet (up to 1,000 fake guests; parts
-    /// fleet/scale and fleet/hanging), bridge (comparison with Cluster API and CAPK). Parts of bridge:
+    /// fleet/scale, fleet/copies and fleet/hanging), bridge (comparison with Cluster API and CAPK). Parts of bridge:
     /// bridge/guest/capk, bridge/guest/native, bridge/guest/provider, bridge/upgrade/capk, bridge/upgrade/native,
     /// bridge/fleet/capk, bridge/fleet/native, bridge/fleet/replay, bridge/fleet/vms-last.
     /// backup (backup and restore, against stock tools) has the parts backup/save and backup/restore.

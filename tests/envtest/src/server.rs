@@ -37,6 +37,7 @@ pub fn tools() -> PathBuf {
 /// There is no controller manager, so ServiceAccounts and Node taints are not reconciled.
 pub struct Server {
     url: http::Uri,
+    etcd_port: u16,
     tools: PathBuf,
     dir: PathBuf,
     processes: Vec<Child>,
@@ -68,6 +69,7 @@ impl Server {
         let url = format!("https://127.0.0.1:{api}").parse().unwrap();
         let server = Self {
             url,
+            etcd_port: client,
             tools: tools.to_owned(),
             dir,
             processes: vec![etcd, apiserver],
@@ -111,6 +113,15 @@ impl Server {
     /// Returns a client without permissions.
     pub fn unprivileged(&self) -> Client {
         self.client("none")
+    }
+
+    /// Returns a client for etcd's JSON gateway.
+    ///
+    /// # Panics
+    /// If the client cannot be built.
+    pub fn etcd(&self) -> Client {
+        let url = format!("http://127.0.0.1:{}", self.etcd_port);
+        Client::try_from(Config::new(url.parse().unwrap())).unwrap()
     }
 
     fn client(&self, token: &str) -> Client {

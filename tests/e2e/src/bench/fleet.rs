@@ -1,5 +1,6 @@
 //! Group `fleet`: the operator with many fake guests.
 
+pub mod copies;
 pub mod hanging;
 pub mod scale;
 
@@ -53,21 +54,7 @@ impl<'a> Fleet<'a> {
 
     fn manifest(&self, guest: usize) -> Value {
         let (namespace, name) = self.key(guest);
-        json!({
-            "apiVersion": "guestcluster.dev/v1alpha1",
-            "kind": "GuestCluster",
-            "metadata": { "name": name, "namespace": namespace },
-            "spec": {
-                "version": "v1.36.3",
-                "image": { "registry": image() },
-                "controlPlane": {
-                    "replicas": 1,
-                    "machine": { "cpu": 2, "memory": "2Gi" },
-                    // The local load balancer has too few addresses.
-                    "endpoint": { "type": "ClusterIP" },
-                },
-            },
-        })
+        manifest(&namespace, &name)
     }
 
     /// Creates guests and waits until they are Ready. Returns how long that took.
@@ -98,12 +85,30 @@ impl<'a> Fleet<'a> {
         }
         Ok(started.elapsed())
     }
+}
 
-    async fn count_ready(&self) -> Result<u32> {
-        let api = Api::<GuestCluster>::all(self.env.client());
-        let guests = api.list(&kube::api::ListParams::default()).await?.items;
-        Ok(guests.into_iter().filter(is_ready).count().try_into()?)
-    }
+fn manifest(namespace: &str, name: &str) -> Value {
+    json!({
+        "apiVersion": "guestcluster.dev/v1alpha1",
+        "kind": "GuestCluster",
+        "metadata": { "name": name, "namespace": namespace },
+        "spec": {
+            "version": "v1.36.3",
+            "image": { "registry": image() },
+            "controlPlane": {
+                "replicas": 1,
+                "machine": { "cpu": 2, "memory": "2Gi" },
+                // The local load balancer has too few addresses.
+                "endpoint": { "type": "ClusterIP" },
+            },
+        },
+    })
+}
+
+async fn count_ready(client: kube::Client) -> Result<u32> {
+    let api = Api::<GuestCluster>::all(client);
+    let guests = api.list(&kube::api::ListParams::default()).await?.items;
+    Ok(guests.into_iter().filter(is_ready).count().try_into()?)
 }
 
 fn is_ready(guest: &GuestCluster) -> bool {

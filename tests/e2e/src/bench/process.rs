@@ -17,6 +17,10 @@ const TICKS_PER_SECOND: f64 = 100.0;
 pub(crate) struct Process(PathBuf);
 
 impl Process {
+    pub(crate) fn new(pid: u32) -> Self {
+        Self(format!("/proc/{pid}").into())
+    }
+
     /// Finds the process of every Pod in a namespace.
     pub(crate) async fn all(env: &TestEnv, namespace: &str) -> Result<Vec<Self>> {
         let (mut pods, mut found) = (pod_names(env, namespace).await?, Vec::new());

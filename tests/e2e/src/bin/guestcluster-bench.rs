@@ -64,6 +64,8 @@ enum Group {
     Life,
     /// Memory, CPU and writes of up to 1,000 idle fake guests.
     FleetScale,
+    /// Memory with 1,000 copies of a fake guest of 3 + 3.
+    FleetCopies,
     /// Reaction time for one guest while others hang, against a quiet fleet.
     FleetHanging,
     /// A guest's LoadBalancer Services, against Services of the infrastructure.
@@ -84,7 +86,7 @@ enum Group {
 }
 
 impl Group {
-    const ALL: [Self; 20] = [
+    const ALL: [Self; 21] = [
         Self::Autoscaling,
         Self::BackupSave,
         Self::BackupRestore,
@@ -92,6 +94,7 @@ impl Group {
         Self::Growth,
         Self::Life,
         Self::FleetScale,
+        Self::FleetCopies,
         Self::FleetHanging,
         Self::LoadBalancer,
         Self::WatchMemory,
@@ -115,6 +118,7 @@ impl Group {
             Self::Guest => "guest".to_owned(),
             Self::Life => "life".to_owned(),
             Self::FleetScale => "fleet/scale".to_owned(),
+            Self::FleetCopies => "fleet/copies".to_owned(),
             Self::FleetHanging => "fleet/hanging".to_owned(),
             Self::BridgeReplay(order) => format!("bridge/fleet/{}", order.name()),
             Self::LoadBalancer => "services/load-balancer".to_owned(),
@@ -150,6 +154,7 @@ impl Group {
             | Self::LoadBalancer
             | Self::Vip
             | Self::FleetHanging
+            | Self::FleetCopies
             | Self::WatchMemory => 4,
             Self::Growth | Self::Life | Self::BridgeUpgrade(_) => 5,
             Self::BackupSave => 0,
@@ -161,7 +166,11 @@ impl Group {
     const fn uses_fake_vms(self) -> bool {
         matches!(
             self,
-            Self::FleetScale | Self::FleetHanging | Self::BridgeFleet(_) | Self::BridgeReplay(_)
+            Self::FleetScale
+                | Self::FleetCopies
+                | Self::FleetHanging
+                | Self::BridgeFleet(_)
+                | Self::BridgeReplay(_)
         )
     }
 
@@ -186,6 +195,7 @@ impl Group {
             | Self::Vip
             | Self::LoadBalancer => 3,
             Self::FleetScale
+            | Self::FleetCopies
             | Self::FleetHanging
             | Self::BridgeReplay(_)
             | Self::BridgeGuest(_)
@@ -337,6 +347,9 @@ async fn measure(arguments: &Arguments, group: Group) -> anyhow::Result<()> {
         Group::Vip => Box::pin(vip::run(&env, &mut results, rounds)).await?,
         Group::WatchMemory => services::memory(&env, &mut results).await?,
         Group::FleetScale => fleet::scale::run(&env, &mut results).await?,
+        Group::FleetCopies => {
+            Box::pin(fleet::copies::run(&env, &mut results, &arguments.operator)).await?;
+        }
         Group::FleetHanging => fleet::hanging::run(&env, &mut results).await?,
         Group::BridgeReplay(order) => bridge::replay::run(&env, &mut results, order).await?,
         Group::BridgeGuest(stack) | Group::BridgeUpgrade(stack) => {
@@ -376,7 +389,10 @@ mod tests {
             ]
         );
         assert_eq!(names(&["bridge"]).len(), 9);
-        assert_eq!(names(&["fleet"]), ["fleet/scale", "fleet/hanging"]);
+        assert_eq!(
+            names(&["fleet"]),
+            ["fleet/scale", "fleet/copies", "fleet/hanging"]
+        );
         assert_eq!(names(&[]).len(), Group::ALL.len());
         assert!(selected(&["bri".to_owned()]).is_err());
     }

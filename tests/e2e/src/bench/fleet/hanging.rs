@@ -38,7 +38,7 @@ pub async fn run(env: &TestEnv, results: &mut Results) -> Result<()> {
     timeout(TIMEOUT, measure(&fleet, results, "hanging")).await??;
     results.add(
         "ready_guests_while_hanging",
-        fleet.count_ready().await?.into(),
+        super::count_ready(env.client()).await?.into(),
     );
     results.compare("hanging", "quiet");
     Ok(())

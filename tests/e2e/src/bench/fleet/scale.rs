@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use tokio::time::{sleep, timeout};
 
-use super::Fleet;
+use super::{Fleet, count_ready};
 use crate::audit::Mark;
 use crate::bench::Results;
 use crate::bench::process::Process;
@@ -65,7 +65,7 @@ async fn measure(fleet: &Fleet<'_>, results: &mut Results, size: usize) -> Resul
     record("idle_writes", writes(env, mark)?);
     record("resident_mib", largest(env, "VmRSS").await?);
     record("peak_mib", largest(env, "VmHWM").await?);
-    record("ready_guests", fleet.count_ready().await?.into());
+    record("ready_guests", count_ready(env.client()).await?.into());
     Ok(())
 }
 
