@@ -40,7 +40,7 @@ use guestcluster_shell::queue::Requeue;
 use tracing::{debug, info};
 
 use crate::cache::architecture;
-use crate::cache::stores::{STALE_CACHE_RETRY, is_behind};
+use crate::cache::stores::{STALE_CACHE_RETRY, Stores, is_behind};
 use crate::controllers::class::admission::Admission;
 use crate::error::Error;
 pub use context::Context;
@@ -127,7 +127,7 @@ impl Context {
                 return Ok(Requeue::OnChange);
             }
         }
-        let observed = Box::pin(self.observe(&scope, state)).await;
+        let mut observed = Box::pin(self.observe(&scope, state)).await;
         let (now, started) = (now(), monotonic());
         let plan = if errors.is_some() {
             plan_for_invalid_spec(&desired, &observed, &status, now)
@@ -137,6 +137,7 @@ impl Context {
             status = report::status(&desired, &observed, &plan, &status, now);
             plan
         };
+        observe::infra::drop_unneeded_hosts(&mut observed.infra, &plan);
         let run = Reconcile {
             scope: &scope,
             observed: &observed,
@@ -155,7 +156,7 @@ impl Context {
             Ok(None)
         } else {
             self.memories.set_settled(key, is_settled(&plan, requeue));
-            let revised = revised_status(&run, state);
+            let revised = revised_status(&self.stores, &run, state);
             let status = revised.as_ref().unwrap_or(&status);
             self.reporter()
                 .report(&Reconcile { status, ..run }, &execution, state)
@@ -194,13 +195,18 @@ fn conclude(execution: Execution<'_>, requeue: Result<Requeue, Error>) -> Result
 
 /// Recomputes the status if executing the plan changed the rejections. Otherwise they would vanish
 /// from the conditions whenever the operator restarts.
-fn revised_status(run: &Reconcile<'_>, state: &mut ClusterState) -> Option<GuestClusterStatus> {
+fn revised_status(
+    stores: &Stores,
+    run: &Reconcile<'_>,
+    state: &mut ClusterState,
+) -> Option<GuestClusterStatus> {
     let rejections = state.failed_writes.rejections(monotonic());
     (rejections != run.observed.rejections).then(|| {
-        let observed = Observed {
+        let mut observed = Observed {
             rejections,
             ..run.observed.clone()
         };
+        observe::infra::add_hosts(&mut observed.infra, stores, run.scope);
         let previous = run.scope.cluster.status.clone().unwrap_or_default();
         report::status(run.scope.desired, &observed, run.plan, &previous, run.now)
     })

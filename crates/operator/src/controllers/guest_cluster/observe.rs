@@ -6,7 +6,7 @@ mod certificates;
 mod consoles;
 pub(crate) mod convert;
 mod diagnostics;
-mod infra;
+pub(super) mod infra;
 pub(super) mod ownership;
 mod probes;
 
@@ -50,7 +50,6 @@ impl Context {
             .watch(scope.key, targets::backends(&observed));
         let probe = Box::pin(probes::probe(guests, scope, &mut observed, state));
         self.memories.await_guest(scope.key, probe).await;
-        // This copies every host, so the many reconciles that may wait for a probe must not hold it.
         observed.infra = infra::infra(&self.stores, &self.settings, scope);
         observed.infra.drains = self.forecast.drains();
         let services = load_balancers::observe::observe(guests, scope, &mut observed, state);
@@ -77,6 +76,7 @@ impl Context {
         observed.snapshot_server = restore::observe::snapshot_server(api, scope, &observed).await;
         observed.consoles =
             consoles::read_consoles(api, &self.stores, scope, &observed, state).await;
+        infra::add_hosts(&mut observed.infra, &self.stores, scope);
         observed
     }
 }

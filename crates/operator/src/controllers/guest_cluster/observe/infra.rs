@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use guestcluster_api::labels;
+use guestcluster_capacity::Usage;
 use guestcluster_planner::desired::Settings;
-use guestcluster_planner::maintenance;
 use guestcluster_planner::observed::Infra;
 use guestcluster_planner::pod_ids::PodIds;
+use guestcluster_planner::{Plan, maintenance};
 use guestcluster_shell::NamespacedName;
 use k8s_openapi::api::core::v1::ResourceQuota;
 use kube::{Resource, ResourceExt};
@@ -17,8 +18,9 @@ use crate::cache::capacity::{self, allocations, usage};
 use crate::cache::stores::Stores;
 use crate::controllers::guest_cluster::scope::Scope;
 
+/// Leaves out the hosts: see [`add_hosts`].
 pub(super) fn infra(stores: &Stores, settings: &Settings, scope: &Scope<'_>) -> Infra {
-    let (key, uid) = (scope.key, &*scope.desired.identity.uid);
+    let key = scope.key;
     let parse_cidrs = |texts: &mut dyn Iterator<Item = &String>| {
         texts
             .filter_map(|text| text.parse().ok())
@@ -64,12 +66,27 @@ pub(super) fn infra(stores: &Stores, settings: &Settings, scope: &Scope<'_>) -> 
         cdi: stores.cdis.fold(None, |found, cdi| {
             found.or_else(|| cdi.status.as_ref()?.observed_version.clone())
         }),
-        hosts: capacity::hosts(stores),
-        usage: usage(stores),
+        hosts: Vec::new(),
+        usage: Usage::default(),
         emptied: maintenance::draining_hosts(stores.maintenances.all().iter().map(AsRef::as_ref)),
         drains: BTreeMap::new(),
         forced: forced_hosts(stores, scope),
-        holdings: allocations(stores, key, uid),
+        holdings: Vec::new(),
+    }
+}
+
+/// Copies every host. That is megabytes in a large cluster, so a reconcile does it after its last
+/// read, and calls [`drop_unneeded_hosts`] before it waits again.
+pub(crate) fn add_hosts(infra: &mut Infra, stores: &Stores, scope: &Scope<'_>) {
+    infra.hosts = capacity::hosts(stores);
+    infra.usage = usage(stores);
+    infra.holdings = allocations(stores, scope.key, &scope.desired.identity.uid);
+}
+
+pub(crate) fn drop_unneeded_hosts(infra: &mut Infra, plan: &Plan) {
+    if plan.actions.is_empty() {
+        infra.hosts = Vec::new();
+        infra.usage = Usage::default();
     }
 }
 
