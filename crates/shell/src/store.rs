@@ -16,6 +16,7 @@
 mod contents;
 mod feed;
 mod guarded;
+mod packed;
 
 #[cfg(test)]
 pub(crate) use feed::tests as feed_tests;
@@ -126,18 +127,45 @@ impl<K> Store<K> {
 
     /// Folds over all objects in name order. Holds the lock, so `step` must be quick and must not
     /// use the store.
-    pub fn fold<T>(&self, initial: T, step: impl FnMut(T, &Arc<K>) -> T) -> T {
-        self.read().objects().fold(initial, step)
+    pub fn fold<T>(&self, initial: T, mut step: impl FnMut(T, &Arc<K>) -> T) -> T {
+        self.read()
+            .objects()
+            .fold(initial, |sum, object| step(sum, &object))
+    }
+
+    /// Like [`fold`](Self::fold), over the objects that have an annotation. Unpacks no others.
+    pub fn fold_annotated<T>(&self, key: &str, initial: T, mut step: impl FnMut(T, &K) -> T) -> T
+    where
+        K: Resource,
+    {
+        self.read()
+            .mentioning(key)
+            .filter(|object| object.annotations().contains_key(key))
+            .fold(initial, |sum, object| step(sum, &object))
     }
 
     /// Returns the objects of a namespace, sorted by name, without visiting the others.
     pub fn in_namespace(&self, namespace: &str) -> Vec<Arc<K>> {
-        self.read().in_namespace(namespace).cloned().collect()
+        self.read().in_namespace(namespace, "").collect()
+    }
+
+    /// Returns the objects of a namespace that have a label, with this value if one is given.
+    pub fn with_label(&self, namespace: &str, key: &str, value: Option<&str>) -> Vec<Arc<K>>
+    where
+        K: Resource,
+    {
+        // Label keys and values have no characters that JSON escapes.
+        let hint = format!(r#""{key}":"{}"#, value.unwrap_or_default());
+        let matches = |found: &String| value.is_none_or(|value| found == value);
+        self.read()
+            .in_namespace(namespace, &hint)
+            .filter(|object| object.labels().get(key).is_some_and(matches))
+            .collect()
     }
 
     /// Returns all objects, sorted by name. Prefer [`labelled`](Self::labelled) where it applies.
     pub fn all(&self) -> Vec<Arc<K>> {
-        self.read().objects().cloned().collect()
+        self.read().objects().collect()
     }
 
     /// Returns the number of objects.

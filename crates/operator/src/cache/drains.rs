@@ -1,8 +1,10 @@
 //! Derives the input of the drain capacity check from the stores.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use guestcluster_api::labels;
+use guestcluster_foreign::kubevirt::VirtualMachineInstance;
 use guestcluster_planner::maintenance;
 use guestcluster_planner::n_plus_one::Drains;
 use guestcluster_planner::observed::VolumeAffinity;
@@ -23,9 +25,14 @@ pub fn drains(stores: &Stores, capi: &CapiMachines) -> Drains {
         let node = stores.hosts.get(&NamespacedName::new("", host));
         node.is_some_and(|node| node.spec.unschedulable)
     };
-    let vmis = stores.instances.all().into_iter().chain(capi.vmis());
-    let evacuated = vmis.filter_map(|vmi| vmi.status.as_ref()?.evacuation_node_name.clone());
-    drains.started.extend(evacuated.filter(is_cordoned));
+    let evacuated =
+        |vmi: &Arc<VirtualMachineInstance>| vmi.status.as_ref()?.evacuation_node_name.clone();
+    let hosts: Vec<_> = capi.vmis().iter().filter_map(evacuated).collect();
+    let hosts = stores.instances.fold(hosts, |mut hosts, vmi| {
+        hosts.extend(evacuated(vmi));
+        hosts
+    });
+    drains.started.extend(hosts.into_iter().filter(is_cordoned));
     drains.volumes = volumes(stores, capi);
     drains
 }
@@ -34,11 +41,11 @@ pub fn drains(stores: &Stores, capi: &CapiMachines) -> Drains {
 fn volumes(stores: &Stores, capi: &CapiMachines) -> BTreeMap<String, Vec<VolumeAffinity>> {
     let mut claims = capi.kept_claims();
     // Adopted machines are replaced, and get new disks.
-    let disks = stores.disks.all().into_iter();
-    for disk in disks.filter(|disk| !disk.labels().contains_key(labels::ADOPTED)) {
+    stores.disks.fold((), |(), disk| {
         let machine = disk.labels().get(labels::MACHINE).cloned();
+        let machine = machine.filter(|_| !disk.labels().contains_key(labels::ADOPTED));
         claims.extend(machine.map(|machine| (NamespacedName::of(disk.as_ref()), machine)));
-    }
+    });
     let affinities = stores.volumes.fold(BTreeMap::new(), |mut all, volume| {
         if let (Some(pvc), Some(affinity)) = (&volume.spec.claim_ref, node_affinity(volume)) {
             all.insert(NamespacedName::new(&pvc.namespace, &pvc.name), affinity);

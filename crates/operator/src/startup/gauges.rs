@@ -163,19 +163,24 @@ fn cluster_health(sink: &mut Sink<'_>, clusters: &[Arc<GuestCluster>]) {
 
 /// Emits one info series per VM, like kube-state-metrics, for joins with Pod and host metrics.
 fn machines(sink: &mut Sink<'_>, stores: &Stores) {
-    let (mut vms, vmis) = (stores.vms.all(), stores.instances.all());
-    // Alerts take a machine without a host for one that is down.
-    vms.retain(|vm| !vm.annotations().contains_key(labels::HIBERNATED_AT));
-    let launchers = stores.launchers.all();
     let zones = stores.hosts.fold(BTreeMap::new(), |mut zones, host| {
         let zone = host.labels().get(labels::ZONE);
         zones.extend(zone.map(|zone| (host.name_any(), zone.clone())));
         zones
     });
-    let links = inventory::links(&Objects {
-        vms: vms.iter().map(AsRef::as_ref).collect(),
-        instances: vmis.iter().map(AsRef::as_ref).collect(),
-        launchers: launchers.iter().map(AsRef::as_ref).collect(),
+    // A namespace at a time, because reading these stores copies their objects.
+    let links = stores.namespaces.all().into_iter().flat_map(|namespace| {
+        let namespace = &namespace.name_any();
+        let mut vms = stores.vms.in_namespace(namespace);
+        // Alerts take a machine without a host for one that is down.
+        vms.retain(|vm| !vm.annotations().contains_key(labels::HIBERNATED_AT));
+        let vmis = stores.instances.in_namespace(namespace);
+        let launchers = stores.launchers.in_namespace(namespace);
+        inventory::links(&Objects {
+            vms: vms.iter().map(AsRef::as_ref).collect(),
+            instances: vmis.iter().map(AsRef::as_ref).collect(),
+            launchers: launchers.iter().map(AsRef::as_ref).collect(),
+        })
     });
     for link in links {
         let host = link.host.as_deref().unwrap_or_default();

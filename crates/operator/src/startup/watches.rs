@@ -40,6 +40,7 @@ use guestcluster_shell::queue::Queue;
 use guestcluster_shell::store::{Store, Watch};
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, Client, Resource};
+use serde::Serialize;
 use tracing::warn;
 
 use crate::cache::backups;
@@ -231,17 +232,17 @@ impl Builder<'_> {
             backup_pods: self.backup_pods(),
             classes: self.add(Watch::new(self.all()), false, Triggers::class),
             rollouts: self.add(Watch::new(self.all()), false, Triggers::rollout),
-            vms: self.owned(Triggers::machine, installed.kubevirt),
-            instances: self.owned(Triggers::machine, installed.kubevirt),
+            vms: self.packed(Triggers::machine, installed.kubevirt),
+            instances: self.packed(Triggers::machine, installed.kubevirt),
             migrations: self.owned(Triggers::child, installed.kubevirt),
             migration_policies: self.owned(Triggers::child, installed.migration_policies),
             volumes: self.volumes(&disks),
             disks,
-            network_policies: self.owned(Triggers::child, true),
-            claims: self.owned(Triggers::child, true),
-            secrets: self.owned(Triggers::child, true),
-            services: self.owned(Triggers::child, true),
-            slices: self.owned(Triggers::child, true),
+            network_policies: self.packed(Triggers::child, true),
+            claims: self.packed(Triggers::child, true),
+            secrets: self.packed(Triggers::child, true),
+            services: self.packed(Triggers::child, true),
+            slices: self.packed(Triggers::child, true),
             csi: CsiStores {
                 service_accounts: self.owned(Triggers::child, true),
                 roles: self.owned(Triggers::child, true),
@@ -270,11 +271,22 @@ impl Builder<'_> {
 
     /// Watches a kind that clusters own.
     fn owned<K: Cached>(&mut self, on_change: fn(&Triggers, &K), must_sync: bool) -> Store<K> {
-        let watch = Watch::new(self.all())
+        self.add(self.owned_watch(), must_sync, on_change)
+    }
+
+    /// Watches an owned kind that is numerous, and that no guest's reconcile reads in full.
+    fn packed<K>(&mut self, on_change: fn(&Triggers, &K), must_sync: bool) -> Store<K>
+    where
+        K: Cached + Serialize,
+    {
+        self.add(self.owned_watch().packed(), must_sync, on_change)
+    }
+
+    fn owned_watch<K: Cached>(&self) -> Watch<K> {
+        Watch::new(self.all())
             .labels(labels::CLUSTER)
             .indexed_by(labels::CLUSTER_UID)
-            .slim(slim);
-        self.add(watch, must_sync, on_change)
+            .slim(slim)
     }
 
     /// A tenant can make each object a megabyte, so pages are small.
@@ -303,7 +315,8 @@ impl Builder<'_> {
         let watch = Watch::new(self.all())
             .labels(&selector)
             .indexed_by(labels::CLUSTER_UID)
-            .slim(slim);
+            .slim(slim)
+            .packed();
         self.add(watch, true, Triggers::launcher)
     }
 
@@ -312,7 +325,8 @@ impl Builder<'_> {
         let watch = Watch::new(self.all())
             .labels(labels::DISK)
             .indexed_by(labels::CLUSTER_UID)
-            .slim(slim);
+            .slim(slim)
+            .packed();
         self.add(watch, must_sync, Triggers::disk)
     }
 

@@ -9,6 +9,7 @@ use kube::api::{ObjectMeta, PartialObjectMeta, PartialObjectMetaExt};
 
 use super::NamespacedName;
 use super::guarded::{Guarded, InvalidObject, Unreadable};
+use super::packed::Codec;
 use crate::expectations::Version;
 
 pub(super) enum Entry<K> {
@@ -16,13 +17,9 @@ pub(super) enum Entry<K> {
     Unreadable(InvalidObject),
 }
 
-impl<K> Entry<K> {
-    const fn readable(&self) -> Option<&Arc<K>> {
-        match self {
-            Self::Readable(object) => Some(object),
-            Self::Unreadable(_) => None,
-        }
-    }
+enum Stored<K> {
+    Plain(Entry<K>),
+    Packed(Box<str>),
 }
 
 impl<K> Clone for Entry<K> {
@@ -35,14 +32,16 @@ impl<K> Clone for Entry<K> {
 }
 
 pub(super) struct Contents<K> {
-    entries: BTreeMap<NamespacedName, Entry<K>>,
+    entries: BTreeMap<Arc<NamespacedName>, Stored<K>>,
+    /// Set if readable objects are stored packed.
+    pub(super) codec: Option<Codec<K>>,
     index_label: Option<&'static str>,
-    index: BTreeMap<String, BTreeSet<NamespacedName>>,
+    index: BTreeMap<String, BTreeSet<Arc<NamespacedName>>>,
     unreadable: usize,
     /// The newest resource version observed.
     newest: Option<Version>,
     /// Names seen so far in the current relist.
-    listed: Option<BTreeSet<NamespacedName>>,
+    listed: Option<BTreeSet<Arc<NamespacedName>>>,
 }
 
 impl<K> fmt::Debug for Contents<K> {
@@ -55,6 +54,7 @@ impl<K> Contents<K> {
     pub(super) fn new(index_label: Option<&'static str>) -> Self {
         Self {
             entries: BTreeMap::new(),
+            codec: None,
             index_label,
             index: BTreeMap::new(),
             unreadable: 0,
@@ -64,18 +64,42 @@ impl<K> Contents<K> {
     }
 
     pub(super) fn get(&self, name: &NamespacedName) -> Option<Arc<K>> {
-        self.entries.get(name)?.readable().cloned()
+        self.readable(self.entries.get(name)?)
     }
 
-    pub(super) fn objects(&self) -> impl Iterator<Item = &Arc<K>> {
-        self.entries.values().filter_map(Entry::readable)
+    fn readable(&self, stored: &Stored<K>) -> Option<Arc<K>> {
+        match stored {
+            Stored::Plain(Entry::Readable(object)) => Some(Arc::clone(object)),
+            Stored::Plain(Entry::Unreadable(_)) => None,
+            Stored::Packed(text) => (self.codec.as_ref()?.unpack)(text).map(Arc::new),
+        }
     }
 
-    pub(super) fn in_namespace(&self, namespace: &str) -> impl Iterator<Item = &Arc<K>> {
+    pub(super) fn objects(&self) -> impl Iterator<Item = Arc<K>> {
         self.entries
-            .range(NamespacedName::new(namespace, "")..)
+            .values()
+            .filter_map(|stored| self.readable(stored))
+    }
+
+    /// Skips packed objects that do not mention `hint`.
+    pub(super) fn in_namespace(&self, namespace: &str, hint: &str) -> impl Iterator<Item = Arc<K>> {
+        self.entries
+            .range::<NamespacedName, _>(NamespacedName::new(namespace, "")..)
             .take_while(move |(name, _)| *name.namespace == *namespace)
-            .filter_map(|(_, entry)| entry.readable())
+            .filter_map(move |(_, stored)| self.readable_with(stored, hint))
+    }
+
+    /// Like [`Self::objects`], but skips packed objects that do not mention `hint`.
+    pub(super) fn mentioning(&self, hint: &str) -> impl Iterator<Item = Arc<K>> {
+        let all = self.entries.values();
+        all.filter_map(move |stored| self.readable_with(stored, hint))
+    }
+
+    fn readable_with(&self, stored: &Stored<K>, hint: &str) -> Option<Arc<K>> {
+        match stored {
+            Stored::Packed(text) if !text.contains(hint) => None,
+            stored => self.readable(stored),
+        }
     }
 
     pub(super) fn labelled(&self, value: &str) -> Vec<Arc<K>> {
@@ -86,11 +110,11 @@ impl<K> Contents<K> {
 
     pub(super) fn unreadable(&self, value: &str) -> Vec<(PartialObjectMeta<K>, Unreadable)> {
         let unreadable = |name: &NamespacedName| match self.entries.get(name)? {
-            Entry::Unreadable(InvalidObject {
+            Stored::Plain(Entry::Unreadable(InvalidObject {
                 meta,
                 error: reason,
-            }) => Some(((**meta).clone().into_response_partial(), reason.clone())),
-            Entry::Readable(_) => None,
+            })) => Some(((**meta).clone().into_response_partial(), reason.clone())),
+            Stored::Plain(Entry::Readable(_)) | Stored::Packed(_) => None,
         };
         self.names(value).filter_map(unreadable).collect()
     }
@@ -109,7 +133,11 @@ impl<K> Contents<K> {
     }
 
     fn names(&self, value: &str) -> impl Iterator<Item = &NamespacedName> {
-        self.index.get(value).into_iter().flatten()
+        self.index
+            .get(value)
+            .into_iter()
+            .flatten()
+            .map(AsRef::as_ref)
     }
 }
 
@@ -121,11 +149,11 @@ impl<K: Resource> Contents<K> {
 
     /// Inserts an object and returns the new and the previous entry.
     pub(super) fn apply(&mut self, arrived: Guarded<K>) -> (Entry<K>, Option<Entry<K>>) {
-        let name = NamespacedName::of(&arrived);
+        let name = Arc::new(NamespacedName::of(&arrived));
         let label = self.label(arrived.meta());
         self.record_version(&arrived);
         if let Some(listed) = &mut self.listed {
-            listed.insert(name.clone());
+            listed.insert(Arc::clone(&name));
         }
         let before = self.take(&name);
         let entry = match arrived.0 {
@@ -133,10 +161,18 @@ impl<K: Resource> Contents<K> {
             Err(invalid) => Entry::Unreadable(invalid),
         };
         if let Some(value) = label {
-            self.index.entry(value).or_default().insert(name.clone());
+            self.index
+                .entry(value)
+                .or_default()
+                .insert(Arc::clone(&name));
         }
         self.unreadable += usize::from(matches!(entry, Entry::Unreadable(_)));
-        self.entries.insert(name, entry.clone());
+        let packed = match (&entry, &self.codec) {
+            (Entry::Readable(object), Some(codec)) => (codec.pack)(object),
+            _ => None,
+        };
+        let stored = packed.map_or_else(|| Stored::Plain(entry.clone()), Stored::Packed);
+        self.entries.insert(name, stored);
         (entry, before)
     }
 
@@ -158,7 +194,10 @@ impl<K: Resource> Contents<K> {
     }
 
     fn take(&mut self, name: &NamespacedName) -> Option<Entry<K>> {
-        let entry = self.entries.remove(name)?;
+        let entry = match self.entries.remove(name)? {
+            Stored::Plain(entry) => entry,
+            packed @ Stored::Packed(_) => Entry::Readable(self.readable(&packed)?),
+        };
         let label = match &entry {
             Entry::Readable(object) => self.label(object.meta()),
             Entry::Unreadable(invalid) => {

@@ -8,12 +8,14 @@ use kube::api::ListParams;
 use kube::runtime::WatchStreamExt;
 use kube::runtime::watcher::{self, Event, watcher};
 use kube::{Api, Resource, ResourceExt};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tracing::warn;
 
 use super::contents::{Contents, Entry};
 use super::guarded::Guarded;
+use super::packed::Codec;
 use super::{NamespacedName, Store, slim_meta};
 
 const ABSENT_RETRY: std::time::Duration = std::time::Duration::from_secs(10);
@@ -28,6 +30,7 @@ pub struct Watch<K> {
     config: watcher::Config,
     index_label: Option<&'static str>,
     slim: fn(&mut K),
+    codec: Option<Codec<K>>,
 }
 
 impl<K> Watch<K>
@@ -42,6 +45,7 @@ where
             config,
             index_label: None,
             slim: |_| {},
+            codec: None,
         }
     }
 
@@ -73,6 +77,17 @@ where
         self
     }
 
+    /// Stores objects as JSON, which takes less than half the memory. Every read then parses
+    /// them, so this suits kinds that are numerous and read a few at a time.
+    #[must_use]
+    pub fn packed(mut self) -> Self
+    where
+        K: Serialize,
+    {
+        self.codec = Some(Codec::json());
+        self
+    }
+
     /// Sets how many objects a list holds in memory before they are slimmed.
     #[must_use]
     pub fn page_size(mut self, objects: u32) -> Self {
@@ -90,8 +105,8 @@ where
     }
 
     /// Lists once, and returns a store that never changes.
-    pub async fn list(self) -> Result<Store<K>, kube::Error> {
-        let (store, writer) = StoreWriter::new(self.index_label, self.slim);
+    pub async fn list(mut self) -> Result<Store<K>, kube::Error> {
+        let (store, writer) = self.store();
         let mut params = ListParams {
             label_selector: self.config.label_selector,
             field_selector: self.config.field_selector,
@@ -113,8 +128,8 @@ where
     }
 
     /// Returns the empty store and the feed that fills it.
-    pub fn split(self) -> (Store<K>, Feed<K>) {
-        let (store, writer) = StoreWriter::new(self.index_label, self.slim);
+    pub fn split(mut self) -> (Store<K>, Feed<K>) {
+        let (store, writer) = self.store();
         (
             store,
             Feed {
@@ -123,6 +138,12 @@ where
                 writer,
             },
         )
+    }
+
+    fn store(&mut self) -> (Store<K>, StoreWriter<K>) {
+        let (store, writer) = StoreWriter::new(self.index_label, self.slim);
+        store.write().codec = self.codec.take();
+        (store, writer)
     }
 }
 

@@ -81,26 +81,31 @@ async fn read_attachment(
 }
 
 fn claims(stores: &Stores) -> Vec<AddressClaim> {
-    let of_secrets = stores.secrets.fold(Vec::new(), |mut claims, secret| {
-        let has_joined = secret
-            .annotations()
-            .get(labels::SCRUBBED)
-            .is_some_and(|value| value == "true");
-        let version = secret
-            .metadata
-            .resource_version
-            .as_ref()
-            .filter(|_| !has_joined);
-        claims.extend(claim(
-            secret.as_ref(),
-            version.and_then(|version| version.parse().ok()),
-        ));
-        claims
-    });
-    let all = stores.vms.fold(of_secrets, |mut claims, vm| {
-        claims.extend(claim(vm.as_ref(), None));
-        claims
-    });
+    let of_secrets =
+        stores
+            .secrets
+            .fold_annotated(labels::NETWORKS, Vec::new(), |mut claims, secret| {
+                let has_joined = secret
+                    .annotations()
+                    .get(labels::SCRUBBED)
+                    .is_some_and(|value| value == "true");
+                let version = secret
+                    .metadata
+                    .resource_version
+                    .as_ref()
+                    .filter(|_| !has_joined);
+                claims.extend(claim(
+                    secret,
+                    version.and_then(|version| version.parse().ok()),
+                ));
+                claims
+            });
+    let all = stores
+        .vms
+        .fold_annotated(labels::NETWORKS, of_secrets, |mut claims, vm| {
+            claims.extend(claim(vm, None));
+            claims
+        });
     let trusted = all
         .into_iter()
         .filter(|(cluster, _)| may_claim(stores, cluster));

@@ -164,6 +164,42 @@ fn tracks_unreadable_objects() {
 }
 
 #[test]
+fn packed_store_behaves_like_a_plain_one() {
+    let mut rich = config_map("a", "one", 1);
+    rich["metadata"]["annotations"] = json!({ "note": "\"\u{0}\n\u{1f980}" });
+    rich["metadata"]["deletionTimestamp"] = json!("2026-01-02T03:04:05Z");
+    rich["immutable"] = json!(true);
+    let run = |codec| {
+        let fixture = Fixture::new();
+        fixture.store.write().codec = codec;
+        let listed = fixture.list(vec![rich.clone(), config_map("b", "one", 2)]);
+        let all = fixture.store.all();
+        let count = |key, value| fixture.store.with_label("n", key, value).len();
+        assert_eq!((count(CLUSTER, None), count(CLUSTER, Some("one"))), (2, 2));
+        assert_eq!((count(CLUSTER, Some("on")), count("note", None)), (0, 0));
+        let annotated = |key| fixture.store.fold_annotated(key, 0, |count, _| count + 1);
+        assert_eq!((annotated("note"), annotated(CLUSTER)), (1, 0));
+        let notified = [
+            listed,
+            fixture.apply(config_map("a", "two", 3)),
+            fixture.names("one"),
+            fixture.apply(broken("b", "one")),
+            fixture.list(Vec::new()),
+            fixture.names("two"),
+        ];
+        (all, notified)
+    };
+    assert_eq!(run(Some(Codec::json())), run(None));
+}
+
+#[test]
+fn does_not_pack_what_would_change() {
+    let pack = Codec::<Option<Option<f64>>>::json().pack;
+    assert_eq!(pack(&Some(Some(1.5))).as_deref(), Some("1.5"));
+    assert_eq!(pack(&Some(None)), None);
+}
+
+#[test]
 fn strips_unused_fields() {
     let fixture = Fixture::new();
     fixture.apply(config_map("a", "x", 1));

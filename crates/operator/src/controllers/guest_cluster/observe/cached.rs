@@ -130,11 +130,10 @@ fn add_slice(observed: &mut Observed, slice: &SlimSlice) {
 
 /// Returns the machines whose disks were retained from earlier clusters with this name.
 fn retained(stores: &Stores, key: &NamespacedName) -> BTreeSet<String> {
-    let mut pvcs = stores.claims.in_namespace(&key.namespace);
-    pvcs.retain(|pvc| {
-        pvc.labels().contains_key(labels::RETAINED)
-            && cluster_of(pvc.as_ref()).as_ref() == Some(key)
-    });
+    let mut pvcs = stores
+        .claims
+        .with_label(&key.namespace, labels::RETAINED, None);
+    pvcs.retain(|pvc| cluster_of(pvc.as_ref()).as_ref() == Some(key));
     pvcs.iter()
         .filter_map(|pvc| pvc.labels().get(labels::MACHINE).cloned())
         .collect()
@@ -201,11 +200,9 @@ fn image_shared(stores: &Stores, scope: &Scope<'_>) -> bool {
 
 /// Returns the namespace's golden images that no spec references.
 fn stale_images(stores: &Stores, namespace: &str) -> BTreeMap<String, Meta> {
-    let mut images = stores.disks.in_namespace(namespace);
-    images.retain(|disk| {
-        let purpose = disk.labels().get(labels::DISK);
-        purpose.is_some_and(|purpose| purpose == labels::DISK_GOLDEN)
-    });
+    let images = stores
+        .disks
+        .with_label(namespace, labels::DISK, Some(labels::DISK_GOLDEN));
     if images.len() < 2 {
         return BTreeMap::new();
     }
