@@ -3564,6 +3564,18 @@ spec:
                   canRollBack:
                     description: The old control plane had quorum, so it is started again if the new one fails to bootstrap.
                     type: boolean
+                  discardedMachines:
+                    description: Former first machines that are not needed, until they are deleted.
+                    items:
+                      maxLength: 253
+                      type: string
+                    maxItems: 10
+                    type: array
+                  firstMachine:
+                    description: "The machine that boots while the backup is verified. It starts its control plane once the old\none is off."
+                    maxLength: 253
+                    nullable: true
+                    type: string
                   message:
                     description: Why the restore failed.
                     maxLength: 1024

@@ -13,6 +13,9 @@ use crate::spec::schema::OBJECT_NAME;
 pub const SNAPSHOT_PORT: u16 = 8443;
 /// The port that a restore's Pod opens once the snapshot is verified.
 pub const READY_PORT: u16 = 8444;
+/// The port that a restore's Service gets once the old control plane is off. It leads to
+/// [`SNAPSHOT_PORT`], and the first machine starts no control plane until it answers.
+pub const GATE_PORT: u16 = 8445;
 /// How a Pod's error starts if the surviving member's etcd cannot be reached.
 pub const NO_ANSWER: &str = "the surviving member does not answer";
 /// Key in a restore's Secret: the digests of the guest's keys, by Secret name and data key.
@@ -89,6 +92,15 @@ pub struct RestoreStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 30_000), inner(length(max = 253)))]
     pub replaced_machines: Vec<String>,
+    /// The machine that boots while the backup is verified. It starts its control plane once the old
+    /// one is off.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 253))]
+    pub first_machine: Option<String>,
+    /// Former first machines that are not needed, until they are deleted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 10), inner(length(max = 253)))]
+    pub discarded_machines: Vec<String>,
     /// The volumes whose data is replaced.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 1000), inner(length(max = 63)))]

@@ -57,6 +57,8 @@ pub struct Options {
     pub kubeadm_timeout_seconds: Option<i64>,
     /// Where the first machine downloads an etcd snapshot to start from.
     pub snapshot_server: Option<SocketAddrV4>,
+    /// Another port of that server. The machine starts no control plane until it answers.
+    pub snapshot_gate: Option<u16>,
     /// Names of the secondary networks. The machine warns if one has no address.
     pub secondary_networks: Vec<String>,
     /// The VIP to announce on one of them; leave unset for workers.

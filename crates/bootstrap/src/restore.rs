@@ -33,8 +33,12 @@ pub(crate) fn add_step(
         .version
         .to_string()
         .starts_with(&format!("v1.{ETCDUTL_SERVED_FOR}."));
+    let gate = options
+        .snapshot_gate
+        .map(|port| format!("GATE_PORT={port} "));
+    let gate = gate.unwrap_or_default();
     let step = format!(
-        "step='etcd restore'\nsay \"$step started\"\n/bin/sh {SCRIPT} {} {} {} {}{} >>\"$log\" 2>&1\n\n",
+        "step='etcd restore'\nsay \"$step started\"\n{gate}/bin/sh {SCRIPT} {} {} {} {}{} >>\"$log\" 2>&1\n\n",
         config.name,
         config.service_address?,
         server.ip(),

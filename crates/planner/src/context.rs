@@ -28,7 +28,7 @@ use crate::render;
 pub(crate) struct Context<'a> {
     pub(crate) desired: &'a Desired,
     pub(crate) observed: &'a Observed,
-    /// `observed` including the machines that a restore replaces.
+    /// `observed` including the machines that a restore hides.
     pub(crate) unfiltered: &'a Observed,
     pub(crate) previous: &'a GuestClusterStatus,
     pub(crate) now: Timestamp,

@@ -13,7 +13,7 @@ mod migration_policy;
 mod ownership;
 mod paused_vms;
 mod prerequisites;
-mod provision;
+pub(crate) mod provision;
 mod scale;
 pub(crate) mod storage;
 
@@ -50,7 +50,7 @@ type Step = fn(&Context<'_>, &mut PlanBuilder) -> Flow;
 
 /// Order matters:
 /// - `paused_vms` only reports. It is first because a paused VM explains the blockers of later steps.
-/// - `forced` precedes `pause` because an administrator's time limit overrides a pause.
+/// - `leave_forced_hosts` and `forced` precede `pause` because an administrator's time limit overrides a pause.
 /// - `pause` forbids all other writes.
 /// - `deletion` precedes everything that creates objects.
 /// - `finalizer` precedes the first object, so that nothing leaks.
@@ -73,6 +73,7 @@ type Step = fn(&Context<'_>, &mut PlanBuilder) -> Flow;
 /// - `cleanup` precedes `provision` so that a failed machine is not counted as starting.
 const STEPS: &[Step] = &[
     paused_vms::step,
+    restore::decide::leave_forced_hosts,
     disruption::forced::step,
     pause,
     deletion::step,

@@ -36,11 +36,11 @@ impl Ordinals<'_> {
         let recorded = last_recorded(self.previous, pool);
         let machines = self.machines.keys().chain(recorded_names(self.previous));
         // A retained PVC would conflict with a new disk of the same name.
-        let replaced = self
-            .previous
-            .restore
-            .iter()
-            .flat_map(|restore| &restore.replaced_machines);
+        let replaced = self.previous.restore.iter().flat_map(|restore| {
+            (restore.replaced_machines.iter())
+                .chain(&restore.first_machine)
+                .chain(&restore.discarded_machines)
+        });
         let used = machines
             .chain(&self.seen.retained)
             .chain(replaced)

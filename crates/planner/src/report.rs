@@ -77,7 +77,7 @@ pub fn status(
         workers_summary: (desired.topology == Topology::Dedicated)
             .then(|| format!("{ready_workers}/{}", desired.worker_count())),
     };
-    crate::restore::update_status(&mut status, plan);
+    crate::restore::update_status(&mut status, desired, plan);
     let facts = Facts {
         desired,
         observed,

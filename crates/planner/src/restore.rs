@@ -44,20 +44,28 @@ pub(crate) fn command(desired: &Desired) -> String {
     )
 }
 
+/// Returns the machines that were booted early, and are no part of the guest.
+fn early_machines(restore: &RestoreStatus) -> impl Iterator<Item = &String> {
+    let first = restore.first_machine.iter();
+    let first = first.filter(|_| restore.phase == RestorePhase::Verifying);
+    first.chain(&restore.discarded_machines)
+}
+
 /// Returns the state that plans and status are based on. A deletion sees everything.
 pub(crate) fn visible<'a>(
     desired: &Desired,
     observed: &'a Observed,
     status: &GuestClusterStatus,
 ) -> Cow<'a, Observed> {
-    let restore = status
-        .restore
-        .as_ref()
-        .filter(|restore| !restore.phase.is_finished() && !desired.identity.deleting);
-    let Some(restore) = restore else {
+    let hides = |restore: &&RestoreStatus| {
+        let has_others = !restore.phase.is_finished() || !restore.discarded_machines.is_empty();
+        has_others && !desired.identity.deleting
+    };
+    let Some(restore) = status.restore.as_ref().filter(hides) else {
         return Cow::Borrowed(observed);
     };
-    let mut visible = without(observed, &restore.replaced_machines);
+    let hidden = early_machines(restore).chain(&restore.replaced_machines);
+    let mut visible = without(observed, &hidden.cloned().collect::<Vec<_>>());
     if is_switching(status) {
         forget_probes(&mut visible);
     }
@@ -122,11 +130,16 @@ pub(crate) fn history_uid(
 }
 
 /// Adds the phase change of a plan to the new status.
-pub(crate) fn update_status(status: &mut GuestClusterStatus, plan: &Plan) {
+pub(crate) fn update_status(status: &mut GuestClusterStatus, desired: &Desired, plan: &Plan) {
     let was_switching = is_switching(status);
     for action in &plan.actions {
         if let Action::Restore(RestoreAction::Record(restore)) = action {
             status.restore = Some((**restore).clone());
+            let ordinal = restore.first_machine.as_ref().and_then(|name| {
+                names::ordinal(&desired.identity.name, names::CONTROL_PLANE_POOL, name)
+            });
+            let last = &mut status.control_plane.last_ordinal;
+            *last = ordinal.unwrap_or_default().max(*last);
         }
     }
     if was_switching || is_switching(status) {

@@ -261,8 +261,8 @@ fn upgrade_with_required_spread() {
     check("upgrade of 1, spread", world.single_step(), &[UPGRADE], 1);
 }
 
-fn restoring(machines: i32) -> World {
-    let mut world = settled(machines, 4);
+fn restoring(machines: i32, hosts: u32) -> World {
+    let mut world = settled(machines, hosts);
     world.take_backup();
     world.request_restore(None);
     world
@@ -270,18 +270,39 @@ fn restoring(machines: i32) -> World {
 
 #[test]
 fn restore_single_machine() {
-    check("restore of 1", restoring(1), &[], 1);
+    check("restore of 1", restoring(1, 4), &[], 1);
+}
+
+#[test]
+fn restore_with_a_machine_that_has_booted() {
+    for is_cancelled in [false, true] {
+        let mut world = restoring(1, 4);
+        world.hold_verification(true);
+        assert!(world.run_until(600, |world, _| world.running().len() == 2));
+        world.hold_verification(false);
+        if is_cancelled {
+            world.cancel_restore();
+        }
+        check("restore of 1, booted", world.single_step(), &[], 1);
+    }
 }
 
 #[test]
 fn restore_after_quorum_loss() {
     let lost = ["prod-cp-1", "prod-cp-2"].map(|name| Transition::Freeze(name.to_owned()));
-    check("restore of 3", restoring(3), &lost, 1);
+    check("restore of 3", restoring(3, 3), &lost, 1);
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn restore_after_quorum_loss_with_a_spare_host() {
+    let lost = ["prod-cp-1", "prod-cp-2"].map(|name| Transition::Freeze(name.to_owned()));
+    check("restore of 3, spare host", restoring(3, 4), &lost, 1);
 }
 
 #[test]
 fn cancel_restore() {
-    let mut world = restoring(1);
+    let mut world = restoring(1, 4);
     assert!(world.run_until(600, |world, _| world.restore_phase()
         == Some(RestorePhase::Joining)));
     world.cancel_restore();

@@ -99,7 +99,12 @@ impl World {
         let restored = snapshot.cloned();
         if machine.boot.snapshot_server.is_some() {
             if restored.is_none() {
-                return Outcome::Waits(ETCD_TIMEOUT);
+                let is_gated = machine.boot.waits_for_turn;
+                return Outcome::Waits(if is_gated {
+                    Duration::MAX
+                } else {
+                    ETCD_TIMEOUT
+                });
             }
             self.restored.insert(ca.clone());
         } else if self.guests.values().any(|guest| guest.ca_hash == ca) {

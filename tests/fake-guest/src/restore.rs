@@ -24,8 +24,9 @@ use crate::reply::Reply;
 use crate::runtime::Shared;
 use crate::world::{Key, World};
 
-const ATTEMPTS: usize = 60;
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Enough for a gate that stays closed while a restore is paused.
+const ATTEMPTS: usize = 1200;
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 impl World {

@@ -37,7 +37,7 @@ pub struct FirstBoot {
     pub mark_control_plane: bool,
     /// The server of the snapshot that etcd starts from.
     pub snapshot_server: Option<SocketAddrV4>,
-    /// Whether the machine waits for its token before it runs kubeadm.
+    /// Whether the machine waits for its token, or for a restore's gate, before it runs kubeadm.
     pub waits_for_turn: bool,
     /// The token, `<id>.<secret>`.
     pub token: String,
@@ -95,19 +95,29 @@ impl UserData {
             .collect::<Result<_, _>>()?;
         Ok(Self::FirstBoot(Box::new(FirstBoot {
             snapshot_server: file(BOOTSTRAP_PATH).and_then(snapshot_server),
-            waits_for_turn: file("/run/guestcluster/turn").is_some(),
+            waits_for_turn: file("/run/guestcluster/turn").is_some()
+                || file(BOOTSTRAP_PATH).and_then(gate_port).is_some(),
             ..first_boot(&documents, file(CA_CERT_PATH))?
         })))
     }
 }
 
-/// Reads the call `restore NAME ADDRESS SERVER_IP SERVER_PORT`.
+fn gate_port(bootstrap: &str) -> Option<&str> {
+    bootstrap.split_once("GATE_PORT=")?.1.split(' ').next()
+}
+
+/// Reads the call `restore NAME ADDRESS SERVER_IP SERVER_PORT`. To wait for a gate, the fake
+/// downloads through it.
 fn snapshot_server(bootstrap: &str) -> Option<SocketAddrV4> {
     let (_, call) = bootstrap.split_once("/guestcluster/restore ")?;
     let mut server = call.split(' ').skip(2);
-    format!("{}:{}", server.next()?, server.next()?)
-        .parse()
-        .ok()
+    format!(
+        "{}:{}",
+        server.next()?,
+        gate_port(bootstrap).or(server.next())?
+    )
+    .parse()
+    .ok()
 }
 
 fn first_boot(documents: &[Value], ca: Option<&str>) -> anyhow::Result<FirstBoot> {

@@ -1,6 +1,7 @@
 #!/bin/sh
 # Fills etcd's data directory from a snapshot: restore NAME ADDRESS SERVER_IP SERVER_PORT [etcdutl]
-# The last argument means that the server also has etcdutl.
+# The last argument means that the server also has etcdutl. With GATE_PORT, the old control plane may
+# still serve, and this returns only once that port answers.
 set -eu
 umask 077
 
@@ -17,6 +18,13 @@ download() {
 	/bin/sh /usr/local/lib/guestcluster/transfer GET "$work/$1" "$server_ip" "$server_port"
 }
 
+# The operator deletes a machine that waits in vain.
+wait_for_port() {
+	until POLL=true /bin/sh /usr/local/lib/guestcluster/transfer GET "$work/revision-bump" "$server_ip" "$1" 2>/dev/null; do
+		sleep 0.2
+	done
+}
+
 # Prints the path of one of etcd's binaries, which are static.
 from_image() {
 	find "$images" -path "*/bin/$1" | grep -m 1 .
@@ -29,6 +37,7 @@ trap 'rm -f "$work/snapshot.db" "$work/etcdutl"' EXIT
 # system later.
 kubeadm init phase preflight --config "$config" --ignore-preflight-errors=SystemVerification
 kubeadm init phase certs etcd-healthcheck-client --config "$config"
+[ -z "${GATE_PORT:-}" ] || wait_for_port "$server_port"
 download snapshot.db
 download revision-bump
 
@@ -63,3 +72,4 @@ fi
 mv "$data/restore/member" "$data/member"
 rmdir "$data/restore"
 [ "$images" != "$work/image" ] || ctr --namespace k8s.io images unmount --rm "$images"
+[ -z "${GATE_PORT:-}" ] || wait_for_port "$GATE_PORT"

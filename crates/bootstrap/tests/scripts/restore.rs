@@ -11,6 +11,10 @@ fn user_data() -> UserData {
 }
 
 fn user_data_for(version: &str) -> UserData {
+    gated_user_data(version, None)
+}
+
+fn gated_user_data(version: &str, snapshot_gate: Option<u16>) -> UserData {
     let role = Role::Init {
         etcd_disk: false,
         components: guest::components(),
@@ -19,6 +23,7 @@ fn user_data_for(version: &str) -> UserData {
     config.cluster.version = version.parse().unwrap();
     let options = Options {
         snapshot_server: "127.0.0.1:8443".parse().ok(),
+        snapshot_gate,
         ..Options::default()
     };
     render_with(&config, &options, &Guest::fixed().secrets(&config)).unwrap()
@@ -58,6 +63,24 @@ fn restores_with_either_tool_before_init() {
         assert!(machine.has("var/lib/etcd/member"));
         assert!(!machine.has("var/lib/guestcluster/restore/snapshot.db"));
     }
+}
+
+/// Both ports fail more often than a download would try.
+#[test]
+fn restores_before_the_gate_opens_and_starts_after() {
+    let machine = machine("gate", "etcdutl");
+    let curl = r#"until [ "$1" = --output ]; do shift; done
+        case $3 in *:8445/*) count=$2.gate ;; *) count=$2.server ;; esac
+        echo >>"$count"
+        [ "${2##*/}" = snapshot.db ] || [ "$(wc -l <"$count")" -gt 40 ] || exit 7
+        echo 77 >"$2""#;
+    machine.stub("curl", curl);
+    let user_data = gated_user_data("v1.36.3", Some(8445));
+    assert!(machine.boot(&user_data), "{}", machine.console());
+    let calls = machine.calls();
+    let (_, restored) = calls.split_once("etcdutl snapshot restore").unwrap();
+    let (waiting, _) = restored.split_once("kubeadm init --config").unwrap();
+    assert_eq!(waiting.matches("https://snapshot:8445/").count(), 41);
 }
 
 #[test]

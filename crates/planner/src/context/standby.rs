@@ -146,7 +146,7 @@ fn lacks_room(machine: &MachineView<'_>) -> bool {
 }
 
 /// A standby does not survive a restart, and may hold the host that another machine moves to.
-fn must_move(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
+pub(crate) fn must_move(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
     let is_draining = |host| context.observed.infra.emptied.contains_key(host);
     !machine.is_leaving()
         && (machine.host_is_dead

@@ -169,7 +169,12 @@ fn report_stopped(context: &Context<'_>, plan: &mut PlanBuilder) {
 
 /// Creates a machine's missing objects. Disks and the address Service come first, so that they are
 /// ready when the machine may boot.
-fn create_machine(context: &Context<'_>, plan: &mut PlanBuilder, pool: &Pool, name: &str) {
+pub(crate) fn create_machine(
+    context: &Context<'_>,
+    plan: &mut PlanBuilder,
+    pool: &Pool,
+    name: &str,
+) {
     let machine = context.machines.get(name);
     if let Some(adopted) = machine.filter(|machine| machine.adopted) {
         disruption::report_lost_member(context, plan, adopted);

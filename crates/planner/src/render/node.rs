@@ -44,6 +44,7 @@ pub fn bootstrap_options(desired: &Desired, pool: &Pool, endpoint_host: Option<&
         skip_kube_proxy: !desired.kube_proxy,
         cluster_ip_probe: None,
         snapshot_server: None,
+        snapshot_gate: None,
         other_generation: None,
         secondary_networks: pool
             .machine

@@ -3,11 +3,12 @@
 //! Invariants:
 //! 1. A request runs at most once. Status records each phase before its first action.
 //! 2. Nothing is stopped until the snapshot is verified.
-//! 3. The old and the new control plane never run together, because they share CAs and endpoint.
+//! 3. The old and the new control plane never serve together, because they share CAs and endpoint.
 //! 4. Old machines are only stopped. They are deleted once the restored guest is ready.
 //! 5. A restore that does not complete leaves the guest as it was.
 
 mod failure;
+mod first_machine;
 mod records;
 mod snapshot;
 mod survivor;
@@ -25,6 +26,7 @@ use crate::decide::{Flow, PlanBuilder, cleanup};
 use crate::machines::{MachineView, Phase};
 use crate::observed::{AlarmKind, EtcdAlarm};
 use crate::scheduling::OUT_OF_SERVICE;
+pub(crate) use first_machine::leave_forced_hosts;
 pub(crate) use records::start_history;
 use volumes::Data;
 pub(crate) use volumes::undo_switch;
@@ -52,6 +54,9 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
         if !status.phase.is_finished() {
             restore.report(&format!("entering phase {:?}", status.phase));
         }
+        return Flow::Stop;
+    }
+    if restore.delete_discarded_machines() == Flow::Stop {
         return Flow::Stop;
     }
     restore.delete_unused_servers();
@@ -98,6 +103,9 @@ fn new_request(context: &Context<'_>) -> Option<RestoreStatus> {
         },
         version: context.desired.version.clone(),
         saved_snapshot: last.and_then(|last| last.saved_snapshot.clone()),
+        discarded_machines: last
+            .map(|last| first_machine::undeleted(context.unfiltered, last))
+            .unwrap_or_default(),
         ..RestoreStatus::default()
     })
 }
@@ -114,6 +122,7 @@ impl Restore<'_> {
         if self.are_off(&self.status.replaced_machines) && self.switch_volumes(Data::New) {
             return self.enter(RestorePhase::Restoring);
         }
+        self.create_first_machine(self.context);
         Flow::Stop
     }
 
@@ -155,6 +164,7 @@ impl Restore<'_> {
         if !self.keep_server_running() {
             return Flow::Stop;
         }
+        self.open_gate();
         let first = crate::turns::first_machine(self.context);
         if let Some(flow) = first.and_then(|machine| self.roll_back_after(machine)) {
             return flow;
@@ -362,6 +372,12 @@ impl Restore<'_> {
             status.replaced_machines.clear();
             status.restarted_machines.clear();
             status.volumes.clear();
+            // In later phases it was one of the new machines.
+            let first = status.first_machine.take();
+            let is_unused = self.status.phase == RestorePhase::Verifying;
+            status
+                .discarded_machines
+                .extend(first.filter(|_| is_unused));
         }
         self.report(&format!("entering phase {:?}", status.phase));
         self.push(RestoreAction::Record(Box::new(status)));

@@ -3,7 +3,7 @@
 //! The restore's Secret owns the Pod and its PVC, so that they are garbage-collected with it.
 
 use guestcluster_api::backup::mounts;
-use guestcluster_api::restore::{READY_PORT, SNAPSHOT_PORT, SnapshotTask};
+use guestcluster_api::restore::{GATE_PORT, READY_PORT, SNAPSHOT_PORT, SnapshotTask};
 use guestcluster_api::{labels, names};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
@@ -12,10 +12,11 @@ use crate::action::{Kind, Object};
 use crate::backup;
 use crate::context::preflight::{host_refusals, minor_release};
 use crate::desired::Desired;
-use crate::observed::Observed;
+use crate::observed::{Observed, Service};
 use crate::render;
 
 const ARCHITECTURE: &str = "kubernetes.io/arch";
+const WITH_GATE: &str = "gate";
 
 /// The observed state of the Pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,6 +50,22 @@ pub(crate) fn service(desired: &Desired, name: &str) -> Object {
         "ports": [{ "name": "https", "port": SNAPSHOT_PORT, "protocol": "TCP" }],
     });
     render::object(Kind::Service, &metadata, &spec)
+}
+
+/// Renders the Service with the port that lets the first machine start its control plane.
+pub(crate) fn service_with_gate(desired: &Desired, name: &str) -> Object {
+    let mut service = service(desired, name);
+    let ports = &mut service.body["spec"]["ports"];
+    let gate = json!({
+        "name": "gate", "port": GATE_PORT, "targetPort": SNAPSHOT_PORT, "protocol": "TCP",
+    });
+    *ports = json!([ports[0], gate]);
+    service.body["metadata"]["annotations"][render::RENDER] = json!(WITH_GATE);
+    service
+}
+
+pub(crate) fn has_gate(service: &Service) -> bool {
+    service.render.as_deref() == Some(WITH_GATE)
 }
 
 /// Renders the Pod and, for a surviving member, its PVC. That snapshot must outlive the Pod,

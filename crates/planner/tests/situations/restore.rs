@@ -1,5 +1,7 @@
 //! Restores from a backup or a surviving member.
 
+#[path = "restore/first_machine.rs"]
+mod first_machine;
 #[path = "restore/setbacks.rs"]
 mod setbacks;
 #[path = "restore/volumes.rs"]
@@ -257,7 +259,8 @@ fn resumes_after_a_long_storage_outage() {
     let mut world = restoring(Restoring);
     world.set(Fault::BackupUnreadable, true);
     world.evict_snapshot_server();
-    assert!(!world.run_until(300, |world, _| world.running() != ["prod-general-1"]));
+    assert!(!world.run_until(300, |world, _| world.restore_phase() != Some(Restoring)));
+    assert_eq!(world.running(), ["prod-cp-4", "prod-general-1"]);
     world.heal();
     finish(&mut world, Completed, &NEW);
 }

@@ -98,7 +98,7 @@ impl World {
 
     fn init(&mut self, name: &str, stage: Stage) {
         match stage {
-            Stage::Started => {
+            Stage::Started if !self.waits_at_gate(name) => {
                 self.check_init(name);
                 let (epoch, id) = (self.next_id(), self.next_id());
                 let names = self.init_sans(name);

@@ -146,8 +146,14 @@ impl World {
                 self.annotate(object, action);
             }
             Action::Create(object) => self.create(object),
-            Action::Apply(object) => self.apply(object),
-            Action::WriteUserData(config) => return self.write_user_data(config),
+            Action::Apply(object) => {
+                self.note_ports(object);
+                self.apply(object);
+            }
+            Action::WriteUserData(config) => {
+                self.note_gate(&config.machine);
+                return self.write_user_data(config);
+            }
             Action::IssueToken { machine, .. } => return self.issue_token(machine),
             Action::ScrubUserData { secret, .. } => return self.scrub(secret),
             Action::Delete { object, .. } => return self.delete_if_unchanged(object),

@@ -1,15 +1,16 @@
 //! Simulates backups and the snapshot server, and checks the invariants of a restore.
 
+use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use guestcluster_api::backup::BackupLocation;
 use guestcluster_api::labels::{self, Role};
 use guestcluster_api::restore::{
-    NO_ANSWER, RestorePhase, RestoreRequest, RestoreStatus, SnapshotTask,
+    GATE_PORT, NO_ANSWER, RestorePhase, RestoreRequest, RestoreStatus, SnapshotTask,
 };
 use guestcluster_api::{GuestClusterStatus, names};
-use guestcluster_planner::action::{Action, CaKind, RestoreAction, VersionedRef};
+use guestcluster_planner::action::{Action, CaKind, Object, RestoreAction, VersionedRef};
 use guestcluster_planner::desired::Identity;
 use guestcluster_planner::observed::{Observed, Predecessor, Probe};
 use guestcluster_planner::restore::server::SnapshotServer;
@@ -27,6 +28,10 @@ pub(super) struct Restores {
     /// The Pod and the name of the Secret that owns it.
     server: Option<(String, SnapshotServer)>,
     is_survivor_silent: bool,
+    is_verification_held: bool,
+    /// Machines whose user-data makes them wait for the gate, with the Service's name.
+    gated: BTreeMap<String, String>,
+    open_gate: Option<String>,
 }
 
 impl World {
@@ -82,6 +87,11 @@ impl World {
     /// Makes a surviving member ignore the snapshot server, as after a restart without quorum.
     pub fn silence_survivor(&mut self) {
         self.restores.is_survivor_silent = true;
+    }
+
+    /// Keeps the snapshot server from finishing, as with a large backup.
+    pub fn hold_verification(&mut self, is_held: bool) {
+        self.restores.is_verification_held = is_held;
     }
 
     /// Replaces the GuestCluster with one that has just taken the guest back.
@@ -173,6 +183,7 @@ impl World {
     pub(super) fn snapshot_server(&self) -> Probe<SnapshotServer> {
         Probe::Known(match &self.restores.server {
             Some((owner, _)) if !self.objects.secrets.contains_key(owner) => SnapshotServer::Absent,
+            Some(_) if self.restores.is_verification_held => SnapshotServer::Starting(None),
             Some((_, SnapshotServer::Starting(_)))
                 if self.has_sent_database() == Some(true)
                     || self.restore_phase() != Some(RestorePhase::Verifying) =>
@@ -186,6 +197,27 @@ impl World {
 
     fn serves_snapshot(&self) -> bool {
         self.snapshot_server() == Probe::Known(SnapshotServer::Ready)
+    }
+
+    pub(super) fn note_gate(&mut self, machine: &str) {
+        let is_first = |r: &&RestoreStatus| r.first_machine.as_deref() == Some(machine);
+        if let Some(restore) = self.restore().filter(is_first) {
+            let service = names::snapshot_server(self.cluster_name(), restore.snapshot_id());
+            self.restores.gated.insert(machine.to_owned(), service);
+        }
+    }
+
+    /// Opens the gate if this manifest has its port.
+    pub(super) fn note_ports(&mut self, service: &Object) {
+        let ports = service.body["spec"]["ports"].as_array();
+        if ports.into_iter().flatten().any(|p| p["port"] == GATE_PORT) {
+            self.restores.open_gate = Some(service.name.clone());
+        }
+    }
+
+    pub(super) fn waits_at_gate(&self, machine: &str) -> bool {
+        let service = self.restores.gated.get(machine);
+        service.is_some() && service != self.restores.open_gate.as_ref()
     }
 
     /// Returns the data that `kubeadm init` starts with, or `None` while it cannot be downloaded.
@@ -293,12 +325,11 @@ impl World {
     }
 
     fn return_to_old_data(&mut self) {
-        if self
-            .objects
-            .vmis
-            .keys()
-            .any(|name| role_of(name) == Role::ControlPlane && !self.is_replaced(name))
-        {
+        if self.objects.vmis.keys().any(|name| {
+            role_of(name) == Role::ControlPlane
+                && !self.is_replaced(name)
+                && !self.is_discarded(name)
+        }) {
             self.invariants
                 .violate("the old control plane was started beside the new one");
         }
@@ -308,10 +339,15 @@ impl World {
     }
 
     fn is_replaced(&self, object: &str) -> bool {
-        let mut machines = self
-            .restore()
-            .into_iter()
-            .flat_map(|restore| &restore.replaced_machines);
+        self.is_of(object, |restore| &restore.replaced_machines)
+    }
+
+    fn is_discarded(&self, object: &str) -> bool {
+        self.is_of(object, |restore| &restore.discarded_machines)
+    }
+
+    fn is_of(&self, object: &str, list: fn(&RestoreStatus) -> &Vec<String>) -> bool {
+        let mut machines = self.restore().into_iter().flat_map(list);
         machines.any(|name| object == name || object.starts_with(&format!("{name}-")))
     }
 
@@ -322,6 +358,7 @@ impl World {
         };
         let is_switched = |restore: &RestoreStatus| restore.volumes.contains(&object.name);
         names::is_snapshot_server(self.cluster_name(), &object.name)
+            || self.is_discarded(&object.name)
             || self.objects.csi.copies.contains_key(&object.name)
             || (self.restore().is_some_and(is_switched) && self.running().is_empty())
             || match phase {
@@ -329,6 +366,7 @@ impl World {
                 RestorePhase::Cancelling => !self.is_replaced(&object.name),
                 RestorePhase::Verifying => self.restore().is_some_and(|restore| {
                     restore.restarted_instance.as_ref() == Some(&object.uid)
+                        || restore.first_machine.as_ref() == Some(&object.name)
                 }),
                 _ => false,
             }
@@ -339,11 +377,15 @@ impl World {
             (
                 restore.phase,
                 &restore.replaced_machines,
+                &restore.first_machine,
+                &restore.discarded_machines,
+                &self.restores.open_gate,
                 self.serves_snapshot(),
                 self.objects
                     .secrets
                     .values()
-                    .find_map(|secret| Some(secret.restore.as_ref()?.phase)),
+                    .find_map(|secret| secret.restore.as_ref())
+                    .map(|copy| (copy.phase, &copy.first_machine, &copy.discarded_machines)),
             )
                 .hash(hasher);
         }

@@ -16,7 +16,8 @@ pub(super) fn copy_status(
     plan: &mut PlanBuilder,
     status: &RestoreStatus,
 ) -> Flow {
-    let changes_machines = status.phase != RestorePhase::Verifying && !status.phase.is_finished();
+    let changes_machines = status.first_machine.is_some()
+        || (status.phase != RestorePhase::Verifying && !status.phase.is_finished());
     annotate_ca(context, plan, labels::RESTORE_STATUS, |ca| {
         let is_stale = ca
             .restore

@@ -14,7 +14,7 @@ use crate::restore::server::{self, SnapshotServer};
 const RETRY_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
 
 impl Restore<'_> {
-    fn server_name(&self) -> String {
+    pub(super) fn server_name(&self) -> String {
         names::snapshot_server(
             &self.context.desired.identity.name,
             self.status.snapshot_id(),
@@ -126,6 +126,13 @@ impl Restore<'_> {
             ("network.dnsDomain", &network.dns_domain),
         ];
         let pools = context.desired.pools.iter();
+        // The first machine's name must be new to the backup, like all that follow.
+        let last_ordinal = |pool: &str| {
+            let first = self.status.first_machine.as_ref();
+            let cluster = &context.desired.identity.name;
+            let first = first.and_then(|name| names::ordinal(cluster, pool, name));
+            first.map_or_else(|| context.ordinals().last(pool), |first| first - 1)
+        };
         SnapshotTask {
             request,
             member_url,
@@ -135,7 +142,7 @@ impl Restore<'_> {
                 .map(|(path, value)| (path.to_owned(), value.clone()))
                 .into(),
             last_ordinals: pools
-                .map(|pool| (pool.name.clone(), context.ordinals().last(&pool.name)))
+                .map(|pool| (pool.name.clone(), last_ordinal(&pool.name)))
                 .collect(),
         }
     }

@@ -6,7 +6,7 @@ use guestcluster_api::restore::{RestorePhase, RestoreStatus, SavedSnapshot};
 use guestcluster_capacity::Requests;
 use guestcluster_placement::Rollout;
 
-use super::Restore;
+use super::{Restore, first_machine};
 use crate::action::CaKind;
 use crate::context::preflight::minor_release;
 use crate::context::{Context, endpoint};
@@ -29,7 +29,8 @@ impl Restore<'_> {
         let replaced_machines: Vec<String> = replaced.map(|m| m.name.clone()).collect();
 
         // Without the old machines, going back to the version of a backup is no downgrade.
-        let mut observed = without(context.observed, &replaced_machines);
+        let gone = [&*replaced_machines, &self.status.discarded_machines].concat();
+        let mut observed = without(context.unfiltered, &gone);
         forget_probes(&mut observed);
         let mut status = context.previous.clone();
         status.initialised = false;
@@ -38,8 +39,16 @@ impl Restore<'_> {
         if let Some(error) = &after.preflight_error {
             return self.fail(&error.message);
         }
+        if let Some(flow) = self.discard_unfit_machine(&after) {
+            return flow;
+        }
+        let mut wait = None;
         if let Some(error) = self.shortfall(&after, &replaced_machines) {
-            return self.fail(&error);
+            // That machine may hold what is missing.
+            let Some(name) = first_machine::undeleted(context.unfiltered, self.status).pop() else {
+                return self.fail(&error);
+            };
+            wait = Some(format!("waiting for {name} to be deleted"));
         }
         storage::import_images(&after, self.plan);
         let (volumes, staging) = match self.stage_volumes(&replaced_machines) {
@@ -47,31 +56,11 @@ impl Restore<'_> {
             Err(error) => return self.fail(&error),
         };
 
-        if let Some(blocker) = self.blocker(&after, &replaced_machines).or(staging) {
+        let blocker = wait.or_else(|| self.blocker(&after, &replaced_machines));
+        if let Some(blocker) = blocker.or(staging) {
             self.report(&blocker);
-        } else {
-            let is_served = match self.status.saved_source() {
-                Some(_) => Ok(self.keep_server_running()),
-                None => self.ensure_server(),
-            };
-            match is_served {
-                Err(error) => {
-                    return self
-                        .switch_to_disk(&error)
-                        .unwrap_or_else(|| self.fail(&error));
-                }
-                Ok(false) => self.request_database(),
-                Ok(true) => {
-                    return self.record(RestoreStatus {
-                        phase: RestorePhase::Stopping,
-                        replaced_machines,
-                        volumes,
-                        can_roll_back: self.has_quorum(),
-                        saved_snapshot: self.snapshot_to_keep(),
-                        ..self.status.clone()
-                    });
-                }
-            }
+        } else if self.verify_snapshot(&after, replaced_machines, volumes) == Flow::Stop {
+            return Flow::Stop;
         }
         if self.has_guest() && !self.has_pending_edit() && !self.plan.has_disruption() {
             Flow::Next
@@ -80,11 +69,43 @@ impl Restore<'_> {
         }
     }
 
+    fn verify_snapshot(
+        &mut self,
+        after: &Context<'_>,
+        replaced_machines: Vec<String>,
+        volumes: Vec<String>,
+    ) -> Flow {
+        let is_served = match self.status.saved_source() {
+            Some(_) => Ok(self.keep_server_running()),
+            None => self.ensure_server(),
+        };
+        match is_served {
+            Err(error) => self
+                .switch_to_disk(&error)
+                .unwrap_or_else(|| self.fail(&error)),
+            Ok(false) => {
+                self.request_database();
+                self.prepare_first_machine(after)
+            }
+            Ok(true) => self.record(RestoreStatus {
+                phase: RestorePhase::Stopping,
+                replaced_machines,
+                volumes,
+                can_roll_back: self.has_quorum(),
+                saved_snapshot: self.snapshot_to_keep(),
+                ..self.status.clone()
+            }),
+        }
+    }
+
     /// Returns why the new machines would not start after the old ones have stopped.
     fn shortfall(&self, after: &Context<'_>, replaced: &[String]) -> Option<String> {
         let pool = after.desired.pool(names::CONTROL_PLANE_POOL);
         let pool = pool.filter(|_| !replaced.is_empty())?;
-        if let Some(cause) = restore_shortfall(self.context, replaced, &Requests::new()) {
+        // The quota's usage includes the first machine.
+        let observed = without(self.context.unfiltered, &self.status.discarded_machines);
+        let whole = Context::new(after.desired, &observed, self.context.previous, after.now);
+        if let Some(cause) = restore_shortfall(&whole, replaced, &Requests::new()) {
             return Some(format!(
                 "{cause}, because the old machines keep their disks until the restored guest is \
                  ready. Raise the quota, or lower the replicas with --patch"
@@ -92,9 +113,11 @@ impl Restore<'_> {
         }
         let mut observed = after.observed.clone();
         let infra = &mut observed.infra;
+        let mut released = replaced.to_vec();
+        released.extend(self.status.first_machine.clone());
         for held in infra
             .holdings
-            .extract_if(.., |held| replaced.contains(&held.machine))
+            .extract_if(.., |held| released.contains(&held.machine))
         {
             infra.usage.release(&held);
         }

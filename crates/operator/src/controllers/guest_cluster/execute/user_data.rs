@@ -29,7 +29,7 @@ use super::objects::Objects;
 use crate::controllers::guest_cluster::credentials::KeySecrets;
 use crate::controllers::guest_cluster::guest_clients::GuestClients;
 use crate::controllers::guest_cluster::node_files::bootstrap_options;
-use crate::controllers::guest_cluster::restore::server::snapshot_address;
+use crate::controllers::guest_cluster::restore::server::set_snapshot;
 use crate::controllers::guest_cluster::scope::Reconcile;
 use crate::controllers::guest_cluster::targets::{api_client_key, required_api_key};
 use crate::error::Error;
@@ -151,7 +151,7 @@ async fn machine_options(
     // If a source has changed since the plan, the next check reports it.
     let options = bootstrap_options(infra, desired, pool, Some(&request.endpoint.0)).await?;
     let mut options = options.map_err(Error::Gone)?;
-    options.snapshot_server = snapshot_address(run)?;
+    set_snapshot(&mut options, run, &request.machine)?;
     options.waits_for_turn = request.waits();
     options.require_matching_kubeadm =
         request.boot == FirstBoot::JoinControlPlane && is_minor_upgrade(desired, run.observed);

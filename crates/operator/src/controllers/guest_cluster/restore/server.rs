@@ -3,8 +3,8 @@
 use std::net::SocketAddrV4;
 
 use guestcluster_api::names;
-use guestcluster_api::restore::{RestorePhase, RestoreStatus, SNAPSHOT_PORT};
-use guestcluster_planner::restore;
+use guestcluster_api::restore::{GATE_PORT, RestorePhase, RestoreStatus, SNAPSHOT_PORT};
+use guestcluster_bootstrap::Options;
 
 use crate::controllers::guest_cluster::scope::Reconcile;
 use crate::error::Error;
@@ -18,10 +18,21 @@ pub(crate) fn server_name(run: &Reconcile<'_>) -> String {
     names::snapshot_server(&run.scope.key.name, id)
 }
 
-/// Returns where the first machine must download its etcd data, if the guest is being restored.
-pub(crate) fn snapshot_address(run: &Reconcile<'_>) -> Result<Option<SocketAddrV4>, Error> {
-    let is_restoring = restore::phase(run.status) == Some(RestorePhase::Restoring);
-    is_restoring.then(|| server_address(run)).transpose()
+/// Tells a restore's first machine where to download its etcd data, and when to use it.
+pub(crate) fn set_snapshot(
+    options: &mut Options,
+    run: &Reconcile<'_>,
+    machine: &str,
+) -> Result<(), Error> {
+    let Some(restore) = &run.status.restore else {
+        return Ok(());
+    };
+    let is_early = restore.first_machine.as_deref() == Some(machine);
+    if is_early || restore.phase == RestorePhase::Restoring {
+        options.snapshot_server = Some(server_address(run)?);
+        options.snapshot_gate = is_early.then_some(GATE_PORT);
+    }
+    Ok(())
 }
 
 pub(crate) fn server_address(run: &Reconcile<'_>) -> Result<SocketAddrV4, Error> {
