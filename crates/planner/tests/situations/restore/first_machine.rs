@@ -1,6 +1,8 @@
 //! The machine that boots while the backup is verified.
 
-use guestcluster_api::restore::RestorePhase::{Cancelled, Completed, Failed, Stopping, Verifying};
+use guestcluster_api::restore::RestorePhase::{
+    self, Cancelled, Completed, Failed, Stopping, Verifying,
+};
 use guestcluster_planner::action::{Action, RestoreAction};
 use guestcluster_testkit::{Fault, Transition, World, guest_infra};
 
@@ -129,9 +131,7 @@ fn is_kept_by_a_take_back() {
     world.orphan_and_take_back();
     world.hold_verification(false);
     until(&mut world, |world| {
-        world
-            .restore_phase()
-            .is_some_and(|phase| phase.is_finished())
+        world.restore_phase().is_some_and(RestorePhase::is_finished)
     });
     assert!(world.run_until_settled(600), "{}", world.log());
     assert!(world.violations().is_empty(), "{}", world.log());

@@ -24,7 +24,8 @@ pub(crate) fn set_snapshot(
     run: &Reconcile<'_>,
     machine: &str,
 ) -> Result<(), Error> {
-    let Some(restore) = &run.status.restore else {
+    let restore = run.status.restore.as_ref();
+    let Some(restore) = restore.filter(|restore| restore.phase.needs_snapshot()) else {
         return Ok(());
     };
     let is_early = restore.first_machine.as_deref() == Some(machine);
