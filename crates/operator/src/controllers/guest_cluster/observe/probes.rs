@@ -80,7 +80,7 @@ pub(super) async fn probe(
         probes.endpoint.record(endpoint);
         probes.guest.record(guest);
         probes.etcd.record(etcd);
-        probes.quorum_lost = quorum_lost;
+        probes.record_leader(quorum_lost);
     }
     report(state, observed, initialised, time);
     observed.certificates = certificates(guests.cache, scope, observed, state).await;

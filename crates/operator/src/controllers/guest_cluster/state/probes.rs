@@ -19,6 +19,8 @@ pub struct Probes {
     pub endpoint: ProbeState<()>,
     /// etcd members responded, but none had a leader.
     pub quorum_lost: bool,
+    /// Consecutive probes that found no leader.
+    pub leaderless: u32,
     /// `kubeadm init` has finished.
     pub init_finished: bool,
     /// Time of the last probe.
@@ -30,6 +32,17 @@ pub struct Probes {
 }
 
 impl Probes {
+    /// Quorum counts as lost only after several probes, because members that have just started need a
+    /// moment to elect a leader.
+    pub(crate) fn record_leader(&mut self, is_missing: bool) {
+        self.leaderless = if is_missing {
+            self.leaderless.saturating_add(1)
+        } else {
+            0
+        };
+        self.quorum_lost = self.leaderless > TOLERATED_FAILURES;
+    }
+
     /// Returns whether any probe is masking a recent failure.
     pub fn is_unconfirmed(&self) -> bool {
         self.guest.is_unconfirmed() || self.etcd.is_unconfirmed() || self.endpoint.is_unconfirmed()
@@ -108,6 +121,16 @@ mod tests {
         assert_eq!(probe.answer, Probe::Unreachable("lost".to_owned()));
         probe.record(Probe::Known("back"));
         assert_eq!((probe.answer, probe.failures), (Probe::Known("back"), 0));
+    }
+
+    #[test]
+    fn an_election_is_no_quorum_loss() {
+        let mut probes = Probes::default();
+        let lost = [true, false, true, true, true, false].map(|is_missing| {
+            probes.record_leader(is_missing);
+            probes.quorum_lost
+        });
+        assert_eq!(lost, [false, false, false, false, true, false]);
     }
 
     #[test]
