@@ -16,7 +16,7 @@ use crate::priority;
 pub(crate) const ONE: Quantity = Quantity::units(1);
 
 /// Returns how many of `wanted` extra machines fit, or why not even one does.
-pub(crate) fn surge(context: &Context<'_>, pool: &Pool, wanted: usize) -> Result<usize, String> {
+pub(super) fn surge(context: &Context<'_>, pool: &Pool, wanted: usize) -> Result<usize, String> {
     let infra = &context.observed.infra;
     let machine = machine_usage(context.desired, infra, pool);
     let mut needed = pending_usage(context, pool);

@@ -84,7 +84,12 @@ pub(crate) fn may_add(context: &Context<'_>, pool: &Pool) -> bool {
         && !(context.desired.pools.iter()).any(|pool| context.rollout(pool).is_stuck)
         && blockers::replacement(context, &pool.name).is_none()
         && allocation::shortfall(context, pool).is_none()
-        && quota::surge(context, pool, 1).is_ok()
+        && has_spare_room(context, pool)
+}
+
+/// Returns whether the quota, the hosts and the capacity policy allow one more machine.
+pub(crate) fn has_spare_room(context: &Context<'_>, pool: &Pool) -> bool {
+    quota::surge(context, pool, 1).is_ok()
         && matches!(spread::fit(context, pool, ""), Rollout::Surge { .. })
         && capacity::surge_blocker(context, pool).is_none()
 }

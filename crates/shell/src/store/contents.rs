@@ -76,9 +76,7 @@ impl<K> Contents<K> {
     }
 
     pub(super) fn objects(&self) -> impl Iterator<Item = Arc<K>> {
-        self.entries
-            .values()
-            .filter_map(|stored| self.readable(stored))
+        self.mentioning("")
     }
 
     /// Skips packed objects that do not mention `hint`.

@@ -7,12 +7,11 @@
 //! 3. A restore never waits for it. It takes only spare capacity, and any trouble discards it.
 
 use guestcluster_api::names;
-use guestcluster_api::restore::{RestorePhase, RestoreStatus};
-use guestcluster_placement::Rollout;
+use guestcluster_api::restore::RestoreStatus;
 
 use super::Restore;
 use crate::action::{Action, Kind};
-use crate::context::{Context, capacity, quota, standby};
+use crate::context::{Context, standby};
 use crate::decide::{Flow, PlanBuilder, cleanup, provision};
 use crate::machines::Phase;
 use crate::observed::Observed;
@@ -78,9 +77,7 @@ impl Restore<'_> {
             && !self.has_pending_edit()
             && !(context.machines.values()).any(|m| standby::must_move(context, m))
             && spread::required_key(pool).is_none()
-            && quota::surge(context, pool, 1).is_ok()
-            && matches!(spread::fit(context, pool, ""), Rollout::Surge { .. })
-            && capacity::surge_blocker(context, pool).is_none()
+            && standby::has_spare_room(context, pool)
     }
 
     pub(super) fn create_first_machine(&mut self, after: &Context<'_>) {
@@ -123,11 +120,11 @@ impl Restore<'_> {
         }
     }
 
+    /// The old control plane must be off.
     pub(super) fn open_gate(&mut self) {
         let (context, name) = (self.context, self.server_name());
         let service = context.observed.services.get(&name);
-        if self.status.phase == RestorePhase::Restoring
-            && self.status.first_machine.is_some()
+        if self.status.first_machine.is_some()
             && service.is_some_and(|service| !server::has_gate(service))
         {
             let service = server::service_with_gate(context.desired, &name);

@@ -1,8 +1,6 @@
 //! The machine that boots while the backup is verified.
 
-use guestcluster_api::restore::RestorePhase::{
-    self, Cancelled, Completed, Failed, Stopping, Verifying,
-};
+use guestcluster_api::restore::RestorePhase::{Cancelled, Completed, Failed, Stopping, Verifying};
 use guestcluster_planner::action::{Action, RestoreAction};
 use guestcluster_testkit::{Fault, Transition, World, guest_infra};
 
@@ -126,16 +124,12 @@ fn leaves_a_forced_host_while_the_guest_is_paused() {
 }
 
 #[test]
-fn is_kept_by_a_take_back() {
+fn is_deleted_after_a_take_back() {
     let mut world = booted();
     world.orphan_and_take_back();
     world.hold_verification(false);
-    until(&mut world, |world| {
-        world.restore_phase().is_some_and(RestorePhase::is_finished)
-    });
-    assert!(world.run_until_settled(600), "{}", world.log());
-    assert!(world.violations().is_empty(), "{}", world.log());
-    assert_eq!(world.running().len(), 4);
+    // The request names the UID of the earlier GuestCluster.
+    finish(&mut world, Failed, &OLD);
 }
 
 #[test]
