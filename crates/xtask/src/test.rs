@@ -95,7 +95,7 @@ fn full_jobs(project: &Project, shard: Option<Shard>) -> Result<Vec<(u32, Job)>>
         ));
     }
     jobs.push((CRASH_MINUTES, Job::CrashTables));
-    let needed = shard::needed(&jobs)?;
+    let needed = shard::needed(&jobs);
     process::announce(&format!(
         "use at least {needed} shards to stay within 30 minutes each"
     ));

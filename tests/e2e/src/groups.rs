@@ -69,7 +69,7 @@ pub fn all() -> Vec<Group> {
             .prepare(crate::backup::storage::prepare)
             .timeout(20),
         // Its scenarios share one guest, and overrun a shard.
-        Group::new("day-two", crate::day_two::scenarios, 28)
+        Group::new("day-two", crate::day_two::scenarios, 45)
             .rig(|options| options.hosts = 6)
             .timeout(30),
         Group::new("elastic", crate::elastic::scenarios, 12)

@@ -3,8 +3,6 @@
 use std::cmp::Reverse;
 use std::str::FromStr;
 
-use anyhow::{Context, Result};
-
 /// Minutes of tests in a shard. The rest of its 30 minutes is for compiling.
 const BUDGET: u32 = 25;
 
@@ -40,17 +38,14 @@ impl Shard {
     }
 }
 
-/// The fewest shards with which each stays within the budget.
-pub fn needed<T>(jobs: &[(u32, T)]) -> Result<usize> {
-    (1..=jobs.len())
-        .find(|&count| assign(jobs, count).1 <= BUDGET)
-        .with_context(|| {
-            format!("a job takes over {BUDGET} minutes; split it in tests/e2e/src/groups.rs")
-        })
+/// The fewest shards with which each stays within the budget, or has only one job.
+pub fn needed<T>(jobs: &[(u32, T)]) -> usize {
+    let fits = |&count: &usize| assign(jobs, count).1 <= BUDGET;
+    (1..jobs.len()).find(fits).unwrap_or(jobs.len())
 }
 
 /// Gives each job, longest first, to the emptiest shard. Returns each job's shard and the minutes
-/// of the fullest shard.
+/// of the fullest shard, in which a job counts as at most the budget.
 fn assign<T>(jobs: &[(u32, T)], count: usize) -> (Vec<usize>, u32) {
     let mut order: Vec<_> = (0..jobs.len()).collect();
     order.sort_by_key(|&job| Reverse(jobs[job].0));
@@ -59,7 +54,7 @@ fn assign<T>(jobs: &[(u32, T)], count: usize) -> (Vec<usize>, u32) {
     for job in order {
         let emptiest = (0..loads.len()).min_by_key(|&shard| loads[shard]);
         shards[job] = emptiest.unwrap_or_default();
-        loads[shards[job]] += jobs[job].0;
+        loads[shards[job]] += jobs[job].0.min(BUDGET);
     }
     (shards, loads.into_iter().max().unwrap_or_default())
 }
@@ -84,8 +79,8 @@ mod tests {
 
     #[test]
     fn the_number_of_shards_follows_from_the_budget() {
-        assert_eq!(needed(&JOBS).unwrap(), 3);
-        assert!(needed(&[(BUDGET + 1, 'a')]).is_err());
+        assert_eq!(needed(&JOBS), 3);
+        assert_eq!(needed(&[(BUDGET + 1, 'a'), (1, 'b'), (1, 'c')]), 2);
     }
 
     #[test]
