@@ -49,6 +49,7 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(pause::paused_cluster, faults),
         scenario!(pause::unmanaged_machine, faults, long),
         scenario!(host_loss::host_loss_during_upgrade, upgrades, faults, long),
+        scenario!(host_loss::fenced_machine_restarts, faults, long),
         scenario!(bad_flags::exited_component_is_quoted, long),
         scenario!(scale::scale_down),
         scenario!(certificates::renew_certificates, long),
