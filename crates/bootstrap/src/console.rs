@@ -12,6 +12,7 @@ const RESTARTED: &str = "machine restarted";
 const FAILED: &str = "bootstrap failed: ";
 const WARNING: &str = "warning: ";
 const IMAGE_VERSION: &str = "the image contains Kubernetes ";
+const INTERRUPTED: &str = "the first boot was interrupted";
 const EXITED: &str = " exited: ";
 const OUTPUT: &str = "| ";
 const WAITING: &str = "waiting: ";
@@ -46,6 +47,11 @@ impl Boot {
             return None;
         };
         step.strip_prefix(IMAGE_VERSION)
+    }
+
+    /// Returns whether bootstrap failed only because the machine restarted.
+    pub fn was_interrupted(&self) -> bool {
+        matches!(self, Self::Failed { step, .. } if step == INTERRUPTED)
     }
 }
 

@@ -3,6 +3,7 @@
 # The last argument means that the server also has etcdutl. With GATE_PORT, the old control plane may
 # still serve, and this returns only once that port answers.
 set -eu
+. /usr/local/lib/guestcluster/console
 umask 077
 
 name=$1
@@ -20,9 +21,13 @@ download() {
 
 # The operator deletes a machine that waits in vain.
 wait_for_port() {
-	until POLL=true /bin/sh /usr/local/lib/guestcluster/transfer GET "$work/revision-bump" "$server_ip" "$1" 2>/dev/null; do
+	told=
+	until error=$(POLL=true /bin/sh /usr/local/lib/guestcluster/transfer GET "$work/revision-bump" "$server_ip" "$1" 2>&1); do
+		[ -n "$told" ] || say "waiting: $server_ip:$1 does not answer: $(echo "$error" | tail -n 1)"
+		told=true
 		sleep 0.2
 	done
+	[ -z "$told" ] || say "$server_ip:$1 answers"
 }
 
 # Prints the path of one of etcd's binaries, which are static.
@@ -36,7 +41,9 @@ trap 'rm -f "$work/snapshot.db" "$work/etcdutl"' EXIT
 # Unlike `kubeadm config images pull`, this skips images that are present. `kubeadm init` verifies the
 # system later.
 kubeadm init phase preflight --config "$config" --ignore-preflight-errors=SystemVerification
-kubeadm init phase certs etcd-healthcheck-client --config "$config"
+# The download needs only one of these keys, but generating the others takes seconds of the outage.
+kubeadm init phase certs all --config "$config"
+kubeadm init phase kubeconfig all --config "$config"
 [ -z "${GATE_PORT:-}" ] || wait_for_port "$server_port"
 download snapshot.db
 download revision-bump

@@ -72,7 +72,8 @@ fn restores_before_the_gate_opens_and_starts_after() {
     let curl = r#"until [ "$1" = --output ]; do shift; done
         case $3 in *:8445/*) count=$2.gate ;; *) count=$2.server ;; esac
         echo >>"$count"
-        [ "${2##*/}" = snapshot.db ] || [ "$(wc -l <"$count")" -gt 40 ] || exit 7
+        [ "${2##*/}" = snapshot.db ] || [ "$(wc -l <"$count")" -gt 40 ] ||
+            { echo refused >&2; exit 7; }
         echo 77 >"$2""#;
     machine.stub("curl", curl);
     let user_data = gated_user_data("v1.36.3", Some(8445));
@@ -81,6 +82,12 @@ fn restores_before_the_gate_opens_and_starts_after() {
     let (_, restored) = calls.split_once("etcdutl snapshot restore").unwrap();
     let (waiting, _) = restored.split_once("kubeadm init --config").unwrap();
     assert_eq!(waiting.matches("https://snapshot:8445/").count(), 41);
+    let lines = console::excerpt(&machine.console());
+    let causes = (0..lines.len()).filter_map(|end| console::wait_cause(&lines[..end]));
+    assert_eq!(
+        causes.collect::<Vec<_>>(),
+        [8443, 8445].map(|port| format!("127.0.0.1:{port} does not answer: refused"))
+    );
 }
 
 #[test]

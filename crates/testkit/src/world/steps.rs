@@ -326,6 +326,12 @@ impl World {
         self.delete(Kind::Secret, name);
     }
 
+    /// Deletes a Service, as a user would.
+    pub fn delete_service(&mut self, name: &str) {
+        self.record(format!("a user deletes Service {name}"));
+        self.delete(Kind::Service, name);
+    }
+
     /// Deletes all of the machine's objects, as a user would.
     pub fn erase(&mut self, machine: &str) {
         self.record(format!("a user deletes all objects of {machine}"));

@@ -29,7 +29,18 @@ pub async fn restore_in_place(env: &TestEnv) -> Result<()> {
     deployments.delete("web", &DeleteParams::default()).await?;
     let revision = write_marker(cluster, "lost").await?;
 
-    restore(cluster, &["--backup=before-mistake"]).await?;
+    let early = async {
+        wait_for_phase(cluster, &[RestorePhase::Stopping, RestorePhase::Restoring]).await?;
+        let restore = cluster.get().await?.status.unwrap_or_default().restore;
+        anyhow::Ok(restore.and_then(|restore| restore.first_machine))
+    };
+    let (restored, early) = tokio::join!(restore(cluster, &["--backup=before-mistake"]), early);
+    restored?;
+    let (early, vms) = (early?, cluster.vms().await?);
+    ensure!(
+        early.as_ref().is_some_and(|name| vms.contains_key(name)),
+        "the machine that booted during the verification, {early:?}, did not take over"
+    );
     cluster.wait_until_healthy(1, 1).await?;
     ensure_intact(cluster, config, "saved", revision).await?;
     let kept: Vec<_> = cluster

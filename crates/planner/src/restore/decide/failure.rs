@@ -16,8 +16,12 @@ const START_TIMEOUT: SignedDuration = SignedDuration::from_mins(5);
 impl Restore<'_> {
     /// Returns to the old control plane if it worked and the first new machine has failed.
     pub(super) fn roll_back_after(&mut self, machine: &MachineView<'_>) -> Option<Flow> {
-        let (true, Boot::Failed { step, output }) = (self.status.can_roll_back, machine.boot())
-        else {
+        let boot = machine.boot();
+        // It may have restarted long before the old machines stopped. A new one takes its place.
+        if self.status.first_machine.as_ref() == Some(&machine.name) && boot.was_interrupted() {
+            return None;
+        }
+        let (true, Boot::Failed { step, output }) = (self.status.can_roll_back, boot) else {
             return None;
         };
         let message = format!(

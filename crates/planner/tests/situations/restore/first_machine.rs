@@ -92,7 +92,8 @@ fn next_request_need_not_wait_for_its_deletion() {
 
 #[test]
 fn is_discarded_if_it_cannot_take_over() {
-    let troubles: [fn(&mut World); 2] = [
+    let troubles: [fn(&mut World); 3] = [
+        |world| world.delete_service("prod-restore-1-snapshot"),
         |world| world.transition(&Transition::Freeze(FIRST.to_owned())),
         |world| world.edit(|cluster| cluster.spec.control_plane.machine.cpu += 1),
     ];
@@ -109,6 +110,19 @@ fn is_discarded_if_it_cannot_take_over() {
         assert!(world.violations().is_empty(), "{}", world.log());
         assert!(!world.object_names().concat().contains(FIRST));
     }
+}
+
+#[test]
+fn is_replaced_if_it_restarts_too_late_to_be_discarded() {
+    let mut world = booted();
+    world.hold_verification(false);
+    reach(&mut world, Stopping);
+    world.transition(&Transition::PowerCut(FIRST.to_owned()));
+    reach(&mut world, Completed);
+    assert!(world.run_until_settled(2000), "{}", world.log());
+    assert!(world.violations().is_empty(), "{}", world.log());
+    assert!(world.log().contains("prod-cp-4 powers on at stage"));
+    assert!(!world.object_names().concat().contains(FIRST));
 }
 
 #[test]
