@@ -86,7 +86,8 @@ impl<'a> Cluster<'a> {
 
     /// Deletes the cluster and waits until it is gone.
     pub async fn delete(&self) -> anyhow::Result<()> {
-        let arguments = ["-n", self.namespace, "delete", "guestcluster", self.name];
+        // In the first release, the singular is also a category.
+        let arguments = ["-n", self.namespace, "delete", "guestclusters", self.name];
         let arguments = [&arguments[..], &["--timeout=240s"]].concat();
         self.env.kubectl(&arguments).await.map(drop)
     }
