@@ -2,6 +2,9 @@
 
 use std::{fmt, str::FromStr};
 
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ring::hmac;
 use zeroize::Zeroizing;
 
 use crate::{Error, SecretData};
@@ -64,6 +67,16 @@ impl BootstrapToken {
     /// Returns the full token, `<id>.<secret>`.
     pub fn expose(&self) -> Zeroizing<String> {
         Zeroizing::new(format!("{}.{}", self.id, self.secret.as_str()))
+    }
+
+    /// Returns the detached JWS (RFC 7515) by which a join trusts the kubeconfig in `cluster-info`.
+    /// kubeadm compares it as text, so the header must be spelled like this.
+    pub fn sign(&self, kubeconfig: &str) -> String {
+        let header = URL_SAFE_NO_PAD.encode(format!(r#"{{"alg":"HS256","kid":"{}"}}"#, self.id));
+        let input = format!("{header}.{}", URL_SAFE_NO_PAD.encode(kubeconfig));
+        let key = hmac::Key::new(hmac::HMAC_SHA256, self.secret.as_bytes());
+        let signature = hmac::sign(&key, input.as_bytes());
+        format!("{header}..{}", URL_SAFE_NO_PAD.encode(signature))
     }
 
     /// Returns the name of the token's Secret.

@@ -151,6 +151,16 @@ fn debug_output_shows_no_secret() {
     assert_eq!(format!("{data:?}"), "SecretData([\"value\"])");
 }
 
+/// The expected value is that of `ComputeDetachedSignature` in `k8s.io/cluster-bootstrap` v0.36.3.
+#[test]
+fn token_signs_like_kubernetes() {
+    let token: BootstrapToken = "abcdef.0123456789abcdef".parse().unwrap();
+    assert_eq!(
+        token.sign("apiVersion: v1\nkind: Config\n"),
+        "eyJhbGciOiJIUzI1NiIsImtpZCI6ImFiY2RlZiJ9..vH_kT4yiol-nrAWgjfCYqvum5wsKETXe0S7OOp1VgnE"
+    );
+}
+
 #[test]
 fn rejects_malformed_tokens() {
     for text in [

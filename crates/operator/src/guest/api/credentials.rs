@@ -3,6 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use guestcluster_api::labels;
+use guestcluster_pki::BootstrapToken;
 use guestcluster_planner::credentials::{ADMIN_BINDING, Keys};
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use k8s_openapi::api::rbac::v1::ClusterRoleBinding;
@@ -16,6 +17,8 @@ use crate::error::Error;
 
 /// Each Secret can have 256 KiB of annotations, and a response is limited to 4 MiB.
 const PAGE_SIZE: u32 = 12;
+/// Precedes a token's ID in the keys of `cluster-info`.
+const SIGNATURE_PREFIX: &str = "jws-kubeconfig-";
 /// API servers only ever add CAs to it, and recreate it when it is deleted.
 const EXTENSION_CAS: &str = "extension-apiserver-authentication";
 
@@ -62,13 +65,29 @@ impl GuestApi<'_> {
             cluster.certificate_authority_data = Some(STANDARD.encode(bundle));
         }
         // A join waits for a missing signature, but fails on an outdated one.
-        let signatures = data.keys().filter(|key| key.starts_with("jws-kubeconfig-"));
+        let signatures = data.keys().filter(|key| key.starts_with(SIGNATURE_PREFIX));
         let mut data: Value = signatures.map(|key| (key, Value::Null)).collect();
         data[CLUSTER_INFO.key] = json!(json!(config).to_string());
         let version = info.metadata.resource_version;
         let metadata = json!({ "resourceVersion": version, "annotations": { labels::KEYS: keys.to_string() } });
         self.patch_cluster_info(json!({ "metadata": metadata, "data": data }))
             .await
+    }
+
+    /// Adds the token's signature, which lets its machine join. kube-controller-manager writes the
+    /// same one, but needs several seconds to start in a new guest.
+    pub(crate) async fn sign_cluster_info(&self, token: &BootstrapToken) -> Result<(), Error> {
+        let info = self.cluster_info(&self.client().await?).await?;
+        let data = info.data.unwrap_or_default();
+        let key = format!("{SIGNATURE_PREFIX}{}", token.id());
+        let (Some(kubeconfig), None) = (data.get(CLUSTER_INFO.key), data.get(&key)) else {
+            return Ok(());
+        };
+        self.patch_cluster_info(json!({
+            "metadata": { "resourceVersion": info.metadata.resource_version },
+            "data": { key: token.sign(kubeconfig) },
+        }))
+        .await
     }
 
     /// Encrypts one page of Secrets with the current key. Returns the next page's cursor.

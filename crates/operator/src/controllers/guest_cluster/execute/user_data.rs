@@ -219,7 +219,11 @@ async fn prepare_join(
     }
     guest
         .create_token(token, machine, run.now.as_second() + TOKEN_LIFETIME)
-        .await
+        .await?;
+    if let Err(error) = guest.sign_cluster_info(token).await {
+        debug!(%error, "leaving the token's signature to kube-controller-manager");
+    }
+    Ok(())
 }
 
 /// Best effort: the token expires anyway.
