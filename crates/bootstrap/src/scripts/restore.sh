@@ -3,6 +3,7 @@
 # The last argument means that the server also has etcdutl. With GATE_PORT, the old control plane may
 # still serve, and this returns only once that port answers.
 set -eu
+# shellcheck source=console.sh
 . /usr/local/lib/guestcluster/console
 umask 077
 
