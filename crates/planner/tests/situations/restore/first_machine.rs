@@ -121,7 +121,7 @@ fn is_replaced_if_it_restarts_too_late_to_be_discarded() {
     reach(&mut world, Completed);
     assert!(world.run_until_settled(2000), "{}", world.log());
     assert!(world.violations().is_empty(), "{}", world.log());
-    assert!(world.log().contains("prod-cp-4 powers on at stage"));
+    assert!(world.log().contains("prod-cp-4 powers on at stage Started"));
     assert!(!world.object_names().concat().contains(FIRST));
 }
 
