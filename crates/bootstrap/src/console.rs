@@ -16,6 +16,7 @@ const INTERRUPTED: &str = "the first boot was interrupted";
 const EXITED: &str = " exited: ";
 const OUTPUT: &str = "| ";
 const WAITING: &str = "waiting: ";
+pub(crate) const RESTORE_STEP: &str = "etcd restore";
 
 /// Bootstrap state according to the console log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,6 +53,11 @@ impl Boot {
     /// Returns whether bootstrap failed only because the machine restarted.
     pub fn was_interrupted(&self) -> bool {
         matches!(self, Self::Failed { step, .. } if step == INTERRUPTED)
+    }
+
+    /// Returns whether the machine is in the step that needs a restore's snapshot server.
+    pub fn is_restoring(&self) -> bool {
+        matches!(self, Self::Running { step } if step == RESTORE_STEP)
     }
 }
 

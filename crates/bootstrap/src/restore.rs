@@ -5,6 +5,7 @@ use std::net::SocketAddrV4;
 use serde_json::{Value, json};
 
 use crate::cloud_config::{CloudConfig, File};
+use crate::console::RESTORE_STEP;
 use crate::{Error, MachineConfig, Options, Role, UserData, files, validation};
 
 /// The SAN that a machine expects of the snapshot server, whose certificate the etcd CA signs.
@@ -38,7 +39,7 @@ pub(crate) fn add_step(
         .map(|port| format!("GATE_PORT={port} "));
     let gate = gate.unwrap_or_default();
     let step = format!(
-        "step='etcd restore'\nsay \"$step started\"\n{gate}/bin/sh {SCRIPT} {} {} {} {}{} >>\"$log\" 2>&1\n\n",
+        "step='{RESTORE_STEP}'\nsay \"$step started\"\n{gate}/bin/sh {SCRIPT} {} {} {} {}{} >>\"$log\" 2>&1\n\n",
         config.name,
         config.service_address?,
         server.ip(),

@@ -27,6 +27,7 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(restore::restore_in_place, faults),
         scenario!(restore::cancel_restore, faults),
         scenario!(interplay::restore_keeps_released_addon, faults),
+        scenario!(interplay::restore_outlives_its_service, faults),
         scenario!(interplay::recreate_backup_object, faults),
         scenario!(restore::restore_from_bucket, faults),
         scenario!(restore::restore_from_member, faults),

@@ -23,9 +23,15 @@ download() {
 # The operator deletes a machine that waits in vain.
 wait_for_port() {
 	told=
+	count=0
 	until error=$(POLL=true /bin/sh /usr/local/lib/guestcluster/transfer GET "$work/revision-bump" "$server_ip" "$1" 2>&1); do
-		[ -n "$told" ] || say "waiting: $server_ip:$1 does not answer: $(echo "$error" | tail -n 1)"
-		told=true
+		# Ignores changing durations, and leaves room in the lines of the console that the operator keeps.
+		key=$(echo "error $error" | tr -d 0-9)
+		if [ "$key" != "$told" ] && [ "$count" -lt 8 ]; then
+			say "waiting: $server_ip:$1 does not answer: $(echo "$error" | tail -n 1)"
+			told=$key
+			count=$((count + 1))
+		fi
 		sleep 0.2
 	done
 	[ -z "$told" ] || say "$server_ip:$1 answers"

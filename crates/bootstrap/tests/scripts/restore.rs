@@ -91,6 +91,30 @@ fn restores_before_the_gate_opens_and_starts_after() {
 }
 
 #[test]
+fn reports_each_new_cause_of_a_wait_up_to_a_limit() {
+    let machine = machine("causes", "etcdutl");
+    let curl = r#"until [ "$1" = --output ]; do shift; done
+        echo 77 >"$2"
+        case $3 in *:8445/*) echo >>"$2.gate" ;; *) exit 0 ;; esac
+        n=$(wc -l <"$2.gate")
+        case $n in
+        50) exit 0 ;;
+        ? | ?[13579]) echo "timed out after $n ms" ;;
+        *) echo bad certificate ;;
+        esac
+        exit 7"#;
+    machine.stub("curl", curl);
+    assert!(machine.boot(&gated_user_data("v1.36.3", Some(8445))));
+    let lines = console::excerpt(&machine.console());
+    let waits = (0..lines.len()).map(|end| &lines[..end]);
+    let waits = waits.filter(|lines| console::read(&lines.join("\n")).is_restoring());
+    let causes: Vec<_> = waits.filter_map(console::wait_cause).collect();
+    assert_eq!(causes.len(), 8, "{lines:?}");
+    assert!(causes[0].ends_with("timed out after 1 ms"), "{causes:?}");
+    assert!(causes[1].ends_with("bad certificate"), "{causes:?}");
+}
+
+#[test]
 fn failed_restore_never_starts_an_empty_cluster() {
     for broken in ["curl", "ctr", "etcdutl"] {
         let machine = machine(&format!("broken-{broken}"), "etcdutl");

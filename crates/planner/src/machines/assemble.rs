@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use guestcluster_api::labels::Role;
 use guestcluster_api::names;
+use guestcluster_api::restore::RestorePhase;
 use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_bootstrap::console::Boot;
 use guestcluster_placement::Rollout;
@@ -12,6 +13,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use super::{MachineView, is_member_of, recorded};
 use crate::desired::Desired;
 use crate::observed::{Disk, Meta, Observed, Secret, Vm};
+use crate::restore::server;
 use crate::turns::Turn;
 use crate::{render, scheduling, spread};
 
@@ -134,8 +136,19 @@ impl<'a> Assembler<'_, 'a> {
         view.waits_for_host |= scheduling::waits_for_uncordon(observed, &view);
         view.never_started =
             (!self.initialised && !view.is_waiting() && self.is_outdated_and_stuck(&view))
-                || self.is_stranded(&view);
+                || self.is_stranded(&view)
+                || self.waits_for_lost_snapshot(&view);
         Some(view)
+    }
+
+    /// The guest's API is down, so this must not take until the boot timeout.
+    fn waits_for_lost_snapshot(&self, machine: &MachineView<'_>) -> bool {
+        self.previous.restore.as_ref().is_some_and(|restore| {
+            let name = names::snapshot_server(&self.desired.identity.name, restore.snapshot_id());
+            restore.phase == RestorePhase::Restoring
+                && machine.boot().is_restoring()
+                && server::is_lost_to(machine, self.observed.services.get(&name))
+        })
     }
 
     fn boot_age(&self, machine: &MachineView<'_>) -> SignedDuration {

@@ -12,6 +12,7 @@ use crate::action::{Kind, Object};
 use crate::backup;
 use crate::context::preflight::{host_refusals, minor_release};
 use crate::desired::Desired;
+use crate::machines::MachineView;
 use crate::observed::{Observed, Service};
 use crate::render;
 
@@ -66,6 +67,13 @@ pub(crate) fn service_with_gate(desired: &Desired, name: &str) -> Object {
 
 pub(crate) fn has_gate(service: &Service) -> bool {
     service.render.as_deref() == Some(WITH_GATE)
+}
+
+/// Returns whether the Service in a machine's user-data is gone. A new one has another address.
+pub(crate) fn is_lost_to(machine: &MachineView<'_>, service: Option<&Service>) -> bool {
+    machine.user_data.is_some_and(|secret| {
+        service.is_none_or(|service| service.meta.created > secret.meta.created)
+    })
 }
 
 /// Renders the Pod and, for a surviving member, its PVC. That snapshot must outlive the Pod,

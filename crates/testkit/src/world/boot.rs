@@ -93,6 +93,7 @@ impl World {
             machine.waits = waits;
             machine.since = now;
         }
+        self.start_gated_step(name, "etcd restore");
         self.set_stage(name, Stage::Started);
     }
 
@@ -122,6 +123,7 @@ impl World {
                     return;
                 };
                 self.guest = guest;
+                self.start_gated_step(name, "kubeadm init");
                 self.enter_epoch(name);
                 self.set_stage(name, Stage::Voter);
             }

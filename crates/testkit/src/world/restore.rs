@@ -215,6 +215,24 @@ impl World {
         }
     }
 
+    /// A new Service of this name has another address, which existing machines do not know.
+    pub(super) fn lose_gate(&mut self, service: &str) {
+        let known = self.restores.gated.values_mut();
+        known
+            .filter(|name| *name == service)
+            .for_each(String::clear);
+    }
+
+    /// Logs a step of a machine that has a gate.
+    pub(super) fn start_gated_step(&mut self, name: &str, step: &str) {
+        let machine = self.machines.get_mut(name);
+        if let Some(machine) = machine.filter(|_| self.restores.gated.contains_key(name)) {
+            machine
+                .console
+                .push(format!("guestcluster: {step} started"));
+        }
+    }
+
     pub(super) fn waits_at_gate(&self, machine: &str) -> bool {
         let service = self.restores.gated.get(machine);
         service.is_some() && service != self.restores.open_gate.as_ref()

@@ -329,6 +329,7 @@ impl World {
     /// Deletes a Service, as a user would.
     pub fn delete_service(&mut self, name: &str) {
         self.record(format!("a user deletes Service {name}"));
+        self.lose_gate(name);
         self.delete(Kind::Service, name);
     }
 

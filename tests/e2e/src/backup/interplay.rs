@@ -1,13 +1,14 @@
 //! Backups and restores together with add-ons, deletion and recreated objects.
 
 use anyhow::{Context as _, Result, ensure};
-use guestcluster_api::{GuestClusterBackup, labels};
+use guestcluster_api::restore::RestorePhase;
+use guestcluster_api::{GuestClusterBackup, labels, names};
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim};
 use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Api, Resource, ResourceExt};
 use serde_json::json;
 
-use super::restore::{back_up, restore};
+use super::restore::{back_up, ensure_marker, restore, wait_for_phase, write_marker};
 use super::schedule::{TIMEOUT, api, ensure_fails, path, wait_for_health};
 use super::{guest, storage};
 use crate::cluster::{Cluster, merge};
@@ -49,6 +50,40 @@ pub async fn restore_keeps_released_addon(env: &TestEnv) -> Result<()> {
         .get("data")
         .await
         .context("its PVC was deleted")
+        .map(drop)
+}
+
+/// The machine that booted early waits for an address that is gone, and is replaced.
+pub async fn restore_outlives_its_service(env: &TestEnv) -> Result<()> {
+    let cluster = &guest(env).await?;
+    write_marker(cluster, "saved").await?;
+    back_up(cluster, storage::pvc(cluster).await?, "no-service").await?;
+    write_marker(cluster, "lost").await?;
+    let delete = async {
+        wait_for_phase(cluster, &[RestorePhase::Stopping]).await?;
+        let status = cluster.get().await?.status.unwrap_or_default();
+        let status = status.restore.context("no restore")?;
+        let service = names::snapshot_server(cluster.name, status.snapshot_id());
+        let early = status.first_machine.context("no machine booted early")?;
+        until("the first machine has a VM", TIMEOUT, || async {
+            Ok(cluster.vms().await?.contains_key(&early).then_some(()))
+        })
+        .await?;
+        kubectl(
+            env,
+            &format!("-n {} delete service {service}", cluster.namespace),
+        )
+        .await?;
+        Ok(early)
+    };
+    let ((), early) = tokio::try_join!(restore(cluster, &["--backup=no-service"]), delete)?;
+    cluster.wait_until_healthy(1, 1).await?;
+    ensure!(
+        !cluster.vms().await?.contains_key(&early),
+        "{early} was kept"
+    );
+    ensure_marker(cluster.guest().await?, "saved")
+        .await
         .map(drop)
 }
 

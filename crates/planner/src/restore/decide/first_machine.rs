@@ -93,13 +93,9 @@ impl Restore<'_> {
     /// Otherwise the old control plane would stop for a machine that cannot take over.
     pub(super) fn discard_unfit_machine(&mut self, after: &Context<'_>) -> Option<Flow> {
         let machine = after.machines.get(self.status.first_machine.as_ref()?)?;
-        // A Service that was recreated has another address than the machine knows.
         let service = after.observed.services.get(&self.server_name());
-        let has_lost_server = machine.user_data.is_some_and(|secret| {
-            service.is_none_or(|service| service.meta.created > secret.meta.created)
-        });
         let is_unfit = !matches!(machine.phase(), Phase::Creating | Phase::Booting)
-            || has_lost_server
+            || server::is_lost_to(machine, service)
             || standby::must_move(after, machine)
             || after.is_outdated(machine);
         let mut status = self.status.clone();

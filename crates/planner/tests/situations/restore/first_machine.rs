@@ -126,6 +126,29 @@ fn is_replaced_if_it_restarts_too_late_to_be_discarded() {
 }
 
 #[test]
+fn is_replaced_at_once_if_it_loses_its_server_after_the_verification() {
+    let mut world = booted();
+    world.hold_verification(false);
+    reach(&mut world, Stopping);
+    world.delete_service("prod-restore-1-snapshot");
+    let is_done = world.run_until(300, |world, _| world.restore_phase() == Some(Completed));
+    assert!(is_done && world.run_until_settled(2000), "{}", world.log());
+    assert!(world.violations().is_empty(), "{}", world.log());
+    assert!(!world.object_names().concat().contains(FIRST));
+}
+
+#[test]
+fn is_kept_if_it_no_longer_needs_its_lost_server() {
+    let mut world = booted();
+    world.hold_verification(false);
+    until(&mut world, |world| {
+        world.log().contains("prod-cp-4 reaches Voter")
+    });
+    world.delete_service("prod-restore-1-snapshot");
+    finish(&mut world, Completed, &NEW);
+}
+
+#[test]
 fn leaves_a_forced_host_while_the_guest_is_paused() {
     let mut world = booted();
     world.edit(|cluster| cluster.spec.paused = true);
