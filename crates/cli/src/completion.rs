@@ -153,6 +153,8 @@ impl<'a> Line<'a> {
         let connection = Connection {
             kubeconfig: value("kubeconfig").map(Into::into),
             context: value("context").map(Into::into),
+            as_user: value("as_user").map(Into::into),
+            as_group: value("as_group").map(Into::into).into_iter().collect(),
         };
         let (resource, is_namespaced) = match arg.get_id().as_str() {
             "context" => {

@@ -25,6 +25,12 @@ pub struct Connection {
     /// Kubeconfig context; default: the current context.
     #[arg(long, value_name = "NAME", global = true)]
     pub context: Option<String>,
+    /// User or ServiceAccount to impersonate in the infrastructure cluster.
+    #[arg(long = "as", value_name = "USER", global = true)]
+    pub as_user: Option<String>,
+    /// Group to impersonate; can be repeated, and needs --as.
+    #[arg(long, value_name = "GROUP", global = true)]
+    pub as_group: Vec<String>,
 }
 
 impl Connection {
@@ -60,12 +66,21 @@ impl Connection {
 
     /// Returns a client and the context's namespace.
     pub async fn open(&self) -> anyhow::Result<(Client, String)> {
+        anyhow::ensure!(
+            self.as_user.is_some() || self.as_group.is_empty(),
+            "--as-group needs --as"
+        );
         let options = KubeConfigOptions {
             context: self.context.clone(),
             ..KubeConfigOptions::default()
         };
         let config = Config::from_custom_kubeconfig(self.read()?, &options).await;
-        let config = config.context("no cluster is configured: set --kubeconfig or $KUBECONFIG")?;
+        let mut config =
+            config.context("no cluster is configured: set --kubeconfig or $KUBECONFIG")?;
+        if let Some(user) = &self.as_user {
+            config.auth_info.impersonate = Some(user.clone());
+            config.auth_info.impersonate_groups = Some(self.as_group.clone());
+        }
         let namespace = config.default_namespace.clone();
         Ok((interactive_client(config)?, namespace))
     }

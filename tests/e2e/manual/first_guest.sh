@@ -31,6 +31,8 @@ KUBECONFIG=merged.kubeconfig kubectl --context tenant-a/prod get nodes | has pro
 step check the roles
 user=jane
 kubectl -n tenant-a get secret prod-kubeconfig --as="$user" --as-group=tenant-a
+kubectl guestcluster kubeconfig prod -n tenant-a --as="$user" --as-group=tenant-a --as-group=other | has client-key-data
+refused kubectl guestcluster describe prod -n tenant-a --as="$user" | has 'User "jane" cannot'
 kubectl -n tenant-a delete rolebinding tenant prod-kubeconfig
 kubectl -n tenant-a create rolebinding tenant --clusterrole=guestcluster-tenant --user="$user"
 kubectl -n tenant-a create rolebinding prod-kubeconfig --role=prod-kubeconfig --user="$user"

@@ -47,6 +47,7 @@ fn errors_have_kubectls_exit_codes() {
         (&format!("{CREATE} --workers 1:large"), 1, "needs --class"),
         (&format!("{CREATE} --workers many"), 1, "gpu=2"),
         ("--context map describe", 1, "<NAME>"),
+        ("describe g --as-group a", 1, "--as-group needs --as"),
         ("describe g --wide", 1, "--wide"),
         ("describe g", 1, "no cluster is configured"),
         ("kubeconfig g --ttl 0s", 1, "1m to 8760h"),
