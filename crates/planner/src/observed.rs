@@ -379,6 +379,8 @@ pub struct Disk {
     pub phase: Option<String>,
     /// CDI's error, or else its progress.
     pub message: Option<String>,
+    /// The message is an error.
+    pub is_failing: bool,
     /// Template hash of its machine.
     pub template_hash: Option<String>,
 }

@@ -1,6 +1,7 @@
 //! Determines what prevents a new machine from being created or from joining.
 
 use guestcluster_api::Reason;
+use k8s_openapi::jiff::SignedDuration;
 
 use super::Context;
 use super::preflight::cdi_ignores_checksums;
@@ -10,6 +11,9 @@ use crate::machines::MachineView;
 use crate::networks::{allocation, checks};
 use crate::observed::Disk;
 use crate::{priority, render};
+
+/// How long CDI may retry a new import before its error needs manual intervention.
+const IMPORT_GRACE_PERIOD: SignedDuration = SignedDuration::from_mins(5);
 
 /// Returns why a new machine could not join. Checked before a machine is removed ahead of its
 /// replacement.
@@ -89,6 +93,12 @@ fn image_blocker(context: &Context<'_>, pool: &Pool) -> Option<Blocker> {
         Some(cause) => format!("DataVolume {name} is not imported: {cause}"),
         None => format!("DataVolume {name} is not imported yet"),
     };
+    let failing = image.filter(|image| image.is_failing);
+    let created = failing.and_then(|image| image.meta.created);
+    if created.is_some_and(|at| context.now.duration_since(at) > IMPORT_GRACE_PERIOD) {
+        let message = format!("{message}. CDI keeps retrying: fix that, or correct the spec");
+        return Some(Blocker::for_user(Reason::ImagePending, message));
+    }
     Some(Blocker::wait(Reason::ImagePending, message))
 }
 

@@ -106,6 +106,28 @@ fn no_machine_is_created_before_the_import_succeeds() {
 }
 
 #[test]
+fn an_import_that_keeps_failing_stalls_until_it_succeeds() {
+    let mut world = machine(&json!({}));
+    world.set(Fault::ImageBroken, true);
+    let start = world.now();
+    for (minutes, stalled) in [(4, "False"), (6, "True ImagePending")] {
+        let end = start + SignedDuration::from_mins(minutes);
+        assert!(world.run_until(MAX_TICKS, |world, _| world.now() >= end));
+        assert_has(&condition(&world.status(), "Stalled"), stalled);
+    }
+
+    let mut slow = world.observe();
+    for disk in slow.disks.values_mut() {
+        disk.is_failing = false;
+    }
+    assert_has(&condition(&world.dry_run_with(&slow).1, "Stalled"), "False");
+
+    world.set(Fault::ImageBroken, false);
+    assert!(world.run_until_settled(MAX_TICKS), "{}", world.log());
+    assert!(world.is_ready());
+}
+
+#[test]
 fn a_rollout_reports_the_import_that_it_waits_for() {
     let mut world = settled(prod().build());
     world.set(Fault::ImageBroken, true);

@@ -77,6 +77,7 @@ impl World {
         if disk.phase.as_deref() != Some(phase) || disk.message.as_deref() != message {
             disk.phase = Some(phase.to_owned());
             disk.message = message.map(str::to_owned);
+            disk.is_failing = message.is_some();
             self.touch(Kind::DataVolume, name);
         }
     }

@@ -15,10 +15,12 @@ const WAITING: [&str; 4] = [
 
 pub(crate) fn disk(object: &DataVolume) -> Disk {
     let status = object.status.as_ref();
+    let error = status.and_then(error);
     Disk {
         meta: super::meta(object),
         phase: status.and_then(|status| status.phase.clone()),
-        message: status.and_then(|status| error(status).or_else(|| progress(status))),
+        is_failing: error.is_some(),
+        message: error.or_else(|| progress(status?)),
         template_hash: object.labels().get(labels::TEMPLATE_HASH).cloned(),
     }
 }
@@ -69,7 +71,9 @@ mod tests {
         let status =
             json!({ "phase": phase, "progress": "42.00%", "conditions": [bound, running] });
         let object = json!({ "metadata": {}, "spec": {}, "status": status });
-        disk(&serde_json::from_value(object).unwrap()).message
+        let disk = disk(&serde_json::from_value(object).unwrap());
+        assert_eq!(disk.is_failing, running["reason"] == "Error");
+        disk.message
     }
 
     #[test]
