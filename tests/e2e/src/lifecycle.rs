@@ -12,6 +12,7 @@ mod pause;
 pub(crate) mod remediation;
 mod scale;
 mod topology;
+mod turns;
 mod upgrade;
 mod workload;
 
@@ -55,6 +56,7 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(certificates::renew_certificates, long),
         scenario!(endpoint::change_endpoint, long),
         scenario!(topology::converged_and_lab, long),
+        scenario!(turns::standby_waits_for_the_operator, long),
         scenario!(upgrade::upgrade_minor, upgrades),
         scenario!(upgrade::template_rollout),
     ]
