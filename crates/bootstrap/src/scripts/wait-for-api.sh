@@ -20,10 +20,11 @@ while os.path.exists("/proc/" + caller):
             sys.exit(0)
         cause = "%s answers %d without %s" % (path, response.status, text)
     except (OSError, http.client.HTTPException) as error:
-        api.close()
         cause = "cannot connect to %s:%s: %s" % (host, port, error)
         if isinstance(error, socket.timeout):
             cause += ". With Cilium, set socketLB.hostNamespaceOnly=true"
+    # Until the endpoint is routed, another server may answer at its address.
+    api.close()
     if cause != told and time.monotonic() - told_at > 20:
         told, told_at = cause, time.monotonic()
         print(cause)
