@@ -15,6 +15,8 @@ mod options;
 mod restore;
 #[path = "scripts/turn.rs"]
 mod turn;
+#[path = "scripts/wait_for_api.rs"]
+mod wait_for_api;
 
 use std::fs;
 
