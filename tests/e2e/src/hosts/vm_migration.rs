@@ -33,11 +33,7 @@ pub async fn migrate_vm(env: &TestEnv) -> anyhow::Result<()> {
     let boot = on_console(env, "cat /proc/sys/kernel/random/boot_id; cat /proc/1/stat").await?;
     migrate(env, NAMESPACE, "there").await?;
     wait_for_phase(env, NAMESPACE, "there", "Succeeded").await?;
-    let after = locate(env, NAMESPACE).await?;
-    anyhow::ensure!(
-        after.host != before.host && after.address != before.address,
-        "the VM did not move: {before:?}, then {after:?}"
-    );
+    let after = wait_until_moved(env, &before).await?;
     wait_for_port(&after.address).await?;
     let boot_after =
         on_console(env, "cat /proc/sys/kernel/random/boot_id; cat /proc/1/stat").await?;
@@ -54,7 +50,7 @@ pub async fn migrate_vm(env: &TestEnv) -> anyhow::Result<()> {
     // A second migration must work too.
     migrate(env, NAMESPACE, "back").await?;
     wait_for_phase(env, NAMESPACE, "back", "Succeeded").await?;
-    wait_for_port(&locate(env, NAMESPACE).await?.address).await?;
+    wait_for_port(&wait_until_moved(env, &after).await?.address).await?;
     env.kubectl(&["delete", "namespace", NAMESPACE]).await?;
     Ok(())
 }
@@ -214,6 +210,19 @@ async fn wait_for_phase(
         let current = migration["status"]["phase"].as_str().unwrap_or("new");
         anyhow::ensure!(current == phase, "the phase is {current}");
         Ok(Some(migration))
+    })
+    .await
+}
+
+/// virt-handler reports the new IP only after the migration has completed.
+async fn wait_until_moved(env: &TestEnv, before: &Location) -> anyhow::Result<Location> {
+    until("the VM has a new host and IP", TIMEOUT, || async {
+        let after = locate(env, NAMESPACE).await?;
+        anyhow::ensure!(
+            after.host != before.host && after.address != before.address,
+            "{before:?}, then {after:?}"
+        );
+        Ok(Some(after))
     })
     .await
 }
