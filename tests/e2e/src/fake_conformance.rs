@@ -24,6 +24,7 @@ use crate::cluster::Cluster;
 use crate::env::TestEnv;
 use crate::scenario;
 use crate::suite::Scenario;
+use crate::wait::until;
 
 const NAME: &str = "truth";
 /// Path within the project.
@@ -41,6 +42,19 @@ pub async fn recording_matches_real_guest(env: &TestEnv) -> anyhow::Result<()> {
         .apply(1, &json!({ "controlPlane": { "replicas": 1 } }))
         .await?;
     cluster.wait_until_healthy(1, 1).await?;
+    // kube-controller-manager removes this taint a few seconds after a Node becomes Ready.
+    until(
+        "no Node is tainted not-ready",
+        Duration::from_secs(60),
+        || async {
+            let nodes = cluster.nodes().await?.into_values();
+            let mut taints = nodes.filter_map(|node| node.spec?.taints).flatten();
+            Ok(taints
+                .all(|taint| taint.key != "node.kubernetes.io/not-ready")
+                .then_some(()))
+        },
+    )
+    .await?;
     let mut guest = RealGuest::connect(&cluster).await?;
     let found = run_script(&mut guest).await?;
     cluster.delete().await?;

@@ -62,8 +62,8 @@ impl<A: Transport + Send> Recorder<'_, A> {
             "~/members/1/name",
         ];
         let added = self.gateway(add, learner("10.0.0.9"), &fields).await?;
-        self.gateway(add, learner("10.0.0.9"), ETCD_ERROR_FIELDS)
-            .await?;
+        // The message varies: within one second, the same peer URL also gets the same member ID.
+        self.gateway(add, learner("10.0.0.9"), &["=/code"]).await?;
         self.gateway(add, learner("10.0.0.8"), ETCD_ERROR_FIELDS)
             .await?;
         let id = json!({ "ID": added["member"]["ID"] });
