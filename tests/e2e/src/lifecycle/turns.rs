@@ -1,5 +1,7 @@
 //! Machines that boot before their turn to join.
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
 use guestcluster_api::{labels, names};
 use guestcluster_planner::turns::Turn;
@@ -31,10 +33,9 @@ pub async fn standby_waits_for_the_operator(env: &TestEnv) -> Result<()> {
     })
     .await?;
     cluster.edit(&json!({ "paused": true })).await?;
-    until("the replacement has joined", CHANGE_TIMEOUT, || async {
-        Ok((cluster.nodes().await?.len() > 3).then_some(()))
-    })
-    .await?;
+    cluster.wait_for_nodes(4).await?;
+    // Without the pause, the standby's turn would come now.
+    tokio::time::sleep(Duration::from_secs(20)).await;
     let secret = names::user_data_secret(STANDBY);
     let key = labels::JOIN_TURN.replace('.', "\\.");
     let get = format!("-n {NAME} get secret {secret} -o jsonpath={{.metadata.annotations.{key}}}");
