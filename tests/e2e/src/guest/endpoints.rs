@@ -18,52 +18,37 @@ const NAMESPACE: &str = "endpoints";
 
 /// One-machine guests serve at ClusterIP, NodePort and External endpoints. The first shares its
 /// name with a guest in another namespace and has an etcd disk. The infrastructure API server
-/// restarts during creation.
+/// restarts during its creation.
+///
+/// The guests take turns: two cores cannot carry them all beside the group's shared guest.
 pub async fn endpoint_types(env: &TestEnv) -> anyhow::Result<()> {
     let internal = Cluster::new(env, NAMESPACE, super::PROD);
-    let node_port = Cluster::new(env, NAMESPACE, "ported");
-    let external = Cluster::new(env, NAMESPACE, "balanced");
     internal.create_namespace().await?;
-    let nodes = node_addresses(env).await?;
-    let node = nodes.into_iter().next().context("no host has an address")?;
-    let balancer = create_load_balancer(&external).await?;
     let etcd = json!({ "cpu": 2, "memory": "4Gi", "etcdDisk": { "size": "2Gi" } });
     create(&internal, json!({ "type": "ClusterIP" }), etcd).await?;
-    create(
-        &node_port,
-        json!({ "type": "NodePort", "host": node, "port": 31443 }),
-        small(),
-    )
-    .await?;
-    create(
-        &external,
-        json!({ "type": "External", "host": balancer }),
-        small(),
-    )
-    .await?;
     restart_api_server(env, &internal).await?;
-    let clusters = [&internal, &node_port, &external];
-    for cluster in clusters {
-        cluster.wait_until_ready().await?;
-        cluster.wait_for_nodes(1).await?;
-        let machines: Vec<_> = cluster.vms().await?.into_keys().collect();
-        anyhow::ensure!(
-            machines == [names::machine(cluster.name, "cp", 1)],
-            "{machines:?}"
-        );
-    }
+    wait_for_first_machine(&internal).await?;
     let address = cluster_ip(&internal).await?;
     check_server(&internal, &format!("https://{address}:6443")).await?;
-    check_server(&node_port, &format!("https://{node}:31443")).await?;
-    check_server(&external, &format!("https://{balancer}:6443")).await?;
     check_etcd_disk(&internal).await?;
-    for cluster in clusters {
-        delete(cluster, "--wait=false").await?;
-    }
-    for cluster in clusters {
-        delete(cluster, "--timeout=120s").await?;
-    }
-    Ok(())
+    internal.delete().await?;
+
+    let node_port = Cluster::new(env, NAMESPACE, "ported");
+    let nodes = node_addresses(env).await?;
+    let node = nodes.first().context("no host has an address")?;
+    let endpoint = json!({ "type": "NodePort", "host": node, "port": 31443 });
+    create(&node_port, endpoint, small()).await?;
+    wait_for_first_machine(&node_port).await?;
+    check_server(&node_port, &format!("https://{node}:31443")).await?;
+    node_port.delete().await?;
+
+    let external = Cluster::new(env, NAMESPACE, "balanced");
+    let balancer = create_load_balancer(&external).await?;
+    let endpoint = json!({ "type": "External", "host": balancer });
+    create(&external, endpoint, small()).await?;
+    wait_for_first_machine(&external).await?;
+    check_server(&external, &format!("https://{balancer}:6443")).await?;
+    external.delete().await
 }
 
 fn small() -> Value {
@@ -79,10 +64,15 @@ async fn create(cluster: &Cluster<'_>, endpoint: Value, machine: Value) -> anyho
     cluster.apply(0, &spec).await
 }
 
-async fn delete(cluster: &Cluster<'_>, flag: &str) -> anyhow::Result<()> {
-    let arguments = ["-n", NAMESPACE, "delete", "gc", cluster.name, flag];
-    let arguments = [&arguments[..], &["--ignore-not-found"]].concat();
-    cluster.env.kubectl(&arguments).await.map(drop)
+async fn wait_for_first_machine(cluster: &Cluster<'_>) -> anyhow::Result<()> {
+    cluster.wait_until_ready().await?;
+    cluster.wait_for_nodes(1).await?;
+    let machines: Vec<_> = cluster.vms().await?.into_keys().collect();
+    anyhow::ensure!(
+        machines == [names::machine(cluster.name, "cp", 1)],
+        "{machines:?}"
+    );
+    Ok(())
 }
 
 /// Stops the infrastructure API server briefly once the first VM exists.
