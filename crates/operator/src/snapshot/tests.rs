@@ -1,4 +1,4 @@
-//! The N+1 analysis on hosts of two CPU architectures.
+//! What the plugin reads from hosts of two CPU architectures.
 
 use std::convert::Infallible;
 
@@ -35,7 +35,7 @@ fn host(name: &str, architecture: &str) -> Value {
 }
 
 /// The guest runs on the amd64 host `a`. KubeVirt's default has since become arm64.
-async fn snapshot(spare: &str) -> Snapshot {
+fn client(spare: &str) -> Client {
     let guest = guest();
     let launcher = json!({
         "metadata": { "namespace": guest.metadata.namespace, "name": "launcher", "labels": {
@@ -57,9 +57,23 @@ async fn snapshot(spare: &str) -> Snapshot {
         let list = json!({ "metadata": { "resourceVersion": "1" }, "items": items }).to_string();
         async move { Ok::<_, Infallible>(http::Response::new(Body::from(list.into_bytes()))) }
     });
-    Snapshot::read(&Client::new(server, "default"))
-        .await
-        .unwrap()
+    Client::new(server, "default")
+}
+
+async fn snapshot(spare: &str) -> Snapshot {
+    Snapshot::read(&client(spare)).await.unwrap()
+}
+
+#[tokio::test]
+async fn a_preview_sees_the_hosts_and_what_the_guest_holds() {
+    let (guest, client, snapshot) = (guest(), client("amd64"), snapshot("amd64").await);
+    let desired = Desired::parse(&guest, &Settings::default()).unwrap();
+    let observed = snapshot.observe(&client, &guest, &desired, snapshot.fleet_without(&[]));
+    let infra = observed.await.unwrap().infra;
+    let hosts: Vec<_> = infra.hosts.iter().map(|host| &host.name).collect();
+    assert_eq!(hosts, ["a", "b"]);
+    let held: Vec<_> = infra.holdings.iter().map(|held| &held.machine).collect();
+    assert_eq!(held, ["g-cp-1"]);
 }
 
 #[rstest]

@@ -53,8 +53,10 @@ pub(crate) fn without_probes(
         cluster,
         desired,
     };
+    let mut infra = infra::infra(stores, &desired.settings, &scope);
+    infra::add_hosts(&mut infra, stores, &scope);
     Observed {
-        infra: infra::infra(stores, &desired.settings, &scope),
+        infra,
         ..from_stores(stores, &scope)
     }
 }
