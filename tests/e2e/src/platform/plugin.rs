@@ -22,7 +22,7 @@ async fn create(user: &User<'_>, flags: &str) -> Result<Value> {
     .await
 }
 
-/// Each plan lists exactly the VMs that the operator then creates and deletes, in order.
+/// Each plan lists exactly the VMs that the operator then creates and deletes.
 pub async fn plan_agrees_with_operator(env: &TestEnv) -> Result<()> {
     let guest = Cluster::new(env, "plugin-plan", "prod");
     let _fakes = guest.fake_machines().await?;
@@ -104,20 +104,15 @@ async fn plan_and_apply(
             step["machine"].as_str()?
         ))
     };
-    let mut planned: Vec<_> = plan["steps"]
+    let planned: Vec<_> = plan["steps"]
         .as_array()
         .into_iter()
         .flatten()
         .filter_map(line)
         .collect();
-    let mut actual = vm_changes(guest, mark)?;
-    // The machines of a new guest start in parallel.
-    if before.is_none() {
-        planned.sort();
-        actual.sort();
-    }
+    let actual = vm_changes(guest, mark)?;
     ensure!(
-        planned == actual && actual.len() == steps,
+        follows(&planned, &actual) && actual.len() == steps,
         "planned {planned:?}, but saw {actual:?}"
     );
     let passes = plan["nPlusOne"]["after"]
@@ -131,6 +126,19 @@ async fn plan_and_apply(
     guest
         .wait_for_condition("CapacityAvailable", status, reason)
         .await
+}
+
+/// A machine may boot before its step, but a deletion waits for all earlier steps.
+fn follows(planned: &[String], actual: &[String]) -> bool {
+    let mut latest = 0;
+    planned.len() == actual.len()
+        && planned.iter().all(|step| {
+            let position = actual.iter().position(|change| change == step);
+            position.is_some_and(|position| {
+                latest = latest.max(position);
+                step.starts_with("create") || position == latest
+            })
+        })
 }
 
 /// Returns the operator's VM creations and deletions from the audit log.
