@@ -10,6 +10,7 @@ use guestcluster_infra::servers::prometheus::{self, Prometheus};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 
+use crate::backup::storage;
 use crate::bench::operator;
 use crate::cluster::Cluster;
 use crate::env::TestEnv;
@@ -151,7 +152,7 @@ fn queries(dashboard: &Value) -> Vec<String> {
 
 /// A fake etcd has no snapshots, so this writes a backup's status while the guest is paused.
 async fn record_backup(guest: &Cluster<'_>, server: &Prometheus) -> Result<()> {
-    let policy = json!({ "suspend": true, "keySecret": "key", "destination": { "pvc": { "claimName": "backups" } } });
+    let policy = storage::pvc(guest).await?;
     guest
         .edit(&json!({ "paused": true, "backup": policy }))
         .await?;
@@ -168,6 +169,7 @@ async fn record_backup(guest: &Cluster<'_>, server: &Prometheus) -> Result<()> {
     let uid = guest.get().await?.metadata.uid;
     let patch = json!({ "status": {
         "phase": "Completed", "clusterUID": uid, "startTime": time,
+        "location": { "destination": policy["destination"], "keySecret": policy["keySecret"], "file": "first" },
         "rehearsal": { "time": time, "lastPassTime": time, "passed": true, "message": "" },
     } });
     let line =
