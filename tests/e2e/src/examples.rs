@@ -86,6 +86,11 @@ async fn check(env: &TestEnv, object: Value) -> anyhow::Result<()> {
                 .await
                 .map(drop)
         }
+        // The operator's own Application has no guests.
+        "Application" if object["metadata"]["name"] == "guestcluster-operator" => ensure_fields(
+            &object["spec"]["destination"],
+            &json!({ "namespace": "guestcluster-system" }),
+        ),
         // Argo CD is not installed. Its guests would be refused without this label.
         "Application" => ensure_fields(
             &object["spec"]["syncPolicy"]["managedNamespaceMetadata"]["labels"],
