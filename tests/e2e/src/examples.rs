@@ -11,7 +11,7 @@ use guestcluster_api::names;
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, READY_TIMEOUT};
-use crate::env::TestEnv;
+use crate::env::{SYSTEM, TestEnv};
 use crate::kubectl::{apply, ensure_fields, kubectl};
 use crate::scenario;
 use crate::suite::Scenario;
@@ -89,7 +89,7 @@ async fn check(env: &TestEnv, object: Value) -> anyhow::Result<()> {
         // The operator's own Application has no guests.
         "Application" if object["metadata"]["name"] == "guestcluster-operator" => ensure_fields(
             &object["spec"]["destination"],
-            &json!({ "namespace": "guestcluster-system" }),
+            &json!({ "namespace": SYSTEM }),
         ),
         // Argo CD is not installed. Its guests would be refused without this label.
         "Application" => ensure_fields(
