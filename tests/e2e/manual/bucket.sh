@@ -27,4 +27,6 @@ kubectl -n tenant-a create secret generic backup-key --from-file=identity=key.tx
 create_s3_secret
 confirm kubectl guestcluster restore prod -n tenant-a --key-secret backup-key --s3-secret backup-s3 \
 	--s3-endpoint "$S3_ENDPOINT" --s3-region eu-west-1 --s3-bucket "$bucket"
-guest --server "https://$(field guestcluster/prod .status.endpoint)" get configmap in-the-bucket
+refused guest --server "https://$(field guestcluster/prod .status.endpoint)" get nodes | has Forbidden
+kubectl guestcluster kubeconfig prod -n tenant-a > prod.kubeconfig
+guest get configmap in-the-bucket

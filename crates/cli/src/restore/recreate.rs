@@ -47,7 +47,8 @@ impl Command<'_> {
         checked.context("the GuestCluster would be rejected")?;
         let warning = format!(
             "{}\nThe guest is recreated on new machines. Data on its old disks and volumes is not \
-             restored.\nThe original must not be running anywhere: both would accept the same \
+             restored.\nThe guest gets a new kubeconfig, so fetch it again afterwards.\n\
+             The original must not be running anywhere: both would accept the same \
              credentials and run the same jobs.",
             source.summary
         );
