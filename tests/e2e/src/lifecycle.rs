@@ -29,8 +29,8 @@ use crate::wait::until;
 /// Namespace and name of the group's shared cluster.
 pub(crate) const LIFE: &str = "life";
 
-/// Timeout for a spec change to complete.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(420);
+/// Timeout for a spec change to complete. An upgrade replaces up to six machines in turn.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// The scenarios, in order.
 pub fn scenarios() -> Vec<Scenario> {
