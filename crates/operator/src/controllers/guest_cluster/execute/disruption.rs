@@ -104,8 +104,12 @@ pub(super) async fn set_hibernated(
     };
     objects.patch_metadata(vm, patch).await
 }
+
 /// A machine that has restarted since it was observed rejoins and serves again by itself.
 pub(super) async fn ensure_not_restarted(objects: Objects<'_>, machine: &str) -> Result<(), Error> {
+    if !can_name_machine(machine) {
+        return Ok(());
+    }
     let (scope, observed) = (objects.run.scope, objects.run.observed);
     let live: Option<VirtualMachineInstance> =
         objects.infra.read(&scope.key.namespace, machine).await?;
@@ -118,11 +122,28 @@ pub(super) async fn ensure_not_restarted(objects: Objects<'_>, machine: &str) ->
     Ok(())
 }
 
+/// An etcd member without a machine can have any name, and kube puts names into URLs unescaped.
+fn can_name_machine(name: &str) -> bool {
+    let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '.');
+    name.starts_with(char::is_alphanumeric) && name.chars().all(allowed)
+}
+
 #[cfg(test)]
 mod tests {
     use guestcluster_planner::observed::Meta;
 
     use super::*;
+
+    #[test]
+    fn only_object_names_are_looked_up() {
+        for name in ["a-cp-1", "1.adopted-x7k2p"] {
+            assert!(can_name_machine(name), "{name}");
+        }
+        let unnamed = "an unknown machine (https://10.0.0.9:2380)";
+        for name in [unnamed, "", "..", "a/status", "a?watch=1", "a%2f", "é"] {
+            assert!(!can_name_machine(name), "{name}");
+        }
+    }
 
     #[test]
     fn records_time_of_removal_from_endpoint() {
