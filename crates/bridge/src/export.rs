@@ -5,6 +5,7 @@
 
 mod api_version;
 mod control_plane;
+mod credentials;
 mod health;
 mod kubeadm;
 mod machine;
@@ -17,7 +18,7 @@ mod workers;
 use std::collections::BTreeMap;
 
 use guestcluster_api::labels::Role;
-use guestcluster_api::{GuestCluster, GuestClusterSpec, names};
+use guestcluster_api::{GuestCluster, GuestClusterSpec};
 use guestcluster_planner::Desired;
 use guestcluster_planner::desired::{Settings, SpecErrors};
 use k8s_openapi::api::core::v1::Secret;
@@ -93,7 +94,10 @@ pub fn export(cluster: &GuestCluster, options: &Options<'_>) -> Result<Export, E
     kept.retain(|path, _| !(is_too_large && spec_diff::is_translated(path)));
     annotate(&mut objects[0], &kept);
     let secrets = match options.authorities {
-        Some(stored) => ca_secrets(&desired, stored)?,
+        Some(stored) => {
+            credentials::bind_admins(cluster, &mut objects);
+            credentials::ca_secrets(&desired, stored)?
+        }
         None => Vec::new(),
     };
     let issues_new_cas = cluster.status.is_some() && options.authorities.is_none();
@@ -148,38 +152,6 @@ fn annotate(cluster: &mut Value, kept: &BTreeMap<Path, SavedField>) {
     if !kept.is_empty() {
         cluster["metadata"]["annotations"] = json!({ capi::KEPT: json!(kept).to_string() });
     }
-}
-
-/// Copies the four CA Secrets without owners, so KubeadmControlPlane treats them as user-provided.
-fn ca_secrets(desired: &Desired, stored: &[Secret]) -> Result<Vec<Secret>, ExportError> {
-    let cluster = &desired.identity.name;
-    let ca_names = [
-        names::secrets::ca(cluster),
-        names::secrets::etcd(cluster),
-        names::secrets::proxy(cluster),
-        names::secrets::service_account(cluster),
-    ];
-    let copies = ca_names.into_iter().map(|name| {
-        let found = stored
-            .iter()
-            .find(|secret| secret.metadata.name.as_ref() == Some(&name));
-        let data = found.and_then(|secret| secret.data.clone());
-        let mut data = data.unwrap_or_default();
-        data.retain(|key, _| ["tls.crt", "tls.key"].contains(&key.as_str()));
-        if data.len() < 2 {
-            return Err(ExportError::MissingAuthority(name));
-        }
-        let mut copy = Secret {
-            type_: Some(capi::SECRET_TYPE.to_owned()),
-            data: Some(data),
-            ..Secret::default()
-        };
-        copy.metadata.name = Some(name);
-        copy.metadata.namespace = Some(desired.identity.namespace.clone());
-        copy.metadata.labels = Some([(capi::CLUSTER_NAME.to_owned(), cluster.clone())].into());
-        Ok(copy)
-    });
-    copies.collect()
 }
 
 fn name(object: &Value) -> String {

@@ -35,7 +35,9 @@ const RESTART_CONTAINERD: &str =
 
 /// Returns whether an export adds this command for something that the operator does by itself.
 pub(crate) fn is_generated(command: &str) -> bool {
-    BASE_COMMANDS.contains(&command) || [INSTALL_CAS, RESTART_CONTAINERD].contains(&command)
+    BASE_COMMANDS.contains(&command)
+        || [INSTALL_CAS, RESTART_CONTAINERD].contains(&command)
+        || super::credentials::is_bind_command(command)
 }
 
 /// Path of the script with the user's commands, and the command that runs it. A script keeps the

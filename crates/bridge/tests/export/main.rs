@@ -6,6 +6,7 @@
     reason = "a test fails by panicking"
 )]
 
+mod credentials;
 mod fields;
 mod settings;
 #[path = "../support/mod.rs"]
@@ -15,11 +16,8 @@ use std::collections::BTreeSet;
 
 use fields::{alternatives, fields};
 use guestcluster_api::GuestCluster;
-use guestcluster_bridge::capi;
-use guestcluster_bridge::export::{ApiVersion, Export, ExportError, Handling, Options, export};
+use guestcluster_bridge::export::{ApiVersion, Export, Handling, Options, export};
 use guestcluster_bridge::import::{ImportError, import};
-use k8s_openapi::ByteString;
-use k8s_openapi::api::core::v1::Secret;
 use kube::CustomResourceExt;
 use serde_json::{Value, json};
 use support::{cluster, full, variants};
@@ -297,51 +295,6 @@ fn warns_about_running_guests_address() {
         let host = &spec["controlPlane"]["endpoint"]["host"];
         assert_eq!(is_reported, host.is_string(), "{name}");
     }
-}
-
-const fn with_cas(cas: &[Secret]) -> Options<'_> {
-    Options {
-        api_version: ApiVersion::V1Beta2,
-        authorities: Some(cas),
-    }
-}
-
-fn secret(name: &str) -> Secret {
-    let mut secret = Secret::default();
-    secret.metadata.name = Some(name.to_owned());
-    let pem = || ByteString(b"pem".to_vec());
-    secret.data = Some([("tls.crt".to_owned(), pem()), ("tls.key".to_owned(), pem())].into());
-    secret
-}
-
-#[test]
-fn exports_all_cas_only_on_request() {
-    let mut guest = cluster(&full());
-    guest.status = Some(guestcluster_api::GuestClusterStatus::default());
-    let without = exported(&guest, ApiVersion::V1Beta2);
-    assert!(without.secrets.is_empty());
-    assert!(
-        without
-            .unmapped
-            .iter()
-            .any(|item| item.field == "authorities")
-    );
-    let names = ["prod-ca", "prod-etcd", "prod-proxy", "prod-sa"];
-    let mut given: Vec<_> = names.map(secret).into();
-    let with = export(&guest, &with_cas(&given)).unwrap_or_else(|error| panic!("{error}"));
-    assert_eq!(with.secrets.len(), 4);
-    for secret in &with.secrets {
-        assert_eq!(secret.type_.as_deref(), Some(capi::SECRET_TYPE));
-        assert_eq!(
-            secret.metadata.labels.as_ref().unwrap()[capi::CLUSTER_NAME],
-            "prod"
-        );
-        assert!(secret.metadata.owner_references.is_none());
-    }
-    assert!(with.unmapped.iter().all(|item| item.field != "authorities"));
-    given.pop();
-    let missing = ExportError::MissingAuthority("prod-sa".to_owned());
-    assert_eq!(export(&guest, &with_cas(&given)).err(), Some(missing));
 }
 
 #[test]
