@@ -1,6 +1,6 @@
 //! Removes run-specific values from objects.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -77,7 +77,25 @@ pub(super) fn canonical(mut object: Value, names: &Names, bootstrap: Option<&[u8
     if let Some(Value::Object(domain)) = object.pointer_mut("/spec/template/spec/domain") {
         domain.remove("firmware");
     }
+    if let Some(addresses) = object.pointer_mut("/status/addresses") {
+        *addresses = by_type(addresses, names);
+    }
     renamed(object, names)
+}
+
+/// Joins a machine's addresses of each type, so that an extra one does not shift the others.
+fn by_type(addresses: &Value, names: &Names) -> Value {
+    let mut types: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for entry in addresses.as_array().into_iter().flatten() {
+        let text = |key: &str| entry[key].as_str().unwrap_or_default();
+        let address = match text("address") {
+            from_mac if from_mac.starts_with("fe80:") => "(link-local)".to_owned(),
+            other => names.normalize(other),
+        };
+        types.entry(text("type")).or_default().push(address);
+    }
+    let joined = types.into_iter().map(|(key, all)| (key, all.join(", ")));
+    joined.collect()
 }
 
 fn renamed(value: Value, names: &Names) -> Value {

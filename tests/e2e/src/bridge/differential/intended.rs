@@ -22,6 +22,7 @@ const RULES: &str = "the same admission policies cover all guest VMs";
 const CLOUD_INIT: &str = "a user-defined cloud-init volume is reused";
 const KEYS: &str = "no SSH key is installed unless a Secret is named";
 const STOPPED: &str = "a stopped VM needs manual intervention";
+const ADDRESSES: &str = "link-local addresses and those of the guest's own interfaces are left out";
 const OWNER: &str = "maps the Secret to its KubevirtMachine";
 
 /// The scenario fails on an unlisted difference, and on an entry that no longer differs.
@@ -52,6 +53,8 @@ pub(super) const INTENDED: &[Intended] = &[
         "status.failureDomains",
         "control planes are spread over zones",
     ),
+    differs("KubevirtMachine", "status.addresses.ExternalIP", ADDRESSES),
+    differs("KubevirtMachine", "status.addresses.InternalIP", ADDRESSES),
     differs(
         "KubevirtMachine",
         "status.conditions[Ready].severity",
