@@ -79,7 +79,7 @@ impl Cluster<'_> {
             "-n",
             self.namespace,
             "patch",
-            "gc",
+            "guestcluster",
             self.name,
             "--type=merge",
             "-p",
