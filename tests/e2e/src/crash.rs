@@ -147,7 +147,14 @@ impl<'a> Harness<'a> {
         };
         let _process = Process::start(&operator, 1, &injector).await?;
         // Clean up after an interrupted run.
-        let leftover = ["-n", NAMESPACE, "delete", "gc", "--all", "--timeout=120s"];
+        let leftover = [
+            "-n",
+            NAMESPACE,
+            "delete",
+            "guestcluster",
+            "--all",
+            "--timeout=120s",
+        ];
         env.kubectl(&leftover).await?;
         Ok(Self {
             env,

@@ -18,13 +18,13 @@ const KINDS: &str = "vm,vmi,dv,pvc,secret,service,endpointslice,pod,migrationpol
 pub async fn deletion_protection(env: &TestEnv) -> anyhow::Result<()> {
     let protect = |on: bool| json!({ "spec": { "deletion": { "protected": on } } }).to_string();
     let patch = |patch: String| async move {
-        let patch = ["patch", "gc", PROD, "--type=merge", "-p", &patch];
+        let patch = ["patch", "guestcluster", PROD, "--type=merge", "-p", &patch];
         env.kubectl(&[&["-n", TENANT][..], &patch[..]].concat())
             .await
     };
     patch(protect(true)).await?;
     let cluster = env
-        .kubectl(&["-n", TENANT, "delete", "gc", PROD, "--wait=false"])
+        .kubectl(&["-n", TENANT, "delete", "guestcluster", PROD, "--wait=false"])
         .await;
     // Admission sees the protection only after a watch event, so poll with a dry run.
     let namespace = until(
@@ -89,13 +89,20 @@ pub async fn delete_unreachable_guest(env: &TestEnv) -> anyhow::Result<()> {
         .await?;
     cluster.wait_until_ready().await?;
     let patch = json!({ "spec": { "deletion": { "disks": "Retain" } } }).to_string();
-    let arguments = ["patch", "gc", cluster.name, "--type=merge", "-p", &patch];
+    let arguments = [
+        "patch",
+        "guestcluster",
+        cluster.name,
+        "--type=merge",
+        "-p",
+        &patch,
+    ];
     in_namespace(&cluster, &arguments).await?;
     kill_api(&cluster).await?;
     // Argo CD uses foreground deletion, which garbage-collects all owned objects at once.
     let delete = [
         "delete",
-        "gc",
+        "guestcluster",
         cluster.name,
         "--cascade=foreground",
         "--timeout=240s",

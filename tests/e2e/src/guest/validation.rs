@@ -315,7 +315,7 @@ async fn delete(cluster: &Cluster<'_>) -> anyhow::Result<()> {
         "-n",
         cluster.namespace,
         "delete",
-        "gc",
+        "guestcluster",
         cluster.name,
         "--timeout=120s",
     ];

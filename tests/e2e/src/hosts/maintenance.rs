@@ -120,7 +120,14 @@ pub async fn maintenance_cancelled_or_blocked(env: &TestEnv) -> anyhow::Result<(
     wait_until_drained(env, "nowhere").await?;
     end_maintenance(env, "nowhere").await?;
     guest.wait_until_healthy(3, 0).await?;
-    let arguments = ["-n", NAMESPACE, "delete", "gc", "--all", "--timeout=180s"];
+    let arguments = [
+        "-n",
+        NAMESPACE,
+        "delete",
+        "guestcluster",
+        "--all",
+        "--timeout=180s",
+    ];
     env.kubectl(&arguments).await.map(drop)
 }
 

@@ -28,7 +28,14 @@ pub async fn masquerade_guest(env: &TestEnv) -> anyhow::Result<()> {
     cluster
         .wait_for_condition("LiveMigratable", "True", "Migratable")
         .await?;
-    let arguments = ["-n", NAMESPACE, "delete", "gc", "--all", "--timeout=180s"];
+    let arguments = [
+        "-n",
+        NAMESPACE,
+        "delete",
+        "guestcluster",
+        "--all",
+        "--timeout=180s",
+    ];
     env.kubectl(&arguments).await.map(drop)
 }
 

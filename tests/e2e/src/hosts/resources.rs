@@ -208,7 +208,7 @@ pub async fn node_allocatable(env: &TestEnv) -> anyhow::Result<()> {
         "-n",
         GUEST_NAMESPACE,
         "delete",
-        "gc",
+        "guestcluster",
         "--all",
         "--timeout=180s",
     ];

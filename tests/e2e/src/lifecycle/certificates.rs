@@ -51,7 +51,7 @@ pub async fn renew_certificates(env: &TestEnv) -> anyhow::Result<()> {
         "-n",
         "certificates",
         "delete",
-        "gc",
+        "guestcluster",
         "short",
         "--timeout=180s",
     ];

@@ -49,7 +49,14 @@ pub async fn converged_and_lab(env: &TestEnv) -> anyhow::Result<()> {
         .await?;
     converged.wait_until_healthy(1, 0).await?;
     converged.deploy_workload("web", 6, None).await?;
-    let arguments = ["-n", NAMESPACE, "delete", "gc", "--all", "--timeout=180s"];
+    let arguments = [
+        "-n",
+        NAMESPACE,
+        "delete",
+        "guestcluster",
+        "--all",
+        "--timeout=180s",
+    ];
     env.kubectl(&arguments).await.map(drop)
 }
 
