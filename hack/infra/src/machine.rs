@@ -81,7 +81,7 @@ impl MachineHost {
     /// Lets the running machines outweigh other processes. Otherwise an emulated VM gets too little
     /// CPU time to finish kubeadm.
     pub(crate) fn favour_machines(&self) -> Result<()> {
-        self.cgroup.favour()
+        self.cgroup.favour(8)
     }
 
     /// Starts a machine and returns once its init is running.
@@ -202,6 +202,11 @@ impl Machine {
             self.wait().await;
         }
         Ok(())
+    }
+
+    /// Lets the machine outweigh its peers on a busy CPU.
+    pub(crate) fn favour(&self) -> Result<()> {
+        self.cgroup.favour(3)
     }
 
     /// Freezes all processes, like a hung hypervisor. Fails if the machine has exited.

@@ -222,6 +222,9 @@ impl VmiWorker {
                 let grace = self.grace();
                 break vms.stop(&uid, grace).await;
             }
+            if status::is_serving(&self.vmi()) {
+                vms.favour(&uid);
+            }
             tokio::select! {
                 changed = self.updates.changed() => if changed.is_err() { return },
                 exit = &mut exited => break exit,

@@ -293,6 +293,14 @@ impl Vms {
         }
     }
 
+    /// Stands in for a serving VM's guaranteed CPU. With equal shares of two cores, machines that
+    /// boot starve a control plane until its readiness probes fail.
+    pub(crate) fn favour(&self, uid: &str) {
+        if let Some(Err(error)) = self.machine(uid).map(|machine| machine.favour()) {
+            tracing::warn!(uid, "cannot raise the CPU share: {error:#}");
+        }
+    }
+
     fn machine(&self, uid: &str) -> Option<Machine> {
         self.lock().get(uid)?.machine.clone()
     }

@@ -134,11 +134,11 @@ impl Cgroup {
         Ok(())
     }
 
-    /// Gives the cgroup eight times the default share of a busy CPU.
-    pub(super) fn favour(&self) -> Result<()> {
+    /// Gives the cgroup `factor` times the default share of a busy CPU.
+    pub(super) fn favour(&self, factor: u32) -> Result<()> {
         for (_, dir) in self.dirs() {
-            write_if_exists(&dir.join("cpu.shares"), "8192")?;
-            write_if_exists(&dir.join("cpu.weight"), "800")?;
+            write_if_exists(&dir.join("cpu.shares"), &(1024 * factor).to_string())?;
+            write_if_exists(&dir.join("cpu.weight"), &(100 * factor).to_string())?;
         }
         Ok(())
     }

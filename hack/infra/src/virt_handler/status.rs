@@ -125,6 +125,14 @@ pub fn set_sync_failed(vmi: &mut DynamicObject, message: &str, now: &str) -> boo
     true
 }
 
+/// Returns whether the VMI has a readiness probe, and passes it.
+pub fn is_serving(vmi: &DynamicObject) -> bool {
+    let is_ready = |c: &Value| c["type"] == "Ready" && c["status"] == "True";
+    let conditions = vmi.data["status"]["conditions"].as_array();
+    vmi.data["spec"]["readinessProbe"].is_object()
+        && conditions.is_some_and(|all| all.iter().any(is_ready))
+}
+
 fn phase(vmi: &DynamicObject) -> Option<&str> {
     vmi.data.pointer("/status/phase").and_then(Value::as_str)
 }
@@ -178,9 +186,9 @@ fn interfaces(vmi: &DynamicObject, address: &str) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use super::{set_finished, set_running, set_sync_failed};
+    use super::{is_serving, set_finished, set_running, set_sync_failed};
     use kube::core::DynamicObject;
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     const NOW: &str = "2026-01-01T00:00:00Z";
 
@@ -206,6 +214,19 @@ mod tests {
             !set_running(&mut vmi, "10.244.0.10", NOW),
             "already running"
         );
+    }
+
+    #[test]
+    fn serving_needs_a_passing_probe() {
+        let serves = |probe: Value, ready: &str| {
+            let mut vmi = scheduled();
+            vmi.data["spec"]["readinessProbe"] = probe;
+            vmi.data["status"]["conditions"] = json!([{"type": "Ready", "status": ready}]);
+            is_serving(&vmi)
+        };
+        assert!(serves(json!({}), "True"));
+        assert!(!serves(json!({}), "False"));
+        assert!(!serves(Value::Null, "True"));
     }
 
     #[test]
