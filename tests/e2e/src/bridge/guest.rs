@@ -77,6 +77,21 @@ impl<'a> Guest<'a> {
         Ok(self.template(&version, &image).prerequisites()?.to_vec())
     }
 
+    /// Points flannel at the guest's endpoint, as in a GuestCluster. Through the `kubernetes`
+    /// Service it fails until kube-proxy runs, and its backoff delays each Node.
+    pub(super) async fn point_cni_at_endpoint(&self) -> anyhow::Result<()> {
+        let object = format!("kubevirtcluster/{}", self.name);
+        let ready = "--for=jsonpath={.status.ready}=true";
+        self.kubectl(&["wait", &object, ready, "--timeout=120s"])
+            .await?;
+        let cluster = self.get(&object).await?;
+        let host = cluster["spec"]["controlPlaneEndpoint"]["host"].as_str();
+        let endpoint = (host.context("the cluster has no endpoint")?, 6443);
+        let (version, image) = version_and_url(self.env.infra()?.options().image.as_ref())?;
+        let manifests = self.template(&version, &image).pod_network(endpoint)?;
+        self.apply_all(vec![manifests]).await
+    }
+
     /// Starts an upgrade to the next minor and returns that version.
     pub(super) async fn upgrade(&self) -> anyhow::Result<String> {
         let options = self.env.infra()?.options();

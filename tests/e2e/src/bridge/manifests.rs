@@ -55,7 +55,7 @@ impl Template<'_> {
     pub(super) fn prerequisites(&self) -> anyhow::Result<[Value; 3]> {
         let namespace =
             json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": self.namespace}});
-        Ok([namespace, self.pod_network()?, self.pod_network_set()])
+        Ok([namespace, self.pod_network(API)?, self.pod_network_set()])
     }
 
     /// Builds machine templates for this version, and the patches that roll them out.
@@ -275,7 +275,7 @@ impl Template<'_> {
     }
 
     /// Wraps the operator's flannel manifests for a ClusterResourceSet.
-    fn pod_network(&self) -> anyhow::Result<Value> {
+    pub(super) fn pod_network(&self, api: (&str, u16)) -> anyhow::Result<Value> {
         let cluster: GuestCluster = serde_json::from_value(json!({
             "apiVersion": "guestcluster.dev/v1alpha1", "kind": "GuestCluster",
             "metadata": {"namespace": self.namespace, "name": self.name, "uid": "peer"},
@@ -288,7 +288,7 @@ impl Template<'_> {
         let desired = Desired::parse(&cluster, &Settings::default())
             .map_err(|errors| anyhow::anyhow!("{}", errors.0.join("; ")))?;
         // A ClusterResourceSet does not accept a List.
-        let objects: Vec<_> = render::flannel(&desired, API)
+        let objects: Vec<_> = render::flannel(&desired, api)
             .iter()
             .map(Value::to_string)
             .collect();

@@ -90,6 +90,7 @@ async fn time_guest(
         guest
             .apply_all(with_replicas(guest.objects()?, &EXCLUDED_KINDS))
             .await?;
+        guest.point_cni_at_endpoint().await?;
         wait_until_available(&guest, name).await?;
     }
     let available = started.elapsed();
