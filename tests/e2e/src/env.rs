@@ -256,9 +256,9 @@ impl TestEnv {
         }
     }
 
-    /// Prints objects, conditions and operator logs after a failure.
+    /// Prints objects, conditions, warnings and operator logs after a failure.
     pub async fn describe_failure(&self) {
-        let commands: [&[&str]; 3] = [
+        let commands: [&[&str]; 4] = [
             &["get", "guestcluster,vmi,pod", "-A", "-o", "wide"],
             &[
                 "get",
@@ -266,6 +266,13 @@ impl TestEnv {
                 "-A",
                 "-o",
                 "jsonpath={range .items[*]}{.metadata.name}{'\\n'}{range .status.conditions[*]}  {.type}={.status} {.reason}: {.message}{'\\n'}{end}{end}",
+            ],
+            // The conditions no longer say why a replaced machine failed.
+            &[
+                "get",
+                "events",
+                "-A",
+                "--field-selector=type=Warning,involvedObject.kind=GuestCluster",
             ],
             &[
                 "-n",
