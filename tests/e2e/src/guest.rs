@@ -37,7 +37,6 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(idle::kubectl_diff_is_empty),
         scenario!(validation::preflight_conditions),
         scenario!(endpoints::endpoint_types),
-        scenario!(faults::interrupted_join, faults, long),
         scenario!(idle::idle_writes_nothing, faults),
         scenario!(faults::restart_each_member, faults),
         scenario!(faults::restart_two_members, faults, long),
@@ -46,6 +45,8 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(faults::leader_host_failure, faults),
         scenario!(delete::deletion_protection),
         scenario!(delete::delete_guest),
+        // After the shared guest is gone: even when idle, it takes one of two slow cores.
+        scenario!(faults::interrupted_join, faults, long),
         scenario!(faults::operator_crashes, faults, long),
         scenario!(delete::delete_unreachable_guest, faults),
         scenario!(infra_cleanup::infra_teardown, faults, long),
