@@ -267,7 +267,7 @@ impl TestEnv {
                 "-o",
                 "jsonpath={range .items[*]}{.metadata.name}{'\\n'}{range .status.conditions[*]}  {.type}={.status} {.reason}: {.message}{'\\n'}{end}{end}",
             ],
-            // The conditions no longer say why a replaced machine failed.
+            // Conditions show only the present state.
             &[
                 "get",
                 "events",
