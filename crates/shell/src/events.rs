@@ -1,7 +1,7 @@
 //! Publishes `events.k8s.io/v1` Events. Needs RBAC to `create` and `patch` them.
 //!
 //! Publishing never fails a reconcile or blocks it beyond [`TIMEOUT`]: failures are logged and
-//! dropped. Long messages are truncated.
+//! dropped. Long messages lose their middle.
 //!
 //! kube's recorder merges events with the same type, action, reason, object and related object
 //! within six minutes, and keeps the first message. Set [`EventRecord::about`] to keep events about
@@ -97,15 +97,16 @@ impl Events {
     }
 }
 
-/// Truncates `text` to `limit` bytes, including an ellipsis.
+/// Truncates `text` to `limit` bytes, including an ellipsis. Both ends stay, because a message
+/// starts with its subject and ends with its cause.
 fn truncate(mut text: String, limit: usize) -> String {
     const ELLIPSIS: &str = "…";
     if text.len() > limit {
-        let kept = (0..=limit - ELLIPSIS.len())
-            .rev()
-            .find(|&end| text.is_char_boundary(end));
-        text.truncate(kept.unwrap_or_default());
-        text.push_str(ELLIPSIS);
+        let is_boundary = |index: &usize| text.is_char_boundary(*index);
+        let start = (0..=limit / 4).rfind(is_boundary).unwrap_or_default();
+        let excess = text.len() + ELLIPSIS.len() - limit;
+        let end = (start + excess..text.len()).find(is_boundary);
+        text.replace_range(start..end.unwrap_or(text.len()), ELLIPSIS);
     }
     text
 }
@@ -115,13 +116,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn truncates_at_char_boundary() {
+    fn truncates_the_middle_at_char_boundaries() {
         assert_eq!(truncate("short".to_owned(), 1024), "short");
-        let truncated = truncate("ä".repeat(600), 1024);
-        assert!(
-            truncated.len() <= 1024 && truncated.ends_with("ä…"),
-            "{} bytes",
-            truncated.len()
-        );
+        for (subject, cause) in [("a", "z"), ("ab", "z"), ("a", "yz"), ("ab", "yz")] {
+            let text = truncate(format!("{subject}{}{cause}", "ä".repeat(600)), 1024);
+            assert!((1023..=1024).contains(&text.len()), "{} bytes", text.len());
+            assert_eq!(text.replace('ä', ""), format!("{subject}…{cause}"));
+        }
     }
 }

@@ -51,14 +51,11 @@ fn remove_failed(context: &Context<'_>, plan: &mut PlanBuilder, machine: &Machin
         plan.block_on_user(Reason::ImageVersionMismatch, message);
         return;
     }
-    let detail = machine.problem();
+    let problem = machine.problem();
+    let cause = problem.as_deref().unwrap_or("it was interrupted");
     plan.block(
         Reason::BootstrapFailed,
-        format!(
-            "Bootstrap of {} failed: {}",
-            machine.name,
-            detail.as_deref().unwrap_or("it was interrupted")
-        ),
+        format!("Bootstrap of {} failed: {cause}", machine.name),
     );
     let is_recorded = machine.is_marked_failed();
     if !is_recorded || plan.has_disruption() || !ensure_out_of_guest(context, plan, machine) {
@@ -70,7 +67,8 @@ fn remove_failed(context: &Context<'_>, plan: &mut PlanBuilder, machine: &Machin
         return;
     }
     if let Some(vm) = machine.vm {
-        let reason = format!("bootstrap of {} failed", machine.name);
+        // The console is deleted with the VM, so only the event keeps the cause.
+        let reason = format!("bootstrap of {} failed: {cause}", machine.name);
         plan.delete(Kind::VirtualMachine, &machine.name, &vm.meta, &reason);
     }
 }

@@ -32,6 +32,9 @@ fn cleans_up_failed_learner() {
     let is_vm = |action: &Action| matches!(action, Action::Delete { object, .. } if object.kind == guestcluster_planner::action::Kind::VirtualMachine);
     until_planned(&mut world, is_vm);
     assert_plan!("join_failed_and_learner_removed", world);
+    let deletion = world.dry_run().0.actions.into_iter().find(is_vm).unwrap();
+    let event = deletion.describe();
+    assert!(event.ends_with("the first boot was interrupted"), "{event}");
     let is_disk = |action: &Action| matches!(action, Action::Delete { object, .. } if object.kind == guestcluster_planner::action::Kind::DataVolume);
     until_planned(&mut world, is_disk);
     assert_plan!("failed_machine_cleanup", world);

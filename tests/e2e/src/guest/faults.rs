@@ -217,6 +217,13 @@ pub async fn interrupted_join(env: &TestEnv) -> anyhow::Result<()> {
     let machines = cluster.control_plane().await?;
     println!("  interrupted {machine}; the control plane is now {machines:?}");
     anyhow::ensure!(machines.len() == 3, "{machines:?}");
+    // A machine that was promoted just before the restart may recover.
+    if !machines.iter().any(|name| name == machine) {
+        let selector = "--field-selector=type=Warning,reason=MachineDeleted";
+        let events = ["-n", "cut-short", "get", "events", selector];
+        let events = env.kubectl(&events).await?;
+        anyhow::ensure!(events.contains("boot was interrupted"), "{events}");
+    }
     cluster.wait_for_nodes(3).await?;
     cluster.delete().await
 }

@@ -2,6 +2,7 @@
 
 use guestcluster_api::{ConditionType, GuestCluster, GuestClusterStatus, Reason};
 use guestcluster_planner::action::{CredentialsAction, Kind, RestoreAction};
+use guestcluster_planner::machines::{Phase, recorded};
 use guestcluster_planner::{Action, Observed};
 use guestcluster_shell::error::{Class, Classify};
 use guestcluster_shell::events::{EventRecord, Events, Severity};
@@ -20,7 +21,7 @@ pub(super) async fn publish_actions(
     let events = execution
         .actions
         .iter()
-        .filter_map(|action| action_event(action, namespace, run.observed))
+        .filter_map(|action| action_event(action, namespace, run.observed, run.status))
         .chain(execution.outcome.as_ref().err().and_then(failure_event));
     let published = events.map(|event| recorder.publish(cluster, event));
     futures::future::join_all(published).await;
@@ -55,7 +56,12 @@ fn failure_event(error: &Error) -> Option<EventRecord> {
     })
 }
 
-fn action_event(action: &Action, namespace: &str, observed: &Observed) -> Option<EventRecord> {
+fn action_event(
+    action: &Action,
+    namespace: &str,
+    observed: &Observed,
+    status: &GuestClusterStatus,
+) -> Option<EventRecord> {
     let related = |kind: Kind, name: &str| {
         Some(ObjectReference {
             api_version: Some(kind.api_version().to_owned()),
@@ -99,20 +105,26 @@ fn action_event(action: &Action, namespace: &str, observed: &Observed) -> Option
         }
         _ => return None,
     };
-    let severity = match action {
-        Action::Restore(RestoreAction::Record(restore)) if restore.message.is_some() => {
-            Severity::Warning
-        }
-        Action::RemoveEtcdMember { .. } => Severity::Warning,
-        _ => Severity::Normal,
-    };
     Some(EventRecord {
-        severity,
+        severity: action_severity(action, status),
         reason,
         action: action.kind(),
         text: action.describe(),
         about,
     })
+}
+
+fn action_severity(action: &Action, status: &GuestClusterStatus) -> Severity {
+    let has_failed =
+        |name: &str| recorded(status).any(|m| m.name == name && m.phase == Phase::Failed.as_str());
+    match action {
+        Action::Restore(RestoreAction::Record(restore)) if restore.message.is_some() => {
+            Severity::Warning
+        }
+        Action::Delete { object, .. } if has_failed(&object.name) => Severity::Warning,
+        Action::RemoveEtcdMember { .. } => Severity::Warning,
+        _ => Severity::Normal,
+    }
 }
 
 /// Returns whether a reason deserves a warning even if the condition's status stays the same.
@@ -213,6 +225,8 @@ fn severity(
 
 #[cfg(test)]
 mod tests {
+    use guestcluster_api::status::MachineStatus;
+    use guestcluster_planner::action::VersionedRef;
     use guestcluster_planner::observed::{Guest, Probe};
     use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
     use k8s_openapi::jiff::Timestamp;
@@ -260,7 +274,8 @@ mod tests {
             metadata: json!({ "name": "g-kubeconfig" }),
             former: None,
         };
-        let event = action_event(&action, "n", &Observed::default()).unwrap();
+        let status = GuestClusterStatus::default();
+        let event = action_event(&action, "n", &Observed::default(), &status).unwrap();
         assert_eq!(event.reason, "KubeconfigCreated");
         assert_eq!(event.text, "Created Secret g-kubeconfig");
     }
@@ -277,8 +292,36 @@ mod tests {
             ..Observed::default()
         };
         let version = "v1.37.2".to_owned();
-        let event = action_event(&Action::UpgradeAddons { version }, "n", &observed);
+        let status = GuestClusterStatus::default();
+        let event = action_event(&Action::UpgradeAddons { version }, "n", &observed, &status);
         assert_eq!(event.map(|event| event.reason), reason);
+    }
+
+    #[rstest]
+    #[case::failed("g-cp-1", Phase::Failed, Severity::Warning)]
+    #[case::rolled_out("g-cp-1", Phase::Ready, Severity::Normal)]
+    #[case::another_failed("g-cp-2", Phase::Failed, Severity::Normal)]
+    fn warns_when_deleting_a_failed_machine(
+        #[case] name: &str,
+        #[case] phase: Phase,
+        #[case] severity: Severity,
+    ) {
+        let mut status = GuestClusterStatus::default();
+        status.control_plane.machines.push(MachineStatus {
+            name: name.to_owned(),
+            phase: phase.as_str().to_owned(),
+            ..MachineStatus::default()
+        });
+        let action = Action::Delete {
+            object: VersionedRef {
+                kind: Kind::VirtualMachine,
+                name: "g-cp-1".to_owned(),
+                uid: String::new(),
+                resource_version: String::new(),
+            },
+            why: String::new(),
+        };
+        assert_eq!(action_severity(&action, &status), severity);
     }
 
     #[test]
