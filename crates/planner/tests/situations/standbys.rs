@@ -9,7 +9,7 @@ use guestcluster_planner::observed::Observed;
 use guestcluster_testkit::{ReconcileFault, Step, World, cluster, guest_infra};
 use rstest::rstest;
 
-use super::{MAX_TICKS, settled, until};
+use super::{MAX_TICKS, settled, until, until_planned};
 
 fn guest(hosts: u32, edit: fn(&mut GuestClusterSpec)) -> World {
     let guest = cluster("prod").control_plane(3).workers("general", 3);
@@ -117,6 +117,28 @@ fn a_standby_gives_way_to_a_machine_without_room() {
     let worker = observed.instances.get_mut("prod-general-1").unwrap();
     (worker.host, worker.unschedulable) = (None, Some("Insufficient memory".to_owned()));
     assert!(removed(&observed));
+}
+
+#[test]
+fn a_standby_is_not_unschedulable_while_a_removed_vm_shuts_down() {
+    let mut world = with_standby();
+    until_planned(
+        &mut world,
+        |a| matches!(a, Action::Delete { object, .. } if object.name == "prod-cp-1"),
+    );
+    let reason = |observed: &Observed| {
+        let mut conditions = world.dry_run_with(observed).1.conditions.into_iter();
+        let placement = conditions.find(|c| c.type_ == "PlacementHealthy");
+        placement.unwrap().reason
+    };
+    let mut observed = world.observe();
+    let standby = observed.instances.get_mut("prod-cp-5").unwrap();
+    (standby.host, standby.unschedulable) = (None, Some("anti-affinity".to_owned()));
+    assert_eq!(reason(&observed), "Unschedulable");
+    observed.vms.get_mut("prod-cp-1").unwrap().meta.deleting = true;
+    assert_eq!(reason(&observed), "Spread");
+    observed.instances.remove("prod-cp-1");
+    assert_eq!(reason(&observed), "Unschedulable");
 }
 
 #[rstest]

@@ -76,18 +76,7 @@ fn host_spread(facts: &Facts<'_>) -> Verdict {
     if let Some(verdict) = capacity::tenant_cap_exceeded(facts) {
         return verdict;
     }
-    let unschedulable = facts.machines.values().find_map(|m| {
-        let reason = m.instance.and_then(|vmi| vmi.unschedulable.as_ref())?;
-        let device_hint = devices::missing_device_hint(facts, m);
-        let device_hint = device_hint.map(|hint| format!("; {hint}"));
-        let device_hint = device_hint.unwrap_or_default();
-        let hint = cpu_manager_hint(facts, m).unwrap_or_default();
-        Some(format!(
-            "{} is unschedulable: {reason}{device_hint}{hint}",
-            m.name
-        ))
-    });
-    if let Some(message) = unschedulable {
+    if let Some(message) = unschedulable(facts) {
         return no(Reason::Unschedulable, message);
     }
     if hosts.is_empty() {
@@ -108,6 +97,25 @@ fn host_spread(facts: &Facts<'_>) -> Verdict {
             pluralize(hosts.len(), "host")
         ),
     )
+}
+
+/// Describes a machine that the scheduler cannot place.
+fn unschedulable(facts: &Facts<'_>) -> Option<String> {
+    // A standby is created while the VM whose room it takes still shuts down.
+    let is_room_freed =
+        (facts.machines.values()).any(|m| m.is_leaving() && m.host().is_some() && !m.host_is_dead);
+    let mut needed = (facts.machines.values()).filter(|m| !(is_room_freed && m.is_waiting()));
+    needed.find_map(|m| {
+        let reason = m.instance.and_then(|vmi| vmi.unschedulable.as_ref())?;
+        let device_hint = devices::missing_device_hint(facts, m);
+        let device_hint = device_hint.map(|hint| format!("; {hint}"));
+        let device_hint = device_hint.unwrap_or_default();
+        let hint = cpu_manager_hint(facts, m).unwrap_or_default();
+        Some(format!(
+            "{} is unschedulable: {reason}{device_hint}{hint}",
+            m.name
+        ))
+    })
 }
 
 /// The scheduler reports only that a node selector does not match.
