@@ -69,18 +69,18 @@ async fn check_version(cluster: &Cluster<'_>, version: &str) -> anyhow::Result<(
     let guest = cluster.guest().await?;
     let pods = Api::<Pod>::namespaced(guest.clone(), "kube-system");
     let servers = ListParams::default().labels("component=kube-apiserver");
-    // Pods of a deleted Node are garbage-collected later.
     let has_node = |pod: &Pod| {
         let node = pod.spec.as_ref().and_then(|spec| spec.node_name.as_ref());
         node.is_some_and(|node| nodes.contains_key(node))
     };
-    for pod in pods
-        .list(&servers)
-        .await?
-        .items
-        .into_iter()
-        .filter(has_node)
-    {
+    // Kubernetes removes the Pods of a deleted Node after 40 to 60 s. Until then, one that is not
+    // ready holds up its DaemonSet's rollout.
+    until("no Pod is orphaned", Duration::from_secs(120), || async {
+        let all = pods.list(&ListParams::default()).await?;
+        Ok(all.iter().all(has_node).then_some(()))
+    })
+    .await?;
+    for pod in pods.list(&servers).await? {
         let images: Vec<_> = pod.spec.iter().flat_map(|s| &s.containers).collect();
         let image = images
             .first()
@@ -104,8 +104,7 @@ async fn check_version(cluster: &Cluster<'_>, version: &str) -> anyhow::Result<(
         let fresh = status.updated_number_scheduled == Some(status.desired_number_scheduled);
         anyhow::ensure!(
             fresh && status.number_ready == 6,
-            "{} of 6 kube-proxies",
-            status.number_ready
+            "kube-proxy has {status:?}"
         );
         let dns = servers.get("coredns").await?.status.unwrap_or_default();
         anyhow::ensure!(
