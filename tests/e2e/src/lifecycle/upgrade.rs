@@ -73,14 +73,15 @@ async fn check_version(cluster: &Cluster<'_>, version: &str) -> anyhow::Result<(
         let node = pod.spec.as_ref().and_then(|spec| spec.node_name.as_ref());
         node.is_some_and(|node| nodes.contains_key(node))
     };
-    // Kubernetes removes the Pods of a deleted Node after 40 to 60 s. Until then, one that is not
-    // ready holds up its DaemonSet's rollout.
-    until("no Pod is orphaned", Duration::from_secs(120), || async {
-        let all = pods.list(&ListParams::default()).await?;
-        Ok(all.iter().all(has_node).then_some(()))
-    })
-    .await?;
-    for pod in pods.list(&servers).await? {
+    let bound_proxies = ListParams::default()
+        .labels("k8s-app=kube-proxy")
+        .fields("spec.nodeName!=");
+    for pod in pods.list(&bound_proxies).await? {
+        let name = &pod.metadata.name;
+        anyhow::ensure!(has_node(&pod), "Pod {name:?} outlived its Node");
+    }
+    // The mirror Pods of a deleted Node are garbage-collected later.
+    for pod in pods.list(&servers).await?.into_iter().filter(has_node) {
         let images: Vec<_> = pod.spec.iter().flat_map(|s| &s.containers).collect();
         let image = images
             .first()

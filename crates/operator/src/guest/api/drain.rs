@@ -100,24 +100,54 @@ impl GuestApi<'_> {
         }
     }
 
-    /// Deletes the Node of a removed machine. The guest's controllers clean up its Pods.
+    /// Deletes the Node of a removed machine, then its DaemonSet Pods.
     pub async fn delete_node(&self, name: &str, uid: &str) -> Result<(), Error> {
-        let api = Api::<Node>::all(self.client().await?);
-        let params = DeleteParams::default().preconditions(Preconditions {
-            uid: Some(uid.to_owned()),
-            resource_version: None,
-        });
+        let client = self.client().await?;
+        let api = Api::<Node>::all(client.clone());
+        let params = with_uid(Some(uid.to_owned()));
         let call = format!("delete Node {name}");
         match self
             .calls
             .with_timeout(call, api.delete(name, &params))
             .await
         {
-            Ok(_) => Ok(()),
-            Err(error) if error.is_not_found() => Ok(()),
-            Err(error) => Err(Error::Guest(error)),
+            Ok(deleted) if deleted.is_right() => {}
+            // A finalizer keeps the Node, so its DaemonSets would recreate their Pods.
+            Ok(_) => return Ok(()),
+            Err(error) if error.is_not_found() => return Ok(()),
+            Err(error) => return Err(Error::Guest(error)),
         }
+        let call = format!("delete the DaemonSet Pods of {name}");
+        let deletion = delete_daemon_set_pods(&client, name);
+        if let Err(error) = self.calls.with_timeout(call, deletion).await {
+            tracing::debug!(%error, "leaving Pods to the guest's garbage collector");
+        }
+        Ok(())
     }
+}
+
+/// Kubernetes collects the Pods of a deleted Node after 40 to 60 s. Until then, one that is not
+/// ready holds up its DaemonSet's rollout. Other Pods are left to it, because Jobs read the
+/// condition that it sets.
+async fn delete_daemon_set_pods(client: &Client, node: &str) -> kube::Result<()> {
+    let selector = format!("spec.nodeName={node}");
+    let params = ListParams::default().fields(&selector).limit(PAGE_SIZE);
+    let pods = Api::<Pod>::all(client.clone());
+    let pods = pods.list_metadata(&params).await?;
+    let mut outcome = Ok(());
+    for pod in pods.iter().filter(|pod| is_of_daemon_set(pod)) {
+        let api = Api::<Pod>::namespaced(client.clone(), &pod.namespace().unwrap_or_default());
+        let params = with_uid(pod.uid()).grace_period(0);
+        outcome = outcome.and(api.delete(&pod.name_any(), &params).await.map(drop));
+    }
+    outcome
+}
+
+fn with_uid(uid: Option<String>) -> DeleteParams {
+    DeleteParams::default().preconditions(Preconditions {
+        uid,
+        resource_version: None,
+    })
 }
 
 /// kube's `evict` misspells `deleteOptions`, so the server ignores the UID precondition and could
@@ -131,13 +161,15 @@ fn eviction(pod: &GuestPod) -> Value {
     })
 }
 
-fn is_evictable(pod: &PartialObjectMeta<Pod>, cutoff: Timestamp) -> bool {
+fn is_of_daemon_set(pod: &PartialObjectMeta<Pod>) -> bool {
     let mut owners = pod.owner_references().iter();
-    let of_daemon_set =
-        owners.any(|owner| owner.controller == Some(true) && owner.kind == "DaemonSet");
+    owners.any(|owner| owner.controller == Some(true) && owner.kind == "DaemonSet")
+}
+
+fn is_evictable(pod: &PartialObjectMeta<Pod>, cutoff: Timestamp) -> bool {
     let created = pod.creation_timestamp();
     let is_late = created.is_some_and(|created| created.0 > cutoff);
-    !is_late && !of_daemon_set && !pod.annotations().contains_key(MIRROR_POD_ANNOTATION)
+    !is_late && !is_of_daemon_set(pod) && !pod.annotations().contains_key(MIRROR_POD_ANNOTATION)
 }
 
 fn guest_pod(pod: &PartialObjectMeta<Pod>) -> GuestPod {
