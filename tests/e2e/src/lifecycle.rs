@@ -79,7 +79,8 @@ impl Cluster<'_> {
             "-n",
             self.namespace,
             "patch",
-            "guestcluster",
+            // In the released CRDs, the singular names a category.
+            "guestclusters",
             self.name,
             "--type=merge",
             "-p",
