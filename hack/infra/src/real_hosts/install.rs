@@ -1,6 +1,6 @@
 //! Installs CDI and KubeVirt through their own operators.
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use serde_json::{Value, json};
 use tokio::process::Command;
 
@@ -89,8 +89,14 @@ impl Installer<'_> {
 
     pub(super) async fn wait_for(&self, condition: &str, object: &str) -> Result<()> {
         let command = format!("wait --timeout=10m --for=condition={condition} {object}");
-        self.kubectl
-            .run(&command.split(' ').collect::<Vec<_>>(), String::new())
-            .await
+        let arguments: Vec<_> = command.split(' ').collect();
+        let Err(error) = self.kubectl.run(&arguments, String::new()).await else {
+            return Ok(());
+        };
+        // The cluster is stopped after a failed start, so nobody can ask it later.
+        let mut list = Command::new(&self.kubectl.binary);
+        list.args(["get", "pods", "--all-namespaces", "--request-timeout=10s"])
+            .env("KUBECONFIG", &self.kubectl.kubeconfig);
+        bail!("{error:#}\n{}", run(&mut list).await.unwrap_or_default())
     }
 }

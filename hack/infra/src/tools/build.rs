@@ -20,7 +20,7 @@ const MIN_GO_VERSION: (u32, u32) = (1, 26);
 /// The tags select Go's own host and user lookups, because libc's cannot be linked statically. DWARF is not
 /// generated because the linker strips it anyway. Inlining takes a quarter of the compile time, so only
 /// the standard library keeps it.
-const GOFLAGS: &str =
+pub(super) const GOFLAGS: &str =
     "-mod=readonly -tags=netgo,osusergo '-gcflags=all=-dwarf=false -l' -gcflags=std=-dwarf=false";
 
 /// The Go compiler of the host.

@@ -30,6 +30,12 @@ const FILES: [&str; 3] = [
     "virtqemud.conf",
     "node-labeller/node-labeller.sh",
 ];
+/// Packages that keep inlining. virt-handler takes its metrics' addresses before it initializes
+/// them, and crashes at start unless their constructors are inlined.
+const INLINED: [&str; 2] = [
+    "github.com/rhobs/...",
+    "kubevirt.io/kubevirt/pkg/monitoring/...",
+];
 
 /// Returns a directory with the binaries in `bin`, and [`FILES`] beside it.
 pub(crate) fn ensure_kubevirt(patch: &Path, progress: &Progress) -> Result<PathBuf> {
@@ -43,6 +49,7 @@ pub(crate) fn ensure_kubevirt(patch: &Path, progress: &Progress) -> Result<PathB
         )
         .input("patch", fs::read(patch)?)
         .input("kernel", kernel)
+        .input("flags", build::GOFLAGS)
         .input("recipe", include_str!("kubevirt.rs"))
         .key();
     Cache::open()?.ensure("kubevirt", &key, progress, |dir| {
@@ -80,6 +87,7 @@ fn compile(module: &Path, command: &str, target: &Path) -> Result<()> {
         .args(["build", "-trimpath", "-buildvcs=false"])
         // With this tag, libvirt is loaded at run time and the build needs none of its files.
         .arg("-tags=netgo,osusergo,libvirt_dlopen")
+        .args(INLINED.map(|packages| format!("-gcflags={packages}=-dwarf=false")))
         .arg(format!("-ldflags=-s -w -X {version}"))
         .arg("-o")
         .arg(target)
