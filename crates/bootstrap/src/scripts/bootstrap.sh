@@ -73,14 +73,23 @@ error_line() {
         NF { last = $0 } END { print (error != "" ? error : last) }'
 }
 
+# The kernel cuts the names of processes after 15 characters.
+has_process() {
+    case $processes in *" ${1%-manager} "*) ;; *) return 1 ;; esac
+}
+
 # kubeadm reports only that a component is not healthy. The cause is in the component's log.
 exited_components() {
-    # The kubelet keeps exiting until kubeadm has configured it.
-    if [ -e /var/lib/kubelet/config.yaml ] &&
+    # Nothing can run until kubeadm has configured the kubelet.
+    [ -e /var/lib/kubelet/config.yaml ] || return 0
+    # Polling crictl for every component takes as much CPU time as the API server's start.
+    processes=" $(cat /proc/[0-9]*/comm 2>/dev/null | tr '\n' ' ')"
+    if ! has_process kubelet &&
         [ "$(systemctl show --property SubState --value kubelet.service)" = auto-restart ]; then
         echo "kubelet exited: $(journalctl --quiet --output cat --lines 20 --identifier kubelet | error_line)"
     fi
     for name in $components; do
+        if [ ! -e "/etc/kubernetes/manifests/$name.yaml" ] || has_process "$name"; then continue; fi
         id=$(cri ps --quiet --state exited --name "^$name\$" 2>/dev/null | head -n 1)
         [ -n "$id" ] || continue
         [ -z "$(cri ps --quiet --state running --name "^$name\$" 2>/dev/null)" ] || continue
@@ -173,6 +182,8 @@ done
 # After the commands, which may install Kubernetes.
 step='enabling the kubelet'
 systemctl enable kubelet.service
+# It would exit and restart every two seconds until kubeadm configures and starts it.
+systemctl stop kubelet.service
 
 # A kubelet must not be newer than the API server. From v1.34 on, etcd gets a flag that the etcd of
 # an older kubeadm does not know.

@@ -4,8 +4,8 @@ use super::*;
 
 /// Boots with a kubeadm that waits until the console has a warning, and returns that warning.
 fn warning_during_kubeadm(machine: &FakeMachine) -> String {
-    let wait = "mkdir -p /var/lib/kubelet; : >/var/lib/kubelet/config.yaml; \
-        for _ in $(seq 300); do grep -q warning /dev/console && exit 0; sleep 0.1; done; exit 1";
+    let wait =
+        "for _ in $(seq 300); do grep -q warning /dev/console && exit 0; sleep 0.1; done; exit 1";
     machine.stub("kubeadm", &machine.relocated(wait));
     assert!(machine.boot(&init(false)), "{}", machine.console());
     let log = machine.console();
@@ -13,9 +13,28 @@ fn warning_during_kubeadm(machine: &FakeMachine) -> String {
     log.lines().find_map(console::warning).unwrap().to_owned()
 }
 
+/// A machine on which kubeadm has configured the kubelet and these components.
+fn configured(name: &str, components: &[&str]) -> FakeMachine {
+    let machine = FakeMachine::new(name);
+    machine.write("var/lib/kubelet/config.yaml", "");
+    for component in components {
+        machine.write(&format!("etc/kubernetes/manifests/{component}.yaml"), "");
+    }
+    machine
+}
+
+/// Boots with a kubeadm that fails, after which the components are checked once.
+fn console_after_failure(machine: &FakeMachine) -> String {
+    machine.stub("kubeadm", "exit 1");
+    assert!(!machine.boot(&init(false)));
+    let log = machine.console();
+    assert!(log.contains("bootstrap failed: kubeadm init"), "{log}");
+    log
+}
+
 /// The container's log is what `command` prints.
 fn with_exited(name: &str, component: &str, command: &str) -> FakeMachine {
-    let machine = FakeMachine::new(name);
+    let machine = configured(name, &[component]);
     let script = format!("case $* in *exited*{component}*) echo 1a ;; logs*1a) {command} ;; esac");
     machine.stub("crictl", &script);
     machine
@@ -62,21 +81,38 @@ fn quotes_the_error_of_each_real_component() {
 }
 
 #[test]
-fn ignores_a_restarted_container_and_an_unconfigured_kubelet() {
-    let machine = FakeMachine::new("exit-recovered");
+fn failed_kubeadm_quotes_the_exited_container() {
+    let machine = with_exited("exited", "kube-apiserver", "echo unknown flag");
+    assert!(console_after_failure(&machine).contains("kube-apiserver exited: unknown flag"));
+}
+
+#[test]
+fn ignores_a_restarted_container() {
+    let machine = configured("exit-recovered", &["etcd"]);
     machine.stub("crictl", "echo 1a");
+    assert!(!console_after_failure(&machine).contains("exited"));
+    assert!(machine.calls().contains("--state running"));
+}
+
+#[test]
+fn stops_and_ignores_an_unconfigured_kubelet() {
+    let machine = FakeMachine::new("exit-unconfigured");
     machine.stub("systemctl", "echo auto-restart");
-    // Returns during the second check, so the first is complete.
-    let calls = machine.root.join("calls");
-    let wait = format!(
-        "for _ in $(seq 300); do [ $(grep -c 'running.*etcd' {}) -lt 2 ] || exit 0; sleep 0.1; done; exit 1",
-        calls.display()
-    );
-    machine.stub("kubeadm", &wait);
-    assert!(machine.boot(&init(false)));
-    assert!(
-        !machine.console().contains("warning"),
-        "{}",
-        machine.console()
-    );
+    assert!(!console_after_failure(&machine).contains("exited"));
+    let calls = machine.calls();
+    let (before, _) = calls.split_once("kubeadm init").unwrap();
+    assert!(before.contains("systemctl stop kubelet"), "{calls}");
+}
+
+#[test]
+fn asks_only_about_components_that_should_run_and_do_not() {
+    let machine = configured("exit-running", &["etcd", "kube-controller-manager"]);
+    for (pid, name) in ["kubelet", "etcdutl", "kube-controller"].iter().enumerate() {
+        machine.write(&format!("proc/{pid}/comm"), &format!("{name}\n"));
+    }
+    console_after_failure(&machine);
+    let calls = machine.calls();
+    assert!(calls.contains("--name ^etcd$"), "{calls}");
+    assert!(!calls.contains("--name ^kube"), "{calls}");
+    assert!(!calls.contains("SubState"), "{calls}");
 }

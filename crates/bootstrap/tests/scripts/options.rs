@@ -339,19 +339,3 @@ fn failed_post_command_is_quoted() {
         "postKubeadmCommands failed; last output: no such unit"
     );
 }
-
-#[test]
-fn failed_kubeadm_quotes_the_exited_container() {
-    let machine = FakeMachine::new("exited");
-    machine.stub("kubeadm", "exit 1");
-    machine.stub(
-        "crictl",
-        "case $* in *exited*apiserver*) echo 1a ;; logs*1a) echo unknown flag ;; esac",
-    );
-    assert!(!machine.boot(&worker(|_| {})));
-    assert!(
-        machine
-            .console()
-            .contains("kube-apiserver exited: unknown flag")
-    );
-}

@@ -53,6 +53,12 @@ impl FakeMachine {
         fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
     }
 
+    pub(crate) fn write(&self, path: &str, content: &str) {
+        let path = self.root.join(path);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, content).unwrap();
+    }
+
     /// Acts as cloud-init: writes the files and runs the command.
     pub(crate) fn boot(&self, user_data: &UserData) -> bool {
         let user_data = guest::parse(user_data.expose());
@@ -103,6 +109,7 @@ impl FakeMachine {
             "/etc/",
             "/dev/console",
             "/dev/disk/",
+            "/proc/[0-9]",
         ]
         .iter()
         .fold(text.to_owned(), |text, path| {
