@@ -82,7 +82,7 @@ has_process() {
 exited_components() {
     # Nothing can run until kubeadm has configured the kubelet.
     [ -e /var/lib/kubelet/config.yaml ] || return 0
-    # Polling crictl for every component takes as much CPU time as the API server's start.
+    # Cheaper than crictl, which takes CPU time from the starting components.
     processes=" $(cat /proc/[0-9]*/comm 2>/dev/null | tr '\n' ' ')"
     if ! has_process kubelet &&
         [ "$(systemctl show --property SubState --value kubelet.service)" = auto-restart ]; then
@@ -104,7 +104,7 @@ watch_components() {
     exec >/dev/null 2>&1
     reported=
     count=0
-    while [ "$count" -lt 10 ] && sleep 2 && kill -0 $$; do
+    while [ "$count" -lt 10 ] && sleep 10 && kill -0 $$; do
         cause=$(exited_components | head -n 1 | redact)
         key=$(printf %s "$cause" | tr -d 0-9)
         case $key in '' | "$reported") continue ;; esac
