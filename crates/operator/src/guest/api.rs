@@ -152,8 +152,10 @@ impl GuestApi<'_> {
         filter: &NodeFilter,
     ) -> Result<Guest, Error> {
         let client = self.client().await?;
-        let ((), nodes, tokens, cni, (configuration, addons), info, admin_group) = futures::try_join!(
-            self.ready(&client),
+        // First and alone: a failure would cancel the other requests, and each would cost a
+        // struggling API server a new TLS handshake on every retry.
+        self.ready(&client).await?;
+        let (nodes, tokens, cni, (configuration, addons), info, admin_group) = futures::try_join!(
             self.nodes(&client, filter),
             self.tokens(&client, known_tokens),
             self.cni(&client),
@@ -350,4 +352,27 @@ pub(crate) fn dynamic(
         None => Api::all_with(client.clone(), &resource),
     };
     Ok((api, name.to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use kube::client::Body;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn unready_api_server_gets_one_request_per_probe() {
+        let (sender, paths) = std::sync::mpsc::channel();
+        let service = tower::service_fn(move |request: Request<Body>| {
+            sender.send(request.uri().path().to_owned()).unwrap();
+            async { http::Response::builder().status(500).body(Body::empty()) }
+        });
+        let api = GuestApi {
+            way: Connection::Client(Client::new(service, "default")),
+            calls: &Writer::new("test", Duration::from_secs(60)),
+        };
+        let probe = api.probe(&BTreeSet::new(), &NodeFilter::all()).await;
+        assert!(matches!(probe, Probe::Unreachable(_)));
+        assert_eq!(paths.try_iter().collect::<Vec<_>>(), ["/readyz"]);
+    }
 }
