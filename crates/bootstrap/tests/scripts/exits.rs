@@ -4,8 +4,7 @@ use super::*;
 
 /// Boots with a kubeadm that waits until the console has a warning, and returns that warning.
 fn warning_during_kubeadm(machine: &FakeMachine) -> String {
-    let wait =
-        "for _ in $(seq 300); do grep -q warning /dev/console && exit 0; /bin/sleep 0.1; done; exit 1";
+    let wait = "for _ in $(seq 300); do grep -q warning /dev/console && exit 0; /bin/sleep 0.1; done; exit 1";
     machine.stub("kubeadm", &machine.relocated(wait));
     machine.stub("sleep", "/bin/sleep 0.1");
     assert!(machine.boot(&init(false)), "{}", machine.console());
