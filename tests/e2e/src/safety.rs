@@ -35,7 +35,11 @@ fn spec() -> Value {
 }
 
 fn with_quota(bytes: u64) -> Value {
-    json!({ "etcd": { "extraArgs": { "quota-backend-bytes": bytes.to_string() } } })
+    json!({
+        "etcd": { "extraArgs": { "quota-backend-bytes": bytes.to_string() } },
+        // By default, deleted objects keep their space for up to ten minutes.
+        "apiServer": { "extraArgs": { "etcd-compaction-interval": "20s" } },
+    })
 }
 
 /// Returns the shared guest with three healthy machines, creating it if needed.

@@ -14,6 +14,8 @@ use crate::observed::{AlarmKind, Etcd, EtcdAlarm, EtcdDatabase, EtcdMember};
 const MIN_FREE_BYTES: u64 = 100 << 20;
 /// Minimum time between routine defragmentations of a member.
 const MEMBER_INTERVAL: SignedDuration = SignedDuration::from_hours(1);
+/// The same, for a nearly full member soon after a recovery.
+const FOLLOW_UP_INTERVAL: SignedDuration = SignedDuration::from_mins(1);
 /// Time for a member to catch up before the next one pauses.
 const CATCH_UP: SignedDuration = SignedDuration::from_secs(30);
 /// Recovery attempts rewrite the database, so larger ones wait longer: 256 s for 2Gi.
@@ -133,10 +135,11 @@ fn defragment_next(context: &Context<'_>, etcd: &Etcd) -> Option<Action> {
     let is_redundant = etcd.members.len() >= 3;
     let member = next_member(context, etcd, |member| {
         let last = history.get(&member.name);
-        member
-            .database
-            .is_some_and(|d| is_fragmented(d, is_redundant))
-            && last.is_none_or(|at| context.now.duration_since(*at) >= MEMBER_INTERVAL)
+        member.database.is_some_and(|database| {
+            let interval = member_interval(context, database);
+            is_fragmented(database, is_redundant)
+                && last.is_none_or(|at| context.now.duration_since(*at) >= interval)
+        })
     })?;
     Some(
         match etcd.members.iter().find(|other| other.id != member.id) {
@@ -147,6 +150,19 @@ fn defragment_next(context: &Context<'_>, etcd: &Etcd) -> Option<Action> {
             _ => defragment(member),
         },
     )
+}
+
+/// A recovery ends as soon as writes fit, often while the user is still deleting objects. Its
+/// defragmentation must not hold back the one that reclaims the rest.
+fn member_interval(context: &Context<'_>, database: EtcdDatabase) -> SignedDuration {
+    let recovery = context.observed.etcd_maintenance.compacted;
+    let is_recent =
+        recovery.is_some_and(|(at, _)| context.now.duration_since(at) < MEMBER_INTERVAL);
+    if is_recent && database.exceeds(NEARLY_FULL_PERCENT) {
+        FOLLOW_UP_INTERVAL
+    } else {
+        MEMBER_INTERVAL
+    }
 }
 
 /// Without redundancy the whole API pauses, which only a nearly full database justifies.

@@ -120,6 +120,29 @@ fn compacts_defragments_then_disarms() {
     assert_eq!(operations(&world, &observed), [Disarm(NO_SPACE)]);
 }
 
+#[rstest]
+#[case::nearly_full(850, Some(310), 300, 1)]
+#[case::just_defragmented(850, Some(310), 40, 0)]
+#[case::enough_space(700, Some(310), 300, 0)]
+#[case::old_recovery(850, Some(4000), 300, 0)]
+#[case::no_recovery(850, None, 300, 0)]
+fn reclaims_deletions_that_follow_a_recovery(
+    #[case] size: u64,
+    #[case] compacted_ago: Option<i64>,
+    #[case] defragmented_ago: i64,
+    #[case] expected: usize,
+) {
+    let world = settled(prod().build());
+    let mut observed = sized(&world, size, 100);
+    let history = &mut observed.etcd_maintenance;
+    history.compacted = compacted_ago.map(|seconds| (ago(&world, seconds), 5));
+    for machine in ["prod-cp-1", "prod-cp-2", "prod-cp-3"] {
+        let at = ago(&world, defragmented_ago);
+        history.defragmented.insert(machine.to_owned(), at);
+    }
+    assert_eq!(operations(&world, &observed).len(), expected);
+}
+
 #[test]
 fn disarms_corruption_only_after_member_removal() {
     let world = settled(prod().build());

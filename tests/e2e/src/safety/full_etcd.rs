@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use k8s_openapi::api::core::v1::ConfigMap;
-use kube::Api;
 use kube::api::{DeleteParams, ListParams, PostParams};
+use kube::{Api, ResourceExt};
 use serde_json::json;
 
 use super::{ETCD_QUOTA, with_quota};
@@ -16,10 +16,15 @@ use crate::wait::until;
 const RECOVERY_WAIT: Duration = Duration::from_secs(12);
 
 /// The alarm is reported. After the user deletes objects, the same machines accept writes again.
+/// Objects that are deleted after the alarm has cleared are reclaimed too.
 pub async fn recover_full_etcd(env: &TestEnv) -> anyhow::Result<()> {
     let cluster = super::guest(env).await?;
     let machines = cluster.control_plane().await?;
-    let filled = fill(&cluster).await;
+    let filled = async {
+        fill(&cluster).await?;
+        free_just_enough(&cluster).await
+    }
+    .await;
     free_space(&cluster).await?;
     filled?;
     cluster.wait_until_healthy(3, 0).await?;
@@ -81,6 +86,25 @@ async fn fill(cluster: &Cluster<'_>) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Deletes 5% of the quota at a time, so that the alarm clears with a nearly full database.
+async fn free_just_enough(cluster: &Cluster<'_>) -> anyhow::Result<()> {
+    let api = Api::<ConfigMap>::namespaced(cluster.guest().await?, "default");
+    for _ in 0..10 {
+        let fillers = ListParams::default().labels("filler").limit(3);
+        for filler in api.list_metadata(&fillers).await? {
+            api.delete(&filler.name_any(), &DeleteParams::default())
+                .await?;
+        }
+        tokio::time::sleep(2 * RECOVERY_WAIT).await;
+        if create_filler(&api).await? {
+            return cluster
+                .wait_for_condition("EtcdHealthy", "True", "EtcdNearlyFull")
+                .await;
+        }
+    }
+    anyhow::bail!("the alarm did not clear")
+}
+
 async fn free_space(cluster: &Cluster<'_>) -> anyhow::Result<()> {
     let api = Api::<ConfigMap>::namespaced(cluster.guest().await?, "default");
     until("the ConfigMaps are deleted", READY_TIMEOUT, || async {
@@ -99,9 +123,14 @@ async fn free_space(cluster: &Cluster<'_>) -> anyhow::Result<()> {
         "  writes succeeded {:.0?} after the deletion",
         started.elapsed()
     );
-    cluster
-        .wait_for_condition("EtcdHealthy", "True", "Settled")
-        .await
+    // Without an alarm, the operator defragments about one member a minute.
+    until("the space is reclaimed", READY_TIMEOUT, || async {
+        let conditions = cluster.get().await?.status.unwrap_or_default().conditions;
+        let etcd = conditions.iter().find(|c| c.type_ == "EtcdHealthy");
+        anyhow::ensure!(etcd.is_some_and(|c| c.reason == "Settled"), "{etcd:?}");
+        Ok(Some(()))
+    })
+    .await
 }
 
 /// Creates a ConfigMap of 256 KiB. Returns `false` if etcd is full.
