@@ -1,4 +1,4 @@
-//! Adds a test assertion to the shipped prober.
+//! Adds a test assertion and a report to the shipped prober.
 
 use std::ops::Deref;
 use std::time::Duration;
@@ -29,6 +29,18 @@ impl Outcome {
     #[must_use]
     pub fn after(self, offset: Duration) -> Self {
         Self(self.0.after(offset))
+    }
+
+    /// Counts the failed requests, and prints whether they were lost or only slow.
+    pub fn report_failures(&self) -> usize {
+        let (sent, failed) = self.since(Duration::ZERO);
+        if let Some(last) = self.last_failure() {
+            println!("  {failed} of {sent} requests failed; the last was {last}");
+        }
+        if let Err(lost) = self.check_none_lost() {
+            println!("  {lost}");
+        }
+        failed
     }
 
     /// Fails if a request was lost or none succeeded. Slow responses depend on load and are only

@@ -72,7 +72,7 @@ impl Samples {
             measured = measure_change(cluster, &spec, 3, 3) => measured?,
             Err(error) = stages.sample(cluster, 6) => return Err(error),
         };
-        let (_, lost) = prober.stop().await?.since(Duration::ZERO);
+        let lost = prober.stop().await?.report_failures();
         println!("  upgraded in {elapsed:.0} s, with {lost} failed requests");
         self.upgrades.push(elapsed);
         self.upgrade_stages.push(stages);

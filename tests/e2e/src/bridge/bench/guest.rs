@@ -156,7 +156,7 @@ async fn time_upgrade(
         }
     };
     let seconds = started.elapsed().as_secs_f64();
-    let (_, lost) = prober.stop().await?.since(Duration::ZERO);
+    let lost = prober.stop().await?.report_failures();
     println!("  upgraded in {seconds:.0} s, with {lost} failed requests");
     phases::print(cluster.env, cluster.namespace, nodes, since).await?;
     Ok((seconds, to_f64(lost)?))
