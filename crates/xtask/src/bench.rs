@@ -21,7 +21,8 @@ pub struct Options {
     /// backup (backup and restore, against stock tools) has the parts backup/save and backup/restore.
     /// services has the parts services/load-balancer, services/vip and services/memory.
     names: Vec<String>,
-    /// Number of repetitions; the median is reported [default: 3, or 1 for bridge].
+    /// Number of repetitions; the median is reported [default: 3, or 1 for bridge, fleet and
+    /// services/memory].
     #[arg(long)]
     rounds: Option<usize>,
     /// Make each machine wait 15 s for its disk and 40 s to boot, as on real hardware.

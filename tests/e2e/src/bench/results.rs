@@ -50,7 +50,7 @@ impl Results {
     pub fn add_medians(&mut self, prefix: &str, runs: &[Self]) {
         for name in runs.iter().take(1).flat_map(|run| run.0.keys()) {
             let values: Vec<_> = runs.iter().filter_map(|run| run.get(name)).collect();
-            self.add_median(&format!("{prefix}_{name}"), &values);
+            self.add_median(&format!("{prefix}{name}"), &values);
         }
     }
 
