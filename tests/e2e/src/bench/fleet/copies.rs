@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use guestcluster_api::GuestCluster;
 use guestcluster_envtest::Server;
 use guestcluster_infra::progress::Progress;
 use guestcluster_infra::tools;
@@ -103,6 +104,20 @@ pub async fn run(env: &TestEnv, results: &mut Results, operator: &Path) -> Resul
     results.add("copies_peak_mib", process.mib("VmHWM")?);
     let ready = count_ready(server.admin()).await?;
     results.add("copies_ready_guests", ready.into());
+    print_not_ready(server.admin()).await
+}
+
+/// Prints the Ready condition of the first few guests that are not Ready.
+async fn print_not_ready(client: Client) -> Result<()> {
+    let api = Api::<GuestCluster>::all(client);
+    let guests = api.list(&ListParams::default()).await?;
+    let statuses = guests.into_iter().filter_map(|guest| guest.status);
+    let not_ready = statuses
+        .flat_map(|status| status.conditions)
+        .filter(|condition| condition.type_ == "Ready" && condition.status != "True");
+    for condition in not_ready.take(5) {
+        println!("  {}: {}", condition.reason, condition.message);
+    }
     Ok(())
 }
 
