@@ -7,6 +7,11 @@
 
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
+#[path = "compat/e36c536.rs"]
+mod e36c536;
+#[path = "compat/stored_guest.rs"]
+mod stored_guest;
+
 use guestcluster_api::{GuestCluster, GuestClusterBackup, HostMaintenance, Reason};
 use guestcluster_planner::addons::inventory::{Entry, ObjectId};
 use guestcluster_planner::desired::Settings;

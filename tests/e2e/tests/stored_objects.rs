@@ -1,52 +1,96 @@
-//! The current CRDs admit the objects that release c488068 stored, and add no default that changes
-//! a template hash. `crates/planner/tests/compat.rs` describes the fixtures.
+//! The current CRDs admit the objects that the releases stored, and add no default that changes a
+//! template hash. `crates/planner/tests/compat.rs` describes the fixtures.
 
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
+
+use std::io::Write as _;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
+use guestcluster_api::{GuestCluster, GuestClusterClass};
 use guestcluster_e2e::cluster::READY_TIMEOUT;
 use guestcluster_e2e::wait::until;
 use guestcluster_envtest::{Server, tools};
 use guestcluster_planner::desired::Settings;
-use guestcluster_planner::{Desired, render};
-use serde_json::Value;
+use guestcluster_planner::{Desired, class, render};
+use serde_json::{Value, from_value};
 
 const FIXTURES: &str = "../../crates/planner/tests/compat";
+
+fn fixture(name: &str) -> Value {
+    serde_json::from_slice(&std::fs::read(format!("{FIXTURES}/{name}.json")).unwrap()).unwrap()
+}
+
+fn kubectl(server: &Server, arguments: &str, input: &str) -> Result<String, String> {
+    let mut child = Command::new(tools().join("kubectl"))
+        .env("KUBECONFIG", server.kubeconfig())
+        .args(arguments.split(' '))
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    write!(child.stdin.take().unwrap(), "{input}").unwrap();
+    let output = child.wait_with_output().unwrap();
+    let [stdout, stderr] =
+        [output.stdout, output.stderr].map(|text| String::from_utf8(text).unwrap());
+    output
+        .status
+        .success()
+        .then_some(stdout)
+        .ok_or(format!("{arguments}: {stderr}"))
+}
+
+/// Strict validation also rejects a field that the API server would prune.
+fn send(server: &Server, verb: &str, object: &Value) -> Value {
+    let arguments = format!("{verb} --validate=strict -o json -f -");
+    kubectl(server, &arguments, &object.to_string())
+        .unwrap()
+        .parse()
+        .unwrap()
+}
 
 #[tokio::test]
 #[ignore = "needs tools"]
 async fn stored_objects_are_admitted_and_keep_their_hashes() {
-    let server = Server::start(&tools(), Path::new(env!("CARGO_TARGET_TMPDIR"))).await;
-    let kubectl = |arguments: &str| {
-        let mut command = Command::new(tools().join("kubectl"));
-        command.env("KUBECONFIG", server.kubeconfig());
-        let output = command.args(arguments.split(' ')).output().unwrap();
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        output
-            .status
-            .success()
-            .then_some(output.stdout)
-            .ok_or(format!("{arguments}: {stderr}"))
-    };
-    kubectl("create namespace tenant-a").unwrap();
-    kubectl("create -f ../../config/crd").unwrap();
-    let list = || async { Ok(kubectl("get guestclusters,hostmaintenances").ok()) };
+    let server = &Server::start(&tools(), Path::new(env!("CARGO_TARGET_TMPDIR"))).await;
+    kubectl(server, "create namespace tenant-a", "").unwrap();
+    kubectl(server, "create -f ../../config/crd", "").unwrap();
+    let get = "get guestclusters,hostmaintenances,guestclusterclasses,guestclusterbackups,machines,machinesets";
+    let list = || async { Ok(kubectl(server, get, "").ok()) };
     until("the CRDs are served", READY_TIMEOUT, list)
         .await
         .unwrap();
-    let create = |name: &str| {
-        kubectl(&format!(
-            "create --validate=strict -o json -f {FIXTURES}/objects/{name}.json"
-        ))
-        .unwrap()
-    };
-    let maintenance: Value = serde_json::from_slice(&create("hostmaintenance")).unwrap();
+    let maintenance = send(server, "create", &fixture("objects/hostmaintenance"));
     // kstatus must not count an object as ready before the operator has seen it.
     assert_eq!(maintenance["status"]["observedGeneration"], 0);
-    let hashes = std::fs::read(format!("{FIXTURES}/hashes.json")).unwrap();
-    let hashes: Value = serde_json::from_slice(&hashes).unwrap();
-    for (name, released) in hashes.as_object().unwrap() {
-        let admitted = serde_json::from_slice(&create(name)).unwrap();
+    let class = from_value(send(server, "create", &fixture("e36c536/class"))).unwrap();
+    for directory in [".", "e36c536"] {
+        admit_specs(server, directory, &class);
+    }
+    for name in ["running", "hibernated", "rotating", "no-longer-autoscaled"] {
+        let guest = fixture(&format!("e36c536/guests/{name}"));
+        admit_with_status(server, name, guest["cluster"].clone());
+        for object in guest["objects"].as_array().unwrap() {
+            if matches!(object["kind"].as_str(), Some("MachineSet" | "Machine")) {
+                send(server, "create --dry-run=server", object);
+            }
+        }
+    }
+    admit_with_status(
+        server,
+        "manual",
+        fixture("e36c536/snapshots")["backup"].take(),
+    );
+}
+
+fn admit_specs(server: &Server, directory: &str, class: &GuestClusterClass) {
+    for (name, released) in fixture(&format!("{directory}/hashes")).as_object().unwrap() {
+        let stored = fixture(&format!("{directory}/objects/{name}"));
+        let mut admitted: GuestCluster = from_value(send(server, "create", &stored)).unwrap();
+        if admitted.spec.class_ref.is_some() {
+            admitted.spec = class::merge(&admitted.spec, &class.spec).unwrap().spec;
+        }
         let desired = Desired::parse(&admitted, &Settings::default()).unwrap();
         for pool in &desired.pools {
             let hash = render::template_hash(&desired, pool);
@@ -58,10 +102,14 @@ async fn stored_objects_are_admitted_and_keep_their_hashes() {
         }
         // Transition rules run only on an update.
         let patch = r#"--type=merge --patch={"spec":{"capacityPolicy":"Ignore"}}"#;
-        kubectl(&format!(
-            "patch -n tenant-a gc {} {patch}",
-            desired.identity.name
-        ))
-        .unwrap();
+        let patch = format!("patch -n tenant-a gc {} {patch}", desired.identity.name);
+        kubectl(server, &patch, "").unwrap();
     }
+}
+
+fn admit_with_status(server: &Server, name: &str, mut stored: Value) {
+    stored["metadata"]["name"] = name.into();
+    let mut admitted = send(server, "create", &stored);
+    admitted["status"] = stored["status"].take();
+    send(server, "replace --subresource=status", &admitted);
 }
