@@ -2,6 +2,7 @@
 
 pub(crate) mod backups;
 mod edits;
+pub(crate) mod hibernated;
 pub mod release;
 
 use std::collections::BTreeMap;
@@ -49,12 +50,17 @@ async fn create_with_release(env: &TestEnv) -> anyhow::Result<()> {
     create_with(env, release::FIRST).await
 }
 
-async fn create_with(env: &TestEnv, commit: &str) -> anyhow::Result<()> {
+async fn install_release(env: &TestEnv, commit: &str) -> anyhow::Result<()> {
     let release = release::ensure(commit, &env.file("."), &Progress::plain())?;
     env.infra()?.set_operator_binary(&release.operator).await?;
     // A tag of its own makes the upgrade roll the Deployment even if the chart's version is the same.
     let tag = format!("--set-string=image.tag={commit}");
     install::install_chart(env, &release.chart.to_string_lossy(), &[&tag]).await?;
+    Ok(())
+}
+
+async fn create_with(env: &TestEnv, commit: &str) -> anyhow::Result<()> {
+    install_release(env, commit).await?;
     let cluster = Cluster::new(env, NAME, NAME);
     cluster.create_namespace().await?;
     import_image(env).await?;
@@ -91,9 +97,8 @@ async fn import_image(env: &TestEnv) -> anyhow::Result<()> {
     kubectl::kubectl(env, &wait).await.map(drop)
 }
 
-async fn upgrade_touches_no_vm(env: &TestEnv) -> anyhow::Result<()> {
-    let (cluster, infra) = (Cluster::new(env, NAME, NAME), env.infra()?);
-    let (before, mark) = (identities(&cluster).await?, Mark::now(env)?);
+async fn upgrade(env: &TestEnv) -> anyhow::Result<()> {
+    let infra = env.infra()?;
     let current = infra.options().operator_binary.as_ref();
     infra
         .set_operator_binary(current.context("no operator binary")?)
@@ -105,11 +110,18 @@ async fn upgrade_touches_no_vm(env: &TestEnv) -> anyhow::Result<()> {
         || async {
             let images = ["-n", SYSTEM, "get", "pods", "-o", "jsonpath={..image}"];
             let images = env.kubectl(&images).await?;
-            let is_old = images.contains(release::FIRST) || images.contains(release::SECOND);
+            let releases = [release::FIRST, release::SECOND, release::THIRD];
+            let is_old = releases.iter().any(|commit| images.contains(commit));
             Ok((!is_old).then_some(()))
         },
     )
-    .await?;
+    .await
+}
+
+async fn upgrade_touches_no_vm(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = Cluster::new(env, NAME, NAME);
+    let (before, mark) = (identities(&cluster).await?, Mark::now(env)?);
+    upgrade(env).await?;
     // A new generation in the status proves that the new operator has reconciled the guest.
     cluster
         .edit(&json!({ "controlPlane": { "drainTimeoutSeconds": 600 } }))

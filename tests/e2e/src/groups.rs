@@ -39,6 +39,9 @@ pub fn all() -> Vec<Group> {
         Group::new("compat-backups", crate::compat::backups::scenarios, 5)
             .installs_operator()
             .prepare(crate::compat::backups::prepare),
+        Group::new("compat-hibernated", crate::compat::hibernated::scenarios, 5)
+            .installs_operator()
+            .prepare(crate::compat::hibernated::prepare),
         Group::new("dist", crate::dist::scenarios, 2)
             .installs_operator()
             .prepare(crate::dist::prepare),

@@ -11,6 +11,7 @@ use guestcluster_infra::progress::Progress;
 /// The releases that users upgrade from.
 pub(super) const FIRST: &str = "c488068";
 pub(super) const SECOND: &str = "0ab9767";
+pub(super) const THIRD: &str = "e36c536";
 /// Name of the package, its binary and its chart.
 const OPERATOR: &str = "guestcluster-operator";
 
