@@ -54,6 +54,9 @@ pub struct GuestClusterStatus {
     /// For a hibernated guest: when it must run again, so that its certificates are renewed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resume_by: Option<Time>,
+    /// How many of the operator's writes keep failing. The Reconciling condition quotes the errors.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub rejected_writes: u32,
     /// The credentials in use.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credentials: Option<CredentialsStatus>,
@@ -266,6 +269,9 @@ pub struct MachineStatus {
     /// Why the machine is being removed: `Lost`, `Unhealthy`, `Outdated`, `Displaced` or `Surplus`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leaving: Option<String>,
+    /// The progress of its eviction from its host, or why it cannot be evicted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub eviction: Option<MachineEviction>,
     /// Node settings that did not take effect, such as failed `postKubeadmCommands`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap_warning: Option<String>,
@@ -276,6 +282,18 @@ pub struct MachineStatus {
     /// first seen. An edit of either replaces the machine.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_settings: Option<String>,
+}
+
+/// The eviction of a machine.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MachineEviction {
+    /// It does not start until the problem in `message` is fixed.
+    #[serde(default)]
+    pub blocked: bool,
+    /// What it waits for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
 }
 
 #[allow(

@@ -22,7 +22,9 @@ use std::fmt::Display;
 use std::io;
 use std::path::Path;
 
+use guestcluster_api::PodFailure;
 use guestcluster_api::backup::DAMAGED;
+use guestcluster_api::restore::NO_ANSWER;
 
 pub use digest::Hashed;
 pub use keys::Keys;
@@ -50,6 +52,25 @@ pub enum Error {
     /// etcd, the destination or a local file failed. The message says which.
     #[error(transparent)]
     Io(#[from] io::Error),
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{NO_ANSWER}: {0}")]
+struct NoAnswer(String);
+
+impl Error {
+    /// Returns what a Pod that ends with this error tells the operator.
+    pub fn failure(&self) -> PodFailure {
+        match self {
+            Self::Damaged(_) => PodFailure::Damaged,
+            Self::Io(error) if matches!(error.get_ref(), Some(cause) if cause.is::<NoAnswer>()) => {
+                PodFailure::NoAnswer
+            }
+            Self::InvalidKey | Self::WrongKey | Self::UnsupportedVersion(_) | Self::Io(_) => {
+                PodFailure::Other
+            }
+        }
+    }
 }
 
 /// Returns a function that prefixes an error with what was attempted.

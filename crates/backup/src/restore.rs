@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use guestcluster_api::restore::{NO_ANSWER, SnapshotTask};
+use guestcluster_api::restore::SnapshotTask;
 use guestcluster_api::{GuestCluster, names};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
@@ -99,7 +99,7 @@ pub fn fetch(
     let member = Member::new(url, Some(tls))?;
     let status = member
         .status()
-        .map_err(|error| io::Error::other(format!("{NO_ANSWER}: {error}")))?;
+        .map_err(|error| io::Error::other(crate::NoAnswer(error.to_string())))?;
     io::copy(&mut member.snapshot()?, &mut output)?;
     output.flush()?;
     commit(&file, status.revision, dir)?;

@@ -134,8 +134,13 @@ fn progress(
         return Ok(("Nothing to do".to_owned(), true));
     };
     let is_done = is_done(own);
+    let has_rejections = cluster
+        .status
+        .iter()
+        .any(|status| status.rejected_writes > 0);
     let needs_user = |c: &&Condition| {
-        c.message != own.message && (c.type_ == "Stalled" || c.message.contains("Retrying"))
+        c.message != own.message
+            && (c.type_ == "Stalled" || c.reason == "WriteRejected" || has_rejections)
     };
     let causes = [ConditionType::Stalled, ConditionType::Reconciling]
         .into_iter()
@@ -149,4 +154,26 @@ fn progress(
             None => (own.message.clone(), is_done),
         },
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn adds_the_cause_only_if_writes_are_rejected() {
+        let conditions = ["Accepted", "Hibernated", "Reconciling"].map(|type_| {
+            json!({
+                "type": type_, "status": "True", "reason": "Any", "message": type_,
+                "lastTransitionTime": "2026-01-01T00:00:00Z",
+            })
+        });
+        for (rejected, expected) in [(0, "Hibernated"), (1, "Hibernated. Reconciling")] {
+            let mut cluster = GuestCluster::new("a", guestcluster_api::GuestClusterSpec::default());
+            let status = json!({ "conditions": conditions, "rejectedWrites": rejected });
+            cluster.status = serde_json::from_value(status).unwrap();
+            let (line, _) = progress(&cluster, ConditionType::Hibernated, |_| false).unwrap();
+            assert_eq!(line, expected);
+        }
+    }
 }

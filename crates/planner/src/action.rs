@@ -43,6 +43,8 @@ pub struct Plan {
     pub sizes: BTreeMap<String, u32>,
     /// Machines being permanently removed. `None` if planning stopped earlier.
     pub departures: Option<BTreeMap<String, DisruptionReason>>,
+    /// Machines that are being evicted, or cannot be.
+    pub evictions: BTreeMap<String, guestcluster_api::status::MachineEviction>,
 }
 
 /// When to reconcile again.

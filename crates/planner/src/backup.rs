@@ -33,7 +33,7 @@ use crate::time::after;
 pub use health::{BackupState, state, state_with};
 pub use history::{Entry, History, history_uid, trigger};
 pub use storage::Storage;
-pub use task::{Outcome, TIMEOUT, Task, TaskPod, blocked, outcome, record};
+pub use task::{Outcome, TIMEOUT, Task, TaskPod, blocked, failure, outcome, record};
 
 /// Delay before a failed backup, rehearsal or deletion is repeated.
 const RETRY_AFTER: SignedDuration = SignedDuration::from_mins(15);
@@ -185,7 +185,9 @@ fn follow<'a>(input: &Input<'a>, pod: &'a TaskPod) -> Option<Step<'a>> {
     match (pod.task, pod.outcome_at(input.now)) {
         (Task::Prune, Some(Ok(_))) => return Some(Step::Delete(backup)),
         (Task::Save, Some(outcome)) => record(&mut status, Task::Save, outcome, input.now),
-        (task, Some(outcome)) => record(&mut status, task, outcome, pod.created),
+        (task, Some(outcome)) => {
+            task::record_exit(&mut status, task, outcome, pod.failure, pod.created);
+        }
         (Task::Save, None) => status.message.clone_from(&pod.blocked),
         (Task::Rehearse | Task::Prune, None) => {}
     }

@@ -7,9 +7,6 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use crate::observed::{GuestNode, GuestPod};
 use crate::time::after;
 
-/// Separates a disruption's message from what it waits for. HostMaintenance status parses this.
-pub(crate) const WAIT_SEPARATOR: &str = ": waiting for ";
-
 /// Why the operator takes a machine down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DisruptionReason {

@@ -126,6 +126,8 @@ pub struct Observed {
     pub etcd: Probe<Etcd>,
     /// The Pod of a restore. Probed only while its snapshot is needed.
     pub snapshot_server: Probe<crate::restore::server::SnapshotServer>,
+    /// The kind of that Pod's failure.
+    pub snapshot_failure: Option<guestcluster_api::PodFailure>,
     /// The result of the last add-on sync.
     pub addons: Option<Vec<guestcluster_api::status::AddonStatus>>,
     /// The result of the MTU check.

@@ -55,6 +55,7 @@ pub fn status(
     let mut status = GuestClusterStatus {
         observed_generation: Some(desired.identity.generation),
         conditions: Vec::new(),
+        rejected_writes: conditions::rejected_writes(observed, plan),
         addons: crate::addons::statuses(desired, observed, previous),
         enforced: crate::drift::enforced(observed, previous),
         template_aliases: crate::render::template_aliases(desired, observed),
@@ -285,6 +286,7 @@ impl Pools<'_> {
             bootstrap_warning: console::settings_warning(machine.console)
                 .or_else(|| previous?.bootstrap_warning.clone()),
             phase: machine.phase().as_str().to_owned(),
+            eviction: self.plan.evictions.get(&machine.name).cloned(),
             leaving: leaving.map(|reason| reason.as_str().to_owned()),
             // A machine that was stopped during a pause gets its full time to recover.
             unhealthy_since: machine

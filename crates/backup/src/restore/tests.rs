@@ -207,3 +207,18 @@ fn machines_send_and_fetch_a_database_with_either_client() {
         assert_eq!(revision_bump(server.join().unwrap(), 2), -200_000);
     }
 }
+
+#[test]
+fn a_member_that_hangs_up_has_its_own_exit_code() {
+    let (dir, member) = (
+        tempfile::tempdir().unwrap(),
+        TcpListener::bind("127.0.0.1:0").unwrap(),
+    );
+    let task = SnapshotTask {
+        member_url: Some(format!("https://{}", member.local_addr().unwrap())),
+        ..SnapshotTask::default()
+    };
+    std::thread::spawn(move || member.incoming().for_each(drop));
+    let error = fetch(&task, &KeyDigests::new(), &self_signed(), dir.path()).unwrap_err();
+    assert_eq!(error.failure(), guestcluster_api::PodFailure::NoAnswer);
+}

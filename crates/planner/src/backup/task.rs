@@ -1,9 +1,7 @@
 //! Reads the results of backup Pods and records them in status.
 
-use guestcluster_api::backup::{
-    BackupPhase, DAMAGED, EarlierFile, GuestClusterBackupStatus, Rehearsal,
-};
-use guestcluster_api::{GuestClusterBackup, labels};
+use guestcluster_api::backup::{BackupPhase, EarlierFile, GuestClusterBackupStatus, Rehearsal};
+use guestcluster_api::{GuestClusterBackup, PodFailure, labels};
 use k8s_openapi::api::core::v1::{ContainerState, Pod, PodStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -74,6 +72,8 @@ pub struct TaskPod {
     pub blocked: Option<String>,
     /// Its result, once known.
     pub outcome: Option<Outcome>,
+    /// The kind of its failure, if a container has failed.
+    pub failure: Option<PodFailure>,
 }
 
 impl TaskPod {
@@ -90,6 +90,7 @@ impl TaskPod {
             blocked: blocked(&status)
                 .map(|cause| shorten(&format!("Pod {name} is waiting: {cause}"))),
             outcome: outcome(&status),
+            failure: failure(&status),
             name,
         })
     }
@@ -156,6 +157,16 @@ pub fn outcome(status: &PodStatus) -> Option<Outcome> {
     eviction.or(crash).map(Err)
 }
 
+/// Returns the kind of a Pod's failure, if a container has failed.
+pub fn failure(status: &PodStatus) -> Option<PodFailure> {
+    let mut exits = containers(status).filter_map(|(_, state)| state.terminated.as_ref());
+    let exit = exits.find(|exit| exit.exit_code != 0)?;
+    Some(PodFailure::of(
+        exit.exit_code,
+        exit.message.as_deref().unwrap_or_default(),
+    ))
+}
+
 /// Returns why a Pod is not running.
 pub fn blocked(status: &PodStatus) -> Option<String> {
     let mut conditions = status.conditions.iter().flatten();
@@ -187,11 +198,23 @@ fn adopt(status: &mut GuestClusterBackupStatus, earlier: EarlierFile) {
     status.message = Some("Found the file of an earlier backup with this name".to_owned());
 }
 
-/// Records the outcome of a task.
+/// Records the outcome of a task that has no exit code.
 pub fn record(
     status: &mut GuestClusterBackupStatus,
     task: Task,
     outcome: Outcome,
+    time: Timestamp,
+) {
+    let error = outcome.as_ref().err();
+    let failure = error.map(|error| PodFailure::of(PodFailure::RELEASED_EXIT_CODE, error));
+    record_exit(status, task, outcome, failure, time);
+}
+
+pub(super) fn record_exit(
+    status: &mut GuestClusterBackupStatus,
+    task: Task,
+    outcome: Outcome,
+    failure: Option<PodFailure>,
     time: Timestamp,
 ) {
     let (passed, time) = (outcome.is_ok(), Time(time));
@@ -216,7 +239,7 @@ pub fn record(
         Task::Rehearse => {
             let before = status.rehearsal.take();
             let was_damaged = before.as_ref().is_some_and(|before| before.damaged);
-            let damaged = !passed && (was_damaged || message.starts_with(DAMAGED));
+            let damaged = !passed && (was_damaged || failure == Some(PodFailure::Damaged));
             let earlier_pass = before
                 .and_then(|before| before.last_pass_time)
                 .filter(|_| !damaged);

@@ -11,8 +11,6 @@ use super::bounds::Bounds;
 use super::fields::{Field, Kind, SPEC};
 use crate::desired::SpecErrors;
 
-const FORBIDDEN: &str = " may not be set";
-
 /// The result of [`merge`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct Merged {
@@ -29,18 +27,7 @@ pub fn merge(
     requested: &GuestClusterSpec,
     class: &GuestClusterClassSpec,
 ) -> Result<Merged, SpecErrors> {
-    let mut merger = Merger {
-        bounds: Bounds(&class.allowed_overrides),
-        explicit: requested
-            .class_ref
-            .iter()
-            .flat_map(|class| &class.explicit)
-            .cloned()
-            .collect(),
-        pool: String::new(),
-        inherited: Vec::new(),
-        errors: Vec::new(),
-    };
+    let mut merger = Merger::new(requested, class);
     let (template, tenant) = (json!(class.template), json!(requested));
     let mut spec = Value::Object(merger.fields(&SPEC, "", &template, &tenant));
     let offer = version(requested, class);
@@ -59,7 +46,7 @@ pub fn merge(
             "spec.classRef.explicit: {path} is not a scalar field such as workers[POOL].machine.cpu"
         )
     }));
-    if errors.iter().any(|error| error.ends_with(FORBIDDEN)) {
+    if merger.has_forbidden {
         errors.push(merger.bounds.describe());
     }
     if !errors.is_empty() {
@@ -80,6 +67,16 @@ pub fn merge(
             .map(|name| (name.to_owned(), class.addon_namespace.clone()))
             .collect(),
     })
+}
+
+/// Returns the paths of the fields that violate the class's template or bounds, except in pools.
+pub(super) fn violations(
+    requested: &GuestClusterSpec,
+    class: &GuestClusterClassSpec,
+) -> Vec<String> {
+    let mut merger = Merger::new(requested, class);
+    merger.fields(&SPEC, "", &json!(class.template), &json!(requested));
+    merger.violations
 }
 
 fn version<'a>(
@@ -117,14 +114,37 @@ struct Merger<'a> {
     pool: String,
     inherited: Vec<String>,
     errors: Vec<String>,
+    /// The path of each error.
+    violations: Vec<String>,
+    /// A field is set that the class does not allow at all.
+    has_forbidden: bool,
 }
 
-impl Merger<'_> {
+impl<'a> Merger<'a> {
+    fn new(requested: &GuestClusterSpec, class: &'a GuestClusterClassSpec) -> Self {
+        let explicit = requested.class_ref.iter().flat_map(|class| &class.explicit);
+        Self {
+            bounds: Bounds(&class.allowed_overrides),
+            explicit: explicit.cloned().collect(),
+            pool: String::new(),
+            inherited: Vec::new(),
+            errors: Vec::new(),
+            violations: Vec::new(),
+            has_forbidden: false,
+        }
+    }
+
+    fn forbid(&mut self, path: &str) {
+        self.has_forbidden = true;
+        self.error(path, " may not be set");
+    }
+
     fn with_pool(&self, path: &str) -> String {
         path.replacen("[]", &format!("[{}]", self.pool), 1)
     }
 
     fn error(&mut self, path: &str, message: &str) {
+        self.violations.push(path.to_owned());
         self.errors
             .push(format!("spec.{}{message}", self.with_pool(path)));
     }
@@ -200,7 +220,7 @@ impl Merger<'_> {
             && self.errors.len() == errors
             && !self.bounds.allows(path)
         {
-            self.error(path, FORBIDDEN);
+            self.forbid(path);
         }
         merged.into()
     }
@@ -220,7 +240,7 @@ impl Merger<'_> {
         }
         // A default that the class leaves alone needs no permission, but must be within bounds.
         if !(is_allowed || (is_default && class.is_null())) {
-            self.error(path, FORBIDDEN);
+            self.forbid(path);
         } else if let Err(error) = self.bounds.check(path, tenant) {
             self.error(path, &error);
         }

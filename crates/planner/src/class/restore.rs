@@ -89,15 +89,12 @@ fn may_override(class: &AppliedClass, location: &BackupLocation) -> bool {
     // The other fields have their defaults here, which the class's bounds need not admit.
     spec.backup.is_some()
         && revision.is_some_and(|revision| {
-            let errors = merge(&spec, &revision).err().map(|errors| errors.0);
-            !errors.iter().flatten().any(|error| {
-                [
-                    "spec.backup ",
-                    "spec.backup.destination",
-                    "spec.backup.keySecret",
-                ]
-                .iter()
-                .any(|path| error.starts_with(path))
+            !merge::violations(&spec, &revision).iter().any(|path| {
+                let path: Vec<_> = path.split('.').collect();
+                matches!(
+                    path[..],
+                    ["backup"] | ["backup", "destination" | "keySecret", ..]
+                )
             })
         })
 }

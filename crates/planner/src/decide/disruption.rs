@@ -213,7 +213,8 @@ fn report_unreachable_hosts(context: &Context<'_>, plan: &mut PlanBuilder) {
 
 fn report_unmanaged(context: &Context<'_>, plan: &mut PlanBuilder) {
     for machine in context.machines.values().filter(|m| m.is_unmanaged()) {
-        plan.block(
+        plan.block_eviction(
+            &machine.name,
             Reason::HandedOver,
             format!(
                 "{0} is unmanaged. To let the operator manage it again, run `kubectl annotate vm \
@@ -233,7 +234,8 @@ fn report_blocked_evictions(context: &Context<'_>, plan: &mut PlanBuilder) {
             continue;
         };
         let host = machine.host().unwrap_or_default();
-        plan.block(
+        plan.block_eviction(
+            &machine.name,
             Reason::NoOtherHost,
             format!(
                 "{} cannot be evicted from {host} because it fits on no other host ({reason}). \

@@ -3,7 +3,12 @@
 use guestcluster_api::host_maintenance::{MaintenanceMachine, MaintenanceState};
 use guestcluster_api::{ConditionType, GuestClusterStatus, Reason};
 
-use crate::disruption::{DisruptionReason, WAIT_SEPARATOR};
+use crate::decide::PlanBuilder;
+use crate::disruption::DisruptionReason;
+use crate::machines::recorded;
+
+/// Messages quote the guest's errors, and every machine can have one in status.
+const MAX_MESSAGE_CHARS: usize = 1000;
 
 /// A machine that is on the host, or was.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -49,7 +54,28 @@ pub enum EvictionStatus {
     Stays(String),
 }
 
-/// Reads a machine's eviction progress from its guest's conditions.
+impl PlanBuilder {
+    /// Reports an eviction in progress, unless it is blocked.
+    pub(crate) fn report_eviction(&mut self, machine: &str, waiting: Option<&str>) {
+        let eviction = self.inner.evictions.entry(machine.to_owned()).or_default();
+        if !eviction.blocked {
+            eviction.message = waiting.map(|text| format!("{text:.MAX_MESSAGE_CHARS$}"));
+        }
+    }
+
+    /// Adds a blocker that keeps a machine on its host.
+    pub(crate) fn block_eviction(&mut self, machine: &str, reason: Reason, message: String) {
+        self.report_eviction(machine, Some(&message));
+        self.inner
+            .evictions
+            .entry(machine.to_owned())
+            .or_default()
+            .blocked = true;
+        self.block(reason, message);
+    }
+}
+
+/// Reads a machine's eviction progress from its guest's status.
 pub fn eviction_status(status: &GuestClusterStatus, machine: &str) -> EvictionStatus {
     let condition = |type_: ConditionType| {
         let mut all = status.conditions.iter();
@@ -58,35 +84,24 @@ pub fn eviction_status(status: &GuestClusterStatus, machine: &str) -> EvictionSt
     let with_reason = |type_: ConditionType, reason: Reason| {
         condition(type_).filter(|c| c.status == "True" && c.reason == reason.as_str())
     };
-    // Messages start with the machine, or with a verb and the machine.
-    let is_about = |message: &str| message.split(' ').take(2).any(|word| word == machine);
     let blocker = with_reason(ConditionType::Remediating, Reason::QuorumLost)
         .or_else(|| with_reason(ConditionType::Stalled, Reason::InvalidSpec))
-        .or_else(|| with_reason(ConditionType::Stalled, Reason::Protected))
-        .or_else(|| {
-            condition(ConditionType::Remediating)
-                .filter(|c| c.reason == Reason::HandedOver.as_str() && is_about(&c.message))
-        })
-        .or_else(|| {
-            with_reason(ConditionType::Reconciling, Reason::NoOtherHost)
-                .filter(|c| is_about(&c.message))
-        });
+        .or_else(|| with_reason(ConditionType::Stalled, Reason::Protected));
     if let Some(blocker) = blocker {
         return EvictionStatus::Stays(blocker.message.clone());
     }
-    let evicting = with_reason(
-        ConditionType::Reconciling,
-        DisruptionReason::Evicted.reason(),
-    )
-    .or_else(|| with_reason(ConditionType::Reconciling, Reason::EvictionStuck));
-    match evicting.filter(|c| is_about(&c.message)) {
+    let machine = recorded(status).find(|own| own.name == machine);
+    let leaving = machine.and_then(|own| DisruptionReason::parse(own.leaving.as_ref()?));
+    match machine.and_then(|own| own.eviction.as_ref()) {
         None if with_reason(ConditionType::Paused, Reason::PausedByUser).is_some() => {
             let message = "its GuestCluster is paused: set spec.paused to false";
             EvictionStatus::Stays(message.to_owned())
         }
+        None if leaving == Some(DisruptionReason::Displaced) => EvictionStatus::Leaves,
         None => EvictionStatus::Nothing,
-        Some(condition) => match condition.message.split_once(WAIT_SEPARATOR) {
-            Some((_, detail)) => EvictionStatus::Waits(format!("waiting for {detail}")),
+        Some(eviction) => match eviction.message.clone() {
+            Some(message) if eviction.blocked => EvictionStatus::Stays(message),
+            Some(message) => EvictionStatus::Waits(message),
             None => EvictionStatus::Leaves,
         },
     }

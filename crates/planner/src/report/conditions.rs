@@ -25,6 +25,8 @@ use crate::{
 pub(super) use capacity::status as capacity;
 pub(super) use storage::sharing as disks_sharing_storage;
 
+pub(super) use blocked::rejected_writes;
+
 /// The schema allows 32,768 bytes, but that is unreadable in a terminal.
 const MAX_MESSAGE_BYTES: usize = 2000;
 

@@ -159,8 +159,10 @@ fn eviction_waits_for_quorum_with_cancel_hint(#[case] age: i64, #[case] reason: 
         .message
         .contains("kubectl guestcluster undrain host-1");
     assert_eq!(has_hint, reason == Reason::EvictionStuck, "{blocker:?}");
-    // HostMaintenance reads the progress back from the condition message.
-    let (_, status) = world.dry_run_with(&observed);
+    let (_, mut status) = world.dry_run_with(&observed);
+    for condition in &mut status.conditions {
+        condition.message.clear();
+    }
     let progress = eviction_status(&status, name);
     let EvictionStatus::Waits(detail) = &progress else {
         panic!("{progress:?}");
@@ -233,8 +235,10 @@ fn stuck_eviction_reports_cancel_hint(#[case] age: i64, #[case] reason: Reason) 
     );
     let has_hint = blocker.message.contains("kubectl guestcluster undrain");
     assert_eq!(has_hint, reason == Reason::EvictionStuck, "{blocker:?}");
-    // HostMaintenance reads the progress back from the condition message.
-    let (_, status) = world.dry_run_with(&observed);
+    let (_, mut status) = world.dry_run_with(&observed);
+    for condition in &mut status.conditions {
+        condition.message.clear();
+    }
     let progress = eviction_status(&status, name);
     let EvictionStatus::Waits(detail) = &progress else {
         panic!("{progress:?}");
@@ -350,6 +354,22 @@ fn machines_that_will_not_move_are_stuck() {
         assert!(
             matches!(&status, EvictionStatus::Stays(why) if why.contains(cause)),
             "{status:?}"
+        );
+    }
+}
+
+#[test]
+fn every_machine_without_another_host_is_stuck() {
+    let mut world = World::new(7, cluster("prod").workers("general", 2).build());
+    world.infra_mut().hosts.truncate(1);
+    run(&mut world);
+    world.start_maintenance("host-1", CapacityPolicy::Enforce);
+    run(&mut world);
+    for machine in ["prod-cp-1", "prod-general-1", "prod-general-2"] {
+        let status = eviction_status(&world.status(), machine);
+        assert!(
+            matches!(status, EvictionStatus::Stays(_)),
+            "{machine}: {status:?}"
         );
     }
 }

@@ -34,6 +34,7 @@ struct Site {
     now: Timestamp,
     failing: Option<Task>,
     error: &'static str,
+    exit_code: u8,
     steps: usize,
 }
 
@@ -53,6 +54,7 @@ impl Site {
             now,
             failing: None,
             error: DAMAGED,
+            exit_code: 1,
             steps: 0,
         }
     }
@@ -97,7 +99,7 @@ impl Site {
             Some(Step::Start(backup, task)) => {
                 assert!(pods.iter().all(|pod| pod.terminating));
                 let (code, message) = if self.failing == Some(task) {
-                    (1, self.error.to_owned())
+                    (self.exit_code, self.error.to_owned())
                 } else {
                     (0, json!(BackupResult::default()).to_string())
                 };
@@ -378,4 +380,18 @@ fn each_class_upgrade_gets_its_own_backup() {
         site.run(5);
         assert!(site.state().covers_spec);
     }
+}
+
+#[rstest::rstest]
+#[case::damaged(4, "reworded", true)]
+#[case::other_failure(3, DAMAGED, false)]
+#[case::released_image(1, DAMAGED, true)]
+fn the_exit_code_tells_damage(#[case] code: u8, #[case] error: &'static str, #[case] is: bool) {
+    let mut site = Site::new();
+    (site.failing, site.exit_code, site.error) = (Some(Task::Rehearse), code, error);
+    site.run(2);
+    assert_eq!(
+        json!(site.backups[0].status)["rehearsal"]["damaged"] == true,
+        is
+    );
 }

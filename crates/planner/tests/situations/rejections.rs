@@ -32,6 +32,7 @@ fn rejected_write_is_reported_and_holds_up_only_dependents(#[case] id: &str, #[c
         format!("True WriteRejected: Retrying: {ERROR}")
     );
     assert!(world.is_ready() || condition(&world.status(), "Ready").contains(ERROR));
+    assert_eq!(world.status().rejected_writes, 1);
     world.rejections_mut().clear();
     assert!(world.run_until_settled(MAX_TICKS), "{}", world.log());
     assert!(world.violations().is_empty(), "{:?}", world.violations());

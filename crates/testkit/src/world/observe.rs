@@ -65,6 +65,7 @@ impl World {
             network_policies: objects.network_policies.clone(),
             image_shared: self.image_shared,
             snapshot_server: self.snapshot_server(),
+            snapshot_failure: self.snapshot_failure(),
             damaged_secrets: self.damaged.clone(),
             taken: self.taken.clone(),
             init_unfinished: probed && !self.guest.complete,

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
+use guestcluster_api::PodFailure;
 use guestcluster_api::backup::BackupLocation;
 use guestcluster_api::labels::{self, Role};
 use guestcluster_api::restore::{
-    GATE_PORT, NO_ANSWER, RestorePhase, RestoreRequest, RestoreStatus, SnapshotTask,
+    GATE_PORT, RestorePhase, RestoreRequest, RestoreStatus, SnapshotTask,
 };
 use guestcluster_api::{GuestClusterStatus, names};
 use guestcluster_planner::action::{Action, CaKind, Object, RestoreAction, VersionedRef};
@@ -33,6 +34,9 @@ pub(super) struct Restores {
     gated: BTreeMap<String, String>,
     open_gate: Option<String>,
 }
+
+/// Unlike the real message, so that the planner cannot depend on that.
+const SILENT: &str = "etcd is silent";
 
 impl World {
     /// Saves the guest's data.
@@ -195,6 +199,16 @@ impl World {
         })
     }
 
+    pub(super) fn snapshot_failure(&self) -> Option<PodFailure> {
+        match self.snapshot_server().known()? {
+            SnapshotServer::Failed { message, .. } if message == SILENT => {
+                Some(PodFailure::NoAnswer)
+            }
+            SnapshotServer::Failed { .. } => Some(PodFailure::Other),
+            _ => None,
+        }
+    }
+
     fn serves_snapshot(&self) -> bool {
         self.snapshot_server() == Probe::Known(SnapshotServer::Ready)
     }
@@ -331,7 +345,7 @@ impl World {
             SnapshotServer::Failed {
                 uid: String::new(),
                 created: self.now,
-                message: NO_ANSWER.to_owned(),
+                message: SILENT.to_owned(),
             }
         } else {
             SnapshotServer::Ready

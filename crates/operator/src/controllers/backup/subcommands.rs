@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use flate2::read::GzDecoder;
+use guestcluster_api::PodFailure;
 use guestcluster_api::backup::{BackupLocation, IDENTITY_KEY, mounts};
 use guestcluster_api::restore::{KEY_DIGESTS, READY_PORT, SNAPSHOT_PORT, SnapshotTask};
 use guestcluster_backup::archive::{Header, Manifest, RESOURCES};
@@ -110,7 +111,12 @@ pub(crate) fn json<T: DeserializeOwned>(text: &str) -> serde_json::Result<T> {
 pub fn run(command: Command) -> ExitCode {
     let (message, code) = match execute(command) {
         Ok(result) => (result, ExitCode::SUCCESS),
-        Err(error) => (format!("{error:#}"), ExitCode::FAILURE),
+        Err(error) => {
+            let failure = error
+                .downcast_ref()
+                .map_or(PodFailure::Other, guestcluster_backup::Error::failure);
+            (format!("{error:#}"), ExitCode::from(failure as u8))
+        }
     };
     println!("{message}");
     if Path::new(TERMINATION_LOG).exists()

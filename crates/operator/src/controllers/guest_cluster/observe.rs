@@ -73,7 +73,8 @@ impl Context {
         let check = &mut state.volume_attachments;
         observed.csi.mismatches =
             volumes::attachments::check(guests, scope, &observed, check).await;
-        observed.snapshot_server = restore::observe::snapshot_server(api, scope, &observed).await;
+        observed.snapshot_server =
+            restore::observe::snapshot_server(api, scope, &mut observed).await;
         observed.consoles =
             consoles::read_consoles(api, &self.stores, scope, &observed, state).await;
         infra::add_hosts(&mut observed.infra, &self.stores, scope);

@@ -105,6 +105,8 @@ pub struct Diagnostics {
     pub warnings: BTreeMap<String, String>,
     /// Why a system component of the guest does not start.
     pub component_failure: Option<String>,
+    /// Identifies that failure when it repeats.
+    pub component_failure_key: Option<String>,
     /// The result of the MTU check.
     pub mtu: Probe<guestcluster_planner::mtu::Measurement>,
     /// Why the CSI controller's Pod does not run.

@@ -109,7 +109,7 @@ fn guest_cluster_machine(stores: &Stores, guest: &NamespacedName, name: &str) ->
     let role = vm.as_ref().and_then(|vm| vm.labels().get(labels::ROLE));
     let cluster = stores.clusters.get(guest);
     let reported = cluster.as_ref().and_then(|cluster| cluster.status.as_ref());
-    // The guest's conditions name only one unmanaged machine.
+    // The guest's status lacks this if its plan ends early, as during a pause.
     let unmanaged = vm
         .as_ref()
         .and_then(|vm| vm.annotations().get(labels::UNMANAGED));

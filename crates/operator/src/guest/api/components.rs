@@ -31,13 +31,37 @@ struct SystemPod {
     status: PodStatus,
 }
 
+/// Why a component does not run.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Failure {
+    pub message: String,
+    /// Equal for repeats of a crash, whose timestamps would otherwise rewrite status each time.
+    pub key: String,
+}
+
+impl Failure {
+    fn new(cause: &str, log: &str) -> Self {
+        let join = |log: &str| {
+            cause
+                .chars()
+                .chain(log.chars())
+                .take(MAX_MESSAGE_CHARS)
+                .collect()
+        };
+        Self {
+            message: join(log),
+            key: join(&log.replace(|c: char| c.is_ascii_digit(), "")),
+        }
+    }
+}
+
 impl GuestApi<'_> {
     /// Describes the first component whose Pods fail or cannot be created.
     pub(crate) async fn component_failure(
         &self,
         guest: &Guest,
         has_flannel: bool,
-    ) -> Result<Option<String>, Error> {
+    ) -> Result<Option<Failure>, Error> {
         let client = self.client().await?;
         let managed = COMPONENTS
             .into_iter()
@@ -57,9 +81,10 @@ impl GuestApi<'_> {
                 .into_iter()
                 .find(|event| event.reason.as_deref() == Some("FailedCreate"));
             failure = rejected
-                .and_then(|event| Some(format!("Guest DaemonSet {FLANNEL}: {}", event.message?)));
+                .and_then(|event| Some(format!("Guest DaemonSet {FLANNEL}: {}", event.message?)))
+                .map(|cause| Failure::new(&cause, ""));
         }
-        Ok(failure.map(|text| text.chars().take(MAX_MESSAGE_CHARS).collect()))
+        Ok(failure)
     }
 
     pub(super) async fn pod_failure(
@@ -67,7 +92,7 @@ impl GuestApi<'_> {
         client: &Client,
         namespace: &str,
         selector: &str,
-    ) -> Result<Option<String>, Error> {
+    ) -> Result<Option<Failure>, Error> {
         let api = Api::<SystemPod>::namespaced(client.clone(), namespace);
         let params = ListParams::default().labels(selector).limit(MAX_PODS);
         let pods = self
@@ -106,7 +131,8 @@ impl GuestApi<'_> {
         let log = log
             .map(|line| format!(": {}", line.trim()))
             .unwrap_or_default();
-        Ok(Some(format!("Guest Pod {namespace}/{pod} {cause}{log}")))
+        let cause = format!("Guest Pod {namespace}/{pod} {cause}");
+        Ok(Some(Failure::new(&cause, &log)))
     }
 }
 
@@ -171,7 +197,17 @@ mod tests {
         let mut guest = Guest::default();
         guest.nodes.entry("not-ready".to_owned()).or_default();
         let failure = api.component_failure(&guest, true).await.unwrap().unwrap();
-        assert!(failure.starts_with(expected), "{failure}");
+        assert!(failure.message.starts_with(expected), "{failure:?}");
         assert_eq!(api.component_failure(&guest, false).await.unwrap(), None);
+    }
+
+    #[rstest]
+    #[case::later("p1 exited with code 1", "10:05:42 no route", true)]
+    #[case::other_error("p1 exited with code 1", "10:05:42 denied", false)]
+    #[case::other_code("p1 exited with code 2", "10:00:00 no route", false)]
+    #[case::other_pod("p2 exited with code 1", "10:00:00 no route", false)]
+    fn ignores_log_timestamps(#[case] cause: &str, #[case] log: &str, #[case] is_same: bool) {
+        let previous = Failure::new("p1 exited with code 1", "10:00:00 no route");
+        assert_eq!(Failure::new(cause, log).key == previous.key, is_same);
     }
 }

@@ -20,8 +20,8 @@ impl GuestApi<'_> {
 
     async fn read_mtu(&self, observed: &Observed) -> Result<Probe<Measurement>, Error> {
         let (client, selector) = (self.client().await?, format!("k8s-app={CHECK}"));
-        if let Some(message) = self.pod_failure(&client, SYSTEM, &selector).await? {
-            return Ok(failure(&message));
+        if let Some(pod) = self.pod_failure(&client, SYSTEM, &selector).await? {
+            return Ok(failure(&pod.message));
         }
         let api = Api::<Pod>::namespaced(client, SYSTEM);
         let params = ListParams::default()

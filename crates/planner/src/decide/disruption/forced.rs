@@ -12,7 +12,7 @@ use super::{
 use crate::action::{Action, Kind};
 use crate::context::{Context, eviction, quorum};
 use crate::decide::{Flow, PlanBuilder, addresses};
-use crate::disruption::{DisruptionReason, WAIT_SEPARATOR};
+use crate::disruption::DisruptionReason;
 use crate::machines::MachineView;
 
 const CAUSE: &str = "forced host drain";
@@ -137,8 +137,13 @@ fn update_slices(context: &Context<'_>, plan: &mut PlanBuilder) {
 fn report(plan: &mut PlanBuilder, machine: &MachineView<'_>, progress: Result<(), Wait>) {
     let reason = DisruptionReason::Evicted;
     let mut message = reason.message(&machine.name, CAUSE);
-    if let Err(Wait::For(detail)) = progress {
-        message = format!("{message}{WAIT_SEPARATOR}{detail}");
+    let waiting = match progress {
+        Ok(()) | Err(Wait::Acting) => None,
+        Err(Wait::For(detail)) => Some(format!("waiting for {detail}")),
+    };
+    if let Some(waiting) = &waiting {
+        message = format!("{message}: {waiting}");
     }
+    plan.report_eviction(&machine.name, waiting.as_deref());
     plan.block(reason.reason(), message);
 }

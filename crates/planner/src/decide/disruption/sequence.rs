@@ -8,7 +8,7 @@ use super::{Disruption, Wait, drain, forced, live_migration, traffic};
 use crate::action::{Action, Kind};
 use crate::context::{Context, eviction, quorum};
 use crate::decide::{PlanBuilder, kubeadm};
-use crate::disruption::{DisruptionReason, WAIT_SEPARATOR};
+use crate::disruption::DisruptionReason;
 use crate::latency;
 use crate::machines::{MachineView, Phase};
 
@@ -32,18 +32,23 @@ pub(super) fn advance(
         (DisruptionReason::Outdated, Some(cause)) => cause.description(),
         _ => reason.description().to_owned(),
     };
-    let waiting = match run_steps(context, plan, disruption, &cause) {
-        Ok(()) | Err(Wait::Acting) => String::new(),
-        Err(Wait::For(detail)) => format!("{WAIT_SEPARATOR}{detail}"),
+    let mut waiting = match run_steps(context, plan, disruption, &cause) {
+        Ok(()) | Err(Wait::Acting) => None,
+        Err(Wait::For(detail)) => Some(format!("waiting for {detail}")),
     };
-    let mut message = reason.message(&machine.name, &cause) + &waiting;
-    if !waiting.is_empty() && is_stuck(context, disruption) {
-        message.push_str(&cancel_hint(machine));
-        plan.block(Reason::EvictionStuck, message);
-    } else {
-        plan.block(reason.reason(), message);
+    let (mut reported, mut message) = (reason.reason(), reason.message(&machine.name, &cause));
+    if let Some(waiting) = &mut waiting {
+        if is_stuck(context, disruption) {
+            waiting.push_str(&cancel_hint(machine));
+            reported = Reason::EvictionStuck;
+        }
+        message = format!("{message}: {waiting}");
     }
-    let delay = if waiting.is_empty() { 500 } else { 2_000 };
+    plan.block(reported, message);
+    if reason.reason() == Reason::Evicted {
+        plan.report_eviction(&machine.name, waiting.as_deref());
+    }
+    let delay = if waiting.is_none() { 500 } else { 2_000 };
     plan.requeue_at(
         context.now + SignedDuration::from_millis(delay),
         "disruption",

@@ -4,11 +4,24 @@ use guestcluster_api::Reason;
 
 use crate::machines::recorded;
 use crate::report::{Facts, Status, Verdict, yes};
+use crate::{Observed, Plan};
+
+fn rejections<'a>(observed: &'a Observed, plan: &Plan) -> impl Iterator<Item = &'a String> {
+    let actions = plan.actions.iter();
+    actions.filter_map(|action| observed.rejections.get(&action.id()))
+}
+
+/// Counts the planned writes that keep failing.
+pub(crate) fn rejected_writes(observed: &Observed, plan: &Plan) -> u32 {
+    rejections(observed, plan)
+        .count()
+        .try_into()
+        .unwrap_or(u32::MAX)
+}
 
 /// Reports planned writes that keep failing. A guest that is serving stays Ready.
 pub(super) fn add_rejections(facts: &Facts<'_>, ready: &mut Verdict, reconciling: &mut Verdict) {
-    let actions = facts.plan.actions.iter();
-    let mut errors = actions.filter_map(|action| facts.observed.rejections.get(&action.id()));
+    let mut errors = rejections(facts.observed, facts.plan);
     let quoted: Vec<&str> = errors.by_ref().take(3).map(String::as_str).collect();
     if quoted.is_empty() {
         return;

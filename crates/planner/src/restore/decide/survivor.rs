@@ -2,8 +2,8 @@
 //! without quorum. The machine is restarted with user-data that sends the database to the Pod.
 
 use guestcluster_api::labels::Role;
-use guestcluster_api::names;
-use guestcluster_api::restore::{NO_ANSWER, RestorePhase, RestoreStatus};
+use guestcluster_api::restore::{RestorePhase, RestoreStatus};
+use guestcluster_api::{PodFailure, names};
 
 use super::Restore;
 use crate::action::{Action, Kind, RestoreAction, VersionedRef};
@@ -12,13 +12,13 @@ use crate::restore::server::SnapshotServer;
 
 impl Restore<'_> {
     /// Returns the next step if the Pod failed because the survivor's etcd did not answer.
-    pub(super) fn switch_to_disk(&mut self, error: &str) -> Option<Flow> {
+    pub(super) fn switch_to_disk(&mut self) -> Option<Flow> {
         let machine = self
             .context
             .machines
             .get(self.status.request.machine.as_ref()?)?;
         // An adopted machine may lose its disk when it restarts.
-        if !error.starts_with(NO_ANSWER) || machine.adopted {
+        if self.context.observed.snapshot_failure != Some(PodFailure::NoAnswer) || machine.adopted {
             return None;
         }
         if self.status.restarted_instance.is_none() {

@@ -80,9 +80,7 @@ impl Restore<'_> {
             None => self.ensure_server(),
         };
         match is_served {
-            Err(error) => self
-                .switch_to_disk(&error)
-                .unwrap_or_else(|| self.fail(&error)),
+            Err(error) => self.switch_to_disk().unwrap_or_else(|| self.fail(&error)),
             Ok(false) => {
                 self.request_database();
                 self.prepare_first_machine(after)

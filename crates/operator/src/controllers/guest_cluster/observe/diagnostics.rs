@@ -100,23 +100,14 @@ async fn read_diagnostics(
             .component_failure(guest, has_flannel)
             .await
         {
-            Ok(Some(new)) if is_same_crash(state.component_failure.as_deref(), &new) => {}
-            Ok(failure) => state.component_failure = failure,
+            Ok(Some(new)) if state.component_failure_key.as_ref() == Some(&new.key) => {}
+            Ok(failure) => {
+                (state.component_failure, state.component_failure_key) =
+                    failure.map(|new| (new.message, new.key)).unzip();
+            }
             Err(error) => debug!(%error, "cannot read the guest's system Pods"),
         }
     }
-}
-
-/// Ignores digits in the quoted log line, whose timestamp would rewrite status after every crash.
-fn is_same_crash(previous: Option<&str>, current: &str) -> bool {
-    let key = |message: &str| {
-        let (cause, log) = message.split_once(": ")?;
-        let log = log.replace(|c: char| c.is_ascii_digit(), "");
-        cause.contains(" exited ").then(|| (cause.to_owned(), log))
-    };
-    previous
-        .and_then(key)
-        .is_some_and(|old| Some(old) == key(current))
 }
 
 /// Returns the VMI if it is starting or paused by its storage, or else its unfinished migration.
@@ -187,16 +178,6 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-
-    #[rstest]
-    #[case::later("Pod p1 exited with code 1: 10:05:42 no route", true)]
-    #[case::other_error("Pod p1 exited with code 1: 10:05:42 denied", false)]
-    #[case::other_code("Pod p1 exited with code 2: 10:00:00 no route", false)]
-    #[case::other_pod("Pod p2 exited with code 1: 10:00:00 no route", false)]
-    fn ignores_log_timestamps(#[case] current: &str, #[case] expected: bool) {
-        let previous = "Pod p1 exited with code 1: 10:00:00 no route";
-        assert_eq!(is_same_crash(Some(previous), current), expected);
-    }
 
     #[test]
     fn a_paused_vmi_gets_the_event_that_names_its_volume() {

@@ -13,10 +13,11 @@ use crate::controllers::guest_cluster::scope::Scope;
 use crate::error::Error;
 use crate::infra_api::InfraApi;
 
+/// Also sets `snapshot_failure`.
 pub(crate) async fn snapshot_server(
     infra: InfraApi<'_>,
     scope: &Scope<'_>,
-    observed: &Observed,
+    observed: &mut Observed,
 ) -> Probe<SnapshotServer> {
     let restore = scope
         .cluster
@@ -33,7 +34,7 @@ pub(crate) async fn snapshot_server(
 async fn read_snapshot_server(
     infra: InfraApi<'_>,
     scope: &Scope<'_>,
-    observed: &Observed,
+    observed: &mut Observed,
     restore: &RestoreStatus,
 ) -> Result<SnapshotServer, Error> {
     let (namespace, name) = (
@@ -44,6 +45,7 @@ async fn read_snapshot_server(
         let secret = observed.secrets.get(&name);
         let is_ours = secret.is_some_and(|secret| controller_uid(&pod) == Some(&secret.meta.uid));
         return Ok(if is_ours && pod.metadata.deletion_timestamp.is_none() {
+            observed.snapshot_failure = pod.status.as_ref().and_then(backup::failure);
             state(pod)
         } else {
             SnapshotServer::Starting(Some("an earlier Pod still has this name".to_owned()))
