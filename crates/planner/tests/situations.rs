@@ -71,6 +71,8 @@ mod mtu;
 mod networks;
 #[path = "situations/node_updates.rs"]
 mod node_updates;
+#[path = "situations/operations.rs"]
+mod operations;
 #[path = "situations/optional_conditions.rs"]
 mod optional_conditions;
 #[path = "situations/orphaning.rs"]

@@ -6,8 +6,9 @@
 
 pub mod build;
 pub mod model;
+pub mod pairs;
 mod rng;
 pub mod world;
 
 pub use build::{cluster, guest_infra};
-pub use world::{Fault, ReconcileFault, Step, Transition, World};
+pub use world::{Fault, ReconcileFault, RestoreKind, Step, Transition, World};

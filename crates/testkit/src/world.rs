@@ -7,8 +7,11 @@
 mod adopted;
 mod autoscaler;
 mod boot;
+mod class;
+mod commands;
 mod day_two;
 mod devices;
+mod edits;
 mod fingerprint;
 mod guest;
 mod invariants;
@@ -20,7 +23,9 @@ mod networks;
 mod objects;
 mod observe;
 mod operator;
+mod ownership;
 mod restore;
+mod revocation;
 mod snapshots;
 mod steps;
 mod transitions;
@@ -41,6 +46,7 @@ use guest::{Guest, Machine};
 use invariants::Invariants;
 use objects::Objects;
 
+pub use edits::{ELASTIC_POOL, RestoreKind};
 pub use steps::{ReconcileFault, Step};
 pub use transitions::Transition;
 
@@ -68,6 +74,12 @@ pub enum Fault {
     VolumesHidden,
     /// A restore's Pod cannot read the backup.
     BackupUnreadable,
+    /// A ResourceQuota refuses new VMIs of workers.
+    VmiQuota,
+    /// Other Pods fill the hosts that can attach the workers' disks.
+    ZoneFull,
+    /// The disks of workers cannot be mounted.
+    MountsFail,
 }
 
 /// A simulated GuestCluster and its environment.
@@ -95,6 +107,11 @@ pub struct World {
     machines: BTreeMap<String, Machine>,
     guest: Guest,
     restores: restore::Restores,
+    class: Option<Arc<guestcluster_api::GuestClusterClass>>,
+    commands: commands::Commands,
+    revocations: revocation::Revocations,
+    /// The deleted GuestCluster, until another one has taken its guest back.
+    former: Option<Arc<GuestCluster>>,
     hosts_down: BTreeSet<String>,
     /// Hosts that are cordoned and being drained.
     draining: BTreeSet<String>,
@@ -139,6 +156,10 @@ impl World {
             machines: BTreeMap::new(),
             guest: Guest::default(),
             restores: restore::Restores::default(),
+            class: None,
+            commands: commands::Commands::default(),
+            revocations: revocation::Revocations::default(),
+            former: None,
             hosts_down: BTreeSet::new(),
             draining: BTreeSet::new(),
             maintenances: BTreeMap::new(),
@@ -237,8 +258,10 @@ impl World {
         self.is_true(ConditionType::UpToDate)
     }
 
-    fn is_true(&self, type_: ConditionType) -> bool {
-        let mut conditions = self.status().conditions.into_iter();
+    /// Whether a condition is true.
+    pub fn is_true(&self, type_: ConditionType) -> bool {
+        let status = self.cluster.iter().flat_map(|cluster| &cluster.status);
+        let mut conditions = status.flat_map(|status| &status.conditions);
         conditions.any(|c| c.type_ == type_.as_str() && c.status == "True")
     }
 
@@ -282,6 +305,11 @@ impl World {
         self.log.push(format!("{seconds:>5}s {}", message.as_ref()));
     }
 
+    /// Moves the clock, and nothing else.
+    pub fn skip(&mut self, time: SignedDuration) {
+        self.now += time;
+    }
+
     fn next_id(&mut self) -> u64 {
         self.ids += 1;
         self.ids
@@ -291,6 +319,8 @@ impl World {
         self.now += TICK;
         self.run_kubevirt();
         self.run_machines();
+        self.run_commands();
+        self.check_revoked();
         self.update_invariants();
     }
 }

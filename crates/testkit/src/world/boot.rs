@@ -79,6 +79,10 @@ impl World {
             return;
         };
         let (boot, waits) = (config.boot, config.waits());
+        if self.commands.failing.contains(name) {
+            self.set_stage(name, Stage::Started);
+            return self.fail(name, "preKubeadmCommands");
+        }
         let token = self
             .objects
             .secrets
@@ -234,7 +238,7 @@ impl World {
             .token
             .as_ref()
             .and_then(|token| self.guest.tokens.get(token));
-        self.api_reachable() && expiry.is_some_and(|expiry| *expiry > self.now)
+        self.endpoint_serves() && expiry.is_some_and(|expiry| *expiry > self.now)
     }
 
     fn register(&mut self, name: &str) {

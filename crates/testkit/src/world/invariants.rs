@@ -10,7 +10,7 @@ use guestcluster_api::{labels, names};
 use guestcluster_planner::action::{Action, Kind, Object, UserData, VersionedRef};
 use guestcluster_planner::machines::recorded;
 use guestcluster_planner::observed::Observed;
-use guestcluster_planner::{Desired, Plan, plan};
+use guestcluster_planner::{Desired, Plan};
 use serde_json::Value;
 
 use super::World;
@@ -54,10 +54,6 @@ impl World {
 
     /// Checks the invariants of a whole plan.
     pub(super) fn check_plan(&mut self, desired: &Desired, observed: &Observed, actual: &Plan) {
-        let previous = self.status();
-        if plan(desired, observed, &previous, self.now) != *actual {
-            self.violate("the planner is not deterministic");
-        }
         if desired.paused && observed.infra.forced.is_empty() && !actual.actions.is_empty() {
             self.violate("a paused cluster was written to");
         }

@@ -186,6 +186,13 @@ impl World {
 
     /// Creates the VMI if the VM should run and has none.
     pub(super) fn start_vmi(&mut self, name: &str) {
+        let is_refused = self.hinders(Fault::VmiQuota, name) && self.may_start(name);
+        if let Some(vm) = self.objects.vms.get_mut(name) {
+            vm.failure = is_refused.then(|| "exceeded quota: tenant".to_owned());
+        }
+        if is_refused {
+            return;
+        }
         let Some(vm) = self.objects.vms.get(name).filter(|_| self.may_start(name)) else {
             return;
         };
@@ -282,8 +289,22 @@ impl World {
         }
     }
 
+    fn hinders(&self, fault: Fault, machine: &str) -> bool {
+        self.has(fault) && role_of(machine) == Role::Worker
+    }
+
     fn schedule(&mut self, name: &str) {
-        let host = self.free_host(name);
+        // KubeVirt names the host only once the Pod runs.
+        let is_unmounted = self.hinders(Fault::MountsFail, name);
+        if let Some(vmi) = self.objects.vmis.get_mut(name) {
+            vmi.warning = is_unmounted.then(|| "MountVolume.SetUp failed".to_owned());
+        }
+        if is_unmounted {
+            return;
+        }
+        let host = self
+            .free_host(name)
+            .filter(|_| !self.hinders(Fault::ZoneFull, name));
         let hosts = self.infra.hosts.len();
         if let Some(vmi) = self.objects.vmis.get_mut(name) {
             vmi.unschedulable = match &host {

@@ -236,7 +236,7 @@ impl World {
     }
 
     fn create_disk(&mut self, object: &Object, meta: Meta) {
-        let version = self.cluster.as_ref().map(|c| c.spec.version.clone());
+        let version = self.in_force().map(|c| c.spec.version.clone());
         self.images.extend(meta.machine.clone().zip(version));
         let disk = Disk {
             meta,

@@ -21,6 +21,11 @@ use super::{Fault, World};
 impl World {
     /// Returns the state that the operator would observe.
     pub fn observe(&self) -> Observed {
+        self.observe_predecessor()
+            .unwrap_or_else(|| self.observe_own())
+    }
+
+    fn observe_own(&self) -> Observed {
         let objects = &self.objects;
         let mut infra = self.infra.clone();
         for host in &mut infra.hosts {
@@ -92,9 +97,8 @@ impl World {
     /// Adds the machines' allocations to their hosts.
     fn place(&self, infra: &mut Infra) {
         let parsed = self
-            .cluster
-            .as_ref()
-            .map(|c| Desired::parse(c, &Settings::default()));
+            .in_force()
+            .map(|c| Desired::parse(&c, &Settings::default()));
         let Some(Ok(desired)) = parsed else {
             return;
         };
@@ -191,7 +195,10 @@ impl World {
         // The endpoint selects only control-plane machines.
         let served = vmis
             .filter(|(name, _)| role_of(name) == Role::ControlPlane && self.is_in_endpoint(name));
-        served.filter_map(|(_, vmi)| vmi.address.clone()).collect()
+        served
+            .filter(|_| !self.revocations.is_endpoint_closed)
+            .filter_map(|(_, vmi)| vmi.address.clone())
+            .collect()
     }
 
     /// Whether a member is reachable but there is no leader.
@@ -247,7 +254,9 @@ impl World {
     fn consoles(&self) -> BTreeMap<String, Vec<String>> {
         let booting = |name: &String| {
             let user_data = self.objects.secrets.get(&names::user_data_secret(name));
-            self.powered(name) && user_data.is_some_and(|secret| !secret.scrubbed)
+            self.powered(name)
+                && (user_data.is_some_and(|secret| !secret.scrubbed)
+                    || self.commands.slow.contains(name))
         };
         let machines = self.machines.iter().filter(|(name, _)| booting(name));
         machines

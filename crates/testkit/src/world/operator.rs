@@ -1,14 +1,18 @@
 //! Simulates the operator's reconcile, with optional fault injection.
 
+use std::borrow::Cow;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Waker};
 
+use guestcluster_api::GuestCluster;
 use guestcluster_api::{GuestClusterStatus, names};
 use guestcluster_planner::action::{Action, Executor, FirstBoot, Kind, Outcome, VersionedRef};
 use guestcluster_planner::decide::endpoint::server;
 use guestcluster_planner::desired::Settings;
+use guestcluster_planner::desired::{Identity, SpecErrors};
 use guestcluster_planner::observed::{GuestPod, Observed, Probe};
+use guestcluster_planner::plan_for_invalid_spec;
 use guestcluster_planner::{Desired, Plan, plan, report};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
@@ -80,19 +84,20 @@ impl Executor for Run<'_> {
 impl World {
     /// Runs one reconcile, checks the invariants, and returns the plan.
     pub fn reconcile(&mut self, fault: ReconcileFault) -> Plan {
-        let Some(cluster) = self.cluster.clone() else {
+        let is_admitted = self.admit();
+        let Some(cluster) = self.in_force().filter(|_| is_admitted).map(Cow::into_owned) else {
             return Plan::default();
         };
         let previous = cluster.status.clone().unwrap_or_default();
-        let Ok(desired) = Desired::parse(&cluster, &Settings::default()) else {
-            self.invariants.violate("the spec is invalid");
-            return Plan::default();
-        };
+        let (desired, errors) = Desired::parse_partial(&cluster, &Settings::default());
         let observed = self.view(fault);
-        let now = self.now;
-        let plan = plan(&desired, &observed, &previous, now);
+        let decide = || decide(&cluster, (&desired, errors.as_ref()), &observed, self.now);
+        let (plan, mut status) = decide();
+        // Exhaustive searches leave this to the random histories.
+        if !self.is_single_step() && decide().0 != plan {
+            self.invariants.violate("the planner is not deterministic");
+        }
         self.check_plan(&desired, &observed, &plan);
-        let mut status = report::status(&desired, &observed, &plan, &previous, now);
         keep_times(&mut status, &previous);
         let mut run = Run {
             world: self,
@@ -107,13 +112,25 @@ impl World {
             .is_ready();
         debug_assert!(is_finished, "simulated writes never wait");
         let crashed = matches!(fault, ReconcileFault::Crash(_) | ReconcileFault::StatusLost);
-        if let (Some(cluster), false) = (&mut self.cluster, crashed) {
-            cluster.status = Some(status);
+        let is_same = |live: &GuestCluster| live.metadata.uid == cluster.metadata.uid;
+        if !crashed && self.cluster.as_ref().is_some_and(is_same) {
+            self.write_status(status);
         }
+        self.check_revoked();
         // In single-step mode, observations are explicit transitions.
         let observes = !self.is_single_step();
         self.last_observed = observes.then(|| Arc::new(self.observe()));
         plan
+    }
+
+    pub(super) fn write_status(&mut self, mut status: GuestClusterStatus) {
+        if let Some(class) = status.class.as_mut().filter(|_| self.class.is_some()) {
+            class.requested = None;
+        }
+        self.former.take_if(|_| status.original_uid.is_some());
+        if let Some(cluster) = &mut self.cluster {
+            cluster.status = Some(status);
+        }
     }
 
     #[allow(clippy::too_many_lines, reason = "one arm for each action")]
@@ -148,10 +165,13 @@ impl World {
             Action::Create(object) => self.create(object),
             Action::Apply(object) => {
                 self.note_ports(object);
+                self.note_selector(object);
                 self.apply(object);
             }
             Action::WriteUserData(config) => {
                 self.note_gate(&config.machine);
+                self.note_commands(&config.machine);
+                self.check_issuer();
                 return self.write_user_data(config);
             }
             Action::IssueToken { machine, .. } => return self.issue_token(machine),
@@ -215,13 +235,14 @@ impl World {
                 cluster.metadata.finalizers =
                     Some(vec![guestcluster_api::labels::FINALIZER.to_owned()]);
             }
+            Action::RemoveFinalizer if Identity::of(cluster).orphaning => self.reapply(),
             Action::RemoveFinalizer => {
                 cluster.metadata.finalizers = None;
                 if cluster.metadata.deletion_timestamp.is_some() {
                     self.cluster = None;
                 }
             }
-            _ => cluster.status = Some(status.clone()),
+            _ => self.write_status(status.clone()),
         }
     }
 
@@ -335,6 +356,7 @@ impl World {
         previous: Option<&VersionedRef>,
         endpoint: &(String, u16),
     ) -> Result<(), String> {
+        self.check_issuer();
         let server = Some(server(endpoint));
         let Some(previous) = previous else {
             let token_id = None;
@@ -438,4 +460,26 @@ fn keep_times(status: &mut GuestClusterStatus, previous: &GuestClusterStatus) {
             }
         }
     }
+}
+
+/// Plans and reports as the operator does.
+pub(super) fn decide(
+    cluster: &GuestCluster,
+    (desired, errors): (&Desired, Option<&SpecErrors>),
+    observed: &Observed,
+    now: Timestamp,
+) -> (Plan, GuestClusterStatus) {
+    let empty = GuestClusterStatus::default();
+    let previous = cluster.status.as_ref().unwrap_or(&empty);
+    let Some(errors) = errors else {
+        let plan = plan(desired, observed, previous, now);
+        let status = report::status(desired, observed, &plan, previous, now);
+        return (plan, status);
+    };
+    let status = report::invalid(cluster, errors, previous, now);
+    if !status.initialised {
+        return (Plan::default(), status);
+    }
+    let plan = plan_for_invalid_spec(desired, observed, previous, now);
+    (plan, status)
 }

@@ -6,14 +6,13 @@ use std::sync::Arc;
 
 use guestcluster_api::PodFailure;
 use guestcluster_api::backup::BackupLocation;
-use guestcluster_api::labels::{self, Role};
+use guestcluster_api::labels::Role;
 use guestcluster_api::restore::{
     GATE_PORT, RestorePhase, RestoreRequest, RestoreStatus, SnapshotTask,
 };
 use guestcluster_api::{GuestClusterStatus, names};
-use guestcluster_planner::action::{Action, CaKind, Object, RestoreAction, VersionedRef};
-use guestcluster_planner::desired::Identity;
-use guestcluster_planner::observed::{Observed, Predecessor, Probe};
+use guestcluster_planner::action::{Action, CaKind, Object, RestoreAction};
+use guestcluster_planner::observed::Probe;
 use guestcluster_planner::restore::server::SnapshotServer;
 
 use super::guest::Guest;
@@ -24,10 +23,13 @@ use super::{Fault, World};
 #[derive(Clone, Debug, Default)]
 pub(super) struct Restores {
     backup: Option<Arc<Guest>>,
+    /// The CA Secret in the backup.
+    pub(super) ca: Option<Arc<guestcluster_planner::observed::Secret>>,
     /// The data on the disks of the stopped control plane.
     stopped: Option<Arc<Guest>>,
     /// The Pod and the name of the Secret that owns it.
     server: Option<(String, SnapshotServer)>,
+    completed: u32,
     is_survivor_silent: bool,
     is_verification_held: bool,
     /// Machines whose user-data makes them wait for the gate, with the Service's name.
@@ -42,6 +44,11 @@ impl World {
     /// Saves the guest's data.
     pub fn take_backup(&mut self) {
         self.restores.backup = Some(Arc::new(self.guest.clone()));
+        let ca = self
+            .objects
+            .secrets
+            .get(&names::secrets::ca(self.cluster_name()));
+        self.restores.ca = ca.cloned().map(Arc::new);
     }
 
     /// Requests a restore from a surviving machine, or else from the backup.
@@ -83,7 +90,7 @@ impl World {
         world.objects.secrets.retain(|name, _| cas.contains(name));
         for secret in world.objects.secrets.values_mut() {
             secret.meta.uid.insert_str(0, "new-");
-            secret.revocations = None;
+            (secret.revocations, secret.restore) = (None, None);
         }
         Some(world)
     }
@@ -96,56 +103,6 @@ impl World {
     /// Keeps the snapshot server from finishing, as with a large backup.
     pub fn hold_verification(&mut self, is_held: bool) {
         self.restores.is_verification_held = is_held;
-    }
-
-    /// Replaces the GuestCluster with one that has just taken the guest back.
-    pub fn orphan_and_take_back(&mut self) {
-        let ca = self
-            .objects
-            .secrets
-            .get(&names::secrets::ca(self.cluster_name()));
-        let predecessor = self.cluster.as_ref().map(|cluster| Predecessor {
-            uid: Identity::of(cluster).uid,
-            restore: ca.and_then(|ca| ca.restore.clone()),
-            ..Predecessor::default()
-        });
-        let uid = format!("uid-at-{}", self.now.as_second());
-        self.edit(|cluster| (cluster.status, cluster.metadata.uid) = (None, Some(uid.clone())));
-        let observed = Observed {
-            predecessor,
-            infra: self.infra.clone(),
-            ..Observed::default()
-        };
-        let status = self.dry_run_with(&observed).1;
-        self.edit(|cluster| cluster.status = Some(status.clone()));
-    }
-
-    pub(super) fn annotate(&mut self, object: &VersionedRef, action: &Action) {
-        self.touch(object.kind, &object.name);
-        if let (Some(vm), Action::Annotate { annotations, .. }) =
-            (self.objects.vms.get_mut(&object.name), action)
-        {
-            vm.delete_first |= annotations.contains_key(labels::DELETE_MACHINE);
-        }
-        let secret = self.objects.secrets.get_mut(&object.name);
-        let (Some(secret), Action::Annotate { annotations, .. }) = (secret, action) else {
-            return;
-        };
-        if let Some(text) = annotations.get(labels::JOIN_TURN) {
-            secret.turn = guestcluster_planner::turns::Turn::parse(text);
-        }
-        if let Some(text) = annotations.get(labels::RESTORE_STATUS) {
-            secret.restore = serde_json::from_str(text).ok();
-        }
-        if let Some(fields) = annotations.get(labels::IMMUTABLE_SPEC) {
-            secret.immutable_spec = Some(fields.clone());
-        }
-        if let Some(record) = annotations.get(labels::REVOCATIONS) {
-            secret.revocations = Some(record.clone());
-        }
-        if let Some(uid) = annotations.get(labels::HISTORY_UID) {
-            secret.history_uid = Some(uid.clone());
-        }
     }
 
     /// Whether the survivor has booted again, with user-data that sends its database.
@@ -163,6 +120,11 @@ impl World {
         Some(has_restarted && user_data.restore_id.is_some())
     }
 
+    /// Returns how often a restore was recorded as completed.
+    pub const fn completed_restores(&self) -> u32 {
+        self.restores.completed
+    }
+
     /// Deletes the snapshot server's Pod.
     pub fn evict_snapshot_server(&mut self) {
         self.restores.server = None;
@@ -173,8 +135,14 @@ impl World {
         self.restore().map(|restore| restore.phase)
     }
 
-    fn restore(&self) -> Option<&RestoreStatus> {
-        self.cluster.as_ref()?.status.as_ref()?.restore.as_ref()
+    pub(super) fn restore(&self) -> Option<&RestoreStatus> {
+        self.former
+            .as_deref()
+            .or(self.cluster.as_ref())?
+            .status
+            .as_ref()?
+            .restore
+            .as_ref()
     }
 
     pub(super) fn cluster_name(&self) -> &str {
@@ -281,6 +249,7 @@ impl World {
         match action {
             RestoreAction::Record(restore) => {
                 self.record(format!("the restore is {:?}", restore.phase));
+                self.restores.completed += u32::from(restore.phase == RestorePhase::Completed);
                 if restore.phase == RestorePhase::Stopping && !self.serves_snapshot() {
                     self.invariants
                         .violate("the restore began without a verified snapshot");
@@ -290,9 +259,7 @@ impl World {
                 {
                     self.return_to_old_data();
                 }
-                if let Some(cluster) = &mut self.cluster {
-                    cluster.status = Some(status.clone());
-                }
+                self.write_status(status.clone());
             }
             RestoreAction::CreateSecret(metadata) => {
                 self.restores.stopped = None;

@@ -44,6 +44,12 @@ impl World {
         }
     }
 
+    /// Takes over the volumes and snapshots that a deleted guest has left.
+    pub fn keep_volumes_of(&mut self, other: &Self) {
+        self.objects.csi = other.objects.csi.clone();
+        self.objects.volume_data = other.objects.volume_data.clone();
+    }
+
     /// Deletes a volume, a copy or a snapshot.
     pub fn delete_volume(&mut self, name: &str) {
         let csi = &mut self.objects.csi;

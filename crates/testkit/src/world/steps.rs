@@ -1,15 +1,16 @@
 //! Simulation steps, user actions and run helpers.
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
-use guestcluster_api::spec::{Rotation, RotationStep};
-use guestcluster_api::{GuestClusterSpec, GuestClusterStatus};
+use guestcluster_api::spec::RotationStep;
+use guestcluster_api::GuestClusterStatus;
 use guestcluster_planner::action::Kind;
 use guestcluster_planner::desired::Settings;
 use guestcluster_planner::machines::recorded;
 use guestcluster_planner::observed::Pause;
-use guestcluster_planner::{Desired, Observed, Plan, plan_for_invalid_spec, report};
+use guestcluster_planner::{Desired, Observed, Plan};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
+use super::RestoreKind;
 use super::{Fault, World};
 
 /// A fault injected into one reconcile.
@@ -33,7 +34,7 @@ pub enum ReconcileFault {
     StatusLost,
 }
 
-/// A simulation step. Machine and host indices wrap around.
+/// A simulation step. Machine and host indices wrap around, and `usize::MAX` is the last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
     /// The operator reconciles.
@@ -82,10 +83,41 @@ pub enum Step {
     EndMaintenance(usize),
     /// The n-th running machine hangs.
     Freeze(usize),
+    /// A user sets `spec.paused`.
+    Pause(bool),
+    /// A backup of a serving guest completes, with snapshots of its volumes.
+    Backup,
+    /// A user asks the plugin for a restore.
+    Restore(RestoreKind),
+    /// A user runs `restore --cancel`: it cancels a restore, or reverts the edit of one that ended.
+    CancelRestore,
+    /// A user deletes the GuestCluster with `--cascade=orphan`, and applies it again.
+    Orphan,
+    /// The GuestCluster comes back without its status and without notice, as from Velero.
+    LoseStatus,
+    /// A user replaces the CA Secret from a current backup, or else from the last one.
+    ReplaceCa(bool),
+    /// A user gives the guest a class.
+    AddClass,
+    /// An administrator lowers the class's quota below the guest's usage, or removes it.
+    LimitQuota(bool),
+    /// A user adds `autoscaling` to the pool [`super::ELASTIC_POOL`], or removes it.
+    Autoscaling(bool),
+    /// The autoscaler asks for this size of that pool.
+    Autoscale(u32),
+    /// A user names a StorageClass that does not exist, or corrects that.
+    BreakStorageClass(bool),
+    /// A user adds `preKubeadmCommands` that fail, or removes them.
+    BreakBootstrap(bool),
+    /// A user writes a spec that does not parse, or corrects it.
+    BreakSpec(bool),
+    /// A fault begins or ends.
+    Inject(Fault, bool),
 }
 
 impl World {
     /// Applies a step.
+    #[allow(clippy::too_many_lines, reason = "one arm for each step")]
     pub fn step(&mut self, step: Step) {
         match step {
             Step::Reconcile(fault) => drop(self.reconcile(fault)),
@@ -121,9 +153,22 @@ impl World {
             | Step::Hibernate(_)
             | Step::Revoke
             | Step::Rotate(_)
-            | Step::Rename(_) => {
-                self.edit(|cluster| edit_spec(&mut cluster.spec, step));
-            }
+            | Step::Pause(_)
+            | Step::Autoscaling(_)
+            | Step::BreakStorageClass(_)
+            | Step::BreakBootstrap(_)
+            | Step::BreakSpec(_)
+            | Step::Rename(_) => self.edit_spec(step),
+            Step::Backup => self.back_up(),
+            Step::Restore(kind) => self.run_restore(kind),
+            Step::CancelRestore => self.run_cancel(),
+            Step::Orphan => self.orphan(),
+            Step::LoseStatus => self.reapply(),
+            Step::ReplaceCa(is_current) => self.replace_ca(is_current),
+            Step::AddClass => self.add_class(),
+            Step::LimitQuota(is_limited) => self.limit_quota(is_limited),
+            Step::Autoscale(size) => self.request_size(size),
+            Step::Inject(fault, is_present) => self.set(fault, is_present),
             Step::Freeze(number) => {
                 if let Some(name) = nth(self.objects.vmis.keys(), number) {
                     self.record(format!("{name} hangs"));
@@ -234,6 +279,11 @@ impl World {
         }
     }
 
+    /// Lets hung machines run again.
+    pub fn thaw(&mut self) {
+        self.frozen.clear();
+    }
+
     /// Recovers all hosts.
     pub fn heal_hosts(&mut self) {
         for host in self.hosts_down.clone() {
@@ -270,17 +320,11 @@ impl World {
     /// Like [`Self::dry_run`], but with the given observed state.
     pub fn dry_run_with(&self, observed: &Observed) -> (Plan, GuestClusterStatus) {
         let previous = self.status();
-        let Some(cluster) = &self.cluster else {
+        let Some(cluster) = &self.in_force() else {
             return (Plan::default(), previous);
         };
         let (desired, errors) = Desired::parse_partial(cluster, &Settings::default());
-        if let Some(errors) = errors {
-            let plan = plan_for_invalid_spec(&desired, observed, &previous, self.now);
-            return (plan, report::invalid(cluster, &errors, &previous, self.now));
-        }
-        let plan = guestcluster_planner::plan(&desired, observed, &previous, self.now);
-        let status = report::status(&desired, observed, &plan, &previous, self.now);
-        (plan, status)
+        super::operator::decide(cluster, (&desired, errors.as_ref()), observed, self.now)
     }
 
     /// Whether a reconcile would take no action and leave the status unchanged.
@@ -368,36 +412,17 @@ impl World {
     }
 }
 
-/// Applies a user's spec change. Downgrades are ignored.
-fn edit_spec(spec: &mut GuestClusterSpec, step: Step) {
-    match step {
-        Step::Scale(replicas) => spec.control_plane.replicas = replicas,
-        Step::Hibernate(hibernated) => spec.hibernated = hibernated,
-        Step::Revoke => spec.credentials.kubeconfig_generation += 1,
-        Step::Rotate(step) => spec.credentials.rotation = step.map(|step| Rotation::new(2, step)),
-        Step::Rename(number) => {
-            spec.control_plane.endpoint.host = Some(format!("api-{number}.example.com"));
-        }
-        Step::Upgrade(patch) => {
-            let desired = format!("v1.36.{patch}");
-            if desired > spec.version {
-                spec.version = desired;
-            }
-        }
-        _ => {
-            let more = if step == Step::AddWorker { 1 } else { -1 };
-            for pool in &mut spec.workers {
-                pool.replicas = (pool.replicas + more).clamp(0, 4);
-            }
-        }
-    }
-}
-
 fn nth<'a>(names: impl ExactSizeIterator<Item = &'a String>, number: usize) -> Option<String> {
     let mut names = names;
     let count = names.len();
     (count > 0)
-        .then(|| names.nth(number % count))
+        .then(|| {
+            names.nth(if number == usize::MAX {
+                count - 1
+            } else {
+                number % count
+            })
+        })
         .flatten()
         .cloned()
 }

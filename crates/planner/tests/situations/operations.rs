@@ -1,0 +1,207 @@
+//! Operations that meet. `pairs.rs` crosses all of them; these cases also pin down the messages.
+
+#![cfg(test)]
+
+use guestcluster_api::ConditionType;
+use guestcluster_api::restore::RestorePhase;
+use guestcluster_api::spec::DiskPolicy;
+use guestcluster_testkit::pairs::{guest, settle};
+use guestcluster_testkit::{Fault, RestoreKind, Step, World};
+use rstest::rstest;
+
+use super::spec::{assert_has, condition};
+use super::{cluster, prod, settled, until, world};
+
+const MACHINES: [&str; 4] = [
+    "prod-cp-1",
+    "prod-elastic-1",
+    "prod-elastic-2",
+    "prod-general-1",
+];
+
+/// Lets the guest settle after each step.
+fn play(world: &mut World, steps: &[Step]) {
+    for step in steps {
+        world.step(*step);
+        settle(world);
+    }
+    assert_eq!(world.violations().first(), None, "{}", world.log());
+}
+
+fn after(steps: &[Step]) -> World {
+    let mut world = guest(1);
+    play(&mut world, steps);
+    world
+}
+
+#[rstest]
+#[case(Fault::ZoneFull, "nodes are available")]
+#[case(Fault::VmiQuota, "exceeded quota")]
+#[case(Fault::MountsFail, "MountVolume")]
+fn machine_that_cannot_start_keeps_its_disks(
+    #[case] fault: Fault,
+    #[case] cause: &str,
+    #[values(&[Step::Hibernate(true), Step::Hibernate(false)][..], &[Step::PowerCycle(3)][..])]
+    restart: &[Step],
+) {
+    let mut world = after(&[Step::Inject(fault, true)]);
+    play(&mut world, restart);
+    settle(&mut world);
+    assert_has(&condition(&world.status(), "Ready"), cause);
+    play(&mut world, &[Step::Inject(fault, false)]);
+    assert_eq!(world.running(), MACHINES);
+    assert!(world.is_ready());
+}
+
+#[rstest]
+fn refused_patch_is_not_in_force(
+    #[values(&[][..], &[Step::AddClass, Step::LimitQuota(true)][..])] class: &[Step],
+) {
+    let mut world = after(class);
+    play(
+        &mut world,
+        &[
+            Step::Inject(Fault::BackupUnreadable, true),
+            Step::Restore(RestoreKind::Shrinking),
+        ],
+    );
+    let mut reverted = world.clone();
+    play(&mut reverted, &[Step::CancelRestore]);
+    assert_eq!(reverted.running(), MACHINES);
+    assert!(reverted.is_ready() && reverted.is_true(ConditionType::Accepted));
+
+    assert_has(
+        &condition(&world.status(), "Stalled"),
+        "--cancel` to revert",
+    );
+    assert_eq!(world.status().workers_summary.unwrap(), "3/3");
+    play(&mut world, &[Step::Freeze(3)]);
+    assert_eq!(world.running()[3], "prod-general-2", "it is still repaired");
+
+    world.edit(|cluster| cluster.spec.restore = None);
+    settle(&mut world);
+    assert_eq!(world.running().len(), 2, "the user keeps the edit");
+}
+
+#[test]
+fn cancelled_patch_returns_a_tenant_to_a_size_above_its_quota() {
+    let mut world = after(&[Step::AddClass, Step::LimitQuota(true)]);
+    world.step(Step::Restore(RestoreKind::Shrinking));
+    until(&mut world, |world| {
+        world.restore_phase() == Some(RestorePhase::Joining)
+    });
+    play(&mut world, &[Step::CancelRestore, Step::CancelRestore]);
+    assert_eq!(world.running(), MACHINES);
+    assert!(world.is_true(ConditionType::Accepted));
+}
+
+/// No admission policy sees the content of `revertPatch`.
+#[test]
+fn revert_patch_cannot_put_another_spec_in_force() {
+    let mut world = after(&[Step::Inject(Fault::BackupUnreadable, true)]);
+    world.request_restore(None);
+    let patch = r#"{"spec": {"controlPlane": {"replicas": 3}}}"#;
+    world.edit(|cluster| {
+        cluster.spec.restore.as_mut().unwrap().revert_patch = Some(patch.to_owned())
+    });
+    settle(&mut world);
+    assert_eq!(world.running(), MACHINES);
+}
+
+#[rstest]
+fn kept_size_survives_a_take_back(#[values(Step::Orphan, Step::LoseStatus)] loss: Step) {
+    let mut world = after(&[Step::Autoscaling(false)]);
+    world.step(Step::ReplaceCa(false));
+    play(&mut world, &[loss]);
+    assert_eq!(world.running(), MACHINES);
+}
+
+#[test]
+fn names_stay_used_after_a_take_back() {
+    let world = after(&[Step::RemoveWorker, Step::Orphan, Step::AddWorker]);
+    assert_eq!(world.running()[3], "prod-general-2");
+}
+
+#[rstest]
+#[case::repaired_ca(&[Step::Revoke, Step::ReplaceCa(false)])]
+#[case::rejected_edit(&[Step::AddClass, Step::LimitQuota(true), Step::AddWorker, Step::Revoke])]
+#[case::missing_storage_class(&[Step::BreakStorageClass(true), Step::Revoke])]
+#[case::invalid_spec(&[Step::BreakSpec(true), Step::Revoke])]
+#[case::restore(&[Step::Revoke, Step::Restore(RestoreKind::Plain)])]
+#[case::resume(&[Step::Hibernate(true), Step::Revoke, Step::Hibernate(false)])]
+fn revocation_holds(#[case] steps: &[Step]) {
+    let world = after(steps);
+    assert!(world.accepts_only_current_kubeconfig(), "{}", world.log());
+    assert!(world.is_true(ConditionType::CredentialsUpToDate));
+}
+
+#[test]
+fn recreated_guest_restores_its_retained_volumes_again() {
+    let mut world = after(&[Step::Restore(RestoreKind::Volumes)]);
+    world.write_volume("prod-pv-1", "later");
+    world.edit(|cluster| cluster.spec.deletion.disks = DiskPolicy::Retain);
+    let mut recreated = world.rebuilt_from_backup().unwrap();
+    world.delete_cluster();
+    until(&mut world, |world| world.cluster().is_none());
+    recreated.keep_volumes_of(&world);
+    recreated.edit(|cluster| {
+        let request = cluster.spec.restore.as_mut().unwrap();
+        (request.cluster_uid, request.last_ordinal) = (None, 2);
+    });
+    recreated.step(Step::LoseStatus);
+    until(&mut recreated, |world| world.completed_restores() > 0);
+    assert_eq!(recreated.read_volume("prod-pv-1"), Some("saved"));
+}
+
+#[rstest]
+fn post_kubeadm_commands_finish_first(
+    #[values(Step::Hibernate(true), Step::StartMaintenance(0, 1))] stop: Step,
+) {
+    let guest = cluster("prod").workers("general", 1);
+    let mut world = world(
+        guest
+            .with(|spec| spec.node.post_kubeadm_commands = vec!["sleep 60".into()])
+            .build(),
+    );
+    until(&mut world, World::is_ready);
+    world.step(stop);
+    until(&mut world, |world| {
+        world
+            .observe()
+            .instances
+            .values()
+            .all(|vmi| vmi.host.as_deref() != Some("host-1"))
+    });
+    assert_eq!(world.unfinished_commands(), [""; 0]);
+}
+
+#[rstest]
+fn failing_machines_hibernate(
+    #[values(world, settled)] start: fn(guestcluster_api::GuestCluster) -> World,
+) {
+    let mut world = start(prod().build());
+    world.step(Step::BreakBootstrap(true));
+    until(&mut world, |world| {
+        condition(&world.status(), "Ready").contains("BootstrapFailed")
+    });
+    world.step(Step::Hibernate(true));
+    until(&mut world, |world| world.is_true(ConditionType::Hibernated));
+    world.step(Step::BreakBootstrap(false));
+    world.step(Step::Hibernate(false));
+    until(&mut world, |world| {
+        world.is_ready() && world.is_up_to_date()
+    });
+    assert_eq!(world.violations(), [""; 0]);
+}
+
+#[test]
+fn resume_that_does_not_end_is_reported() {
+    let mut world = after(&[Step::Hibernate(true)]);
+    world.break_node("prod-cp-1");
+    play(&mut world, &[Step::Hibernate(false)]);
+    settle(&mut world);
+    assert!(
+        !guestcluster_planner::hibernation::is_dormant(&world.status()),
+        "alerts stay silent"
+    );
+}

@@ -1,0 +1,115 @@
+//! The operations that the pair simulation crosses.
+
+use guestcluster_api::spec::RotationStep;
+
+use crate::{Fault, ReconcileFault, RestoreKind, Step};
+
+macro_rules! operations {
+    ($(#[doc = $doc:literal] $name:ident: $start:expr, undo $undo:expr;)+) => {
+        /// Something that a user, an administrator or a fault does to a running guest.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Operation { $(#[doc = $doc] $name,)+ }
+
+        impl Operation {
+            /// All operations.
+            pub const ALL: &[Self] = &[$(Self::$name,)+];
+
+            /// Returns the steps that start it.
+            pub const fn start(self) -> &'static [Step] {
+                match self { $(Self::$name => &$start,)+ }
+            }
+
+            /// Returns the steps that cancel, revert or end it.
+            pub const fn undo(self) -> &'static [Step] {
+                match self { $(Self::$name => &$undo,)+ }
+            }
+        }
+    };
+}
+
+const RECONCILE: Step = Step::Reconcile(ReconcileFault::None);
+
+operations! {
+    /// The guest is paused.
+    Pause: [Step::Pause(true)], undo [Step::Pause(false)];
+    /// It is hibernated.
+    Hibernate: [Step::Hibernate(true)], undo [Step::Hibernate(false)];
+    /// A pool gets another worker.
+    ScaleUp: [Step::AddWorker], undo [];
+    /// A pool loses a worker.
+    ScaleDown: [Step::RemoveWorker], undo [Step::AddWorker];
+    /// Kubernetes is upgraded.
+    Upgrade: [Step::Upgrade(4)], undo [];
+    /// A worker hangs, and is remediated.
+    Hang: [Step::Freeze(usize::MAX)], undo [];
+    /// The host of most machines is drained.
+    Drain: [Step::StartMaintenance(0, 1)], undo [Step::EndMaintenance(0)];
+    /// The kubeconfigs are revoked.
+    Revoke: [Step::Revoke], undo [];
+    /// The CAs and keys are rotated to the end.
+    Rotate: [Step::Rotate(Some(RotationStep::Drop))], undo [Step::Rotate(None)];
+    /// The backup is restored with its volumes.
+    RestoreVolumes: [Step::Restore(RestoreKind::Volumes)], undo [Step::CancelRestore];
+    /// It is restored without them.
+    Restore: [Step::Restore(RestoreKind::Plain)], undo [Step::CancelRestore];
+    /// It is restored with a patch that shrinks the pools.
+    RestorePatch: [Step::Restore(RestoreKind::Shrinking)], undo [Step::CancelRestore];
+    /// Such a restore is refused.
+    RefusedRestore:
+        [Step::Inject(Fault::BackupUnreadable, true), Step::Restore(RestoreKind::Shrinking)],
+        undo [Step::CancelRestore, Step::Inject(Fault::BackupUnreadable, false)];
+    /// The guest is orphaned and taken back.
+    Orphan: [Step::Orphan], undo [];
+    /// Its GuestCluster comes back from Velero.
+    LoseStatus: [Step::LoseStatus], undo [];
+    /// Its CA Secret is replaced from the backup, which a rotation outdates.
+    ReplaceCa: [Step::ReplaceCa(false)], undo [Step::ReplaceCa(true)];
+    /// It gets a class, whose quota it then exceeds.
+    OverQuota: [Step::AddClass, RECONCILE, Step::LimitQuota(true)], undo [Step::LimitQuota(false)];
+    /// It gets a class that rejects its next edit.
+    RejectedEdit:
+        [Step::AddClass, RECONCILE, Step::LimitQuota(true), Step::AddWorker],
+        undo [Step::LimitQuota(false)];
+    /// The autoscaler adds a worker.
+    Autoscale: [Step::Autoscale(3)], undo [];
+    /// Autoscaling is turned off.
+    EndAutoscaling: [Step::Autoscaling(false)], undo [Step::Autoscaling(true)];
+    /// The spec names a missing StorageClass.
+    MissingStorageClass: [Step::BreakStorageClass(true)], undo [Step::BreakStorageClass(false)];
+    /// New machines fail their bootstrap.
+    FailingBootstrap: [Step::BreakBootstrap(true)], undo [Step::BreakBootstrap(false)];
+    /// The spec does not parse.
+    InvalidSpec: [Step::BreakSpec(true)], undo [Step::BreakSpec(false)];
+    /// No worker can start.
+    NoRoom: [Step::Inject(Fault::ZoneFull, true)], undo [Step::Inject(Fault::ZoneFull, false)];
+}
+
+impl Operation {
+    /// Whether it ends only when it is undone.
+    pub(super) const fn lasts(self) -> bool {
+        matches!(
+            self,
+            Self::Pause
+                | Self::Hibernate
+                | Self::Drain
+                | Self::RefusedRestore
+                | Self::ReplaceCa
+                | Self::OverQuota
+                | Self::RejectedEdit
+                | Self::MissingStorageClass
+                | Self::FailingBootstrap
+                | Self::InvalidSpec
+                | Self::NoRoom
+        )
+    }
+
+    /// Returns how many of the guest's workers it asks to be deleted. A restore's patch counts only
+    /// if it stays.
+    pub(super) const fn deletes(self) -> usize {
+        match self {
+            Self::Upgrade | Self::Rotate => super::WORKERS.len(),
+            Self::ScaleDown | Self::Hang => 1,
+            _ => 0,
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! Simulates class admission, and the cache that puts a spec in force.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use guestcluster_api::{GuestCluster, GuestClusterClass, labels};
+use guestcluster_planner::class::{Admission, admit, guest_status};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use serde_json::{from_value, json};
+
+use super::World;
+
+const CLASS: &str = "standard";
+/// Everything that steps edit.
+const OVERRIDES: [&str; 10] = [
+    "addons",
+    "capacityPolicy",
+    "controlPlane",
+    "credentials",
+    "hibernated",
+    "network",
+    "node",
+    "volumes",
+    "workers[].autoscaling",
+    "workers[].machine",
+];
+
+impl World {
+    /// Returns the GuestCluster as the operator's cache has it.
+    pub fn in_force(&self) -> Option<Cow<'_, GuestCluster>> {
+        let mut cluster = Cow::Borrowed(self.cluster.as_ref()?);
+        if self.class.is_some()
+            || cluster
+                .spec
+                .restore
+                .iter()
+                .any(|r| r.revert_patch.is_some())
+        {
+            cluster.to_mut().apply_class();
+        }
+        Some(cluster)
+    }
+
+    /// Gives the guest a class that changes none of its settings.
+    pub(super) fn add_class(&mut self) {
+        let Some(cluster) = self.cluster.as_ref().filter(|_| self.class.is_none()) else {
+            return;
+        };
+        let version =
+            |patch| json!({ "version": format!("v1.36.{patch}"), "image": cluster.spec.image });
+        let spec = json!({
+            "revision": "1",
+            "defaultVersion": "v1.36.3",
+            "versions": (3..6).map(version).collect::<Vec<_>>(),
+            "allowedOverrides": OVERRIDES.map(|path| json!({ "path": path })),
+        });
+        self.class = from_value(spec)
+            .ok()
+            .map(|spec| Arc::new(GuestClusterClass::new(CLASS, spec)));
+        self.edit(|cluster| cluster.spec.class_ref = from_value(json!({ "name": CLASS })).ok());
+    }
+
+    /// Lowers the class's quota below any guest's usage, or removes it.
+    pub(super) fn limit_quota(&mut self, is_limited: bool) {
+        if let Some(class) = &mut self.class {
+            Arc::make_mut(class).spec.quota.get_or_insert_default().cpu = is_limited.then_some(1);
+        }
+    }
+
+    /// Updates `status.class`. Returns whether the guest has a spec to run.
+    pub(super) fn admit(&mut self) -> bool {
+        let Some((class, cluster)) = self
+            .class
+            .as_ref()
+            .and_then(|class| Some((class, self.in_force()?)))
+        else {
+            return true;
+        };
+        if cluster.metadata.deletion_timestamp.is_some() && !cluster.spec.deletion.protected {
+            return true;
+        }
+        let namespace = ObjectMeta {
+            name: cluster.metadata.namespace.clone(),
+            annotations: Some([(labels::CLASSES.to_owned(), CLASS.to_owned())].into()),
+            ..ObjectMeta::default()
+        };
+        let next = admit(&Admission {
+            cluster: &cluster,
+            namespace: &namespace,
+            class: Some(class),
+            update: false,
+            tenant_guests: &Vec::new,
+            now: self.now,
+        });
+        let has_spec = next
+            .as_ref()
+            .is_none_or(|next| next.effective_spec.is_some());
+        if next.as_ref() != cluster.class() {
+            // The API server stores only what is serialized.
+            let status = from_value(json!(guest_status(&cluster, next, self.now))).ok();
+            if let Some(cluster) = &mut self.cluster {
+                cluster.status = status;
+            }
+        }
+        has_spec
+    }
+}
