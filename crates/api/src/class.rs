@@ -18,7 +18,7 @@ use serde_json::{Map, Value};
 
 use crate::spec::Image;
 
-pub use applied::{AppliedClass, MAX_RECORD_BYTES, Rejection};
+pub use applied::{AppliedClass, BeforeRestore, MAX_RECORD_BYTES, Rejection};
 use fields::FIELD_PATH;
 pub use fields::{ClassRef, Quota, UNMERGED_FIELDS};
 pub use schema::spec_schema;

@@ -3,10 +3,11 @@
 /// Declares an enum with its list of variants, their names in the API, and their descriptions.
 macro_rules! documented {
     (
-        #[doc = $about:literal] $enum:ident, $list:ident: $type:ty $(, dereferenced by $star:tt)?;
+        #[doc = $about:literal] $(#[$attribute:meta])* $enum:ident, $list:ident: $type:ty $(, dereferenced by $star:tt)?;
         $($(#[doc = $doc:literal])+ $name:ident $(as $text:literal)? $(= $number:literal)?,)+
     ) => {
         #[doc = $about]
+        $(#[$attribute])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum $enum { $($(#[doc = $doc])+ $name $(= $number)?,)+ }
 
@@ -308,7 +309,7 @@ documented! {
     Hibernated,
     /// The machines of a hibernated guest are starting.
     Resuming,
-    /// A machine of a resuming guest fits on no host.
+    /// A machine of a resuming guest cannot start, or is not ready after 15 minutes.
     ResumeBlocked,
     /// Not hibernated.
     NotHibernated,
@@ -328,4 +329,6 @@ documented! {
     AutoscalerUnavailable,
     /// Warning: the autoscaler's last request to grow a pool was refused. The message says why.
     GrowthRefused,
+    /// A machine's VM cannot start. It is not replaced, because that would delete its disks.
+    WaitingToStart,
 }

@@ -185,6 +185,8 @@ pub const FAILURE_DOMAIN: &str = "guestcluster.dev/failure-domain";
 pub const ADMIN_GROUP: &str = "guestcluster.dev/admin-group";
 /// Annotation on the CA Secret: the last `kubeconfigGeneration`, and how often it has changed.
 pub const REVOCATIONS: &str = "guestcluster.dev/revocations";
+/// Annotation on the CA and kubeconfig Secrets: what a later GuestCluster inherits from status.
+pub const RECORD: &str = "guestcluster.dev/record";
 /// On the Secrets of a guest that has rotated its keys: which generations they hold or were made from.
 /// As an annotation on the guest's `cluster-info`: which it publishes.
 pub const KEYS: &str = "guestcluster.dev/keys";

@@ -9,6 +9,7 @@ pub mod host_maintenance;
 pub mod labels;
 pub mod limits;
 pub mod names;
+pub mod operations;
 pub mod permissions;
 mod pod_failure;
 pub mod reserved_args;

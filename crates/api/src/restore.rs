@@ -67,9 +67,64 @@ pub struct RestoreRequest {
     /// workers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub volumes: bool,
-    /// Abandon the restore: delete the new control-plane machines and start the old ones.
+    /// Abandon the restore: delete the new machines and start the old ones.
     #[serde(default)]
     pub cancel: bool,
+}
+
+impl RestoreRequest {
+    /// Returns whether this request is to start now, after the `last` restore.
+    pub fn is_due(&self, last: Option<&RestoreStatus>) -> bool {
+        last.is_none_or(|last| last.phase.is_finished() && last.request.id < self.id)
+    }
+}
+
+/// The state of the edit that came with a request.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Edit {
+    /// There is none, or it is a part of the spec like any other by now.
+    #[default]
+    None,
+    /// The restore has not begun to change the guest, or has left it as it was.
+    Held,
+    /// The restore is acting on it, and can still be cancelled.
+    Revertible,
+}
+
+impl Edit {
+    /// Returns the state of an edit that came with request `id`.
+    pub fn of(id: u32, last: Option<&RestoreStatus>) -> Self {
+        use RestorePhase::{
+            Cancelled, Cancelling, CleaningUp, Completed, Failed, Joining, Restoring, Stopping,
+            Verifying,
+        };
+        let Some(last) = last.filter(|last| last.request.id >= id) else {
+            return Self::Held;
+        };
+        match last.phase {
+            _ if last.request.id > id => Self::None,
+            Verifying | Cancelling | Failed | Cancelled => Self::Held,
+            Stopping | Restoring | Joining => Self::Revertible,
+            CleaningUp | Completed => Self::None,
+        }
+    }
+}
+
+impl crate::GuestCluster {
+    /// Returns the state of the edit that `spec.restore.revertPatch` reverts.
+    pub fn restore_edit(&self) -> Edit {
+        let request = self
+            .spec
+            .restore
+            .as_ref()
+            .filter(|request| request.revert_patch.is_some());
+        let last = self
+            .status
+            .as_ref()
+            .and_then(|status| status.restore.as_ref());
+        request.map_or(Edit::None, |request| Edit::of(request.id, last))
+    }
 }
 
 /// The current or last restore.
@@ -119,6 +174,14 @@ pub struct RestoreStatus {
     /// A surviving member's snapshot, kept until a restore completes or etcd regains quorum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub saved_snapshot: Option<SavedSnapshot>,
+    /// `metadata.uid` of the GuestCluster that accepted the request. A recreated one counts IDs from 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 63))]
+    pub accepted_by: Option<String>,
+    /// Each pool's highest ordinal when the old control plane was stopped. Later machines belong to
+    /// the restored guest.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub last_ordinals: BTreeMap<String, u32>,
 }
 
 impl RestoreStatus {

@@ -1,5 +1,10 @@
 //! The GuestCluster status.
 
+#![allow(
+    dead_code,
+    reason = "KubeSchema copies the struct, and reads no skipped field"
+)]
+
 use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
@@ -51,6 +56,12 @@ pub struct GuestClusterStatus {
     /// The current or last restore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<crate::restore::RestoreStatus>,
+    /// Digest of the spec in force. It identifies the spec from before the edit of a restore.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spec_digest: Option<String>,
+    /// The spec with the edit of a restore, while the one from before has taken its place.
+    #[serde(skip)]
+    pub edited_spec: Option<std::sync::Arc<crate::GuestClusterSpec>>,
     /// For a hibernated guest: when it must run again, so that its certificates are renewed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resume_by: Option<Time>,
@@ -102,6 +113,9 @@ pub struct CredentialsStatus {
     /// During a rotation: the other generation that is accepted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub also_trusted: Option<u32>,
+    /// The last `kubeconfigGeneration` and the number of revocations, as `GENERATION/NUMBER`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revocations: Option<String>,
 }
 
 /// The measured MTUs.

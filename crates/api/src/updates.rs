@@ -3,6 +3,12 @@
 //! The reference page is generated from these lists. `crates/operator/tests/spec_updates` checks
 //! them against every field of the CRD.
 
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use crate::GuestClusterSpec;
+
 /// The effect of an edit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
@@ -157,3 +163,14 @@ const IMMUTABLE: &[&str] = &[
     "tenant",
     "topology",
 ];
+
+/// Returns the value of each immutable field, by path. The default tenant is the `namespace`.
+pub fn immutable_values(spec: &GuestClusterSpec, namespace: &str) -> BTreeMap<&'static str, Value> {
+    let mut all = json!(spec);
+    all["tenant"] = json!(spec.tenant.as_deref().unwrap_or(namespace));
+    all["addons"]["kubeProxy"] = json!(spec.addons.kube_proxy != Some(false));
+    all["controlPlane"]["encryptionAtRest"] = json!(spec.control_plane.encryption_at_rest);
+    all["topology"] = json!(spec.topology);
+    let value = |path: &str| path.split('.').fold(&all, |value, key| &value[key]).clone();
+    IMMUTABLE.iter().map(|path| (*path, value(path))).collect()
+}

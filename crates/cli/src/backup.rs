@@ -9,6 +9,7 @@ use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::{Args, Subcommand};
 use guestcluster_api::backup::{BackupPhase, GuestClusterBackupSpec};
 use guestcluster_api::{GuestCluster, GuestClusterBackup};
+use guestcluster_planner::desired::put_in_force;
 use guestcluster_shell::error::is_absent;
 use kube::api::PostParams;
 use kube::{Api, ResourceExt};
@@ -84,7 +85,7 @@ pub async fn run(connection: &Connection, options: &Options) -> anyhow::Result<(
                 .get_opt(&request.cluster)
                 .await?;
             let mut guest = guest.with_context(|| missing("GuestCluster", &request.cluster))?;
-            guest.apply_class();
+            put_in_force(&mut guest);
             create(&backups, &guest, request).await?;
         }
         Command::List { cluster, output } => {

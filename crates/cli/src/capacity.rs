@@ -10,6 +10,7 @@ use guestcluster_api::GuestCluster;
 use guestcluster_operator::snapshot::Snapshot;
 use guestcluster_planner::Desired;
 use guestcluster_planner::desired::Settings;
+use guestcluster_planner::desired::put_in_force;
 use guestcluster_shell::NamespacedName;
 use kube::{Api, Client};
 
@@ -92,7 +93,7 @@ async fn select(client: &Client, namespace: &str, options: &Options) -> Result<V
             Api::namespaced(client.clone(), namespace)
         };
         let mut clusters = list(api, None).await.map_err(server_error)?;
-        clusters.iter_mut().for_each(GuestCluster::apply_class);
+        clusters.iter_mut().for_each(put_in_force);
         return Ok(clusters);
     }
     let mut clusters = Vec::new();

@@ -6,6 +6,7 @@ use anyhow::{Context as _, anyhow, bail};
 use clap::{Args, ValueEnum};
 use guestcluster_api::{GuestCluster, names};
 use guestcluster_bridge::export::{self, ApiVersion, Export, Handling};
+use guestcluster_planner::desired::put_in_force;
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::error::is_absent;
 use k8s_openapi::api::core::v1::Secret;
@@ -126,7 +127,7 @@ async fn from_cluster(
         .get(name)
         .await
         .map_err(|error| explain(error, &format!("GuestCluster {name}"), namespace))?;
-    cluster.apply_class();
+    put_in_force(&mut cluster);
     let cas = if options.with_pki {
         Some(ca_secrets(client, namespace, name).await?)
     } else {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
+use guestcluster_api::operations::Activity;
 use guestcluster_api::{ConditionType, GuestCluster};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::api::{Patch, PatchParams};
@@ -42,14 +43,7 @@ impl Target {
         let (client, default_namespace) = connection.open().await?;
         let namespace = self.namespace.as_ref().unwrap_or(&default_namespace);
         let cluster = guests::get(&client, namespace, &self.name).await?;
-        ensure!(
-            !cluster.spec.paused,
-            "the guest is paused: set spec.paused to false first"
-        );
-        ensure!(
-            cluster.metadata.deletion_timestamp.is_none(),
-            "the guest is being deleted"
-        );
+        guests::ensure_runs(&cluster, Activity::Ownership)?;
         Ok(Guest {
             api: Api::namespaced(client, namespace),
             cluster,

@@ -2,9 +2,11 @@
 
 use anyhow::{Result, anyhow};
 use guestcluster_api::class::AppliedClass;
+use guestcluster_api::operations::{Activity, Mode};
 use guestcluster_api::{GuestCluster, GuestClusterClass};
 use guestcluster_operator::snapshot::ListError;
 use guestcluster_planner::class;
+use guestcluster_planner::desired::put_in_force;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::{Api, Client, ResourceExt};
 use serde_json::json;
@@ -12,14 +14,25 @@ use serde_json::json;
 use crate::connection::{is_forbidden, server_error};
 use crate::manifests;
 
-/// Returns a GuestCluster with its class applied.
+/// Returns a GuestCluster with its spec in force.
 pub async fn get(client: &Client, namespace: &str, name: &str) -> Result<GuestCluster> {
     let api = Api::<GuestCluster>::namespaced(client.clone(), namespace);
     let found = api.get_opt(name).await.map_err(server_error)?;
     let mut cluster = found
         .ok_or_else(|| anyhow!("GuestCluster {name} does not exist in namespace {namespace}"))?;
-    cluster.apply_class();
+    put_in_force(&mut cluster);
     Ok(cluster)
+}
+
+/// Fails if an activity would wait for more than the operator's own progress.
+pub fn ensure_runs(cluster: &GuestCluster, activity: Activity) -> Result<()> {
+    let mode = Mode::of(cluster);
+    let passes = matches!(
+        mode,
+        Mode::Creating | Mode::Verifying | Mode::Switching | Mode::Rebuilding | Mode::Resuming
+    );
+    anyhow::ensure!(passes || mode.runs(activity), mode.cause());
+    Ok(())
 }
 
 /// Applies the class to a proposed GuestCluster, as the operator would.

@@ -13,6 +13,7 @@ use guestcluster_api::{GuestCluster, GuestClusterStatus};
 use guestcluster_capacity::{Allocation, Usage};
 use guestcluster_operator::snapshot::Snapshot;
 use guestcluster_planner::desired::Settings;
+use guestcluster_planner::desired::put_in_force;
 use guestcluster_planner::n_plus_one::Fleet;
 use guestcluster_planner::preview::{Change, preview};
 use guestcluster_planner::{Desired, Observed};
@@ -134,7 +135,7 @@ impl Session {
         let mut report = Report::new(&key, live.is_some());
         if let Some(live) = &mut live {
             report.changes = diff::changes(&live.spec, &proposed.spec);
-            live.apply_class();
+            put_in_force(live);
         }
         let parsed = guests::with_class(&self.client, proposed)
             .await?

@@ -10,8 +10,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
+use guestcluster_api::operations::Activity;
 use guestcluster_api::restore::{RestorePhase, RestoreRequest, RestoreStatus};
 use guestcluster_api::{ConditionType, GuestCluster, Reason};
+use guestcluster_planner::desired::put_in_force;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Client, ResourceExt};
 use serde_json::{Value, json};
@@ -119,7 +121,7 @@ impl Command<'_> {
                 self.cancel(&cluster).await?
             }
             Some(mut cluster) => {
-                cluster.apply_class();
+                put_in_force(&mut cluster);
                 approved = revert::patch(&cluster, options.patch.as_ref());
                 self.request(&cluster).await?
             }
@@ -140,18 +142,7 @@ impl Command<'_> {
     }
 
     async fn request(&self, cluster: &GuestCluster) -> anyhow::Result<u32> {
-        ensure!(
-            !cluster.spec.paused,
-            "the guest is paused: set spec.paused to false first"
-        );
-        ensure!(
-            !cluster.spec.hibernated,
-            "the guest is hibernated: set spec.hibernated to false first"
-        );
-        ensure!(
-            cluster.metadata.deletion_timestamp.is_none(),
-            "the guest is being deleted"
-        );
+        crate::guests::ensure_runs(cluster, Activity::Restore)?;
         let last = status(cluster);
         if let Some(last) = last.filter(|last| !last.phase.is_finished()) {
             bail!(

@@ -2,6 +2,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
+use guestcluster_api::operations::Activity;
 use guestcluster_api::spec::{Rotation, RotationStep};
 use guestcluster_api::{ConditionType, GuestCluster, Reason};
 use serde_json::json;
@@ -89,10 +90,7 @@ fn next(cluster: &GuestCluster, cancel: bool) -> Result<Option<(Option<Rotation>
         );
         return Ok(Some((None, CANCEL)));
     }
-    ensure!(
-        !cluster.spec.hibernated,
-        "the guest is hibernated: resume it first"
-    );
+    crate::guests::ensure_runs(cluster, Activity::Rotation)?;
     let is_busy = cluster
         .status
         .as_ref()

@@ -35,9 +35,22 @@ pub struct VirtualMachineStatus {
     /// The VMI is ready.
     #[serde(default)]
     pub ready: bool,
+    /// Set from when a VMI fails before it runs until one runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start_failure: Option<StartFailure>,
     /// Conditions, partly mirrored from the VMI.
     #[serde(default)]
     pub conditions: Vec<VmCondition>,
+}
+
+/// The failed starts of a VM.
+#[derive(Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct StartFailure {
+    /// How many VMIs in a row have failed.
+    #[serde(default)]
+    pub consecutive_fail_count: u32,
 }
 
 /// A condition of KubeVirt's objects.

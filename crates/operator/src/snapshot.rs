@@ -7,6 +7,7 @@ use guestcluster_api::{GuestCluster, labels};
 use guestcluster_bridge::capi::MACHINE_NAME;
 use guestcluster_capacity::{Host, Usage};
 use guestcluster_planner::desired::Settings;
+use guestcluster_planner::desired::put_in_force;
 use guestcluster_planner::n_plus_one::{Fleet, FleetView};
 use guestcluster_planner::{Desired, Observed};
 use guestcluster_shell::NamespacedName;
@@ -68,7 +69,7 @@ impl Snapshot {
                 Err(error) if error.is_forbidden() => Store::default(),
                 result => result?,
             },
-            clusters: list(all(client).slim(GuestCluster::apply_class)).await?,
+            clusters: list(all(client).slim(put_in_force)).await?,
             ..Stores::default()
         };
         let capi = capi_machines(client).await?;

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use guestcluster_api::GuestClusterStatus;
 use guestcluster_api::autoscaler::AutoscalingStatus;
+use guestcluster_api::operations::{Activity, Mode};
 use guestcluster_api::spec::WorkerPool;
 
 pub use controller::Images;
@@ -124,13 +125,16 @@ pub(crate) fn status(
     plan: &Plan,
     previous: &GuestClusterStatus,
     name: &str,
+    mode: Mode,
 ) -> Option<AutoscalingStatus> {
     let planned = plan.actions.iter().find_map(|action| match action {
         Action::RecordPoolSizes(records) => records.get(name),
         _ => None,
     });
-    let pool = desired.pool(name)?;
-    let is_in_effect = pool.autoscaling.is_some() || !pool.has_own_size;
+    let is_in_effect = !mode.runs(Activity::ScaleDown)
+        || desired
+            .pool(name)
+            .is_some_and(|pool| pool.autoscaling.is_some() || !pool.has_own_size);
     planned
         .or(recorded(previous, name))
         .filter(|_| is_in_effect)

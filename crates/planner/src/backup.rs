@@ -22,7 +22,7 @@ use guestcluster_api::backup::{
     BackupLocation, BackupPhase, BackupPolicy, FILE_SUFFIX, GuestClusterBackupStatus,
     VolumeSnapshots,
 };
-use guestcluster_api::restore::RestorePhase;
+use guestcluster_api::operations::{Activity, Mode, Signals};
 use guestcluster_api::{GuestCluster, GuestClusterBackup};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -129,29 +129,21 @@ pub fn next_step_with<'a>(input: &Input<'a>, storage: &Storage) -> Option<Step<'
 }
 
 /// Returns why no backup may start or be deleted.
-fn on_hold(cluster: &GuestCluster) -> Option<&'static str> {
-    if cluster.metadata.deletion_timestamp.is_some() && !cluster.spec.deletion.protected {
-        return Some("The guest is being deleted");
-    }
-    let status = cluster.status.as_ref();
-    if status.is_some_and(crate::hibernation::is_dormant) {
-        return Some("The guest is hibernated");
-    }
-    // Verification can be blocked for long while the guest keeps serving.
-    let is_serving = status.is_some_and(|status| status.control_plane.ready > 0);
-    let is_down = |phase: RestorePhase| {
-        phase.needs_snapshot() && (phase != RestorePhase::Verifying || !is_serving)
-    };
-    if restore_phase(cluster).is_some_and(is_down) {
-        return Some("The guest is being restored");
-    }
-    let is_running = status.is_some_and(|status| status.initialised && status.version.is_some());
-    (!is_running).then_some("Waiting for the guest's first control-plane machine")
-}
-
-/// Returns the phase of a restore that has not ended.
-fn restore_phase(cluster: &GuestCluster) -> Option<RestorePhase> {
-    crate::restore::phase(cluster.status.as_ref()?).filter(|phase| !phase.is_finished())
+fn on_hold(cluster: &GuestCluster) -> Option<String> {
+    let (signals, status) = (Signals::of(cluster), cluster.status.as_ref());
+    let is_up = status.is_some_and(|status| status.initialised && status.version.is_some());
+    let is_serving = is_up && status.is_some_and(|status| status.control_plane.ready > 0);
+    // A resume or a restore can be blocked for long while the guest serves.
+    let cause = signals.hold(Activity::Backup).or(match signals.mode() {
+        mode @ (Mode::AwaitingRestore | Mode::Verifying | Mode::Rebuilding | Mode::Resuming)
+            if !is_serving =>
+        {
+            Some(mode.cause())
+        }
+        _ => (!is_up).then_some(Mode::Creating.cause()),
+    })?;
+    let (first, rest) = cause.split_at_checked(1)?;
+    Some(first.to_uppercase() + rest)
 }
 
 fn phase(backup: &GuestClusterBackup) -> BackupPhase {
@@ -229,7 +221,7 @@ fn begin<'a>(input: &Input<'a>, backup: &'a GuestClusterBackup, trigger: &str) -
         input.now,
     );
     let wait = match input.cluster {
-        Some(cluster) => on_hold(cluster).map(str::to_owned),
+        Some(cluster) => on_hold(cluster),
         None => is_recent.then(|| format!("Waiting for GuestCluster {name} to exist")),
     };
     if wait.is_some() {
@@ -292,7 +284,10 @@ fn admit<'a>(
 
 fn remove<'a>(input: &Input<'a>, backup: &'a GuestClusterBackup) -> Option<Step<'a>> {
     // Until a restore has ended, any backup may still be needed.
-    if input.cluster.and_then(restore_phase).is_some() {
+    if input
+        .cluster
+        .is_some_and(|cluster| Signals::of(cluster).hold(Activity::Retention).is_some())
+    {
         return None;
     }
     if phase(backup) != BackupPhase::Completed {

@@ -1,10 +1,11 @@
 //! Decides which effective spec a guest with a class runs.
 //!
-//! [`admit`] computes `status.class`, and [`GuestCluster::apply_class`] puts it into effect. The
+//! [`admit`] computes `status.class`, and [`crate::desired::put_in_force`] applies it. The
 //! rest of the planner sees only effective specs.
 
 mod bounds;
 pub(crate) mod condition;
+mod edit;
 mod fields;
 mod merge;
 mod quota;
@@ -73,13 +74,25 @@ pub fn admit(input: &Admission<'_>) -> Option<AppliedClass> {
 /// Like [`admit`], for a guest whose objects may already have the tenant label `tenant`. The label
 /// is immutable, so a guest that is taken back or restored keeps it.
 pub fn admit_existing(input: &Admission<'_>, tenant: Option<&str>) -> Option<AppliedClass> {
-    let (cluster, requested) = (input.cluster, input.cluster.requested_spec());
+    let cluster = input.cluster;
     if !needs_admission(cluster, input.namespace) {
         return None;
     }
     if let Some(frozen) = frozen(cluster) {
         return Some(frozen);
     }
+    let Some(before) = edit::withdrawn(cluster) else {
+        return edit::remember(cluster, decide(input, tenant));
+    };
+    let input = Admission {
+        cluster: &before,
+        ..*input
+    };
+    edit::remember(&before, decide(&input, tenant))
+}
+
+fn decide(input: &Admission<'_>, tenant: Option<&str>) -> Option<AppliedClass> {
+    let (cluster, requested) = (input.cluster, input.cluster.requested_spec());
     let previous = cluster.class().cloned().unwrap_or_default();
     // Merging only after a change keeps a newer operator from altering the result.
     let is_current =

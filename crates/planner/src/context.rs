@@ -6,14 +6,17 @@ pub(crate) mod blockers;
 pub(crate) mod capacity;
 pub mod endpoint;
 pub(crate) mod eviction;
+pub(crate) mod mode;
 pub(crate) mod preflight;
 pub(crate) mod quorum;
 pub(crate) mod quota;
+pub(crate) mod removal;
 pub(crate) mod rollout;
 pub(crate) mod standby;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use guestcluster_api::operations::{Activity, Mode, Signals};
 use guestcluster_api::{GuestClusterStatus, names};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
@@ -35,6 +38,8 @@ pub(crate) struct Context<'a> {
     pub(crate) machines: BTreeMap<String, MachineView<'a>>,
     /// Whether `kubeadm init` has completed. From then on, machines only join.
     pub(crate) initialised: bool,
+    /// What the mode is derived from.
+    pub(crate) signals: Signals,
     /// The API endpoint in use, once known.
     pub(crate) endpoint: Option<(String, u16)>,
     /// The generations of CAs and keys in use.
@@ -67,6 +72,7 @@ impl<'a> Context<'a> {
             previous,
             now,
             initialised: initialised(previous, &machines),
+            signals: mode::signals(desired, observed, previous, &machines),
             endpoint: endpoint::in_use(desired, observed, previous, &machines),
             preflight_error: preflight::preflight_error(desired, observed, previous),
             template_hashes: by_pool(desired, |pool| Some(render::template_hashes(desired, pool))),
@@ -87,11 +93,27 @@ impl<'a> Context<'a> {
         context
     }
 
-    /// Assumes that everything a new machine waits for, such as its image, has arrived.
+    /// Assumes that everything a new machine waits for, such as its image or the end of a pause,
+    /// has arrived.
     pub(crate) fn without_creation_blockers(mut self) -> Self {
         self.creation_blockers.clear();
+        self.signals = Signals::default();
         self.rollouts = by_pool(self.desired, |pool| Some(rollout::target(&self, pool)));
         self
+    }
+
+    pub(crate) fn mode(&self) -> Mode {
+        self.signals.mode()
+    }
+
+    pub(crate) fn runs(&self, activity: Activity) -> bool {
+        self.signals.hold(activity).is_none()
+    }
+
+    pub(crate) fn is_current_hash(&self, pool: &str, hash: &str) -> bool {
+        self.template_hashes
+            .get(pool)
+            .is_some_and(|current| current.contains(hash))
     }
 
     /// Returns the rollout state of one of the desired pools.

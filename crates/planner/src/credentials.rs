@@ -3,6 +3,7 @@
 pub(crate) mod action;
 pub(crate) mod condition;
 mod keys;
+pub(crate) mod kubeconfig;
 pub(crate) mod revocation;
 pub(crate) mod rotation;
 

@@ -17,6 +17,7 @@ pub(crate) mod provision;
 mod scale;
 pub(crate) mod storage;
 
+use guestcluster_api::operations::{Activity, Mode};
 use guestcluster_api::{GuestClusterStatus, Reason};
 use k8s_openapi::jiff::Timestamp;
 
@@ -48,75 +49,67 @@ pub use crate::compat::decide::*;
 
 type Step = fn(&Context<'_>, &mut PlanBuilder) -> Flow;
 
-/// Order matters:
+/// Each step runs in the modes in which its activity does, and one without an activity in all. A step
+/// that serves several activities asks for the others itself. The order says only what needs what:
 /// - `paused_vms` only reports. It is first because a paused VM explains the blockers of later steps.
-/// - `leave_forced_hosts` and `forced` precede `pause` because an administrator's time limit overrides a pause.
-/// - `pause` forbids all other writes.
-/// - `deletion` precedes everything that creates objects.
-/// - `finalizer` precedes the first object, so that nothing leaks.
-/// - `ownership` decides which objects are the cluster's, before any is created.
-/// - `addresses` and `join` maintain existing machines and must not wait for what new ones need.
-/// - `isolation` precedes everything that starts a machine.
-/// - `revocation` precedes `restore`, whose snapshot may bind a revoked group.
+/// - `finalizer` and `ownership` precede the first object, so that nothing leaks.
+/// - `record` precedes everything that acts on a lasting fact.
+/// - `isolation` and `revocation` precede everything that starts a machine.
 /// - `autoscaling` precedes everything that acts on a pool's size.
-/// - `restore` stops the later steps while one control plane makes way for another.
-/// - `hibernation` stops the later steps, which would take its machines for failed ones.
 /// - `addons` precedes whatever waits for Ready Nodes, because an add-on may be the CNI.
-/// - `disruption` precedes `preflight` because host drains wait for it. It checks the pool's
-///   replacement blocker instead.
 /// - `load_balancers` follows `disruption`, which names the machines that are about to stop.
-/// - `preflight` guards all later steps.
-/// - `rotation` precedes everything that is issued from the keys.
+/// - `preflight` guards what new machines need. Existing ones are maintained before it.
+/// - `rotation` precedes the machines that are made from its keys.
 /// - `images` precedes the endpoint, which may block, because an import takes minutes.
 /// - `migration_policy` precedes the endpoint so that no machine migrates without it.
 /// - `start_history` is as late as possible, because a guest without machines can still be restored.
 /// - `cleanup` precedes `provision` so that a failed machine is not counted as starting.
-const STEPS: &[Step] = &[
-    paused_vms::step,
-    restore::decide::leave_forced_hosts,
-    disruption::forced::step,
-    pause,
-    deletion::step,
-    finalizer,
-    ownership::step,
-    addresses::step,
-    isolation::decide::step,
-    credentials::revocation::step,
-    crate::autoscaling::decide::step,
-    restore::decide::step,
-    hibernation::decide::step,
-    addons::step,
-    join::step,
-    boot_record::step,
-    disruption::step,
-    failover::step,
-    etcd::decide::step,
-    load_balancers::decide::step,
-    preflight,
-    backup::upgrade::step,
-    report_held_upgrade,
-    prerequisites::certificate_authorities,
-    credentials::rotation::step,
-    drift::decide::step,
-    storage::images,
-    migration_policy::step,
-    prerequisites::endpoint,
-    prerequisites::kubeconfig,
-    prerequisites::cni,
-    kubeadm::move_endpoint,
-    kubeadm::addons,
-    volumes::decide::step,
-    cleanup::step,
-    restore::decide::start_history,
-    provision::step,
-];
-
-/// Steps that run even with an invalid spec, so that restarted machines stay reachable.
-const INVALID_SPEC_STEPS: &[Step] = &[
-    disruption::forced::step,
-    pause,
-    addresses::step,
-    load_balancers::decide::step,
+const STEPS: &[(Option<Activity>, Step)] = &[
+    (None, paused_vms::step),
+    (
+        Some(Activity::ForcedDrain),
+        restore::decide::leave_forced_hosts,
+    ),
+    (Some(Activity::ForcedDrain), disruption::forced::step),
+    (None, pause),
+    (None, deletion::step),
+    (Some(Activity::Ownership), finalizer),
+    (Some(Activity::Ownership), ownership::step),
+    (Some(Activity::Routing), addresses::step),
+    (Some(Activity::Revocation), crate::record::step),
+    (Some(Activity::Isolation), isolation::decide::step),
+    (Some(Activity::Revocation), credentials::revocation::step),
+    (Some(Activity::Revocation), credentials::kubeconfig::step),
+    (Some(Activity::Autoscaler), crate::autoscaling::decide::step),
+    (None, restore::decide::step),
+    (Some(Activity::Resume), hibernation::decide::resume),
+    (Some(Activity::Hibernation), hibernation::decide::step),
+    (Some(Activity::AddonSync), addons::step),
+    (Some(Activity::Provisioning), join::step),
+    (Some(Activity::Provisioning), boot_record::step),
+    (Some(Activity::HostDrain), disruption::step),
+    (Some(Activity::HostDrain), failover::step),
+    (Some(Activity::Defragmentation), etcd::decide::step),
+    (Some(Activity::LoadBalancers), load_balancers::decide::step),
+    (Some(Activity::Provisioning), preflight),
+    (Some(Activity::Provisioning), backup::upgrade::step),
+    (Some(Activity::Provisioning), report_held_upgrade),
+    (
+        Some(Activity::Provisioning),
+        prerequisites::certificate_authorities,
+    ),
+    (Some(Activity::Provisioning), credentials::rotation::step),
+    (Some(Activity::DriftRepair), drift::decide::step),
+    (Some(Activity::Provisioning), storage::images),
+    (Some(Activity::Provisioning), migration_policy::step),
+    (Some(Activity::Provisioning), prerequisites::endpoint),
+    (Some(Activity::AddonSync), prerequisites::cni),
+    (Some(Activity::Provisioning), kubeadm::move_endpoint),
+    (Some(Activity::AddonSync), kubeadm::addons),
+    (Some(Activity::AddonSync), volumes::decide::step),
+    (Some(Activity::Provisioning), cleanup::step),
+    (Some(Activity::Provisioning), restore::decide::start_history),
+    (Some(Activity::Provisioning), provision::step),
 ];
 
 /// Plans the next reconcile of a guest cluster.
@@ -129,7 +122,7 @@ pub fn plan(
     let visible = restore::visible(desired, observed, previous);
     let mut context = Context::new(desired, &visible, previous, now);
     context.unfiltered = observed;
-    run(STEPS, &context)
+    run(&context)
 }
 
 /// Plans the minimum that keeps a guest running while its spec is invalid.
@@ -139,8 +132,9 @@ pub fn plan_for_invalid_spec(
     previous: &GuestClusterStatus,
     now: Timestamp,
 ) -> Plan {
-    let context = Context::new(desired, observed, previous, now);
-    run(INVALID_SPEC_STEPS, &context)
+    let mut context = Context::new(desired, observed, previous, now);
+    context.signals.invalid = true;
+    run(&context)
 }
 
 /// Plans only the size of each pool, and what limits it.
@@ -154,13 +148,16 @@ pub(crate) fn plan_sizes(context: &Context<'_>) -> Plan {
     plan.inner
 }
 
-fn run(steps: &[Step], context: &Context<'_>) -> Plan {
+fn run(context: &Context<'_>) -> Plan {
     let mut plan = PlanBuilder::default();
-    for step in steps {
-        if step(context, &mut plan) == Flow::Stop {
+    for (activity, step) in STEPS {
+        if activity.is_none_or(|activity| context.runs(activity))
+            && step(context, &mut plan) == Flow::Stop
+        {
             break;
         }
     }
+    restore::decide::report_phase(context, &mut plan);
     // Guests are polled, not watched. Keep their status fresh even when the plan is blocked.
     if context.initialised && !context.desired.identity.deleting {
         plan.requeue_at(context.in_seconds(60), "guest probe");
@@ -169,14 +166,14 @@ fn run(steps: &[Step], context: &Context<'_>) -> Plan {
 }
 
 fn pause(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
-    if !context.desired.paused {
+    if context.mode() != Mode::Paused {
         return Flow::Next;
     }
     plan.block_on_user(
         Reason::PausedByUser,
         "Reconciliation is paused: set spec.paused to false to resume",
     );
-    Flow::Stop
+    Flow::Next
 }
 
 fn finalizer(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {

@@ -1,6 +1,7 @@
 //! The desired state: a parsed and validated GuestCluster spec.
 
 mod allocatable;
+mod in_force;
 mod pool;
 mod reservations;
 mod validation;
@@ -19,6 +20,8 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::cidr::Cidr;
 
+pub(crate) use in_force::was_in_force;
+pub use in_force::{Source, put_in_force};
 pub use pool::{NodeSettings, Pool, placement_requirements};
 
 /// Settings of the operator that a plan depends on.
@@ -137,6 +140,8 @@ pub struct Desired {
     pub settings: Settings,
     /// `status.templateAliases`.
     pub template_aliases: BTreeMap<String, String>,
+    /// The spec itself.
+    pub source: Source,
 }
 
 /// Metadata of a GuestCluster.
@@ -221,9 +226,9 @@ impl Desired {
         let pools = pool::pools(spec, cluster.status.as_ref(), &mut errors);
         let identity = Identity::of(cluster);
         identity.check_name(&mut errors);
-        let tenant = spec.tenant.as_ref().unwrap_or(&identity.namespace);
+
         let desired = Self {
-            tenant: tenant.clone(),
+            tenant: spec.tenant.clone().unwrap_or(identity.namespace.clone()),
             identity,
             version: spec.version.clone(),
             image: spec.image.clone(),
@@ -258,6 +263,7 @@ impl Desired {
             backup: spec.backup.clone(),
             volumes: spec.volumes.clone().unwrap_or_default(),
             template_aliases: template_aliases(cluster),
+            source: Source::of(cluster, settings),
             settings: settings.clone(),
         };
         // An invalid spec must not block deletion.

@@ -5,8 +5,10 @@
 
 pub(crate) mod condition;
 pub(crate) mod decide;
+mod readiness;
 
-use guestcluster_api::{ConditionType, GuestClusterStatus, Reason};
+use guestcluster_api::GuestClusterStatus;
+use guestcluster_api::operations::Power;
 
 use crate::observed::Observed;
 
@@ -17,10 +19,9 @@ pub fn has_stopped_vm(observed: &Observed) -> bool {
 
 /// Returns whether the guest is down on purpose, so that nothing should expect it to serve.
 pub fn is_dormant(status: &GuestClusterStatus) -> bool {
-    let mut conditions = status.conditions.iter();
-    let condition = conditions.find(|c| c.type_ == ConditionType::Hibernated.as_str());
-    let is = |reason: Reason| condition.is_some_and(|c| c.reason == reason.as_str());
-    is(Reason::Hibernating)
-        || is(Reason::Hibernated)
-        || (is(Reason::Resuming) && status.control_plane.ready == 0)
+    match Power::of(status) {
+        Power::Off => true,
+        Power::Starting => status.control_plane.ready == 0,
+        _ => false,
+    }
 }

@@ -46,6 +46,7 @@ pub mod ordinals;
 pub mod pod_ids;
 pub mod preview;
 mod priority;
+pub mod record;
 pub mod render;
 pub mod report;
 pub mod restore;

@@ -12,12 +12,14 @@
 
 mod assemble;
 mod problem;
+mod start;
 
 pub use assemble::machines;
 use guestcluster_api::labels::Role;
 use guestcluster_api::status::{GuestClusterStatus, MachineStatus};
 use guestcluster_bootstrap::console::{self, Boot};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
+pub use start::POST_COMMANDS_PERIOD;
 
 use crate::disruption::DisruptionReason;
 use crate::observed::{Disk, EtcdMember, GuestNode, Pause, Secret, Service, Vm, Vmi};
@@ -100,6 +102,8 @@ pub struct MachineView<'a> {
     /// It has no live host, and either a replacement would not fit or its disks are on a cordoned
     /// host.
     pub waits_for_host: bool,
+    /// It has joined, and its VM waits for something outside it, such as capacity or a volume.
+    pub waits_to_start: bool,
     /// It cannot reach the guest API because the endpoint is down.
     pub is_cut_off: bool,
     /// It has not begun its bootstrap, and a replacement stands a better chance.
@@ -271,8 +275,11 @@ impl MachineView<'_> {
     /// a dead endpoint, lost quorum or a paused VM, reset the clock.
     pub fn unhealthy_since(&self, now: Timestamp) -> Option<Timestamp> {
         let since = self.previous.and_then(|p| p.unhealthy_since.as_ref());
-        let is_at_fault =
-            self.asked && !self.is_cut_off && !self.waits_for_host && self.pause().is_none();
+        let is_at_fault = self.asked
+            && !self.is_cut_off
+            && !self.waits_for_host
+            && !self.waits_to_start
+            && self.pause().is_none();
         (self.phase() == Phase::Unhealthy && is_at_fault)
             .then(|| since.map_or(now, |since| since.0))
     }

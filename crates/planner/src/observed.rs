@@ -221,6 +221,8 @@ pub struct Predecessor {
     pub uid: String,
     /// Its immutable spec fields as JSON, if they were recorded.
     pub immutable_spec: Option<String>,
+    /// The value of the `guestcluster.dev/record` annotation.
+    pub record: Option<String>,
     /// Its last restore that changed machines.
     pub restore: Option<Box<RestoreStatus>>,
 }
@@ -320,11 +322,11 @@ pub struct Secret {
     pub from_pool: Option<String>,
     /// The machine's secondary NICs.
     pub networks: NicRecord,
-    /// On the CA Secret: the copy of `status.restore`.
+    /// In the lasting record: the copy of `status.restore`.
     pub restore: Option<Box<RestoreStatus>>,
-    /// On the CA Secret: the immutable spec fields as JSON.
+    /// In the lasting record: the immutable spec fields as JSON.
     pub immutable_spec: Option<String>,
-    /// On the CA Secret: `status.historyUID`.
+    /// In the lasting record: `status.historyUID`.
     pub history_uid: Option<String>,
     /// On user-data: the restore that the machine sends its etcd database to when it boots.
     pub restore_id: Option<u32>,
@@ -332,8 +334,10 @@ pub struct Secret {
     pub failure_domain: Option<String>,
     /// On the kubeconfig: the group in its certificate.
     pub admin_group: Option<String>,
-    /// On the CA Secret: the value of the `guestcluster.dev/revocations` annotation.
+    /// In the lasting record: the value of the `guestcluster.dev/revocations` annotation.
     pub revocations: Option<String>,
+    /// The value of the `guestcluster.dev/record` annotation.
+    pub record: Option<String>,
     /// The generations of keys that it holds or was made from.
     pub keys: crate::credentials::Keys,
 }

@@ -7,6 +7,7 @@ pub(crate) use conditions::new_condition;
 
 use guestcluster_api::labels::Role;
 use guestcluster_api::names;
+use guestcluster_api::operations::{Activity, Mode};
 use guestcluster_api::spec::Topology;
 use guestcluster_api::status::{ControlPlaneStatus, MachineStatus, PoolStatus};
 use guestcluster_api::{GuestCluster, GuestClusterStatus};
@@ -15,6 +16,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
 use crate::action::{Action, Kind, Plan};
+use crate::context::mode;
 use crate::context::preflight::parse_version;
 use crate::context::{drain_timeout, endpoint, initialised};
 use crate::decide::{REMEDIATION_RESET_AFTER, remediations};
@@ -29,6 +31,7 @@ pub(crate) use verdict::{Facts, Status, Verdict, blocked_by, no, pluralize, unkn
 const MAX_PAST_POOLS: usize = 500;
 
 /// Returns the status of a cluster with a valid spec.
+#[allow(clippy::too_many_lines, reason = "one entry for each field")]
 pub fn status(
     desired: &Desired,
     observed: &Observed,
@@ -40,6 +43,7 @@ pub fn status(
     let machines = machines(desired, observed, previous, now);
     let facts = Pools {
         desired,
+        mode: mode::signals(desired, observed, previous, &machines).mode(),
         plan,
         now,
         ordinals: Ordinals {
@@ -59,14 +63,19 @@ pub fn status(
         addons: crate::addons::statuses(desired, observed, previous),
         enforced: crate::drift::enforced(observed, previous),
         template_aliases: crate::render::template_aliases(desired, observed),
-        restore: crate::restore::inherited(observed, plan).or_else(|| previous.restore.clone()),
+        restore: previous.restore.clone(),
+        spec_digest: desired
+            .source
+            .digest()
+            .or_else(|| previous.spec_digest.clone()),
+        edited_spec: None,
         class: previous.class.clone(),
         resume_by: crate::hibernation::condition::resume_by(desired, &machines, &control_plane)
             .map(Time),
         credentials: crate::credentials::condition::status(desired, observed, previous),
         mtu: crate::mtu::status(desired, observed, previous),
-        original_uid: original_uid(plan, previous),
-        history_uid: crate::restore::history_uid(desired, observed, previous),
+        original_uid: previous.original_uid.clone(),
+        history_uid: crate::record::history_uid(desired, observed, previous),
         endpoint: endpoint::in_use(desired, observed, previous, &machines)
             .as_ref()
             .map(endpoint::server),
@@ -78,6 +87,7 @@ pub fn status(
         workers_summary: (desired.topology == Topology::Dedicated)
             .then(|| format!("{ready_workers}/{}", desired.worker_count())),
     };
+    take_back(&mut status, observed, plan);
     crate::restore::update_status(&mut status, desired, plan);
     let facts = Facts {
         desired,
@@ -91,12 +101,40 @@ pub fn status(
     status
 }
 
-fn original_uid(plan: &Plan, previous: &GuestClusterStatus) -> Option<String> {
-    let planned = plan.actions.iter().find_map(|action| match action {
-        Action::RecordTakeBack(uid) => Some(uid),
-        _ => None,
-    });
-    planned.or(previous.original_uid.as_ref()).cloned()
+fn take_back(status: &mut GuestClusterStatus, observed: &Observed, plan: &Plan) {
+    let is_planned = plan
+        .actions
+        .iter()
+        .any(|action| matches!(action, Action::RecordTakeBack(_)));
+    if let Some(predecessor) = observed.predecessor.as_ref().filter(|_| is_planned) {
+        status.original_uid = Some(predecessor.uid.clone());
+        crate::record::inherit(status, predecessor);
+    }
+}
+
+/// Adds to the result of [`invalid`] what a revocation has achieved, which needs no valid spec.
+pub fn add_revocation(
+    status: &mut GuestClusterStatus,
+    desired: &Desired,
+    observed: &Observed,
+    previous: &GuestClusterStatus,
+    now: Timestamp,
+) {
+    status.credentials = crate::credentials::condition::status(desired, observed, previous);
+    let facts = Facts {
+        desired,
+        observed,
+        plan: &Plan::default(),
+        machines: &machines(desired, observed, previous, now),
+        status,
+        now,
+    };
+    if let Some(condition) = conditions::credentials_only(&facts, &previous.conditions) {
+        status
+            .conditions
+            .retain(|other| other.type_ != condition.type_);
+        status.conditions.push(condition);
+    }
 }
 
 /// Returns the status of a cluster with an invalid spec. Only the conditions change.
@@ -116,6 +154,7 @@ pub fn invalid(
 
 /// Inputs of the pool statuses.
 struct Pools<'a> {
+    mode: Mode,
     desired: &'a Desired,
     plan: &'a Plan,
     now: Timestamp,
@@ -200,6 +239,7 @@ impl Pools<'_> {
                 self.plan,
                 self.ordinals.previous,
                 name,
+                self.mode,
             ),
             drain_timeout_seconds: self.drain_timeout_seconds(name, !machines.is_empty()),
             machines,
@@ -288,10 +328,10 @@ impl Pools<'_> {
             phase: machine.phase().as_str().to_owned(),
             eviction: self.plan.evictions.get(&machine.name).cloned(),
             leaving: leaving.map(|reason| reason.as_str().to_owned()),
-            // A machine that was stopped during a pause gets its full time to recover.
+            // After a pause or a resume, a machine gets its full time to recover.
             unhealthy_since: machine
                 .unhealthy_since(self.now)
-                .filter(|_| !self.desired.paused)
+                .filter(|_| self.mode.runs(Activity::Remediation))
                 .map(Time),
         }
     }

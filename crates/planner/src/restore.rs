@@ -21,7 +21,7 @@ pub fn phase(status: &GuestClusterStatus) -> Option<RestorePhase> {
 }
 
 /// Returns whether one control plane is being stopped to make way for another.
-fn is_switching(status: &GuestClusterStatus) -> bool {
+pub(crate) fn is_switching(status: &GuestClusterStatus) -> bool {
     matches!(
         phase(status),
         Some(RestorePhase::Stopping | RestorePhase::Cancelling)
@@ -106,27 +106,6 @@ pub(crate) fn forget_probes(observed: &mut Observed) {
     observed.guest_services = Probe::NotAsked;
     observed.endpoint = Probe::NotAsked;
     observed.quorum_lost = false;
-}
-
-/// Returns the restore of the guest that this plan takes back.
-pub(crate) fn inherited(observed: &Observed, plan: &Plan) -> Option<RestoreStatus> {
-    let takes_back = |action| matches!(action, &Action::RecordTakeBack(_));
-    let predecessor = observed.predecessor.as_ref();
-    let predecessor = predecessor.filter(|_| plan.actions.iter().any(takes_back))?;
-    predecessor.restore.as_deref().cloned()
-}
-
-/// Returns `status.historyUID`.
-pub(crate) fn history_uid(
-    desired: &Desired,
-    observed: &Observed,
-    previous: &GuestClusterStatus,
-) -> Option<String> {
-    let ca = observed
-        .secrets
-        .get(&names::secrets::ca(&desired.identity.name));
-    ca.and_then(|ca| ca.history_uid.clone())
-        .or_else(|| previous.history_uid.clone())
 }
 
 /// Adds the phase change of a plan to the new status.

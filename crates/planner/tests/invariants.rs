@@ -3,11 +3,19 @@
 //! The simulator checks safety invariants at every action, and these tests check the final state. A
 //! failure prints the seed, the shrunk steps and the simulator's log.
 
+use std::collections::BTreeSet;
+
 use guestcluster_api::labels;
+use guestcluster_api::restore::RestorePhase;
+use guestcluster_api::spec::RotationStep;
 use guestcluster_testkit::build::ClusterBuilder;
+use guestcluster_testkit::{Fault, RestoreKind, pairs};
 use guestcluster_testkit::{ReconcileFault, Step, World, cluster};
 use proptest::prelude::*;
+use proptest::sample::select;
+use proptest::strategy::ValueTree;
 use proptest::test_runner::RngSeed;
+use proptest::test_runner::TestRunner;
 
 /// In two-second ticks: longer than all kubeadm timeouts plus the token TTL.
 const MAX_TICKS: u32 = 2400;
@@ -48,6 +56,87 @@ fn step() -> impl Strategy<Value = Step> {
         2 => (0..4_usize).prop_map(Step::EndMaintenance),
         1 => (0..8_usize).prop_map(Step::Freeze),
     ]
+}
+
+/// The steps that change a guest's mode, or the spec that is in force.
+fn operation() -> impl Strategy<Value = Step> {
+    let rotations = vec![
+        None,
+        Some(RotationStep::Trust),
+        Some(RotationStep::Sign),
+        Some(RotationStep::Drop),
+    ];
+    let restores = vec![
+        RestoreKind::Plain,
+        RestoreKind::Volumes,
+        RestoreKind::Shrinking,
+    ];
+    let faults = vec![
+        Fault::BackupUnreadable,
+        Fault::MountsFail,
+        Fault::VmiQuota,
+        Fault::ZoneFull,
+    ];
+    let simple = vec![
+        Step::Revoke,
+        Step::Backup,
+        Step::CancelRestore,
+        Step::Orphan,
+        Step::LoseStatus,
+        Step::DeleteSnapshotService,
+        Step::AddClass,
+    ];
+    let on = || prop::bool::weighted(0.4);
+    prop_oneof![
+        6 => select(simple),
+        8 => (select(SWITCHES.to_vec()), on()).prop_map(|(step, is_on)| step(is_on)),
+        1 => select(rotations).prop_map(Step::Rotate),
+        3 => select(restores).prop_map(Step::Restore),
+        1 => (select(faults), on()).prop_map(|(fault, is_on)| Step::Inject(fault, is_on)),
+        1 => (0..4_u32).prop_map(Step::Autoscale),
+    ]
+}
+
+/// Each of these is undone by `false`.
+const SWITCHES: [fn(bool) -> Step; 8] = [
+    Step::Pause,
+    Step::Hibernate,
+    Step::LimitQuota,
+    Step::BreakStorageClass,
+    Step::BreakBootstrap,
+    Step::BreakSpec,
+    |is_off| Step::Autoscaling(!is_off),
+    |is_old| Step::ReplaceCa(!is_old),
+];
+
+/// Ends every mode, as a user would.
+fn undo_operations(world: &mut World) {
+    world.heal_hosts();
+    for step in SWITCHES {
+        world.step(step(false));
+    }
+    world.clear_faults();
+    for _ in 0..2 {
+        world.step(Step::CancelRestore);
+        world.run_until(MAX_TICKS, |world, _| {
+            !world.is_changing_owner()
+                && world
+                    .requested_restore()
+                    .is_none_or(RestorePhase::is_finished)
+        });
+    }
+}
+
+#[test]
+fn histories_generate_every_step() {
+    let (steps, mut runner) = (
+        prop_oneof![step(), operation()],
+        TestRunner::deterministic(),
+    );
+    let names: BTreeSet<_> = (0..5000)
+        .map(|_| steps.new_tree(&mut runner).unwrap().current().name())
+        .collect();
+    assert_eq!(names, Step::NAMES.iter().copied().collect());
 }
 
 fn history() -> impl Strategy<Value = Vec<Step>> {
@@ -147,6 +236,17 @@ proptest! {
         seed: u64, size in size(), steps in history(),
     ) {
         ends_ready(after(&steps, World::new(seed, sized(size).build())))?;
+    }
+
+    #[test]
+    fn converges_after_any_operations(
+        seed: u64,
+        (members, _) in size(),
+        steps in prop::collection::vec(prop_oneof![8 => step(), 1 => operation()], 0..250),
+    ) {
+        let mut world = after(&steps, pairs::guest(members, true).seeded(seed));
+        undo_operations(&mut world);
+        ends_ready(world)?;
     }
 
     #[test]

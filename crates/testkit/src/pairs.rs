@@ -21,7 +21,7 @@ use k8s_openapi::jiff::SignedDuration;
 use crate::world::ELASTIC_POOL;
 use crate::{ReconcileFault, Step, World, cluster};
 
-pub use operation::Operation;
+pub use operation::{Operation, covering};
 
 const WORKERS: [&str; 3] = ["prod-elastic-1", "prod-elastic-2", "prod-general-1"];
 const VOLUME: &str = "prod-pv-1";
@@ -38,16 +38,18 @@ pub enum Depth {
     Reconciles,
 }
 
-/// Returns a guest with an autoscaled pool, a volume, a past revocation and a backup.
-pub fn guest(control_plane: i32) -> World {
+/// Returns a guest with an autoscaled pool, a past revocation and a backup. A volume makes each
+/// reconcile half as slow again.
+pub fn guest(control_plane: i32, has_volume: bool) -> World {
     let cluster = cluster("prod")
         .control_plane(control_plane)
+        .without_cni()
         .workers("general", 1)
         .workers(ELASTIC_POOL, 0)
         .with(|spec| {
             spec.capacity_policy = CapacityPolicy::Ignore;
             spec.volumes = Some(Volumes {
-                enabled: true,
+                enabled: has_volume,
                 ..Volumes::default()
             });
         });
@@ -56,9 +58,13 @@ pub fn guest(control_plane: i32) -> World {
         world.step(step);
         settle(&mut world);
     }
-    world.write_volume(VOLUME, "saved");
+    if has_volume {
+        world.write_volume(VOLUME, "saved");
+    }
     world.step(Step::Backup);
-    world.write_volume(VOLUME, "current");
+    if has_volume {
+        world.write_volume(VOLUME, "current");
+    }
     world.single_step()
 }
 
@@ -161,6 +167,19 @@ impl Point {
         !self.is_undone && !self.operation.undo().is_empty()
     }
 
+    /// Deletes the guest, which nothing can follow, and returns what is left.
+    pub fn delete(&self) -> Vec<String> {
+        let mut world = self.world.clone();
+        world.step(Step::Pause(false));
+        // Only its owner can delete a guest.
+        if world.is_changing_owner() {
+            world.run_until(10, |world, _| !world.is_changing_owner());
+        }
+        world.delete_cluster();
+        world.run_until(100, |world, _| world.cluster().is_none());
+        world.object_names()
+    }
+
     /// Starts `second`, perhaps undoes the first operation, and returns what went wrong, with the log.
     pub fn cross(
         &self,
@@ -220,12 +239,12 @@ fn follow_advice(world: &mut World) {
     if matches!(
         world.requested_restore(),
         Some(RestorePhase::Failed | RestorePhase::Cancelled)
-    ) && !world.is_ready()
+    ) && world.is_true(ConditionType::Stalled)
     {
         world.step(Step::CancelRestore);
         settle(world);
     }
-    if !world.is_ready() {
+    if !(world.is_ready() && world.is_up_to_date()) {
         world.thaw();
         world.skip(SignedDuration::from_hours(1));
         settle(world);
@@ -306,10 +325,12 @@ fn check_data(world: &World, operations: &[Operation]) -> Result<(), String> {
             || !world.running().contains(&(**name).to_owned())
     });
     ensure(lost.count() <= asked + patched, "a worker was deleted")?;
-    let may_rewind = is_restored && operations.contains(&Operation::RestoreVolumes);
+    if !operations.contains(&Operation::RestoreVolumes) {
+        return Ok(());
+    }
     let data = world.read_volume(VOLUME);
     ensure(
-        data == Some("current") || (may_rewind && data == Some("saved")),
+        data == Some("current") || (is_restored && data == Some("saved")),
         "a volume lost its data",
     )
 }

@@ -27,6 +27,7 @@ mod ownership;
 mod restore;
 mod revocation;
 mod snapshots;
+mod step;
 mod steps;
 mod transitions;
 mod volumes;
@@ -47,7 +48,7 @@ use invariants::Invariants;
 use objects::Objects;
 
 pub use edits::{ELASTIC_POOL, RestoreKind};
-pub use steps::{ReconcileFault, Step};
+pub use step::{ReconcileFault, Step};
 pub use transitions::Transition;
 
 /// How far a tick moves the clock.

@@ -4,6 +4,7 @@
 mod argocd;
 pub mod clusterctl;
 pub mod crd;
+mod operations;
 mod rbac;
 mod reference;
 
@@ -81,6 +82,7 @@ fn from_code(project: &Project) -> Result<Vec<Generated>> {
     );
     add("config/argocd/argocd-cm.yaml", argocd::settings(project)?);
     add("docs/reference/permissions.md", rbac::page()?);
+    add("docs/reference/modes.md", operations::page()?);
     Ok(files)
 }
 

@@ -174,7 +174,7 @@ async fn revoke(env: &TestEnv) -> Result<()> {
     Ok(())
 }
 
-async fn ensure_accepted(config: Config) -> Result<()> {
+pub(crate) async fn ensure_accepted(config: Config) -> Result<()> {
     Api::<Node>::all(Client::try_from(config)?)
         .list(&ListParams::default())
         .await?;

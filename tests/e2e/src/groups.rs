@@ -75,6 +75,7 @@ pub fn all() -> Vec<Group> {
         Group::new("day-two", crate::day_two::scenarios, 45)
             .rig(|options| options.hosts = 6)
             .timeout(30),
+        Group::new("operations", crate::operations::scenarios, 9).rig(|_| {}),
         Group::new("elastic", crate::elastic::scenarios, 12)
             .rig(|_| {})
             .prepare(|_, progress| crate::elastic::gateway::prepare(progress)),

@@ -26,6 +26,7 @@ mod kubectl;
 pub mod kubevirt;
 pub mod lifecycle;
 pub mod manual;
+mod operations;
 pub mod platform;
 pub mod prober;
 pub mod safety;

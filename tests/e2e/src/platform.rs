@@ -1,6 +1,6 @@
 //! Group `platform`: what a platform team uses to run a fleet.
 
-mod classes;
+pub(crate) mod classes;
 mod gameday;
 pub(crate) mod monitoring;
 mod plugin;

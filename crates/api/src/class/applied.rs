@@ -6,6 +6,7 @@ use std::sync::Arc;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 use super::Quota;
 use crate::{GuestCluster, GuestClusterSpec};
@@ -50,9 +51,38 @@ pub struct AppliedClass {
     /// Why `spec` is not in effect.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rejection: Option<Rejection>,
+    /// What the guest returns to if a restore with an edit does not complete.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub before_restore: Option<BeforeRestore>,
     /// The tenant's spec, after [`GuestCluster::apply_class`] has replaced it.
     #[serde(skip)]
     pub requested: Option<Arc<GuestClusterSpec>>,
+}
+
+/// `status.class` from before the edit of a restore.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BeforeRestore {
+    /// ID of the restore.
+    pub id: u32,
+    /// The earlier value, as JSON.
+    #[schemars(length(max = 4 * MAX_RECORD_BYTES))]
+    pub class: String,
+}
+
+impl BeforeRestore {
+    /// Saves `class`.
+    pub fn new(id: u32, class: &AppliedClass) -> Self {
+        Self {
+            id,
+            class: json!(class).to_string(),
+        }
+    }
+
+    /// Returns what was saved.
+    pub fn class(&self) -> Option<AppliedClass> {
+        serde_json::from_str(&self.class).ok()
+    }
 }
 
 /// Why a spec was not accepted.
@@ -69,6 +99,28 @@ impl AppliedClass {
     pub fn spec(&self) -> Option<GuestClusterSpec> {
         serde_json::from_str(self.effective_spec.as_ref()?).ok()
     }
+
+    /// Returns the effective spec with the operations of the tenant's, which no rejection holds up.
+    pub fn spec_with(&self, requested: &GuestClusterSpec) -> Option<GuestClusterSpec> {
+        let mut spec = self.spec()?.with_operations_of(requested);
+        let generation = &mut spec.credentials.kubeconfig_generation;
+        match requested.credentials.kubeconfig_generation {
+            0 if self.rejection.is_some() => *generation = self.own_generation().unwrap_or(0),
+            0 => {}
+            own => *generation = own,
+        }
+        for addon in &mut spec.addons.manifests {
+            addon.namespace = self.addon_namespaces.get(&addon.name).cloned();
+        }
+        Some(spec)
+    }
+
+    /// Returns the `kubeconfigGeneration` of the class's template.
+    fn own_generation(&self) -> Option<u32> {
+        let definition: Value = serde_json::from_str(self.definition.as_ref()?).ok()?;
+        let generation = &definition["template"]["credentials"]["kubeconfigGeneration"];
+        generation.as_u64()?.try_into().ok()
+    }
 }
 
 impl GuestCluster {
@@ -83,40 +135,26 @@ impl GuestCluster {
             .status
             .as_mut()
             .and_then(|status| status.class.as_mut());
-        let Some((effective, class)) = class.and_then(|class| Some((class.spec()?, class))) else {
+        let Some((effective, class)) =
+            class.and_then(|class| Some((class.spec_with(&self.spec)?, class)))
+        else {
             return;
         };
-        let effective = effective.with_operations_of(&self.spec);
+
         let requested = std::mem::replace(&mut self.spec, effective);
         class.requested.get_or_insert_with(|| Arc::new(requested));
-        for addon in &mut self.spec.addons.manifests {
-            addon.namespace = class.addon_namespaces.get(&addon.name).cloned();
-        }
     }
 
     /// Returns the spec as the tenant wrote it.
     pub fn requested_spec(&self) -> &GuestClusterSpec {
         self.class()
             .and_then(|class| class.requested.as_deref())
+            .or_else(|| self.status.as_ref()?.edited_spec.as_deref())
             .unwrap_or(&self.spec)
     }
 
     /// Returns whether `spec` may be acted on: it involves no class, or is the effective spec.
     pub fn has_effective_spec(&self) -> bool {
         self.spec.class_ref.is_none() && self.class().is_none_or(|class| class.requested.is_some())
-    }
-}
-
-impl GuestClusterSpec {
-    /// Copies the fields that take effect even while the rest of a spec is rejected.
-    #[must_use]
-    pub fn with_operations_of(self, other: &Self) -> Self {
-        Self {
-            deletion: other.deletion.clone(),
-            paused: other.paused,
-            restore: other.restore.clone(),
-            rollout_after: other.rollout_after.clone(),
-            ..self
-        }
     }
 }

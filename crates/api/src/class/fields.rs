@@ -8,18 +8,34 @@ use crate::spec::schema::OBJECT_NAME;
 pub(super) const AMOUNT: &str = "^[0-9]{1,15}([.][0-9]{1,3})?([KMGT]i|[mkMGT])?$";
 pub(super) const FIELD_PATH: &str = r"^[a-z][A-Za-z0-9]*((\[[-a-z0-9]*\])?[.][a-z][A-Za-z0-9]*)*$";
 
-/// Fields that are not merged with a class: they select from it, or belong to the tenant alone.
-pub const UNMERGED_FIELDS: [&str; 9] = [
+/// Declares the fields that a class's template lacks. Those with a Rust name are operations.
+macro_rules! unmerged {
+    ($($name:literal $(: $operation:ident)?,)+) => {
+        /// Fields that are not merged with a class: they select from it, or belong to the tenant alone.
+        pub const UNMERGED_FIELDS: [&str; 9] = [$($name,)+];
+
+        impl crate::GuestClusterSpec {
+            /// Copies the fields that take effect even while the rest of a spec is rejected.
+            #[must_use]
+            pub fn with_operations_of(mut self, other: &Self) -> Self {
+                $($(self.$operation.clone_from(&other.$operation);)?)+
+                self
+            }
+        }
+    };
+}
+
+unmerged! {
     "classRef",
-    "deletion",
+    "deletion": deletion,
     "image",
-    "paused",
-    "restore",
-    "rolloutAfter",
+    "paused": paused,
+    "restore": restore,
+    "rolloutAfter": rollout_after,
     "tenant",
     "version",
     "workers",
-];
+}
 
 /// The class of a guest.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]

@@ -5,12 +5,15 @@
 
 use anyhow::{Context as _, ensure};
 use guestcluster_api::backup::IDENTITY_KEY;
+use guestcluster_api::labels;
 use guestcluster_api::restore::RestoreRequest;
 use guestcluster_api::{GuestCluster, GuestClusterSpec};
 use guestcluster_backup::Keys;
 use guestcluster_backup::archive::{Header, read_header};
 use guestcluster_backup::restore::{last_ordinals, saved_cluster};
 use guestcluster_planner::decide::minor_release;
+use guestcluster_planner::desired::put_in_force;
+use guestcluster_planner::record;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::api::{ApiResource, DynamicObject, Patch, PatchParams, PostParams};
 use kube::{Api, ResourceExt};
@@ -106,7 +109,16 @@ impl Command<'_> {
                 .iter()
                 .filter(|object| object["kind"] == resource.kind)
             {
-                let object: DynamicObject = serde_json::from_value(saved.clone())?;
+                let mut object: DynamicObject = serde_json::from_value(saved.clone())?;
+                if resource.kind == "Secret"
+                    && record::holders(&self.options.name).contains(&object.name_any())
+                {
+                    let record =
+                        record::from_backup(&saved_cluster(header)?.status.unwrap_or_default());
+                    object
+                        .annotations_mut()
+                        .insert(labels::RECORD.to_owned(), record);
+                }
                 let subject = format!("{} {}", resource.kind, object.name_any());
                 match api.create(&PostParams::default(), &object).await {
                     Ok(_) => println!("Created {subject}"),
@@ -127,6 +139,7 @@ pub(super) fn manifest(
     patch: Option<&Value>,
 ) -> anyhow::Result<Value> {
     let mut cluster = saved_cluster(header)?;
+    put_in_force(&mut cluster);
     let last_ordinal = last_ordinals(&cluster)
         .into_values()
         .max()

@@ -28,7 +28,7 @@ pub(crate) fn select_for_guest(stores: &Stores, desired: &mut Desired) {
             found.or_else(|| kubevirt.status.as_ref()?.default_architecture.clone())
         })
     });
-    for pool in &mut desired.pools {
+    for pool in desired.all_pools_mut() {
         select(&mut pool.requirements.node_selector, architecture.clone());
     }
 }

@@ -114,29 +114,34 @@ impl Context {
             cluster,
             desired: &desired,
         };
-        let mut status = cluster.status.clone().unwrap_or_default();
-        if let Some(errors) = &errors {
-            status = report::invalid(cluster, errors, &status, now());
+        let previous = cluster.status.clone().unwrap_or_default();
+        let invalid = errors
+            .as_ref()
+            .map(|errors| report::invalid(cluster, errors, &previous, now()));
+        // A running guest is still maintained, using the valid parts of its spec.
+        if let Some(status) = invalid.as_ref().filter(|status| !status.initialised) {
             self.reporter()
-                .report_invalid(&scope, &status, state)
+                .report_invalid(&scope, status, state)
                 .await?;
             self.memories.set_settled(key, true);
-            // A running guest is still maintained, using the valid parts of its spec.
-            if !status.initialised {
-                self.memories.health.forget(key);
-                return Ok(Requeue::OnChange);
-            }
+            self.memories.health.forget(key);
+            return Ok(Requeue::OnChange);
         }
         let mut observed = Box::pin(self.observe(&scope, state)).await;
         let (now, started) = (now(), monotonic());
-        let plan = if errors.is_some() {
-            plan_for_invalid_spec(&desired, &observed, &status, now)
+        let (plan, status) = if let Some(mut status) = invalid {
+            report::add_revocation(&mut status, &desired, &observed, &previous, now);
+            (
+                plan_for_invalid_spec(&desired, &observed, &previous, now),
+                status,
+            )
         } else {
-            let plan = plan(&desired, &observed, &status, now);
+            let plan = plan(&desired, &observed, &previous, now);
             self.record_metrics(&plan, monotonic().saturating_duration_since(started));
-            status = report::status(&desired, &observed, &plan, &status, now);
-            plan
+            let status = report::status(&desired, &observed, &plan, &previous, now);
+            (plan, status)
         };
+        drop(previous);
         observe::infra::drop_unneeded_hosts(&mut observed.infra, &plan);
         let run = Reconcile {
             scope: &scope,
@@ -145,19 +150,30 @@ impl Context {
             status: &status,
             now,
         };
+        self.execute_and_report(run, errors.is_some(), state).await
+    }
+
+    async fn execute_and_report(
+        &self,
+        run: Reconcile<'_>,
+        is_invalid: bool,
+        state: &mut ClusterState,
+    ) -> Result<Requeue, Error> {
         let execution = self.execute(&run, state).await;
         self.memories
             .health
             .record(&self.stores, &run, &state.failed_writes);
         let requeue = requeue(&run, &execution);
         let requeue = execution.retry.into_iter().fold(requeue, sooner);
-        let reported = if errors.is_some() {
+        self.memories
+            .set_settled(run.scope.key, is_invalid || is_settled(run.plan, requeue));
+        let reported = if is_invalid {
             events::publish_actions(&self.events, &run, &execution).await;
-            Ok(None)
+            let written = self.reporter().report_invalid(run.scope, run.status, state);
+            written.await.map(|()| None)
         } else {
-            self.memories.set_settled(key, is_settled(&plan, requeue));
             let revised = revised_status(&self.stores, &run, state);
-            let status = revised.as_ref().unwrap_or(&status);
+            let status = revised.as_ref().unwrap_or(run.status);
             self.reporter()
                 .report(&Reconcile { status, ..run }, &execution, state)
                 .await

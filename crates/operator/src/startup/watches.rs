@@ -34,6 +34,7 @@ use guestcluster_api::{GuestCluster, GuestClusterBackup, HostMaintenance, labels
 use guestcluster_foreign::cdi::DataVolume;
 use guestcluster_foreign::core::{HostNode, LauncherPod, SlimVolume};
 use guestcluster_foreign::kubevirt::KubeVirt;
+use guestcluster_planner::desired::put_in_force;
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::error::is_absent;
 use guestcluster_shell::queue::Queue;
@@ -163,7 +164,7 @@ impl Watches {
         capi_machines: &CapiMachines,
         installed: Installed,
     ) -> Self {
-        let clusters = Watch::new(Api::all(client.clone())).slim(GuestCluster::apply_class);
+        let clusters = Watch::new(Api::all(client.clone())).slim(put_in_force);
         let (clusters, clusters_feed) = clusters.split();
         let maintenances = Watch::new(Api::<HostMaintenance>::all(client.clone()));
         let (maintenances, maintenances_feed) = maintenances.split();

@@ -4,6 +4,7 @@
 
 use guestcluster_api::labels;
 
+use super::CredentialsAction;
 use super::{Action, FirstBoot, Kind};
 
 impl Action {
@@ -18,7 +19,9 @@ impl Action {
             | (Self::MintKubeconfig { .. }, Self::MoveEndpoint { .. })
             // Scrubbing ends the attempts to revoke the token.
             | (Self::DeleteToken { .. }, Self::ScrubUserData { .. }) => true,
-            // A worker's kubelet keeps the endpoint that it finds when it joins.
+            // The endpoint opens only to a guest that has the current binding.
+(Self::Credentials(CredentialsAction::BindAdmins(_)), Self::Apply(object)) => object.body["spec"]["selector"][labels::ENDPOINT] == labels::ENDPOINT_SERVING,
+// A worker's kubelet keeps the endpoint that it finds when it joins.
             (Self::MoveEndpoint { .. }, Self::WriteUserData(data)) => data.boot == FirstBoot::JoinWorker,
             // A new guest does not start without its isolation.
             (Self::Apply(object), Self::WriteUserData(data)) if object.kind == Kind::NetworkPolicy => {

@@ -7,6 +7,8 @@
 use std::collections::BTreeMap;
 
 use guestcluster_api::autoscaler::AutoscalingStatus;
+use guestcluster_api::operations::Activity;
+use guestcluster_api::restore::Edit;
 use guestcluster_api::spec::CapacityPolicy;
 
 use super::{Range, recorded};
@@ -22,10 +24,9 @@ pub(super) struct Grant {
     pub refused: u32,
 }
 
-/// Returns whether a restore or a hibernation makes the guest's Nodes and Pods meaningless.
+/// Returns whether the guest's Nodes and Pods say nothing about the size that it needs.
 pub(super) fn is_frozen(context: &Context<'_>) -> bool {
-    crate::hibernation::has_stopped_vm(context.observed)
-        || crate::restore::phase(context.previous).is_some_and(|phase| !phase.is_finished())
+    !context.runs(Activity::Autoscaling)
 }
 
 /// `sizes` has the sizes of the other pools.
@@ -38,8 +39,12 @@ pub(super) fn grant(
     let (state, machines) = (&context.observed.autoscaler, context.members(&pool.name));
     let before = recorded(context.previous, &pool.name);
     let mut record = before.cloned().unwrap_or_default();
-    record.min_replicas = range.min;
+    if before.is_none() || context.desired.source.edit == Edit::None {
+        record.min_replicas = range.min;
+    }
     record.replicas = match before {
+        // A lower maximum can be reverted until it has removed a machine.
+        Some(before) if !context.runs(Activity::ScaleDown) => before.replicas,
         Some(_) => pool.replicas,
         None => range.clamp(count(machines.len())),
     };

@@ -5,7 +5,8 @@ use guestcluster_capacity::Quantity;
 use serde_json::{Value, json};
 
 /// These affect only the inside of the guest, or are limited by the quota.
-const ALWAYS_ALLOWED: [&str; 4] = [
+const ALWAYS_ALLOWED: [&str; 5] = [
+    "credentials.kubeconfigGeneration",
     "workers[].labels",
     "workers[].name",
     "workers[].replicas",
@@ -17,12 +18,12 @@ pub(super) struct Bounds<'a>(pub &'a [AllowedOverride]);
 impl Bounds<'_> {
     /// Returns whether a tenant may set this field, or a part of it.
     pub fn allows(&self, path: &str) -> bool {
-        let is_related = |bound: &AllowedOverride| {
-            below(path, &bound.path)
-                .or(below(&bound.path, path))
-                .is_some()
-        };
-        ALWAYS_ALLOWED.contains(&path) || self.0.iter().any(is_related)
+        let mut allowed = self
+            .0
+            .iter()
+            .map(|bound| &*bound.path)
+            .chain(ALWAYS_ALLOWED);
+        allowed.any(|allowed| below(path, allowed).or(below(allowed, path)).is_some())
     }
 
     /// Describes what a tenant may set.
@@ -38,6 +39,16 @@ impl Bounds<'_> {
 
     /// Checks a scalar, map or list against every bound on it or on its items.
     pub fn check(&self, path: &str, value: &Value) -> Result<(), String> {
+        // Unless it has a bound of its own, autoscaling must not take a pool past that of its replicas.
+        let is_size = path == "workers[].autoscaling.maxReplicas"
+            && self.0.iter().all(|bound| bound.path != path);
+        for bound in self
+            .0
+            .iter()
+            .filter(|bound| is_size && bound.path == "workers[].replicas")
+        {
+            in_range(bound, value).map_err(|error| format!(": {error}"))?;
+        }
         let mut bounds = self
             .0
             .iter()

@@ -1,5 +1,6 @@
 //! Enforces a tenant's quota over its guests of one class.
 
+use guestcluster_api::GuestCluster;
 use guestcluster_api::GuestClusterStatus;
 use guestcluster_api::class::Quota;
 use guestcluster_api::{GuestClusterSpec, Reason};
@@ -54,7 +55,7 @@ pub(super) fn check(
                 .class()
                 .is_some_and(|applied| applied.name.as_deref() == Some(class));
             if is_of_class && guest.metadata.uid != input.cluster.metadata.uid {
-                used += usage(&guest.spec, guest.status.as_ref())[index];
+                used += reserved(&guest, index);
             }
         }
         if used + after[index] > limit {
@@ -77,4 +78,19 @@ pub(super) fn check(
         }
     }
     Ok(())
+}
+
+/// While a restore's edit can be reverted, the guest may end up with either spec.
+fn reserved(guest: &GuestCluster, resource: usize) -> Quantity {
+    let both = guest.class().and_then(|class| {
+        Some([
+            class.before_restore.as_ref()?.class()?.spec()?,
+            class.spec()?,
+        ])
+    });
+    let specs = both.iter().flatten().chain([&guest.spec]);
+    specs
+        .map(|spec| usage(spec, guest.status.as_ref())[resource])
+        .max()
+        .unwrap_or_default()
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use guestcluster_api::backup::{BackupLocation, Destination};
 use guestcluster_api::class::{AppliedClass, GuestClusterClassSpec};
+use guestcluster_api::operations::Mode;
 use guestcluster_api::restore::{RestorePhase, RestoreStatus};
 use guestcluster_api::{GuestCluster, GuestClusterBackup, GuestClusterSpec, GuestClusterStatus};
 use serde_json::json;
@@ -21,14 +22,18 @@ pub fn refuse_restore(
     let (status, request) = (cluster.status.as_ref()?, cluster.spec.restore.as_ref()?);
     let (class, location) = (cluster.class()?, request.location.as_ref()?);
     let last = status.restore.as_ref();
-    let is_new = last.is_none_or(|last| last.phase.is_finished() && last.request.id < request.id);
-    if !is_new || cluster.spec.paused || !cluster.has_effective_spec() {
+    if !request.is_due(last) || Mode::of(cluster) == Mode::Paused || !cluster.has_effective_spec() {
         return None;
     }
     let is_named = |destination: &Destination, key: &str| {
         key == location.key_secret && storage(destination) == storage(&location.destination)
     };
-    let policy = cluster.spec.backup.as_ref();
+    let policy = status
+        .edited_spec
+        .as_deref()
+        .unwrap_or(&cluster.spec)
+        .backup
+        .as_ref();
     if policy.is_some_and(|policy| is_named(&policy.destination, &policy.key_secret))
         || may_override(class, location)
     {

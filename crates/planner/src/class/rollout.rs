@@ -70,14 +70,22 @@ pub fn plan(input: &Input<'_>) -> GuestClusterRolloutStatus {
     let mut status = input.rollout.status.clone().unwrap_or_default();
     let (phase, message) = gates::class(input).unwrap_or_else(|| {
         let mut members = members(input, &status);
-        let outcome = advance(input, &mut members);
+        let failed = failed_and_gone(input, &status);
+        let outcome = match failed.first().filter(|_| !input.rollout.spec.paused) {
+            Some(entry) => halted(entry),
+            None => advance(input, &mut members),
+        };
         status.summary = format!(
             "{}/{}",
             in_state(&members, GuestState::Updated).count(),
             members.len()
         );
         status.revision = Some(input.rollout.spec.revision.clone());
-        status.guests = members.into_iter().map(|member| member.entry).collect();
+        status.guests = members
+            .into_iter()
+            .map(|member| member.entry)
+            .chain(failed)
+            .collect();
         outcome
     });
     let generation = input.rollout.metadata.generation.unwrap_or_default();
@@ -248,12 +256,7 @@ fn start(
 
 fn in_progress(members: &[Member<'_>]) -> Option<Outcome> {
     if let Some(entry) = in_state(members, GuestState::Unhealthy).next() {
-        let message = format!(
-            "{} is unhealthy: {}. Fix it, roll out another revision, or add it to spec.selector.exclude",
-            entry.name,
-            entry.message.as_deref().unwrap_or_default()
-        );
-        return Some((RolloutPhase::Halted, message));
+        return Some(halted(entry));
     }
     let names: Vec<_> = in_state(members, GuestState::Updating)
         .map(|entry| entry.name.as_str())
@@ -297,4 +300,30 @@ fn blocked(summary: &str, members: &[Member<'_>]) -> Outcome {
         .chain(causes.take(3))
         .collect();
     (RolloutPhase::Blocked, sentences.join(". "))
+}
+
+fn halted(entry: &GuestProgress) -> Outcome {
+    let message = format!(
+        "{} is unhealthy: {}. Fix it, roll out another revision, or add it to spec.selector.exclude",
+        entry.name,
+        entry.message.as_deref().unwrap_or_default()
+    );
+    (RolloutPhase::Halted, message)
+}
+
+/// A tenant who deletes or orphans a guest that the revision broke does not release it to the others.
+fn failed_and_gone(input: &Input<'_>, previous: &GuestClusterRolloutStatus) -> Vec<GuestProgress> {
+    let spec = &input.rollout.spec;
+    let exists = |name: &String| {
+        input.guests.iter().any(|guest| {
+            guest.metadata.deletion_timestamp.is_none() && qualified_name(guest) == *name
+        })
+    };
+    let stays = |entry: &&GuestProgress| {
+        entry.state == GuestState::Unhealthy
+            && previous.revision.as_ref() == Some(&spec.revision)
+            && !spec.selector.exclude.contains(&entry.name)
+            && !exists(&entry.name)
+    };
+    previous.guests.iter().filter(stays).cloned().collect()
 }

@@ -9,6 +9,7 @@ use guestcluster_placement::Rollout;
 
 use super::preflight::{host_refusals, parse_version};
 use super::{Context, blockers, capacity, endpoint, eviction, quota};
+use crate::context::removal;
 use crate::desired::Pool;
 use crate::disruption::DisruptionReason;
 use crate::machines::MachineView;
@@ -139,7 +140,14 @@ pub(super) fn target(context: &Context<'_>, pool: &Pool) -> Target {
     let Some(first) = outdated.first() else {
         return target;
     };
-    let mut progress = if pool.role == Role::Worker && is_control_plane_outdated(context) {
+    let holds = outdated.iter().map(|m| {
+        context
+            .signals
+            .hold(removal::activity(context, m, DisruptionReason::Outdated))
+    });
+    let mut progress = if let Some(cause) = holds.min().flatten() {
+        format!("waiting, because {cause}")
+    } else if pool.role == Role::Worker && is_control_plane_outdated(context) {
         "waiting for the control-plane rollout".to_owned()
     } else {
         target.outdated = outdated.len();

@@ -136,7 +136,7 @@ fn workers_are_next(context: &Context<'_>) -> bool {
         && rotation::keys_for(context, Role::Worker) == context.keys
 }
 
-fn has_not_started(machine: &MachineView<'_>) -> bool {
+pub(crate) fn has_not_started(machine: &MachineView<'_>) -> bool {
     let is_blank = machine.user_data.is_none()
         && machine.is_lost()
         && machine.member.is_none()

@@ -8,6 +8,7 @@ use k8s_openapi::jiff::SignedDuration;
 use super::{revocation, rotation};
 use crate::desired::Desired;
 use crate::observed::Observed;
+use crate::record::Revocations;
 use crate::report::{Facts, Verdict, blocked_by, no, yes};
 
 const CA_WARNING_PERIOD: SignedDuration = SignedDuration::from_hours(2 * 8760);
@@ -28,21 +29,29 @@ pub(crate) fn status(
         CredentialsStatus::default(),
     );
     status.admin_group.clone_from(&kubeconfig.admin_group);
+    status.revocations = Revocations::of(desired, observed, previous).text();
     (status.generation, status.also_trusted) = (keys.signing, keys.other);
     Some(status)
 }
 
 pub(crate) fn is_in_use(facts: &Facts<'_>) -> bool {
     facts.desired.credentials != Credentials::default()
+        || facts.desired.source.has_held_rotation
         || rotation::keys(facts.desired, facts.observed).serial > 0
 }
 
 pub(crate) fn up_to_date(facts: &Facts<'_>) -> Verdict {
     let (desired, observed) = (facts.desired, facts.observed);
-    if let Some(cause) = revocation::pending(desired, observed) {
+    if let Some(cause) = revocation::pending(desired, observed, facts.status) {
         return no(
             Reason::Revoking,
             format!("The revocation is waiting for {cause}"),
+        );
+    }
+    if desired.source.has_held_rotation {
+        return no(
+            Reason::Rotating,
+            "The rotation is waiting for its spec to take effect: see the Stalled condition",
         );
     }
     if let Some(verdict) = blocked_by(facts, &[Reason::Rotating]) {

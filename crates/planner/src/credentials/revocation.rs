@@ -1,108 +1,161 @@
 //! Revokes kubeconfigs by changing the group that their certificates need.
 //!
-//! The group depends on the CA Secret's UID and on a counter that only grows. Neither a reverted
-//! spec nor a restore can therefore bring an earlier one back.
+//! Invariants:
+//! 1. The group depends on the CA Secret's UID and on a count in the lasting record that only grows.
+//!    No reverted spec, repaired Secret or restore brings an earlier one back.
+//! 2. A control plane that may start with an earlier binding gets no traffic from the endpoint
+//!    Service until the current one is applied.
 
-use guestcluster_api::{Reason, labels, names};
+use guestcluster_api::labels::Role;
+use guestcluster_api::operations::Mode;
+use guestcluster_api::{GuestClusterStatus, Reason, names};
 use serde_json::json;
 
-use super::action::CredentialsAction;
-use crate::action::{Action, Kind, VersionedRef};
-use crate::context::Context;
+use crate::action::{Action, CredentialsAction};
+use crate::context::{Context, endpoint};
 use crate::decide::{Flow, PlanBuilder};
 use crate::desired::Desired;
 use crate::observed::{Observed, Secret};
+use crate::record::Revocations;
 use crate::render;
 
 /// The guest's ClusterRoleBinding for the current group.
 pub const ADMIN_BINDING: &str = "guestcluster:admins";
 const RBAC: &str = "rbac.authorization.k8s.io";
 
-/// Returns the last `kubeconfigGeneration`, and how often it has changed.
-fn record(ca: &Secret) -> (u32, u32) {
-    let parse = || {
-        let (generation, changes) = ca.revocations.as_ref()?.split_once('/')?;
-        Some((generation.parse().ok()?, changes.parse().ok()?))
-    };
-    parse().unwrap_or_default()
-}
-
 /// Returns the group that administrators must be in.
-pub(crate) fn admin_group(desired: &Desired, observed: &Observed) -> Option<String> {
+fn admin_group(
+    desired: &Desired,
+    observed: &Observed,
+    status: &GuestClusterStatus,
+) -> Option<String> {
     let ca = observed
         .secrets
         .get(&names::secrets::ca(&desired.identity.name))?;
-    let id = render::digest(&format!("{}/{}", ca.meta.uid, record(ca).1), 16);
+    let count = Revocations::of(desired, observed, status).count;
+    let id = render::digest(&format!("{}/{count}", ca.meta.uid), 16);
     Some(format!("{ADMIN_BINDING}:{id}"))
 }
 
+fn is_closed(desired: &Desired, observed: &Observed) -> Option<bool> {
+    observed
+        .services
+        .get(&names::endpoint_service(&desired.identity.name))
+        .map(render::is_closed)
+}
+
 /// Returns the group for the kubeconfig Secret. It changes only once the new one works.
-pub(crate) fn group_to_issue(context: &Context<'_>, existing: Option<&Secret>) -> Option<String> {
-    let group = admin_group(context.desired, context.observed);
+pub(super) fn group_to_issue(context: &Context<'_>, existing: Option<&Secret>) -> Option<String> {
+    let group = admin_group(context.desired, context.observed, context.previous);
     let is_bound = context
         .observed
         .guest
         .known()
         .is_some_and(|guest| guest.admin_group == group);
-    match existing {
-        Some(secret) if context.initialised && !is_bound => secret.admin_group.clone(),
+    let reported = context
+        .previous
+        .credentials
+        .as_ref()
+        .map(|own| &own.admin_group);
+    match existing.map(|secret| &secret.admin_group).or(reported) {
+        Some(issued) if !is_bound => issued.clone(),
         _ => group,
     }
 }
 
 /// Returns what a revocation is waiting for.
-pub(super) fn pending(desired: &Desired, observed: &Observed) -> Option<&'static str> {
-    let secret = |name: fn(&str) -> String| observed.secrets.get(&name(&desired.identity.name));
-    let (generation, changes) = record(secret(names::secrets::ca)?);
-    let group = admin_group(desired, observed);
-    if generation != desired.credentials.kubeconfig_generation {
-        Some("the operator to record it")
-    } else if changes == 0 {
-        None
-    } else if observed
-        .guest
-        .known()
-        .is_some_and(|guest| guest.admin_group != group)
-    {
-        Some("the guest to accept the new ClusterRoleBinding")
-    } else {
-        (secret(names::secrets::kubeconfig)?.admin_group != group)
-            .then_some("the guest's API to respond, and the kubeconfig to be renewed")
+pub(super) fn pending(
+    desired: &Desired,
+    observed: &Observed,
+    status: &GuestClusterStatus,
+) -> Option<&'static str> {
+    let (name, recorded) = (
+        &desired.identity.name,
+        Revocations::of(desired, observed, status),
+    );
+    if recorded.generation != desired.credentials.kubeconfig_generation {
+        return Some("the operator to record it");
+    }
+    if recorded.count == 0 {
+        return None;
+    }
+    let group = admin_group(desired, observed, status);
+    let kubeconfig = observed.secrets.get(&names::secrets::kubeconfig(name));
+    let is_issued = kubeconfig.is_some_and(|secret| secret.admin_group == group);
+    match observed.guest.known() {
+        Some(guest) if group.is_some() && guest.admin_group != group => {
+            Some("the guest to accept the new ClusterRoleBinding")
+        }
+        _ if is_issued => None,
+        _ if group.is_none()
+            || observed
+                .damaged_secrets
+                .contains_key(&names::secrets::ca(name)) =>
+        {
+            Some("a valid CA Secret")
+        }
+        Some(_) => Some("the kubeconfig to be renewed"),
+        None => Some("the guest's API to respond"),
     }
 }
 
 pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
-    let (desired, observed) = (context.desired, context.observed);
-    let name = names::secrets::ca(&desired.identity.name);
-    let (Some(ca), group) = (observed.secrets.get(&name), admin_group(desired, observed)) else {
-        return Flow::Next;
-    };
-    if let Some(cause) = pending(desired, observed).filter(|_| context.initialised) {
+    let (desired, observed, status) = (context.desired, context.observed, context.previous);
+    let pending = pending(desired, observed, status).filter(|_| context.initialised);
+    if let Some(cause) = pending {
         plan.block(
             Reason::Revoking,
             format!("The revocation is waiting for {cause}"),
         );
     }
-    let ((generation, changes), requested) =
-        (record(ca), desired.credentials.kubeconfig_generation);
-    if generation != requested {
-        let value = format!("{requested}/{}", changes.saturating_add(1));
-        plan.push(Action::Annotate {
-            object: VersionedRef::new(Kind::Secret, &name, &ca.meta),
-            annotations: [(labels::REVOCATIONS, value)].into(),
+    let Some(group) = admin_group(desired, observed, status) else {
+        return Flow::Next;
+    };
+    let is_serving = !crate::restore::is_switching(status)
+        && context.machines.values().any(|m| {
+            m.role == Role::ControlPlane && !m.is_stopped() && m.vm.is_some_and(|vm| vm.ready)
         });
-    } else if observed
-        .guest
-        .known()
-        .is_some_and(|guest| guest.admin_group != group)
-    {
-        plan.push(Action::Credentials(CredentialsAction::BindAdmins(json!({
-            "apiVersion": format!("{RBAC}/v1"),
-            "kind": "ClusterRoleBinding",
-            "metadata": { "name": ADMIN_BINDING },
-            "roleRef": { "apiGroup": RBAC, "kind": "ClusterRole", "name": "cluster-admin" },
-            "subjects": [{ "apiGroup": RBAC, "kind": "Group", "name": group }],
-        }))));
+    let service = || endpoint::with_machine_source_ranges(desired, observed);
+    let (is_closed, bind) = (is_closed(desired, observed), binding(&group));
+    if is_closed == Some(false) && !is_serving && (pending.is_some() || may_rewind(context)) {
+        let close = Action::Apply(render::closed_endpoint_service(&service()));
+        let is_rejected = observed.rejections.contains_key(&close.id());
+        plan.push(close);
+        return if is_rejected { Flow::Next } else { Flow::Stop };
+    }
+    let Some(guest) = observed.guest.known() else {
+        return Flow::Next;
+    };
+    if is_closed == Some(true) && is_serving {
+        // The probe may be of the previous control plane, so the binding is applied in any case.
+        let is_rejected = observed.rejections.contains_key(&bind.id());
+        let mut actions = [bind, Action::Apply(render::endpoint_service(&service()))];
+        // What rejects it may be a webhook whose Pods need the endpoint in order to start.
+        if is_rejected {
+            actions.reverse();
+        }
+        plan.inner.actions.extend(actions);
+    } else if guest.admin_group.as_ref() != Some(&group) {
+        plan.push(bind);
     }
     Flow::Next
+}
+
+/// Returns whether a restore is about to serve data that may bind a revoked group. A recreated guest
+/// does not know what was revoked after its backup.
+fn may_rewind(context: &Context<'_>) -> bool {
+    let desired = context.desired;
+    matches!(context.mode(), Mode::Switching | Mode::Rebuilding)
+        && (desired.identity.taken_back_by.is_some()
+            || Revocations::of(desired, context.observed, context.previous).count > 0)
+}
+
+fn binding(group: &str) -> Action {
+    Action::Credentials(CredentialsAction::BindAdmins(json!({
+        "apiVersion": format!("{RBAC}/v1"),
+        "kind": "ClusterRoleBinding",
+        "metadata": { "name": ADMIN_BINDING },
+        "roleRef": { "apiGroup": RBAC, "kind": "ClusterRole", "name": "cluster-admin" },
+        "subjects": [{ "apiGroup": RBAC, "kind": "Group", "name": group }],
+    })))
 }

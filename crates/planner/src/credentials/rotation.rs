@@ -6,6 +6,7 @@
 //! 3. No machine is created while the Secrets or `cluster-info` disagree.
 
 use guestcluster_api::labels::{self, Role};
+use guestcluster_api::operations::Activity;
 use guestcluster_api::spec::RotationStep;
 use guestcluster_api::{Reason, names};
 use serde_json::{Value, json};
@@ -26,11 +27,45 @@ fn of_secrets<'a>(desired: &'a Desired, observed: &'a Observed) -> impl Iterator
         .map(|secret| secret.keys)
 }
 
-/// Returns the state of the Secret that is furthest ahead.
+/// Returns the state that is furthest ahead. Machines still show it if every Secret was replaced.
 pub(crate) fn keys(desired: &Desired, observed: &Observed) -> Keys {
-    of_secrets(desired, observed)
+    of_machines(observed)
+        .chain(of_secrets(desired, observed))
         .max_by_key(|keys| keys.serial)
         .unwrap_or_default()
+}
+
+fn of_machines(observed: &Observed) -> impl Iterator<Item = Keys> {
+    let user_data = observed
+        .secrets
+        .values()
+        .filter(|secret| secret.meta.machine.is_some());
+    user_data
+        .map(|secret| secret.keys)
+        .filter(|keys| keys.serial > 0)
+}
+
+/// Reports a Secret that lacks keys which are in use, because it was restored from an older backup.
+pub(crate) fn outdated_secret(context: &Context<'_>) -> Option<Blocker> {
+    let is_used = || of_machines(context.observed).any(|keys| keys == context.keys);
+    let is_outdated = |name: &String| {
+        context.observed.secrets.get(name).is_some_and(|secret| {
+            match context.keys.serial.saturating_sub(secret.keys.serial) {
+                0 => false,
+                // One step can be repeated, unless it would generate other keys than the machines have.
+                1 => secret.keys.other.is_none() && context.keys.other.is_some() && is_used(),
+                _ => true,
+            }
+        })
+    };
+    let name = CaKind::required(context.desired)
+        .map(|ca| ca.secret(&context.desired.identity.name))
+        .find(is_outdated)?;
+    let message = format!(
+        "Secret {name} is from before the guest's keys were rotated: restore it, with its labels, \
+         from a newer backup"
+    );
+    Some(Blocker::for_user(Reason::CertificateDamaged, message))
 }
 
 fn is_torn(context: &Context<'_>, current: Keys) -> bool {
@@ -84,9 +119,7 @@ pub(crate) fn creation_blocker(context: &Context<'_>) -> Option<Blocker> {
 /// Returns what the current state is waiting for.
 pub(super) fn pending(context: &Context<'_>) -> Option<String> {
     let keys = context.keys;
-    if crate::restore::phase(context.previous).is_some_and(|phase| !phase.is_finished()) {
-        return Some("the restore to end".to_owned());
-    }
+
     if let Some(machine) = context.machines.values().find(|m| is_outdated(context, m)) {
         let is_held = machine.is_unmanaged() || machine.is_held_by_user();
         let hint = if is_held {
@@ -123,8 +156,14 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     {
         return Flow::Next;
     }
-    let pending = pending(context);
-    let next = next.filter(|(_, must_wait)| !must_wait || pending.is_none());
+    let hold = context
+        .signals
+        .hold(Activity::Rotation)
+        .filter(|_| next.is_some());
+    let pending = hold
+        .map(|cause| format!("its turn, because {cause}"))
+        .or_else(|| pending(context));
+    let next = next.filter(|(_, must_wait)| hold.is_none() && (!must_wait || pending.is_none()));
     let change = is_torn(context, keys).then_some(keys);
     if let Some(keys) = change
         .or_else(|| first_keys(context))

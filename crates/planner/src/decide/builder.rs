@@ -5,6 +5,7 @@ use k8s_openapi::jiff::Timestamp;
 
 use crate::action::{Action, Blocker, Kind, Plan, Requeue, VersionedRef};
 use crate::context::Context;
+use crate::context::removal::{self, Grounds};
 use crate::observed::Meta;
 
 /// Collects the output of the steps.
@@ -29,6 +30,34 @@ impl PlanBuilder {
 
     /// Plans the deletion of the observed version of an object, unless it is already terminating.
     pub(crate) fn delete(&mut self, kind: Kind, name: &str, meta: &Meta, reason: &str) {
+        let holds_data = matches!(
+            kind,
+            Kind::VirtualMachine | Kind::DataVolume | Kind::Claim | Kind::VolumeSnapshot
+        );
+        debug_assert!(!holds_data, "{name} needs a verdict: use `destroy`");
+        if !holds_data {
+            self.push_delete(kind, name, meta, reason);
+        }
+    }
+
+    /// Like [`Self::delete`], for a machine's objects and whatever else can hold data.
+    pub(crate) fn destroy(
+        &mut self,
+        context: &Context<'_>,
+        grounds: Grounds,
+        (kind, name, meta): (Kind, &str, &Meta),
+        reason: &str,
+    ) {
+        match removal::verdict(context, meta, grounds) {
+            Ok(()) => self.push_delete(kind, name, meta, reason),
+            Err(cause) => self.block(
+                Reason::Pending,
+                format!("{} {name} is kept, because {cause}", kind.name()),
+            ),
+        }
+    }
+
+    fn push_delete(&mut self, kind: Kind, name: &str, meta: &Meta, reason: &str) {
         if !meta.deleting {
             self.push(Action::Delete {
                 object: VersionedRef::new(kind, name, meta),

@@ -18,6 +18,7 @@ use super::disruption::{backoff_elapsed, ensure_drained, ensure_withdrawn};
 use super::{Flow, PlanBuilder};
 use crate::action::{Action, Kind};
 use crate::context::preflight::version_mismatch;
+use crate::context::removal::Grounds;
 use crate::context::{Context, quorum};
 use crate::machines::{MachineView, Phase};
 use crate::observed::{EtcdMember, GuestNode, Meta, Observed};
@@ -69,7 +70,12 @@ fn remove_failed(context: &Context<'_>, plan: &mut PlanBuilder, machine: &Machin
     if let Some(vm) = machine.vm {
         // The console is deleted with the VM, so only the event keeps the cause.
         let reason = format!("bootstrap of {} failed: {cause}", machine.name);
-        plan.delete(Kind::VirtualMachine, &machine.name, &vm.meta, &reason);
+        plan.destroy(
+            context,
+            Grounds::FailedBootstrap,
+            (Kind::VirtualMachine, &machine.name, &vm.meta),
+            &reason,
+        );
     }
 }
 
@@ -114,7 +120,7 @@ fn delete_leftovers(context: &Context<'_>, plan: &mut PlanBuilder, machine: &Mac
     }
     let reason = format!("machine {} was removed", machine.name);
     for (kind, name, meta) in leftovers(context.observed, &machine.name) {
-        plan.delete(kind, name, meta, &reason);
+        plan.destroy(context, Grounds::Leftover, (kind, name, meta), &reason);
     }
 }
 

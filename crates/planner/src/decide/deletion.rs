@@ -1,18 +1,24 @@
 //! Deletes a guest cluster's objects. Safe to interrupt, and works with an unreachable guest.
 
 use guestcluster_api::Reason;
+use guestcluster_api::operations::Mode;
 use guestcluster_api::spec::DiskPolicy;
 
-use super::{Flow, PlanBuilder, addresses, ownership, storage};
+use super::{Flow, PlanBuilder, ownership, storage};
 use crate::action::{Action, Kind, VersionedRef};
 use crate::context::Context;
+use crate::context::mode;
+use crate::context::removal::Grounds;
 use crate::desired::Desired;
 use crate::observed::{Disk, Observed, Vmi};
 use crate::render;
 use crate::volumes::decide as volumes;
 
 pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
-    if !context.desired.identity.deleting {
+    if !matches!(
+        context.mode(),
+        Mode::Protected | Mode::Orphaning | Mode::Deleting
+    ) {
         return Flow::Next;
     }
     if !context.desired.identity.finalizer {
@@ -23,11 +29,9 @@ pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
             Reason::Protected,
             "Deletion is blocked by spec.deletion.protected: set it to false to proceed",
         );
-        // The guest keeps running, so restarted etcd members must stay reachable.
-        addresses::step(context, plan);
-        return Flow::Stop;
+        return Flow::Next;
     }
-    match ownership::is_orphaning(context) {
+    match mode::is_orphaning(context.desired, context.observed) {
         Ok(true) => ownership::release(context, plan),
         Ok(false) => remove(context, plan),
         Err(error) => {
@@ -54,7 +58,12 @@ fn remove(context: &Context<'_>, plan: &mut PlanBuilder) {
         plan.delete(Kind::TlsRoute, &name, &route.meta, &reason);
     }
     for (name, vm) in &observed.vms {
-        plan.delete(Kind::VirtualMachine, name, &vm.meta, &reason);
+        plan.destroy(
+            context,
+            Grounds::Deletion,
+            (Kind::VirtualMachine, name, &vm.meta),
+            &reason,
+        );
     }
     // VMIs are garbage-collected with their VM, except after `--cascade=orphan`.
     let is_orphaned = |(name, _): &(&String, &Vmi)| !observed.vms.contains_key(*name);
@@ -113,7 +122,12 @@ fn remove_disks(context: &Context<'_>, plan: &mut PlanBuilder, reason: &str) -> 
         if retains && !golden.contains(name) {
             retain(context, plan, name, disk);
         } else {
-            plan.delete(Kind::DataVolume, name, &disk.meta, reason);
+            plan.destroy(
+                context,
+                Grounds::Deletion,
+                (Kind::DataVolume, name, &disk.meta),
+                reason,
+            );
         }
     }
     if !retains {

@@ -78,6 +78,7 @@ pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     report_unreachable_hosts(context, plan);
     report_blocked_evictions(context, plan);
     report_unmanaged(context, plan);
+    remediation::report_waiting(context, plan);
     for machine in context.machines.values() {
         let is_selected = selected.contains(&&machine.name);
         let is_removed = machine.is_leaving() || machine.phase() == Phase::Failed;

@@ -6,14 +6,14 @@
 
 use std::collections::BTreeMap;
 
-use guestcluster_api::{Reason, labels, names};
-use serde_json::{Value, json};
+use guestcluster_api::Reason;
+use guestcluster_api::updates::immutable_values;
+use serde_json::Value;
 
 use super::{Flow, PlanBuilder};
-use crate::action::{Action, CaKind, Kind, VersionedRef};
+use crate::action::{Action, CaKind, VersionedRef};
 use crate::context::Context;
-use crate::desired::Desired;
-use crate::observed::{Predecessor, Probe};
+use crate::observed::Predecessor;
 
 pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     if let Some(predecessor) = &context.observed.predecessor
@@ -23,67 +23,34 @@ pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
         return Flow::Stop;
     }
     set_owners(context, plan);
-    // A class can change these fields without the user, and Velero does not wait for `release`.
-    if context.previous.class.is_some() && context.initialised {
-        record_immutable_fields(context, plan);
-    }
-    Flow::Next
-}
 
-/// Returns whether the deletion must keep the cluster's objects, or why that is unknown.
-pub(super) fn is_orphaning<'a>(context: &Context<'a>) -> Result<bool, &'a str> {
-    if context.desired.identity.orphaning {
-        return Ok(true);
-    }
-    match &context.observed.orphaned {
-        Probe::Known(orphaned) => Ok(*orphaned),
-        Probe::Unreachable(error) => Err(error),
-        // No CA is left. If the cached VMs are stale, their deletion fails its precondition.
-        Probe::NotAsked => {
-            let mut vms = context.observed.vms.values();
-            Ok(vms.any(|vm| vm.meta.ownerless && !vm.meta.adopted))
-        }
-    }
+    Flow::Next
 }
 
 /// Removes the finalizer, after recording what a later GuestCluster must match.
 pub(super) fn release(context: &Context<'_>, plan: &mut PlanBuilder) {
-    record_immutable_fields(context, plan);
+    crate::record::step(context, plan);
     plan.push(Action::RemoveFinalizer);
 }
 
-fn record_immutable_fields(context: &Context<'_>, plan: &mut PlanBuilder) {
-    let name = names::secrets::ca(&context.desired.identity.name);
-    let fields = immutable_fields(context.desired).to_string();
-    let ca = context.observed.secrets.get(&name);
-    if let Some(secret) = ca.filter(|ca| ca.immutable_spec.as_ref() != Some(&fields)) {
-        plan.push(Action::Annotate {
-            object: VersionedRef::new(Kind::Secret, &name, &secret.meta),
-            annotations: [(labels::IMMUTABLE_SPEC, fields)].into(),
-        });
-    }
-}
-
-/// Admission compares these on updates, which recreating the GuestCluster bypasses.
-fn immutable_fields(desired: &Desired) -> Value {
-    let endpoint = desired.endpoint();
-    json!({
-        "tenant": desired.tenant,
-        "topology": desired.topology,
-        "addons.kubeProxy": desired.kube_proxy,
-        "network": desired.network.immutable_part(),
-        "controlPlane.encryptionAtRest": desired.control_plane.encryption_at_rest,
-        "controlPlane.endpoint.type": endpoint.type_,
-        "controlPlane.endpoint.vip": endpoint.vip,
-        "controlPlane.endpoint.port": endpoint.port,
-        "controlPlane.endpoint.loadBalancerClass": endpoint.load_balancer_class,
-    })
-}
-
+/// Admission compares the immutable fields on updates, which recreating the GuestCluster bypasses.
 fn take_back(context: &Context<'_>, plan: &mut PlanBuilder, predecessor: &Predecessor) {
     let recorded = predecessor.immutable_spec.as_deref().unwrap_or_default();
-    let recorded: BTreeMap<String, Value> = serde_json::from_str(recorded).unwrap_or_default();
-    let current = immutable_fields(context.desired);
+    let mut recorded: BTreeMap<String, Value> = serde_json::from_str(recorded).unwrap_or_default();
+    let current = immutable_values(
+        &context.desired.source.spec,
+        &context.desired.identity.namespace,
+    );
+    // Earlier releases recorded these fields as one value.
+    if let Some(network) = recorded.remove("network") {
+        let field = |path: &&str| {
+            Some((
+                (*path).to_owned(),
+                network[path.strip_prefix("network.")?].clone(),
+            ))
+        };
+        recorded.extend(current.keys().filter_map(field));
+    }
     let changed: Vec<String> = recorded
         .iter()
         .filter(|(path, value)| current.get(path.as_str()).is_some_and(|now| now != *value))

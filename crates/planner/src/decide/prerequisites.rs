@@ -1,14 +1,13 @@
 //! Creates the cluster-wide objects: CAs, endpoint Service, kubeconfig and CNI.
 
-use guestcluster_api::labels::{self, secret_purpose};
+use guestcluster_api::labels::secret_purpose;
 use guestcluster_api::spec::{Cni, EndpointType};
 use guestcluster_api::{Reason, names};
 
 use super::{Flow, PlanBuilder};
-use crate::action::{Action, CaKind, Kind, VersionedRef};
+use crate::action::{Action, CaKind};
 use crate::context::{Context, endpoint};
-use crate::credentials::{revocation, rotation};
-use crate::drift::Managed;
+use crate::credentials::rotation;
 use crate::gateway;
 use crate::render;
 
@@ -21,6 +20,10 @@ pub(super) fn certificate_authorities(context: &Context<'_>, plan: &mut PlanBuil
             Reason::CertificateDamaged,
             format!("Secret {name} is invalid ({error}): restore it from a backup"),
         );
+        return Flow::Stop;
+    }
+    if let Some(blocker) = rotation::outdated_secret(context) {
+        plan.block_once(blocker);
         return Flow::Stop;
     }
     let missing = CaKind::required(context.desired)
@@ -65,7 +68,9 @@ pub(super) fn endpoint(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     if let Some(address) = previous_cluster_ip(context).filter(|_| service.is_none()) {
         let service = render::former_endpoint_service(context.desired, &address);
         plan.push(Action::Create(service));
-    } else if service.and_then(|service| service.render.as_ref()) != Some(&digest) {
+    } else if service.and_then(|service| service.render.as_ref()) != Some(&digest)
+        && !service.is_some_and(render::is_closed)
+    {
         let mut object = render::endpoint_service(&desired);
         if service.is_none() {
             object = render::with_ipv4(object);
@@ -111,44 +116,6 @@ pub(super) fn previous_cluster_ip(context: &Context<'_>) -> Option<String> {
     let uses_cluster_ip = endpoint.type_ == EndpointType::ClusterIp;
     let (host, _) = endpoint::in_kubeconfig(desired, context.observed)?;
     (uses_cluster_ip && host.parse::<std::net::IpAddr>().is_ok()).then_some(host)
-}
-
-pub(super) fn kubeconfig(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
-    let cluster = &context.desired.identity.name;
-    let name = names::secrets::kubeconfig(cluster);
-    let ca = CaKind::Kubernetes.secret(cluster);
-    let ready = context.observed.secrets.contains_key(&ca);
-    let endpoint = context.endpoint.clone().filter(|_| ready);
-    let existing = context.observed.secrets.get(&name);
-    let has_drifted = crate::drift::decide::repairs(context)
-        .any(|object| matches!(object, Managed::Kubeconfig | Managed::KubeconfigRole));
-    let group = revocation::group_to_issue(context, existing);
-    let is_current = |server: &str| {
-        existing.is_some_and(|existing| {
-            let is_fresh = existing.renew_at.is_none_or(|at| context.now < at);
-            let is_accepted =
-                existing.admin_group == group && existing.keys.signing == context.keys.signing;
-            is_fresh && is_accepted && !has_drifted && existing.server.as_deref() == Some(server)
-        })
-    };
-    let endpoint = endpoint.filter(|endpoint| !is_current(&endpoint::server(endpoint)));
-    if let Some(endpoint) = endpoint {
-        if plan.block_if_taken(context, &name) {
-            return Flow::Stop;
-        }
-        let metadata = render::secret_metadata(context.desired, &name, secret_purpose::KUBECONFIG);
-        let mut metadata = rotation::label(context.keys, metadata);
-        if let Some(group) = group {
-            metadata["annotations"][labels::ADMIN_GROUP] = group.into();
-        }
-        let existing = existing.map(|secret| VersionedRef::new(Kind::Secret, &name, &secret.meta));
-        plan.push(Action::MintKubeconfig {
-            endpoint,
-            metadata,
-            former: existing,
-        });
-    }
-    Flow::Next
 }
 
 pub(super) fn cni(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {

@@ -8,6 +8,7 @@ use super::{Flow, PlanBuilder};
 use crate::action::{Action, Kind, Object};
 use crate::context::Context;
 use crate::context::blockers::{clone_source, unverifying_cdi};
+use crate::context::removal::Grounds;
 use crate::desired::Pool;
 use crate::machines::{MachineView, Phase};
 use crate::observed::Disk;
@@ -45,7 +46,12 @@ pub(super) fn images(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
 pub(super) fn delete_stale_images(context: &Context<'_>, plan: &mut PlanBuilder) {
     for (name, meta) in &context.observed.stale_images {
         let reason = "no cluster in the namespace uses this image";
-        plan.delete(Kind::DataVolume, name, meta, reason);
+        plan.destroy(
+            context,
+            Grounds::Unused,
+            (Kind::DataVolume, name, meta),
+            reason,
+        );
     }
 }
 
@@ -104,7 +110,12 @@ pub(super) fn delete_outdated_disks(
     let mut found = false;
     for (name, disk) in &machine.disks {
         if matches!(&disk.template_hash, Some(hash) if !current.contains(hash)) {
-            plan.delete(Kind::DataVolume, name, &disk.meta, "spec changed");
+            plan.destroy(
+                context,
+                Grounds::Unused,
+                (Kind::DataVolume, name, &disk.meta),
+                "spec changed",
+            );
             found = true;
         }
     }

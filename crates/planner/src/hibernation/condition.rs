@@ -19,6 +19,8 @@ const KUBELET_CERTIFICATE_LIFE: SignedDuration = SignedDuration::from_hours(8760
 /// Time for the rollout that renews the control plane's certificates.
 const RENEWAL_TIME: SignedDuration = SignedDuration::from_hours(24);
 
+const RESUME_TIMEOUT: SignedDuration = SignedDuration::from_mins(15);
+
 /// Conditions that need a running guest.
 const NEED_GUEST: [ConditionType; 9] = [
     ConditionType::AutoscalerReady,
@@ -124,6 +126,9 @@ fn hibernated(facts: &Facts<'_>, previous: &[Condition], is_ready: bool) -> Verd
         );
         return yes(Reason::Hibernated, message);
     }
+    if desired.hibernated && is_stopped {
+        return no(Reason::Hibernating, "Waiting for the machines to shut down");
+    }
     if desired.hibernated {
         let message = "Hibernation is waiting: see the Paused and Reconciling conditions";
         return no(Reason::HibernationPending, message);
@@ -140,19 +145,12 @@ fn hibernated(facts: &Facts<'_>, previous: &[Condition], is_ready: bool) -> Verd
     });
     let starting = || {
         let machines = facts.machines.values();
-        machines.filter(|m| !matches!(m.phase(), Phase::Ready | Phase::Stopped))
+        machines.filter(|m| matches!(m.phase(), Phase::Joined | Phase::Unhealthy))
     };
     if !is_stopped && (!was_stopped || is_ready || starting().next().is_none()) {
         return no(Reason::NotHibernated, "The guest is not hibernated");
     }
-    let lack = starting().find_map(|m| {
-        let cause = m.instance?.unschedulable.as_deref().or(m.pod_rejection())?;
-        Some(format!(
-            "{} no longer fits ({cause}): free up capacity, or add some",
-            m.name
-        ))
-    });
-    if let Some(message) = lack {
+    if let Some(message) = starting().find_map(|m| obstacle(m, facts.now)) {
         return no(Reason::ResumeBlocked, message);
     }
     let ready = facts
@@ -166,4 +164,19 @@ fn hibernated(facts: &Facts<'_>, previous: &[Condition], is_ready: bool) -> Verd
         Reason::Resuming,
         format!("Resuming: {ready} of {all} machines are ready{problem}"),
     )
+}
+
+/// A resume silences alerts and holds up remediation, so it must not hide a failure.
+fn obstacle(machine: &MachineView<'_>, now: Timestamp) -> Option<String> {
+    if let Some(cause) = machine.lack_of_room() {
+        return Some(format!(
+            "{} no longer fits ({cause}): free up capacity, or add some",
+            machine.name
+        ));
+    }
+    let created = machine.live_vmi().and_then(|vmi| vmi.meta.created);
+    let has_failed = created.is_some_and(|at| now.duration_since(at) > RESUME_TIMEOUT)
+        || machine.is_crash_looping()
+        || machine.has_lost_disk();
+    has_failed.then(|| format!("The resume has not finished: {}", machine.state()))
 }

@@ -1,6 +1,7 @@
 //! Maintains mirrors, their backends and the status of the guest's LoadBalancer Services.
 
 use guestcluster_api::Reason;
+use guestcluster_api::operations::Activity;
 use k8s_openapi::jiff::SignedDuration;
 
 use crate::action::{Action, Kind, LoadBalancerAction};
@@ -65,12 +66,7 @@ fn sync(context: &Context<'_>, plan: &mut PlanBuilder) {
     }
     plan.inner.actions.extend(refusals.into_iter().take(BATCH));
     // Cancelling a restore brings back the Services that the snapshot lacks.
-    if context
-        .previous
-        .restore
-        .as_ref()
-        .is_none_or(|restore| restore.phase.is_finished())
-    {
+    if context.runs(Activity::Pruning) {
         for (name, mirror) in mirrors(observed).filter(|(name, _)| !needed.contains(name)) {
             plan.delete(
                 Kind::Service,

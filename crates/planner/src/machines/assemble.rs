@@ -128,11 +128,13 @@ impl<'a> Assembler<'_, 'a> {
             waits_for_host: vmi.is_some() && !has_live_host && !self.replacement_fits(name, pool),
             is_cut_off: !control_plane && observed.is_endpoint_down(),
             never_started: false,
+            waits_to_start: false,
         };
         // Workers outlive the control plane during a restore, and their state is unknown.
         view.asked &=
             self.initialised || self.previous.restore.is_none() || !view.is_bootstrapped();
         view.boot_age = self.boot_age(&view);
+        view.waits_to_start = view.can_still_start(observed);
         view.waits_for_host |= scheduling::waits_for_uncordon(observed, &view);
         view.never_started =
             (!self.initialised && !view.is_waiting() && self.is_outdated_and_stuck(&view))

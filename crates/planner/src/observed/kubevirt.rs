@@ -29,6 +29,8 @@ pub struct Vm {
     pub hibernated_at: Option<Timestamp>,
     /// `metadata.generation`.
     pub generation: i64,
+    /// How many of its VMIs in a row have failed before they ran.
+    pub failed_starts: u32,
 }
 
 /// A VirtualMachineInstance.

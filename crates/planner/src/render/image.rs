@@ -51,7 +51,11 @@ pub fn golden_names(desired: &Desired) -> BTreeSet<String> {
         .pools
         .iter()
         .map(|pool| golden_name_for(desired, pool));
-    of_pools.chain([golden_name(desired)]).collect()
+    let edited = desired.source.edited.as_deref().into_iter().flatten();
+    of_pools
+        .chain([golden_name(desired)])
+        .chain(edited.flat_map(golden_names))
+        .collect()
 }
 
 fn common_disk(desired: &Desired) -> Disk {

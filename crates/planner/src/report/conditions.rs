@@ -114,6 +114,16 @@ pub(super) fn invalid(
         .collect()
 }
 
+pub(super) fn credentials_only(facts: &Facts<'_>, previous: &[Condition]) -> Option<Condition> {
+    let (type_, generation) = (
+        ConditionType::CredentialsUpToDate,
+        facts.desired.identity.generation,
+    );
+    let is_shown = credentials::condition::is_in_use(facts) || !is_omitted(type_, previous);
+    let verdict = evaluate(type_, facts).filter(|_| is_shown)?;
+    Some(condition(type_, verdict, generation, previous, facts.now))
+}
+
 /// Keeps the first message of an outage. Probe errors vary, and each change would be a status
 /// write.
 fn keep_outage_message(type_: ConditionType, verdict: Verdict, previous: &[Condition]) -> Verdict {

@@ -9,7 +9,7 @@
 
 mod failure;
 mod first_machine;
-mod records;
+mod history;
 mod snapshot;
 mod survivor;
 mod verify;
@@ -17,23 +17,30 @@ mod volumes;
 
 use guestcluster_api::Reason;
 use guestcluster_api::labels::Role;
+use guestcluster_api::operations::{Activity, Rule};
 use guestcluster_api::restore::{RestorePhase, RestoreRequest, RestoreStatus};
 use guestcluster_api::spec::Cni;
 
 use crate::action::{Action, EtcdOperation, Kind, RestoreAction, VersionedRef};
+use crate::context::removal::Grounds;
+use crate::context::removal::is_made_by_restore;
 use crate::context::{Context, count};
 use crate::decide::{Flow, PlanBuilder, cleanup};
 use crate::machines::{MachineView, Phase};
 use crate::observed::{AlarmKind, EtcdAlarm};
 use crate::scheduling::OUT_OF_SERVICE;
 pub(crate) use first_machine::leave_forced_hosts;
-pub(crate) use records::start_history;
+pub(crate) use history::start_history;
 use volumes::Data;
 pub(crate) use volumes::undo_switch;
 
 const HALTED: &str = "Halted";
 
 pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    // A refusal is reported too.
+    if context.mode().rule(Activity::Restore) == Rule::Waits {
+        return Flow::Next;
+    }
     if let Some(status) = &new_request(context) {
         return Restore {
             context,
@@ -50,12 +57,7 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
         plan,
         status,
     };
-    if records::copy_status(context, restore.plan, status) == Flow::Stop {
-        if !status.phase.is_finished() {
-            restore.report(&format!("entering phase {:?}", status.phase));
-        }
-        return Flow::Stop;
-    }
+
     if restore.delete_discarded_machines() == Flow::Stop {
         return Flow::Stop;
     }
@@ -92,16 +94,36 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     }
 }
 
+/// Keeps a restore in the conditions if the plan has ended before its step.
+pub(crate) fn report_phase(context: &Context<'_>, plan: &mut PlanBuilder) {
+    let is_reported = plan
+        .inner
+        .holds
+        .iter()
+        .any(|blocker| blocker.reason == Reason::Restoring);
+    if let Some(status) = &context.previous.restore
+        && !(is_reported || status.phase.is_finished())
+        && context.runs(Activity::Restore)
+    {
+        Restore {
+            context,
+            plan,
+            status,
+        }
+        .report(&format!("in phase {:?}", status.phase));
+    }
+}
+
 fn new_request(context: &Context<'_>) -> Option<RestoreStatus> {
     let request = context.desired.restore.as_ref()?;
     let last = context.previous.restore.as_ref();
-    let is_new = last.is_none_or(|last| last.phase.is_finished() && last.request.id < request.id);
-    is_new.then(|| RestoreStatus {
+    request.is_due(last).then(|| RestoreStatus {
         request: RestoreRequest {
             revert_patch: None,
             ..request.clone()
         },
-        version: context.desired.version.clone(),
+        version: context.desired.after_restore().version.clone(),
+        accepted_by: Some(context.desired.identity.owner_uid().to_owned()),
         saved_snapshot: last.and_then(|last| last.saved_snapshot.clone()),
         discarded_machines: last
             .map(|last| first_machine::undeleted(context.unfiltered, last))
@@ -214,8 +236,13 @@ impl Restore<'_> {
         if ready == desired && is_etcd_healthy {
             return self.enter(RestorePhase::CleaningUp);
         }
+        let mut unready = context.machines.values().filter(|m| !is_ready(m));
+        let cause = unready
+            .find(|m| m.problem().is_some())
+            .map(|m| format!("; {}", m.state()))
+            .unwrap_or_default();
         self.report(&format!(
-            "etcd is restored, and {ready} of {desired} machines are ready"
+            "etcd is restored, and {ready} of {desired} machines are ready{cause}"
         ));
         Flow::Next
     }
@@ -235,11 +262,10 @@ impl Restore<'_> {
     }
 
     fn cancel(&mut self) -> Flow {
-        let machines = self
-            .context
-            .machines
-            .values()
-            .filter(|m| m.role == Role::ControlPlane);
+        let machines = self.context.machines.values().filter(|m| {
+            is_made_by_restore(self.context, m)
+                && (m.role == Role::ControlPlane || !m.is_unmanaged())
+        });
         let new: Vec<String> = machines.map(|m| m.name.clone()).collect();
         if self.delete_machines(&new, "the restore was cancelled")
             && self.switch_volumes(Data::Old)
@@ -344,7 +370,8 @@ impl Restore<'_> {
             for (kind, name, meta) in objects {
                 done = false;
                 if !self.plan.has_disruption() {
-                    self.plan.delete(kind, name, meta, reason);
+                    self.plan
+                        .destroy(self.context, Grounds::Restore, (kind, name, meta), reason);
                 }
             }
         }
@@ -372,6 +399,7 @@ impl Restore<'_> {
             status.replaced_machines.clear();
             status.restarted_machines.clear();
             status.volumes.clear();
+            status.last_ordinals.clear();
             // In later phases it was one of the new machines.
             let first = status.first_machine.take();
             let is_unused = self.status.phase == RestorePhase::Verifying;

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use guestcluster_api::GuestClusterStatus;
+use guestcluster_api::operations::{Activity, Signals};
 
 use crate::observed::{Observed, Vmi};
 
@@ -47,11 +48,7 @@ pub fn mismatches(
     attachments: &[Attachment],
 ) -> BTreeSet<Mismatch> {
     // A cancelled restore returns to the old records.
-    if status
-        .restore
-        .as_ref()
-        .is_some_and(|restore| !restore.phase.is_finished())
-    {
+    if Signals::new(status, None).hold(Activity::Pruning).is_some() {
         return BTreeSet::new();
     }
     let is_ours = |volume: &String| observed.csi.data_volumes.contains_key(volume);

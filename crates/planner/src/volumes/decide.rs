@@ -6,6 +6,7 @@ use guestcluster_api::spec::DiskPolicy;
 
 use crate::action::{Action, Kind, NodeAnnotation};
 use crate::context::Context;
+use crate::context::removal::Grounds;
 use crate::decide::{Flow, PlanBuilder};
 use crate::desired::Desired;
 use crate::observed::{Meta, Observed};
@@ -74,7 +75,7 @@ pub(crate) fn ensure_deleted(context: &Context<'_>, plan: &mut PlanBuilder, reas
     for (kind, name, meta) in volumes_to_delete(context.desired, context.observed) {
         // PVCs are garbage-collected with their DataVolume.
         if kind != Kind::Claim {
-            plan.delete(kind, name, meta, reason);
+            plan.destroy(context, Grounds::Deletion, (kind, name, meta), reason);
         }
     }
     remaining_objects(context.desired, context.observed).is_empty()

@@ -136,6 +136,8 @@ fn unhealthy_guest_halts_and_restarts_the_soak() {
 
 #[rstest]
 #[case::recreated(|fleet: &mut Fleet| fleet.rollout.status = None, Halted, "21111")]
+#[case::hibernated(|fleet: &mut Fleet| hibernate(&mut fleet.guests[0]), Halted, "21111")]
+#[case::deleted(|fleet: &mut Fleet| drop(fleet.guests.remove(0)), Halted, "1111")]
 #[case::excluded(|fleet: &mut Fleet| fleet.rollout.spec.selector.exclude.push("tenant-a/a".into()), Updating, "22111")]
 #[case::reverted(|fleet: &mut Fleet| revise(fleet, "1"), Updating, "11111")]
 #[case::corrected(|fleet: &mut Fleet| revise(fleet, "3"), Updating, "31111")]
@@ -216,10 +218,6 @@ fn rejected_edit_of_a_tenant_does_not_halt() {
 
 #[test]
 fn passes_over_hibernated_guests() {
-    let hibernate = |guest: &mut GuestCluster| {
-        let ready = &mut guest.status.as_mut().unwrap().conditions[0];
-        (ready.status, ready.reason) = ("False".to_owned(), "Hibernated".to_owned());
-    };
     let mut fleet =
         Fleet::new(&json!({ "canary": { "soakSeconds": 0 }, "includeUnhealthy": true }));
     hibernate(&mut fleet.guests[1]);
@@ -228,4 +226,14 @@ fn passes_over_hibernated_guests() {
     fleet.after(1, Updating, "21221");
     hibernate(&mut fleet.guests[0]);
     fleet.after(1, Updating, "21221");
+}
+
+fn hibernate(guest: &mut GuestCluster) {
+    guest.spec.hibernated = true;
+    let conditions = &mut guest.status.as_mut().unwrap().conditions;
+    "Hibernated".clone_into(&mut conditions[0].reason);
+    let mut own = conditions[0].clone();
+    (own.type_, own.status) = ("Hibernated".to_owned(), "True".to_owned());
+    "False".clone_into(&mut conditions[0].status);
+    conditions.push(own);
 }

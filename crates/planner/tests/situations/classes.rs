@@ -351,3 +351,22 @@ fn paused_guest_does_not_keep_a_pending_rejection() {
     paused.status = Some(guest_status(&paused, Some(pending), start()));
     assert_eq!(Site::new(&json!({})).admit(&mut paused), "");
 }
+
+#[test]
+fn bound_on_replicas_limits_autoscaling() {
+    let bounds =
+        json!([{ "path": "workers[].autoscaling" }, { "path": "workers[].replicas", "max": 3 }]);
+    let class = class(&json!({ "allowedOverrides": bounds }));
+    let with = |max| {
+        merge(
+            &guest(
+                "a",
+                &json!({ "pool": { "autoscaling": { "maxReplicas": max } } }),
+            )
+            .spec,
+            &class.spec,
+        )
+    };
+    assert!(with(3).is_ok());
+    assert_contains(&with(4).unwrap_err().to_string(), "use at most 3");
+}

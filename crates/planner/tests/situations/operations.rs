@@ -29,7 +29,7 @@ fn play(world: &mut World, steps: &[Step]) {
 }
 
 fn after(steps: &[Step]) -> World {
-    let mut world = guest(1);
+    let mut world = guest(1, true);
     play(&mut world, steps);
     world
 }
@@ -204,4 +204,61 @@ fn resume_that_does_not_end_is_reported() {
         !guestcluster_planner::hibernation::is_dormant(&world.status()),
         "alerts stay silent"
     );
+}
+
+#[test]
+fn ca_from_before_a_rotation_issues_nothing() {
+    let rotate = Step::Rotate(Some(guestcluster_api::spec::RotationStep::Drop));
+    let world = after(&[rotate, Step::ReplaceCa(false), Step::AddWorker]);
+    assert_has(
+        &condition(&world.status(), "Stalled"),
+        "prod-ca is from before the guest's keys were rotated",
+    );
+}
+
+/// The guest's webhook may need the endpoint in order to start.
+#[test]
+fn guest_that_rejects_the_binding_gets_its_endpoint_back() {
+    let mut world = after(&[Step::Hibernate(true), Step::Revoke]);
+    let id = "BindAdmins guest ClusterRoleBinding of the administrators";
+    world
+        .rejections_mut()
+        .insert(id.to_owned(), "denied".to_owned());
+    world.step(Step::Hibernate(false));
+    until(&mut world, World::endpoint_serves);
+    assert_has(
+        &condition(&world.status(), "CredentialsUpToDate"),
+        "False Revoking",
+    );
+}
+
+#[test]
+fn crash_looping_vm_is_unhealthy() {
+    let world = after(&[Step::Inject(Fault::MountsFail, true), Step::PowerCycle(3)]);
+    assert_has(
+        &condition(&world.status(), "Remediating"),
+        "False WaitingToStart",
+    );
+    let mut observed = world.observe();
+    observed.vms.get_mut(MACHINES[3]).unwrap().failed_starts = 3;
+    assert!(
+        world.dry_run_with(&observed).1.workers[0].machines[0]
+            .unhealthy_since
+            .is_some()
+    );
+}
+
+#[rstest]
+fn restore_outlives_its_service(
+    #[values(&[Step::Pause(true), Step::Pause(false)][..], &[Step::AddClass][..], &[Step::Orphan][..])]
+    steps: &[Step],
+) {
+    let mut world = after(&[]);
+    world.step(Step::Restore(RestoreKind::Plain));
+    until(&mut world, |world| {
+        world.restore_phase() == Some(RestorePhase::Restoring)
+    });
+    world.step(Step::DeleteSnapshotService);
+    play(&mut world, steps);
+    assert_eq!(world.completed_restores(), 1, "{}", world.log());
 }

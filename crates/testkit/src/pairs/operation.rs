@@ -1,5 +1,6 @@
 //! The operations that the pair simulation crosses.
 
+use guestcluster_api::operations::Activity;
 use guestcluster_api::spec::RotationStep;
 
 use crate::{Fault, ReconcileFault, RestoreKind, Step};
@@ -58,6 +59,8 @@ operations! {
     RefusedRestore:
         [Step::Inject(Fault::BackupUnreadable, true), Step::Restore(RestoreKind::Shrinking)],
         undo [Step::CancelRestore, Step::Inject(Fault::BackupUnreadable, false)];
+    /// A restore's Service is deleted.
+    LoseSnapshotService: [Step::DeleteSnapshotService], undo [];
     /// The guest is orphaned and taken back.
     Orphan: [Step::Orphan], undo [];
     /// Its GuestCluster comes back from Velero.
@@ -80,7 +83,7 @@ operations! {
     FailingBootstrap: [Step::BreakBootstrap(true)], undo [Step::BreakBootstrap(false)];
     /// The spec does not parse.
     InvalidSpec: [Step::BreakSpec(true)], undo [Step::BreakSpec(false)];
-    /// No worker can start.
+    /// A pool's workers cannot start.
     NoRoom: [Step::Inject(Fault::ZoneFull, true)], undo [Step::Inject(Fault::ZoneFull, false)];
 }
 
@@ -112,4 +115,37 @@ impl Operation {
             _ => 0,
         }
     }
+}
+
+/// Returns an operation that exercises the activity, or why none does and what tests it instead.
+pub const fn covering(activity: Activity) -> Option<Result<Operation, &'static str>> {
+    Some(Ok(match activity {
+        Activity::Routing | Activity::HostDrain => Operation::Drain,
+        Activity::Ownership => Operation::Orphan,
+        Activity::Revocation => Operation::Revoke,
+        Activity::Restore => Operation::Restore,
+        Activity::Hibernation | Activity::Resume => Operation::Hibernate,
+        Activity::Provisioning => Operation::ScaleUp,
+        Activity::Retry => Operation::FailingBootstrap,
+        Activity::ScaleDown => Operation::ScaleDown,
+        Activity::Rollout => Operation::Upgrade,
+        Activity::Remediation => Operation::Hang,
+        Activity::Autoscaling | Activity::Autoscaler => Operation::Autoscale,
+        Activity::Rotation => Operation::Rotate,
+        Activity::Backup | Activity::Retention | Activity::AddonSync => {
+            return Some(Err("has a controller of its own: e2e sequences"));
+        }
+        Activity::FleetRollout => return Some(Err("needs several guests: e2e platform")),
+        Activity::ForcedDrain => {
+            return Some(Err(
+                "needs a HostMaintenance's clock: the tests of maintenance",
+            ));
+        }
+        Activity::Defragmentation => return Some(Err("needs a database: e2e safety")),
+        Activity::Isolation | Activity::LoadBalancers | Activity::Pruning => {
+            return Some(Err("needs traffic and attachments: e2e services"));
+        }
+        Activity::DriftRepair => return Some(Err("needs whole objects: the situations of drift")),
+        _ => return None,
+    }))
 }

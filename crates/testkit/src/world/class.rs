@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use guestcluster_api::{GuestCluster, GuestClusterClass, labels};
 use guestcluster_planner::class::{Admission, admit, guest_status};
+use guestcluster_planner::desired::put_in_force;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::{from_value, json};
 
@@ -36,7 +37,7 @@ impl World {
                 .iter()
                 .any(|r| r.revert_patch.is_some())
         {
-            cluster.to_mut().apply_class();
+            put_in_force(cluster.to_mut());
         }
         Some(cluster)
     }

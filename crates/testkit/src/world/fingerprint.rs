@@ -87,6 +87,16 @@ impl World {
     }
 
     fn write_secrets(&self, hasher: &mut impl Hasher) {
+        let mut records = self
+            .objects
+            .secrets
+            .values()
+            .flat_map(|secret| &secret.record);
+        (
+            records.next() == records.next(),
+            self.revocations.is_endpoint_closed,
+        )
+            .hash(hasher);
         for (name, secret) in &self.objects.secrets {
             let token = secret.token_id.as_ref();
             let left = token.and_then(|id| self.guest.tokens.get(id));
@@ -103,6 +113,11 @@ impl World {
                 secret.keys,
                 &secret.admin_group,
                 &secret.revocations,
+                secret.record.as_deref().map(without_serial),
+                secret
+                    .restore
+                    .as_ref()
+                    .map(|copy| (copy.phase, &copy.first_machine, &copy.discarded_machines)),
                 &secret.failure_domain,
             )
                 .hash(hasher);
@@ -233,4 +248,11 @@ fn write_node(name: &str, node: &GuestNode, hasher: &mut impl Hasher) {
 
 fn write_pod(pod: &GuestPod, hasher: &mut impl Hasher) {
     (&pod.name, pod.deleting, pod.refused.is_some()).hash(hasher);
+}
+
+/// The serial depends on the path to a state.
+fn without_serial(record: &str) -> String {
+    let mut record: serde_json::Value = serde_json::from_str(record).unwrap_or_default();
+    record["serial"].take();
+    record.to_string()
 }

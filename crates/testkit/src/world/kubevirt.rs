@@ -289,8 +289,11 @@ impl World {
         }
     }
 
+    /// It spares the pool with two workers, because a failure of both would suspend remediation.
     fn hinders(&self, fault: Fault, machine: &str) -> bool {
-        self.has(fault) && role_of(machine) == Role::Worker
+        self.has(fault)
+            && role_of(machine) == Role::Worker
+            && !machine.contains(super::ELASTIC_POOL)
     }
 
     fn schedule(&mut self, name: &str) {

@@ -127,6 +127,7 @@ impl World {
         if let Some(class) = status.class.as_mut().filter(|_| self.class.is_some()) {
             class.requested = None;
         }
+        status.edited_spec = None;
         self.former.take_if(|_| status.original_uid.is_some());
         if let Some(cluster) = &mut self.cluster {
             cluster.status = Some(status);
@@ -476,10 +477,11 @@ pub(super) fn decide(
         let status = report::status(desired, observed, &plan, previous, now);
         return (plan, status);
     };
-    let status = report::invalid(cluster, errors, previous, now);
+    let mut status = report::invalid(cluster, errors, previous, now);
     if !status.initialised {
         return (Plan::default(), status);
     }
+    report::add_revocation(&mut status, desired, observed, previous, now);
     let plan = plan_for_invalid_spec(desired, observed, previous, now);
     (plan, status)
 }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use guestcluster_api::{labels, names};
 use guestcluster_planner::action::{Kind, VersionedRef};
 use guestcluster_planner::desired::Identity;
-use guestcluster_planner::observed::{Predecessor, Secret};
+use guestcluster_planner::observed::Secret;
+use guestcluster_planner::record;
 use guestcluster_planner::{Action, Observed};
 
 use super::World;
@@ -66,15 +67,12 @@ impl World {
     /// Until the take-back, the guest's objects have another UID in their labels.
     pub(super) fn observe_predecessor(&self) -> Option<Observed> {
         let uid = Identity::of(self.former.as_ref()?).uid;
-        let ca = self
-            .objects
-            .secrets
-            .get(&names::secrets::ca(self.cluster_name()))?;
-        let predecessor = Some(Predecessor {
-            uid,
-            restore: ca.restore.clone(),
-            immutable_spec: ca.immutable_spec.clone(),
-        });
+        let holders = record::holders(self.cluster_name())
+            .map(|name| self.objects.secrets.get(&name).cloned());
+        let predecessor = Some(record::predecessor(
+            &uid,
+            &holders.into_iter().flatten().collect::<Vec<_>>(),
+        ));
         Some(Observed {
             predecessor,
             infra: self.infra.clone(),
@@ -129,6 +127,9 @@ impl World {
         }
         if let Some(record) = annotations.get(labels::REVOCATIONS) {
             secret.revocations = Some(record.clone());
+        }
+        if let Some(record) = annotations.get(labels::RECORD) {
+            secret.record = Some(record.clone());
         }
         if let Some(uid) = annotations.get(labels::HISTORY_UID) {
             secret.history_uid = Some(uid.clone());

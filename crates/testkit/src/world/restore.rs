@@ -90,7 +90,7 @@ impl World {
         world.objects.secrets.retain(|name, _| cas.contains(name));
         for secret in world.objects.secrets.values_mut() {
             secret.meta.uid.insert_str(0, "new-");
-            (secret.revocations, secret.restore) = (None, None);
+            (secret.revocations, secret.restore, secret.record) = (None, None, None);
         }
         Some(world)
     }
@@ -380,11 +380,6 @@ impl World {
                 &restore.discarded_machines,
                 &self.restores.open_gate,
                 self.serves_snapshot(),
-                self.objects
-                    .secrets
-                    .values()
-                    .find_map(|secret| secret.restore.as_ref())
-                    .map(|copy| (copy.phase, &copy.first_machine, &copy.discarded_machines)),
             )
                 .hash(hasher);
         }

@@ -1,8 +1,7 @@
 //! Simulation steps, user actions and run helpers.
 
-use guestcluster_api::host_maintenance::CapacityPolicy;
-use guestcluster_api::spec::RotationStep;
 use guestcluster_api::GuestClusterStatus;
+use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_planner::action::Kind;
 use guestcluster_planner::desired::Settings;
 use guestcluster_planner::machines::recorded;
@@ -10,110 +9,8 @@ use guestcluster_planner::observed::Pause;
 use guestcluster_planner::{Desired, Observed, Plan};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use super::RestoreKind;
 use super::{Fault, World};
-
-/// A fault injected into one reconcile.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReconcileFault {
-    /// No fault.
-    None,
-    /// The operator crashes before the n-th action, counting from 0.
-    Crash(usize),
-    /// The n-th action is rejected.
-    Rejected(usize),
-    /// The n-th action takes effect, but its response is lost.
-    LostResponse(usize),
-    /// Watches lag: objects come from the previous observation.
-    StaleCache,
-    /// Probe results come from the previous observation.
-    StaleProbes,
-    /// Both objects and probe results come from the previous observation.
-    StaleAll,
-    /// The final status write fails.
-    StatusLost,
-}
-
-/// A simulation step. Machine and host indices wrap around, and `usize::MAX` is the last.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
-    /// The operator reconciles.
-    Reconcile(ReconcileFault),
-    /// Time advances by this many ticks.
-    Advance(u8),
-    /// The n-th running machine restarts with a new VMI.
-    PowerCycle(usize),
-    /// The n-th host fails.
-    KillHost(usize),
-    /// The n-th host recovers.
-    ReviveHost(usize),
-    /// The guest's API server and etcd become unreachable.
-    DisconnectGuest,
-    /// The guest becomes reachable again.
-    ReconnectGuest,
-    /// A user stops the n-th VM.
-    Stop(usize),
-    /// A user starts the n-th VM.
-    Start(usize),
-    /// A user deletes the n-th VM.
-    DeleteVm(usize),
-    /// A user adds a worker to each pool.
-    AddWorker,
-    /// A user scales the control plane.
-    Scale(i32),
-    /// A user removes a worker from each pool.
-    RemoveWorker,
-    /// A user upgrades to this patch version.
-    Upgrade(u8),
-    /// A user changes the endpoint's hostname.
-    Rename(u8),
-    /// A user sets `spec.hibernated`.
-    Hibernate(bool),
-    /// A user revokes the kubeconfigs.
-    Revoke,
-    /// A user asks for this step of a rotation to generation 2, or cancels it.
-    Rotate(Option<RotationStep>),
-    /// A user drains the n-th host.
-    Drain(usize),
-    /// A user uncordons the n-th host.
-    Uncordon(usize),
-    /// A HostMaintenance starts on the n-th host. Policy 0 is Enforce, 1 Warn and 2 Ignore.
-    StartMaintenance(usize, u8),
-    /// The maintenance of the n-th host ends.
-    EndMaintenance(usize),
-    /// The n-th running machine hangs.
-    Freeze(usize),
-    /// A user sets `spec.paused`.
-    Pause(bool),
-    /// A backup of a serving guest completes, with snapshots of its volumes.
-    Backup,
-    /// A user asks the plugin for a restore.
-    Restore(RestoreKind),
-    /// A user runs `restore --cancel`: it cancels a restore, or reverts the edit of one that ended.
-    CancelRestore,
-    /// A user deletes the GuestCluster with `--cascade=orphan`, and applies it again.
-    Orphan,
-    /// The GuestCluster comes back without its status and without notice, as from Velero.
-    LoseStatus,
-    /// A user replaces the CA Secret from a current backup, or else from the last one.
-    ReplaceCa(bool),
-    /// A user gives the guest a class.
-    AddClass,
-    /// An administrator lowers the class's quota below the guest's usage, or removes it.
-    LimitQuota(bool),
-    /// A user adds `autoscaling` to the pool [`super::ELASTIC_POOL`], or removes it.
-    Autoscaling(bool),
-    /// The autoscaler asks for this size of that pool.
-    Autoscale(u32),
-    /// A user names a StorageClass that does not exist, or corrects that.
-    BreakStorageClass(bool),
-    /// A user adds `preKubeadmCommands` that fail, or removes them.
-    BreakBootstrap(bool),
-    /// A user writes a spec that does not parse, or corrects it.
-    BreakSpec(bool),
-    /// A fault begins or ends.
-    Inject(Fault, bool),
-}
+use super::{ReconcileFault, Step};
 
 impl World {
     /// Applies a step.
@@ -162,6 +59,15 @@ impl World {
             Step::Backup => self.back_up(),
             Step::Restore(kind) => self.run_restore(kind),
             Step::CancelRestore => self.run_cancel(),
+            Step::DeleteSnapshotService => {
+                let id = self
+                    .restore()
+                    .map_or(0, guestcluster_api::restore::RestoreStatus::snapshot_id);
+                self.delete_service(&guestcluster_api::names::snapshot_server(
+                    self.cluster_name(),
+                    id,
+                ));
+            }
             Step::Orphan => self.orphan(),
             Step::LoseStatus => self.reapply(),
             Step::ReplaceCa(is_current) => self.replace_ca(is_current),
@@ -266,6 +172,14 @@ impl World {
 
     /// Clears all faults, ends drains and maintenances, and starts stopped VMs.
     pub fn heal(&mut self) {
+        self.clear_faults();
+        for number in 0..self.objects.vms.len() {
+            self.strategy(number, "Always");
+        }
+    }
+
+    /// Like [`Self::heal`], but starts no VM.
+    pub fn clear_faults(&mut self) {
         self.record("all faults end");
         self.faults.clear();
         self.frozen.clear();
@@ -274,9 +188,6 @@ impl World {
             .values_mut()
             .for_each(|policy| *policy = None);
         self.heal_hosts();
-        for number in 0..self.objects.vms.len() {
-            self.strategy(number, "Always");
-        }
     }
 
     /// Lets hung machines run again.
@@ -330,7 +241,7 @@ impl World {
     /// Whether a reconcile would take no action and leave the status unchanged.
     pub fn is_idle(&self) -> bool {
         let (plan, status) = self.dry_run();
-        plan.actions.is_empty() && status == self.status()
+        plan.actions.is_empty() && serde_json::json!(status) == serde_json::json!(self.status())
     }
 
     /// Restarts the machine with a new VMI.

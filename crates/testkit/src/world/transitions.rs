@@ -117,6 +117,13 @@ impl World {
         self
     }
 
+    /// Returns to random delays.
+    #[must_use]
+    pub const fn seeded(mut self, seed: u64) -> Self {
+        self.rng = Rng::Seeded(seed);
+        self
+    }
+
     pub(super) const fn is_single_step(&self) -> bool {
         matches!(self.rng, Rng::Disabled)
     }

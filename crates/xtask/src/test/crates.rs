@@ -72,6 +72,7 @@ fn provide(need: &str, full: bool, tests: &mut Command) -> Result<bool> {
             true
         }
         "root" => is_root,
+        "time" => full,
         "machines" => is_root && full,
         "cloud-init" if is_root => {
             let script = cloud_init(&progress)?;

@@ -241,7 +241,7 @@ async fn download(cluster: &Cluster<'_>, name: &str) -> Result<Vec<u8>> {
     Ok(std::fs::read(file)?)
 }
 
-pub(super) fn ensure_fails<T>(result: Result<T>, fragment: &str) -> Result<()> {
+pub(crate) fn ensure_fails<T>(result: Result<T>, fragment: &str) -> Result<()> {
     let error = result
         .err()
         .with_context(|| format!("expected an error with {fragment:?}"))?;

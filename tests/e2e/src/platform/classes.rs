@@ -13,7 +13,7 @@ use crate::wait::until;
 const CLASS: &str = "bounded";
 
 /// Builds an object of the operator's API group.
-pub(super) fn object(kind: &str, name: &str, spec: &Value) -> Value {
+pub(crate) fn object(kind: &str, name: &str, spec: &Value) -> Value {
     json!({ "apiVersion": "guestcluster.dev/v1alpha1", "kind": kind, "metadata": { "name": name }, "spec": spec })
 }
 

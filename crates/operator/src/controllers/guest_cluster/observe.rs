@@ -36,8 +36,9 @@ impl Context {
         observed.fleet = self.forecast.view(scope.key);
         observed.taken = state.name_conflicts(monotonic());
         observed.rejections = state.failed_writes.rejections(monotonic());
-        observed.user_data_errors = node_files::check_user_data(api, scope.desired, state).await;
-        let networks = networks::observe(api, &self.stores, scope.desired, state);
+        let next = scope.desired.after_restore();
+        observed.user_data_errors = node_files::check_user_data(api, next, state).await;
+        let networks = networks::observe(api, &self.stores, next, state);
         observed.networks = Box::pin(networks).await;
         observed.damaged_secrets =
             ca_secrets::validate(&self.secrets, scope, &observed, state).await;

@@ -9,6 +9,7 @@
 use std::fmt::Debug;
 use std::time::Duration;
 
+use guestcluster_api::operations::Power;
 use guestcluster_api::{ConditionType, GuestCluster, GuestClusterStatus, labels};
 use guestcluster_planner::action::{Action, RestoreAction};
 use guestcluster_planner::hibernation::is_dormant;
@@ -285,6 +286,7 @@ fn is_urgent(before: &GuestClusterStatus, after: &GuestClusterStatus) -> bool {
     before.initialised != after.initialised
         || before.credentials != after.credentials
         || is_dormant(before) != is_dormant(after)
+        || Power::of(before) != Power::of(after)
         || (is_reconciling(before) && !is_reconciling(after))
         || before.observed_generation != after.observed_generation
         || counts_remediation(before, after)

@@ -1,5 +1,6 @@
 //! Tracks one guest through a rollout.
 
+use guestcluster_api::operations::{Activity, Power, Signals};
 use guestcluster_api::rollout::{GuestProgress, GuestState};
 use guestcluster_api::{ConditionType, GuestCluster, Reason};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
@@ -35,8 +36,8 @@ impl Member<'_> {
         let (spec, now) = (&input.rollout.spec, input.now);
         let has_moved = has_revision(self.guest, &spec.revision);
         let problem = match (self.entry.state, has_moved) {
-            // A hibernated guest is not unhealthy, and must not hold up its wave.
-            (GuestState::Updated, true) if self.is_dormant() => return,
+            // A hibernation holds up no wave, and neither causes nor ends a halt.
+            (GuestState::Updated, true) | (GuestState::Unhealthy, _) if self.is_dormant() => return,
             _ if self.is_dormant() => {
                 self.entry.wave = None;
                 return self.enter(GuestState::Pending, now);
@@ -76,15 +77,10 @@ impl Member<'_> {
 
     /// Returns why the guest's update cannot start.
     pub fn blocker(&self, input: &Input<'_>) -> Option<String> {
-        let restore = self.guest.status.as_ref().and_then(crate::restore::phase);
         let must_be_healthy =
             !input.rollout.spec.include_unhealthy && self.entry.state != GuestState::Retrying;
-        let blocker = if self.guest.spec.paused {
-            "the guest is paused".to_owned()
-        } else if self.is_dormant() {
-            "the guest is hibernated".to_owned()
-        } else if restore.is_some_and(|phase| !phase.is_finished()) {
-            "the guest is being restored".to_owned()
+        let blocker = if let Some(cause) = Signals::of(self.guest).hold(Activity::FleetRollout) {
+            cause.to_owned()
         } else {
             self.health_problem()
                 .filter(|_| must_be_healthy)
@@ -95,9 +91,7 @@ impl Member<'_> {
 
     /// Includes a resume, during which the guest is not Ready.
     fn is_dormant(&self) -> bool {
-        let ready = self.condition(ConditionType::Ready);
-        let reasons = [Reason::Hibernating, Reason::Hibernated, Reason::Resuming];
-        ready.is_some_and(|ready| reasons.iter().any(|reason| ready.reason == reason.as_str()))
+        Signals::of(self.guest).power != Power::On
     }
 
     fn condition(&self, type_: ConditionType) -> Option<&Condition> {

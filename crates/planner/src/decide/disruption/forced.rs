@@ -4,6 +4,7 @@
 //! plan that takes a machine down ends here, so it holds no other disruption.
 
 use guestcluster_api::labels::Role;
+use guestcluster_api::operations::Activity;
 use k8s_openapi::jiff::SignedDuration;
 
 use super::{
@@ -20,9 +21,7 @@ const CAUSE: &str = "forced host drain";
 const PROBE_SETTLE_TIME: SignedDuration = SignedDuration::from_mins(2);
 
 pub(in crate::decide) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
-    let desired = context.desired;
-    let is_being_removed = desired.identity.deleting && !desired.protected && !desired.paused;
-    if context.observed.infra.forced.is_empty() || is_being_removed {
+    if context.observed.infra.forced.is_empty() {
         return Flow::Next;
     }
     let mut machines: Vec<_> = context
@@ -44,7 +43,7 @@ pub(in crate::decide) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> 
         return Flow::Stop;
     }
     // Later steps do this for a guest that is not paused.
-    if desired.paused {
+    if !context.runs(Activity::Routing) {
         update_slices(context, plan);
         for machine in machines {
             if machine.member.is_some() && !context.is_migrating(machine) {

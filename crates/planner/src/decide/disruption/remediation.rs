@@ -5,6 +5,7 @@ use guestcluster_api::{GuestClusterStatus, Reason, names};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::{Disruption, disruptable};
+use crate::context::removal;
 use crate::context::{Context, blockers, quorum};
 use crate::decide::PlanBuilder;
 use crate::disruption::DisruptionReason;
@@ -47,6 +48,7 @@ pub(super) fn next_remediation<'c, 'a>(
 pub(in crate::decide) fn will_replace(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
     context.may_replace()
         && machine.is_lost()
+        && removal::of_machine(context, machine, DisruptionReason::Lost).is_ok()
         && machine.asked
         && machine.joined_before()
         && (machine.role == Role::Worker
@@ -54,13 +56,12 @@ pub(in crate::decide) fn will_replace(context: &Context<'_>, machine: &MachineVi
         && replacement_blocker(context, machine).is_none()
 }
 
-/// Returns whether the machine has been unhealthy for too long and is not waiting for fencing.
+/// Returns whether the machine has been unhealthy for too long and may be deleted.
 fn needs_remediation(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
     let timeout = context.desired.settings.unhealthy_after();
     let since = machine.unhealthy_since(context.now);
     let timed_out = since.is_some_and(|since| context.now.duration_since(since) >= timeout);
-    let awaits_fencing = machine.role == Role::Worker && machine.host_is_dead;
-    timed_out && !awaits_fencing && machine.asked
+    timed_out && removal::of_machine(context, machine, DisruptionReason::Unhealthy).is_ok()
 }
 
 /// Returns why a replacement for the machine could not join now.
@@ -206,4 +207,19 @@ pub(in crate::decide) fn report_lost_member(
             crate::restore::command(context.desired)
         ),
     );
+}
+
+/// Reports the first machine that is kept although it cannot start.
+pub(super) fn report_waiting(context: &Context<'_>, plan: &mut PlanBuilder) {
+    let mut waiting = context
+        .machines
+        .values()
+        .filter(|m| m.waits_to_start && m.phase() == Phase::Unhealthy);
+    if let Some((name, cause)) = waiting.find_map(|m| Some((&m.name, m.start_problem()?))) {
+        let message = format!(
+            "{name} cannot start ({cause}), and waits with its disks. To replace it with an empty \
+             machine, delete its VirtualMachine"
+        );
+        plan.block(Reason::WaitingToStart, message);
+    }
 }

@@ -4,6 +4,7 @@ use guestcluster_api::labels::Role;
 
 use super::{Disruption, colocation, disruptable, has_started, is_disruptable, remediation};
 use crate::context::eviction::is_displaced;
+use crate::context::removal;
 use crate::context::{Context, eviction, quorum};
 use crate::decide::PlanBuilder;
 use crate::desired::Pool;
@@ -21,15 +22,15 @@ pub(super) fn next_disruption<'c, 'a>(
     plan: &mut PlanBuilder,
     role: Role,
 ) -> Option<Disruption<'c, 'a>> {
-    let is_committed =
-        |m: &&'c MachineView<'a>| m.removal_reason().is_some() && etcd_member_removed(context, m);
+    let is_committed = |m: &&'c MachineView<'a>| removal::is_irreversible(context, m);
     if let Some(machine) = disruptable(context, role).find(is_committed) {
         let reason = machine.removal_reason()?;
         return Some(Disruption { machine, reason });
     }
     let unwanted = |machine: &'c MachineView<'a>| {
         let reason = turns::unwanted(context, machine)?;
-        (machine.asked && !machine.is_held_by_user()).then_some(Disruption { machine, reason })
+        (machine.asked && is_removable(context, machine, reason))
+            .then_some(Disruption { machine, reason })
     };
     if let Some(disruption) = disruptable(context, role).find_map(unwanted) {
         return Some(disruption);
@@ -60,12 +61,6 @@ pub(super) fn next_disruption<'c, 'a>(
     }
 }
 
-/// Returns whether the machine has left etcd, which makes its removal irreversible.
-fn etcd_member_removed(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
-    let is_member = machine.member.is_some() || context.observed.etcd.known().is_none();
-    machine.role == Role::ControlPlane && machine.joined_before() && !is_member
-}
-
 pub(super) fn is_evicted(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
     let can_restart = !machine.is_stopped() && !machine.adopted;
     machine.live_vmi().is_some() && can_restart && eviction::must_leave_host(context, machine)
@@ -82,7 +77,9 @@ pub(super) fn next_planned<'c, 'a>(
         }
     }
     let in_deleted_pool = |m: &&MachineView<'_>| {
-        m.role == role && context.desired.pool(&m.pool).is_none() && is_removable(m)
+        m.role == role
+            && context.desired.pool(&m.pool).is_none()
+            && is_removable(context, m, DisruptionReason::Surplus)
     };
     let remaining: Vec<_> = context.machines.values().filter(in_deleted_pool).collect();
     let machine = pick_for_removal(&remaining, |_| ())?;
@@ -106,7 +103,9 @@ fn next_in_pool<'c, 'a>(context: &'c Context<'a>, pool: &Pool) -> Option<Disrupt
     let mut candidates: Vec<_> = machines
         .iter()
         .copied()
-        .filter(|m| is_removable(m) && (reason == DisruptionReason::Surplus || outdated(m)))
+        .filter(|m| {
+            is_removable(context, m, reason) && (reason == DisruptionReason::Surplus || outdated(m))
+        })
         .collect();
     // A machine that was selected earlier would wait forever for a replacement from a bad spec.
     let is_bad_replacement = |m: &&MachineView<'_>| outdated(m) && never_became_ready(m);
@@ -176,8 +175,12 @@ fn preference(machine: &MachineView<'_>) -> Preference {
     }
 }
 
-fn is_removable(machine: &MachineView<'_>) -> bool {
-    is_disruptable(machine) && !machine.is_held_by_user()
+fn is_removable(
+    context: &Context<'_>,
+    machine: &MachineView<'_>,
+    reason: DisruptionReason,
+) -> bool {
+    is_disruptable(machine) && removal::of_machine(context, machine, reason).is_ok()
 }
 
 /// Picks the machine to remove. Prefers, in order: already selected, without a VM, not ready,

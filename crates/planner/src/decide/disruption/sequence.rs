@@ -6,6 +6,7 @@ use k8s_openapi::jiff::SignedDuration;
 
 use super::{Disruption, Wait, drain, forced, live_migration, traffic};
 use crate::action::{Action, Kind};
+use crate::context::removal::Grounds;
 use crate::context::{Context, eviction, quorum};
 use crate::decide::{PlanBuilder, kubeadm};
 use crate::disruption::DisruptionReason;
@@ -117,25 +118,41 @@ fn run_steps(
     ensure_replaceable(context, plan, disruption)?;
     if reason.is_temporary() {
         live_migration::step(context, plan, machine)?;
+        if may_wait && machine.runs_post_commands(context.desired, context.now) == Some(true) {
+            return Err(Wait::For("its postKubeadmCommands to finish".to_owned()));
+        }
     }
     drain::step(context, plan, machine, reason)?;
     crate::load_balancers::decide::withdraw(context, plan, machine)?;
     traffic::withdraw(context, plan, machine)?;
-    if reason.is_temporary() {
-        // KubeVirt creates a new VMI, which is scheduled on another host.
-        if let Some(vmi) = machine.instance.filter(|_| !plan.has_disruption()) {
-            plan.delete(Kind::Instance, &machine.name, &vmi.meta, cause);
+    if !reason.is_temporary() {
+        if traffic::is_only_backend(context, machine) {
+            return Err(Wait::For("another API server to become ready".to_owned()));
         }
-        return Ok(());
+        remove_etcd_member(plan, machine)?;
     }
-    if traffic::is_only_backend(context, machine) {
-        return Err(Wait::For("another API server to become ready".to_owned()));
-    }
-    remove_etcd_member(plan, machine)?;
-    if let Some(vm) = machine.vm.filter(|_| !plan.has_disruption()) {
-        plan.delete(Kind::VirtualMachine, &machine.name, &vm.meta, cause);
-    }
+    take_down(context, plan, disruption, cause);
     Ok(())
+}
+
+fn take_down(
+    context: &Context<'_>,
+    plan: &mut PlanBuilder,
+    Disruption { machine, reason }: Disruption<'_, '_>,
+    cause: &str,
+) {
+    match (machine.vm, machine.instance) {
+        _ if plan.has_disruption() => {}
+        // KubeVirt creates a new VMI, which is scheduled on another host.
+        (_, Some(vmi)) if reason.is_temporary() => {
+            plan.delete(Kind::Instance, &machine.name, &vmi.meta, cause)
+        }
+        (Some(vm), _) if !reason.is_temporary() => {
+            let vm = (Kind::VirtualMachine, &*machine.name, &vm.meta);
+            plan.destroy(context, Grounds::Disruption(reason), vm, cause);
+        }
+        _ => {}
+    }
 }
 
 /// A machine that waits to join has no Pods and no vote.
@@ -145,16 +162,11 @@ fn take_down_waiting(
     Disruption { machine, reason }: Disruption<'_, '_>,
     cause: &str,
 ) -> Result<(), Wait> {
-    let object = if reason.is_temporary() {
+    if reason.is_temporary() {
         wait_for_other_disruptions(context, machine)?;
         live_migration::step(context, plan, machine)?;
-        machine.instance.map(|vmi| (Kind::Instance, &vmi.meta))
-    } else {
-        machine.vm.map(|vm| (Kind::VirtualMachine, &vm.meta))
-    };
-    if let Some((kind, meta)) = object.filter(|_| !plan.has_disruption()) {
-        plan.delete(kind, &machine.name, meta, cause);
     }
+    take_down(context, plan, Disruption { machine, reason }, cause);
     Ok(())
 }
 

@@ -121,7 +121,7 @@ pub(super) fn remediating(facts: &Facts<'_>) -> Verdict {
             reason.reason(),
             reason.message(machine, reason.description()),
         ),
-        None => blocked_by(facts, &[Reason::HandedOver])
+        None => blocked_by(facts, &[Reason::WaitingToStart, Reason::HandedOver])
             .unwrap_or_else(|| no(Reason::Settled, "No machine needs remediation")),
     }
 }

@@ -1,6 +1,7 @@
 //! Reports a restore that cannot finish, and leaves the guest as it was.
 
 use guestcluster_api::Reason;
+use guestcluster_api::restore::Edit;
 use guestcluster_api::restore::{RestorePhase, RestoreStatus};
 use guestcluster_bootstrap::console::Boot;
 use k8s_openapi::jiff::SignedDuration;
@@ -57,7 +58,7 @@ impl Restore<'_> {
         format!("{} --cancel`", command.trim_end_matches('`'))
     }
 
-    /// Neither applies the edit that came with the request, nor creates an empty guest.
+    /// Asks the user to decide on the edit that came with the request, or on creating an empty guest.
     pub(super) fn after_failure(&mut self) -> Flow {
         let advice = match (self.has_guest(), &self.context.desired.restore) {
             (true, _) if self.has_pending_edit() => format!(
@@ -76,15 +77,12 @@ impl Restore<'_> {
             self.status.message.as_deref().unwrap_or("it was cancelled"),
         );
         self.plan.block_on_user(Reason::RestoreFailed, message);
-        Flow::Stop
+        Flow::Next
     }
 
     /// Returns whether the spec was edited for the restored guest, not for the running one.
     pub(super) fn has_pending_edit(&self) -> bool {
-        let request = self.context.desired.restore.as_ref();
-        request.is_some_and(|request| {
-            request.id == self.status.request.id && request.revert_patch.is_some()
-        })
+        self.context.desired.source.edit == Edit::Held
     }
 
     pub(super) fn fail(&mut self, error: &str) -> Flow {

@@ -7,6 +7,7 @@
 //! 3. A restore never waits for it. It takes only spare capacity, and any trouble discards it.
 
 use guestcluster_api::names;
+use guestcluster_api::operations::Activity;
 use guestcluster_api::restore::RestoreStatus;
 
 use super::Restore;
@@ -23,7 +24,7 @@ pub(crate) fn leave_forced_hosts(context: &Context<'_>, plan: &mut PlanBuilder) 
     let (observed, restore) = (context.unfiltered, context.previous.restore.iter());
     for name in restore.flat_map(early_machines) {
         if let Some(vmi) = observed.instances.get(name)
-            && context.desired.paused
+            && !context.runs(Activity::Restore)
             && !vmi.meta.deleting
             && (vmi.host.as_ref()).is_some_and(|host| observed.infra.forced.contains(host))
         {

@@ -1,7 +1,10 @@
 //! Checks that a restore can succeed, before anything is stopped.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use guestcluster_api::labels::Role;
 use guestcluster_api::names;
+use guestcluster_api::operations::Activity;
 use guestcluster_api::restore::{RestorePhase, RestoreStatus, SavedSnapshot};
 use guestcluster_capacity::Requests;
 use guestcluster_placement::Rollout;
@@ -17,7 +20,28 @@ use crate::restore::{forget_probes, without};
 use crate::{priority, scheduling};
 
 impl Restore<'_> {
+    /// Only the checks see the edit that came with the request.
     pub(super) fn verify(&mut self) -> Flow {
+        let current = self.context;
+        if let Some(cause) = current.signals.hold(Activity::Restore) {
+            return self.fail(&format!("{cause}, and raise spec.restore.id"));
+        }
+        let edited = match current.desired.source.edited.as_deref() {
+            None => return self.check(),
+            Some(Err(errors)) => return self.fail(&errors.to_string()),
+            Some(Ok(edited)) => edited,
+        };
+        let mut context = Context::new(edited, current.observed, current.previous, current.now);
+        context.unfiltered = current.unfiltered;
+        Restore {
+            context: &context,
+            plan: self.plan,
+            status: self.status,
+        }
+        .check()
+    }
+
+    fn check(&mut self) -> Flow {
         let context = self.context;
         if let Some(error) = self.refusal() {
             return self.fail(&error);
@@ -62,10 +86,10 @@ impl Restore<'_> {
         } else if self.verify_snapshot(&after, replaced_machines, volumes) == Flow::Stop {
             return Flow::Stop;
         }
-        if self.has_guest() && !self.has_pending_edit() && !self.plan.has_disruption() {
-            Flow::Next
-        } else {
+        if self.plan.has_disruption() {
             Flow::Stop
+        } else {
+            Flow::Next
         }
     }
 
@@ -90,6 +114,7 @@ impl Restore<'_> {
                 replaced_machines,
                 volumes,
                 can_roll_back: self.has_quorum(),
+                last_ordinals: self.last_ordinals(),
                 saved_snapshot: self.snapshot_to_keep(),
                 ..self.status.clone()
             }),
@@ -133,6 +158,15 @@ impl Restore<'_> {
         ))
     }
 
+    fn last_ordinals(&self) -> BTreeMap<String, u32> {
+        let pools = self.context.machines.values().map(|machine| &*machine.pool);
+        let pools: BTreeSet<_> = pools.chain([names::CONTROL_PLANE_POOL]).collect();
+        pools
+            .into_iter()
+            .map(|pool| (pool.to_owned(), self.context.ordinals().last(pool)))
+            .collect()
+    }
+
     fn snapshot_to_keep(&self) -> Option<SavedSnapshot> {
         let Some(machine) = self.status.request.machine.clone() else {
             return self.status.saved_snapshot.clone();
@@ -156,14 +190,7 @@ impl Restore<'_> {
                  spec.restore.clusterUID to {uid} and raise spec.restore.id"
             ));
         }
-        if self.context.desired.hibernated
-            && crate::hibernation::has_stopped_vm(self.context.observed)
-        {
-            return Some(
-                "the guest is hibernated: set spec.hibernated to false, and raise spec.restore.id"
-                    .to_owned(),
-            );
-        }
+
         self.version_change()
             .or_else(|| self.member_refusal(request.machine.as_ref()?))
     }

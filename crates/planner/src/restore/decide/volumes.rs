@@ -12,6 +12,7 @@ use super::{HALTED, Restore};
 use crate::action::{Action, Kind, Object, RestoreAction};
 use crate::backup::volumes::{expected, of_file};
 use crate::context::quota::disk_usage;
+use crate::context::removal::Grounds;
 use crate::context::{Context, count};
 use crate::decide::PlanBuilder;
 use crate::observed::Disk;
@@ -198,10 +199,10 @@ impl<'a> Restore<'a> {
         }
         let kept = csi.copies.get(&old);
         if kept.is_some_and(is_usable) {
-            self.plan.delete(
-                Kind::DataVolume,
-                volume,
-                &live.meta,
+            self.plan.destroy(
+                self.context,
+                Grounds::Restore,
+                (Kind::DataVolume, volume, &live.meta),
                 "replaced by a restore",
             );
             return format!("waiting for the deletion of DataVolume {volume}");
@@ -219,8 +220,12 @@ impl<'a> Restore<'a> {
         for (name, copy) in &self.context.unfiltered.csi.copies {
             let is_used = name.contains(&current) && !self.status.phase.is_finished();
             if name.contains(&guest) && !is_used {
-                self.plan
-                    .delete(Kind::DataVolume, name, &copy.meta, "its restore has ended");
+                self.plan.destroy(
+                    self.context,
+                    Grounds::Restore,
+                    (Kind::DataVolume, name, &copy.meta),
+                    "its restore has ended",
+                );
             }
         }
     }
@@ -245,10 +250,13 @@ impl<'a> Restore<'a> {
     }
 
     fn guest_suffix(&self) -> String {
-        format!(
-            "-{}.",
-            render::digest(&self.context.desired.identity.uid, 8)
-        )
+        // A recreated guest repeats both the IDs and the UID in its labels.
+        let uid = self
+            .status
+            .accepted_by
+            .as_ref()
+            .unwrap_or(&self.context.desired.identity.uid);
+        format!("-{}.", render::digest(uid, 8))
     }
 
     /// It has no owner, like the driver's own volumes.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use guestcluster_api::names;
 use guestcluster_bootstrap::console;
+use guestcluster_planner::machines::POST_COMMANDS_PERIOD;
 use guestcluster_planner::observed::Vmi;
 use guestcluster_planner::{Desired, Observed};
 use guestcluster_shell::apply::Writer;
@@ -28,8 +29,7 @@ const TAIL_LINES: i64 = 500;
 /// The guest controls the length of its lines.
 const MAX_BYTES: i64 = 256 << 10;
 const MAX_READS_PER_RECONCILE: usize = 16;
-/// How long after a machine starts its `postKubeadmCommands` are watched.
-const WARNING_PERIOD: SignedDuration = SignedDuration::from_mins(30);
+
 const INITIAL_DELAY: Duration = Duration::from_secs(15);
 const READ_INTERVAL: Duration = Duration::from_secs(10);
 /// A read from a failed host hangs, and must not delay the failover. A later reconcile collects a read
@@ -154,7 +154,7 @@ impl Console {
 /// A machine joins before its `postKubeadmCommands` end, and may join before its console is read.
 fn may_still_warn(desired: &Desired, vmi: &Vmi, now: Timestamp) -> bool {
     let age = vmi.placed.map(|placed| now.duration_since(placed));
-    let is_new = vmi.phase == "Running" && age.is_some_and(|age| age < WARNING_PERIOD);
+    let is_new = vmi.phase == "Running" && age.is_some_and(|age| age < POST_COMMANDS_PERIOD);
     let pool = vmi.meta.pool.as_ref().and_then(|pool| desired.pool(pool));
     let node = pool.filter(|_| is_new).map(|pool| pool.node.merged());
     node.is_some_and(|node| {
@@ -226,9 +226,9 @@ mod tests {
             vmi.meta.pool = Some(names::CONTROL_PLANE_POOL.to_owned());
             may_still_warn(&desired, &vmi, Timestamp::UNIX_EPOCH + age)
         };
-        assert!(watches(&["false"], WARNING_PERIOD / 2));
-        assert!(!watches(&["false"], WARNING_PERIOD));
-        assert!(!watches(&[], WARNING_PERIOD / 2));
+        assert!(watches(&["false"], POST_COMMANDS_PERIOD / 2));
+        assert!(!watches(&["false"], POST_COMMANDS_PERIOD));
+        assert!(!watches(&[], POST_COMMANDS_PERIOD / 2));
     }
 
     #[test]

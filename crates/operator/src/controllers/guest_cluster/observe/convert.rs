@@ -57,6 +57,7 @@ pub(super) fn secret<K: Resource>(object: &K) -> Secret {
         failure_domain: annotations.get(labels::FAILURE_DOMAIN).cloned(),
         admin_group: annotations.get(labels::ADMIN_GROUP).cloned(),
         revocations: annotations.get(labels::REVOCATIONS).cloned(),
+        record: annotations.get(labels::RECORD).cloned(),
         keys: Keys::parse(object.labels().get(labels::KEYS).map(String::as_str)),
     }
 }
@@ -135,6 +136,9 @@ pub(super) fn vm(object: &VirtualMachine) -> Vm {
         hibernated_at: (object.annotations().get(labels::HIBERNATED_AT))
             .and_then(|time| time.parse().ok()),
         generation: object.metadata.generation.unwrap_or_default(),
+        failed_starts: status
+            .and_then(|status| status.start_failure)
+            .map_or(0, |failure| failure.consecutive_fail_count),
         unmanaged: object
             .annotations()
             .get(labels::UNMANAGED)

@@ -41,7 +41,9 @@ pub(super) fn infra(stores: &Stores, settings: &Settings, scope: &Scope<'_>) -> 
         let namespace = stores.namespaces.get(&NamespacedName::new("", namespace));
         namespace.is_some_and(|namespace| is_true(namespace.labels(), label))
     };
-    let mut image_namespaces = scope.desired.shared_image_namespaces().into_iter();
+    let specs = [scope.desired, scope.desired.after_restore()].into_iter();
+    let mut image_namespaces =
+        specs.flat_map(guestcluster_planner::Desired::shared_image_namespaces);
     Infra {
         namespace_for_guests: has_label(&key.namespace, labels::GUESTS_NAMESPACE),
         image_namespace_shared: image_namespaces.all(|name| has_label(name, labels::SHARED_IMAGES)),

@@ -3,6 +3,7 @@
 use guestcluster_api::labels;
 use guestcluster_planner::action::CaKind;
 use guestcluster_planner::observed::{Observed, Predecessor, Probe};
+use guestcluster_planner::record;
 use guestcluster_shell::NamespacedName;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
@@ -58,9 +59,16 @@ pub(super) fn predecessor(stores: &Stores, scope: &Scope<'_>) -> Option<Predeces
         && cluster_of(secret.as_ref()).as_ref() == Some(scope.key)
         && secret.metadata.deletion_timestamp.is_none()
         && controller_uid(secret.as_ref()).is_none_or(|owner| owner == identity.owner_uid());
-    is_left_behind.then(|| Predecessor {
-        uid: uid.clone(),
-        immutable_spec: secret.annotations().get(labels::IMMUTABLE_SPEC).cloned(),
-        restore: super::convert::secret(secret.as_ref()).restore,
+    is_left_behind.then(|| {
+        let holders = record::holders(&identity.name)
+            .into_iter()
+            .filter_map(|name| {
+                let holder = stores
+                    .secrets
+                    .get(&NamespacedName::new(&identity.namespace, &name))?;
+                (holder.labels().get(labels::CLUSTER_UID) == Some(uid))
+                    .then(|| super::convert::secret(holder.as_ref()))
+            });
+        record::predecessor(uid, &holders.collect::<Vec<_>>())
     })
 }

@@ -53,6 +53,9 @@ impl Restore<'_> {
         match action {
             RestoreAction::Record(_) => {
                 self.guests.states.invalidate(run.scope.key);
+                // A phase can put another spec in force, and these results are cached by generation.
+                state.user_data_checked = None;
+                state.drift.clear();
                 self.reporter
                     .write_status(run.scope, run.status, state)
                     .await?;
@@ -134,7 +137,7 @@ impl Restore<'_> {
             .secrets
             .get(&name)
             .ok_or(Error::NoSecret(name))?;
-        let (desired, writer) = (run.scope.desired, objects.infra.writer);
+        let (desired, writer) = (run.scope.desired.after_restore(), objects.infra.writer);
         let (settings, namespace) = (&desired.settings, &run.scope.key.namespace);
         let image = settings.image.as_deref().unwrap_or_default();
         let (mut pod, pvc) = server::objects(desired, task, image, &secret.meta.uid);

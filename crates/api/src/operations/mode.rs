@@ -1,0 +1,200 @@
+//! Derives a guest's mode.
+
+use crate::conditions::documented;
+use crate::restore::{Edit, RestorePhase, RestoreRequest};
+use crate::{ConditionType, GuestCluster, GuestClusterStatus, Reason};
+
+documented! {
+    /// The state of a guest that decides what the operator may do to it.
+    #[non_exhaustive]
+    Mode, ALL: &'static [Self];
+    /// The first API server has not responded yet.
+    Creating,
+    /// No other mode applies.
+    Running,
+    /// The spec does not parse. One that a class rejects leaves the last accepted spec in force.
+    InvalidSpec,
+    /// `spec.paused` is true.
+    Paused,
+    /// Only a restore may act on the spec: the guest has no machines, or its spec from before
+    /// `restore --patch` is unknown.
+    AwaitingRestore,
+    /// A restore is checked while the guest keeps running.
+    Verifying,
+    /// A restore is `Stopping` or `Cancelling`.
+    Switching,
+    /// A restore is `Restoring`, `Joining` or `CleaningUp`. Changes to the machines that it created
+    /// count as provisioning.
+    Rebuilding,
+    /// `spec.hibernated` is true, and nothing has stopped yet.
+    HibernationPending,
+    /// The machines are stopping or stopped.
+    Hibernated,
+    /// They are starting again, until all are ready or one is blocked.
+    Resuming,
+    /// `spec.deletion.protected` blocks a deletion.
+    Protected,
+    /// The GuestCluster is deleted with `--cascade=orphan`.
+    Orphaning,
+    /// The guest is deleted.
+    Deleting,
+}
+
+/// How far a hibernation has affected the machines.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Power {
+    /// Not at all.
+    #[default]
+    On,
+    /// It has stopped a VM that has not been started since.
+    Off,
+    /// All have been started, and some are not ready.
+    Starting,
+}
+
+impl Power {
+    /// Reads the `Hibernated` condition.
+    pub fn of(status: &GuestClusterStatus) -> Self {
+        let is = |reason| has_reason(status, ConditionType::Hibernated, reason);
+        if is(Reason::Hibernating) || is(Reason::Hibernated) {
+            Self::Off
+        } else if is(Reason::Resuming) {
+            Self::Starting
+        } else {
+            Self::On
+        }
+    }
+}
+
+fn has_reason(status: &GuestClusterStatus, type_: ConditionType, reason: Reason) -> bool {
+    let mut conditions = status.conditions.iter();
+    conditions.any(|c| c.type_ == type_.as_str() && c.reason == reason.as_str())
+}
+
+/// What a mode is derived from. The planner sees the VMs, and corrects what status says of them.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+#[allow(clippy::struct_excessive_bools, reason = "independent flags")]
+pub struct Signals {
+    /// `spec.paused`.
+    pub paused: bool,
+    /// `spec.hibernated`.
+    pub hibernated: bool,
+    /// `spec.deletion.protected`.
+    pub protected: bool,
+    /// The GuestCluster is terminating.
+    pub deleting: bool,
+    /// Its deletion keeps the guest.
+    pub orphaning: bool,
+    /// The spec does not parse.
+    pub invalid: bool,
+    /// The spec has an edit that only a restore may act on.
+    pub has_held_edit: bool,
+    /// `kubeadm init` has completed.
+    pub initialised: bool,
+    /// A control-plane machine exists.
+    pub has_control_plane: bool,
+    /// The effect of a hibernation.
+    pub power: Power,
+    restore: Option<RestorePhase>,
+}
+
+impl Signals {
+    /// Returns the signals that status and `spec.restore` give.
+    pub fn new(status: &GuestClusterStatus, request: Option<&RestoreRequest>) -> Self {
+        let last = status.restore.as_ref();
+        let phase = last
+            .map(|last| last.phase)
+            .filter(|phase| request.is_some() || !phase.is_finished());
+        let is_new = request.is_some_and(|request| request.is_due(last));
+        Self {
+            restore: is_new.then_some(RestorePhase::Verifying).or(phase),
+            invalid: has_reason(status, ConditionType::Accepted, Reason::InvalidSpec),
+            initialised: status.initialised,
+            has_control_plane: status.control_plane.replicas > 0,
+            power: Power::of(status),
+            ..Self::default()
+        }
+    }
+
+    /// Returns the first mode that applies.
+    pub fn mode(self) -> Mode {
+        use RestorePhase::{
+            Cancelled, Cancelling, CleaningUp, Failed, Joining, Restoring, Stopping, Verifying,
+        };
+        let has_guest = self.initialised || self.has_control_plane;
+        match self.restore {
+            _ if self.paused => Mode::Paused,
+            _ if self.deleting && self.protected => Mode::Protected,
+            _ if self.deleting && self.orphaning => Mode::Orphaning,
+            _ if self.deleting => Mode::Deleting,
+            _ if self.invalid => Mode::InvalidSpec,
+            Some(Stopping | Cancelling) => Mode::Switching,
+            Some(Restoring | Joining | CleaningUp) => Mode::Rebuilding,
+            _ if self.hibernated && self.power == Power::Off => Mode::Hibernated,
+            _ if self.has_held_edit => Mode::AwaitingRestore,
+            Some(Verifying | Failed | Cancelled) if !has_guest => Mode::AwaitingRestore,
+            Some(Verifying) => Mode::Verifying,
+            _ if self.hibernated => Mode::HibernationPending,
+            _ if self.power != Power::On => Mode::Resuming,
+            _ if self.initialised => Mode::Running,
+            _ => Mode::Creating,
+        }
+    }
+
+    /// Returns why an activity does not run. An invalid spec or a blocked deletion interrupts a
+    /// restore or a hibernation, and lifts none of its holds on data.
+    pub fn hold(self, activity: super::Activity) -> Option<&'static str> {
+        let interrupted = Self {
+            invalid: false,
+            deleting: false,
+            ..self
+        };
+        self.mode()
+            .hold(activity)
+            .or(interrupted.mode().hold(activity))
+    }
+
+    /// Returns the signals of a GuestCluster that has its spec in force.
+    pub fn of(cluster: &GuestCluster) -> Self {
+        let (spec, meta, empty) = (
+            &cluster.spec,
+            &cluster.metadata,
+            GuestClusterStatus::default(),
+        );
+        let status = cluster.status.as_ref().unwrap_or(&empty);
+        Self {
+            paused: spec.paused,
+            hibernated: spec.hibernated,
+            protected: spec.deletion.protected,
+            deleting: meta.deletion_timestamp.is_some(),
+            orphaning: meta.finalizers.iter().flatten().any(|f| f == "orphan"),
+            has_held_edit: cluster.restore_edit() == Edit::Held && status.edited_spec.is_none(),
+            ..Self::new(status, spec.restore.as_ref())
+        }
+    }
+}
+
+impl Mode {
+    /// Returns the mode of a GuestCluster that has its spec in force.
+    pub fn of(cluster: &GuestCluster) -> Self {
+        Signals::of(cluster).mode()
+    }
+
+    /// Returns a phrase for the messages of what waits or is refused.
+    pub const fn cause(self) -> &'static str {
+        match self {
+            Self::Creating => "the guest is waiting for its first control-plane machine",
+            Self::Running => "the guest is running",
+            Self::InvalidSpec => "the guest's spec is invalid: see its Accepted condition",
+            Self::Paused => "the guest is paused: set spec.paused to false",
+            Self::AwaitingRestore => "the guest's spec is waiting for a restore",
+            Self::Verifying | Self::Switching | Self::Rebuilding => "the guest is being restored",
+            Self::HibernationPending => "the guest is about to be hibernated",
+            Self::Hibernated => "the guest is hibernated: set spec.hibernated to false",
+            Self::Resuming => "the guest is resuming",
+            Self::Protected | Self::Orphaning | Self::Deleting => "the guest is being deleted",
+        }
+    }
+}
