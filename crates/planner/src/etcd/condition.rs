@@ -4,7 +4,7 @@ use guestcluster_api::Reason;
 use guestcluster_api::labels::Role;
 
 use super::checks::{alarm, quota_warning};
-use crate::machines::MachineView;
+use crate::machines::{MachineView, Phase};
 use crate::observed::{Etcd, Probe};
 use crate::report::{Facts, Verdict, blocked_by, no, pluralize, unknown, yes};
 
@@ -36,14 +36,21 @@ pub(crate) fn healthy(facts: &Facts<'_>) -> Verdict {
     if let Some(alarm) = alarm(etcd) {
         return no(alarm.reason, alarm.message);
     }
-    let unhealthy: Vec<String> = unhealthy_members(etcd)
+    let joining = facts.machines.values().find(|m| is_joining(m));
+    let joining_id = joining.and_then(|m| Some(m.member?.id));
+    let unhealthy: Vec<String> = unhealthy_members(etcd, joining_id)
         .chain(missing_members(facts))
         .collect();
     match (etcd.leader, unhealthy.is_empty()) {
         (None, _) => no(Reason::EtcdUnhealthy, "etcd has no leader"),
-        (Some(_), true) => match quota_warning(etcd) {
-            Some(warning) => yes(Reason::EtcdNearlyFull, warning),
-            None => yes(
+        (Some(_), true) => match (quota_warning(etcd), joining) {
+            (Some(warning), _) => yes(Reason::EtcdNearlyFull, warning),
+            (None, Some(machine)) => {
+                let others = pluralize(etcd.members.len() - 1, "member");
+                let message = format!("{others} healthy; {} is joining", machine.name);
+                yes(Reason::Provisioning, message)
+            }
+            (None, None) => yes(
                 Reason::Settled,
                 format!("{} healthy", pluralize(etcd.members.len(), "member")),
             ),
@@ -52,8 +59,18 @@ pub(crate) fn healthy(facts: &Facts<'_>) -> Verdict {
     }
 }
 
-fn unhealthy_members(etcd: &Etcd) -> impl Iterator<Item = String> {
-    let unhealthy = etcd.members.iter().filter(|m| !m.healthy || m.learner);
+/// A new member is a learner at first, and does not answer for some seconds. If that lasts, kubeadm
+/// fails, and with it the machine.
+fn is_joining(machine: &MachineView<'_>) -> bool {
+    machine.member.is_some_and(|m| m.learner || !m.healthy)
+        && machine.phase() == Phase::Booting
+        && !machine.host_is_dead
+        && machine.pause().is_none()
+}
+
+fn unhealthy_members(etcd: &Etcd, joining: Option<u64>) -> impl Iterator<Item = String> {
+    let others = etcd.members.iter().filter(move |m| Some(m.id) != joining);
+    let unhealthy = others.filter(|m| !m.healthy || m.learner);
     unhealthy.map(|member| {
         let name = if member.name.is_empty() {
             "a new member"

@@ -136,7 +136,7 @@ fn defragment_next(context: &Context<'_>, etcd: &Etcd) -> Option<Action> {
     let member = next_member(context, etcd, |member| {
         let last = history.get(&member.name);
         member.database.is_some_and(|database| {
-            let interval = member_interval(context, database);
+            let interval = member_interval(context, &member.name, database);
             is_fragmented(database, is_redundant)
                 && last.is_none_or(|at| context.now.duration_since(*at) >= interval)
         })
@@ -154,11 +154,13 @@ fn defragment_next(context: &Context<'_>, etcd: &Etcd) -> Option<Action> {
 
 /// A recovery ends as soon as writes fit, often while the user is still deleting objects. Its
 /// defragmentation must not hold back the one that reclaims the rest.
-fn member_interval(context: &Context<'_>, database: EtcdDatabase) -> SignedDuration {
+fn member_interval(context: &Context<'_>, member: &str, database: EtcdDatabase) -> SignedDuration {
     let recovery = context.observed.etcd_maintenance.compacted;
     let is_recent =
         recovery.is_some_and(|(at, _)| context.now.duration_since(at) < MEMBER_INTERVAL);
-    if is_recent && database.exceeds(NEARLY_FULL_PERCENT) {
+    // Each attempt pauses the member, even if it fails.
+    let has_failed = context.observed.etcd_maintenance.failed.contains(member);
+    if is_recent && !has_failed && database.exceeds(NEARLY_FULL_PERCENT) {
         FOLLOW_UP_INTERVAL
     } else {
         MEMBER_INTERVAL

@@ -1,6 +1,6 @@
 //! etcd alarms, database sizes and maintenance history.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::jiff::Timestamp;
 
@@ -63,4 +63,6 @@ pub struct EtcdMaintenance {
     pub compacted: Option<(Timestamp, u64)>,
     /// When the last defragmentation ended, by machine.
     pub defragmented: BTreeMap<String, Timestamp>,
+    /// Machines whose last defragmentation failed.
+    pub failed: BTreeSet<String>,
 }

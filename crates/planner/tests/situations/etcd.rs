@@ -239,3 +239,37 @@ fn rollout_waits_for_etcd() {
     assert!(!plans(&world, busy, Action::disruptive));
     assert!(!plans(&world, full, Action::disruptive));
 }
+
+#[test]
+fn a_failed_defragmentation_waits_an_hour_even_after_a_recovery() {
+    let world = settled(prod().control_plane(1).build());
+    let mut observed = sized(&world, 850, 100);
+    observed.etcd_maintenance.compacted = Some((ago(&world, 310), 5));
+    defragments(&world, &mut observed, "prod-cp-1", 300);
+    assert_eq!(operations(&world, &observed).len(), 1);
+    observed.etcd_maintenance.failed = ["prod-cp-1".to_owned()].into();
+    assert_eq!(operations(&world, &observed), []);
+}
+
+#[test]
+fn a_join_is_healthy_unless_another_member_is_down() {
+    let mut world = settled(prod().build());
+    world.edit(|cluster| cluster.spec.version = "v1.36.4".into());
+    super::until(&mut world, |world| world.learner().is_some());
+    let mut observed = world.observe();
+    // kubeadm may promote a member before it answers.
+    for is_learner in [true, false] {
+        let new = &mut etcd(&mut observed).members[3];
+        (new.learner, new.healthy) = (is_learner, false);
+        assert_eq!(
+            condition(&world, &observed, "EtcdHealthy"),
+            "True Provisioning"
+        );
+        assert_eq!(condition(&world, &observed, "Ready"), "True Available");
+    }
+    etcd(&mut observed).members[1].healthy = false;
+    assert_eq!(
+        condition(&world, &observed, "EtcdHealthy"),
+        "False EtcdUnhealthy"
+    );
+}

@@ -63,6 +63,9 @@ pub(crate) async fn collect(
     history
         .defragmented
         .retain(|machine, _| observed.vms.contains_key(machine));
+    history
+        .failed
+        .retain(|machine| observed.vms.contains_key(machine));
     observed.etcd_maintenance = history.clone();
 }
 

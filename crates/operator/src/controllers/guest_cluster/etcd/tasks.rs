@@ -35,10 +35,36 @@ impl EtcdTasks {
         match self.running.take()?.0 {
             EtcdOperation::Compact(revision) => self.history.compacted = Some((now, revision)),
             EtcdOperation::Defragment(machine) => {
+                if matches!(result, Ok(Ok(()))) {
+                    self.history.failed.remove(&machine);
+                } else {
+                    self.history.failed.insert(machine.clone());
+                }
                 self.history.defragmented.insert(machine, now);
             }
             EtcdOperation::Disarm(_) => {}
         }
         result.ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn remembers_a_failed_defragmentation_until_one_succeeds() {
+        let mut tasks = EtcdTasks::default();
+        for result in [Err(Error::Gone("timeout".to_owned())), Ok(())] {
+            let fails = result.is_err();
+            tasks.start(
+                EtcdOperation::Defragment("a".to_owned()),
+                std::future::ready(result),
+            );
+            while tasks.take_finished(Timestamp::UNIX_EPOCH).is_none() {
+                tokio::task::yield_now().await;
+            }
+            assert_eq!(tasks.history.failed.contains("a"), fails);
+        }
     }
 }
