@@ -51,7 +51,7 @@ impl Context {
             .watch(scope.key, targets::backends(&observed));
         let probe = Box::pin(probes::probe(guests, scope, &mut observed, state));
         self.memories.await_guest(scope.key, probe).await;
-        observed.infra = infra::infra(&self.stores, &self.settings, scope);
+        observed.infra = infra::without_hosts(&self.stores, &self.settings, scope);
         observed.infra.drains = self.forecast.drains();
         let services = load_balancers::observe::observe(guests, scope, &mut observed, state);
         Box::pin(services).await;

@@ -53,7 +53,7 @@ pub(crate) fn without_probes(
         cluster,
         desired,
     };
-    let mut infra = infra::infra(stores, &desired.settings, &scope);
+    let mut infra = infra::without_hosts(stores, &desired.settings, &scope);
     infra::add_hosts(&mut infra, stores, &scope);
     Observed {
         infra,

@@ -19,7 +19,7 @@ use crate::cache::stores::Stores;
 use crate::controllers::guest_cluster::scope::Scope;
 
 /// Leaves out the hosts: see [`add_hosts`].
-pub(super) fn infra(stores: &Stores, settings: &Settings, scope: &Scope<'_>) -> Infra {
+pub(super) fn without_hosts(stores: &Stores, settings: &Settings, scope: &Scope<'_>) -> Infra {
     let key = scope.key;
     let parse_cidrs = |texts: &mut dyn Iterator<Item = &String>| {
         texts
