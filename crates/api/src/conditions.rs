@@ -57,7 +57,7 @@ documented! {
     EndpointReady,
     /// Enough of the guest's API servers are healthy.
     ControlPlaneAvailable,
-    /// Every etcd member has started and there is a leader.
+    /// etcd has a leader, and every member is healthy or still joining.
     EtcdHealthy,
     /// All worker Nodes are Ready.
     WorkersAvailable,
@@ -331,4 +331,6 @@ documented! {
     GrowthRefused,
     /// A machine's VM cannot start. It is not replaced, because that would delete its disks.
     WaitingToStart,
+    /// The machines are up to date, but kube-proxy or CoreDNS is still being upgraded.
+    AddonsOutdated,
 }

@@ -28,7 +28,7 @@ use crate::turns::Turn;
 
 pub use crate::etcd::observed::{AlarmKind, EtcdAlarm, EtcdDatabase, EtcdMaintenance};
 pub use crate::isolation::observed::NetworkPolicy;
-pub use guest::{Etcd, EtcdMember, Guest, GuestNode, GuestPod};
+pub use guest::{Etcd, EtcdMember, Guest, GuestNode, GuestPod, PodCounts};
 pub use kubevirt::{Launcher, Migratable, Migration, MigrationPolicy, Pause, Progress, Vm, Vmi};
 
 #[doc(hidden)]
@@ -387,6 +387,8 @@ pub struct Disk {
     pub message: Option<String>,
     /// The message is an error.
     pub is_failing: bool,
+    /// When the error appeared, unless CDI has retried.
+    pub first_failure: Option<Timestamp>,
     /// Template hash of its machine.
     pub template_hash: Option<String>,
 }

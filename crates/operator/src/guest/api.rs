@@ -155,13 +155,14 @@ impl GuestApi<'_> {
         // First and alone: a failure would cancel the other requests, and each would cost a
         // struggling API server a new TLS handshake on every retry.
         self.ready(&client).await?;
-        let (nodes, tokens, cni, (configuration, addons), info, admin_group) = futures::try_join!(
+        let (nodes, tokens, cni, (configuration, addons), info, admin_group, kube_proxy) = futures::try_join!(
             self.nodes(&client, filter),
             self.tokens(&client, known_tokens),
             self.cni(&client),
             self.configuration(&client),
             self.cluster_info(&client),
             self.admin_group(&client),
+            self.kube_proxy(&client),
         )?;
         let pods = self.pods_to_evict(&client, &nodes, filter).await?;
         Ok(Guest {
@@ -174,6 +175,7 @@ impl GuestApi<'_> {
             published_keys: credentials::keys(&info, labels::KEYS),
             retired_keys: credentials::keys(&info, labels::KEYS_RETIRED),
             addons,
+            kube_proxy,
             pods,
         })
     }

@@ -94,8 +94,8 @@ fn image_blocker(context: &Context<'_>, pool: &Pool) -> Option<Blocker> {
         None => format!("DataVolume {name} is not imported yet"),
     };
     let failing = image.filter(|image| image.is_failing);
-    let created = failing.and_then(|image| image.meta.created);
-    if created.is_some_and(|at| context.now.duration_since(at) > IMPORT_GRACE_PERIOD) {
+    let since = failing.and_then(|image| image.first_failure.or(image.meta.created));
+    if since.is_some_and(|at| context.now.duration_since(at) > IMPORT_GRACE_PERIOD) {
         let message = format!("{message}. CDI keeps retrying: fix that, or correct the spec");
         return Some(Blocker::for_user(Reason::ImagePending, message));
     }

@@ -21,6 +21,8 @@ pub struct Guest {
     pub server: Option<String>,
     /// Revision of the last add-on upgrade.
     pub addons: Option<String>,
+    /// kube-proxy's Pods. `None` if there is no DaemonSet that replaces them by itself.
+    pub kube_proxy: Option<PodCounts>,
     /// The group that the operator's ClusterRoleBinding makes administrators.
     pub admin_group: Option<String>,
     /// The keys whose CAs `cluster-info` publishes.
@@ -29,6 +31,18 @@ pub struct Guest {
     pub retired_keys: crate::credentials::Keys,
     /// Pods to evict, for each Node that the operator cordoned.
     pub pods: BTreeMap<String, Vec<GuestPod>>,
+}
+
+/// The progress of a DaemonSet's rollout.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PodCounts {
+    /// Nodes that should run a Pod.
+    pub desired: u32,
+    /// Nodes whose Pod has the current template.
+    pub updated: u32,
+    /// Nodes whose Pod is available.
+    pub available: u32,
 }
 
 /// A guest Pod that a drain must evict.

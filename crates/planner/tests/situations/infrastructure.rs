@@ -116,6 +116,14 @@ fn an_import_that_keeps_failing_stalls_until_it_succeeds() {
         assert_has(&condition(&world.status(), "Stalled"), stalled);
     }
 
+    for (minutes, stalled) in [(1, "False"), (6, "True ImagePending")] {
+        let mut late = world.observe();
+        for disk in late.disks.values_mut() {
+            disk.first_failure = Some(world.now() - SignedDuration::from_mins(minutes));
+        }
+        assert_has(&condition(&world.dry_run_with(&late).1, "Stalled"), stalled);
+    }
+
     let mut slow = world.observe();
     for disk in slow.disks.values_mut() {
         disk.is_failing = false;

@@ -4,9 +4,11 @@ use guestcluster_api::Reason;
 use guestcluster_planner::Desired;
 use guestcluster_planner::decide::is_minor_upgrade;
 use guestcluster_planner::desired::Settings;
-use guestcluster_planner::observed::Probe;
+use guestcluster_planner::observed::{PodCounts, Probe};
+use guestcluster_testkit::World;
 use rstest::rstest;
 
+use super::spec::{assert_has, condition};
 use super::{prod, settled};
 
 /// The API servers run v1.36.3.
@@ -83,4 +85,42 @@ fn old_etcd_holds_the_upgrade_to_v1_34(
         c.type_ == "Stalled" && c.reason == "VersionSkew" && c.message.contains("etcd 3.5.21")
     });
     assert_eq!(is_reported, is_held, "{:#?}", status.conditions);
+}
+
+#[rstest]
+#[case::surge(4)]
+#[case::delete_first(3)]
+fn up_to_date_waits_for_kube_proxy(#[case] hosts: usize) {
+    let mut world = super::world(prod().with(|spec| spec.workers.clear()).build());
+    world.infra_mut().hosts.truncate(hosts);
+    assert!(world.run_until_settled(super::MAX_TICKS));
+    let with_pods = |world: &World, updated, available| {
+        let mut observed = world.observe();
+        if let Probe::Known(guest) = &mut observed.guest {
+            let pods = guest.kube_proxy.insert(PodCounts::default());
+            (pods.desired, pods.updated, pods.available) = (3, updated, available);
+        }
+        condition(&world.dry_run_with(&observed).1, "UpToDate")
+    };
+    // Outside a rollout, as when a Node is added.
+    assert_has(&with_pods(&world, 2, 2), "True");
+
+    world.edit(|cluster| cluster.spec.version = "v1.36.4".into());
+    assert!(world.run_until(super::MAX_TICKS, |world, plan| {
+        assert!(!world.is_up_to_date(), "{}", world.log());
+        plan.actions.iter().any(|a| a.kind() == "UpgradeAddons")
+    }));
+    world.advance(10);
+    assert_has(&with_pods(&world, 1, 3), "False AddonsOutdated");
+    assert_has(&with_pods(&world, 3, 2), "False AddonsOutdated");
+    assert_has(&with_pods(&world, 3, 3), "True");
+
+    let mut unreachable = world.observe();
+    unreachable.guest = Probe::Unreachable("timeout".to_owned());
+    assert_has(
+        &condition(&world.dry_run_with(&unreachable).1, "UpToDate"),
+        "False",
+    );
+    world.edit(|cluster| cluster.spec.paused = true);
+    assert_has(&with_pods(&world, 1, 3), "False AddonsOutdated");
 }

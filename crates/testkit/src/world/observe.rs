@@ -158,6 +158,7 @@ impl World {
             configuration: self.guest.configuration.clone(),
             server: self.guest.server.clone(),
             addons: self.guest.addons.clone(),
+            kube_proxy: None,
             admin_group: self.guest.admin_group.clone(),
             published_keys: self.guest.published_keys,
             retired_keys: self.guest.retired_keys,

@@ -4,10 +4,12 @@
 
 use guestcluster_planner::Desired;
 use guestcluster_planner::decide::minor_release;
+use guestcluster_planner::observed::PodCounts;
+use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::api::rbac::v1::ClusterRoleBinding;
-use kube::Api;
 use kube::core::PartialObjectMeta;
+use kube::{Api, Client};
 use serde_json::json;
 
 use super::GuestApi;
@@ -33,6 +35,12 @@ impl GuestApi<'_> {
             "subjects": [{ "apiGroup": group, "kind": "User", "name": "kube-apiserver-kubelet-client" }],
         })])
         .await
+    }
+
+    pub(super) async fn kube_proxy(&self, client: &Client) -> Result<Option<PodCounts>, Error> {
+        let api = Api::<DaemonSet>::namespaced(client.clone(), "kube-system");
+        let found = self.calls.read(&api, "kube-proxy").await;
+        Ok(found.map_err(Error::Guest)?.and_then(pod_counts))
     }
 
     /// Applies the add-on defaults that kubeadm has changed since version `previous`.
@@ -76,6 +84,22 @@ impl GuestApi<'_> {
     }
 }
 
+fn pod_counts(set: DaemonSet) -> Option<PodCounts> {
+    let strategy = set.spec.and_then(|spec| spec.update_strategy?.type_);
+    let status = set
+        .status
+        .filter(|_| strategy.as_deref() != Some("OnDelete"))?;
+    let count = |number: Option<i32>| u32::try_from(number.unwrap_or_default()).unwrap_or_default();
+    let mut pods = PodCounts::default();
+    pods.desired = count(Some(status.desired_number_scheduled));
+    pods.available = count(status.number_available);
+    // Right after an edit, status still describes the old template.
+    if status.observed_generation >= set.metadata.generation {
+        pods.updated = count(status.updated_number_scheduled);
+    }
+    Some(pods)
+}
+
 /// Pins an unset mode, because kube-proxy's default is going to change.
 fn with_explicit_proxy_mode(config: &str) -> Option<String> {
     const UNSET: &str = "\nmode: \"\"\n";
@@ -97,6 +121,23 @@ fn upgraded_corefile(corefile: &str, domain: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn counts_only_pods_of_the_current_template() {
+        for (generation, strategy, updated) in [
+            (1, "RollingUpdate", Some(3)),
+            (2, "RollingUpdate", Some(0)),
+            (2, "OnDelete", None),
+        ] {
+            let set = json!({
+                "metadata": { "generation": generation },
+                "spec": { "updateStrategy": { "type": strategy } },
+                "status": { "observedGeneration": 1, "updatedNumberScheduled": 3 },
+            });
+            let pods = pod_counts(serde_json::from_value(set).unwrap());
+            assert_eq!(pods.map(|pods| pods.updated), updated);
+        }
+    }
 
     #[test]
     fn pins_only_unset_proxy_mode() {

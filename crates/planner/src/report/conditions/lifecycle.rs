@@ -5,12 +5,13 @@ use guestcluster_api::Reason;
 use super::creation_blocker;
 use crate::action::Action;
 use crate::context::Context;
+use crate::decide::kubeadm::outdated_addons;
 use crate::machines::{MachineView, Phase};
 use crate::render;
 use crate::report::{Facts, Verdict, blocked_by, no, unknown, yes};
 
 /// Blocker reasons that indicate a change in progress.
-const IN_PROGRESS: [Reason; 10] = [
+const IN_PROGRESS: [Reason; 11] = [
     Reason::Unhealthy,
     Reason::Lost,
     Reason::Evicted,
@@ -21,6 +22,7 @@ const IN_PROGRESS: [Reason; 10] = [
     Reason::NoOtherHost,
     Reason::Revoking,
     Reason::Rotating,
+    Reason::AddonsOutdated,
 ];
 
 /// Returns the Reconciling condition for a change in progress.
@@ -83,7 +85,8 @@ pub(super) fn up_to_date(facts: &Facts<'_>) -> Verdict {
     });
     match (vms().count(), outdated.sum::<usize>()) {
         (0, _) => unknown(Reason::Pending, "No VMs created yet"),
-        (_, 0) => unplanned_rollout(facts)
+        (_, 0) => blocked_by(facts, &[Reason::AddonsOutdated])
+            .or_else(|| unplanned_rollout(facts))
             .unwrap_or_else(|| yes(Reason::Settled, "All machines are up to date")),
         (all, old) => no(
             Reason::Outdated,
@@ -92,13 +95,15 @@ pub(super) fn up_to_date(facts: &Facts<'_>) -> Verdict {
     }
 }
 
-/// Reports an outdated machine if the plan ended before the rollout, as it does during a pause.
+/// Reports what is outdated if the plan ended before the rollout, as it does during a pause.
 fn unplanned_rollout(facts: &Facts<'_>) -> Option<Verdict> {
     if !facts.plan.sizes.is_empty() || facts.desired.identity.deleting {
         return None;
     }
     let context = Context::new(facts.desired, facts.observed, facts.status, facts.now);
-    let (machine, cause) = context.outdated.iter().next()?;
+    let Some((machine, cause)) = context.outdated.iter().next() else {
+        return Some(no(Reason::AddonsOutdated, outdated_addons(&context)?));
+    };
     let message = format!("{machine} is outdated ({})", cause.description());
     Some(no(Reason::Outdated, message))
 }

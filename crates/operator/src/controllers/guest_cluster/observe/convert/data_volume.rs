@@ -3,6 +3,7 @@
 use guestcluster_api::labels;
 use guestcluster_foreign::cdi::{DataVolume, DataVolumeStatus};
 use guestcluster_planner::observed::Disk;
+use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
 /// Reasons of a false condition that only mean "not yet" or "done".
@@ -15,28 +16,33 @@ const WAITING: [&str; 4] = [
 
 pub(crate) fn disk(object: &DataVolume) -> Disk {
     let status = object.status.as_ref();
-    let error = status.and_then(error);
+    let (error, since) = status.and_then(error).unzip();
+    // Each retry resets the condition's time.
+    let has_retried = status.is_some_and(|status| status.restart_count > Some(0));
     Disk {
         meta: super::meta(object),
         phase: status.and_then(|status| status.phase.clone()),
         is_failing: error.is_some(),
+        first_failure: since.flatten().filter(|_| !has_retried),
         message: error.or_else(|| progress(status?)),
         template_hash: object.labels().get(labels::TEMPLATE_HASH).cloned(),
     }
 }
 
 /// `Running` has the importer's error. `Bound` has one only if CDI could not create the PVC.
-fn error(status: &DataVolumeStatus) -> Option<String> {
+fn error(status: &DataVolumeStatus) -> Option<(String, Option<Timestamp>)> {
     ["Running", "Bound", "Ready"].into_iter().find_map(|type_| {
         let condition = status
             .conditions
             .iter()
             .find(|c| c.type_ == type_ && c.status != "True")?;
         let is_waiting = WAITING.contains(&condition.reason.as_deref().unwrap_or_default());
+        let since = condition.last_transition_time.as_ref().map(|time| time.0);
         condition
             .message
             .clone()
             .filter(|message| !is_waiting && !message.is_empty())
+            .map(|message| (message, since))
     })
 }
 
@@ -74,6 +80,17 @@ mod tests {
         let disk = disk(&serde_json::from_value(object).unwrap());
         assert_eq!(disk.is_failing, running["reason"] == "Error");
         disk.message
+    }
+
+    #[test]
+    fn only_the_first_failure_has_a_time() {
+        let failed = json!({ "type": "Running", "status": "False", "message": "EOF", "lastTransitionTime": "1970-01-01T00:00:00Z" });
+        for (restarts, expected) in [(0, Some(Timestamp::UNIX_EPOCH)), (1, None)] {
+            let status = json!({ "restartCount": restarts, "conditions": [failed] });
+            let object = json!({ "metadata": {}, "spec": {}, "status": status });
+            let disk = disk(&serde_json::from_value(object).unwrap());
+            assert_eq!(disk.first_failure, expected);
+        }
     }
 
     #[test]
