@@ -5,7 +5,7 @@
     reason = "several printer columns have the same type"
 )]
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -22,6 +22,8 @@ pub const SECRET_KEY: &str = "secretKey";
 pub const CA_KEY: &str = "ca.crt";
 /// How a Pod's error starts if the fault is in the file itself.
 pub const DAMAGED: &str = "the backup is damaged";
+/// The condition that says whether a GuestClusterBackup stored a new file.
+pub const TAKEN: &str = "Taken";
 /// Suffix of every backup file.
 pub const FILE_SUFFIX: &str = ".tar.gz.age";
 
@@ -180,6 +182,7 @@ pub struct BackupLocation {
     printcolumn(name = "Version", type_ = "string", json_path = ".status.kubernetesVersion"),
     printcolumn(name = "Bytes", type_ = "integer", json_path = ".status.result.size"),
     printcolumn(name = "Rehearsal Passed", type_ = "boolean", json_path = ".status.rehearsal.passed"),
+    printcolumn(name = "Taken", type_ = "string", json_path = ".status.conditions[?(@.type==\"Taken\")].status"),
     printcolumn(name = "Message", type_ = "string", json_path = ".status.message", priority = 1),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     validation = Rule::new("self.metadata.name.size() <= 100")
@@ -203,13 +206,18 @@ pub struct GuestClusterBackupSpec {
 }
 
 /// Observed state of the GuestClusterBackup.
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
+#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 #[schemars(transform = crate::limits::status)]
 pub struct GuestClusterBackupStatus {
     /// `Pending`, `Running`, `Completed` or `Failed`.
     #[serde(default)]
     pub phase: BackupPhase,
+    /// `Taken` is set when the backup ends. It is True with the reason `Stored`, or False with
+    /// `BackupFailed` or `EarlierFileFound`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["type".to_string()]))]
+    pub conditions: Vec<Condition>,
     /// Why the backup is waiting, has failed or cannot be deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]

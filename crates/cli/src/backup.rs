@@ -156,12 +156,22 @@ async fn create(
         .await?
         .name_any();
     println!("Created GuestClusterBackup {name}");
-    if request.no_wait {
-        return Ok(());
+    if !request.no_wait {
+        return wait_for_file(api, &name).await;
     }
+    if request.name.is_some() {
+        eprintln!(
+            "Warning: no backup is taken if the file of an earlier {name} still exists: check the \
+             condition Taken"
+        );
+    }
+    Ok(())
+}
+
+async fn wait_for_file(api: &Api<GuestClusterBackup>, name: &str) -> anyhow::Result<()> {
     let (mut shown, mut pending_polls) = (String::new(), 0..MAX_PENDING_POLLS);
     loop {
-        let status = api.get(&name).await?.status.unwrap_or_default();
+        let status = api.get(name).await?.status.unwrap_or_default();
         let message = status.message.unwrap_or_default();
         if let (Some(result), Some(location)) = (status.result, status.location) {
             ensure!(
@@ -175,7 +185,7 @@ async fn create(
                 mebibytes(result.size),
                 result.revision
             );
-            return wait_for_volumes(api, &name).await;
+            return wait_for_volumes(api, name).await;
         }
         ensure!(
             status.phase != BackupPhase::Failed,

@@ -33,7 +33,7 @@ use crate::time::after;
 pub use health::{BackupState, state, state_with};
 pub use history::{Entry, History, history_uid, trigger};
 pub use storage::Storage;
-pub use task::{Outcome, TIMEOUT, Task, TaskPod, blocked, failure, outcome, record};
+pub use task::{Outcome, TIMEOUT, Task, TaskPod, blocked, failure, outcome, record, warning};
 
 /// Delay before a failed backup, rehearsal or deletion is repeated.
 const RETRY_AFTER: SignedDuration = SignedDuration::from_mins(15);

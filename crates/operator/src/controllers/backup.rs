@@ -14,12 +14,15 @@ use std::time::Duration;
 use guestcluster_api::backup::{BackupPhase, GuestClusterBackupStatus};
 use guestcluster_api::{GuestCluster, GuestClusterBackup, labels};
 use guestcluster_planner::backup::pod::Pods;
-use guestcluster_planner::backup::{Input, Step, Storage, Task, TaskPod, next_step_with, record};
+use guestcluster_planner::backup::{
+    Input, Step, Storage, Task, TaskPod, next_step_with, record, warning,
+};
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::apply::{Deleted, Target};
 use guestcluster_shell::backoff::Jitter;
 use guestcluster_shell::clock::{monotonic, now};
 use guestcluster_shell::error::{Class, Classify};
+use guestcluster_shell::events::{EventRecord, Severity};
 use guestcluster_shell::expectations::Expectations;
 use guestcluster_shell::health::Health;
 use guestcluster_shell::queue::{Limits, Loop, Queue, Requeue};
@@ -267,6 +270,16 @@ impl Reconcile<'_> {
             .await?
         {
             info!(cluster = %self.guest, backup = backup.name_any(), phase = ?status.phase, detail = status.message, "updated backup");
+            if let Some(text) = warning(backup, status) {
+                let event = EventRecord {
+                    severity: Severity::Warning,
+                    reason: "BackupNotTaken",
+                    action: "TakeBackup",
+                    text: text.to_owned(),
+                    about: None,
+                };
+                reporter.events.publish(backup, event).await;
+            }
         }
         Ok(())
     }

@@ -1,9 +1,11 @@
 //! Reads the results of backup Pods and records them in status.
 
-use guestcluster_api::backup::{BackupPhase, EarlierFile, GuestClusterBackupStatus, Rehearsal};
+use guestcluster_api::backup::{
+    BackupPhase, EarlierFile, GuestClusterBackupStatus, Rehearsal, TAKEN,
+};
 use guestcluster_api::{GuestClusterBackup, PodFailure, labels};
 use k8s_openapi::api::core::v1::{ContainerState, Pod, PodStatus};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
 
@@ -187,6 +189,11 @@ pub(super) fn shorten(message: &str) -> String {
 /// Describes the file of an earlier object of this name. It counts as manual, or a tenant could
 /// have retention delete a file that was kept on purpose.
 fn adopt(status: &mut GuestClusterBackupStatus, earlier: EarlierFile) {
+    status.message = Some(shorten(&format!(
+        "No backup was taken, because the file {} from {:.0} has this name. This object describes \
+         that file: for a new backup, choose another name",
+        earlier.file, earlier.start_time.0
+    )));
     if let Some(location) = &mut status.location {
         location.file = earlier.file;
     }
@@ -195,7 +202,33 @@ fn adopt(status: &mut GuestClusterBackupStatus, earlier: EarlierFile) {
     status.cluster_generation = None;
     status.kubernetes_version = Some(earlier.kubernetes_version);
     status.start_time = Some(earlier.start_time);
-    status.message = Some("Found the file of an earlier backup with this name".to_owned());
+}
+
+fn taken(status: &GuestClusterBackupStatus, is_earlier: bool, time: Time) -> Condition {
+    let (verdict, reason) = match (is_earlier, &status.result) {
+        (true, _) => ("False", "EarlierFileFound"),
+        (false, Some(_)) => ("True", "Stored"),
+        (false, None) => ("False", "BackupFailed"),
+    };
+    Condition {
+        type_: TAKEN.to_owned(),
+        status: verdict.to_owned(),
+        reason: reason.to_owned(),
+        message: status.message.clone().unwrap_or_default(),
+        last_transition_time: time,
+        observed_generation: None,
+    }
+}
+
+/// Returns the warning to publish with this status: why the backup has just ended without a new file.
+pub fn warning<'a>(
+    backup: &GuestClusterBackup,
+    status: &'a GuestClusterBackupStatus,
+) -> Option<&'a str> {
+    let is_not_taken = |c: &&Condition| c.type_ == TAKEN && c.status == "False";
+    let mut before = backup.status.iter().flat_map(|status| &status.conditions);
+    let condition = status.conditions.iter().find(is_not_taken)?;
+    (!before.any(|c| is_not_taken(&c))).then_some(&condition.message)
 }
 
 /// Records the outcome of a task that has no exit code.
@@ -222,7 +255,7 @@ pub(super) fn record_exit(
     let message = shorten(&output);
     match task {
         Task::Save => {
-            status.completion_time = Some(time);
+            status.completion_time = Some(time.clone());
             status.result = serde_json::from_str(&output).ok().filter(|_| passed);
             (status.phase, status.message) = match status.result {
                 Some(_) => (BackupPhase::Completed, None),
@@ -232,9 +265,12 @@ pub(super) fn record_exit(
                 ),
                 None => (BackupPhase::Failed, Some(message)),
             };
-            if let (true, Ok(earlier)) = (passed, serde_json::from_str(&output)) {
+            let earlier = serde_json::from_str(&output).ok().filter(|_| passed);
+            let is_earlier = earlier.is_some();
+            if let Some(earlier) = earlier {
                 adopt(status, earlier);
             }
+            status.conditions = vec![taken(status, is_earlier, time)];
         }
         Task::Rehearse => {
             let before = status.rehearsal.take();

@@ -206,10 +206,39 @@ fn recreated_object_waits_for_its_guest_and_adopts_its_file() {
         output[key] = json!(value);
     }
     backup::record(&mut status, Task::Save, Ok(output.to_string()), site.now);
+    assert!(backup::warning(&site.backups[0], &status).is_some());
+    site.backups[0].status = Some(status.clone());
+    assert_eq!(
+        backup::warning(&site.backups[0], &status),
+        None,
+        "only once"
+    );
     let status = json!(status);
     assert_eq!(status["location"]["file"], "n/g/old");
     assert_eq!(status["trigger"], "manual");
     for key in ["startTime", "kubernetesVersion", "clusterUID"] {
         assert_eq!(status[key], output[key]);
     }
+    let taken = &status["conditions"][0];
+    assert_eq!(
+        [&taken["type"], &taken["status"], &taken["reason"]],
+        ["Taken", "False", "EarlierFileFound"]
+    );
+    let message = taken["message"].as_str().unwrap();
+    assert!(message.contains("n/g/old from 2034-01-01"), "{message}");
+}
+
+#[rstest]
+#[case(None, ["True", "Stored"])]
+#[case(Some(Task::Save), ["False", "BackupFailed"])]
+#[case(Some(Task::Rehearse), ["True", "Stored"])]
+fn condition_says_whether_a_backup_was_taken(
+    #[case] failing: Option<Task>,
+    #[case] expected: [&str; 2],
+) {
+    let mut site = Site::new();
+    site.failing = failing;
+    site.run(1);
+    let taken = &json!(site.backups[0].status)["conditions"][0];
+    assert_eq!([&taken["status"], &taken["reason"]], expected);
 }
