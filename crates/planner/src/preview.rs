@@ -4,6 +4,7 @@
 //! to do. Every machine that gets a host is assumed to become ready.
 
 mod assumptions;
+mod images;
 mod state;
 
 use guestcluster_api::labels::Role;
@@ -87,6 +88,7 @@ pub fn preview(change: &Change<'_>, now: Timestamp) -> Preview {
     preview
         .notes
         .extend(postponed.map(|after| format!("spec.rolloutAfter takes effect at {after}")));
+    preview.notes.extend(images::warnings(change));
     let now = postponed.unwrap_or(now);
     let context = Context::new(&desired, &state.observed, &state.status, now);
     preview.notes.extend(notes(change, &context));

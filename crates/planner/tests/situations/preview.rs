@@ -172,3 +172,29 @@ fn quota_admits_each_surge_but_not_two_more_machines() {
         ["prod-b-3 cannot start: ResourceQuota q is short of pods by 1"]
     );
 }
+
+#[rstest]
+#[case("v1.37.2", ["r/n:2", "r/gpu:1"], &["spec.workers[b].image"])]
+#[case("v1.36.9", ["r/n:1", "r/gpu:2"], &["spec.image"])]
+#[case("v1.37.2", ["r/n:2", "r/n:1"], &["spec.workers[b].image"])]
+#[case("v1.36.3", ["r/n:v1.37.2@sha256:0", "r/gpu:1"], &["spec.image"])]
+#[case("v1.37.2", ["r/n:v1.37.2", "r/gpu:v1.2.0"], &[])]
+#[case("v1.36.3", ["r/n:2", "r/gpu:1"], &[])]
+fn warns_of_images_of_another_version(
+    #[case] version: &str,
+    #[case] images: [&str; 2],
+    #[case] fields: &[&str],
+) {
+    let set = |spec: &mut GuestClusterSpec, version: &str, images: [&str; 2]| {
+        let [common, own] =
+            images.map(|name| serde_json::from_value(json!({ "registry": name })).unwrap());
+        (spec.version, spec.image, spec.workers[1].image) = (version.to_owned(), common, Some(own));
+    };
+    let mut before = guest();
+    set(&mut before.spec, "v1.36.3", ["r/n:1", "r/gpu:1"]);
+    for preview in apply(&mut settled(before), |spec| set(spec, version, images)) {
+        let notes = preview.notes.iter();
+        let named = notes.filter_map(|note| note.strip_prefix("Warning: ")?.split(' ').next());
+        assert_eq!(named.collect::<Vec<_>>(), fields);
+    }
+}
