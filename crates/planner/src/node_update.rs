@@ -10,6 +10,12 @@ use guestcluster_api::spec::Taint;
 
 use crate::desired::Pool;
 use crate::machines::MachineView;
+use crate::observed::GuestNode;
+
+/// The Cluster Autoscaler's taint on a Node that it drains. Its newer releases also cordon the Node.
+const TO_BE_DELETED: &str = "ToBeDeletedByClusterAutoscaler";
+/// Its taint on an unneeded Node.
+const DELETION_CANDIDATE: &str = "DeletionCandidateOfClusterAutoscaler";
 
 /// A change to one guest Node.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -24,6 +30,8 @@ pub struct NodeUpdate {
     pub set_taints: Vec<Taint>,
     /// New value of the `guestcluster.dev/from-pool` annotation.
     pub from_pool: String,
+    /// Also make the Node schedulable.
+    pub uncordon: bool,
 }
 
 impl NodeUpdate {
@@ -49,6 +57,13 @@ pub fn parse_taint(text: &str) -> Option<Taint> {
         value: (!value.is_empty()).then(|| value.to_owned()),
         effect: effect.to_owned(),
     })
+}
+
+/// Recognizes the conventional keys of taints that a CNI, CSI or cloud agent removes.
+pub(crate) fn is_startup_taint(taint: &Taint) -> bool {
+    ["not-ready", "uninitialized", "startup-taint"]
+        .iter()
+        .any(|part| taint.key.contains(part))
 }
 
 /// Returns the `guestcluster.dev/from-pool` annotation of an up-to-date worker.
@@ -84,11 +99,12 @@ pub(crate) fn update(pool: &Pool, machine: &MachineView<'_>) -> Option<NodeUpdat
             .filter_map(parse_taint)
             .collect(),
         from_pool: current.clone(),
+        uncordon: false,
     })
 }
 
 /// Like [`update`], and also taints an outdated Node. Evicted Pods then prefer the replacements, so
-/// that a rollout evicts them only once.
+/// that a rollout evicts them only once. Clears what a removed autoscaler left on the Node.
 pub(crate) fn update_with_taint(
     pool: &Pool,
     machine: &MachineView<'_>,
@@ -100,7 +116,10 @@ pub(crate) fn update_with_taint(
         effect: "PreferNoSchedule".to_owned(),
     };
     let update = update(pool, machine);
-    if machine.node?.full_taints.contains(&format_taint(&taint)) == is_outdated {
+    let node = machine.node?;
+    let is_tainted = node.full_taints.contains(&format_taint(&taint));
+    let abandoned = abandoned_taints(pool, node);
+    if is_tainted == is_outdated && abandoned.is_empty() {
         return update;
     }
     let mut update = update.unwrap_or_else(|| NodeUpdate {
@@ -108,12 +127,29 @@ pub(crate) fn update_with_taint(
         from_pool: from_pool(pool),
         ..NodeUpdate::default()
     });
-    if is_outdated {
-        update.set_taints.push(taint);
-    } else {
-        update.remove_taints.push(taint);
+    match (is_tainted, is_outdated) {
+        (false, true) => update.set_taints.push(taint),
+        (true, false) => update.remove_taints.push(taint),
+        _ => {}
     }
+    // In the same write, because only the taint tells this cordon from a user's.
+    update.uncordon = node.unschedulable
+        && node.drained_since.is_none()
+        && abandoned.iter().any(|taint| taint.key == TO_BE_DELETED);
+    update.remove_taints.extend(abandoned);
     Some(update)
+}
+
+/// Returns the autoscaler's taints on a worker that it does not manage.
+fn abandoned_taints(pool: &Pool, node: &GuestNode) -> Vec<Taint> {
+    if pool.role != Role::Worker || pool.autoscaling.is_some() {
+        return Vec::new();
+    }
+    let taints = node.full_taints.iter().filter_map(|text| parse_taint(text));
+    taints
+        .filter(|taint| [TO_BE_DELETED, DELETION_CANDIDATE].contains(&&*taint.key))
+        .filter(|taint| pool.node_taints.iter().all(|own| own.key != taint.key))
+        .collect()
 }
 
 fn entries(annotation: &str) -> BTreeSet<&str> {

@@ -1,5 +1,7 @@
 //! Renders the autoscaler, which runs in the guest's namespace of the infrastructure cluster.
 
+use std::collections::BTreeSet;
+
 use guestcluster_api::{labels, names};
 use serde_json::{Value, json};
 
@@ -8,6 +10,7 @@ use crate::action::{Kind, Object};
 use crate::context::Context;
 use crate::context::preflight::minor_release;
 use crate::machines::Phase;
+use crate::node_update::is_startup_taint;
 use crate::sidecar::{self, rbac_rule};
 
 const REPOSITORY: &str = "registry.k8s.io/autoscaling/cluster-autoscaler";
@@ -112,6 +115,14 @@ fn container(context: &Context<'_>) -> Value {
         &format!("--scale-down-delay-after-add={delay}s"),
         &format!("--unremovable-node-recheck-timeout={}s", delay.min(300)),
     ];
+    // A Node with such a taint then counts as starting, and no second one is added for the same Pods.
+    let startup: BTreeSet<_> = pools(desired)
+        .flat_map(|(pool, _)| &pool.node_taints)
+        .filter(|taint| is_startup_taint(taint))
+        .map(|taint| format!("--startup-taint={}", taint.key))
+        .collect();
+    let mut args = Vec::from(args);
+    args.extend(startup.iter().map(String::as_str));
     let version = context
         .previous
         .version

@@ -11,6 +11,7 @@ use crate::action::{Kind, Object};
 use crate::context::Context;
 use crate::desired::{Desired, Pool};
 use crate::machines::{MachineView, Phase};
+use crate::node_update::is_startup_taint;
 use crate::render;
 
 pub(super) fn objects(
@@ -152,7 +153,8 @@ fn template(desired: &Desired, pool: &Pool) -> [(&'static str, String); 8] {
     let node_labels: Vec<_> = own
         .chain([format!("{}={}", labels::NODE_POOL, pool.name)])
         .collect();
-    let taints = pool.node_taints.iter().map(|taint| {
+    let lasting = pool.node_taints.iter().filter(|t| !is_startup_taint(t));
+    let taints = lasting.map(|taint| {
         let value = taint.value.as_ref().map(|value| format!("={value}"));
         format!(
             "{}{}:{}",

@@ -1,12 +1,12 @@
 //! The InSync condition.
 
-use guestcluster_api::spec::{EndpointType, Taint};
+use guestcluster_api::spec::EndpointType;
 use guestcluster_api::{Reason, labels, names};
 
 use crate::context::endpoint;
 use crate::drift::{Managed, State, is_enforced};
 use crate::machines::{MachineView, Phase};
-use crate::node_update::{format_taint, update};
+use crate::node_update::{format_taint, is_startup_taint, update};
 use crate::observed::Probe;
 use crate::report::{Facts, Verdict, no, unknown, yes};
 
@@ -127,13 +127,6 @@ fn missing_taint(facts: &Facts<'_>, machine: &MachineView<'_>) -> Option<String>
     update(pool, machine).is_none().then(|| {
 format!("Node {name} lacks its pool's taint {taint}: add it with `kubectl taint`, or remove it from the pool")
 })
-}
-
-/// Recognizes the conventional keys of taints that a CNI, CSI or cloud agent removes.
-fn is_startup_taint(taint: &Taint) -> bool {
-    ["not-ready", "uninitialized", "startup-taint"]
-        .iter()
-        .any(|part| taint.key.contains(part))
 }
 
 /// The first release admitted this combination, so it cannot be rejected.

@@ -7,7 +7,7 @@ use guestcluster_testkit::{Step, World};
 use rstest::rstest;
 use serde_json::{Value, json};
 
-use super::spec::{assert_has, condition, merge};
+use super::spec::{assert_has, condition, merge, run};
 use super::{MAX_TICKS, prod, settled, until};
 
 const SET: &str = "prod.general";
@@ -138,4 +138,39 @@ fn keeps_its_size_through_a_hibernation_and_is_deleted_whole() {
     world.delete_cluster();
     until(&mut world, |world| world.cluster().is_none());
     assert_eq!(world.object_names(), [""; 0]);
+}
+
+#[rstest]
+#[case::with_its_cordon("ToBeDeletedByClusterAutoscaler=1:NoSchedule", false)]
+#[case::not_a_users_cordon("DeletionCandidateOfClusterAutoscaler=1:PreferNoSchedule", true)]
+fn turning_it_off_removes_its_taints(#[case] taint: &str, #[case] stays_cordoned: bool) {
+    const FOREIGN: &str = "z=:NoSchedule";
+    let mut world = autoscaled(1);
+    let node = world.node_mut("prod-general-1").unwrap();
+    node.full_taints.extend([taint, FOREIGN].map(str::to_owned));
+    node.unschedulable = true;
+    assert!(world.is_idle(), "a running autoscaler owns its taints");
+    set_pool(&mut world, 0, &Value::Null);
+    let node = world.node_mut("prod-general-1").unwrap();
+    assert_eq!(Vec::from_iter(&node.full_taints), [FOREIGN]);
+    assert_eq!(node.unschedulable, stays_cordoned);
+}
+
+#[test]
+fn startup_taint_does_not_keep_a_pool_empty() {
+    let taints = ["node.cilium.io/agent-not-ready", "gpu"]
+        .map(|key| json!({ "key": key, "effect": "NoExecute" }));
+    let pool = json!({ "name": "general", "replicas": 0, "autoscaling": { "maxReplicas": 9 }, "taints": taints });
+    let [set, deployment] = ["MachineSet", "Deployment"].map(|kind| {
+        let mut world = settled(prod().build());
+        world.edit(|cluster| merge(cluster, &json!({ "workers": [pool] })));
+        run(&mut world, kind).pop().unwrap()
+    });
+    assert_eq!(
+        set["metadata"]["annotations"]["capacity.cluster-autoscaler.kubernetes.io/taints"],
+        "gpu:NoExecute"
+    );
+    let text = deployment.to_string();
+    assert_has(&text, "--startup-taint=node.cilium.io/agent-not-ready");
+    assert_eq!(text.matches("--startup-taint").count(), 1);
 }

@@ -103,6 +103,7 @@ impl World {
         let taints = &mut node.full_taints;
         taints.retain(|text| parse_taint(text).is_some_and(|t| !update.drops(&t.key, &t.effect)));
         taints.extend(update.set_taints.iter().map(format_taint));
+        node.unschedulable &= !update.uncordon;
         node.from_pool = Some(update.from_pool.clone());
         Ok(())
     }

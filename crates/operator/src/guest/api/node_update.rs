@@ -59,6 +59,9 @@ fn patch(node: &Node, update: &NodeUpdate) -> Value {
             kept.map(|taint| json!(taint)).chain(added).collect(),
         ),
     ];
+    if update.uncordon {
+        ops.push(set("/spec/unschedulable", json!(false)));
+    }
     for key in &update.remove_labels {
         if node.labels().contains_key(key) {
             ops.push(json!({ "op": "remove", "path": json_pointer::label(key) }));
