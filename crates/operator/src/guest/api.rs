@@ -9,6 +9,7 @@ mod components;
 mod credentials;
 mod drain;
 mod endpoint;
+mod join_access;
 mod kubeadm;
 mod leases;
 pub(crate) mod list;

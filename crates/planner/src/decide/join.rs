@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use guestcluster_api::labels::Role;
 use guestcluster_api::spec::Topology;
-use guestcluster_api::{labels, names};
+use guestcluster_api::{Reason, labels, names};
 use k8s_openapi::jiff::SignedDuration;
 
 use super::{Flow, PlanBuilder};
@@ -22,6 +22,8 @@ const WORKER_ROLE: &str = "node-role.kubernetes.io/worker";
 
 /// Remaining lifetime at which a joining machine's token is extended.
 const EXTEND_BEFORE: SignedDuration = SignedDuration::from_mins(5);
+/// Time after which a machine that has not joined needs an explanation.
+const OVERDUE_AFTER: SignedDuration = SignedDuration::from_mins(2);
 
 pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     let Some(guest) = context.initialised_guest() else {
@@ -34,7 +36,25 @@ pub(super) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
             maintain_token(context, plan, machine, guest);
         }
     }
+    if guest.server.is_none() {
+        report_missing_cluster_info(context, plan);
+    }
     Flow::Next
+}
+
+/// kubeadm silently retries its discovery until the timeout.
+fn report_missing_cluster_info(context: &Context<'_>, plan: &mut PlanBuilder) {
+    let mut machines = context.machines.values();
+    let overdue = machines
+        .find(|m| m.phase() == Phase::Booting && !m.joined_before() && m.boot_age > OVERDUE_AFTER);
+    if let Some(machine) = overdue {
+        let message = format!(
+            "{} cannot join, because the guest's ConfigMap kube-public/cluster-info is missing or \
+             invalid: give it the key kubeconfig, with the guest's server and CA and no user",
+            machine.name
+        );
+        plan.block_on_user(Reason::Drifted, message);
+    }
 }
 
 fn finish_join(

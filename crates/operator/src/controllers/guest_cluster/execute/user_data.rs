@@ -214,6 +214,7 @@ async fn prepare_join(
     guests.states.invalidate(run.scope.key);
     let target = required_api_key(run)?;
     let guest = guests.api(&target);
+    guest.ensure_join_access().await?;
     if is_control_plane {
         guest.ensure_kubelet_access().await?;
     }
