@@ -75,6 +75,12 @@ pub use volumes::{GuestStorageClass, Volumes};
     validation = Rule::new("!has(self.spec.classRef) || has(oldSelf.spec.classRef) || (has(oldSelf.status) && has(oldSelf.status.class))")
         .message("the operator must record the current spec before classRef is added: annotate the \
              namespace with guestcluster.dev/classes and try again"),
+    validation = crate::updates::fixed_by_first_machine("controlPlane.endpoint",
+        "endpoint type, port, gateway and vip are immutable once the guest has a machine, because \
+         kubeconfigs depend on them: change host, or create a new cluster"),
+    validation = crate::updates::fixed_by_first_machine("network",
+        "podCIDR, serviceCIDR and overlayPort are immutable once the guest has a machine, because \
+         certificates and Nodes depend on them: create a new cluster"),
     validation = Rule::new("self.metadata.name.size() <= 30 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")
         .message("the name is used in hostnames: it must have at most 30 lowercase letters, digits or \
              '-', start with a letter and end with a letter or digit"),
@@ -171,7 +177,7 @@ pub struct GuestClusterSpec {
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".to_string()]))]
     pub workers: Vec<WorkerPool>,
 
-    /// The guest's network. Only `isolation` and `mtu` can be changed.
+    /// The guest's network. Once it has a machine, only `isolation` and `mtu` can be changed.
     #[serde(default)]
     pub network: GuestNetwork,
 

@@ -68,6 +68,48 @@ impl Effect {
     }
 }
 
+/// Immutable fields that can keep a guest from getting its first machine. They can be corrected while
+/// [`awaits_first_machine`](crate::GuestClusterStatus::awaits_first_machine) holds.
+pub const CORRECTABLE: &[&str] = &[
+    "controlPlane.endpoint.gateway",
+    "controlPlane.endpoint.port",
+    "controlPlane.endpoint.type",
+    "controlPlane.endpoint.vip",
+    "network.overlayPort",
+    "network.podCIDR",
+    "network.serviceCIDR",
+];
+
+impl crate::GuestClusterStatus {
+    /// Returns whether no machine, existing or reserved, and no restored data depends on the spec.
+    pub fn awaits_first_machine(&self) -> bool {
+        !self.initialised
+            && self.original_uid.is_none()
+            && self.restore.is_none()
+            && self.control_plane.machines.is_empty()
+            && self.workers.iter().all(|pool| pool.machines.is_empty())
+    }
+}
+
+/// The same in CEL. Without a status, an edit is like creating the object with the new value.
+const AWAITS_FIRST_MACHINE: &str = "!has(oldSelf.status) || (!oldSelf.status.initialised \
+    && !has(oldSelf.status.originalUID) && !has(oldSelf.status.restore) \
+    && size(oldSelf.status.controlPlane.machines) == 0 \
+    && oldSelf.status.workers.all(w, size(w.machines) == 0))";
+
+/// Returns the rule for the [`CORRECTABLE`] fields of `parent`. Only a rule at the root sees status.
+pub(crate) fn fixed_by_first_machine(parent: &str, message: &str) -> kube::core::Rule {
+    let unchanged = |path: &&str| {
+        let (new, old) = (format!("self.spec.{path}"), format!("oldSelf.spec.{path}"));
+        format!("(has({new}) ? has({old}) && {new} == {old} : !has({old}))")
+    };
+    let fields = CORRECTABLE.iter().filter(|path| path.starts_with(parent));
+    let unchanged = fields.map(unchanged).collect::<Vec<_>>().join(" && ");
+    kube::core::Rule::new(format!("({unchanged}) || {AWAITS_FIRST_MACHINE}"))
+        .message(message)
+        .field_path(format!(".spec.{parent}"))
+}
+
 const IN_PLACE: &[&str] = &[
     "addons.flannelImage",
     "addons.manifests",

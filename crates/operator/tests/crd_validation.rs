@@ -159,6 +159,62 @@ async fn usual_spellings_are_accepted_and_mistakes_are_explained() {
     }
 }
 
+#[tokio::test]
+#[ignore = "needs tools"]
+async fn endpoint_and_cidrs_can_be_corrected_until_the_first_machine() {
+    let server = Server::start(&tools(), Path::new(env!("CARGO_TARGET_TMPDIR"))).await;
+    let api = install(&server).await;
+    let endpoint = |fields| json!({ "controlPlane": { "endpoint": fields } });
+    let edits = [
+        endpoint(json!({ "port": 443 })),
+        endpoint(json!({ "gateway": "other" })),
+        endpoint(json!({ "type": "ClusterIP", "gateway": null })),
+        json!({ "network": { "podCIDR": "10.8.0.0/16" } }),
+        json!({ "network": { "overlayPort": 8573 } }),
+    ];
+    let machines = json!([{ "name": "m", "phase": "Wanted" }]);
+    for (name, status, is_accepted) in [
+        ("unseen", Value::Null, true),
+        ("empty", json!({}), true),
+        ("blocked", json!({ "workers": [{ "name": "w" }] }), true),
+        (
+            "starting",
+            json!({ "controlPlane": { "machines": machines } }),
+            false,
+        ),
+        (
+            "worker",
+            json!({ "workers": [{ "name": "w", "machines": machines }] }),
+            false,
+        ),
+        ("running", json!({ "initialised": true }), false),
+        ("taken-back", json!({ "originalUID": "a" }), false),
+    ] {
+        let spec = endpoint(json!({ "type": "External", "gateway": "shared" }));
+        apply(&api, name, spec).await.unwrap();
+        let (params, status) = (
+            PatchParams::default(),
+            Patch::Merge(json!({ "status": status })),
+        );
+        let stored = api.patch_status(name, &params, &status).await.unwrap();
+        assert_eq!(
+            stored.status.unwrap_or_default().awaits_first_machine(),
+            is_accepted
+        );
+        for edit in &edits {
+            let patch = Patch::Merge(json!({ "spec": edit }));
+            let result = api.patch(name, &params.clone().dry_run(), &patch).await;
+            let error = result.err().map(|error| error.to_string());
+            assert_eq!(error.is_none(), is_accepted, "{name} {edit}: {error:?}");
+            assert!(
+                error.is_none_or(
+                    |error| error.contains("immutable") && !error.contains("evaluating")
+                )
+            );
+        }
+    }
+}
+
 /// An older CDI would otherwise drop an image's checksum in the same way.
 #[tokio::test]
 #[ignore = "needs tools"]

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::action::{Action, Blocker, Kind};
 use crate::context::{Context, endpoint};
-use crate::decide::PlanBuilder;
+use crate::decide::{Flow, PlanBuilder};
 use crate::desired::Desired;
 use crate::observed::{Meta, Observed};
 use crate::render;
@@ -76,7 +76,12 @@ fn hostname(desired: &Desired, observed: &Observed) -> Option<String> {
     let prefix = format!("{}.{}.", desired.identity.name, desired.identity.namespace);
     let current = endpoint::in_kubeconfig(desired, observed).map(|(host, _)| host);
     let current = current.filter(|host| host.starts_with(&prefix));
-    current.or_else(|| Some(format!("{prefix}{}", offered(desired)?.domain)))
+    current.or_else(|| offered_hostname(desired))
+}
+
+fn offered_hostname(desired: &Desired) -> Option<String> {
+    let (identity, domain) = (&desired.identity, &offered(desired)?.domain);
+    Some(format!("{}.{}.{domain}", identity.name, identity.namespace))
 }
 
 /// Returns the endpoint's host. No machine is created for one that the Gateway has not accepted.
@@ -97,7 +102,9 @@ pub(crate) fn problem(desired: &Desired, observed: &Observed) -> Option<Blocker>
             refusal: Some(cause),
             ..
         }) => for_user(format!(
-            "Gateway {gateway} does not serve TLSRoute {route}: {cause}"
+            "Gateway {gateway} does not serve TLSRoute {route}: {cause}. It needs a listener for \
+             this namespace on spec.controlPlane.endpoint.port, which is {}",
+            desired.endpoint().port
         )),
         Some(Route {
             is_accepted: true, ..
@@ -124,9 +131,48 @@ pub(crate) fn problem(desired: &Desired, observed: &Observed) -> Option<Blocker>
     }
 }
 
-pub(crate) fn apply_route(context: &Context<'_>, plan: &mut PlanBuilder) {
+/// Maintains the route. Until the first machine, the endpoint can be corrected, so neither the
+/// kubeconfig nor the acceptance of an earlier route lets the plan go on.
+pub(crate) fn sync_route(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     let (desired, observed) = (context.desired, context.observed);
-    let (Some(gateway), Some(hostname)) = (offered(desired), hostname(desired, observed)) else {
+    if !(context.previous.awaits_first_machine() && context.machines.is_empty()) {
+        apply_route(context, plan, hostname(desired, observed));
+        return Flow::Next;
+    }
+    let (name, reason) = (
+        names::endpoint_service(&desired.identity.name),
+        "the endpoint changed",
+    );
+    let (planned, hostname) = (plan.inner.actions.len(), offered_hostname(desired));
+    if let (Some(route), None) = (&observed.route, &hostname) {
+        plan.delete(Kind::TlsRoute, &name, &route.meta, reason);
+    }
+    if desired.endpoint().gateway.is_none() {
+        return Flow::Next;
+    }
+    let kubeconfig = names::secrets::kubeconfig(&desired.identity.name);
+    if let Some(secret) = observed.secrets.get(&kubeconfig)
+        && endpoint::in_kubeconfig(desired, observed).map(|(host, _)| host) != hostname
+    {
+        plan.delete(Kind::Secret, &kubeconfig, &secret.meta, reason);
+    }
+    apply_route(context, plan, hostname);
+    let updating = (plan.inner.actions.len() > planned).then(|| {
+        Blocker::wait(
+            Reason::RouteNotAccepted,
+            format!("Updating TLSRoute {name}"),
+        )
+    });
+    let Some(blocker) = problem(desired, observed).or(updating) else {
+        return Flow::Next;
+    };
+    plan.block_once(blocker);
+    Flow::Stop
+}
+
+fn apply_route(context: &Context<'_>, plan: &mut PlanBuilder, hostname: Option<String>) {
+    let (desired, observed) = (context.desired, context.observed);
+    let (Some(gateway), Some(hostname)) = (offered(desired), hostname) else {
         return;
     };
     let (name, port) = (

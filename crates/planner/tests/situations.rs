@@ -25,6 +25,8 @@ mod class_rollouts;
 mod classes;
 #[path = "situations/corrected_spec.rs"]
 mod corrected_spec;
+#[path = "situations/corrections.rs"]
+mod corrections;
 #[path = "situations/credentials.rs"]
 mod credentials;
 #[path = "situations/deletion.rs"]

@@ -12,8 +12,8 @@ use super::Isolation;
 
 /// CIDRs, DNS domain, VM network binding, isolation and MTU.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
-#[x_kube(validation = Rule::new("self.podCIDR == oldSelf.podCIDR && self.serviceCIDR == oldSelf.serviceCIDR && self.dnsDomain == oldSelf.dnsDomain && self.machine == oldSelf.machine && (has(self.overlayPort) ? has(oldSelf.overlayPort) && self.overlayPort == oldSelf.overlayPort : !has(oldSelf.overlayPort))")
-    .message("network is immutable except for isolation and mtu, because certificates and Nodes depend on its addresses: create a new cluster"))]
+#[x_kube(validation = Rule::new("self.dnsDomain == oldSelf.dnsDomain && self.machine == oldSelf.machine")
+    .message("dnsDomain and machine are immutable, because certificates and Nodes depend on them: create a new cluster"))]
 #[x_kube(validation = Rule::new("!isCIDR(self.podCIDR) || !isCIDR(self.serviceCIDR) || (!cidr(self.podCIDR).containsIP(cidr(self.serviceCIDR).ip()) && !cidr(self.serviceCIDR).containsIP(cidr(self.podCIDR).ip()))")
     .message("podCIDR and serviceCIDR overlap: use disjoint CIDRs, such as 10.200.0.0/16 and 10.201.0.0/16"))]
 #[x_kube(validation = Rule::new("self.machine.binding != 'Masquerade' || [self.podCIDR, self.serviceCIDR].all(r, !isCIDR(r) || !cidr(r).containsIP('10.0.2.2'))")
@@ -166,9 +166,6 @@ pub enum Binding {
 #[x_kube(validation = Rule::new("self.type == 'LoadBalancer' || (!has(self.loadBalancerClass) && !has(self.sourceRanges))")
     .message("loadBalancerClass and sourceRanges apply only to endpoint type LoadBalancer: remove them \
          or change the type"))]
-#[x_kube(validation = Rule::new("self.type == oldSelf.type && self.port == oldSelf.port")
-    .message("endpoint type and port are immutable, because existing kubeconfigs depend on them: \
-         change host, or create a new cluster"))]
 #[x_kube(validation = Rule::new("has(self.loadBalancerClass) ? (has(oldSelf.loadBalancerClass) && self.loadBalancerClass == oldSelf.loadBalancerClass) : !has(oldSelf.loadBalancerClass)")
     .message("loadBalancerClass is immutable, as it is on a Service: create a new cluster"))]
 #[serde(rename_all = "camelCase")]
@@ -176,22 +173,20 @@ pub enum Binding {
     .message("endpoint type VIP and vip go together: set both or neither"))]
 #[x_kube(validation = Rule::new("self.type != 'VIP' || self.port == 6443")
     .message("a VIP leads directly to an API server on port 6443: remove port"))]
-#[x_kube(validation = Rule::new("!has(self.vip) || !has(oldSelf.vip) || self.vip == oldSelf.vip")
-    .message("vip is immutable, because all control-plane machines must agree on it: create a new cluster"))]
 #[x_kube(validation = Rule::new("!has(self.gateway) || (self.type == 'External' && !has(self.host))")
     .message("a gateway provides the host: set type: External, and remove host"))]
-#[x_kube(validation = Rule::new("has(self.gateway) ? has(oldSelf.gateway) && self.gateway == oldSelf.gateway : !has(oldSelf.gateway)")
-    .message("gateway is immutable, because existing kubeconfigs depend on it: create a new cluster"))]
 pub struct Endpoint {
     /// `LoadBalancer`, `NodePort`, `ClusterIP`, `VIP`, or `External` if you forward `host` and `port` to
-    /// the Service `<cluster>-api` yourself. Immutable.
+    /// the Service `<cluster>-api` yourself. Immutable once the guest has a machine.
     #[serde(rename = "type", default)]
     pub type_: EndpointType,
-    /// The virtual IP, for type `VIP`. The node image needs Keepalived and curl. Immutable.
+    /// The virtual IP, for type `VIP`. The node image needs Keepalived and curl. Immutable
+    /// once the guest has a machine.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub vip: Option<Vip>,
     /// For type `External`, instead of `host`: one of the Gateways in the chart value `gateways`. The
-    /// host is then `<cluster>.<namespace>.<its domain>`, and `port` is that of its listener. Immutable.
+    /// host is then `<cluster>.<namespace>.<its domain>`, and `port` is that of its listener. Immutable
+    /// once the guest has a machine.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), pattern(super::schema::OBJECT_NAME))]
     pub gateway: Option<String>,
@@ -206,7 +201,7 @@ pub struct Endpoint {
     #[x_kube(validation = Rule::new("isIP(self) ? ip(self).family() == 4 && ip(self).isGlobalUnicast() : !self.matches('(^|[.])localhost$')")
         .message("endpoint.host must be reachable from the machines: use a DNS name or an IPv4 address that is not loopback, link-local or multicast"))]
     pub host: Option<String>,
-    /// Port that clients connect to. Immutable.
+    /// Port that clients connect to. Immutable once the guest has a machine.
     #[serde(default = "api_port")]
     #[schemars(range(min = 1, max = 65535))]
     pub port: i32,

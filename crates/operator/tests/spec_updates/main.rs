@@ -17,8 +17,8 @@ use guestcluster_planner::Desired;
 use guestcluster_planner::desired::Settings;
 use guestcluster_planner::observed::Quantity;
 use guestcluster_testkit::{World, cluster};
-use kube::api::{ApiResource, DynamicObject, ListParams, PostParams};
-use kube::{Api, CustomResourceExt};
+use kube::api::{ApiResource, DynamicObject, ListParams, Patch, PatchParams, PostParams};
+use kube::{Api, CustomResourceExt, ResourceExt};
 use serde_json::{Value, json};
 
 use fields::{Field, Samples};
@@ -127,7 +127,14 @@ async fn create(api: &Api<DynamicObject>, spec: &Value) -> Result<DynamicObject>
         "apiVersion": "guestcluster.dev/v1alpha1", "kind": "GuestCluster",
         "metadata": { "generateName": "g" }, "spec": spec,
     }))?;
-    Ok(api.create(&PostParams::default(), &object).await?)
+    let name = api
+        .create(&PostParams::default(), &object)
+        .await?
+        .name_any();
+    let running = Patch::Merge(json!({ "status": { "initialised": true } }));
+    Ok(api
+        .patch_status(&name, &PatchParams::default(), &running)
+        .await?)
 }
 
 fn spec(object: &DynamicObject) -> GuestClusterSpec {

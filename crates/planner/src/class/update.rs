@@ -2,7 +2,7 @@
 
 use guestcluster_api::class::AppliedClass;
 use guestcluster_api::restore::RestorePhase;
-use guestcluster_api::updates::Effect;
+use guestcluster_api::updates::{CORRECTABLE, Effect};
 use guestcluster_api::{GuestCluster, GuestClusterSpec, GuestClusterStatus, Reason};
 use kube::ResourceExt;
 use serde_json::{Value, json};
@@ -25,7 +25,7 @@ pub(super) fn check_update(cluster: &GuestCluster, spec: &GuestClusterSpec) -> C
     for path in Effect::Immutable.fields() {
         let pointer = format!("/{}", path.replace('.', "/"));
         let [old, new] = [&old, &new].map(|spec| spec.pointer(&pointer).unwrap_or(&Value::Null));
-        if old != new {
+        if old != new && !(CORRECTABLE.contains(path) && status.awaits_first_machine()) {
             let message = format!("spec.{path} is immutable, but would change from {old} to {new}");
             return Err((Reason::ClassViolation, message));
         }

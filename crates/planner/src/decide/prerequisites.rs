@@ -84,7 +84,9 @@ pub(super) fn endpoint(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
         }
         plan.push(Action::Apply(object));
     }
-    gateway::apply_route(context, plan);
+    if gateway::sync_route(context, plan) == Flow::Stop {
+        return Flow::Stop;
+    }
     if context.endpoint.is_some() {
         return Flow::Next;
     }

@@ -11,7 +11,13 @@ use crate::cache::stores::{Stores, of_cluster};
 
 pub(super) fn route(stores: &Stores, scope: &Scope<'_>) -> Option<Route> {
     let live = of_cluster(&stores.routes, scope.key, &scope.desired.identity.uid).pop()?;
-    let conditions = || live.status.iter().flat_map(RouteStatus::conditions);
+    // A verdict on an earlier port or Gateway can stay in status.
+    let conditions = || {
+        let all = live.status.iter().flat_map(RouteStatus::conditions);
+        all.filter(|c| {
+            c.observed_generation.is_none() || c.observed_generation >= live.metadata.generation
+        })
+    };
     let refusal = conditions()
         .find(|c| c.status == "False" && ["Accepted", "ResolvedRefs"].contains(&&*c.type_));
     let mut route = Route::default();
