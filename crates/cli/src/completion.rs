@@ -54,7 +54,7 @@ pub async fn run(mut root: Command, options: &Options) -> Result<()> {
 struct Line<'a> {
     command: &'a Command,
     /// Values of flags, by ID.
-    values: BTreeMap<&'a str, &'a str>,
+    values: BTreeMap<&'a str, Vec<&'a str>>,
     positionals: usize,
     /// The flag whose value comes next.
     open_flag: Option<&'a Arg>,
@@ -70,7 +70,10 @@ impl<'a> Line<'a> {
         };
         for word in words {
             if let Some((flag, value)) = line.flag_value(word) {
-                line.values.insert(flag.get_id().as_str(), value);
+                line.values
+                    .entry(flag.get_id().as_str())
+                    .or_default()
+                    .push(value);
                 line.open_flag = None;
             } else if word.starts_with('-') {
                 line.open_flag = line
@@ -149,12 +152,13 @@ impl<'a> Line<'a> {
     }
 
     async fn values_of(&self, arg: &Arg) -> Result<Vec<String>> {
-        let value = |id: &str| self.values.get(id).copied();
+        let value = |id: &str| self.values.get(id)?.last().copied();
+        let groups = self.values.get("as_group").into_iter().flatten();
         let connection = Connection {
             kubeconfig: value("kubeconfig").map(Into::into),
             context: value("context").map(Into::into),
             as_user: value("as_user").map(Into::into),
-            as_group: value("as_group").map(Into::into).into_iter().collect(),
+            as_group: groups.map(|group| (*group).to_owned()).collect(),
         };
         let (resource, is_namespaced) = match arg.get_id().as_str() {
             "context" => {

@@ -2,10 +2,9 @@
 
 use guestcluster_api::class::AppliedClass;
 use guestcluster_api::restore::RestorePhase;
-use guestcluster_api::updates::{CORRECTABLE, Effect};
+use guestcluster_api::updates::{CORRECTABLE, immutable_values};
 use guestcluster_api::{GuestCluster, GuestClusterSpec, GuestClusterStatus, Reason};
 use kube::ResourceExt;
-use serde_json::{Value, json};
 
 use super::Checked;
 use crate::context::preflight::{minor_release, version_skew};
@@ -17,14 +16,9 @@ pub(super) fn check_update(cluster: &GuestCluster, spec: &GuestClusterSpec) -> C
     let (Some(before), Some(status)) = (before, &cluster.status) else {
         return Ok(());
     };
-    let [old, new] = [&before, spec].map(|spec| {
-        let mut value = json!(spec);
-        value["tenant"] = json!(spec.tenant.clone().or_else(|| cluster.namespace()));
-        value
-    });
-    for path in Effect::Immutable.fields() {
-        let pointer = format!("/{}", path.replace('.', "/"));
-        let [old, new] = [&old, &new].map(|spec| spec.pointer(&pointer).unwrap_or(&Value::Null));
+    let namespace = cluster.namespace().unwrap_or_default();
+    let [old, new] = [&before, spec].map(|spec| immutable_values(spec, &namespace));
+    for ((path, old), new) in old.iter().zip(new.values()) {
         if old != new && !(CORRECTABLE.contains(path) && status.awaits_first_machine()) {
             let message = format!("spec.{path} is immutable, but would change from {old} to {new}");
             return Err((Reason::ClassViolation, message));
