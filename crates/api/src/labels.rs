@@ -52,6 +52,9 @@ pub const LEAVING: &str = "guestcluster.dev/leaving";
 pub const ENDPOINT: &str = "guestcluster.dev/endpoint";
 /// Value of [`ENDPOINT`].
 pub const ENDPOINT_SERVING: &str = "serving";
+/// A value of [`ENDPOINT`] that no Pod has. While the endpoint Service selects it, it also precedes
+/// the digest in that Service's annotations.
+pub const ENDPOINT_CLOSED: &str = "closed";
 /// Launcher Pod annotation: when the machine was removed from the endpoint (RFC 3339).
 pub const LEFT_ENDPOINT: &str = "guestcluster.dev/left-endpoint";
 /// `true` on a Service that mirrors a guest's LoadBalancer Service.

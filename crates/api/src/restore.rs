@@ -123,7 +123,10 @@ impl crate::GuestCluster {
             .status
             .as_ref()
             .and_then(|status| status.restore.as_ref());
-        request.map_or(Edit::None, |request| Edit::of(request.id, last))
+        // The class may have rejected the revert.
+        let saved = || Some(self.class()?.before_restore.as_ref()?.id);
+        let id = request.map(|request| request.id).or_else(saved);
+        id.map_or(Edit::None, |id| Edit::of(id, last))
     }
 }
 

@@ -135,11 +135,10 @@ fn on_hold(cluster: &GuestCluster) -> Option<String> {
     let is_serving = is_up && status.is_some_and(|status| status.control_plane.ready > 0);
     // A resume or a restore can be blocked for long while the guest serves.
     let cause = signals.hold(Activity::Backup).or(match signals.mode() {
-        mode @ (Mode::AwaitingRestore | Mode::Verifying | Mode::Rebuilding | Mode::Resuming)
-            if !is_serving =>
-        {
+        mode @ (Mode::AwaitingRestore | Mode::Verifying | Mode::Resuming) if !is_serving => {
             Some(mode.cause())
         }
+        mode @ Mode::Rebuilding if !is_up => Some(mode.cause()),
         _ => (!is_up).then_some(Mode::Creating.cause()),
     })?;
     let (first, rest) = cause.split_at_checked(1)?;

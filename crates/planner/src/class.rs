@@ -88,7 +88,7 @@ pub fn admit_existing(input: &Admission<'_>, tenant: Option<&str>) -> Option<App
         cluster: &before,
         ..*input
     };
-    edit::remember(&before, decide(&input, tenant))
+    edit::remember(&before, decide(&input, tenant)).map(|next| edit::keep_held(cluster, next))
 }
 
 fn decide(input: &Admission<'_>, tenant: Option<&str>) -> Option<AppliedClass> {
@@ -238,6 +238,9 @@ fn with_class(
     let merged = merge(input.cluster.requested_spec(), &revision)
         .map_err(|errors| violation(errors.to_string()))?;
     let (mut spec, before) = (merged.spec, previous.spec());
+    let bounds = bounds::Bounds(&revision.allowed_overrides);
+    let grows = bounds.check_growth(before.as_ref(), input.cluster.requested_spec());
+    grows.map_err(violation)?;
     let tenant = tenant_of(input.namespace);
     let label = labelled.unwrap_or(tenant);
     spec.tenant = match (&before, &input.cluster.requested_spec().tenant) {

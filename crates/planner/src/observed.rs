@@ -172,6 +172,12 @@ impl Observed {
         matches!(self.endpoint, Probe::Unreachable(_)) && !has_ready_worker
     }
 
+    /// Returns whether a revocation has taken the backends from the endpoint Service.
+    pub(crate) fn is_endpoint_closed(&self) -> bool {
+        let mut digests = self.services.values().flat_map(|service| &service.render);
+        digests.any(|digest| digest.starts_with(labels::ENDPOINT_CLOSED))
+    }
+
     /// Returns whether the guest has worker Nodes.
     pub fn has_workers(&self) -> bool {
         self.workers().next().is_some()

@@ -196,7 +196,7 @@ impl Record {
     }
 }
 
-/// Brings the copies up to date before anything acts on a new fact.
+/// Brings the copies up to date, ahead of the plan's other writes.
 pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     write(context, plan, None)
 }
@@ -217,15 +217,15 @@ pub(crate) fn write(
         next.inherited.serial = next.inherited.serial.saturating_add(1);
     }
     // Without these, a take-back could start two control planes, or prune another guest's backups.
-    let mut must_wait = next.restore != stored.restore || next.history_uid != stored.history_uid;
+    let must_wait = next.restore != stored.restore || next.history_uid != stored.history_uid;
     for (name, copy) in copies().filter(|(_, copy)| Record::read(copy) != next) {
         let action = Action::Annotate {
             object: VersionedRef::new(Kind::Secret, name, &copy.meta),
             annotations: next.annotations(),
         };
-        // A Secret that cannot be written must not keep the guest from being repaired.
-        must_wait |= !context.observed.rejections.contains_key(&action.id());
-        plan.push(action);
+        if !plan.inner.actions.contains(&action) {
+            plan.push(action);
+        }
     }
     if must_wait { Flow::Stop } else { Flow::Next }
 }

@@ -25,9 +25,7 @@ pub use migration::{
     vmi_migration,
 };
 pub use node::{bootstrap_options, node_file};
-pub(crate) use service::{
-    API_PORT, ETCD_CLIENT_PORT, closed_endpoint_service, is_closed, with_ipv4,
-};
+pub(crate) use service::{API_PORT, ETCD_CLIENT_PORT, with_ipv4};
 pub use service::{
     address_service, address_slice, endpoint_digest, endpoint_service, former_address_service,
     former_endpoint_service,

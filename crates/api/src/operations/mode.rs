@@ -16,8 +16,8 @@ documented! {
     InvalidSpec,
     /// `spec.paused` is true.
     Paused,
-    /// Only a restore may act on the spec: the guest has no machines, or its spec from before
-    /// `restore --patch` is unknown.
+    /// Only a restore may act on the spec: the guest has no machines, or a `restore --patch` is
+    /// being checked, or one has ended and the spec from before it is unknown.
     AwaitingRestore,
     /// A restore is checked while the guest keeps running.
     Verifying,
@@ -91,6 +91,8 @@ pub struct Signals {
     pub invalid: bool,
     /// The spec has an edit that only a restore may act on.
     pub has_held_edit: bool,
+    /// The spec from before that edit is known, and in force.
+    pub has_earlier_spec: bool,
     /// `kubeadm init` has completed.
     pub initialised: bool,
     /// A control-plane machine exists.
@@ -133,7 +135,10 @@ impl Signals {
             Some(Stopping | Cancelling) => Mode::Switching,
             Some(Restoring | Joining | CleaningUp) => Mode::Rebuilding,
             _ if self.hibernated && self.power == Power::Off => Mode::Hibernated,
-            _ if self.has_held_edit => Mode::AwaitingRestore,
+            // The edit may be what ends a rollout that is destroying workers.
+            phase if self.has_held_edit && (phase == Some(Verifying) || !self.has_earlier_spec) => {
+                Mode::AwaitingRestore
+            }
             Some(Verifying | Failed | Cancelled) if !has_guest => Mode::AwaitingRestore,
             Some(Verifying) => Mode::Verifying,
             _ if self.hibernated => Mode::HibernationPending,
@@ -170,7 +175,8 @@ impl Signals {
             protected: spec.deletion.protected,
             deleting: meta.deletion_timestamp.is_some(),
             orphaning: meta.finalizers.iter().flatten().any(|f| f == "orphan"),
-            has_held_edit: cluster.restore_edit() == Edit::Held && status.edited_spec.is_none(),
+            has_held_edit: cluster.restore_edit() == Edit::Held,
+            has_earlier_spec: status.edited_spec.is_some(),
             ..Self::new(status, spec.restore.as_ref())
         }
     }

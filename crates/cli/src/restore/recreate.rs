@@ -149,7 +149,8 @@ pub(super) fn manifest(
     if cluster.requested_spec().class_ref.is_some() && !drops_class {
         cluster.spec = GuestClusterSpec {
             version: cluster.spec.version.clone(),
-            ..cluster.requested_spec().clone()
+            class_ref: cluster.requested_spec().class_ref.clone(),
+            ..super::revert::without_held_edit(&cluster)?
         };
     }
     cluster.spec.restore = Some(RestoreRequest {

@@ -2,7 +2,8 @@
 
 use anyhow::Context as _;
 use guestcluster_api::GuestCluster;
-use guestcluster_api::restore::RestorePhase;
+use guestcluster_api::GuestClusterSpec;
+use guestcluster_api::restore::{Edit, RestorePhase};
 use kube::ResourceExt;
 use kube::api::{Patch, PatchParams};
 use serde_json::{Map, Value, json};
@@ -68,6 +69,15 @@ fn difference(from: &Value, to: &Value) -> Value {
         .filter(|key| from[key] != to[key]);
     let entries = changed.map(|key| (key.clone(), difference(&from[key], &to[key])));
     Value::Object(entries.collect::<Map<_, _>>())
+}
+
+/// Returns the tenant's spec without an edit that has not taken effect.
+pub(super) fn without_held_edit(cluster: &GuestCluster) -> anyhow::Result<GuestClusterSpec> {
+    let mut object = json!({ "spec": cluster.requested_spec() });
+    if let Some(patch) = stored(cluster).filter(|_| cluster.restore_edit() == Edit::Held) {
+        json_patch::merge(&mut object, &patch);
+    }
+    serde_json::from_value(object["spec"].take()).context("spec.restore.revertPatch is invalid")
 }
 
 #[cfg(test)]

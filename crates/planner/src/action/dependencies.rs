@@ -17,11 +17,11 @@ impl Action {
             | (Self::MintAuthority { .. }, Self::MintKubeconfig { .. } | Self::WriteUserData(_))
             // The kubeconfig records which endpoint is in use.
             | (Self::MintKubeconfig { .. }, Self::MoveEndpoint { .. })
+            // The endpoint opens only to a guest that has the current binding.
+            | (Self::Credentials(CredentialsAction::BindAdmins(_)), Self::Credentials(CredentialsAction::SetEndpoint { .. }))
             // Scrubbing ends the attempts to revoke the token.
             | (Self::DeleteToken { .. }, Self::ScrubUserData { .. }) => true,
-            // The endpoint opens only to a guest that has the current binding.
-(Self::Credentials(CredentialsAction::BindAdmins(_)), Self::Apply(object)) => object.body["spec"]["selector"][labels::ENDPOINT] == labels::ENDPOINT_SERVING,
-// A worker's kubelet keeps the endpoint that it finds when it joins.
+            // A worker's kubelet keeps the endpoint that it finds when it joins.
             (Self::MoveEndpoint { .. }, Self::WriteUserData(data)) => data.boot == FirstBoot::JoinWorker,
             // A new guest does not start without its isolation.
             (Self::Apply(object), Self::WriteUserData(data)) if object.kind == Kind::NetworkPolicy => {

@@ -44,7 +44,9 @@ pub(super) fn grant(
     }
     record.replicas = match before {
         // A lower maximum can be reverted until it has removed a machine.
-        Some(before) if !context.runs(Activity::ScaleDown) => before.replicas,
+        Some(before) if !context.runs(Activity::ScaleDown) => {
+            before.replicas.max(record.min_replicas)
+        }
         Some(_) => pool.replicas,
         None => range.clamp(count(machines.len())),
     };

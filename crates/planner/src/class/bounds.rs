@@ -1,6 +1,7 @@
 //! Checks a tenant's values against a class's `allowedOverrides`.
 
 use guestcluster_api::class::AllowedOverride;
+use guestcluster_api::spec::{GuestClusterSpec, WorkerPool};
 use guestcluster_capacity::Quantity;
 use serde_json::{Value, json};
 
@@ -37,18 +38,34 @@ impl Bounds<'_> {
         format!("allowed fields: {}", paths.join(", "))
     }
 
+    /// Unless it has a bound of its own, `maxReplicas` must not grow past that of `replicas`.
+    pub fn check_growth(
+        &self,
+        accepted: Option<&GuestClusterSpec>,
+        requested: &GuestClusterSpec,
+    ) -> Result<(), String> {
+        let on = |path| self.0.iter().filter(move |bound| bound.path == path);
+        let most = |pool: &WorkerPool| Some(pool.autoscaling?.max_replicas);
+        if on("workers[].autoscaling.maxReplicas").next().is_some() {
+            return Ok(());
+        }
+        for pool in &requested.workers {
+            let mut pools = accepted.iter().flat_map(|spec| &spec.workers);
+            let before = pools.find(|own| own.name == pool.name).and_then(most);
+            for bound in on("workers[].replicas").filter(|_| most(pool) > before) {
+                in_range(bound, &json!(most(pool))).map_err(|error| {
+                    format!(
+                        "spec.workers[{}].autoscaling.maxReplicas: {error}",
+                        pool.name
+                    )
+                })?;
+            }
+        }
+        Ok(())
+    }
+
     /// Checks a scalar, map or list against every bound on it or on its items.
     pub fn check(&self, path: &str, value: &Value) -> Result<(), String> {
-        // Unless it has a bound of its own, autoscaling must not take a pool past that of its replicas.
-        let is_size = path == "workers[].autoscaling.maxReplicas"
-            && self.0.iter().all(|bound| bound.path != path);
-        for bound in self
-            .0
-            .iter()
-            .filter(|bound| is_size && bound.path == "workers[].replicas")
-        {
-            in_range(bound, value).map_err(|error| format!(": {error}"))?;
-        }
         let mut bounds = self
             .0
             .iter()

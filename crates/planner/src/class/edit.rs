@@ -9,32 +9,44 @@ use crate::desired::was_in_force;
 
 /// Keeps the guest's current `status.class` in the next, for as long as an edit can be reverted.
 pub(super) fn remember(cluster: &GuestCluster, next: Option<AppliedClass>) -> Option<AppliedClass> {
-    let request = cluster
-        .spec
-        .restore
-        .as_ref()
-        .filter(|_| cluster.restore_edit() != Edit::None);
-    let before_restore = request.map(|request| {
-        let mut class = cluster.class().cloned().unwrap_or_default();
+    let next = AppliedClass {
+        before_restore: None,
+        ..next?
+    };
+    let request = cluster.spec.restore.as_ref();
+    let request = request
+        .filter(|request| request.revert_patch.is_some() && cluster.restore_edit() != Edit::None);
+    let before_restore = request.and_then(|request| {
+        let mut class = cluster
+            .class()
+            .into_iter()
+            .chain([&next])
+            .find(|class| class.effective_spec.is_some())?
+            .clone();
         let saved = class
             .before_restore
             .take()
             .filter(|saved| saved.id == request.id);
-        saved.unwrap_or_else(|| {
-            // One that has the edit already must not come into force if the revert is rejected.
-            if !class
-                .spec_with(&cluster.spec)
-                .is_some_and(|spec| was_in_force(cluster, &spec))
-            {
-                class.effective_spec = None;
-            }
-            BeforeRestore::new(request.id, &class)
-        })
+        saved.or_else(|| Some(BeforeRestore::new(request.id, &class)))
     });
     Some(AppliedClass {
         before_restore,
-        ..next?
+        ..next
     })
+}
+
+/// After a take-back, even the saved spec has the edit. It stays held while the revert is rejected.
+pub(super) fn keep_held(cluster: &GuestCluster, mut next: AppliedClass) -> AppliedClass {
+    let has_run = || {
+        next.spec_with(&cluster.spec)
+            .is_some_and(|spec| was_in_force(cluster, &spec))
+    };
+    if next.rejection.is_some() && next.before_restore.is_none() && !has_run() {
+        next.before_restore = cluster
+            .class()
+            .and_then(|class| class.before_restore.clone());
+    }
+    next
 }
 
 /// Returns the guest with its earlier `status.class`, once an edit no longer waits for its restore.

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use guestcluster_api::GuestClusterStatus;
 use guestcluster_api::labels::Role;
 use guestcluster_api::names::{endpoint_service, secrets};
+use guestcluster_api::restore::RestorePhase;
 use guestcluster_api::spec::EndpointType;
 
 use super::Context;
@@ -69,12 +70,36 @@ pub(crate) fn in_use(
 ) -> Option<(String, u16)> {
     let new = requested(desired, observed)?;
     let from_status = || parse(previous.endpoint.as_ref()?);
-    match in_kubeconfig(desired, observed).or_else(from_status) {
+    let published = in_kubeconfig(desired, observed).or_else(from_status);
+    match published.map(|old| before_restore(observed, previous, machines, &old.0).unwrap_or(old)) {
         Some(old) if old != new && !machines_missing_san(observed, machines, &new.0).is_empty() => {
             Some(old)
         }
         _ => Some(new),
     }
+}
+
+/// A restore changes the host at once. The machines that come back if it is cancelled do not know it.
+fn before_restore(
+    observed: &Observed,
+    previous: &GuestClusterStatus,
+    machines: &BTreeMap<String, MachineView<'_>>,
+    host: &str,
+) -> Option<(String, u16)> {
+    let phase = previous.restore.as_ref()?.phase;
+    let is_undone = matches!(phase, RestorePhase::Cancelled | RestorePhase::Failed);
+    let lacks_host = |m: &&MachineView<'_>| {
+        let certificate = observed.certificates.get(&m.name);
+        is_undone && !m.is_leaving() && certificate.is_some_and(|own| !has_san(&own.names, host))
+    };
+    parse(
+        machines
+            .values()
+            .find(lacks_host)?
+            .user_data?
+            .server
+            .as_ref()?,
+    )
 }
 
 /// Returns the endpoint that the kubeconfig contains, or will contain.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use guestcluster_api::GuestClusterStatus;
 use guestcluster_api::labels::Role;
 use guestcluster_api::operations::{Power, Signals};
+use guestcluster_api::restore::Edit;
 
 use crate::desired::Desired;
 use crate::hibernation::has_stopped_vm;
@@ -25,7 +26,8 @@ pub(crate) fn signals(
     // Nothing is deleted while that is unknown.
     signals.orphaning = is_orphaning(desired, observed) != Ok(false);
     signals.invalid = false;
-    signals.has_held_edit = desired.source.has_held_edit;
+    signals.has_held_edit = desired.source.edit == Edit::Held;
+    signals.has_earlier_spec = desired.source.is_earlier;
     signals.initialised = super::initialised(previous, machines);
     signals.has_control_plane = machines.values().any(|m| m.role == Role::ControlPlane);
     signals.power = match signals.power {

@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::Keys;
+use crate::action::VersionedRef;
 
 /// An action on a guest's credentials.
 #[derive(Clone, Debug, PartialEq)]
@@ -16,16 +17,26 @@ pub enum CredentialsAction {
     PublishKeys(Keys),
     /// Remove what is left of the old keys in the guest. One action does a part of that.
     RetireKeys(Keys),
+    /// Take the backends from the endpoint Service, or give them back. Nothing else in it changes.
+    SetEndpoint {
+        /// The Service.
+        service: VersionedRef,
+        /// The value of the endpoint label to select.
+        selects: &'static str,
+        /// The digest to annotate it with.
+        digest: String,
+    },
 }
 
 impl CredentialsAction {
     pub(crate) const fn kind(&self) -> &'static str {
-        guestcluster_api::variant_name! { self => BindAdmins RotateKeys PublishKeys RetireKeys }
+        guestcluster_api::variant_name! { self => BindAdmins RotateKeys PublishKeys RetireKeys SetEndpoint }
     }
 
     pub(crate) const fn subject(&self) -> &'static str {
         match self {
             Self::BindAdmins(_) => "guest ClusterRoleBinding of the administrators",
+            Self::SetEndpoint { .. } => "selector of the endpoint Service",
             Self::RotateKeys(_) => "CA and key Secrets",
             Self::PublishKeys(_) => "guest ConfigMap cluster-info",
             Self::RetireKeys(_) => "guest objects that depend on the old keys",

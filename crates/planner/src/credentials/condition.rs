@@ -119,3 +119,11 @@ pub(crate) fn problem(facts: &Facts<'_>) -> Option<Verdict> {
         ),
     ))
 }
+
+/// Returns EndpointReady while a control plane runs behind a closed endpoint.
+pub(crate) fn closed_endpoint(facts: &Facts<'_>) -> Option<Verdict> {
+    let message = "The endpoint Service has no backends until the operator has unbound the revoked \
+                   kubeconfigs, which it does not do while the guest is paused or being deleted";
+    (facts.observed.is_endpoint_closed() && facts.observed.guest.known().is_some())
+        .then(|| no(Reason::Revoking, message))
+}

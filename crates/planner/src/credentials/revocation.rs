@@ -6,13 +6,13 @@
 //! 2. A control plane that may start with an earlier binding gets no traffic from the endpoint
 //!    Service until the current one is applied.
 
-use guestcluster_api::labels::Role;
+use guestcluster_api::labels::{ENDPOINT_CLOSED, ENDPOINT_SERVING, Role};
 use guestcluster_api::operations::Mode;
 use guestcluster_api::{GuestClusterStatus, Reason, names};
 use serde_json::json;
 
-use crate::action::{Action, CredentialsAction};
-use crate::context::{Context, endpoint};
+use crate::action::{Action, CredentialsAction, Kind, VersionedRef};
+use crate::context::Context;
 use crate::decide::{Flow, PlanBuilder};
 use crate::desired::Desired;
 use crate::observed::{Observed, Secret};
@@ -37,11 +37,21 @@ fn admin_group(
     Some(format!("{ADMIN_BINDING}:{id}"))
 }
 
-fn is_closed(desired: &Desired, observed: &Observed) -> Option<bool> {
-    observed
-        .services
-        .get(&names::endpoint_service(&desired.identity.name))
-        .map(render::is_closed)
+/// Returns the action that opens a closed endpoint, or closes an open one.
+fn toggle_endpoint(desired: &Desired, observed: &Observed) -> Option<Action> {
+    let name = names::endpoint_service(&desired.identity.name);
+    let service = observed.services.get(&name)?;
+    let digest = service.render.as_deref()?;
+    let (selects, digest) = match digest.strip_prefix(ENDPOINT_CLOSED) {
+        Some(digest) => (ENDPOINT_SERVING, digest.to_owned()),
+        None => (ENDPOINT_CLOSED, format!("{ENDPOINT_CLOSED}{digest}")),
+    };
+    let service = VersionedRef::new(Kind::Service, &name, &service.meta);
+    Some(Action::Credentials(CredentialsAction::SetEndpoint {
+        service,
+        selects,
+        digest,
+    }))
 }
 
 /// Returns the group for the kubeconfig Secret. It changes only once the new one works.
@@ -115,10 +125,11 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
         && context.machines.values().any(|m| {
             m.role == Role::ControlPlane && !m.is_stopped() && m.vm.is_some_and(|vm| vm.ready)
         });
-    let service = || endpoint::with_machine_source_ranges(desired, observed);
-    let (is_closed, bind) = (is_closed(desired, observed), binding(&group));
-    if is_closed == Some(false) && !is_serving && (pending.is_some() || may_rewind(context)) {
-        let close = Action::Apply(render::closed_endpoint_service(&service()));
+    let (is_closed, bind) = (observed.is_endpoint_closed(), binding(&group));
+    if !(is_closed || is_serving)
+        && (pending.is_some() || may_rewind(context))
+        && let Some(close) = toggle_endpoint(desired, observed)
+    {
         let is_rejected = observed.rejections.contains_key(&close.id());
         plan.push(close);
         return if is_rejected { Flow::Next } else { Flow::Stop };
@@ -126,10 +137,13 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     let Some(guest) = observed.guest.known() else {
         return Flow::Next;
     };
-    if is_closed == Some(true) && is_serving {
+    if is_closed
+        && is_serving
+        && let Some(open) = toggle_endpoint(desired, observed)
+    {
         // The probe may be of the previous control plane, so the binding is applied in any case.
         let is_rejected = observed.rejections.contains_key(&bind.id());
-        let mut actions = [bind, Action::Apply(render::endpoint_service(&service()))];
+        let mut actions = [bind, open];
         // What rejects it may be a webhook whose Pods need the endpoint in order to start.
         if is_rejected {
             actions.reverse();

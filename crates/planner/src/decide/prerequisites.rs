@@ -69,7 +69,7 @@ pub(super) fn endpoint(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
         let service = render::former_endpoint_service(context.desired, &address);
         plan.push(Action::Create(service));
     } else if service.and_then(|service| service.render.as_ref()) != Some(&digest)
-        && !service.is_some_and(render::is_closed)
+        && !context.observed.is_endpoint_closed()
     {
         let mut object = render::endpoint_service(&desired);
         if service.is_none() {

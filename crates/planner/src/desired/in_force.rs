@@ -32,11 +32,11 @@ fn before_edit(cluster: &GuestCluster) -> Option<GuestClusterSpec> {
     let mut before = if let Some(class) = cluster.class() {
         class.before_restore.as_ref()?.class()?.spec_with(spec)?
     } else {
-        was_in_force(cluster, &reverted).then(|| reverted.with_operations_of(spec))?
+        reverted.with_operations_of(spec)
     };
     before.rollout_after = rollout_after;
     before.credentials.kubeconfig_generation = spec.credentials.kubeconfig_generation;
-    Some(before)
+    was_in_force(cluster, &before).then_some(before)
 }
 
 /// Returns whether this is the last spec that the guest ran without the edit of a restore.
@@ -62,8 +62,8 @@ fn digest(spec: &GuestClusterSpec) -> String {
 pub struct Source {
     pub(crate) spec: Arc<GuestClusterSpec>,
     pub(crate) edit: Edit,
-    /// The edit is held, but the spec from before it is unknown.
-    pub(crate) has_held_edit: bool,
+    /// `spec` is the one from before a held edit.
+    pub(crate) is_earlier: bool,
     /// The user asks for a step of a rotation that is not in force.
     pub(crate) has_held_rotation: bool,
     /// The edited spec, while its restore is verified.
@@ -92,7 +92,7 @@ impl Source {
         Self {
             spec: Arc::new(cluster.spec.clone()),
             edit,
-            has_held_edit: edit == Edit::Held && edited.is_none(),
+            is_earlier: edited.is_some(),
             has_held_rotation: rotation.is_some() && rotation != cluster.spec.credentials.rotation,
             edited: edited.filter(|_| is_verified).map(parse),
         }

@@ -126,7 +126,8 @@ impl<'a> Assembler<'_, 'a> {
             kubeadm_timeout: self.desired.kubeadm_timeout,
             host_is_dead: host.is_some() && !has_live_host,
             waits_for_host: vmi.is_some() && !has_live_host && !self.replacement_fits(name, pool),
-            is_cut_off: !control_plane && observed.is_endpoint_down(),
+            is_cut_off: (!control_plane && observed.is_endpoint_down())
+                || observed.is_endpoint_closed(),
             never_started: false,
             waits_to_start: false,
         };

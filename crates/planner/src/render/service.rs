@@ -28,21 +28,6 @@ pub fn endpoint_service(desired: &Desired) -> Object {
     object(Kind::Service, &metadata, &endpoint_spec(desired))
 }
 
-/// Stands for the digest of an endpoint Service that selects nothing. No Pod has it as a label.
-const CLOSED: &str = "closed";
-
-/// Renders the endpoint Service without backends. It keeps its addresses.
-pub(crate) fn closed_endpoint_service(desired: &Desired) -> Object {
-    let mut service = endpoint_service(desired);
-    service.body["metadata"]["annotations"][RENDER] = json!(CLOSED);
-    service.body["spec"]["selector"][labels::ENDPOINT] = json!(CLOSED);
-    service
-}
-
-pub(crate) fn is_closed(service: &crate::observed::Service) -> bool {
-    service.render.as_deref() == Some(CLOSED)
-}
-
 /// Requests IPv4 for a Service that does not exist yet. It would otherwise get the infrastructure's
 /// first IP family. Updates name no family, so an existing Service keeps the ones it has.
 pub(crate) fn with_ipv4(mut service: Object) -> Object {

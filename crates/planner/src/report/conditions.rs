@@ -247,7 +247,8 @@ fn evaluate(type_: ConditionType, facts: &Facts<'_>) -> Option<Verdict> {
         }
         ConditionType::StorageSpread => storage::spread(facts),
         ConditionType::CertificatesReady => infrastructure::certificates(facts),
-        ConditionType::EndpointReady => infrastructure::endpoint_ready(facts),
+        ConditionType::EndpointReady => credentials::condition::closed_endpoint(facts)
+            .unwrap_or_else(|| infrastructure::endpoint_ready(facts)),
         ConditionType::ControlPlaneAvailable => guest::control_plane(facts),
         ConditionType::EtcdHealthy => etcd::condition::healthy(facts),
         ConditionType::WorkersAvailable => guest::workers(facts),

@@ -114,6 +114,25 @@ pub(crate) fn report_phase(context: &Context<'_>, plan: &mut PlanBuilder) {
     }
 }
 
+/// Returns whether a worker can become ready only after a removal that waits for the restore.
+fn waits_for_removal(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
+    let is_surplus = |m: &MachineView<'_>| {
+        let replicas = context
+            .desired
+            .pool(&m.pool)
+            .map_or(0, |pool| pool.replicas);
+        count(context.members(&m.pool).len()) > replicas
+    };
+    machine.role == Role::Worker
+        && if machine.joined_before() {
+            machine.phase() == Phase::Joined
+                && context.is_outdated(machine)
+                && !is_made_by_restore(context, machine)
+        } else {
+            machine.lack_of_room().is_some() && context.machines.values().any(is_surplus)
+        }
+}
+
 fn new_request(context: &Context<'_>) -> Option<RestoreStatus> {
     let request = context.desired.restore.as_ref()?;
     let last = context.previous.restore.as_ref();
@@ -222,8 +241,10 @@ impl Restore<'_> {
         if status != *self.status {
             return self.record(status);
         }
-        let is_ready =
-            |m: &&MachineView<'_>| m.asked && m.is_bootstrapped() && m.phase() == Phase::Ready;
+        let is_ready = |m: &&MachineView<'_>| {
+            (m.asked && m.is_bootstrapped() && m.phase() == Phase::Ready)
+                || waits_for_removal(context, m)
+        };
         let (mut ready, mut desired) = (0, 0);
         for pool in &context.desired.pools {
             let machines = context.active_machines(&pool.name).into_iter();

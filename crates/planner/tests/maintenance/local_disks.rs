@@ -49,7 +49,7 @@ fn colocated_machines_stay_with_their_local_disks() {
 }
 
 #[test]
-fn remediation_waits_while_disk_host_is_cordoned() {
+fn remediation_waits_while_a_host_has_the_disk() {
     let mut world = settled(1, 1);
     let host = pin(&mut world, WORKER);
     let is_timed = |world: &World| {
@@ -59,15 +59,18 @@ fn remediation_waits_while_disk_host_is_cordoned() {
         let (_, status) = world.dry_run_with(&observed);
         recorded(&status).any(|machine| machine.unhealthy_since.is_some())
     };
-    assert!(is_timed(&world));
+    assert!(!is_timed(&world));
     world.start_maintenance(&host, CapacityPolicy::Ignore);
     assert!(!is_timed(&world));
 
-    // Other hosts can attach a zonal volume, so the cordon is not the cause.
+    world.infra_mut().hosts.retain(|other| other.name != host);
+    assert!(is_timed(&world));
+
+    // Other hosts can attach a zonal volume.
     for host in &mut world.infra_mut().hosts {
         host.labels
             .insert("storage".to_owned(), "zone-a".to_owned());
     }
     world.pin_volume(&names::root_disk(WORKER), "storage", &["zone-a"]);
-    assert!(is_timed(&world));
+    assert!(!is_timed(&world));
 }

@@ -170,7 +170,7 @@ fn passes_over_blocked_guests() {
     fleet.set(&[3, 4], HEALTHY);
     assert_contains(
         &fleet.after(0, Blocked, "11122"),
-        "paused. tenant-a/b: not offered. tenant-a/c: Ready=False",
+        "paused to false. tenant-a/b: not offered. tenant-a/c: Ready=False",
     );
     fleet.rollout.spec.include_unhealthy = true;
     fleet.after(0, Updating, "11222");

@@ -207,6 +207,7 @@ fn every_field_is_forbidden_by_default() {
     };
     leaves.retain(|path| !is_own(path) && !errors.contains(&format!("{path} may not be set")));
     leaves.sort();
+    assert_eq!(leaves.remove(0), "spec.credentials.kubeconfigGeneration");
     assert_eq!(
         leaves,
         ["labels", "name", "replicas", "size", "taints"]
@@ -358,15 +359,15 @@ fn bound_on_replicas_limits_autoscaling() {
         json!([{ "path": "workers[].autoscaling" }, { "path": "workers[].replicas", "max": 3 }]);
     let class = class(&json!({ "allowedOverrides": bounds }));
     let with = |max| {
-        merge(
+        preview(
             &guest(
                 "a",
                 &json!({ "pool": { "autoscaling": { "maxReplicas": max } } }),
-            )
-            .spec,
-            &class.spec,
+            ),
+            Some(&class),
+            None,
         )
     };
     assert!(with(3).is_ok());
-    assert_contains(&with(4).unwrap_err().to_string(), "use at most 3");
+    assert_contains(&with(4).unwrap_err(), "use at most 3");
 }

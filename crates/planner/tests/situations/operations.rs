@@ -262,3 +262,67 @@ fn restore_outlives_its_service(
     play(&mut world, steps);
     assert_eq!(world.completed_restores(), 1, "{}", world.log());
 }
+
+#[test]
+fn patch_holds_the_rollout_that_it_undoes() {
+    let mut world = after(&[Step::BreakStorageClass(true), Step::Upgrade(4)]);
+    world.step(Step::BreakStorageClass(false));
+    world.run_until(1, |_, _| false);
+    world.hold_verification(true);
+    play(&mut world, &[Step::Restore(RestoreKind::Shrinking)]);
+    assert_eq!(world.running(), MACHINES);
+}
+
+#[test]
+fn rejected_revert_after_a_take_back_deletes_nothing() {
+    let refused = [
+        Step::Inject(Fault::BackupUnreadable, true),
+        Step::Restore(RestoreKind::Shrinking),
+    ];
+    let mut world = after(&[Step::AddClass]);
+    play(&mut world, &refused);
+    play(
+        &mut world,
+        &[
+            Step::Orphan,
+            Step::LimitQuota(true),
+            Step::CancelRestore,
+            Step::Revoke,
+        ],
+    );
+    assert_has(
+        &condition(&world.status(), "Stalled"),
+        "TenantQuotaExceeded",
+    );
+    assert!(world.accepts_only_current_kubeconfig());
+    play(&mut world, &[Step::LimitQuota(false)]);
+    assert_eq!(world.running(), MACHINES);
+    assert!(world.is_ready());
+}
+
+#[test]
+fn restore_ends_although_a_new_pool_needs_the_room_of_an_old_one() {
+    let mut world = after(&[Step::Inject(Fault::ZoneFull, true)]);
+    world.step(Step::Restore(RestoreKind::Shrinking));
+    world.edit(|cluster| {
+        let pool = &mut cluster.spec.workers[0];
+        (pool.name, pool.replicas) = ("new".to_owned(), 1);
+    });
+    settle(&mut world);
+    assert_eq!(world.completed_restores(), 1);
+}
+
+#[test]
+fn cancelled_restore_returns_to_an_endpoint_that_the_old_machines_serve() {
+    let mut world = after(&[]);
+    world.step(Step::Restore(RestoreKind::Plain));
+    until(&mut world, |world| {
+        world.restore_phase() == Some(RestorePhase::Stopping)
+    });
+    world.step(Step::Rename(0));
+    until(&mut world, |world| {
+        world.restore_phase() == Some(RestorePhase::Joining)
+    });
+    play(&mut world, &[Step::CancelRestore]);
+    assert_eq!(world.status().endpoint.unwrap(), "api-0.example.com:6443");
+}

@@ -8,7 +8,7 @@ use guestcluster_testkit::World;
 
 use super::{prod, settled, world};
 
-const RELEASE: [&str; 2] = ["Annotate", "RemoveFinalizer"];
+const RELEASE: [&str; 3] = ["Annotate", "Annotate", "RemoveFinalizer"];
 
 fn kinds(world: &World, observed: &Observed) -> Vec<&'static str> {
     let (plan, _) = world.dry_run_with(observed);
@@ -155,7 +155,7 @@ fn classed_guest_records_its_immutable_fields_once() {
             .get_or_insert_default();
         class.requested = Some(cluster.spec.clone().into());
     });
-    assert_eq!(kinds(&world, &world.observe()), ["Annotate"]);
+    assert_eq!(kinds(&world, &world.observe()), ["Annotate"; 2]);
     world.reconcile(guestcluster_testkit::ReconcileFault::None);
     assert!(kinds(&world, &world.observe()).is_empty());
 }

@@ -51,7 +51,7 @@ fn rejected_pod_causes_no_remediation() {
     world.edit(|guest| guest.status = Some(status));
     world.advance(200);
     let remediating = condition(&world.dry_run_with(&observed).1, "Remediating");
-    assert_has(&remediating, "cannot be replaced yet");
+    assert_has(&remediating, "waits with its disks");
     assert_has(&remediating, ERROR);
 }
 

@@ -56,6 +56,21 @@ impl World {
             }
             return Ok(());
         }
+        if let CredentialsAction::SetEndpoint {
+            service,
+            selects,
+            digest,
+        } = action
+        {
+            self.objects
+                .services
+                .get_mut(&service.name)
+                .ok_or("no such Service")?
+                .render = Some(digest.clone());
+            self.revocations.is_endpoint_closed = *selects != labels::ENDPOINT_SERVING;
+            self.touch(service.kind, &service.name);
+            return Ok(());
+        }
         self.reach_guest()?;
         match action {
             CredentialsAction::BindAdmins(binding) => {

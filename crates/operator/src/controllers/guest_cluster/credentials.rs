@@ -11,6 +11,7 @@ use guestcluster_pki::{
 };
 use guestcluster_planner::action::{CaKind, CredentialsAction};
 use guestcluster_planner::credentials::Keys;
+use guestcluster_planner::render::RENDER;
 use k8s_openapi::api::core::v1::Secret;
 use kube::core::PartialObjectMeta;
 use serde_json::{Value, json};
@@ -54,6 +55,18 @@ pub(super) async fn execute(
                 .await
         }
         CredentialsAction::RetireKeys(keys) => retire(guest, *keys, state).await,
+        CredentialsAction::SetEndpoint {
+            service,
+            selects,
+            digest,
+        } => {
+            let patch = json!([
+                { "op": "test", "path": "/metadata/uid", "value": service.uid },
+                { "op": "add", "path": json_pointer::entry("/spec/selector", labels::ENDPOINT), "value": selects },
+                { "op": "add", "path": json_pointer::annotation(RENDER), "value": digest },
+            ]);
+            credentials.objects.patch_metadata(service, |_| patch).await
+        }
         _ => Err(Error::Malformed("unknown action on credentials".to_owned())),
     }
 }

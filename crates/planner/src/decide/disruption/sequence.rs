@@ -118,7 +118,9 @@ fn run_steps(
     ensure_replaceable(context, plan, disruption)?;
     if reason.is_temporary() {
         live_migration::step(context, plan, machine)?;
-        if may_wait && machine.runs_post_commands(context.desired, context.now) == Some(true) {
+        // A console that cannot be read must not hold up a drain for long.
+        let is_busy = machine.runs_post_commands(context.desired, context.now);
+        if may_wait && is_busy.unwrap_or(machine.boot_age < SignedDuration::from_mins(2)) {
             return Err(Wait::For("its postKubeadmCommands to finish".to_owned()));
         }
     }

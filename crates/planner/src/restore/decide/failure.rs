@@ -82,7 +82,9 @@ impl Restore<'_> {
 
     /// Returns whether the spec was edited for the restored guest, not for the running one.
     pub(super) fn has_pending_edit(&self) -> bool {
+        let mut requests = self.context.desired.restore.iter();
         self.context.desired.source.edit == Edit::Held
+            && requests.any(|request| request.revert_patch.is_some())
     }
 
     pub(super) fn fail(&mut self, error: &str) -> Flow {

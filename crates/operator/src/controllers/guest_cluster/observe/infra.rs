@@ -41,9 +41,11 @@ pub(super) fn without_hosts(stores: &Stores, settings: &Settings, scope: &Scope<
         let namespace = stores.namespaces.get(&NamespacedName::new("", namespace));
         namespace.is_some_and(|namespace| is_true(namespace.labels(), label))
     };
-    let specs = [scope.desired, scope.desired.after_restore()].into_iter();
-    let mut image_namespaces =
-        specs.flat_map(guestcluster_planner::Desired::shared_image_namespaces);
+    let mut image_namespaces = scope
+        .desired
+        .after_restore()
+        .shared_image_namespaces()
+        .into_iter();
     Infra {
         namespace_for_guests: has_label(&key.namespace, labels::GUESTS_NAMESPACE),
         image_namespace_shared: image_namespaces.all(|name| has_label(name, labels::SHARED_IMAGES)),
