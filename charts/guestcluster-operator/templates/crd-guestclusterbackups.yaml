@@ -36,6 +36,9 @@ spec:
     - jsonPath: .status.rehearsal.passed
       name: Rehearsal Passed
       type: boolean
+    - jsonPath: .status.conditions[?(@.type=="Taken")].status
+      name: Taken
+      type: string
     - jsonPath: .status.message
       name: Message
       priority: 1
@@ -92,6 +95,48 @@ spec:
                 maxLength: 32768
                 nullable: true
                 type: string
+              conditions:
+                description: "`Taken` is set when the backup ends. It is True with the reason `Stored`, or False with\n`BackupFailed` or `EarlierFileFound`."
+                items:
+                  description: Condition contains details for one aspect of the current state of this API Resource.
+                  properties:
+                    lastTransitionTime:
+                      description: lastTransitionTime is the last time the condition transitioned from one status to another. This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
+                      format: date-time
+                      maxLength: 32768
+                      type: string
+                    message:
+                      description: message is a human readable message indicating details about the transition. This may be an empty string.
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      description: observedGeneration represents the .metadata.generation that the condition was set based upon. For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date with respect to the current state of the instance.
+                      format: int64
+                      type: integer
+                    reason:
+                      description: reason contains a programmatic identifier indicating the reason for the condition's last transition. Producers of specific condition types may define expected values and meanings for this field, and whether the values are considered a guaranteed API. The value should be a CamelCase string. This field may not be empty.
+                      maxLength: 32768
+                      type: string
+                    status:
+                      description: status of the condition, one of True, False, Unknown.
+                      maxLength: 32768
+                      type: string
+                    type:
+                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      maxLength: 32768
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                maxItems: 10000
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
               deletionFailureTime:
                 description: When deleting the file last failed.
                 format: date-time

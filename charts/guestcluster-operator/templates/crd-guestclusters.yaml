@@ -517,7 +517,7 @@ spec:
                         - message: certSANs must be IP addresses or lowercase DNS names, such as api.example.com or *.example.com
                           rule: self.all(n, isIP(n) || (n.matches('^([*][.])?[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$') && !n.matches('^[0-9.*]*$|[^.]{64}')))
                       gateway:
-                        description: "For type `External`, instead of `host`: one of the Gateways in the chart value `gateways`. The\nhost is then `<cluster>.<namespace>.<its domain>`, and `port` is that of its listener. Immutable."
+                        description: "For type `External`, instead of `host`: one of the Gateways in the chart value `gateways`. The\nhost is then `<cluster>.<namespace>.<its domain>`, and `port` is that of its listener. Immutable\nonce the guest has a machine."
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -547,7 +547,7 @@ spec:
                           rule: size(self) <= 317 && !format.qualifiedName().validate(self).hasValue()
                       port:
                         default: 6443
-                        description: Port that clients connect to. Immutable.
+                        description: Port that clients connect to. Immutable once the guest has a machine.
                         format: int32
                         maximum: 65535.0
                         minimum: 1.0
@@ -565,7 +565,7 @@ spec:
                           rule: self.all(r, isCIDR(r))
                       type:
                         default: LoadBalancer
-                        description: "`LoadBalancer`, `NodePort`, `ClusterIP`, `VIP`, or `External` if you forward `host` and `port` to\nthe Service `<cluster>-api` yourself. Immutable."
+                        description: "`LoadBalancer`, `NodePort`, `ClusterIP`, `VIP`, or `External` if you forward `host` and `port` to\nthe Service `<cluster>-api` yourself. Immutable once the guest has a machine."
                         enum:
                         - LoadBalancer
                         - NodePort
@@ -574,7 +574,7 @@ spec:
                         - VIP
                         type: string
                       vip:
-                        description: The virtual IP, for type `VIP`. The node image needs Keepalived and curl. Immutable.
+                        description: "The virtual IP, for type `VIP`. The node image needs Keepalived and curl. Immutable\nonce the guest has a machine."
                         nullable: true
                         properties:
                           address:
@@ -611,20 +611,14 @@ spec:
                       rule: self.type != 'NodePort' || self.port == 6443 || (self.port >= 30000 && self.port <= 32767)
                     - message: "loadBalancerClass and sourceRanges apply only to endpoint type LoadBalancer: remove them or change the type"
                       rule: self.type == 'LoadBalancer' || (!has(self.loadBalancerClass) && !has(self.sourceRanges))
-                    - message: "endpoint type and port are immutable, because existing kubeconfigs depend on them: change host, or create a new cluster"
-                      rule: self.type == oldSelf.type && self.port == oldSelf.port
                     - message: "loadBalancerClass is immutable, as it is on a Service: create a new cluster"
                       rule: "has(self.loadBalancerClass) ? (has(oldSelf.loadBalancerClass) && self.loadBalancerClass == oldSelf.loadBalancerClass) : !has(oldSelf.loadBalancerClass)"
                     - message: "endpoint type VIP and vip go together: set both or neither"
                       rule: (self.type == 'VIP') == has(self.vip)
                     - message: "a VIP leads directly to an API server on port 6443: remove port"
                       rule: self.type != 'VIP' || self.port == 6443
-                    - message: "vip is immutable, because all control-plane machines must agree on it: create a new cluster"
-                      rule: "!has(self.vip) || !has(oldSelf.vip) || self.vip == oldSelf.vip"
                     - message: "a gateway provides the host: set type: External, and remove host"
                       rule: "!has(self.gateway) || (self.type == 'External' && !has(self.host))"
-                    - message: "gateway is immutable, because existing kubeconfigs depend on it: create a new cluster"
-                      rule: "has(self.gateway) ? has(oldSelf.gateway) && self.gateway == oldSelf.gateway : !has(oldSelf.gateway)"
                   etcd:
                     default: {}
                     description: Extra arguments of etcd.
@@ -1558,7 +1552,7 @@ spec:
                     binding: Bridge
                   podCIDR: 10.200.0.0/16
                   serviceCIDR: 10.201.0.0/16
-                description: The guest's network. Only `isolation` and `mtu` can be changed.
+                description: The guest's network. Once it has a machine, only `isolation` and `mtu` can be changed.
                 properties:
                   dnsDomain:
                     default: cluster.local
@@ -1749,8 +1743,8 @@ spec:
                       rule: isCIDR(self) && cidr(self).ip().family() == 4 && cidr(self) == cidr(self).masked() && cidr(self).prefixLength() >= 12 && cidr(self).prefixLength() <= 24
                 type: object
                 x-kubernetes-validations:
-                - message: "network is immutable except for isolation and mtu, because certificates and Nodes depend on its addresses: create a new cluster"
-                  rule: "self.podCIDR == oldSelf.podCIDR && self.serviceCIDR == oldSelf.serviceCIDR && self.dnsDomain == oldSelf.dnsDomain && self.machine == oldSelf.machine && (has(self.overlayPort) ? has(oldSelf.overlayPort) && self.overlayPort == oldSelf.overlayPort : !has(oldSelf.overlayPort))"
+                - message: "dnsDomain and machine are immutable, because certificates and Nodes depend on them: create a new cluster"
+                  rule: self.dnsDomain == oldSelf.dnsDomain && self.machine == oldSelf.machine
                 - message: "podCIDR and serviceCIDR overlap: use disjoint CIDRs, such as 10.200.0.0/16 and 10.201.0.0/16"
                   rule: "!isCIDR(self.podCIDR) || !isCIDR(self.serviceCIDR) || (!cidr(self.podCIDR).containsIP(cidr(self.serviceCIDR).ip()) && !cidr(self.serviceCIDR).containsIP(cidr(self.podCIDR).ip()))"
                 - message: "binding Masquerade gives every VM the address 10.0.2.2: use a podCIDR and serviceCIDR outside 10.0.2.0/24"
@@ -2013,7 +2007,7 @@ spec:
                 properties:
                   cancel:
                     default: false
-                    description: "Abandon the restore: delete the new control-plane machines and start the old ones."
+                    description: "Abandon the restore: delete the new machines and start the old ones."
                     type: boolean
                   clusterUID:
                     description: "`metadata.uid` of this GuestCluster. Required if the guest has machines, so that a copied\nor recreated manifest cannot overwrite it."
@@ -3226,6 +3220,23 @@ spec:
                     description: The namespace of each add-on that the class shares between namespaces.
                     maxProperties: 10000
                     type: object
+                  beforeRestore:
+                    description: What the guest returns to if a restore with an edit does not complete.
+                    nullable: true
+                    properties:
+                      class:
+                        description: The earlier value, as JSON.
+                        maxLength: 1048576
+                        type: string
+                      id:
+                        description: ID of the restore.
+                        format: int64
+                        minimum: 0.0
+                        type: integer
+                    required:
+                    - class
+                    - id
+                    type: object
                   definition:
                     description: That revision's spec, as JSON.
                     maxLength: 262144
@@ -3413,6 +3424,20 @@ spec:
                           maxLength: 32768
                           nullable: true
                           type: string
+                        eviction:
+                          description: The progress of its eviction from its host, or why it cannot be evicted.
+                          nullable: true
+                          properties:
+                            blocked:
+                              default: false
+                              description: It does not start until the problem in `message` is fixed.
+                              type: boolean
+                            message:
+                              description: What it waits for.
+                              maxLength: 32768
+                              nullable: true
+                              type: string
+                          type: object
                         failureDomain:
                           description: The label, as `key=value`, of the hosts that a required spread has assigned it to.
                           maxLength: 32768
@@ -3498,6 +3523,11 @@ spec:
                     format: int64
                     minimum: 0.0
                     type: integer
+                  revocations:
+                    description: The last `kubeconfigGeneration` and the number of revocations, as `GENERATION/NUMBER`.
+                    maxLength: 32768
+                    nullable: true
+                    type: string
                 type: object
               endpoint:
                 description: "`host:port` of the guest's API."
@@ -3557,10 +3587,20 @@ spec:
                 maxLength: 32768
                 nullable: true
                 type: string
+              rejectedWrites:
+                description: How many of the operator's writes keep failing. The Reconciling condition quotes the errors.
+                format: int64
+                minimum: 0.0
+                type: integer
               restore:
                 description: The current or last restore.
                 nullable: true
                 properties:
+                  acceptedBy:
+                    description: "`metadata.uid` of the GuestCluster that accepted the request. A recreated one counts IDs from 1."
+                    maxLength: 63
+                    nullable: true
+                    type: string
                   canRollBack:
                     description: The old control plane had quorum, so it is started again if the new one fails to bootstrap.
                     type: boolean
@@ -3576,6 +3616,14 @@ spec:
                     maxLength: 253
                     nullable: true
                     type: string
+                  lastOrdinals:
+                    additionalProperties:
+                      format: int64
+                      minimum: 0.0
+                      type: integer
+                    description: "Each pool's highest ordinal when the old control plane was stopped. Later machines belong to\nthe restored guest."
+                    maxProperties: 10000
+                    type: object
                   message:
                     description: Why the restore failed.
                     maxLength: 1024
@@ -3606,7 +3654,7 @@ spec:
                     properties:
                       cancel:
                         default: false
-                        description: "Abandon the restore: delete the new control-plane machines and start the old ones."
+                        description: "Abandon the restore: delete the new machines and start the old ones."
                         type: boolean
                       clusterUID:
                         description: "`metadata.uid` of this GuestCluster. Required if the guest has machines, so that a copied\nor recreated manifest cannot overwrite it."
@@ -3784,6 +3832,11 @@ spec:
                 maxLength: 32768
                 nullable: true
                 type: string
+              specDigest:
+                description: Digest of the spec in force. It identifies the spec from before the edit of a restore.
+                maxLength: 32768
+                nullable: true
+                type: string
               templateAliases:
                 additionalProperties:
                   maxLength: 32768
@@ -3875,6 +3928,20 @@ spec:
                             maxLength: 32768
                             nullable: true
                             type: string
+                          eviction:
+                            description: The progress of its eviction from its host, or why it cannot be evicted.
+                            nullable: true
+                            properties:
+                              blocked:
+                                default: false
+                                description: It does not start until the problem in `message` is fixed.
+                                type: boolean
+                              message:
+                                description: What it waits for.
+                                maxLength: 32768
+                                nullable: true
+                                type: string
+                            type: object
                           failureDomain:
                             description: The label, as `key=value`, of the hosts that a required spread has assigned it to.
                             maxLength: 32768
@@ -3958,6 +4025,12 @@ spec:
         x-kubernetes-validations:
         - message: "the operator must record the current spec before classRef is added: annotate the namespace with guestcluster.dev/classes and try again"
           rule: "!has(self.spec.classRef) || has(oldSelf.spec.classRef) || (has(oldSelf.status) && has(oldSelf.status.class))"
+        - fieldPath: .spec.controlPlane.endpoint
+          message: "endpoint type, port, gateway and vip are immutable once the guest has a machine, because kubeconfigs depend on them: change host, or create a new cluster"
+          rule: "((has(self.spec.controlPlane.endpoint.gateway) ? has(oldSelf.spec.controlPlane.endpoint.gateway) && self.spec.controlPlane.endpoint.gateway == oldSelf.spec.controlPlane.endpoint.gateway : !has(oldSelf.spec.controlPlane.endpoint.gateway)) && (has(self.spec.controlPlane.endpoint.port) ? has(oldSelf.spec.controlPlane.endpoint.port) && self.spec.controlPlane.endpoint.port == oldSelf.spec.controlPlane.endpoint.port : !has(oldSelf.spec.controlPlane.endpoint.port)) && (has(self.spec.controlPlane.endpoint.type) ? has(oldSelf.spec.controlPlane.endpoint.type) && self.spec.controlPlane.endpoint.type == oldSelf.spec.controlPlane.endpoint.type : !has(oldSelf.spec.controlPlane.endpoint.type)) && (has(self.spec.controlPlane.endpoint.vip) ? has(oldSelf.spec.controlPlane.endpoint.vip) && self.spec.controlPlane.endpoint.vip == oldSelf.spec.controlPlane.endpoint.vip : !has(oldSelf.spec.controlPlane.endpoint.vip))) || !has(oldSelf.status) || (!oldSelf.status.initialised && !has(oldSelf.status.originalUID) && !has(oldSelf.status.restore) && size(oldSelf.status.controlPlane.machines) == 0 && oldSelf.status.workers.all(w, size(w.machines) == 0))"
+        - fieldPath: .spec.network
+          message: "podCIDR, serviceCIDR and overlayPort are immutable once the guest has a machine, because certificates and Nodes depend on them: create a new cluster"
+          rule: "((has(self.spec.network.overlayPort) ? has(oldSelf.spec.network.overlayPort) && self.spec.network.overlayPort == oldSelf.spec.network.overlayPort : !has(oldSelf.spec.network.overlayPort)) && (has(self.spec.network.podCIDR) ? has(oldSelf.spec.network.podCIDR) && self.spec.network.podCIDR == oldSelf.spec.network.podCIDR : !has(oldSelf.spec.network.podCIDR)) && (has(self.spec.network.serviceCIDR) ? has(oldSelf.spec.network.serviceCIDR) && self.spec.network.serviceCIDR == oldSelf.spec.network.serviceCIDR : !has(oldSelf.spec.network.serviceCIDR))) || !has(oldSelf.status) || (!oldSelf.status.initialised && !has(oldSelf.status.originalUID) && !has(oldSelf.status.restore) && size(oldSelf.status.controlPlane.machines) == 0 && oldSelf.status.workers.all(w, size(w.machines) == 0))"
         - message: "the name is used in hostnames: it must have at most 30 lowercase letters, digits or '-', start with a letter and end with a letter or digit"
           rule: self.metadata.name.size() <= 30 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
     served: true

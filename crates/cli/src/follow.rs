@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use guestcluster_api::operations::Activity;
 use guestcluster_api::{ConditionType, GuestCluster};

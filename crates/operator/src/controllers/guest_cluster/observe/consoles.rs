@@ -11,7 +11,7 @@ use guestcluster_planner::{Desired, Observed};
 use guestcluster_shell::apply::Writer;
 use guestcluster_shell::clock::{Instant, monotonic, now};
 use k8s_openapi::api::core::v1::Pod;
-use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use k8s_openapi::jiff::Timestamp;
 use kube::api::LogParams;
 use kube::{Api, ResourceExt};
 use tracing::debug;
