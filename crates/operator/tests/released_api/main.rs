@@ -1,4 +1,4 @@
-//! Compile test: every public path of release 0.1.0 still resolves.
+//! Compile test: every public path of release 0.1.0, and of the planner at e36c536, still resolves.
 //!
 //! Never edit the lists. After a rename, add an alias to the crate's `compat` module.
 
@@ -25,4 +25,5 @@ mod operator;
 mod pki;
 mod placement;
 mod planner;
+mod planner_e36c536;
 mod shell;
