@@ -153,7 +153,8 @@ pub struct VirtualMachineInstanceStatus {
         default,
         rename = "volumeStatus",
         deserialize_with = "hotplugged",
-        skip_serializing
+        serialize_with = "volume_statuses",
+        skip_serializing_if = "Vec::is_empty"
     )]
     pub hotplugged: Vec<String>,
     /// QoS class of the launcher Pod.
@@ -201,6 +202,15 @@ fn hotplugged<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Vec<S
         .filter(|volume| volume.hotplug_volume.is_some())
         .map(|volume| volume.name.clone())
         .collect())
+}
+
+/// The inverse of [`hotplugged`], because the operator caches VMIs as JSON.
+fn volume_statuses<S: serde::Serializer>(
+    names: &[String],
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    let status = |name| serde_json::json!({ "name": name, "hotplugVolume": {} });
+    serializer.collect_seq(names.iter().map(status))
 }
 
 /// A phase transition of a VMI.

@@ -157,11 +157,11 @@ pub const STALE_CACHE_RETRY: Duration = Duration::from_secs(1);
 
 /// Returns whether the stores lag behind our writes. Expiring a write is safe: creates are
 /// idempotent, and deletes and patches have preconditions.
-pub fn is_behind(ledger: &Expectations, key: &NamespacedName) -> bool {
-    let behind = ledger.pending(key, monotonic());
+pub fn is_behind(expectations: &Expectations, key: &NamespacedName) -> bool {
+    let behind = expectations.pending(key, monotonic());
     for write in behind.iter().filter(|behind| behind.expired()) {
         warn!(kind = %write.kind, object = %write.name, age = ?write.age, "write never appeared in the cache");
-        ledger.settle(key, write);
+        expectations.settle(key, write);
     }
     behind.iter().any(|behind| !behind.expired())
 }
@@ -218,3 +218,6 @@ pub fn cluster_of<K: Resource>(object: &K) -> Option<NamespacedName> {
     let namespace = namespace.or_else(|| labels.get(labels::NAMESPACE))?;
     Some(NamespacedName::new(namespace, labels.get(labels::CLUSTER)?))
 }
+
+#[cfg(test)]
+mod packing_tests;

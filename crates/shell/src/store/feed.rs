@@ -78,7 +78,8 @@ where
     }
 
     /// Stores objects as JSON, which takes less than half the memory. Every read then parses
-    /// them, so this suits kinds that are numerous and read a few at a time.
+    /// them, so this suits kinds that are numerous and read a few at a time. `K` must come back from
+    /// its JSON unchanged.
     #[must_use]
     pub fn packed(mut self) -> Self
     where

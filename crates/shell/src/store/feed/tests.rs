@@ -193,10 +193,10 @@ fn packed_store_behaves_like_a_plain_one() {
 }
 
 #[test]
-fn does_not_pack_what_would_change() {
-    let pack = Codec::<Option<Option<f64>>>::json().pack;
-    assert_eq!(pack(&Some(Some(1.5))).as_deref(), Some("1.5"));
-    assert_eq!(pack(&Some(None)), None);
+fn does_not_pack_what_cannot_be_unpacked() {
+    let pack = Codec::<f64>::json().pack;
+    assert_eq!(pack(&1.5).as_deref(), Some("1.5"));
+    assert_eq!(pack(&f64::NAN), None);
 }
 
 #[test]
