@@ -22,7 +22,6 @@ pub mod etcd;
 pub mod gateway;
 pub mod guest;
 pub mod interceptor;
-pub mod json_patch;
 pub mod network;
 pub mod objects;
 pub mod reply;

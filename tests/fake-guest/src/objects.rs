@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use json_patch::{Patch, PatchOperation};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 
-use crate::json_patch;
 use crate::reply::Reply;
 use crate::request::{Request, ResourcePath};
 
@@ -165,7 +165,7 @@ impl Objects {
             }
             (None, _) => return not_found(&target.resource, name),
             (Some(before), "application/json-patch+json") => {
-                let Ok(changed) = json_patch::apply(&before, &request.body) else {
+                let Some(changed) = patched(before, &request.body) else {
                     let message = "the server rejected our request due to an error in our request";
                     return Reply::error(422, "Invalid", message);
                 };
@@ -248,6 +248,17 @@ fn merged(mut base: Value, extra: &Value) -> Value {
     base
 }
 
+/// Applies a JSON Patch. As in the API server, `test` treats a missing member as `null`.
+fn patched(mut object: Value, patch: &Value) -> Option<Value> {
+    for op in serde_json::from_value::<Patch>(patch.clone()).ok()?.0 {
+        let is_absent = object.pointer(op.path().as_str()).is_none();
+        if !matches!(&op, PatchOperation::Test(test) if is_absent && test.value.is_null()) {
+            json_patch::patch(&mut object, &[op]).ok()?;
+        }
+    }
+    Some(object)
+}
+
 /// List items have no `kind` or `apiVersion`.
 fn without_type(object: &Value) -> Value {
     let mut item = object.clone();
@@ -321,61 +332,4 @@ pub fn now() -> Timestamp {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn send(objects: &mut Objects, method: &str, path: &str, body: Value) -> Reply {
-        let request = Request {
-            body,
-            content_type: "application/json-patch+json".to_owned(),
-            ..Request::new(method, path)
-        };
-        objects.handle(&request)
-    }
-
-    fn pod(name: &str, node: &str) -> Value {
-        json!({ "metadata": { "name": name }, "spec": { "nodeName": node } })
-    }
-
-    #[test]
-    fn create_and_delete_detect_conflicts() {
-        let mut objects = Objects::default();
-        let pods = "/api/v1/namespaces/n/pods";
-        let created = send(&mut objects, "POST", pods, pod("a", "x"));
-        assert_eq!(created.status(), Some(201));
-        let again = send(&mut objects, "POST", pods, pod("a", "x"));
-        assert_eq!(again.status(), Some(409));
-        let other = json!({ "preconditions": { "uid": "other" } });
-        let path = format!("{pods}/a");
-        let conflict = send(&mut objects, "DELETE", &path, other);
-        assert_eq!(conflict.status(), Some(409));
-        let gone = send(&mut objects, "DELETE", &path, json!({}));
-        assert_eq!(gone.status(), Some(200));
-        assert_eq!(
-            send(&mut objects, "GET", &path, Value::Null).status(),
-            Some(404)
-        );
-    }
-
-    #[test]
-    fn lists_across_namespaces_by_field() {
-        let mut objects = Objects::default();
-        for (namespace, name, node) in [("n", "a", "x"), ("m", "b", "y"), ("m", "c", "x")] {
-            let path = format!("/api/v1/namespaces/{namespace}/pods");
-            send(&mut objects, "POST", &path, pod(name, node));
-        }
-        let path = "/api/v1/pods?fieldSelector=spec.nodeName%3Dx%2Cstatus.phase%21%3DFailed";
-        let reply = send(&mut objects, "GET", path, Value::Null);
-        let items = &reply.body().unwrap()["items"];
-        assert_eq!(items.as_array().map(Vec::len), Some(2), "{items}");
-    }
-
-    #[test]
-    fn failed_patch_test_returns_422() {
-        let mut objects = Objects::default();
-        objects.put("/api/v1/nodes/a", json!({ "metadata": { "name": "a" } }));
-        let steps = json!([{ "op": "test", "path": "/metadata/uid", "value": "other" }]);
-        let reply = send(&mut objects, "PATCH", "/api/v1/nodes/a", steps);
-        assert_eq!(reply.status(), Some(422));
-    }
-}
+mod tests;
