@@ -1,6 +1,6 @@
 //! Options of the local infrastructure's runner.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -111,28 +111,4 @@ impl RunnerOptions {
     pub fn binary(&self, name: &str) -> PathBuf {
         self.programs.join(name)
     }
-
-    /// Returns the first required binary that is missing.
-    pub fn missing_binary(&self) -> Option<&'static str> {
-        REQUIRED_BINARIES
-            .into_iter()
-            .find(|name| !exists(&self.programs.join(name)))
-    }
-}
-
-/// Binaries that the infrastructure cluster requires.
-pub const REQUIRED_BINARIES: [&str; 9] = [
-    "etcd",
-    "kube-apiserver",
-    "kube-controller-manager",
-    "kube-proxy",
-    "kube-scheduler",
-    "kubectl",
-    "kubevirt-objects",
-    "virt-api",
-    "virt-controller",
-];
-
-fn exists(path: &Path) -> bool {
-    path.try_exists().unwrap_or(false)
 }

@@ -4,14 +4,14 @@
 //! Machines and guests are fakes. Each sequence has its own namespace and classes.
 //!
 //! # Invariants
-//! - No backup, volume, add-on object or guest's data is lost unless the docs say so ([`ledger`]).
-//! - A guest never exceeds its class ([`ledger`]).
+//! - No backup, volume, add-on object or guest's data is lost unless the docs say so ([`invariants`]).
+//! - A guest never exceeds its class ([`invariants`]).
 //! - Every failure names a way out, and following it works ([`way_out`]).
 //!
 //! A seed fixes the actions, but not their timing.
 
 mod actions;
-mod ledger;
+mod invariants;
 mod manifests;
 mod plan;
 mod way_out;
@@ -28,7 +28,7 @@ use crate::cluster::Cluster;
 use crate::env::TestEnv;
 use crate::scenario;
 use crate::suite::Scenario;
-use ledger::{Deletions, Ledger};
+use invariants::{Deletions, ExpectedState};
 use plan::Plan;
 
 /// The seeds of CI, chosen so that a few short sequences use every feature.
@@ -95,7 +95,7 @@ struct Sequence<'a> {
     offered: Option<String>,
     /// Makes names and revisions unique.
     counter: u32,
-    ledger: Ledger,
+    expected: ExpectedState,
     /// What has been done, for the report.
     log: Vec<String>,
 }
@@ -119,7 +119,7 @@ async fn run_seed(
         plan,
         offered: None,
         counter: 0,
-        ledger: Ledger::default(),
+        expected: ExpectedState::default(),
         log: Vec::new(),
     };
     let started = Instant::now();

@@ -117,9 +117,9 @@ impl Analyzer {
 pub fn register(
     metrics: &Metrics,
     stores: &Stores,
-    (queue, forecast): (&Queue<NamespacedName>, &Analyzer),
+    (queue, analyzer): (&Queue<NamespacedName>, &Analyzer),
 ) {
-    crate::startup::gauges::register_gauges(metrics, stores, queue, forecast);
+    crate::startup::gauges::register_gauges(metrics, stores, queue, analyzer);
 }
 
 #[doc(hidden)]
@@ -180,9 +180,9 @@ impl Watches {
     pub fn new(
         client: &Client,
         queues: &Queues,
-        (memories, forecast, bridged): (&ClusterStates, &Analyzer, &CapiMachines),
+        (states, analyzer, bridged): (&ClusterStates, &Analyzer, &CapiMachines),
         installed: Installed,
     ) -> Self {
-        Self::build(client, queues, memories, forecast, bridged, installed)
+        Self::build(client, queues, states, analyzer, bridged, installed)
     }
 }

@@ -105,7 +105,7 @@ impl Sequence<'_> {
         .await?;
         if self.offered.replace(class).is_none() {
             let guest = self.observe().await?;
-            self.ledger.enforce_class(guest.as_ref());
+            self.expected.enforce_class(guest.as_ref());
         }
         Ok(())
     }
@@ -128,7 +128,7 @@ impl Sequence<'_> {
             "spec": { "source": { "blank": {} }, "storage": { "resources": { "requests": { "storage": "1Gi" } } } },
         }))
         .await?;
-        self.ledger.add_volume(name);
+        self.expected.add_volume(name);
         Ok(())
     }
 
@@ -139,11 +139,11 @@ impl Sequence<'_> {
     }
 
     async fn restore(&mut self, oldest: bool) -> Result<()> {
-        if self.ledger.own_backups().is_empty() {
+        if self.expected.own_backups().is_empty() {
             self.back_up().await?;
             self.wait(Wait::Ready).await?;
         }
-        let backups = self.ledger.own_backups();
+        let backups = self.expected.own_backups();
         let backup = if oldest {
             backups.first()
         } else {
@@ -215,7 +215,7 @@ impl Sequence<'_> {
         let guest = self.observe().await?.context("there is no GuestCluster")?;
         self.manifest = json!(guest.spec);
         if !orphans {
-            self.ledger.begin_deletion(&guest);
+            self.expected.begin_deletion(&guest);
         }
         let cascade = if orphans { "orphan" } else { "background" };
         self.kubectl(&format!(
@@ -229,7 +229,8 @@ impl Sequence<'_> {
     /// Secrets, even a plain deletion does.
     async fn begin_guest(&mut self) -> Result<bool> {
         let is_orphaned = !self.guest.vms().await?.is_empty();
-        self.ledger.begin_guest(is_orphaned, self.offered.is_some());
+        self.expected
+            .begin_guest(is_orphaned, self.offered.is_some());
         Ok(is_orphaned)
     }
 
@@ -245,7 +246,7 @@ impl Sequence<'_> {
     }
 
     async fn recreate(&mut self, fails: bool) -> Result<()> {
-        let backup = self.ledger.own_backups().pop();
+        let backup = self.expected.own_backups().pop();
         let (Some(backup), false) = (backup, self.begin_guest().await?) else {
             return self.create(false).await;
         };

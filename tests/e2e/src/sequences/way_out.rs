@@ -82,7 +82,7 @@ fn progress(guest: &GuestCluster, has_classes: bool) -> Progress {
 }
 
 impl Sequence<'_> {
-    /// Waits, and checks the ledger's invariants all the while.
+    /// Waits, and checks the invariants all the while.
     pub(super) async fn wait(&mut self, wait: Wait) -> Result<()> {
         let (started, mut followed) = (Instant::now(), None);
         loop {
@@ -97,7 +97,7 @@ impl Sequence<'_> {
             let state = match progress(&guest, self.offered.is_some()) {
                 Progress::Working(cause) => cause,
                 Progress::Ready if wait == Wait::Gone => "Ready".to_owned(),
-                Progress::Ready if self.ledger.has_running_backup => {
+                Progress::Ready if self.expected.has_running_backup => {
                     "a backup is due or running".to_owned()
                 }
                 Progress::Ready => match self.failure(&guest) {
@@ -131,7 +131,7 @@ impl Sequence<'_> {
             tokio::time::sleep(POLL_INTERVAL).await;
             let is_quiet = pods.list_metadata(&selector).await?.items.is_empty();
             self.observe().await?;
-            quiet = if is_quiet && !self.ledger.has_running_backup {
+            quiet = if is_quiet && !self.expected.has_running_backup {
                 quiet + 1
             } else {
                 0
@@ -202,7 +202,7 @@ impl Sequence<'_> {
 
     async fn retry_or_give_up(&mut self) -> Result<()> {
         // A guest with new CAs has no backup, and then the plugin says so.
-        if !self.plan.gives_up && self.ledger.has_earlier_cas {
+        if !self.plan.gives_up && self.expected.has_earlier_cas {
             return self.request_restore(&[]).await;
         }
         self.log.push("      removing spec.restore".to_owned());

@@ -78,7 +78,7 @@ const CLASS_LIMITS: Limits = Limits {
 
 #[derive(Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
-pub struct Ledger {
+pub struct ExpectedState {
     lineage: u32,
     lineages: u32,
     backups: BTreeMap<String, Backup>,
@@ -98,7 +98,7 @@ pub struct Ledger {
     vms: BTreeMap<String, u64>,
 }
 
-impl Ledger {
+impl ExpectedState {
     /// Returns the completed backups of the current lineage, oldest first.
     pub fn own_backups(&self) -> Vec<String> {
         let mut own: Vec<_> = self.backups.iter().collect();
@@ -221,15 +221,15 @@ impl Sequence<'_> {
         }
         self.check_fake_guest()?;
         if let Some(guest) = &guest {
-            self.ledger.may_prune |= prune(guest) == Some(true);
-            self.ledger.has_earlier_cas = guest
+            self.expected.may_prune |= prune(guest) == Some(true);
+            self.expected.has_earlier_cas = guest
                 .status
                 .as_ref()
                 .is_some_and(|status| status.original_uid.is_some());
             self.check_restore_source(guest)?;
         }
         ensure!(
-            !was_pruned || self.ledger.may_prune,
+            !was_pruned || self.expected.may_prune,
             "the add-on's object was pruned after prune: false"
         );
         Ok(guest)
@@ -238,35 +238,35 @@ impl Sequence<'_> {
     /// Checks what holds once the guest runs its spec.
     pub(super) async fn check_ready(&mut self, guest: &GuestCluster) -> Result<()> {
         self.check_machines().await?;
-        let total: u64 = self.ledger.vms.values().sum();
-        let limit = self.ledger.limits.map_or(total, |limits| limits.total);
+        let total: u64 = self.expected.vms.values().sum();
+        let limit = self.expected.limits.map_or(total, |limits| limits.total);
         ensure!(
             total <= limit,
             "the guest has {total} CPUs, and its class allows {limit}"
         );
-        self.ledger.may_prune = prune(guest).unwrap_or(self.ledger.may_prune);
-        self.ledger.may_start_empty = false;
+        self.expected.may_prune = prune(guest).unwrap_or(self.expected.may_prune);
+        self.expected.may_start_empty = false;
         Ok(())
     }
 
     /// Returns the completed backups whose file is gone.
     async fn missing_files(&mut self) -> Result<Vec<String>> {
-        if self.ledger.backup_dir.is_none() {
+        if self.expected.backup_dir.is_none() {
             let pvc = self
                 .namespaced::<PersistentVolumeClaim>()
                 .get(BACKUPS)
                 .await?;
             let run = self.guest.env.infra()?.run_dir();
-            self.ledger.backup_dir = pvc.spec.and_then(|spec| Some(run.disk(&spec.volume_name?)));
+            self.expected.backup_dir = pvc.spec.and_then(|spec| Some(run.disk(&spec.volume_name?)));
         }
         let exists = |file: &str| {
-            self.ledger
+            self.expected
                 .backup_dir
                 .as_ref()
                 .is_some_and(|dir| dir.join(file).exists())
         };
         let missing = self
-            .ledger
+            .expected
             .backups
             .iter()
             .filter(|(_, backup)| backup.is_completed && !exists(&backup.file));
@@ -279,21 +279,21 @@ impl Sequence<'_> {
         missing: &[String],
         guest: Option<&GuestCluster>,
     ) -> Result<()> {
-        let ledger = &mut self.ledger;
-        ledger.has_running_backup = false;
+        let expected = &mut self.expected;
+        expected.has_running_backup = false;
         for backup in backups {
-            ledger.record_backup(backup);
+            expected.record_backup(backup);
             let status = backup.status.clone().unwrap_or_default();
-            ledger.has_running_backup |=
+            expected.has_running_backup |=
                 matches!(status.phase, BackupPhase::Pending | BackupPhase::Running);
         }
-        guest.and_then(|guest| ledger.record_restore(guest));
+        guest.and_then(|guest| expected.record_restore(guest));
         // A new guest's first backup starts once it is Ready.
-        let mut known = ledger.backups.values();
-        ledger.has_running_backup |=
-            ledger.may_start_empty && known.all(|backup| backup.lineage != ledger.lineage);
+        let mut known = expected.backups.values();
+        expected.has_running_backup |=
+            expected.may_start_empty && known.all(|backup| backup.lineage != expected.lineage);
         let is_listed = |name: &String| backups.iter().any(|backup| backup.name_any() == *name);
-        let completed = ledger
+        let completed = expected
             .backups
             .iter()
             .filter(|(_, backup)| backup.is_completed);
@@ -303,16 +303,16 @@ impl Sequence<'_> {
         gone.cloned()
             .collect::<Vec<_>>()
             .iter()
-            .try_for_each(|name| ledger.forget_backup(name))
+            .try_for_each(|name| expected.forget_backup(name))
     }
 
     async fn check_volumes(&self) -> Result<()> {
         let own = self
-            .ledger
+            .expected
             .volumes
             .iter()
-            .filter(|_| !self.ledger.is_deleting_volumes);
-        for name in own.chain(&self.ledger.retained).collect::<Vec<_>>() {
+            .filter(|_| !self.expected.is_deleting_volumes);
+        for name in own.chain(&self.expected.retained).collect::<Vec<_>>() {
             let volume = self
                 .namespaced::<DataVolume>()
                 .get_metadata_opt(name)
@@ -331,7 +331,7 @@ impl Sequence<'_> {
             &kind,
         );
         let vms = api.list(&ListParams::default()).await?.items;
-        let known = std::mem::take(&mut self.ledger.vms);
+        let known = std::mem::take(&mut self.expected.vms);
         for vm in vms
             .iter()
             .filter(|vm| vm.metadata.deletion_timestamp.is_none())
@@ -339,12 +339,12 @@ impl Sequence<'_> {
             let (name, uid) = (vm.name_any(), vm.uid().unwrap_or_default());
             let cpu = vm.data["spec"]["template"]["spec"]["domain"]["cpu"]["cores"].as_u64();
             let cpu = cpu.with_context(|| format!("VM {name} has no cores"))?;
-            let limit = self.ledger.limits.map_or(cpu, |limits| limits.machine);
+            let limit = self.expected.limits.map_or(cpu, |limits| limits.machine);
             ensure!(
                 cpu <= limit || known.contains_key(&uid),
                 "the new VM {name} has {cpu} CPUs, and its class allows {limit}"
             );
-            self.ledger.vms.insert(uid, cpu);
+            self.expected.vms.insert(uid, cpu);
         }
         Ok(())
     }
@@ -373,7 +373,7 @@ impl Sequence<'_> {
             .violations
             .extract_if(.., |violation| violation.contains(&prefix));
         let is_expected = |violation: &String| {
-            self.ledger.may_start_empty && violation.starts_with("kubeadm init")
+            self.expected.may_start_empty && violation.starts_with("kubeadm init")
         };
         let violations: Vec<_> = own.filter(|violation| !is_expected(violation)).collect();
         ensure!(violations.is_empty(), "{violations:?}");
