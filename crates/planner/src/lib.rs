@@ -1,6 +1,6 @@
 //! Computes a guest cluster's next actions and status from its desired and observed state.
 //!
-//! This crate has no I/O, clock or randomness. [`plan`] turns a snapshot into actions, blockers and
+//! This crate has no I/O, clock or randomness. [`plan()`] turns a snapshot into actions, blockers and
 //! a requeue time. [`report::status`] turns the same snapshot into a status.
 //!
 //! The tests check these invariants with random fault injection, and exhaustively for small control
@@ -15,54 +15,23 @@
 //! 6. Once faults stop, the guest becomes ready and writes cease.
 //! 7. Deletion leaves nothing but retained disks, regardless of the guest's state.
 
-pub mod action;
-pub mod addons;
-pub mod autoscaling;
-pub mod backup;
-pub mod cidr;
-pub mod class;
-mod compat;
-mod context;
-pub mod credentials;
-pub mod decide;
-pub mod desired;
-pub mod disruption;
-pub mod drift;
-mod etcd;
-pub mod gateway;
-pub mod hibernation;
-pub mod inventory;
-mod isolation;
-pub mod latency;
-pub mod load_balancers;
-pub mod machines;
-pub mod maintenance;
-pub mod mtu;
-pub mod n_plus_one;
-pub mod networks;
-pub mod node_update;
-pub mod observed;
-pub mod ordinals;
-pub mod pod_ids;
-pub mod preview;
-mod priority;
-pub mod record;
-pub mod render;
+// The layers from the top down (ADR 25). Each imports only those below it.
+
+mod exports;
+
+mod plan;
 pub mod report;
-pub mod restore;
-mod scheduling;
-mod sidecar;
-mod spread;
-pub mod time;
-pub mod turns;
-pub mod volumes;
 
-pub use action::{Action, Blocker, Plan, Requeue};
-pub use decide::{plan, plan_for_invalid_spec};
-pub use desired::Desired;
-pub use guestcluster_api::permissions;
-pub use observed::Observed;
+mod fleet;
 
-#[doc(hidden)]
-#[deprecated]
-pub use crate::compat::root::*;
+mod features;
+
+mod lifecycle;
+
+mod facts;
+
+mod manifests;
+
+mod model;
+
+pub use exports::*;

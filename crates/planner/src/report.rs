@@ -1,31 +1,30 @@
 //! Computes the status of a GuestCluster.
 
+pub(crate) mod class;
 mod conditions;
-mod verdict;
-
-pub(crate) use conditions::new_condition;
 
 use guestcluster_api::labels::Role;
-use guestcluster_api::names;
 use guestcluster_api::operations::{Activity, Mode};
 use guestcluster_api::spec::Topology;
 use guestcluster_api::status::{ControlPlaneStatus, MachineStatus, PoolStatus};
-use guestcluster_api::{GuestCluster, GuestClusterStatus};
+use guestcluster_api::{GuestCluster, GuestClusterStatus, names};
 use guestcluster_bootstrap::console;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
-use crate::action::{Action, Kind, Plan};
-use crate::context::mode;
-use crate::context::preflight::parse_version;
-use crate::context::{drain_timeout, endpoint, initialised};
-use crate::decide::{REMEDIATION_RESET_AFTER, remediations};
-use crate::desired::{Desired, SpecErrors};
-use crate::disruption::DisruptionReason;
-use crate::machines::{MachineView, Phase, machines};
-use crate::observed::Observed;
-use crate::ordinals::Ordinals;
-pub(crate) use verdict::{Facts, Status, Verdict, blocked_by, no, pluralize, unknown, yes};
+use crate::facts::machines::{MachineView, Phase, machines};
+use crate::facts::ordinals::Ordinals;
+use crate::facts::verdict::Facts;
+use crate::facts::{drain_timeout, endpoint, initialised, mode};
+use crate::features::{addons, autoscaling, credentials, drift, hibernation, mtu, restore};
+use crate::lifecycle::disruption::{REMEDIATION_RESET_AFTER, remediations};
+use crate::lifecycle::record;
+use crate::manifests;
+use crate::model::action::{Action, Kind, Plan};
+use crate::model::desired::{Desired, SpecErrors};
+use crate::model::disruption::DisruptionReason;
+use crate::model::observed::Observed;
+use crate::model::version::parse_version;
 
 /// Keeps status from growing without limit when pools are renamed.
 const MAX_PAST_POOLS: usize = 500;
@@ -39,7 +38,7 @@ pub fn status(
     previous: &GuestClusterStatus,
     now: Timestamp,
 ) -> GuestClusterStatus {
-    let observed = &*crate::restore::visible(desired, observed, previous);
+    let observed = &*restore::visible(desired, observed, previous);
     let machines = machines(desired, observed, previous, now);
     let facts = Pools {
         desired,
@@ -60,9 +59,9 @@ pub fn status(
         observed_generation: Some(desired.identity.generation),
         conditions: Vec::new(),
         rejected_writes: conditions::rejected_writes(observed, plan),
-        addons: crate::addons::statuses(desired, observed, previous),
-        enforced: crate::drift::enforced(observed, previous),
-        template_aliases: crate::render::template_aliases(desired, observed),
+        addons: addons::statuses(desired, observed, previous),
+        enforced: drift::enforced(observed, previous),
+        template_aliases: manifests::template_aliases(desired, observed),
         restore: previous.restore.clone(),
         spec_digest: desired
             .source
@@ -70,12 +69,11 @@ pub fn status(
             .or_else(|| previous.spec_digest.clone()),
         edited_spec: None,
         class: previous.class.clone(),
-        resume_by: crate::hibernation::condition::resume_by(desired, &machines, &control_plane)
-            .map(Time),
-        credentials: crate::credentials::condition::status(desired, observed, previous),
-        mtu: crate::mtu::status(desired, observed, previous),
+        resume_by: hibernation::condition::resume_by(desired, &machines, &control_plane).map(Time),
+        credentials: credentials::condition::status(desired, observed, previous),
+        mtu: mtu::status(desired, observed, previous),
         original_uid: previous.original_uid.clone(),
-        history_uid: crate::record::history_uid(desired, observed, previous),
+        history_uid: record::history_uid(desired, observed, previous),
         endpoint: endpoint::in_use(desired, observed, previous, &machines)
             .as_ref()
             .map(endpoint::server),
@@ -88,7 +86,7 @@ pub fn status(
             .then(|| format!("{ready_workers}/{}", desired.worker_count())),
     };
     take_back(&mut status, observed, plan);
-    crate::restore::update_status(&mut status, desired, plan);
+    restore::update_status(&mut status, desired, plan);
     let facts = Facts {
         desired,
         observed,
@@ -108,7 +106,7 @@ fn take_back(status: &mut GuestClusterStatus, observed: &Observed, plan: &Plan) 
         .any(|action| matches!(action, Action::RecordTakeBack(_)));
     if let Some(predecessor) = observed.predecessor.as_ref().filter(|_| is_planned) {
         status.original_uid = Some(predecessor.uid.clone());
-        crate::record::inherit(status, predecessor);
+        record::inherit(status, predecessor);
     }
 }
 
@@ -120,7 +118,7 @@ pub fn add_revocation(
     previous: &GuestClusterStatus,
     now: Timestamp,
 ) {
-    status.credentials = crate::credentials::condition::status(desired, observed, previous);
+    status.credentials = credentials::condition::status(desired, observed, previous);
     let facts = Facts {
         desired,
         observed,
@@ -234,7 +232,7 @@ impl Pools<'_> {
                 .max(self.recorded_now(name).unwrap_or_default()),
             repairs,
             last_repair,
-            autoscaling: crate::autoscaling::status(
+            autoscaling: autoscaling::status(
                 self.desired,
                 self.plan,
                 self.ordinals.previous,
@@ -321,7 +319,7 @@ impl Pools<'_> {
                 .and_then(|p| p.certificate_settings.clone())
                 .or_else(|| {
                     let is_issued = machine.role == Role::ControlPlane && machine.vm.is_some();
-                    is_issued.then(|| crate::render::certificate_digest(self.desired))
+                    is_issued.then(|| manifests::certificate_digest(self.desired))
                 }),
             bootstrap_warning: console::settings_warning(machine.console)
                 .or_else(|| previous?.bootstrap_warning.clone()),

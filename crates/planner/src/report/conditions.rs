@@ -7,28 +7,28 @@ mod guest;
 mod infrastructure;
 mod lifecycle;
 mod storage;
+mod summary;
 
 use std::collections::BTreeMap;
 
 use guestcluster_api::{ConditionType, Reason};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::Timestamp;
 
-use super::{Facts, Status, Verdict, blocked_by, no, unknown, yes};
-use crate::action::Blocker;
-use crate::autoscaling;
-use crate::{
-    addons, backup, class, credentials, drift, etcd, hibernation, load_balancers, mtu, restore,
-    volumes,
+use crate::facts::mode;
+use crate::facts::verdict::{Facts, Status, Verdict, blocked_by, no, unknown, yes};
+use crate::features::{
+    self, addons, backup, credentials, drift, etcd, hibernation, load_balancers, mtu,
 };
+use crate::fleet::class;
+use crate::lifecycle::deletion;
+use crate::model::condition::new_condition;
+use crate::model::{autoscaling, volumes};
+use summary::{ready, reconciling, stalled};
 
-pub(super) use capacity::status as capacity;
-pub(super) use storage::sharing as disks_sharing_storage;
-
-pub(super) use blocked::rejected_writes;
-
-/// The schema allows 32,768 bytes, but that is unreadable in a terminal.
-const MAX_MESSAGE_BYTES: usize = 2000;
+pub(crate) use blocked::rejected_writes;
+pub(crate) use capacity::status as capacity;
+pub(crate) use storage::sharing as disks_sharing_storage;
 
 /// Conditions that appear once their feature is used, and then stay. `BackupHealthy` is not one:
 /// a guest without backups is worth a line, and released plugins read it.
@@ -74,7 +74,7 @@ pub(super) fn conditions(
         facts.desired.network.mtu.verify,
         volumes::needs_driver(facts.desired, facts.observed),
         facts.desired.load_balancers.enabled,
-        facts.desired.hibernated || hibernation::has_stopped_vm(facts.observed),
+        facts.desired.hibernated || mode::has_stopped_vm(facts.observed),
         credentials::condition::is_in_use(facts),
         autoscaling::is_enabled(facts.desired),
     ];
@@ -200,36 +200,6 @@ fn condition(
     new_condition(type_, status, reason, message, generation, previous, now)
 }
 
-/// Builds a condition, keeping its transition time if its status is unchanged.
-pub(crate) fn new_condition(
-    type_: &str,
-    status: &str,
-    reason: &str,
-    mut message: String,
-    generation: i64,
-    previous: &[Condition],
-    now: Timestamp,
-) -> Condition {
-    if message.len() > MAX_MESSAGE_BYTES {
-        let end = (0..=MAX_MESSAGE_BYTES)
-            .rev()
-            .find(|at| message.is_char_boundary(*at));
-        message.truncate(end.unwrap_or_default());
-        message.push('…');
-    }
-    let before = previous
-        .iter()
-        .find(|c| c.type_ == type_ && c.status == status);
-    Condition {
-        type_: type_.to_owned(),
-        status: status.to_owned(),
-        reason: reason.to_owned(),
-        message,
-        last_transition_time: before.map_or(Time(now), |c| c.last_transition_time.clone()),
-        observed_generation: Some(generation),
-    }
-}
-
 /// Evaluates one condition. Returns `None` for those that summarise others.
 fn evaluate(type_: ConditionType, facts: &Facts<'_>) -> Option<Verdict> {
     Some(match type_ {
@@ -238,7 +208,7 @@ fn evaluate(type_: ConditionType, facts: &Facts<'_>) -> Option<Verdict> {
         | ConditionType::Stalled
         | ConditionType::Hibernated => return None,
         ConditionType::CredentialsUpToDate => credentials::condition::up_to_date(facts),
-        ConditionType::AutoscalerReady => autoscaling::condition::ready(facts),
+        ConditionType::AutoscalerReady => features::autoscaling::condition::ready(facts),
         ConditionType::Accepted => infrastructure::accepted(facts),
         ConditionType::CapacityAvailable => capacity::available(facts),
         ConditionType::PlacementHealthy => infrastructure::placement(facts),
@@ -259,7 +229,7 @@ fn evaluate(type_: ConditionType, facts: &Facts<'_>) -> Option<Verdict> {
         ConditionType::BackupHealthy => backup::condition::healthy(facts),
         ConditionType::LoadBalancersReady => load_balancers::condition::ready(facts),
         ConditionType::AddonsReady => addons::condition::ready(facts),
-        ConditionType::VolumesReady => volumes::condition::ready(facts),
+        ConditionType::VolumesReady => features::volumes::condition::ready(facts),
         ConditionType::Paused => paused(facts),
         ConditionType::Deleting => deleting(facts),
     })
@@ -297,7 +267,7 @@ fn deleting(facts: &Facts<'_>) -> Verdict {
     ) {
         return verdict;
     }
-    let remaining = crate::decide::remaining_objects(facts.desired, facts.observed);
+    let remaining = deletion::remaining_objects(facts.desired, facts.observed);
     let message = match remaining.as_slice() {
         [] => "Deleting the remaining objects".to_owned(),
         remaining => format!(
@@ -307,109 +277,4 @@ fn deleting(facts: &Facts<'_>) -> Verdict {
         ),
     };
     yes(Reason::DeletingObjects, message)
-}
-
-/// The conditions that Ready depends on, in reporting order.
-const READY_REQUIRES: [ConditionType; 7] = [
-    ConditionType::Accepted,
-    // The kubeconfig waits for the endpoint, not the other way round.
-    ConditionType::EndpointReady,
-    ConditionType::CertificatesReady,
-    ConditionType::PlacementHealthy,
-    ConditionType::ControlPlaneAvailable,
-    ConditionType::WorkersAvailable,
-    ConditionType::EtcdHealthy,
-];
-
-fn ready(facts: &Facts<'_>, parts: &BTreeMap<ConditionType, Verdict>) -> Verdict {
-    if facts.desired.identity.deleting {
-        return blocked_by(facts, &[Reason::Protected])
-            .unwrap_or_else(|| no(Reason::DeletingObjects, "The cluster is being deleted"));
-    }
-    if let Some(verdict) = restore::condition::outage(facts) {
-        return verdict;
-    }
-    if let Some(verdict) = blocked_by(facts, &[Reason::StorageError, Reason::MachinePaused]) {
-        return verdict;
-    }
-    // Report False before Unknown, as it is usually the cause.
-    let is_endpoint_down = facts.observed.is_endpoint_down();
-    let counts =
-        |(_, reason, _): &&Verdict| is_endpoint_down || *reason != Reason::EndpointUnreachable;
-    let parts = || {
-        READY_REQUIRES
-            .into_iter()
-            .filter_map(|type_| parts.get(&type_).filter(counts))
-    };
-    let degraded = [Reason::Degraded, Reason::BootstrapFailed];
-    // Workers need the endpoint, so its outage explains theirs.
-    let cuts_off_workers =
-        |reason| reason == Reason::EndpointUnreachable && facts.observed.has_workers();
-    let failing = parts().find(|(status, reason, _)| {
-        *status == Status::False || degraded.contains(reason) || cuts_off_workers(*reason)
-    });
-    let problem = failing.or_else(|| parts().find(|part| part.0 == Status::Unknown));
-    if let Some((_, reason, message)) = problem {
-        return no(*reason, message.clone());
-    }
-    // A guest that needs manual intervention is not Ready, even if it is serving.
-    let is_unresolved = |blocker: &&Blocker| {
-        let pause = blocker.reason == Reason::PausedByUser;
-        blocker.reason == Reason::BootstrapFailed || (blocker.needs_person && !pause)
-    };
-    if let Some(blocker) = facts.plan.holds.iter().find(is_unresolved) {
-        return no(blocker.reason, blocker.message.clone());
-    }
-    let machines = facts.desired.control_plane_size() + facts.desired.worker_count();
-    let message = match machines {
-        1 => "The only machine is ready".to_owned(),
-        _ => format!("All {machines} machines are ready"),
-    };
-    yes(Reason::Available, message)
-}
-
-fn stalled(facts: &Facts<'_>, ready: &Verdict) -> Verdict {
-    let blocker = facts.plan.holds.iter().find(|blocker| blocker.needs_person);
-    match blocker {
-        // A pause is intentional.
-        Some(blocker) if blocker.reason != Reason::PausedByUser && ready.0 != Status::True => {
-            yes(blocker.reason, blocker.message.clone())
-        }
-        // A PodDisruptionBudget may allow the eviction at any moment.
-        _ => blocked_by(facts, &[Reason::DrainBlocked])
-            .unwrap_or_else(|| no(Reason::Settled, "No manual intervention needed")),
-    }
-}
-
-fn reconciling(facts: &Facts<'_>, ready: &Verdict, stalled: &Verdict) -> Verdict {
-    if facts.desired.paused {
-        // A forced host drain continues.
-        return lifecycle::change_in_progress(facts)
-            .unwrap_or_else(|| no(Reason::PausedByUser, "Reconciliation is paused"));
-    }
-    if stalled.0 == Status::True {
-        return no(
-            stalled.1,
-            "Manual intervention needed: see the Stalled condition",
-        );
-    }
-    if let Some(change) = lifecycle::change_in_progress(facts) {
-        return change;
-    }
-    if ready.0 == Status::True {
-        let mut machines = facts.machines.values();
-        return match machines.find(|machine| machine.is_leaving()) {
-            Some(machine) => {
-                let message = format!("Deleting the remaining objects of {}", machine.name);
-                yes(Reason::Provisioning, message)
-            }
-            None => no(Reason::Settled, "The cluster matches its spec"),
-        };
-    }
-    let reason = if facts.desired.identity.deleting {
-        Reason::DeletingObjects
-    } else {
-        Reason::Provisioning
-    };
-    yes(reason, ready.2.clone())
 }

@@ -2,9 +2,11 @@
 
 use guestcluster_api::Reason;
 
-use crate::machines::recorded;
-use crate::report::{Facts, Status, Verdict, yes};
-use crate::{Observed, Plan};
+use crate::facts::machines::recorded;
+use crate::facts::verdict::{Facts, Status, Verdict, yes};
+use crate::features::mtu;
+use crate::model::action::Plan;
+use crate::model::observed::Observed;
 
 fn rejections<'a>(observed: &'a Observed, plan: &Plan) -> impl Iterator<Item = &'a String> {
     let actions = plan.actions.iter();
@@ -53,7 +55,7 @@ pub(super) fn add_warnings(facts: &Facts<'_>, ready: &mut Verdict) {
     if let Some(failure) = &facts.observed.component_failure {
         ready.2 = format!("{failure}. {}", ready.2);
     }
-    if let (Status::False, _, message) = crate::mtu::condition::verified(facts) {
+    if let (Status::False, _, message) = mtu::condition::verified(facts) {
         ready.2 = format!("{message}. {}", ready.2);
     }
     if let Some(warning) = bootstrap {

@@ -6,17 +6,18 @@ use guestcluster_api::spec::CapacityPolicy;
 use guestcluster_api::status::CapacityStatus;
 use guestcluster_api::{GuestClusterStatus, Reason};
 
-use crate::desired::Desired;
-use crate::n_plus_one::{GuestAnalysis, Loss, shortfall_message, zone_label};
-use crate::observed::Observed;
-use crate::report::{Facts, Verdict, blocked_by, no, pluralize, unknown, yes};
+use crate::facts::spread;
+use crate::facts::verdict::{Facts, Verdict, blocked_by, no, pluralize, unknown, yes};
+use crate::model::desired::Desired;
+use crate::model::n_plus_one::{GuestAnalysis, Loss, shortfall_message, zone_label};
+use crate::model::observed::Observed;
 
 fn analysis(observed: &Observed) -> Option<&GuestAnalysis> {
     observed.fleet.as_ref()?.outlook.as_ref()
 }
 
 /// Returns `status.capacity`. The previous value is kept until the first analysis.
-pub(in crate::report) fn status(
+pub(crate) fn status(
     desired: &Desired,
     observed: &Observed,
     previous: &GuestClusterStatus,
@@ -93,7 +94,7 @@ pub(super) fn available(facts: &Facts<'_>) -> Verdict {
             Reason::CapacityUnknown,
             format!(
                 "spec.capacityScope is Zone, but no host has the label {}",
-                crate::spread::zone_key(facts.desired)
+                spread::zone_key(facts.desired)
             ),
         ),
         Some(_) => yes(

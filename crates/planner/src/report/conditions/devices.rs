@@ -3,9 +3,9 @@
 use guestcluster_api::Reason;
 use guestcluster_capacity::Quantity;
 
-use crate::desired::Pool;
-use crate::machines::MachineView;
-use crate::report::{Facts, Status, Verdict, no};
+use crate::facts::machines::MachineView;
+use crate::facts::verdict::{Facts, Status, Verdict, no};
+use crate::model::desired::Pool;
 
 /// Combines the LiveMigratable result of the other pools with the device pools, which never
 /// migrate.

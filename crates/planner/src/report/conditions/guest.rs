@@ -6,9 +6,9 @@ use guestcluster_api::spec::Topology;
 use guestcluster_api::status::PoolStatus;
 
 use super::creation_blocker;
-use crate::machines::{MachineView, Phase};
-use crate::observed::Probe;
-use crate::report::{Facts, Verdict, blocked_by, no, unknown, yes};
+use crate::facts::machines::{MachineView, Phase};
+use crate::facts::verdict::{Facts, Verdict, blocked_by, no, unknown, yes};
+use crate::model::observed::Probe;
 
 pub(super) fn control_plane(facts: &Facts<'_>) -> Verdict {
     if !facts.status.initialised {

@@ -2,21 +2,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use guestcluster_api::Reason;
 use guestcluster_api::labels::{self, Role};
-use guestcluster_api::names;
 use guestcluster_api::spec::Profile;
+use guestcluster_api::{Reason, names};
 
 use super::{capacity, devices};
-use crate::action::CaKind;
-use crate::context::preflight::{host_refusals, preflight_error, preflight_warning};
-use crate::context::{endpoint, quota};
-use crate::decide::MIGRATION_TIMEOUT;
-use crate::desired::Pool;
-use crate::machines::MachineView;
-use crate::observed::{Migratable, Probe};
-use crate::render;
-use crate::report::{Facts, Verdict, blocked_by, no, pluralize, unknown, yes};
+use crate::facts::machines::MachineView;
+use crate::facts::preflight::{host_refusals, preflight_error, preflight_warning};
+use crate::facts::verdict::{Facts, Verdict, blocked_by, no, pluralize, unknown, yes};
+use crate::facts::{endpoint, priority, quota, spread};
+use crate::features::credentials;
+use crate::lifecycle::disruption::MIGRATION_TIMEOUT;
+use crate::manifests;
+use crate::model::action::CaKind;
+use crate::model::desired::Pool;
+use crate::model::observed::{Migratable, Probe};
+use crate::model::{address, gateway};
 
 pub(super) fn accepted(facts: &Facts<'_>) -> Verdict {
     if let Some(error) = preflight_error(facts.desired, facts.observed, facts.status) {
@@ -42,7 +43,7 @@ pub(super) fn accepted(facts: &Facts<'_>) -> Verdict {
 
 pub(super) fn placement(facts: &Facts<'_>) -> Verdict {
     let (status, reason, message) = host_spread(facts);
-    match crate::priority::warning(facts.observed) {
+    match priority::warning(facts.observed) {
         Some(warning) => (status, reason, format!("{message}. {warning}")),
         None => (status, reason, message),
     }
@@ -181,7 +182,8 @@ fn quota_too_low(facts: &Facts<'_>) -> Option<Verdict> {
 fn bandwidth_too_low(facts: &Facts<'_>) -> Option<Verdict> {
     let bandwidth = facts.desired.migration_bandwidth.as_ref()?;
     let mut pools = facts.desired.pools.iter();
-    let is_slow = |pool: &&Pool| !render::migrates_within(facts.desired, pool, MIGRATION_TIMEOUT);
+    let is_slow =
+        |pool: &&Pool| !manifests::migrates_within(facts.desired, pool, MIGRATION_TIMEOUT);
     let pool = pools.find(is_slow)?;
     Some(no(
         Reason::NotMigratable,
@@ -223,9 +225,7 @@ fn lab_message<'a>(facts: &Facts<'_>, control_plane: impl Iterator<Item = &'a st
 
 fn zones<'a>(facts: &Facts<'_>, hosts: impl Iterator<Item = &'a str>) -> String {
     let named: BTreeSet<&str> = hosts.collect();
-    if let Some(summary) =
-        crate::spread::summary(facts.desired, &facts.observed.infra.hosts, &named)
-    {
+    if let Some(summary) = spread::summary(facts.desired, &facts.observed.infra.hosts, &named) {
         return summary;
     }
     let zones: BTreeSet<&String> = facts
@@ -261,7 +261,7 @@ pub(super) fn certificates(facts: &Facts<'_>) -> Verdict {
         .iter()
         .find(|name| !facts.observed.secrets.contains_key(*name))
     {
-        None => crate::credentials::condition::problem(facts)
+        None => credentials::condition::problem(facts)
             .unwrap_or_else(|| yes(Reason::Settled, "All CA Secrets and the kubeconfig exist")),
         Some(name) => no(
             Reason::CertificatesPending,
@@ -271,11 +271,11 @@ pub(super) fn certificates(facts: &Facts<'_>) -> Verdict {
 }
 
 pub(super) fn endpoint_ready(facts: &Facts<'_>) -> Verdict {
-    if let Some(blocker) = crate::gateway::problem(facts.desired, facts.observed) {
+    if let Some(blocker) = gateway::problem(facts.desired, facts.observed) {
         return no(blocker.reason, blocker.message);
     }
     let (Some(new), Some(current)) = (
-        endpoint::requested(facts.desired, facts.observed),
+        address::requested(facts.desired, facts.observed),
         facts.status.endpoint.as_deref(),
     ) else {
         return blocked_by(facts, &[Reason::EndpointPending]).unwrap_or_else(|| {

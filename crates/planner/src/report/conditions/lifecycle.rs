@@ -3,12 +3,12 @@
 use guestcluster_api::Reason;
 
 use super::creation_blocker;
-use crate::action::Action;
-use crate::context::Context;
-use crate::decide::kubeadm::outdated_addons;
-use crate::machines::{MachineView, Phase};
-use crate::render;
-use crate::report::{Facts, Verdict, blocked_by, no, unknown, yes};
+use crate::facts::machines::{MachineView, Phase};
+use crate::facts::verdict::{Facts, Verdict, blocked_by, no, unknown, yes};
+use crate::facts::{Context, restore};
+use crate::lifecycle::kubeadm::outdated_addons;
+use crate::manifests;
+use crate::model::action::Action;
 
 /// Blocker reasons that indicate a change in progress.
 const IN_PROGRESS: [Reason; 11] = [
@@ -27,7 +27,7 @@ const IN_PROGRESS: [Reason; 11] = [
 
 /// Returns the Reconciling condition for a change in progress.
 pub(super) fn change_in_progress(facts: &Facts<'_>) -> Option<Verdict> {
-    if let Some((_, reason, message)) = crate::restore::condition::progress(facts) {
+    if let Some((_, reason, message)) = restore::progress(facts) {
         return Some(yes(reason, message));
     }
     if let Some((_, reason, message)) = blocked_by(facts, &IN_PROGRESS) {
@@ -78,7 +78,7 @@ pub(super) fn up_to_date(facts: &Facts<'_>) -> Verdict {
     }
     let vms = || facts.machines.values().filter_map(|m| Some((m, m.vm?)));
     let outdated = facts.desired.pools.iter().map(|pool| {
-        let current = render::template_hashes(facts.desired, pool);
+        let current = manifests::template_hashes(facts.desired, pool);
         let of_pool = vms().filter(|(machine, _)| machine.pool == pool.name);
         let hashes = of_pool.filter_map(|(_, vm)| vm.template_hash.as_ref());
         hashes.filter(|hash| !current.contains(*hash)).count()

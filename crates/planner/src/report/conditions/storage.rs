@@ -6,9 +6,9 @@ use guestcluster_api::{GuestClusterStatus, Reason, labels, names};
 use guestcluster_capacity::Host;
 use guestcluster_placement::{Domain, EtcdDisk, SharedDomain, Spread, disk_spread};
 
-use crate::desired::Desired;
-use crate::observed::{Meta, Observed};
-use crate::report::{Facts, Verdict, no, unknown, yes};
+use crate::facts::verdict::{Facts, Verdict, no, unknown, yes};
+use crate::model::desired::Desired;
+use crate::model::observed::{Meta, Observed};
 
 /// Set on every KubeVirt host. The value is ignored, as it is `false` during temporary outages.
 const SCHEDULABLE_LABEL: &str = "kubevirt.io/schedulable";
@@ -51,7 +51,7 @@ pub(super) fn spread(facts: &Facts<'_>) -> Verdict {
 }
 
 /// Counts the disks that share a failure domain. Keeps the previous value until volumes are listed.
-pub(in crate::report) fn sharing(
+pub(crate) fn sharing(
     desired: &Desired,
     observed: &Observed,
     previous: &GuestClusterStatus,

@@ -1,0 +1,188 @@
+//! Selects the machines that receive the traffic of each mirror.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use guestcluster_api::spec::Topology;
+use guestcluster_api::{labels, names};
+
+use super::Context;
+use super::machines::MachineView;
+use crate::manifests::mirrors::admit;
+use crate::model::desired::Desired;
+use crate::model::load_balancers::guest_service::GuestService;
+use crate::model::observed::{GuestNode, Launcher, Observed, Vmi};
+
+const EXCLUDED: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
+
+/// A mirror selects the machines of the first tier that has any.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Tier {
+    Ready,
+    /// A backend that is about to stop, but still works.
+    Withdrawing,
+    /// Its Node is ready, but it may not forward traffic.
+    Unverified,
+    /// A backend that looks broken. If all do, the fault may be in the control plane.
+    Unready,
+}
+
+fn launcher(vmi: &Vmi) -> Option<&Launcher> {
+    let is_running = vmi.phase == "Running" && !vmi.meta.deleting;
+    vmi.launcher
+        .as_ref()
+        .filter(|pod| is_running && !pod.meta.deleting)
+}
+
+/// kubeadm excludes control-plane Nodes, so the label counts only on workers.
+fn is_eligible(desired: &Desired, vmi: &Vmi, node: Option<&GuestNode>) -> bool {
+    if vmi.meta.pool.as_deref() == Some(names::CONTROL_PLANE_POOL) {
+        return desired.topology == Topology::Converged;
+    }
+    node.is_none_or(|node| !node.labels.contains_key(EXCLUDED))
+}
+
+fn mirrored<'a>(desired: &Desired, observed: &'a Observed) -> Vec<&'a GuestService> {
+    let admitted = admit(desired, observed)
+        .into_iter()
+        .filter(|a| a.mirror.is_ok() || a.kept.is_some());
+    admitted.map(|admission| admission.service).collect()
+}
+
+/// Returns the labels that mirrors select, each with a Service that decides who gets it.
+fn selectors<'a>(
+    desired: &Desired,
+    observed: &'a Observed,
+) -> BTreeMap<String, Option<&'a GuestService>> {
+    let mut selectors = BTreeMap::new();
+    for admission in admit(desired, observed) {
+        let service = admission.service;
+        if admission.mirror.is_ok() {
+            selectors.insert(service.backend_label(), Some(service));
+        } else if admission.kept.is_some() {
+            // The mirror may still have the other traffic policy.
+            selectors.insert(service.local_backend_label(), Some(service));
+            selectors.entry(labels::BACKEND.to_owned()).or_insert(None);
+        }
+    }
+    selectors
+}
+
+fn labels_in_use(observed: &Observed) -> impl Iterator<Item = &String> {
+    observed
+        .instances
+        .values()
+        .filter_map(launcher)
+        .flat_map(|pod| &pod.backend_labels)
+}
+
+/// Returns the machines that are about to join other backends, with TCP node ports to probe first.
+/// A Node can be ready before its service proxy runs, and stays ready for a while after a restart.
+pub fn candidates<'a>(
+    desired: &Desired,
+    observed: &'a Observed,
+) -> Vec<(&'a String, &'a Vmi, Vec<u16>)> {
+    if labels_in_use(observed).next().is_none() {
+        return Vec::new();
+    }
+    let services = mirrored(desired, observed);
+    let candidate = |(name, vmi): (&'a String, &'a Vmi)| {
+        let node = observed.guest.known()?.nodes.get(name)?;
+        let is_new = launcher(vmi)?.backend_labels.is_empty();
+        let mut served = services
+            .iter()
+            .filter(|service| service.is_served_on(name))
+            .peekable();
+        served.peek()?;
+        let ports = served.filter_map(|service| {
+            let tcp = service
+                .ports
+                .iter()
+                .find(|port| port.protocol.as_deref() == Some("TCP"))?;
+            u16::try_from(tcp.node_port?).ok()
+        });
+        (is_new && node.ready && is_eligible(desired, vmi, Some(node)))
+            .then(|| (name, vmi, ports.collect()))
+    };
+    observed.instances.iter().filter_map(candidate).collect()
+}
+
+/// Returns the new labels of each machine whose backend labels must change.
+pub(crate) fn changes(
+    context: &Context<'_>,
+    withdrawn: &BTreeSet<String>,
+) -> BTreeMap<String, BTreeSet<String>> {
+    let (desired, observed) = (context.desired, context.observed);
+    let selectors: BTreeMap<String, Option<&GuestService>> =
+        if desired.load_balancers.enabled && observed.guest_services.known().is_none() {
+            labels_in_use(observed)
+                .map(|label| (label.clone(), None))
+                .collect()
+        } else {
+            selectors(desired, observed)
+        };
+    let machines = context.machines.values();
+    let mut machines: Vec<_> = machines
+        .filter_map(|m| Some((m, launcher(m.instance?)?, BTreeSet::new())))
+        .collect();
+    for (label, service) in &selectors {
+        let tier_of = |machine| tier(context, machine, label, *service, withdrawn);
+        let best = machines
+            .iter()
+            .filter_map(|(machine, ..)| tier_of(*machine))
+            .min();
+        let is_best = |machine| best.is_some() && tier_of(machine) == best;
+        // Pods are labelled one by one, so backends stay until a replacement has the label.
+        let awaits_replacement = best.is_some()
+            && !machines
+                .iter()
+                .any(|(machine, pod, _)| is_best(*machine) && pod.backend_labels.contains(label));
+        for (machine, pod, labels) in &mut machines {
+            if is_best(*machine) || (awaits_replacement && pod.backend_labels.contains(label)) {
+                labels.insert(label.clone());
+            }
+        }
+    }
+    let changed = machines
+        .into_iter()
+        .filter(|(_, pod, labels)| pod.backend_labels != *labels);
+    changed
+        .map(|(machine, _, labels)| (machine.name.clone(), labels))
+        .collect()
+}
+
+/// What the guest cannot report is taken from the current labels.
+fn tier(
+    context: &Context<'_>,
+    machine: &MachineView<'_>,
+    label: &str,
+    service: Option<&GuestService>,
+    withdrawn: &BTreeSet<String>,
+) -> Option<Tier> {
+    let vmi = machine
+        .instance
+        .filter(|vmi| is_eligible(context.desired, vmi, machine.node))?;
+    let is_backend = launcher(vmi)?.backend_labels.contains(label);
+    let is_ready = match context.observed.guest.known() {
+        Some(_) => machine.node.is_some_and(|node| node.ready),
+        None => is_backend,
+    };
+    let serves = service.map_or(is_backend || label == labels::BACKEND, |s| {
+        s.is_served_on(&machine.name)
+    });
+    if !is_ready || !serves {
+        return is_backend.then_some(Tier::Unready);
+    }
+    let is_stopping = withdrawn.contains(&machine.name)
+        || machine
+            .node
+            .is_some_and(|node| node.drained_since.is_some())
+        || machine.is_leaving()
+        || context.is_migrating(machine);
+    Some(if is_stopping && is_backend {
+        Tier::Withdrawing
+    } else if is_stopping || context.observed.warming_up.contains(&machine.name) {
+        Tier::Unverified
+    } else {
+        Tier::Ready
+    })
+}

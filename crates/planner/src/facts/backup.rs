@@ -1,0 +1,54 @@
+//! Whether an upgrade waits for a backup, and which VolumeSnapshots belong to one.
+
+use std::collections::BTreeMap;
+
+use guestcluster_api::Reason;
+use guestcluster_api::labels::Role;
+
+use super::Context;
+use crate::model::action::Blocker;
+use crate::model::desired::Pool;
+use crate::model::digest::digest;
+use crate::model::volumes::snapshots::Snapshot;
+
+/// Only the first machine of an upgrade waits.
+pub(crate) fn creation_blocker(context: &Context<'_>, pool: &Pool) -> Option<Blocker> {
+    let policy = context.desired.backup.as_ref()?;
+    let from = context.old_control_plane_version?;
+    let machines = context.active_machines(&pool.name);
+    let has_begun = machines
+        .iter()
+        .any(|machine| context.matches_template(machine) == Some(true));
+    let is_backed_up = context
+        .observed
+        .backups
+        .as_ref()
+        .is_some_and(|state| state.covers_spec);
+    let applies = policy.before_upgrade && pool.role == Role::ControlPlane && context.initialised;
+    (applies && !has_begun && !is_backed_up).then(|| Blocker::wait(Reason::AwaitingBackup, format!(
+            "The upgrade from {from} is waiting for a backup: see the BackupHealthy condition, or \
+             set spec.backup.beforeUpgrade to false"
+        )))
+}
+
+/// Returns the value of [`labels::BACKUP_FILE`](guestcluster_api::labels::BACKUP_FILE) for a file.
+pub fn key(file: &str) -> String {
+    digest(file, 16)
+}
+
+/// Returns the snapshots of a backup's file.
+pub fn of_file<'a>(
+    snapshots: &'a BTreeMap<String, Snapshot>,
+    file: &str,
+) -> Vec<(&'a String, &'a Snapshot)> {
+    let key = Some(key(file));
+    let all = snapshots.iter();
+    all.filter(|(_, snapshot)| snapshot.backup == key && !snapshot.meta.deleting)
+        .collect()
+}
+
+/// Returns how many snapshots were taken. They differ if a volume was deleted between two attempts.
+pub(crate) fn expected(found: &[(&String, &Snapshot)]) -> u32 {
+    let totals = found.iter().map(|(_, snapshot)| snapshot.total);
+    totals.min().unwrap_or_default()
+}

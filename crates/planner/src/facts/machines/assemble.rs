@@ -1,0 +1,260 @@
+//! Builds machine views from the observed objects.
+
+use std::collections::BTreeMap;
+
+use guestcluster_api::labels::Role;
+use guestcluster_api::names;
+use guestcluster_api::restore::RestorePhase;
+use guestcluster_api::status::GuestClusterStatus;
+use guestcluster_bootstrap::console::Boot;
+use guestcluster_placement::Rollout;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+
+use super::{MachineView, is_member_of, recorded};
+use crate::facts::{restore, scheduling, spread};
+use crate::manifests;
+use crate::model::desired::Desired;
+use crate::model::observed::{Disk, Meta, Observed, Secret, Vm};
+use crate::model::turn::Turn;
+
+/// An outdated VM without console output for this long probably cannot boot its image.
+const SILENT_BOOT_TIMEOUT: SignedDuration = SignedDuration::from_mins(5);
+const UNSCHEDULABLE_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
+
+/// Returns the cluster's machines by name. Objects are matched to machines by label.
+pub fn machines<'a>(
+    desired: &Desired,
+    observed: &'a Observed,
+    previous: &'a GuestClusterStatus,
+    now: Timestamp,
+) -> BTreeMap<String, MachineView<'a>> {
+    let metas = observed
+        .vms
+        .values()
+        .map(|vm| &vm.meta)
+        .chain(observed.services.values().map(|service| &service.meta))
+        .chain(observed.secrets.values().map(|secret| &secret.meta))
+        .chain(observed.disks.values().map(|disk| &disk.meta));
+    let assembler = Assembler {
+        desired,
+        observed,
+        previous,
+        now,
+        initialised: is_initialised(observed, previous),
+    };
+    let mut found: BTreeMap<String, MachineView<'a>> = BTreeMap::new();
+    for meta in metas {
+        if let Some(name) = meta.machine.as_ref().filter(|n| !found.contains_key(*n)) {
+            found.extend(assembler.view(name, meta).map(|view| (name.clone(), view)));
+        }
+    }
+    found
+}
+
+/// Returns whether status, or a joined or adopted control-plane machine, shows that the guest is
+/// initialised.
+fn is_initialised(observed: &Observed, previous: &GuestClusterStatus) -> bool {
+    let is_control_plane = |meta: &Meta| meta.pool.as_deref() == Some(names::CONTROL_PLANE_POOL);
+    let joined = |secret: &Secret| secret.scrubbed && is_control_plane(&secret.meta);
+    let adopted = |vm: &Vm| vm.meta.adopted && is_control_plane(&vm.meta);
+    previous.initialised
+        || observed.secrets.values().any(joined)
+        || observed.vms.values().any(adopted)
+}
+
+fn has_run(machine: &MachineView<'_>) -> bool {
+    machine.host().is_some() || machine.previous.is_some_and(|p| p.boot_instance.is_some())
+}
+
+struct Assembler<'w, 'a> {
+    desired: &'w Desired,
+    observed: &'a Observed,
+    previous: &'a GuestClusterStatus,
+    now: Timestamp,
+    initialised: bool,
+}
+
+impl<'a> Assembler<'_, 'a> {
+    fn view(&self, name: &str, meta: &Meta) -> Option<MachineView<'a>> {
+        let observed = self.observed;
+        let pool = meta.pool.as_ref()?;
+        let control_plane = pool == names::CONTROL_PLANE_POOL;
+        let service = observed.services.get(name);
+        // Ignore a guest whose `kubeadm init` is unfinished. Nothing can join it, and its first
+        // machine must be replaced if init is interrupted.
+        let exists = self.initialised || !observed.init_unfinished;
+        let guest = observed.guest.known().filter(|_| exists);
+        let etcd = observed.etcd.known().filter(|_| exists);
+        let vmi = observed.instances.get(name);
+        let host = vmi.and_then(|vmi| vmi.host.as_ref());
+        let is_ready = |host: &String| {
+            observed
+                .infra
+                .hosts
+                .iter()
+                .any(|h| h.name == *host && h.ready)
+        };
+        let has_live_host = host.is_some_and(is_ready);
+        let ordinal = names::ordinal(&self.desired.identity.name, pool, name);
+        // Labels are not enough: the name must match too, unless the machine was adopted.
+        if ordinal.is_none() && !meta.adopted {
+            return None;
+        }
+        let mut view = MachineView {
+            ordinal,
+            name: name.to_owned(),
+            pool: pool.clone(),
+            role: if control_plane {
+                Role::ControlPlane
+            } else {
+                Role::Worker
+            },
+            adopted: meta.adopted,
+            user_data: self.user_data(name, meta),
+            service,
+            root_disk: observed.disks.get(&names::root_disk(name)),
+            disks: self.disks(name),
+            vm: observed.vms.get(name),
+            instance: vmi,
+            node: guest.and_then(|guest| guest.nodes.get(name)),
+            member: etcd
+                .and_then(|etcd| etcd.members.iter().find(|m| is_member_of(m, name, service))),
+            previous: recorded(self.previous).find(|machine| machine.name == name),
+            console: observed.consoles.get(name).map_or(&[], Vec::as_slice),
+            asked: !self.initialised || (guest.is_some() && (etcd.is_some() || !control_plane)),
+            boot_age: SignedDuration::ZERO,
+            kubeadm_timeout: self.desired.kubeadm_timeout,
+            host_is_dead: host.is_some() && !has_live_host,
+            waits_for_host: vmi.is_some() && !has_live_host && !self.replacement_fits(name, pool),
+            is_cut_off: (!control_plane && observed.is_endpoint_down())
+                || observed.is_endpoint_closed(),
+            never_started: false,
+            waits_to_start: false,
+        };
+        // Workers outlive the control plane during a restore, and their state is unknown.
+        view.asked &=
+            self.initialised || self.previous.restore.is_none() || !view.is_bootstrapped();
+        view.boot_age = self.boot_age(&view);
+        view.waits_to_start = view.can_still_start(observed);
+        view.waits_for_host |= scheduling::waits_for_uncordon(observed, &view);
+        view.never_started =
+            (!self.initialised && !view.is_waiting() && self.is_outdated_and_stuck(&view))
+                || self.is_stranded(&view)
+                || self.waits_for_lost_snapshot(&view);
+        Some(view)
+    }
+
+    /// The guest's API is down, so this must not take until the boot timeout.
+    fn waits_for_lost_snapshot(&self, machine: &MachineView<'_>) -> bool {
+        self.previous.restore.as_ref().is_some_and(|restore| {
+            let name = names::snapshot_server(&self.desired.identity.name, restore.snapshot_id());
+            restore.phase == RestorePhase::Restoring
+                && machine.boot().is_restoring()
+                && restore::is_lost_to(machine, self.observed.services.get(&name))
+        })
+    }
+
+    fn boot_age(&self, machine: &MachineView<'_>) -> SignedDuration {
+        let Some((vmi, placed)) = machine.instance.and_then(|vmi| Some((vmi, vmi.placed?))) else {
+            return SignedDuration::ZERO;
+        };
+        let can_wait = vmi.phase == "Running" && !machine.host_is_dead;
+        let since = match machine.user_data.and_then(|secret| secret.turn) {
+            Some(Turn::Waiting) if can_wait && machine.is_waiting() => self.now,
+            Some(Turn::Since(turn)) => turn.max(placed),
+            Some(Turn::Waiting) | None => placed,
+        };
+        self.now.duration_since(since)
+    }
+
+    /// Returns whether the machine's volumes pin it to a full host while another host has capacity.
+    fn is_stranded(&self, machine: &MachineView<'_>) -> bool {
+        let pending = machine.instance.filter(|vmi| vmi.unschedulable.is_some());
+        let since = pending.and_then(|vmi| vmi.meta.created);
+        let is_pinned = |(name, disk): &(&str, &Disk)| {
+            let volume = self
+                .observed
+                .volumes
+                .as_ref()
+                .and_then(|volumes| volumes.get(*name));
+            disk.is_populated() && volume.is_some_and(|volume| volume.reach.is_some())
+        };
+        since.is_some_and(|since| self.now.duration_since(since) > UNSCHEDULABLE_TIMEOUT)
+            && !has_run(machine)
+            && !machine.waits_for_host
+            && machine.disks.iter().any(is_pinned)
+    }
+
+    /// No rollout replaces such a machine before the guest is initialised.
+    fn is_outdated_and_stuck(&self, machine: &MachineView<'_>) -> bool {
+        let (Some(vm), Some(pool)) = (machine.vm, self.desired.pool(&machine.pool)) else {
+            return false;
+        };
+        let is_silent =
+            machine.boot_age > SILENT_BOOT_TIMEOUT && machine.boot() == Boot::Silent && !vm.ready;
+        let is_outdated =
+            |hash: &String| !manifests::template_hashes(self.desired, pool).contains(hash);
+        let has_crashed = machine.exited_component().is_some() && !vm.ready;
+        (!has_run(machine) || is_silent || has_crashed)
+            && vm.template_hash.as_ref().is_some_and(is_outdated)
+    }
+
+    fn disks(&self, machine: &str) -> Vec<(&'a str, &'a Disk)> {
+        let prefix = format!("{machine}-");
+        let named = self
+            .observed
+            .disks
+            .range(prefix.clone()..)
+            .take_while(|(name, _)| name.starts_with(&prefix));
+        let own = named.filter(|(_, disk)| disk.meta.machine.as_deref() == Some(machine));
+        own.map(|(name, disk)| (name.as_str(), disk)).collect()
+    }
+
+    /// Returns the user-data Secret. Adopted machines keep the name that Cluster API gave it.
+    fn user_data(&self, name: &str, meta: &Meta) -> Option<&'a Secret> {
+        let secrets = &self.observed.secrets;
+        if !meta.adopted {
+            return secrets.get(&names::user_data_secret(name));
+        }
+        let mut all = secrets.values();
+        all.find(|secret| secret.meta.adopted && secret.meta.machine.as_deref() == Some(name))
+    }
+
+    /// Returns whether a replacement fits on some host, or already exists because of surge.
+    fn replacement_fits(&self, name: &str, pool: &str) -> bool {
+        let Some(desired) = self.desired.pool(pool) else {
+            return true;
+        };
+        let of_pool = |meta: &&Meta| meta.pool.as_deref() == Some(pool) && !meta.deleting;
+        let metas = self
+            .observed
+            .vms
+            .values()
+            .map(|vm| &vm.meta)
+            .filter(of_pool);
+        let machines: Vec<&str> = metas.filter_map(|meta| meta.machine.as_deref()).collect();
+        let others = machines.iter().filter(|other| **other != name).count();
+        if u32::try_from(others).is_ok_and(|others| others >= desired.replicas) {
+            return true;
+        }
+        let hosts = &self.observed.infra.hosts;
+        let member = |other: &&str| {
+            let user_data = self.observed.secrets.get(&names::user_data_secret(other));
+            let assigned = user_data.and_then(|secret| secret.failure_domain.as_deref());
+            let host = self
+                .observed
+                .instances
+                .get(*other)
+                .and_then(|vmi| vmi.host.as_deref());
+            Some((spread::of_machine(desired, hosts, assigned, host)?, false))
+        };
+        let members: Vec<_> = machines
+            .iter()
+            .filter(|other| **other != name)
+            .filter_map(member)
+            .collect();
+        let hosts = &spread::hosts_for_next(desired, hosts, &members);
+        let fit = scheduling::fit(self.desired, self.observed, desired, &machines, hosts, name);
+        !matches!(fit, Rollout::Neither { .. })
+    }
+}

@@ -1,0 +1,81 @@
+//! Tells a machine that waits to start from one that has failed.
+
+use guestcluster_api::labels::Role;
+use guestcluster_bootstrap::console::Boot;
+use guestcluster_capacity::Host;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+
+use super::MachineView;
+use crate::facts::scheduling::{self, OUT_OF_SERVICE};
+use crate::model::desired::Desired;
+use crate::model::observed::Observed;
+
+/// Failed starts in a row after which the VM itself is taken for the cause.
+const CRASH_LOOP: u32 = 3;
+/// How long after a machine starts its `postKubeadmCommands` are watched.
+pub const POST_COMMANDS_PERIOD: SignedDuration = SignedDuration::from_mins(30);
+
+impl MachineView<'_> {
+    /// Returns whether a joined machine does not run, but could with its disks.
+    pub(super) fn can_still_start(&self, observed: &Observed) -> bool {
+        let is_running = self.instance.is_some_and(|vmi| vmi.phase == "Running");
+        let has_failed = self.host_is_dead || self.has_lost_disk() || self.is_crash_looping();
+        if is_running || has_failed || self.vm.is_none() || self.adopted || !self.joined_before() {
+            return false;
+        }
+        let volumes = scheduling::volumes(observed, self);
+        let domain = self
+            .failure_domain()
+            .and_then(|label| label.split_once('='));
+        let is_possible = |host: &Host| {
+            // The other members have a control-plane machine's data, so it does not wait for fencing.
+            (host.ready || self.role == Role::Worker)
+                && host.taints.iter().all(|taint| taint.key != OUT_OF_SERVICE)
+                && volumes.iter().all(|volume| volume.matches(host))
+                && domain
+                    .is_none_or(|(key, value)| host.labels.get(key).is_some_and(|own| own == value))
+        };
+        observed.infra.hosts.iter().any(is_possible)
+    }
+
+    pub(crate) fn is_crash_looping(&self) -> bool {
+        self.vm.is_some_and(|vm| vm.failed_starts >= CRASH_LOOP) && self.lack_of_room().is_none()
+    }
+
+    /// Returns why a quota, a policy or the scheduler refuses the machine's VMI or Pod.
+    pub(crate) fn lack_of_room(&self) -> Option<&str> {
+        match self.instance {
+            Some(vmi) => vmi.unschedulable.as_deref().or(self.pod_rejection()),
+            None => self.vm?.failure.as_deref(),
+        }
+    }
+
+    /// Also covers a Pod that has a host, such as one whose volume cannot be mounted.
+    pub(crate) fn start_problem(&self) -> Option<&str> {
+        self.lack_of_room().or_else(|| {
+            self.instance
+                .filter(|vmi| vmi.phase != "Running")?
+                .warning
+                .as_deref()
+        })
+    }
+
+    /// Returns whether a joined machine's first boot is unfinished, or `None` until its console has
+    /// been read. A restart would not run the rest.
+    pub(crate) fn runs_post_commands(&self, desired: &Desired, now: Timestamp) -> Option<bool> {
+        let placed = self
+            .live_vmi()
+            .filter(|vmi| vmi.phase == "Running")
+            .and_then(|vmi| vmi.placed);
+        let may_run = placed.is_some_and(|at| now.duration_since(at) < POST_COMMANDS_PERIOD)
+            && self.joined_before()
+            && !(self.adopted || self.has_restarted())
+            && desired
+                .pool(&self.pool)
+                .is_some_and(|pool| !pool.node.merged().post_kubeadm_commands.is_empty());
+        match may_run.then(|| self.boot()) {
+            Some(Boot::Silent) => None,
+            boot => Some(matches!(boot, Some(Boot::Running { .. }))),
+        }
+    }
+}

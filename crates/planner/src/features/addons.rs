@@ -1,0 +1,159 @@
+//! Add-ons: manifests that are applied in a guest, kept in sync and pruned.
+//!
+//! A plan only requests add-ons. A separate controller syncs them, so that no step waits for one.
+
+pub(crate) mod condition;
+pub(crate) mod inventory;
+pub(crate) mod manifest;
+pub(crate) mod readiness;
+
+use guestcluster_api::GuestClusterStatus;
+use guestcluster_api::status::{AddonPhase, AddonStatus};
+use serde_json::{Value, json};
+
+use crate::facts::Context;
+use crate::lifecycle::{Flow, PlanBuilder};
+use crate::manifests::csi::guest;
+use crate::manifests::{autoscaler, mtu};
+use crate::model::addons::{Addon, Request, Source, Variables};
+use crate::model::desired::Desired;
+use crate::model::digest::digest;
+use crate::model::mtu::VXLAN_OVERHEAD;
+use crate::model::observed::Observed;
+
+/// Removed add-ons that status lists. Any one of them keeps the pruning going.
+pub const MAX_REMOVED: usize = 32;
+/// Prefix of the names of the operator's own add-ons.
+const BUILT_IN: &str = "builtin.";
+
+/// An add-on that a feature of the operator needs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BuiltIn {
+    /// Name, without the `builtin.` prefix.
+    pub name: &'static str,
+    /// Complete manifests.
+    pub objects: Vec<Value>,
+}
+
+/// Renders the operator's own add-ons. An omitted object is pruned.
+pub fn built_in(desired: &Desired, observed: &Observed) -> Vec<BuiltIn> {
+    vec![
+        BuiltIn {
+            name: "csi",
+            objects: guest::objects(desired, observed).unwrap_or_default(),
+        },
+        BuiltIn {
+            name: "autoscaler",
+            objects: autoscaler::objects(desired),
+        },
+        BuiltIn {
+            name: "mtu-check",
+            objects: mtu::deployment(desired, observed).into_iter().collect(),
+        },
+    ]
+}
+
+fn desired_addons(desired: &Desired, observed: &Observed) -> Vec<Addon> {
+    let own = built_in(desired, observed)
+        .into_iter()
+        .filter(|addon| !addon.objects.is_empty());
+    let own = own.map(|addon| Addon {
+        name: format!("{BUILT_IN}{}", addon.name),
+        source: Source::BuiltIn(addon.objects.iter().map(Value::to_string).collect()),
+        prune: None,
+    });
+    let listed = desired.manifests.iter().map(|entry| {
+        let namespace = entry
+            .namespace
+            .as_ref()
+            .unwrap_or(&desired.identity.namespace)
+            .clone();
+        Addon {
+            name: entry.name.clone(),
+            source: match &entry.secret {
+                Some(name) => Source::Secret(namespace, name.clone()),
+                None => Source::ConfigMap(namespace, entry.config_map.clone().unwrap_or_default()),
+            },
+            prune: entry.prune,
+        }
+    });
+    own.chain(listed).collect()
+}
+
+pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    plan.inner.addons = request(context);
+    Flow::Next
+}
+
+/// Returns what to sync, if the guest is reachable and has or had add-ons.
+fn request(context: &Context<'_>) -> Option<Request> {
+    context.initialised_guest()?;
+    let (desired, (host, port)) = (context.desired, context.endpoint.as_ref()?);
+    let addons = desired_addons(desired, context.observed);
+    if addons.is_empty() && context.previous.addons.is_empty() {
+        return None;
+    }
+    let mut variables = Variables::from([
+        ("NAME", desired.identity.name.clone()),
+        ("NAMESPACE", desired.identity.namespace.clone()),
+        ("API_HOST", host.clone()),
+        ("API_PORT", port.to_string()),
+        ("POD_CIDR", desired.network.pod_cidr.clone()),
+        ("SERVICE_CIDR", desired.network.service_cidr.clone()),
+        ("OVERLAY_PORT", desired.network.overlay_port().to_string()),
+        ("DNS_DOMAIN", desired.network.dns_domain.clone()),
+    ]);
+    if let Some(machine) = mtu::machine(desired, context.previous) {
+        let pod = machine.saturating_sub(VXLAN_OVERHEAD);
+        variables.extend([("MTU", machine.to_string()), ("POD_MTU", pod.to_string())]);
+    }
+    Some(Request {
+        addons,
+        variables,
+        epoch: epoch(context),
+    })
+}
+
+/// A take-back counts too, because it may follow a restore of the disks.
+fn epoch(context: &Context<'_>) -> String {
+    let restore = context
+        .previous
+        .restore
+        .as_ref()
+        .map(|restore| restore.request.id);
+    match (&context.desired.identity.taken_back_by, restore) {
+        (None, None) => String::new(),
+        events => digest(&json!(events).to_string(), 8),
+    }
+}
+
+/// Returns `status.addons`. Until a sync has finished, the previous status stands.
+pub(crate) fn statuses(
+    desired: &Desired,
+    observed: &Observed,
+    previous: &GuestClusterStatus,
+) -> Vec<AddonStatus> {
+    let known = observed.addons.as_ref().unwrap_or(&previous.addons);
+    let current = |name: &String, revision: String, waiting: &str| {
+        let found = known
+            .iter()
+            .find(|status| status.name == *name && status.revision == revision);
+        found.cloned().unwrap_or_else(|| AddonStatus {
+            name: name.clone(),
+            phase: AddonPhase::Progressing,
+            message: waiting.to_owned(),
+            revision,
+        })
+    };
+    let addons = desired_addons(desired, observed);
+    let removed = known
+        .iter()
+        .filter(|status| addons.iter().all(|addon| addon.name != status.name))
+        .take(MAX_REMOVED)
+        .map(|status| current(&status.name, String::new(), "not pruned yet"));
+    addons
+        .iter()
+        .map(|addon| current(&addon.name, addon.revision(), "not applied yet"))
+        .chain(removed)
+        .collect()
+}

@@ -1,0 +1,179 @@
+//! The backups of one guest, and their retention.
+
+use std::cmp::Reverse;
+
+use guestcluster_api::backup::{BackupPhase, BackupPolicy, GuestClusterBackupStatus, Rehearsal};
+use guestcluster_api::{GuestCluster, GuestClusterBackup, labels};
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt;
+
+use super::{MANUAL, SCHEDULE};
+use crate::model::desired::Identity;
+
+/// How many of the operator's failed backups stay for diagnosis.
+const KEEP_FAILED: usize = 3;
+
+/// Returns `schedule` or `upgrade` if the policy asked for the backup. Backups that started before
+/// status recorded this have only the label.
+pub fn trigger(backup: &GuestClusterBackup) -> Option<&str> {
+    let recorded = backup.status.as_ref()?.trigger.as_ref();
+    let trigger = recorded.or_else(|| backup.labels().get(labels::BACKUP_TRIGGER))?;
+    (trigger != MANUAL).then_some(trigger)
+}
+
+/// Returns the `status.clusterUID` of the guest's backups.
+pub fn history_uid(cluster: &GuestCluster) -> String {
+    let status = cluster.status.as_ref();
+    let own = status.and_then(|status| status.history_uid.clone());
+    own.unwrap_or_else(|| Identity::of(cluster).uid)
+}
+
+/// Returns whether the guest has the CAs of one that ran before, but none of its data.
+fn awaits_data(cluster: &GuestCluster) -> bool {
+    cluster.status.as_ref().is_some_and(|status| {
+        let restore = status.restore.as_ref();
+        !status.initialised
+            && (status.original_uid.is_some() || restore.is_some())
+            && restore.is_none_or(|restore| restore.replaced_machines.is_empty())
+    })
+}
+
+/// A backup that has started.
+#[derive(Clone, Copy, Debug)]
+pub struct Entry<'a> {
+    /// The object.
+    pub backup: &'a GuestClusterBackup,
+    /// Its status.
+    pub status: &'a GuestClusterBackupStatus,
+    /// When it started.
+    pub started: Timestamp,
+}
+
+impl Entry<'_> {
+    pub(super) fn trigger(&self) -> Option<&str> {
+        trigger(self.backup)
+    }
+
+    /// Returns whether the backup started after the last edit. Generations restart when a guest is
+    /// taken back or restored, and do not change with a class revision.
+    pub(super) fn follows_spec_of(&self, cluster: &GuestCluster) -> bool {
+        let since = cluster
+            .class()
+            .and_then(|class| class.effective_since.as_ref());
+        self.status.cluster_generation == cluster.metadata.generation
+            && since.is_none_or(|since| since.0 <= self.started)
+            && cluster
+                .creation_timestamp()
+                .is_none_or(|created| created.0 <= self.started)
+    }
+
+    /// Returns whether it has snapshots, and all are ready.
+    fn has_volumes(&self) -> bool {
+        let volumes = self.status.volumes.as_ref();
+        volumes.is_some_and(|volumes| volumes.ready > 0 && volumes.total == Some(volumes.ready))
+    }
+
+    pub(super) fn is_usable(&self) -> bool {
+        self.status.phase == BackupPhase::Completed && !self.backup.spec.expire
+    }
+}
+
+/// A guest's backups, newest first, without those of earlier guests with the same name.
+#[derive(Debug)]
+pub struct History<'a>(Vec<Entry<'a>>);
+
+impl<'a> History<'a> {
+    /// Selects the guest's backups.
+    pub fn of(cluster: &GuestCluster, backups: &[&'a GuestClusterBackup]) -> Self {
+        if awaits_data(cluster) {
+            return Self(Vec::new());
+        }
+        let uid = Some(history_uid(cluster));
+        let entry = |&backup: &&'a GuestClusterBackup| {
+            let status = backup
+                .status
+                .as_ref()
+                .filter(|status| status.cluster_uid == uid)
+                .filter(|_| backup.metadata.deletion_timestamp.is_none())?;
+            Some(Entry {
+                backup,
+                status,
+                started: status.start_time.as_ref()?.0,
+            })
+        };
+        let mut entries: Vec<_> = backups.iter().rev().filter_map(entry).collect();
+        entries.sort_by_key(|entry| Reverse(entry.started));
+        Self(entries)
+    }
+
+    /// Selects the backups that used the policy's destination and key.
+    pub(super) fn at(&self, policy: &BackupPolicy) -> Self {
+        let is_current = |entry: &Entry<'_>| {
+            entry.status.location.as_ref().is_some_and(|at| {
+                at.destination == policy.destination && at.key_secret == policy.key_secret
+            })
+        };
+        Self(self.entries().filter(is_current).collect())
+    }
+
+    pub(super) fn entries(&self) -> impl Iterator<Item = Entry<'a>> {
+        self.0.iter().copied()
+    }
+
+    /// Returns the completed backups, newest first.
+    pub fn completed(&self) -> impl Iterator<Item = Entry<'a>> {
+        self.entries().filter(Entry::is_usable)
+    }
+
+    /// Returns the rehearsed backups, newest first.
+    pub fn rehearsals(&self) -> impl Iterator<Item = (Entry<'a>, &'a Rehearsal)> {
+        self.completed()
+            .filter_map(|entry| Some((entry, entry.status.rehearsal.as_ref()?)))
+    }
+
+    /// Returns the newest backup that passed a rehearsal, and when it did.
+    pub fn proven(&self) -> Option<(Entry<'a>, Timestamp)> {
+        self.rehearsals()
+            .find_map(|(entry, last)| Some((entry, last.last_pass_time.as_ref()?.0)))
+    }
+
+    /// Returns what retention deletes. A backup displaces none at another destination, and none
+    /// at all if it is damaged. The newest one with all its volumes stays.
+    pub(super) fn surplus(&self, policy: &BackupPolicy) -> Vec<Entry<'a>> {
+        let failed = self
+            .entries()
+            .filter(|entry| entry.status.phase == BackupPhase::Failed && entry.trigger().is_some());
+        let mut surplus: Vec<_> = failed.skip(KEEP_FAILED).collect();
+        let proven = self.proven().map(|(entry, _)| entry.backup.name_any());
+        let whole = self
+            .completed()
+            .find(Entry::has_volumes)
+            .filter(|_| policy.volume_snapshots);
+        let whole = whole.map(|entry| entry.backup.name_any());
+        let mut kept = 0;
+        for entry in self
+            .completed()
+            .filter(|entry| entry.trigger() == Some(SCHEDULE))
+            .filter(|entry| {
+                entry
+                    .status
+                    .location
+                    .iter()
+                    .any(|at| at.destination == policy.destination)
+            })
+        {
+            if kept < policy.keep.max(1) {
+                kept += u32::from(
+                    entry
+                        .status
+                        .rehearsal
+                        .as_ref()
+                        .is_none_or(|last| !last.damaged),
+                );
+            } else if ![&proven, &whole].contains(&&entry.backup.metadata.name) {
+                surplus.push(entry);
+            }
+        }
+        surplus
+    }
+}

@@ -1,0 +1,15 @@
+//! Holds a Kubernetes upgrade until the old version is backed up.
+
+use guestcluster_api::Reason;
+
+use crate::facts::Context;
+use crate::lifecycle::{Flow, PlanBuilder};
+
+/// The backup controller takes a backup when this blocker appears in status.
+pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    let mut blockers = context.creation_blockers.values();
+    if let Some(blocker) = blockers.find(|blocker| blocker.reason == Reason::AwaitingBackup) {
+        plan.block_once(blocker.clone());
+    }
+    Flow::Next
+}

@@ -1,0 +1,130 @@
+//! The CredentialsUpToDate condition and `status.credentials`.
+
+use guestcluster_api::spec::Credentials;
+use guestcluster_api::status::CredentialsStatus;
+use guestcluster_api::{GuestClusterStatus, Reason, names};
+use k8s_openapi::jiff::SignedDuration;
+
+use super::revocation;
+use crate::facts::rotation;
+use crate::facts::verdict::{Facts, Verdict, blocked_by, no, yes};
+use crate::lifecycle::record::Revocations;
+use crate::model::desired::Desired;
+use crate::model::observed::Observed;
+
+const CA_WARNING_PERIOD: SignedDuration = SignedDuration::from_hours(2 * 8760);
+
+pub(crate) fn status(
+    desired: &Desired,
+    observed: &Observed,
+    previous: &GuestClusterStatus,
+) -> Option<CredentialsStatus> {
+    let kubeconfig = observed
+        .secrets
+        .get(&names::secrets::kubeconfig(&desired.identity.name));
+    let Some(kubeconfig) = kubeconfig else {
+        return previous.credentials.clone();
+    };
+    let (keys, mut status) = (
+        rotation::keys(desired, observed),
+        CredentialsStatus::default(),
+    );
+    status.admin_group.clone_from(&kubeconfig.admin_group);
+    status.revocations = Revocations::of(desired, observed, previous).text();
+    (status.generation, status.also_trusted) = (keys.signing, keys.other);
+    Some(status)
+}
+
+pub(crate) fn is_in_use(facts: &Facts<'_>) -> bool {
+    facts.desired.credentials != Credentials::default()
+        || facts.desired.source.has_held_rotation
+        || rotation::keys(facts.desired, facts.observed).serial > 0
+}
+
+pub(crate) fn up_to_date(facts: &Facts<'_>) -> Verdict {
+    let (desired, observed) = (facts.desired, facts.observed);
+    if let Some(cause) = revocation::pending(desired, observed, facts.status) {
+        return no(
+            Reason::Revoking,
+            format!("The revocation is waiting for {cause}"),
+        );
+    }
+    if desired.source.has_held_rotation {
+        return no(
+            Reason::Rotating,
+            "The rotation is waiting for its spec to take effect: see the Stalled condition",
+        );
+    }
+    if let Some(verdict) = blocked_by(facts, &[Reason::Rotating]) {
+        return verdict;
+    }
+    let keys = rotation::keys(desired, observed);
+    let kubeconfig = observed
+        .secrets
+        .get(&names::secrets::kubeconfig(&desired.identity.name));
+    let is_behind = keys.next(desired.credentials.rotation).is_some()
+        || kubeconfig.is_some_and(|secret| secret.keys.signing != keys.signing)
+        || (keys.other.is_some() && facts.plan.sizes.is_empty())
+        || facts.machines.values().any(|m| {
+            m.user_data
+                .is_some_and(|own| !keys.accepts(own.keys, m.role))
+        });
+    if is_behind {
+        return no(
+            Reason::Rotating,
+            "The rotation is waiting: see the Reconciling condition",
+        );
+    }
+    if keys.other.is_none() {
+        return yes(
+            Reason::Settled,
+            format!("The CAs and keys are of generation {}", keys.signing),
+        );
+    }
+    let identity = &desired.identity;
+    no(
+        Reason::AwaitingRotationStep,
+        format!(
+            "Now {}. For the next step, run `kubectl guestcluster rotate {} -n {}`",
+            keys.describe(),
+            identity.name,
+            identity.namespace
+        ),
+    )
+}
+
+/// Returns what CertificatesReady has to say although all Secrets exist.
+pub(crate) fn problem(facts: &Facts<'_>) -> Option<Verdict> {
+    let (identity, observed) = (&facts.desired.identity, facts.observed);
+    let name = names::secrets::kubeconfig(&identity.name);
+    let group = observed.secrets.get(&name)?.admin_group.as_ref();
+    if group.is_some()
+        && facts.status.initialised
+        && observed
+            .guest
+            .known()
+            .is_some_and(|guest| guest.admin_group.as_ref() != group)
+    {
+        let message =
+            format!("The guest does not grant access to the certificate in Secret {name} yet");
+        return Some(no(Reason::CertificatesPending, message));
+    }
+    let expiry = observed
+        .ca_expiry
+        .filter(|at| at.duration_since(facts.now) < CA_WARNING_PERIOD)?;
+    Some(yes(
+        Reason::CaExpiring,
+        format!(
+            "A CA expires at {expiry}. Before then, run `kubectl guestcluster rotate {} -n {}`",
+            identity.name, identity.namespace
+        ),
+    ))
+}
+
+/// Returns EndpointReady while a control plane runs behind a closed endpoint.
+pub(crate) fn closed_endpoint(facts: &Facts<'_>) -> Option<Verdict> {
+    let message = "The endpoint Service has no backends until the operator has unbound the revoked \
+                   kubeconfigs, which it does not do while the guest is paused or being deleted";
+    (facts.observed.is_endpoint_closed() && facts.observed.guest.known().is_some())
+        .then(|| no(Reason::Revoking, message))
+}

@@ -1,0 +1,93 @@
+//! Compares a live object with its manifest.
+
+use guestcluster_capacity::Quantity;
+use serde_json::Value;
+
+use crate::model::drift::State;
+
+/// Fields whose quantities the API server or a webhook may respell.
+const QUANTITIES: [&str; 4] = ["cpu", "memory", "guest", "bandwidthPerMigration"];
+
+/// Selectors and NetworkPolicy rules, where an added key changes the meaning.
+const EXACT: [&str; 4] = ["selector", "podSelector", "ingress", "egress"];
+
+/// Compares the fields that `manifest` sets. Defaults and additions are ignored, as by server-side
+/// apply. A null in the manifest accepts any value that is present.
+pub fn compare(manifest: &Value, live: Option<&Value>) -> State {
+    let Some(live) = live else {
+        return State::Missing;
+    };
+    difference("", manifest, live).map_or(State::Matches, State::Altered)
+}
+
+/// Returns the path of the first difference below the field `name`.
+fn difference(name: &str, expected: &Value, live: &Value) -> Option<String> {
+    let is_equal = match expected {
+        // Orphaning removes these on purpose.
+        _ if name == "ownerReferences" => true,
+        _ if EXACT.contains(&name) => expected == live,
+        Value::Object(fields) => {
+            return fields.iter().find_map(|(key, value)| {
+                Some(format!(".{key}{}", difference(key, value, &live[key])?))
+            });
+        }
+        Value::Array(items) => {
+            return list_difference(items, live.as_array().map_or(&[], Vec::as_slice));
+        }
+        Value::Null => !live.is_null(),
+        _ => {
+            expected == live
+                || (QUANTITIES.contains(&name)
+                    && quantity(live).is_some_and(|live| quantity(expected) == Some(live)))
+        }
+    };
+    (!is_equal).then(String::new)
+}
+
+/// Named items are matched by name, others by position.
+fn list_difference(expected: &[Value], live: &[Value]) -> Option<String> {
+    let is_named = expected
+        .first()
+        .is_some_and(|item| item["name"].is_string());
+    if !is_named && expected.len() != live.len() {
+        return Some(String::new());
+    }
+    expected.iter().enumerate().find_map(|(index, item)| {
+        let (key, found) = match item["name"].as_str() {
+            Some(name) => (
+                name.to_owned(),
+                live.iter().find(|other| other["name"] == name),
+            ),
+            None => (index.to_string(), live.get(index)),
+        };
+        let below = found.map_or(Some(String::new()), |found| difference("", item, found))?;
+        Some(format!("[{key}]{below}"))
+    })
+}
+
+fn quantity(value: &Value) -> Option<Quantity> {
+    value.as_str()?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+    use serde_json::json;
+
+    use super::*;
+
+    #[rstest]
+    #[case(json!({ "a": 1, "b": [] }), json!({ "a": 1, "c": 2 }), None)]
+    #[case(json!({ "memory": "1024Mi" }), json!({ "memory": "1Gi" }), None)]
+    #[case(json!([{ "name": "a" }]), json!([{ "name": "b" }, { "name": "a" }]), None)]
+    #[case(json!({ "a": null, "b": null }), json!({ "a": 1 }), Some(".b"))]
+    #[case(json!([{ "name": "a", "args": [1] }]), json!([{ "name": "a", "args": [1, 2] }]), Some("[a].args"))]
+    #[case(json!({ "selector": { "a": 1 } }), json!({ "selector": { "a": 1, "b": 2 } }), Some(".selector"))]
+    fn finds_first_difference(
+        #[case] manifest: Value,
+        #[case] live: Value,
+        #[case] path: Option<&str>,
+    ) {
+        assert_eq!(difference("", &manifest, &live).as_deref(), path);
+    }
+}

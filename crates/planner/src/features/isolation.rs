@@ -1,0 +1,3 @@
+//! Isolates a guest's machines with a NetworkPolicy.
+
+pub(crate) mod decide;

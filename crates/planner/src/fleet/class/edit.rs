@@ -1,0 +1,69 @@
+//! Lets a guest return from the edit of a restore. Admitting its earlier spec again could fail, for
+//! example above a lowered quota.
+
+use guestcluster_api::GuestCluster;
+use guestcluster_api::class::{AppliedClass, BeforeRestore};
+use guestcluster_api::restore::Edit;
+
+use crate::model::desired::was_in_force;
+
+/// Keeps the guest's current `status.class` in the next, for as long as an edit can be reverted.
+pub(super) fn remember(cluster: &GuestCluster, next: Option<AppliedClass>) -> Option<AppliedClass> {
+    let next = AppliedClass {
+        before_restore: None,
+        ..next?
+    };
+    let request = cluster.spec.restore.as_ref();
+    let request = request
+        .filter(|request| request.revert_patch.is_some() && cluster.restore_edit() != Edit::None);
+    let before_restore = request.and_then(|request| {
+        let mut class = cluster
+            .class()
+            .into_iter()
+            .chain([&next])
+            .find(|class| class.effective_spec.is_some())?
+            .clone();
+        let saved = class
+            .before_restore
+            .take()
+            .filter(|saved| saved.id == request.id);
+        saved.or_else(|| Some(BeforeRestore::new(request.id, &class)))
+    });
+    Some(AppliedClass {
+        before_restore,
+        ..next
+    })
+}
+
+/// After a take-back, even the saved spec has the edit. It stays held while the revert is rejected.
+pub(super) fn keep_held(cluster: &GuestCluster, mut next: AppliedClass) -> AppliedClass {
+    let has_run = || {
+        next.spec_with(&cluster.spec)
+            .is_some_and(|spec| was_in_force(cluster, &spec))
+    };
+    if next.rejection.is_some() && next.before_restore.is_none() && !has_run() {
+        next.before_restore = cluster
+            .class()
+            .and_then(|class| class.before_restore.clone());
+    }
+    next
+}
+
+/// Returns the guest with its earlier `status.class`, once an edit no longer waits for its restore.
+/// Whatever the spec says now is then admitted as a change of that.
+pub(super) fn withdrawn(cluster: &GuestCluster) -> Option<GuestCluster> {
+    let (status, class) = (cluster.status.as_ref()?, cluster.class()?);
+    let saved = class.before_restore.as_ref()?;
+    let mut requests = cluster.spec.restore.iter();
+    let is_requested =
+        requests.any(|request| request.id == saved.id && request.revert_patch.is_some());
+    if is_requested || Edit::of(saved.id, status.restore.as_ref()) != Edit::Held {
+        return None;
+    }
+    let mut before = cluster.clone();
+    before.status.as_mut()?.class = Some(Box::new(AppliedClass {
+        requested: class.requested.clone(),
+        ..saved.class()?
+    }));
+    Some(before)
+}

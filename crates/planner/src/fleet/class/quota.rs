@@ -1,0 +1,95 @@
+//! Enforces a tenant's quota over its guests of one class.
+
+use guestcluster_api::class::Quota;
+use guestcluster_api::{GuestCluster, GuestClusterSpec, GuestClusterStatus, Reason};
+use guestcluster_capacity::Quantity;
+
+use super::{Admission, Checked, tenant_of};
+use crate::model::autoscaling;
+
+/// Returns the number of guests, vCPUs and bytes of memory that a spec can grow to.
+fn usage(spec: &GuestClusterSpec, status: Option<&GuestClusterStatus>) -> [Quantity; 3] {
+    let count = |number: i32| u64::try_from(number).unwrap_or_default();
+    let (mut cpu, mut memory) = (Quantity::default(), Quantity::default());
+    let most = |pool| autoscaling::most_replicas(pool, status).cast_signed();
+    let workers = spec.workers.iter().map(|pool| (&pool.machine, most(pool)));
+    for (machine, replicas) in
+        workers.chain([(&spec.control_plane.machine, spec.control_plane.replicas)])
+    {
+        cpu += Quantity::units(count(machine.cpu)) * count(replicas);
+        memory += machine.memory.parse::<Quantity>().unwrap_or_default() * count(replicas);
+    }
+    [Quantity::units(1), cpu, memory]
+}
+
+/// Rejects only growth, so that a tenant above a lowered quota can still edit and shrink guests.
+pub(super) fn check(
+    input: &Admission<'_>,
+    class: &str,
+    quota: &Quota,
+    before: Option<&GuestClusterSpec>,
+    after: &GuestClusterSpec,
+) -> Checked<()> {
+    let own = |spec| usage(spec, input.cluster.status.as_ref());
+    let (before, after) = (before.map(own).unwrap_or_default(), own(after));
+    let units = |number: u32| Quantity::units(number.into());
+    let limits = [
+        ("guests", quota.guests.map(units)),
+        ("cpu", quota.cpu.map(units)),
+        (
+            "memory",
+            quota
+                .memory
+                .as_ref()
+                .map(|text| text.parse().unwrap_or_default()),
+        ),
+    ];
+    for (index, (resource, limit)) in limits.into_iter().enumerate() {
+        let Some(limit) = limit.filter(|_| after[index] > before[index]) else {
+            continue;
+        };
+        let mut used = Quantity::default();
+        for guest in (input.tenant_guests)() {
+            let is_of_class = guest
+                .class()
+                .is_some_and(|applied| applied.name.as_deref() == Some(class));
+            if is_of_class && guest.metadata.uid != input.cluster.metadata.uid {
+                used += reserved(&guest, index);
+            }
+        }
+        if used + after[index] > limit {
+            let show = |amount: Quantity| {
+                if resource == "memory" {
+                    amount.to_string()
+                } else {
+                    amount.ceil().to_string()
+                }
+            };
+            let message = format!(
+                "Tenant {} would exceed quota.{resource} of class {class} (requested {}, used by other \
+                 guests {}, limit {}): shrink or delete a guest, or ask for a higher quota",
+                tenant_of(input.namespace),
+                show(after[index]),
+                show(used),
+                show(limit)
+            );
+            return Err((Reason::TenantQuotaExceeded, message));
+        }
+    }
+    Ok(())
+}
+
+/// While a restore's edit can be reverted, the guest may end up with either spec.
+fn reserved(guest: &GuestCluster, resource: usize) -> Quantity {
+    let both = guest.class().and_then(|class| {
+        Some([
+            class.before_restore.as_ref()?.class()?.spec()?,
+            class.spec()?,
+        ])
+    });
+    let specs = both.iter().flatten().chain([&guest.spec]);
+    specs
+        .map(|spec| usage(spec, guest.status.as_ref())[resource])
+        .max()
+        .unwrap_or_default()
+}

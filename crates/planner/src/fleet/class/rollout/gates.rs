@@ -1,0 +1,101 @@
+//! What keeps a rollout from starting a stage, apart from its guests.
+
+use std::collections::BTreeSet;
+
+use guestcluster_api::rollout::RolloutPhase;
+use guestcluster_foreign::kubevirt::KubeVirtStatus;
+use k8s_openapi::jiff::SignedDuration;
+
+use super::{Input, Outcome};
+use crate::features::backup::schedule::Schedule;
+use crate::model::time::after;
+use crate::model::version::{minor_release, parse_version};
+
+/// The versions that show whether the infrastructure is being upgraded.
+#[derive(Clone, Debug, Default)]
+pub struct InfraVersions {
+    /// Version of the API server.
+    pub api_server: String,
+    /// Versions of the hosts' kubelets.
+    pub kubelets: BTreeSet<String>,
+    /// Status of the KubeVirt installation.
+    pub kubevirt: KubeVirtStatus,
+}
+
+pub(super) fn class(input: &Input<'_>) -> Option<Outcome> {
+    let spec = &input.rollout.spec;
+    let problem = match input.class.map(|class| &class.spec.revision) {
+        Some(revision) if *revision == spec.revision => return None,
+        Some(revision) => format!(
+            "has revision {revision}, not {}: change either spec.revision",
+            spec.revision
+        ),
+        None => "does not exist".to_owned(),
+    };
+    Some((
+        RolloutPhase::WaitingForClass,
+        format!("GuestClusterClass {} {problem}", spec.class_name),
+    ))
+}
+
+pub(super) fn window(input: &Input<'_>) -> Option<Outcome> {
+    let (mut is_open, mut openings) = (false, Vec::new());
+    for window in &input.rollout.spec.windows {
+        let schedule = match Schedule::parse(&window.schedule) {
+            Ok(schedule) => schedule,
+            Err(error) => {
+                return Some((
+                    RolloutPhase::Blocked,
+                    format!("spec.windows: {:?} is invalid: {error}", window.schedule),
+                ));
+            }
+        };
+        let duration = SignedDuration::from_mins(window.duration_minutes.into());
+        is_open |= schedule
+            .latest(input.now)
+            .is_some_and(|opened| input.now < after(opened, duration));
+        openings.extend(schedule.next(input.now));
+    }
+    let next = openings.into_iter().min().filter(|_| !is_open)?;
+    Some((
+        RolloutPhase::WaitingForWindow,
+        format!("The next maintenance window opens at {next}"),
+    ))
+}
+
+pub(super) fn infrastructure(input: &Input<'_>) -> Option<Outcome> {
+    let InfraVersions {
+        api_server,
+        kubelets,
+        kubevirt,
+    } = input.infra;
+    // The phase stays Deployed during an upgrade.
+    let target = kubevirt
+        .target_kube_virt_version
+        .as_ref()
+        .filter(|target| kubevirt.observed_kube_virt_version.as_ref() != Some(*target));
+    let releases: BTreeSet<_> = kubelets
+        .iter()
+        .filter_map(|version| parse_version(version))
+        .collect();
+    // Managed control planes get patch releases on a schedule of their own.
+    let is_skewed = releases.len() > 1
+        || kubelets
+            .iter()
+            .any(|version| minor_release(version) != minor_release(api_server));
+    let message = if let Some(target) = target {
+        format!("KubeVirt is being upgraded to {target}")
+    } else if kubevirt.phase.as_deref() != Some("Deployed") {
+        "KubeVirt is not in phase Deployed".to_owned()
+    } else if is_skewed && !input.rollout.spec.ignore_host_version_skew {
+        let kubelets: Vec<_> = kubelets.iter().map(String::as_str).collect();
+        format!(
+            "The infrastructure's API server runs {api_server} and its kubelets {}: finish the upgrade, \
+             or set spec.ignoreHostVersionSkew",
+            kubelets.join(", ")
+        )
+    } else {
+        return None;
+    };
+    Some((RolloutPhase::WaitingForInfrastructure, message))
+}

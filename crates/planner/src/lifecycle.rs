@@ -1,0 +1,24 @@
+//! The steps that provision, join, scale, roll out, remediate and delete machines.
+
+pub(crate) mod addresses;
+pub(crate) mod boot_record;
+mod builder;
+pub(crate) mod cleanup;
+pub(crate) mod deletion;
+pub(crate) mod disruption;
+pub(crate) mod failover;
+mod gateway;
+pub(crate) mod join;
+pub(crate) mod kubeadm;
+pub(crate) mod migration_policy;
+mod networks;
+pub(crate) mod ownership;
+pub(crate) mod paused_vms;
+pub(crate) mod prerequisites;
+pub(crate) mod provision;
+pub(crate) mod record;
+pub(crate) mod scale;
+pub(crate) mod storage;
+pub(crate) mod turns;
+
+pub(crate) use builder::{Flow, PlanBuilder};

@@ -1,0 +1,79 @@
+//! Deletes the CSI controller and a guest's volumes.
+
+use guestcluster_api::names;
+use guestcluster_api::spec::DiskPolicy;
+
+use crate::facts::Context;
+use crate::facts::removal::Grounds;
+use crate::lifecycle::PlanBuilder;
+use crate::model::action::Kind;
+use crate::model::desired::Desired;
+use crate::model::observed::{Meta, Observed};
+use crate::model::volumes::snapshots;
+
+pub(crate) fn delete_controller(context: &Context<'_>, plan: &mut PlanBuilder, reason: &str) {
+    let name = names::csi_controller(&context.desired.identity.name);
+    for (kind, object) in context.observed.csi.objects.iter().rev() {
+        plan.delete(*kind, &name, &object.meta, reason);
+    }
+}
+
+/// Deletes the volumes of a deleted guest. Returns whether they and the controller are gone.
+pub(crate) fn ensure_deleted(context: &Context<'_>, plan: &mut PlanBuilder, reason: &str) -> bool {
+    for (kind, name, meta) in volumes_to_delete(context.desired, context.observed) {
+        // PVCs are garbage-collected with their DataVolume.
+        if kind != Kind::Claim {
+            plan.destroy(context, Grounds::Deletion, (kind, name, meta), reason);
+        }
+    }
+    remaining_objects(context.desired, context.observed).is_empty()
+}
+
+/// Lists the objects that a deletion is waiting for.
+pub(crate) fn remaining_objects(desired: &Desired, observed: &Observed) -> Vec<String> {
+    let name = names::csi_controller(&desired.identity.name);
+    let controller = observed.csi.objects.keys().map(|kind| (*kind, &name));
+    let volumes = volumes_to_delete(desired, observed)
+        .into_iter()
+        .map(|(kind, name, _)| (kind, name));
+    controller
+        .chain(volumes)
+        .map(|(kind, name)| format!("{} {name}", kind.name()))
+        .collect()
+}
+
+/// Volumes carry only the guest's name. Those older than the guest were retained by an earlier one,
+/// and while there is a predecessor they all belong to it.
+fn volumes_to_delete<'a>(
+    desired: &Desired,
+    observed: &'a Observed,
+) -> Vec<(Kind, &'a String, &'a Meta)> {
+    if desired.disks == DiskPolicy::Retain || observed.predecessor.is_some() {
+        return Vec::new();
+    }
+    // A guest that was taken back is older than its GuestCluster.
+    let ca = observed
+        .secrets
+        .get(&names::secrets::ca(&desired.identity.name));
+    let created = ca
+        .and_then(|ca| ca.meta.created)
+        .or(desired.identity.created);
+    let csi = &observed.csi;
+    let data_volumes = csi
+        .data_volumes
+        .iter()
+        .chain(&csi.copies)
+        .map(|(name, disk)| (Kind::DataVolume, name, &disk.meta));
+    // Those of backups outlive the guest.
+    let snapshots = snapshots::of_guest(csi);
+    let snapshots = snapshots.map(|(name, snapshot)| (Kind::VolumeSnapshot, name, &snapshot.meta));
+    let pvcs = csi
+        .pvcs
+        .iter()
+        .filter(|(name, meta)| !meta.ownerless && !csi.data_volumes.contains_key(*name));
+    snapshots
+        .chain(data_volumes)
+        .chain(pvcs.map(|(name, meta)| (Kind::Claim, name, meta)))
+        .filter(|(_, _, meta)| meta.created >= created)
+        .collect()
+}

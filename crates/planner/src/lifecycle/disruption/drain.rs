@@ -1,0 +1,125 @@
+//! Drains a guest Node before its machine stops.
+
+use guestcluster_api::{Reason, labels};
+use k8s_openapi::jiff::SignedDuration;
+
+use super::Wait;
+use crate::facts::machines::MachineView;
+use crate::facts::{Context, drain_timeout, eviction};
+use crate::lifecycle::PlanBuilder;
+use crate::model::action::{Action, NodeAnnotation};
+use crate::model::disruption::{DisruptionReason, DrainStep, drain_step};
+use crate::model::observed::GuestNode;
+use crate::model::time::after;
+
+/// A failed kubelet may never terminate its Pods, and restoring capacity matters more than a
+/// graceful drain.
+const REMEDIATION_DRAIN_TIMEOUT: SignedDuration = SignedDuration::from_secs(5);
+/// A broken driver, or a DaemonSet's volume, must not block a drain. Deleting a VM frees its volumes too.
+const DETACH_TIMEOUT: SignedDuration = SignedDuration::from_mins(3);
+
+/// Cordons the Node and evicts its Pods, until none is left or the drain times out.
+pub(super) fn step(
+    context: &Context<'_>,
+    plan: &mut PlanBuilder,
+    machine: &MachineView<'_>,
+    reason: DisruptionReason,
+) -> Result<(), Wait> {
+    if eviction::is_forced(context, machine) {
+        return Ok(());
+    }
+    let Some(guest) = context.observed.guest.known() else {
+        return Err(Wait::For("the guest API to become reachable".to_owned()));
+    };
+    let Some(node) = machine.node.filter(|_| !machine.is_lost()) else {
+        return Ok(());
+    };
+    let timeout = if reason.is_remediation() {
+        Some(REMEDIATION_DRAIN_TIMEOUT)
+    } else {
+        drain_timeout(context.desired, context.previous, &machine.pool)
+    };
+    let pods = guest.pods.get(&machine.name).map(Vec::as_slice);
+    match drain_step(node, pods, timeout, context.now) {
+        DrainStep::NodeNotReady => Ok(()),
+        DrainStep::Done => wait_for_detach(context, plan, machine, node, timeout),
+        DrainStep::Cordon => {
+            plan.push(Action::SetDrain {
+                node: machine.name.clone(),
+                uid: node.uid.clone(),
+                since: Some(context.now),
+            });
+            Err(Wait::Acting)
+        }
+        DrainStep::PodsUnknown => Err(Wait::For("its Pods to be listed".to_owned())),
+        DrainStep::Evict {
+            pods,
+            remaining,
+            blocked,
+            deadline,
+        } => {
+            if !pods.is_empty() {
+                let node = machine.name.clone();
+                plan.push(Action::Evict { node, pods });
+            }
+            if let Some(deadline) = deadline {
+                plan.requeue_at(deadline, "drain timeout");
+            }
+            let Some(errors) = blocked else {
+                return Err(Wait::For(format!("Pods to be evicted ({remaining} left)")));
+            };
+            let mut message = format!("Drain of {} is blocked by {errors}", machine.name);
+            if timeout.is_none() && context.desired.pool(&machine.pool).is_none() {
+                message = format!(
+                    "{message}. To limit the wait, add pool {} again with replicas: 0 and a \
+                     drainTimeoutSeconds",
+                    machine.pool
+                );
+            }
+            plan.block(Reason::DrainBlocked, message);
+            Err(Wait::For(format!("its drain, blocked by {errors}")))
+        }
+    }
+}
+
+/// Waits until the CSI driver has detached the volumes of the evicted Pods.
+fn wait_for_detach(
+    context: &Context<'_>,
+    plan: &mut PlanBuilder,
+    machine: &MachineView<'_>,
+    node: &GuestNode,
+    drain_timeout: Option<SignedDuration>,
+) -> Result<(), Wait> {
+    // The Node's own list drops a volume as soon as its detach begins, so the VMI's is used.
+    let hotplugged = machine.instance.iter().flat_map(|vmi| &vmi.hotplugged);
+    let attached: Vec<_> = hotplugged
+        .filter(|name| context.observed.csi.data_volumes.contains_key(*name))
+        .collect();
+    let (Some(volume), Some(drained)) = (attached.first(), node.drained_since) else {
+        return Ok(());
+    };
+    // An older annotation is from an earlier drain.
+    let started = node.detaching_since.filter(|since| *since >= drained);
+    let deadlines = [
+        started.map(|since| after(since, DETACH_TIMEOUT)),
+        drain_timeout.map(|timeout| after(drained, timeout)),
+    ];
+    if deadlines
+        .into_iter()
+        .flatten()
+        .any(|deadline| context.now >= deadline)
+    {
+        return Ok(());
+    }
+    if started.is_none() {
+        plan.push(Action::AnnotateNode(NodeAnnotation {
+            node: machine.name.clone(),
+            key: labels::NODE_DETACH,
+            value: context.now.max(drained).to_string(),
+        }));
+    }
+    Err(Wait::For(format!(
+        "volume {volume} to detach ({} left)",
+        attached.len()
+    )))
+}

@@ -1,0 +1,141 @@
+//! Live-migrates a machine to another host.
+//!
+//! Invariants:
+//! 1. A migration can fail, so the machine first leaves the endpoint and gives up etcd leadership.
+//! 2. Each launcher Pod gets one attempt. After a failure or timeout, the machine is restarted
+//!    instead.
+//! 3. Machines with host devices are always restarted, because device state is not migrated.
+//! 4. While a machine has two launcher Pods, which share its disks, no other machine of the guest
+//!    is disrupted.
+
+use guestcluster_placement::Rollout;
+use k8s_openapi::jiff::SignedDuration;
+
+use super::{Wait, load_balancers, traffic};
+use crate::facts::machines::MachineView;
+use crate::facts::{Context, capacity, quota};
+use crate::lifecycle::PlanBuilder;
+use crate::manifests;
+use crate::model::action::{Action, Kind};
+use crate::model::desired::Pool;
+use crate::model::observed::{Launcher, Migratable, Migration, Progress, Vmi};
+use crate::model::time::after;
+
+/// Time after which a migration is abandoned for a restart. KubeVirt's own timeouts are 5 minutes
+/// for an unschedulable target, 15 for a pending one, and by default 150 seconds per GiB.
+pub(crate) const MIGRATION_TIMEOUT: SignedDuration = SignedDuration::from_mins(20);
+
+/// Starts or monitors a migration. `Ok` means that the machine must be restarted instead.
+pub(super) fn step(
+    context: &Context<'_>,
+    plan: &mut PlanBuilder,
+    machine: &MachineView<'_>,
+) -> Result<(), Wait> {
+    let vmi = machine.live_vmi();
+    let Some((vmi, pod)) = vmi.and_then(|vmi| Some((vmi, vmi.launcher.as_ref()?))) else {
+        return Ok(());
+    };
+    match context.migration(machine) {
+        None => start(context, plan, machine, vmi, pod),
+        Some(migration) => monitor(context, plan, machine, pod, migration),
+    }
+}
+
+/// Returns whether the machine has launcher Pods on two hosts, during or just after any migration.
+pub(super) fn is_on_two_hosts(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
+    let all = context.observed.infra.holdings.iter();
+    all.filter(|holding| holding.machine == machine.name)
+        .count()
+        > 1
+}
+
+fn start(
+    context: &Context<'_>,
+    plan: &mut PlanBuilder,
+    machine: &MachineView<'_>,
+    vmi: &Vmi,
+    pod: &Launcher,
+) -> Result<(), Wait> {
+    if is_on_two_hosts(context, machine) {
+        return Err(Wait::For(
+            "a live migration that the operator did not start".to_owned(),
+        ));
+    }
+    // Skip a migration that is certain to time out.
+    let fits_timeout =
+        |pool: &&Pool| manifests::migrates_within(context.desired, pool, MIGRATION_TIMEOUT);
+    let pool = context.desired.pool(&machine.pool).filter(fits_timeout);
+    let Some(pool) = pool.filter(|pool| !pool.has_devices()) else {
+        return Ok(());
+    };
+    let is_migratable =
+        vmi.migratable == Migratable::Yes && vmi.pause.is_none() && !pod.migration_ruled_out;
+    let fit = || capacity::fit_elsewhere(context, machine);
+    let shortfall = quota::migration_shortfall(&context.observed.infra, pool, &machine.name);
+    if !is_migratable || shortfall.is_some() || !matches!(fit(), Some(Rollout::Surge { .. })) {
+        return Ok(());
+    }
+    load_balancers::withdraw(context, plan, machine)?;
+    traffic::withdraw(context, plan, machine)?;
+    if !plan.has_disruption() {
+        let migration =
+            manifests::vmi_migration(context.desired, pool, &machine.name, &pod.meta.uid);
+        plan.push(Action::Create(migration));
+    }
+    Err(Wait::Acting)
+}
+
+fn monitor(
+    context: &Context<'_>,
+    plan: &mut PlanBuilder,
+    machine: &MachineView<'_>,
+    pod: &Launcher,
+    migration: &Migration,
+) -> Result<(), Wait> {
+    match migration.progress {
+        Progress::Failed => return Ok(()),
+        Progress::Succeeded => {
+            return Err(Wait::For("the VMI to report its new host".to_owned()));
+        }
+        Progress::Moves => {}
+    }
+    if migration.meta.deleting {
+        return Err(Wait::For("the live migration to be cancelled".to_owned()));
+    }
+    if pod.migration_ruled_out {
+        abort(plan, migration, "timed out");
+        return Err(Wait::Acting);
+    }
+    let deadline = migration
+        .meta
+        .created
+        .map(|started| after(started, MIGRATION_TIMEOUT));
+    let Some(deadline) = deadline.filter(|deadline| context.now < *deadline) else {
+        plan.push(Action::RuleOutMigration {
+            machine: machine.name.clone(),
+            pod: pod.clone(),
+        });
+        return Err(Wait::Acting);
+    };
+    plan.requeue_at(deadline, "migration timeout");
+    let detail = warning(machine);
+    Err(Wait::For(format!("the live migration to finish{detail}")))
+}
+
+/// Returns KubeVirt's warning about the machine's migration in parentheses, or nothing.
+pub(super) fn warning(machine: &MachineView<'_>) -> String {
+    let warning = machine.instance.and_then(|vmi| vmi.warning.as_ref());
+    warning.map(|text| format!(" ({text})")).unwrap_or_default()
+}
+
+/// Cancels the operator's migration of a machine that no longer needs to move.
+pub(super) fn cancel(context: &Context<'_>, plan: &mut PlanBuilder, machine: &MachineView<'_>) {
+    let is_running = |migration: &&Migration| migration.progress == Progress::Moves;
+    if let Some(migration) = context.migration(machine).filter(is_running) {
+        abort(plan, migration, "the machine no longer needs to move");
+    }
+}
+
+fn abort(plan: &mut PlanBuilder, migration: &Migration, reason: &str) {
+    plan.delete(Kind::Migration, &migration.name, &migration.meta, reason);
+}

@@ -1,0 +1,49 @@
+//! Moves LoadBalancer traffic off a machine before it stops.
+
+use k8s_openapi::jiff::SignedDuration;
+
+use super::Wait;
+use crate::facts::machines::MachineView;
+use crate::facts::{Context, backends, eviction};
+use crate::lifecycle::PlanBuilder;
+use crate::model::action::{Action, LoadBalancerAction};
+use crate::model::time::after;
+
+/// Time for a mirror to stop using a backend, and for requests in flight.
+const BACKEND_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(5);
+
+/// Waits until the guest's load balancers avoid the machine, unless no other can take over.
+pub(crate) fn withdraw(
+    context: &Context<'_>,
+    plan: &mut PlanBuilder,
+    machine: &MachineView<'_>,
+) -> Result<(), Wait> {
+    let pod = machine.live_vmi().and_then(|vmi| vmi.launcher.as_ref());
+    let Some(pod) = pod.filter(|_| context.desired.load_balancers.enabled) else {
+        return Ok(());
+    };
+    plan.withdrawn.insert(machine.name.clone());
+    if eviction::is_forced(context, machine) {
+        return Ok(());
+    }
+    let is_backend = !pod.backend_labels.is_empty();
+    let mut changes = backends::changes(context, &plan.withdrawn).into_iter();
+    let is_changing = changes.any(|(machine, labels)| {
+        let action = Action::LoadBalancer(LoadBalancerAction::SetBackend { machine, labels });
+        !context.observed.rejections.contains_key(&action.id())
+    });
+    let deadline = pod
+        .backend_removed
+        .map(|since| after(since, BACKEND_GRACE_PERIOD));
+    if (is_backend && is_changing) || deadline.is_some_and(|deadline| context.now < deadline) {
+        return Err(Wait::For(
+            "load balancer traffic to move to other machines".to_owned(),
+        ));
+    }
+    match context.observed.warming_up.first() {
+        Some(other) if is_backend => Err(Wait::For(format!(
+            "the node ports of {other} to accept connections"
+        ))),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,237 @@
+//! Takes the selected machine down, step by step.
+
+use guestcluster_api::Reason;
+use guestcluster_api::labels::Role;
+use k8s_openapi::jiff::SignedDuration;
+
+use super::{Disruption, Wait, drain, forced, latency, live_migration, load_balancers, traffic};
+use crate::facts::machines::{MachineView, Phase};
+use crate::facts::removal::Grounds;
+use crate::facts::{Context, eviction, quorum};
+use crate::lifecycle::{PlanBuilder, kubeadm};
+use crate::model::action::{Action, Kind};
+use crate::model::disruption::DisruptionReason;
+
+/// Time after which an unfinished eviction is reported as stuck.
+const EVICTION_STUCK_AFTER: SignedDuration = SignedDuration::from_mins(10);
+
+pub(super) fn advance(
+    context: &Context<'_>,
+    plan: &mut PlanBuilder,
+    disruption: Disruption<'_, '_>,
+) {
+    let (machine, reason) = (disruption.machine, disruption.reason);
+    if !reason.is_temporary() && machine.removal_reason() != Some(reason) {
+        plan.push(Action::RecordDeparture {
+            machine: machine.name.clone(),
+            why: reason,
+        });
+        return;
+    }
+    let cause = match (reason, context.outdated.get(&machine.name)) {
+        (DisruptionReason::Outdated, Some(cause)) => cause.description(),
+        _ => reason.description().to_owned(),
+    };
+    let mut waiting = match run_steps(context, plan, disruption, &cause) {
+        Ok(()) | Err(Wait::Acting) => None,
+        Err(Wait::For(detail)) => Some(format!("waiting for {detail}")),
+    };
+    let (mut reported, mut message) = (reason.reason(), reason.message(&machine.name, &cause));
+    if let Some(waiting) = &mut waiting {
+        if is_stuck(context, disruption) {
+            waiting.push_str(&cancel_hint(machine));
+            reported = Reason::EvictionStuck;
+        }
+        message = format!("{message}: {waiting}");
+    }
+    plan.block(reported, message);
+    if reason.reason() == Reason::Evicted {
+        plan.report_eviction(&machine.name, waiting.as_deref());
+    }
+    let delay = if waiting.is_none() { 500 } else { 2_000 };
+    plan.requeue_at(
+        context.now + SignedDuration::from_millis(delay),
+        "disruption",
+    );
+}
+
+/// Returns whether an eviction is overdue, counted from KubeVirt's request or the start of the
+/// drain, whichever came first. Migrations have their own timeout.
+fn is_stuck(context: &Context<'_>, disruption: Disruption<'_, '_>) -> bool {
+    let machine = disruption.machine;
+    let marked = machine.instance.and_then(|i| i.evicted_since);
+    let drained = machine.node.and_then(|node| node.drained_since);
+    let since = [marked, drained].into_iter().flatten().min();
+    let is_overdue =
+        since.is_some_and(|since| context.now.duration_since(since) >= EVICTION_STUCK_AFTER);
+    let is_eviction = match disruption.reason {
+        DisruptionReason::Evicted => true,
+        DisruptionReason::Displaced => eviction::must_leave_host(context, machine),
+        _ => false,
+    };
+    is_eviction && is_overdue && !context.is_migrating(machine)
+}
+
+/// Explains how to cancel the eviction.
+fn cancel_hint(machine: &MachineView<'_>) -> String {
+    let marked = machine.instance.and_then(|i| i.evicted_from.as_ref());
+    let Some(host) = marked else {
+        return ". Stuck for more than 10 minutes. To cancel, delete the HostMaintenance"
+            .to_owned();
+    };
+    format!(
+        ". Stuck for more than 10 minutes. To cancel, run `kubectl guestcluster undrain {host}`"
+    )
+}
+
+fn run_steps(
+    context: &Context<'_>,
+    plan: &mut PlanBuilder,
+    disruption: Disruption<'_, '_>,
+    cause: &str,
+) -> Result<(), Wait> {
+    let (machine, reason) = (disruption.machine, disruption.reason);
+    if machine.is_waiting() && machine.asked {
+        return take_down_waiting(context, plan, disruption, cause);
+    }
+    // A live migration drains no Node, so only etcd has a say while the guest API is unreachable.
+    if reason.is_temporary()
+        && context.observed.guest.known().is_none()
+        && forced::quorum_blocker(context, machine).is_none()
+        && wait_for_other_disruptions(context, machine).is_ok()
+    {
+        live_migration::step(context, plan, machine)?;
+    }
+    if let Some(blocker) = quorum::disruption_blocker(context, machine, reason) {
+        // Keep serving while blocked, as the other machines may be unable to.
+        if machine.member.is_some() {
+            traffic::add_to_endpoint(context, plan, machine);
+        }
+        return Err(Wait::For(blocker));
+    }
+    wait_for_other_disruptions(context, machine)?;
+    let may_wait = !super::has_started(context, machine) && !eviction::is_forced(context, machine);
+    if let Some(cause) = latency::blocker(context).filter(|_| reason.is_temporary() && may_wait) {
+        return Err(Wait::For(cause));
+    }
+    ensure_replaceable(context, plan, disruption)?;
+    if reason.is_temporary() {
+        live_migration::step(context, plan, machine)?;
+        // A console that cannot be read must not hold up a drain for long.
+        let is_busy = machine.runs_post_commands(context.desired, context.now);
+        if may_wait && is_busy.unwrap_or(machine.boot_age < SignedDuration::from_mins(2)) {
+            return Err(Wait::For("its postKubeadmCommands to finish".to_owned()));
+        }
+    }
+    drain::step(context, plan, machine, reason)?;
+    load_balancers::withdraw(context, plan, machine)?;
+    traffic::withdraw(context, plan, machine)?;
+    if !reason.is_temporary() {
+        if traffic::is_only_backend(context, machine) {
+            return Err(Wait::For("another API server to become ready".to_owned()));
+        }
+        remove_etcd_member(plan, machine)?;
+    }
+    take_down(context, plan, disruption, cause);
+    Ok(())
+}
+
+fn take_down(
+    context: &Context<'_>,
+    plan: &mut PlanBuilder,
+    Disruption { machine, reason }: Disruption<'_, '_>,
+    cause: &str,
+) {
+    match (machine.vm, machine.instance) {
+        _ if plan.has_disruption() => {}
+        // KubeVirt creates a new VMI, which is scheduled on another host.
+        (_, Some(vmi)) if reason.is_temporary() => {
+            plan.delete(Kind::Instance, &machine.name, &vmi.meta, cause)
+        }
+        (Some(vm), _) if !reason.is_temporary() => {
+            let vm = (Kind::VirtualMachine, &*machine.name, &vm.meta);
+            plan.destroy(context, Grounds::Disruption(reason), vm, cause);
+        }
+        _ => {}
+    }
+}
+
+/// A machine that waits to join has no Pods and no vote.
+fn take_down_waiting(
+    context: &Context<'_>,
+    plan: &mut PlanBuilder,
+    Disruption { machine, reason }: Disruption<'_, '_>,
+    cause: &str,
+) -> Result<(), Wait> {
+    if reason.is_temporary() {
+        wait_for_other_disruptions(context, machine)?;
+        live_migration::step(context, plan, machine)?;
+    }
+    take_down(context, plan, Disruption { machine, reason }, cause);
+    Ok(())
+}
+
+/// The guest may reject the configuration that the replacement needs. This finds out first.
+fn ensure_replaceable(
+    context: &Context<'_>,
+    plan: &mut PlanBuilder,
+    Disruption { machine, reason }: Disruption<'_, '_>,
+) -> Result<(), Wait> {
+    let deletes_first = context
+        .desired
+        .pool(&machine.pool)
+        .is_some_and(|pool| context.rollout(pool).deletes_first);
+    if reason == DisruptionReason::Outdated
+        && deletes_first
+        && machine.member.is_some()
+        && !kubeadm::ensure_config(context, plan)
+    {
+        return Err(Wait::Acting);
+    }
+    Ok(())
+}
+
+/// Waits until no other machine is stopping, migrating or recovering. Machines on a dead host or
+/// without a feasible host are ignored, as they could block a drain forever.
+pub(super) fn wait_for_other_disruptions(
+    context: &Context<'_>,
+    machine: &MachineView<'_>,
+) -> Result<(), Wait> {
+    let others = context.machines.values().filter(|m| m.name != machine.name);
+    for other in others.filter(|m| !m.host_is_dead && !m.is_unmanaged()) {
+        let is_stopping = other.vm.is_some_and(|vm| vm.meta.deleting)
+            || other.instance.is_some_and(|vmi| vmi.meta.deleting);
+        let is_recovering = other.role == Role::ControlPlane
+            && other.joined_before()
+            && !eviction::is_forced(context, machine)
+            && other.vm.is_some()
+            && !other.waits_for_host
+            && matches!(other.phase(), Phase::Unhealthy | Phase::Joined);
+        let event = if is_stopping {
+            "shut down"
+        } else if live_migration::is_on_two_hosts(context, other) || context.is_migrating(other) {
+            &format!("finish migrating{}", live_migration::warning(other))
+        } else if is_recovering && machine.role == Role::Worker {
+            // Between control-plane machines, the quorum checks cover recovery.
+            "become ready"
+        } else {
+            continue;
+        };
+        return Err(Wait::For(format!("{} to {event}", other.name)));
+    }
+    Ok(())
+}
+
+fn remove_etcd_member(plan: &mut PlanBuilder, machine: &MachineView<'_>) -> Result<(), Wait> {
+    let Some(member) = machine.member else {
+        return Ok(());
+    };
+    if plan.has_disruption() {
+        return Err(Wait::Acting);
+    }
+    plan.push(Action::RemoveEtcdMember {
+        id: member.id,
+        machine: machine.name.clone(),
+    });
+    Err(Wait::Acting)
+}

@@ -1,0 +1,88 @@
+//! Honours `--cascade=orphan`, and takes back orphaned or restored guests.
+//!
+//! The garbage collector removes the `orphan` finalizer without waiting for the operator. The only
+//! lasting trace is that the dependents have lost their owner, so the CA Secrets of a live cluster
+//! must always have one.
+
+use std::collections::BTreeMap;
+
+use guestcluster_api::Reason;
+use guestcluster_api::updates::immutable_values;
+use serde_json::Value;
+
+use super::{Flow, PlanBuilder, record};
+use crate::facts::Context;
+use crate::model::action::{Action, CaKind, VersionedRef};
+use crate::model::observed::Predecessor;
+
+pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    if let Some(predecessor) = &context.observed.predecessor
+        && context.machines.is_empty()
+    {
+        take_back(context, plan, predecessor);
+        return Flow::Stop;
+    }
+    set_owners(context, plan);
+
+    Flow::Next
+}
+
+/// Removes the finalizer, after recording what a later GuestCluster must match.
+pub(super) fn release(context: &Context<'_>, plan: &mut PlanBuilder) {
+    record::step(context, plan);
+    plan.push(Action::RemoveFinalizer);
+}
+
+/// Admission compares the immutable fields on updates, which recreating the GuestCluster bypasses.
+fn take_back(context: &Context<'_>, plan: &mut PlanBuilder, predecessor: &Predecessor) {
+    let recorded = predecessor.immutable_spec.as_deref().unwrap_or_default();
+    let mut recorded: BTreeMap<String, Value> = serde_json::from_str(recorded).unwrap_or_default();
+    let current = immutable_values(
+        &context.desired.source.spec,
+        &context.desired.identity.namespace,
+    );
+    // Earlier releases recorded these fields as one value.
+    if let Some(network) = recorded.remove("network") {
+        let field = |path: &&str| {
+            Some((
+                (*path).to_owned(),
+                network[path.strip_prefix("network.")?].clone(),
+            ))
+        };
+        recorded.extend(current.keys().filter_map(field));
+    }
+    let changed: Vec<String> = recorded
+        .iter()
+        .filter(|(path, value)| current.get(path.as_str()).is_some_and(|now| now != *value))
+        .map(|(path, value)| format!("spec.{path}: {value}"))
+        .collect();
+    if changed.is_empty() {
+        plan.push(Action::RecordTakeBack(predecessor.uid.clone()));
+        return;
+    }
+    plan.block_on_user(
+        Reason::NameTaken,
+        format!(
+            "Cannot take back the orphaned guest {}, because immutable fields differ: recreate \
+             this GuestCluster with {}",
+            context.desired.identity.name,
+            changed.join(", ")
+        ),
+    );
+}
+
+/// Disks never have an owner. Neither do machines from Cluster API, whose adoption may be undone.
+fn set_owners(context: &Context<'_>, plan: &mut PlanBuilder) {
+    let (identity, observed) = (&context.desired.identity, context.observed);
+    for (kind, name, meta) in observed.owned_objects() {
+        if !meta.ownerless || meta.adopted || meta.deleting {
+            continue;
+        }
+        let is_ca = CaKind::ALL
+            .iter()
+            .any(|ca| ca.secret(&identity.name) == *name);
+        if is_ca || identity.taken_back_by.is_some() {
+            plan.push(Action::SetOwner(VersionedRef::new(kind, name, meta)));
+        }
+    }
+}

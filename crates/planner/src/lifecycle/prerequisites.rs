@@ -1,0 +1,137 @@
+//! Creates the cluster-wide objects: CAs, endpoint Service, kubeconfig and CNI.
+
+use guestcluster_api::labels::secret_purpose;
+use guestcluster_api::spec::{Cni, EndpointType};
+use guestcluster_api::{Reason, names};
+
+use super::{Flow, PlanBuilder, gateway};
+use crate::facts::{Context, endpoint, rotation};
+use crate::manifests;
+use crate::model::action::{Action, CaKind};
+use crate::model::{self, address};
+
+/// Generates missing CAs, but only before any machine exists. A new CA would not match existing
+/// certificates, so a lost one must be restored by hand.
+pub(crate) fn certificate_authorities(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    let cluster = &context.desired.identity.name;
+    if let Some((name, error)) = context.observed.damaged_secrets.iter().next() {
+        plan.block_on_user(
+            Reason::CertificateDamaged,
+            format!("Secret {name} is invalid ({error}): restore it from a backup"),
+        );
+        return Flow::Stop;
+    }
+    if let Some(blocker) = rotation::outdated_secret(context) {
+        plan.block_once(blocker);
+        return Flow::Stop;
+    }
+    let missing = CaKind::required(context.desired)
+        .filter(|ca| !context.observed.secrets.contains_key(&ca.secret(cluster)))
+        .collect::<Vec<_>>();
+    let in_use = context
+        .machines
+        .values()
+        .any(|machine| machine.vm.is_some() || machine.user_data.is_some());
+    if let (Some(ca), true) = (missing.first(), in_use) {
+        plan.block_on_user(
+            Reason::CertificateDamaged,
+            format!(
+                "Secret {} is missing and existing machines depend on it: restore it from a backup",
+                ca.secret(cluster)
+            ),
+        );
+        return Flow::Stop;
+    }
+    for ca in missing {
+        let name = ca.secret(cluster);
+        if plan.block_if_taken(context, &name) {
+            return Flow::Stop;
+        }
+        let metadata =
+            manifests::secret_metadata(context.desired, &name, secret_purpose::AUTHORITY);
+        plan.push(Action::MintAuthority {
+            authority: ca,
+            metadata,
+        });
+    }
+    Flow::Next
+}
+
+pub(crate) fn endpoint(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    let name = names::endpoint_service(&context.desired.identity.name);
+    if plan.block_if_taken(context, &name) {
+        return Flow::Stop;
+    }
+    let service = context.observed.services.get(&name);
+    let desired = endpoint::with_machine_source_ranges(context.desired, context.observed);
+    let digest = manifests::endpoint_digest(&desired);
+    if let Some(address) = previous_cluster_ip(context).filter(|_| service.is_none()) {
+        let service = manifests::former_endpoint_service(context.desired, &address);
+        plan.push(Action::Create(service));
+    } else if service.and_then(|service| service.render.as_ref()) != Some(&digest)
+        && !context.observed.is_endpoint_closed()
+    {
+        let mut object = manifests::endpoint_service(&desired);
+        if service.is_none() {
+            object = manifests::with_ipv4(object);
+        }
+        // Workers and kubeconfigs use the node port that a deleted Service was allocated.
+        if service.is_none()
+            && desired.endpoint().type_ == EndpointType::NodePort
+            && let Some((_, port)) = address::in_kubeconfig(&desired, context.observed)
+        {
+            object.body["spec"]["ports"][0]["nodePort"] = port.into();
+        }
+        plan.push(Action::Apply(object));
+    }
+    if gateway::sync_route(context, plan) == Flow::Stop {
+        return Flow::Stop;
+    }
+    if context.endpoint.is_some() {
+        return Flow::Next;
+    }
+    if let Some(blocker) = model::gateway::problem(context.desired, context.observed) {
+        plan.block_once(blocker);
+        return Flow::Stop;
+    }
+    let message = match (service, desired.endpoint().type_) {
+        (None, _) => format!("Creating Service {name}"),
+        (_, EndpointType::LoadBalancer) => format!(
+            "Service {name} has no load balancer address yet. Check that the infrastructure \
+             cluster has a load balancer with a free IP. Without one, recreate the GuestCluster \
+             with endpoint type NodePort"
+        ),
+        (_, EndpointType::NodePort) => format!("Service {name} has no node port yet"),
+        (_, EndpointType::ClusterIp) => format!("Service {name} has no cluster IP yet"),
+        (_, EndpointType::Vip) => "spec.controlPlane.endpoint.vip is not set".to_owned(),
+        (_, EndpointType::External) => "spec.controlPlane.endpoint.host is not set".to_owned(),
+    };
+    plan.block(Reason::EndpointPending, message);
+    Flow::Stop
+}
+
+/// Returns the ClusterIP that the endpoint Service must keep, if machines and certificates refer to
+/// it.
+pub(super) fn previous_cluster_ip(context: &Context<'_>) -> Option<String> {
+    let desired = context.desired;
+    let endpoint = desired.endpoint();
+    let uses_cluster_ip = endpoint.type_ == EndpointType::ClusterIp;
+    let (host, _) = address::in_kubeconfig(desired, context.observed)?;
+    (uses_cluster_ip && host.parse::<std::net::IpAddr>().is_ok()).then_some(host)
+}
+
+pub(crate) fn cni(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    let guest = context.observed.guest.known();
+    let managed = guest.filter(|_| context.desired.cni == Cni::Flannel);
+    let (Some(guest), Some((host, port))) = (managed, context.endpoint.clone()) else {
+        return Flow::Next;
+    };
+    let digest = manifests::cni_digest(context.desired, (&host, port));
+    if guest.cni.as_ref() != Some(&digest) {
+        plan.push(Action::ApplyCni {
+            digest,
+            objects: manifests::flannel(context.desired, (&host, port)),
+        });
+    }
+    Flow::Next
+}

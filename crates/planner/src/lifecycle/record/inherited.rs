@@ -1,0 +1,177 @@
+//! The parts of status that a later GuestCluster inherits. A plain guest has none.
+
+use std::collections::BTreeMap;
+
+use guestcluster_api::autoscaler::AutoscalingStatus;
+use guestcluster_api::status::{MachineStatus, PoolStatus};
+use guestcluster_api::{GuestClusterStatus, names};
+use serde::{Deserialize, Serialize};
+
+use crate::facts::Context;
+use crate::facts::machines::{MachineView, Phase};
+use crate::manifests;
+
+/// The value of the `guestcluster.dev/record` annotation.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct Inherited {
+    /// Counts the changes of the whole record.
+    pub(super) serial: u32,
+    /// By pool.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    sizes: BTreeMap<String, AutoscalingStatus>,
+    /// By pool. It changes only when a pool's newest machine goes.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    last_ordinals: BTreeMap<String, u32>,
+    /// By pool.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    drain_timeouts: BTreeMap<String, u32>,
+    /// By machine.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    certificate_settings: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    template_aliases: BTreeMap<String, String>,
+    /// While a restore's edit can be reverted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    spec_digest: Option<String>,
+}
+
+impl Inherited {
+    pub(super) fn parse(text: Option<&str>) -> Self {
+        text.and_then(|text| serde_json::from_str(text).ok())
+            .unwrap_or_default()
+    }
+
+    pub(super) fn sizes(status: &GuestClusterStatus) -> Self {
+        let size = |pool: &PoolStatus| {
+            let mut size = pool.autoscaling.clone()?;
+            size.refusal = None;
+            Some((pool.name.clone(), size))
+        };
+        Self {
+            sizes: status.workers.iter().filter_map(size).collect(),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn next(&self, context: &Context<'_>) -> Self {
+        let (desired, status) = (context.desired, context.previous);
+        let has_edit = desired.source.edit != guestcluster_api::restore::Edit::None;
+        let timeouts = status
+            .workers
+            .iter()
+            .filter(|pool| pool.drain_timeout_seconds > 0);
+        let control_plane = status.control_plane.machines.iter();
+        let mut all = Self {
+            serial: self.serial,
+            last_ordinals: retired_ordinals(context, &self.last_ordinals),
+            drain_timeouts: timeouts
+                .map(|pool| (pool.name.clone(), pool.drain_timeout_seconds))
+                .collect(),
+            certificate_settings: control_plane
+                .filter_map(|m| Some((m.name.clone(), m.certificate_settings.clone()?)))
+                .collect(),
+            template_aliases: status.template_aliases.clone(),
+            spec_digest: status.spec_digest.clone().filter(|_| has_edit),
+            ..Self::sizes(status)
+        };
+        if !desired.identity.deleting {
+            let current = manifests::certificate_digest(desired);
+            all.certificate_settings.retain(|_, own| *own != current);
+            all.drain_timeouts
+                .retain(|pool, _| desired.pool(pool).is_none());
+            all.template_aliases.retain(|alias, target| {
+                let mut pools = desired.pools.iter();
+                pools.any(|pool| {
+                    context.is_current_hash(&pool.name, target)
+                        && manifests::template_hash(desired, pool) != *alias
+                })
+            });
+        }
+        all
+    }
+
+    pub(super) fn fill(self, status: &mut GuestClusterStatus) {
+        for (name, size) in self.sizes {
+            pool(status, &name).autoscaling = Some(size);
+        }
+        for (name, ordinal) in self.last_ordinals {
+            let last = match &*name {
+                names::CONTROL_PLANE_POOL => &mut status.control_plane.last_ordinal,
+                _ => &mut pool(status, &name).last_ordinal,
+            };
+            *last = ordinal.max(*last);
+        }
+        for (name, seconds) in self.drain_timeouts {
+            pool(status, &name).drain_timeout_seconds = seconds;
+        }
+        for (name, settings) in self.certificate_settings {
+            let machines = &mut status.control_plane.machines;
+            machines.retain(|machine| machine.name != name);
+            machines.push(MachineStatus {
+                name,
+                phase: Phase::Creating.as_str().to_owned(),
+                certificate_settings: Some(settings),
+                ..MachineStatus::default()
+            });
+        }
+        status.template_aliases.extend(self.template_aliases);
+        status.spec_digest = status.spec_digest.take().or(self.spec_digest);
+    }
+}
+
+/// An ordinal is recorded while its machine is being removed, before the last object is gone.
+fn retired_ordinals(
+    context: &Context<'_>,
+    stored: &BTreeMap<String, u32>,
+) -> BTreeMap<String, u32> {
+    let (status, cluster) = (context.previous, &context.desired.identity.name);
+    let workers = status
+        .workers
+        .iter()
+        .map(|pool| (&*pool.name, pool.last_ordinal, &pool.machines));
+    let control_plane = (
+        names::CONTROL_PLANE_POOL,
+        status.control_plane.last_ordinal,
+        &status.control_plane.machines,
+    );
+    let retired = workers
+        .chain([control_plane])
+        .filter_map(|(pool, last, machines)| {
+            let is_reserved = |name: &String| {
+                machines
+                    .iter()
+                    .any(|m| m.name == *name && m.phase == Phase::Wanted.as_str())
+            };
+            let mut used = (1..=last)
+                .rev()
+                .map(|ordinal| (ordinal, names::machine(cluster, pool, ordinal)));
+            let newest = used.find(|(_, name)| !is_reserved(name));
+            let gone = newest.filter(|(_, name)| {
+                context
+                    .machines
+                    .get(name)
+                    .is_none_or(MachineView::is_leaving)
+            });
+            let ordinal = gone
+                .map(|(ordinal, _)| ordinal)
+                .max(stored.get(pool).copied());
+            Some((pool.to_owned(), ordinal?))
+        });
+    retired.collect()
+}
+
+fn pool<'a>(status: &'a mut GuestClusterStatus, name: &str) -> &'a mut PoolStatus {
+    let pools = &mut status.workers;
+    let index = pools
+        .iter()
+        .position(|pool| pool.name == name)
+        .unwrap_or_else(|| {
+            pools.push(PoolStatus {
+                name: name.to_owned(),
+                ..PoolStatus::default()
+            });
+            pools.len() - 1
+        });
+    &mut pools[index]
+}

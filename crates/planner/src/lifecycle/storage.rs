@@ -1,0 +1,123 @@
+//! Imports golden images, and creates the disks of machines.
+
+use std::collections::BTreeSet;
+
+use serde_json::json;
+
+use super::{Flow, PlanBuilder};
+use crate::facts::Context;
+use crate::facts::blockers::{clone_source, unverifying_cdi};
+use crate::facts::machines::{MachineView, Phase};
+use crate::facts::removal::Grounds;
+use crate::manifests;
+use crate::model::action::{Action, Kind, Object};
+use crate::model::desired::Pool;
+use crate::model::observed::Disk;
+
+pub(crate) fn import_images(context: &Context<'_>, plan: &mut PlanBuilder) {
+    let (desired, observed) = (context.desired, context.observed);
+    let is_imported = |pool: &&Pool| {
+        manifests::local_pvc(desired, desired.image_of(pool)).is_none()
+            && unverifying_cdi(context, pool).is_none()
+    };
+    let mut created = BTreeSet::new();
+    for pool in desired.pools.iter().filter(is_imported) {
+        let name = clone_source(context, pool);
+        if !observed.disks.contains_key(&name) && created.insert(name) {
+            create(context, plan, manifests::golden_for(desired, pool));
+        }
+    }
+}
+
+/// Imports the missing golden images and deletes the unused ones.
+pub(crate) fn images(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    import_images(context, plan);
+    let observed = context.observed;
+    // A clone in progress needs its source, whatever the spec says by now.
+    // A running guest also keeps its old image until the new one is imported.
+    let is_pending =
+        |disk: &Disk| !disk.is_populated() && (disk.meta.machine.is_some() || context.initialised);
+    if !observed.disks.values().any(is_pending) {
+        delete_stale_images(context, plan);
+    }
+    Flow::Next
+}
+
+pub(super) fn delete_stale_images(context: &Context<'_>, plan: &mut PlanBuilder) {
+    for (name, meta) in &context.observed.stale_images {
+        let reason = "no cluster in the namespace uses this image";
+        plan.destroy(
+            context,
+            Grounds::Unused,
+            (Kind::DataVolume, name, meta),
+            reason,
+        );
+    }
+}
+
+/// Creates the disks that a machine lacks.
+pub(super) fn create_disks(
+    context: &Context<'_>,
+    plan: &mut PlanBuilder,
+    pool: &Pool,
+    machine: &str,
+) {
+    for mut disk in manifests::machine_disks(context.desired, pool, machine) {
+        if context.observed.disks.contains_key(&disk.name) {
+            continue;
+        }
+        if let Some(source) = disk.body.pointer_mut("/spec/source/pvc/name") {
+            *source = json!(clone_source(context, pool));
+        }
+        create(context, plan, disk);
+    }
+}
+
+/// CDI creates no PVC unless the DataVolume or the StorageProfile gives an access mode.
+fn create(context: &Context<'_>, plan: &mut PlanBuilder, mut disk: Object) {
+    let infra = &context.observed.infra;
+    let storage = &disk.body["spec"]["storage"];
+    let class = storage["storageClassName"]
+        .as_str()
+        .or(infra.default_storage_class.as_deref());
+    let profile = class.and_then(|class| infra.storage_profiles.get(class));
+    let has_no_default = profile.is_some_and(|known| match storage["volumeMode"].as_str() {
+        Some(mode) => !known.contains(mode),
+        None => known.is_empty(),
+    });
+    if has_no_default && storage["accessModes"].is_null() {
+        disk.body["spec"]["storage"]["accessModes"] = json!(["ReadWriteOnce"]);
+    }
+    plan.push(Action::Create(disk));
+}
+
+/// Deletes the disks of a machine that has not booted yet, if they are from an earlier spec.
+/// Returns whether there are any.
+pub(super) fn delete_outdated_disks(
+    context: &Context<'_>,
+    plan: &mut PlanBuilder,
+    pool: &Pool,
+    machine: &MachineView<'_>,
+) -> bool {
+    // A name that status still lists as reserved would be reused.
+    let is_recorded = machine
+        .previous
+        .is_some_and(|p| p.phase != Phase::Wanted.as_str());
+    if machine.user_data.is_some() || machine.joined_before() || !is_recorded {
+        return false;
+    }
+    let current = manifests::template_hashes(context.desired, pool);
+    let mut found = false;
+    for (name, disk) in &machine.disks {
+        if matches!(&disk.template_hash, Some(hash) if !current.contains(hash)) {
+            plan.destroy(
+                context,
+                Grounds::Unused,
+                (Kind::DataVolume, name, &disk.meta),
+                "spec changed",
+            );
+            found = true;
+        }
+    }
+    found
+}

@@ -1,0 +1,194 @@
+//! Renders the mirrors of the LoadBalancer Services that are within the limits.
+
+use std::collections::BTreeSet;
+
+use guestcluster_api::{Reason, labels};
+use serde_json::json;
+
+use crate::manifests;
+use crate::model::action::{Action, Kind, Object};
+use crate::model::desired::Desired;
+use crate::model::digest::{RENDER, digest};
+use crate::model::load_balancers::guest_service::{GuestService, ServiceStatus};
+use crate::model::observed::{Observed, Service};
+
+/// Returns the existing mirrors by name.
+pub fn mirrors(observed: &Observed) -> impl Iterator<Item = (&String, &Service)> {
+    observed
+        .services
+        .iter()
+        .filter(|(_, service)| service.mirrored_ports.is_some())
+}
+
+/// Returns the protocols and machine ports that the existing mirrors forward to.
+pub fn published_ports(observed: &Observed) -> BTreeSet<(String, u16)> {
+    let services = observed.services.values();
+    services
+        .flat_map(|service| service.mirrored_ports.iter().flatten())
+        .cloned()
+        .collect()
+}
+
+/// A guest Service with its mirror's manifest, or the reason why it gets none.
+pub(crate) struct Admission<'a> {
+    pub(crate) service: &'a GuestService,
+    pub(crate) mirror: Result<Object, String>,
+    /// The existing mirror that stays as it is, because the Service's new settings exceed a limit.
+    pub(crate) kept: Option<&'a String>,
+}
+
+/// Decides which of the known guest Services get a mirror. No limit displaces an existing one.
+pub(crate) fn admit<'a>(desired: &Desired, observed: &'a Observed) -> Vec<Admission<'a>> {
+    let limits = &desired.settings.load_balancers;
+    let max = limits.max_per_guest;
+    let mut count = mirrors(observed).count();
+    let mut ports: usize = mirrors(observed).map(|(_, live)| port_count(live)).sum();
+    let services = observed
+        .guest_services
+        .known()
+        .filter(|_| desired.load_balancers.enabled);
+    let admit = |service: &'a GuestService| {
+        let name = format!("{}-lb-{}", desired.identity.name, service.id.digest());
+        let live = observed.services.get_key_value(&name);
+        let (is_new, mut kept) = (live.is_none(), None);
+        if is_new && service.has_foreign_address {
+            return None;
+        }
+        let mirror = if let Some(port) = service.ports.iter().find(|p| p.node_port.is_none()) {
+            Err(format!(
+                "Port {} has no nodePort: set allocateLoadBalancerNodePorts: true",
+                port.port
+            ))
+        } else if let Some(owner) = observed.taken.get(&name) {
+            Err(format!(
+                "The infrastructure Service name {name} is taken by {owner}: rename this Service"
+            ))
+        } else if is_new && count >= max {
+            Err(format!(
+                "The guest has reached its limit of {max} load balancers: delete one, or ask the \
+                 administrator to raise loadBalancers.maxPerGuest"
+            ))
+        } else {
+            let manifest = manifest(desired, &name, service);
+            let held = live.map_or(0, |(_, live)| port_count(live));
+            let is_unchanged = live.is_some_and(|(_, live)| is_applied(&manifest, live));
+            if let Some(excess) = limits
+                .excess(service, held, ports)
+                .filter(|_| !is_unchanged)
+            {
+                kept = live.map(|(name, _)| name);
+                Err(excess)
+            } else {
+                count += usize::from(is_new);
+                ports += service.ports.len().saturating_sub(held);
+                Ok(manifest)
+            }
+        };
+        Some(Admission {
+            service,
+            mirror,
+            kept,
+        })
+    };
+    services.into_iter().flatten().filter_map(admit).collect()
+}
+
+fn port_count(mirror: &Service) -> usize {
+    mirror.mirrored_ports.as_ref().map_or(0, Vec::len)
+}
+
+/// Returns the manifests of the mirrors that must exist.
+pub(crate) fn manifests(desired: &Desired, observed: &Observed) -> impl Iterator<Item = Object> {
+    admit(desired, observed)
+        .into_iter()
+        .filter_map(|admission| admission.mirror.ok())
+}
+
+/// Returns whether this manifest is the one that was last applied.
+pub(crate) fn is_applied(manifest: &Object, live: &Service) -> bool {
+    manifest.body["metadata"]["annotations"][RENDER].as_str() == live.render.as_deref()
+}
+
+impl Admission<'_> {
+    /// Returns the status that the guest Service must have, and its reason.
+    pub(crate) fn status(&self, observed: &Observed) -> (Reason, ServiceStatus) {
+        let name = self.mirror.as_ref().ok().map(|mirror| &mirror.name);
+        let live = name
+            .or(self.kept)
+            .and_then(|name| observed.services.get(name));
+        let addresses = live
+            .map(|live| live.load_balancer.clone())
+            .unwrap_or_default();
+        let (reason, mut message) = match &self.mirror {
+            Err(refusal) if self.kept.is_some() => (
+                Reason::LoadBalancerRefused,
+                format!("{refusal}. The load balancer keeps its previous settings"),
+            ),
+            Err(refusal) => (Reason::LoadBalancerRefused, refusal.clone()),
+            Ok(mirror) => {
+                let rejection = observed.rejections.get(&Action::Apply(mirror.clone()).id());
+                let is_current = live.is_some_and(|live| is_applied(mirror, live));
+                let name = &mirror.name;
+                match rejection.filter(|_| !is_current) {
+                    Some(error) => (Reason::WriteRejected, error.clone()),
+                    None if addresses.is_empty() => (
+                        Reason::LoadBalancerPending,
+                        format!("Waiting for the infrastructure Service {name} to get an address"),
+                    ),
+                    None => (
+                        Reason::Available,
+                        format!("Mirrored to the infrastructure Service {name}"),
+                    ),
+                }
+            }
+        };
+        if !self.service.ignored.is_empty() {
+            message = format!("{message}. Not copied: {}", self.service.ignored.join(", "));
+        }
+        (
+            reason,
+            ServiceStatus {
+                addresses,
+                reason: reason.as_str().to_owned(),
+                message,
+            },
+        )
+    }
+}
+
+/// Copies nothing with which a tenant could claim an address or a port of the infrastructure.
+fn manifest(desired: &Desired, name: &str, service: &GuestService) -> Object {
+    let ports = service.ports.iter().map(|port| {
+        json!({
+            "name": port.name.as_deref().unwrap_or("default"),
+            "protocol": port.protocol.as_deref().unwrap_or("TCP"),
+            "port": port.port,
+            "targetPort": port.node_port,
+        })
+    });
+    let is_local = service.local_nodes.is_some()
+        && !desired.settings.load_balancers.force_cluster_traffic_policy;
+    let mut spec = json!({
+        "type": "LoadBalancer",
+        "selector": { labels::CLUSTER_UID: desired.identity.uid, service.backend_label(): "true" },
+        "ports": ports.collect::<Vec<_>>(),
+        "externalTrafficPolicy": if is_local { "Local" } else { "Cluster" },
+    });
+    if !service.source_ranges.is_empty() {
+        spec["loadBalancerSourceRanges"] = json!(service.source_ranges);
+    }
+    if let Some(config) = &service.session_affinity {
+        spec["sessionAffinity"] = json!("ClientIP");
+        spec["sessionAffinityConfig"] = json!(config);
+    }
+    if let Some(class) = &desired.endpoint().load_balancer_class {
+        spec["loadBalancerClass"] = json!(class);
+    }
+    let mut annotations = json!(service.annotations);
+    annotations[labels::GUEST_SERVICE] = json!(service.id.to_string());
+    annotations[RENDER] = json!(digest(&json!([spec, annotations]).to_string(), 16));
+    let mut metadata = manifests::metadata(desired, name, &manifests::cluster_labels(desired));
+    metadata["labels"][labels::MIRROR] = json!("true");
+    metadata["annotations"] = annotations;
+    manifests::object(Kind::Service, &metadata, &spec)
+}

@@ -1,0 +1,132 @@
+//! Maps a pool's node and API server settings to bootstrap options.
+
+use std::collections::BTreeMap;
+
+use guestcluster_api::labels::Role;
+use guestcluster_api::spec::{self, ControlPlane, Oidc, Proxy};
+use guestcluster_bootstrap::{ApiServerOptions, KubeletOptions, NodeFile, Options};
+
+use crate::model::desired::{Desired, Pool};
+
+/// Returns the options that follow from the spec. The caller adds files from Secrets and
+/// ConfigMaps, and the encryption key.
+pub fn bootstrap_options(desired: &Desired, pool: &Pool, endpoint_host: Option<&str>) -> Options {
+    let node = pool.node.merged();
+    let inline = |file: &spec::NodeFile| Some(node_file(file, file.content.clone()?.into_bytes()));
+    let mirrors = node.registry_mirrors.into_iter();
+    let proxy = node
+        .proxy
+        .map(|proxy| proxy_variables(desired, proxy, endpoint_host));
+    Options {
+        ssh_authorized_keys: node.ssh_authorized_keys,
+        files: node.files.iter().filter_map(inline).collect(),
+        pre_kubeadm_commands: node.pre_kubeadm_commands,
+        post_kubeadm_commands: node.post_kubeadm_commands,
+        registry_mirrors: mirrors
+            .map(|mirror| (mirror.registry, mirror.endpoints))
+            .collect(),
+        trusted_cas: node.trusted_cas,
+        proxy: proxy.unwrap_or_default(),
+        ntp_servers: node.ntp_servers,
+        image_repository: desired.image_repository.clone(),
+        kubelet: KubeletOptions {
+            reserve_for: (pool.role == Role::Worker).then(|| pool.size()),
+            max_pods: node.kubelet.max_pods,
+            kube_reserved: node.kubelet.kube_reserved,
+            system_reserved: node.kubelet.system_reserved,
+            eviction_hard: node.kubelet.eviction_hard,
+            extra_args: node.kubelet.extra_args,
+        },
+        api_server: match pool.role {
+            Role::ControlPlane => api_server(&desired.control_plane),
+            Role::Worker => ApiServerOptions::default(),
+        },
+        skip_kube_proxy: !desired.kube_proxy,
+        cluster_ip_probe: None,
+        snapshot_server: None,
+        snapshot_gate: None,
+        other_generation: None,
+        secondary_networks: pool
+            .machine
+            .networks
+            .iter()
+            .map(|network| network.name.clone())
+            .collect(),
+        vip: desired
+            .endpoint()
+            .vip
+            .clone()
+            .filter(|_| pool.role == Role::ControlPlane),
+        require_matching_kubeadm: false,
+        waits_for_turn: false,
+        kubeadm_timeout_seconds: Some(desired.kubeadm_timeout.as_secs()),
+    }
+}
+
+/// Combines a file from the spec with its content.
+pub fn node_file(file: &spec::NodeFile, content: Vec<u8>) -> NodeFile {
+    let default = default_mode(file.secret_key_ref.is_some());
+    NodeFile::new(
+        &file.path,
+        file.permissions.as_deref().unwrap_or(default),
+        content,
+    )
+}
+
+pub(super) const fn default_mode(is_secret: bool) -> &'static str {
+    if is_secret { "0600" } else { "0644" }
+}
+
+fn proxy_variables(
+    desired: &Desired,
+    proxy: Proxy,
+    endpoint_host: Option<&str>,
+) -> BTreeMap<String, String> {
+    let network = &desired.network;
+    let domain = format!(".{}", network.dns_domain);
+    let mut direct = vec![
+        "localhost",
+        "127.0.0.1",
+        ".svc",
+        &domain,
+        &network.pod_cidr,
+        &network.service_cidr,
+    ];
+    direct.extend(endpoint_host);
+    direct.extend(proxy.no_proxy.iter().map(String::as_str));
+    present([
+        ("NO_PROXY", Some(direct.join(","))),
+        ("HTTP_PROXY", proxy.http_proxy),
+        ("HTTPS_PROXY", proxy.https_proxy),
+    ])
+}
+
+fn api_server(control_plane: &ControlPlane) -> ApiServerOptions {
+    let oidc = control_plane.oidc.as_ref();
+    ApiServerOptions {
+        audit_policy: control_plane.audit.clone().map(|audit| audit.policy),
+        oidc_args: oidc.cloned().map(oidc_args).unwrap_or_default(),
+        oidc_ca: oidc.and_then(|oidc| oidc.ca.clone()),
+        encryption_at_rest: control_plane.encryption_at_rest,
+        encryption_key: None,
+        decryption_keys: Vec::new(),
+    }
+}
+
+fn oidc_args(oidc: Oidc) -> BTreeMap<String, String> {
+    present([
+        ("oidc-issuer-url", Some(oidc.issuer_url)),
+        ("oidc-client-id", Some(oidc.client_id)),
+        ("oidc-username-claim", oidc.username_claim),
+        ("oidc-username-prefix", oidc.username_prefix),
+        ("oidc-groups-claim", oidc.groups_claim),
+        ("oidc-groups-prefix", oidc.groups_prefix),
+    ])
+}
+
+fn present<const N: usize>(entries: [(&str, Option<String>); N]) -> BTreeMap<String, String> {
+    let entries = entries.into_iter();
+    entries
+        .filter_map(|(name, value)| Some((name.to_owned(), value?)))
+        .collect()
+}

@@ -1,0 +1,22 @@
+//! What a guest's reconcile knows about its backups.
+
+pub(crate) mod proxy;
+
+use guestcluster_api::Reason;
+use k8s_openapi::jiff::SignedDuration;
+
+/// What a guest's plan and status need to know about its backups.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BackupState {
+    /// Reason of the `BackupHealthy` condition.
+    pub reason: Reason,
+    /// Its message.
+    pub message: String,
+    /// A backup has completed since the spec last changed.
+    pub covers_spec: bool,
+    /// A snapshot may be streaming.
+    pub running: bool,
+}
+
+/// The longest that a task may take.
+pub const TIMEOUT: SignedDuration = SignedDuration::from_hours(1);

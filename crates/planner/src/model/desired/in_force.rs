@@ -1,0 +1,124 @@
+//! Decides which spec a guest runs. Everything that reads a GuestCluster does so after [`put_in_force`].
+
+use std::sync::Arc;
+
+use guestcluster_api::restore::{Edit, RestorePhase};
+use guestcluster_api::{GuestCluster, GuestClusterSpec};
+use serde_json::json;
+
+use super::pool::Pool;
+use super::{Desired, Settings, SpecErrors};
+use crate::model::digest;
+
+/// Replaces `spec` with the one that its class has accepted, and without an edit that waits for a
+/// restore. Never write the result back.
+pub fn put_in_force(cluster: &mut GuestCluster) {
+    cluster.apply_class();
+    if cluster.restore_edit() == Edit::Held
+        && let Some(before) = before_edit(cluster)
+        && let Some(status) = &mut cluster.status
+    {
+        let edited = std::mem::replace(&mut cluster.spec, before);
+        status.edited_spec.get_or_insert_with(|| Arc::new(edited));
+    }
+}
+
+/// No admission sees inside `revertPatch`, so it counts only if it yields a spec that was in force.
+fn before_edit(cluster: &GuestCluster) -> Option<GuestClusterSpec> {
+    let (spec, mut object) = (&cluster.spec, json!({ "spec": cluster.requested_spec() }));
+    let patch = spec.restore.as_ref()?.revert_patch.as_ref()?;
+    json_patch::merge(&mut object, &serde_json::from_str(patch).ok()?);
+    let reverted: GuestClusterSpec = serde_json::from_value(object.get_mut("spec")?.take()).ok()?;
+    let rollout_after = reverted.rollout_after.clone();
+    let mut before = if let Some(class) = cluster.class() {
+        class.before_restore.as_ref()?.class()?.spec_with(spec)?
+    } else {
+        reverted.with_operations_of(spec)
+    };
+    before.rollout_after = rollout_after;
+    before.credentials.kubeconfig_generation = spec.credentials.kubeconfig_generation;
+    was_in_force(cluster, &before).then_some(before)
+}
+
+/// Returns whether this is the last spec that the guest ran without the edit of a restore.
+pub(crate) fn was_in_force(cluster: &GuestCluster, spec: &GuestClusterSpec) -> bool {
+    let known = cluster
+        .status
+        .as_ref()
+        .and_then(|status| status.spec_digest.as_ref());
+    known.is_some_and(|known| *known == digest(spec))
+}
+
+/// Omits what takes effect whichever spec is in force.
+fn digest(spec: &GuestClusterSpec) -> String {
+    let mut spec = spec
+        .clone()
+        .with_operations_of(&GuestClusterSpec::default());
+    spec.credentials.kubeconfig_generation = 0;
+    digest::digest(&serde_json::to_string(&spec).unwrap_or_default(), 32)
+}
+
+/// The spec that a [`Desired`] was parsed from, and the one that waits to follow it.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Source {
+    pub(crate) spec: Arc<GuestClusterSpec>,
+    pub(crate) edit: Edit,
+    /// `spec` is the one from before a held edit.
+    pub(crate) is_earlier: bool,
+    /// The user asks for a step of a rotation that is not in force.
+    pub(crate) has_held_rotation: bool,
+    /// The edited spec, while its restore is verified.
+    pub(crate) edited: Option<Box<Result<Desired, SpecErrors>>>,
+}
+
+impl Source {
+    pub(super) fn of(cluster: &GuestCluster, settings: &Settings) -> Self {
+        let (edit, status) = (cluster.restore_edit(), cluster.status.as_ref());
+        let edited = status.and_then(|status| status.edited_spec.as_ref());
+        let is_verified = status
+            .and_then(|status| status.restore.as_ref())
+            .is_none_or(|last| {
+                cluster.spec.restore.iter().any(|request| {
+                    request.is_due(Some(last))
+                        || (request.id == last.request.id && last.phase == RestorePhase::Verifying)
+                })
+            });
+        let parse = |spec: &Arc<GuestClusterSpec>| {
+            let mut cluster = cluster.clone();
+            cluster.spec = GuestClusterSpec::clone(spec);
+            cluster.status.get_or_insert_default().edited_spec = None;
+            Box::new(Desired::parse(&cluster, settings))
+        };
+        let rotation = cluster.requested_spec().credentials.rotation;
+        Self {
+            spec: Arc::new(cluster.spec.clone()),
+            edit,
+            is_earlier: edited.is_some(),
+            has_held_rotation: rotation.is_some() && rotation != cluster.spec.credentials.rotation,
+            edited: edited.filter(|_| is_verified).map(parse),
+        }
+    }
+
+    /// Returns `status.specDigest`, unless the previous one must stay.
+    pub(crate) fn digest(&self) -> Option<String> {
+        (self.edit == Edit::None).then(|| digest(&self.spec))
+    }
+}
+
+impl Desired {
+    /// Returns what the restore that is being verified would build. Without an edit, that is `self`.
+    pub fn after_restore(&self) -> &Self {
+        let edited = self.source.edited.as_deref();
+        edited
+            .and_then(|parsed| parsed.as_ref().ok())
+            .unwrap_or(self)
+    }
+
+    /// Returns the pools, including those of [`Self::after_restore`].
+    pub fn all_pools_mut(&mut self) -> impl Iterator<Item = &mut Pool> {
+        let edited = self.source.edited.as_deref_mut().into_iter().flatten();
+        self.pools
+            .iter_mut()
+            .chain(edited.flat_map(|desired| &mut desired.pools))
+    }
+}

@@ -1,0 +1,4 @@
+//! A guest's LoadBalancer Services, and their limits.
+
+pub(crate) mod guest_service;
+pub(crate) mod limits;

@@ -1,0 +1,160 @@
+//! The settings and observed state of the CSI driver.
+
+pub(crate) mod attachments;
+pub(crate) mod snapshots;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use guestcluster_api::spec::GuestStorageClass;
+use serde_json::Value;
+
+use super::action::Kind;
+use super::desired::Desired;
+use super::observed::{Disk, Meta, Observed};
+use super::version::minor_release;
+
+/// Name of the CSI driver.
+pub const DRIVER: &str = "csi.kubevirt.io";
+/// The KubeVirt feature gate for attaching volumes.
+pub const HOTPLUG_GATE: &str = "DeclarativeHotplugVolumes";
+/// The KubeVirt feature gate for growing volumes.
+pub const EXPANSION_GATE: &str = "ExpandDisks";
+
+/// What the administrator decides for all guests.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CsiSettings {
+    /// Infrastructure StorageClasses that guests may name.
+    pub allowed_classes: BTreeSet<String>,
+    /// Guests may use the default StorageClass by naming none.
+    pub allow_default_class: bool,
+    /// Image of the controller and the node plugin.
+    pub driver_image: String,
+    /// Image of external-provisioner.
+    pub provisioner_image: String,
+    /// Image of external-attacher.
+    pub attacher_image: String,
+    /// Image of external-resizer.
+    pub resizer_image: String,
+    /// Image of node-driver-registrar.
+    pub registrar_image: String,
+    /// Image of external-snapshotter's sidecar.
+    pub snapshotter_image: String,
+    /// Image of the snapshot controller.
+    pub snapshot_controller_image: String,
+    /// Pull policy of these images.
+    pub pull_policy: String,
+}
+
+impl Default for CsiSettings {
+    fn default() -> Self {
+        let sidecar = |image: &str| format!("registry.k8s.io/sig-storage/{image}");
+        Self {
+            allowed_classes: BTreeSet::new(),
+            allow_default_class: true,
+            // The driver has no releases.
+            driver_image: "quay.io/kubevirt/kubevirt-csi-driver:latest".to_owned(),
+            // The versions that Kubernetes v1.36 tests with.
+            provisioner_image: sidecar("csi-provisioner:v6.1.1"),
+            attacher_image: sidecar("csi-attacher:v4.11.0"),
+            resizer_image: sidecar("csi-resizer:v2.1.0"),
+            registrar_image: sidecar("csi-node-driver-registrar:v2.16.0"),
+            snapshotter_image: sidecar("csi-snapshotter:v8.6.0"),
+            snapshot_controller_image: sidecar("snapshot-controller:v8.6.0"),
+            pull_policy: "IfNotPresent".to_owned(),
+        }
+    }
+}
+
+impl CsiSettings {
+    pub(crate) fn allows(&self, class: &GuestStorageClass) -> bool {
+        let name = class.infra_storage_class_name.as_ref();
+        name.map_or(self.allow_default_class, |name| {
+            self.allowed_classes.contains(name)
+        })
+    }
+}
+
+/// The driver and its volumes in the infrastructure cluster.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct CsiState {
+    /// The controller's objects of [`controller::KINDS`](crate::manifests::csi::controller::KINDS).
+    pub objects: BTreeMap<Kind, CsiObject>,
+    /// The controller has an available Pod.
+    pub available: bool,
+    /// Why it has none, if known.
+    pub failure: Option<String>,
+    /// DataVolumes by name, including those of earlier guests with the same name.
+    pub data_volumes: BTreeMap<String, Disk>,
+    /// Their PVCs by name.
+    pub pvcs: BTreeMap<String, Meta>,
+    /// The VolumeSnapshots of the guest and of its backups. `None` if that kind is not served.
+    pub snapshots: Option<BTreeMap<String, snapshots::Snapshot>>,
+    /// The DataVolumes that restores keep copies in.
+    pub copies: BTreeMap<String, Disk>,
+    /// The copy that each restored volume was cloned from.
+    pub cloned_from: BTreeMap<String, String>,
+    /// The result of [`missing_gates`].
+    pub missing_gates: Vec<&'static str>,
+    /// Differences in attachments that have lasted, and that this reconcile has read again.
+    pub mismatches: BTreeSet<attachments::Mismatch>,
+}
+
+/// One of the controller's objects.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct CsiObject {
+    /// Identity.
+    pub meta: Meta,
+    /// Digest of the last applied manifest.
+    pub render: Option<String>,
+}
+
+/// Returns the volume feature gates that are off, given KubeVirt's version and `spec.configuration`.
+pub fn missing_gates(version: &str, configuration: &Value) -> Vec<&'static str> {
+    let lists = |field: &str, gate: &str| {
+        let gates = configuration["developerConfiguration"][field].as_array();
+        gates.is_some_and(|gates| gates.iter().any(|listed| listed == gate))
+    };
+    // In v1.9, hotplug is on by default and expansion is GA. An unknown version proves nothing.
+    let on_by_default = minor_release(version).is_none_or(|minor| minor >= (1, 9));
+    let can_hotplug = lists("featureGates", HOTPLUG_GATE)
+        || lists("featureGates", "HotplugVolumes")
+        || (on_by_default && !lists("disabledFeatureGates", HOTPLUG_GATE));
+    let can_expand = on_by_default || lists("featureGates", EXPANSION_GATE);
+    [(HOTPLUG_GATE, can_hotplug), (EXPANSION_GATE, can_expand)]
+        .into_iter()
+        .filter_map(|(gate, is_on)| (!is_on).then_some(gate))
+        .collect()
+}
+
+/// Explains how to enable a feature gate.
+pub fn gate_advice(gate: &str) -> String {
+    format!(
+        "add {gate} to spec.configuration.developerConfiguration.featureGates of the KubeVirt object"
+    )
+}
+
+/// Returns whether the driver should run. Without it, existing volumes could not even be unmounted.
+pub(crate) fn needs_driver(desired: &Desired, observed: &Observed) -> bool {
+    let csi = &observed.csi;
+    let is_used = || !csi.data_volumes.is_empty() || snapshots::of_guest(csi).next().is_some();
+    desired.volumes.enabled || (!csi.objects.is_empty() && is_used())
+}
+
+/// Returns the StorageClasses that the spec asks for, whether or not they are allowed.
+pub(crate) fn requested_classes(desired: &Desired) -> Vec<GuestStorageClass> {
+    match desired.volumes.storage_classes.as_slice() {
+        _ if !desired.volumes.enabled => Vec::new(),
+        [] => vec![GuestStorageClass {
+            name: "kubevirt".to_owned(),
+            default: true,
+            ..GuestStorageClass::default()
+        }],
+        classes => classes.to_vec(),
+    }
+}
+
+pub(crate) fn allowed_classes(desired: &Desired) -> Vec<GuestStorageClass> {
+    let mut classes = requested_classes(desired);
+    classes.retain(|class| desired.settings.csi.allows(class));
+    classes
+}

@@ -1,0 +1,166 @@
+//! The steps of a plan, in order.
+
+use guestcluster_api::operations::{Activity, Mode};
+use guestcluster_api::{GuestClusterStatus, Reason};
+use k8s_openapi::jiff::Timestamp;
+
+use crate::facts::Context;
+use crate::features::{
+    addons, autoscaling, backup, credentials, drift, etcd, hibernation, isolation, load_balancers,
+    restore, volumes,
+};
+use crate::lifecycle::{
+    Flow, PlanBuilder, addresses, boot_record, cleanup, deletion, disruption, failover, join,
+    kubeadm, migration_policy, ownership, paused_vms, prerequisites, provision, record, storage,
+};
+use crate::model::action::{Action, Plan};
+use crate::model::desired::Desired;
+use crate::model::observed::Observed;
+
+type Step = fn(&Context<'_>, &mut PlanBuilder) -> Flow;
+
+/// Each step runs in the modes in which its activity does, and one without an activity in all. A step
+/// that serves several activities asks for the others itself. The order says only what needs what:
+/// - `paused_vms` only reports. It is first because a paused VM explains the blockers of later steps.
+/// - `finalizer` and `ownership` precede the first object, so that nothing leaks.
+/// - `record` precedes everything that acts on a lasting fact.
+/// - `isolation` and `revocation` precede everything that starts a machine.
+/// - `autoscaling` precedes everything that acts on a pool's size.
+/// - `addons` precedes whatever waits for Ready Nodes, because an add-on may be the CNI.
+/// - `load_balancers` follows `disruption`, which names the machines that are about to stop.
+/// - `preflight` guards what new machines need. Existing ones are maintained before it.
+/// - `rotation` precedes the machines that are made from its keys.
+/// - `images` precedes the endpoint, which may block, because an import takes minutes.
+/// - `migration_policy` precedes the endpoint so that no machine migrates without it.
+/// - `start_history` is as late as possible, because a guest without machines can still be restored.
+/// - `cleanup` precedes `provision` so that a failed machine is not counted as starting.
+const STEPS: &[(Option<Activity>, Step)] = &[
+    (None, paused_vms::step),
+    (
+        Some(Activity::ForcedDrain),
+        restore::decide::leave_forced_hosts,
+    ),
+    (Some(Activity::ForcedDrain), disruption::forced::step),
+    (None, pause),
+    (None, delete),
+    (Some(Activity::Ownership), finalizer),
+    (Some(Activity::Ownership), ownership::step),
+    (Some(Activity::Routing), addresses::step),
+    (Some(Activity::Revocation), record::step),
+    (Some(Activity::Isolation), isolation::decide::step),
+    (Some(Activity::Revocation), credentials::revocation::step),
+    (Some(Activity::Revocation), credentials::kubeconfig::step),
+    (Some(Activity::Autoscaler), autoscaling::decide::step),
+    (None, restore::decide::step),
+    (Some(Activity::Resume), hibernation::decide::resume),
+    (Some(Activity::Hibernation), hibernation::decide::step),
+    (Some(Activity::AddonSync), addons::step),
+    (Some(Activity::Provisioning), join::step),
+    (Some(Activity::Provisioning), boot_record::step),
+    (Some(Activity::HostDrain), disruption::step),
+    (Some(Activity::HostDrain), failover::step),
+    (Some(Activity::Defragmentation), etcd::decide::step),
+    (Some(Activity::LoadBalancers), load_balancers::decide::step),
+    (Some(Activity::Provisioning), preflight),
+    (Some(Activity::Provisioning), backup::upgrade::step),
+    (Some(Activity::Provisioning), report_held_upgrade),
+    (
+        Some(Activity::Provisioning),
+        prerequisites::certificate_authorities,
+    ),
+    (Some(Activity::Provisioning), credentials::rotation::step),
+    (Some(Activity::DriftRepair), drift::decide::step),
+    (Some(Activity::Provisioning), storage::images),
+    (Some(Activity::Provisioning), migration_policy::step),
+    (Some(Activity::Provisioning), prerequisites::endpoint),
+    (Some(Activity::AddonSync), prerequisites::cni),
+    (Some(Activity::Provisioning), kubeadm::move_endpoint),
+    (Some(Activity::AddonSync), kubeadm::addons),
+    (Some(Activity::AddonSync), volumes::decide::step),
+    (Some(Activity::Provisioning), cleanup::step),
+    (Some(Activity::Provisioning), restore::decide::start_history),
+    (Some(Activity::Provisioning), provision::step),
+];
+
+/// Plans the next reconcile of a guest cluster.
+pub fn plan(
+    desired: &Desired,
+    observed: &Observed,
+    previous: &GuestClusterStatus,
+    now: Timestamp,
+) -> Plan {
+    let visible = restore::visible(desired, observed, previous);
+    let mut context = Context::new(desired, &visible, previous, now);
+    context.unfiltered = observed;
+    run(&context)
+}
+
+/// Plans the minimum that keeps a guest running while its spec is invalid.
+pub fn plan_for_invalid_spec(
+    desired: &Desired,
+    observed: &Observed,
+    previous: &GuestClusterStatus,
+    now: Timestamp,
+) -> Plan {
+    let mut context = Context::new(desired, observed, previous, now);
+    context.signals.invalid = true;
+    run(&context)
+}
+
+fn run(context: &Context<'_>) -> Plan {
+    let mut plan = PlanBuilder::default();
+    for (activity, step) in STEPS {
+        if activity.is_none_or(|activity| context.runs(activity))
+            && step(context, &mut plan) == Flow::Stop
+        {
+            break;
+        }
+    }
+    restore::decide::report_phase(context, &mut plan);
+    // Guests are polled, not watched. Keep their status fresh even when the plan is blocked.
+    if context.initialised && !context.desired.identity.deleting {
+        plan.requeue_at(context.in_seconds(60), "guest probe");
+    }
+    plan.inner
+}
+
+fn pause(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    if context.mode() != Mode::Paused {
+        return Flow::Next;
+    }
+    plan.block_on_user(
+        Reason::PausedByUser,
+        "Reconciliation is paused: set spec.paused to false to resume",
+    );
+    Flow::Next
+}
+
+fn delete(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    deletion::step(context, plan, restore::decide::undo_switch)
+}
+
+fn finalizer(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    if context.desired.identity.finalizer {
+        return Flow::Next;
+    }
+    plan.push(Action::AddFinalizer);
+    Flow::Stop
+}
+
+/// A delete-first rollout plans no machine, so `provision` would not report this.
+fn report_held_upgrade(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    let mut blockers = context.creation_blockers.values();
+    if let Some(blocker) = blockers.find(|blocker| blocker.reason == Reason::VersionSkew) {
+        plan.block_once(blocker.clone());
+    }
+    Flow::Next
+}
+
+fn preflight(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    let Some(error) = &context.preflight_error else {
+        return Flow::Next;
+    };
+    plan.block_on_user(error.reason, &error.message);
+    plan.requeue_at(context.in_seconds(60), "preflight");
+    Flow::Stop
+}
