@@ -8,6 +8,7 @@ mod features;
 mod layers;
 mod length;
 mod licences;
+mod planner_layers;
 mod scripts;
 
 use std::process::ExitCode;
@@ -30,7 +31,7 @@ pub struct Options {
 enum Check {
     /// Sources are formatted with rustfmt.
     Fmt,
-    /// Crate dependencies follow the layering rules.
+    /// Crate dependencies and the planner's imports follow the layering rules.
     Layers,
     /// Source files are within the line limit.
     Length,
