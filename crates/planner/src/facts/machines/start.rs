@@ -5,7 +5,7 @@ use guestcluster_bootstrap::console::Boot;
 use guestcluster_capacity::Host;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use super::MachineView;
+use super::{MachineView, Phase};
 use crate::facts::scheduling::{self, OUT_OF_SERVICE};
 use crate::model::desired::Desired;
 use crate::model::observed::Observed;
@@ -38,7 +38,10 @@ impl MachineView<'_> {
         observed.infra.hosts.iter().any(is_possible)
     }
 
-    pub(crate) fn is_crash_looping(&self) -> bool {
+    /// Returns whether a resume still waits for the machine.
+pub(crate) fn is_starting(&self) -> bool { matches!(self.phase(), Phase::Joined | Phase::Unhealthy) }
+
+pub(crate) fn is_crash_looping(&self) -> bool {
         self.vm.is_some_and(|vm| vm.failed_starts >= CRASH_LOOP) && self.lack_of_room().is_none()
     }
 

@@ -146,7 +146,7 @@ fn hibernated(facts: &Facts<'_>, previous: &[Condition], is_ready: bool) -> Verd
     });
     let starting = || {
         let machines = facts.machines.values();
-        machines.filter(|m| matches!(m.phase(), Phase::Joined | Phase::Unhealthy))
+        machines.filter(|m| m.is_starting())
     };
     if !is_stopped && (!was_stopped || is_ready || starting().next().is_none()) {
         return no(Reason::NotHibernated, "The guest is not hibernated");
