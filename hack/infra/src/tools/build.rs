@@ -12,8 +12,8 @@ use crate::build_command::{child_command, run};
 use crate::cache::{Key, KeyBuilder};
 use crate::progress::{Progress, mebibytes};
 
-/// The oldest Go release that the modules accept, as (major, minor).
-const MIN_GO_VERSION: (u32, u32) = (1, 26);
+/// The oldest Go release that the modules accept, as (major, minor, patch).
+const MIN_GO_VERSION: (u32, u32, u32) = (1, 26, 6);
 
 /// Flags for every build; Go reuses a compiled package only if they match.
 ///
@@ -32,29 +32,31 @@ pub(super) struct Compiler {
 impl Compiler {
     /// Fails if Go is missing or too old.
     pub(super) fn find() -> Result<Self> {
-        let requirement = format!(
-            "building the tools needs Go {}.{} or newer",
-            MIN_GO_VERSION.0, MIN_GO_VERSION.1
+        let (major, minor, patch) = MIN_GO_VERSION;
+        let advice = format!(
+            "install Go {major}.{minor}.{patch} or later from https://go.dev/doc/install, and add \
+             its bin directory to PATH, also under sudo"
         );
         let version = run(child_command("go").arg("version"))
-            .with_context(|| format!("{requirement}; install it and add it to PATH"))?;
+            .with_context(|| format!("cannot run Go, which builds the tools; {advice}"))?;
         ensure!(
             parse_go_version(&version) >= Some(MIN_GO_VERSION),
-            "{requirement}; found {}",
+            "cannot build the tools with {}; {advice}",
             version.trim()
         );
         Ok(Self { version })
     }
 }
 
-/// Reads major and minor version from "go version go1.26.8 linux/amd64".
-fn parse_go_version(version: &str) -> Option<(u32, u32)> {
+/// Reads the release from "go version go1.26.8 linux/amd64".
+fn parse_go_version(version: &str) -> Option<(u32, u32, u32)> {
     let mut numbers = version
         .split_whitespace()
         .nth(2)?
         .strip_prefix("go")?
-        .split('.');
-    Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
+        .split(['.', '-']);
+    let mut next = || numbers.next()?.parse::<u32>().ok();
+    Some((next()?, next()?, next()?))
 }
 
 /// Returns the directory of a Go module in this checkout.
@@ -206,10 +208,21 @@ mod tests {
     fn parses_go_version() {
         assert_eq!(
             parse_go_version("go version go1.26.8 linux/amd64\n"),
-            Some((1, 26))
+            Some((1, 26, 8))
         );
         assert_eq!(parse_go_version("go version go1.27rc1 linux/amd64"), None);
         assert_eq!(parse_go_version("gopher"), None);
+    }
+
+    #[test]
+    fn minimum_go_version_is_the_highest_of_the_modules() {
+        let modules = fs::read_dir(module_dir("")).unwrap();
+        let versions = modules.filter_map(|module| {
+            let text = fs::read_to_string(module.unwrap().path().join("go.mod")).ok()?;
+            let version = text.lines().find_map(|line| line.strip_prefix("go "))?;
+            parse_go_version(&format!("go version go{version}"))
+        });
+        assert_eq!(versions.max(), Some(MIN_GO_VERSION));
     }
 
     #[test]
