@@ -4,8 +4,7 @@
 //! machine events, with any single fault: a machine, VM or host fails, or the operator crashes,
 //! loses a response, lags or is down. A failure prints the shortest trace.
 //!
-//! For larger clusters and two faults: `cargo test -p guestcluster-planner --test model --
-//! --ignored`.
+//! `cargo xtask test --full` adds larger clusters and two faults.
 
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_api::spec::RotationStep;
@@ -89,7 +88,7 @@ fn scale_1_to_3() {
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "needs time"]
 fn scale_3_to_5() {
     check("3 to 5", settled(3, 6), &[scale(5)], 1);
 }
@@ -110,7 +109,7 @@ fn upgrade_with_standby() {
 }
 
 #[test]
-#[ignore = "takes three minutes"]
+#[ignore = "needs time"]
 fn upgrade_with_standby_and_a_fault() {
     check("upgrade, standby, fault", settled(3, 5), &[UPGRADE], 1);
 }
@@ -131,13 +130,13 @@ fn rename_endpoint_of_single_machine() {
 }
 
 #[test]
-#[ignore = "takes half a minute"]
+#[ignore = "needs time"]
 fn rename_endpoint() {
     check("rename", settled(3, 4), &[RENAME], 1);
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "needs time"]
 fn rename_endpoint_and_upgrade() {
     check(
         "rename and upgrade of 1",
@@ -153,7 +152,7 @@ fn upgrade_and_scale_down() {
 }
 
 #[test]
-#[ignore = "takes half a minute"]
+#[ignore = "needs time"]
 fn upgrade_and_scale_up() {
     check("upgrade and 1 to 3", settled(1, 4), &[UPGRADE, scale(3)], 1);
 }
@@ -244,7 +243,7 @@ fn rotate_single_machine() {
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "needs time"]
 fn rotate() {
     check("rotation", settled(3, 4), &[ROTATE], 1);
 }
@@ -294,7 +293,7 @@ fn restore_after_quorum_loss() {
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "needs time"]
 fn restore_after_quorum_loss_with_a_spare_host() {
     let lost = ["prod-cp-1", "prod-cp-2"].map(|name| Transition::Freeze(name.to_owned()));
     check("restore of 3, spare host", restoring(3, 4), &lost, 1);
@@ -325,31 +324,31 @@ fn drain_adopted_machine() {
 }
 
 #[test]
-#[ignore = "takes half a minute"]
+#[ignore = "needs time"]
 fn upgrade_adopted_machines() {
     check("upgrade of adopted", adopted(3, 4), &[UPGRADE], 1);
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "needs time"]
 fn upgrade_5_with_surge() {
     check("upgrade of 5, surge", settled(5, 6), &[UPGRADE], 1);
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "needs time"]
 fn upgrade_5_delete_first() {
     check("upgrade of 5, delete-first", settled(5, 5), &[UPGRADE], 1);
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "needs time"]
 fn drain_two_hosts_of_5() {
     check("two drains of 5", settled(5, 7), &[drain(0), drain(1)], 1);
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "needs time"]
 fn host_failure_of_5() {
     check(
         "lost host of 5",
@@ -360,37 +359,37 @@ fn host_failure_of_5() {
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "needs time"]
 fn two_faults_scale_3_to_1() {
     check("3 to 1, two faults", settled(3, 4), &[scale(1)], 2);
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "needs time"]
 fn two_faults_scale_5_to_3() {
     check("5 to 3, two faults", settled(5, 6), &[scale(3)], 2);
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "needs time"]
 fn two_faults_upgrade_single_machine() {
     check("upgrade of 1, two faults", settled(1, 2), &[UPGRADE], 2);
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "needs time"]
 fn two_faults_drain_host() {
     check("drain, two faults", settled(3, 4), &[drain(0)], 2);
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "needs time"]
 fn two_faults_drain_single_machine() {
     check("drain of 1, two faults", settled(1, 2), &[drain(0)], 2);
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "needs time"]
 fn two_faults_deleted_vm() {
     let deleted = Transition::VmDeleted(first());
     check("deleted VM, two faults", settled(3, 4), &[deleted], 2);

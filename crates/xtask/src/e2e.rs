@@ -75,9 +75,13 @@ pub fn run_and_tally(
     infra: &str,
     names: &[String],
     full: bool,
+    real: &RealHostOptions,
 ) -> Result<Tally> {
     let mut command = project.command(build::e2e(project)?);
-    command.args(["--infra", infra]).args(names);
+    command
+        .args(["--infra", infra])
+        .args(names)
+        .args(real.flags());
     command.arg("--operator").arg(build::dev_operator(project)?);
     if full {
         command.arg("--full");

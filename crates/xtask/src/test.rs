@@ -7,6 +7,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result};
 use clap::Args;
+use guestcluster_infra::real_hosts::RealHostOptions;
 use guestcluster_infra::up;
 
 use crate::project::Project;
@@ -18,14 +19,16 @@ use shard::Shard;
 const INFRA: &str = "test";
 /// Estimated durations of the jobs other than e2e groups.
 const CRATES_MINUTES: u32 = 15;
+const SLOW_MINUTES: u32 = 20;
 const CRASH_MINUTES: u32 = 15;
 
 /// Runs the tests of all crates and the e2e group `smoke`. The last line is
 /// `N passed, N failed, N skipped`. Needs root.
 #[derive(Args)]
+#[command(mut_group("real-hosts", |group| group.requires("full")))]
 pub struct Options {
-    /// Also run all other e2e scenarios, the crash tables, the tests that boot machines, and the
-    /// kubeadm of older Kubernetes minors. Takes hours unless sharded.
+    /// Also run all other e2e scenarios, the crash tables, the largest model checks, the tests that
+    /// boot machines, and the kubeadm of older Kubernetes minors. Takes hours unless sharded.
     #[arg(long)]
     full: bool,
     /// Run only shard K of N, counted from 1.
@@ -37,12 +40,15 @@ pub struct Options {
     /// Run only the tests of the crates.
     #[arg(long, conflicts_with = "full")]
     no_e2e: bool,
+    #[command(flatten)]
+    real: RealHostOptions,
 }
 
 /// Tests that depend on no other job.
 #[derive(Debug)]
 enum Job {
     Crates,
+    SlowTests(usize),
     E2e(Vec<String>),
     CrashTables,
 }
@@ -67,7 +73,10 @@ pub fn run(project: &Project, options: &Options) -> Result<ExitCode> {
     for job in jobs {
         let outcome = match &job {
             Job::Crates => crates::run(project, options.full),
-            Job::E2e(names) => isolated(|| e2e::run_and_tally(project, INFRA, names, options.full)),
+            Job::SlowTests(index) => crates::run_slow(project, *index),
+            Job::E2e(names) => {
+                isolated(|| e2e::run_and_tally(project, INFRA, names, options.full, &options.real))
+            }
             Job::CrashTables => isolated(|| crash::run_and_tally(project, INFRA)),
         };
         tally += outcome
@@ -84,6 +93,7 @@ pub fn run(project: &Project, options: &Options) -> Result<ExitCode> {
 /// The jobs of `--full`, or of one shard of it, with their estimated minutes.
 fn full_jobs(project: &Project, shard: Option<Shard>) -> Result<Vec<(u32, Job)>> {
     let mut jobs = vec![(CRATES_MINUTES, Job::Crates)];
+    jobs.extend((0..crates::SLOW_JOBS).map(|index| (SLOW_MINUTES, Job::SlowTests(index))));
     let mut suite = project.command(build::e2e(project)?);
     for line in process::output(suite.args(["--list", "--parts", "--full"]))?.lines() {
         let (minutes, names) = line

@@ -8,7 +8,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use guestcluster_infra::cache::{Cache, KeyBuilder};
 use guestcluster_infra::progress::Progress;
 use guestcluster_infra::{conda, host_packages, node_image, servers, tools};
@@ -18,11 +18,19 @@ use crate::project::Project;
 use crate::tally::Tally;
 
 const TEST: [&str; 4] = ["test", "--workspace", "--locked", "--no-fail-fast"];
+/// The prerequisite of slow tests, which `--full` runs in jobs of their own.
+const TIME: &str = "time";
+/// How many jobs share the slow tests.
+pub const SLOW_JOBS: usize = 5;
 
 /// Runs both passes.
 pub fn run(project: &Project, full: bool) -> Result<Tally> {
     process::announce("tests of all crates");
     let mut tally = process::follow_tests(project.cargo().args(TEST))?;
+    if full {
+        // Their own jobs count them.
+        tally.take_waiting(TIME);
+    }
     let mut command = project.cargo();
     let mut names = Vec::new();
     for need in tally.needs() {
@@ -32,11 +40,44 @@ pub fn run(project: &Project, full: bool) -> Result<Tally> {
     }
     if !names.is_empty() {
         process::announce("tests with prerequisites");
-        command.args(TEST).args(["--tests", "--quiet", "--"]);
-        command.args(["--format=pretty", "--ignored", "--exact"]);
-        tally += process::follow_tests(command.args(names))?;
+        tally += process::follow_tests(by_name(command, &names).arg("--ignored"))?;
     }
     Ok(tally)
+}
+
+/// Runs one job's share of the slow tests. Jobs are counted from 0.
+pub fn run_slow(project: &Project, job: usize) -> Result<Tally> {
+    process::announce("slow tests");
+    let all = slow_tests(project)?;
+    let names: Vec<_> = all.into_iter().skip(job).step_by(SLOW_JOBS).collect();
+    ensure!(
+        !names.is_empty(),
+        "too few tests need time: lower SLOW_JOBS"
+    );
+    process::follow_tests(by_name(project.cargo(), &names).arg("--ignored"))
+}
+
+/// The sorted names of the tests that need time.
+fn slow_tests(project: &Project) -> Result<Vec<String>> {
+    let list = process::output(by_name(project.cargo(), &[]).args(["--ignored", "--list"]))?;
+    let ignored = list.lines().filter_map(|line| line.strip_suffix(": test"));
+    let ignored: Vec<_> = ignored.map(str::to_owned).collect();
+    // libtest prints a test's reason only when it skips the test.
+    let mut tally = Tally::default();
+    for line in process::output(&mut by_name(project.cargo(), &ignored))?.lines() {
+        tally.read(line);
+    }
+    let mut names = tally.take_waiting(TIME);
+    names.sort_unstable();
+    names.dedup();
+    Ok(names)
+}
+
+/// Makes `cargo` select the tests with these names, or all if there are none.
+fn by_name(mut cargo: Command, names: &[String]) -> Command {
+    cargo.args(TEST).args(["--tests", "--quiet", "--"]);
+    cargo.args(["--format=pretty", "--exact"]).args(names);
+    cargo
 }
 
 /// Makes a prerequisite available to `tests`. Returns false if this run cannot have it.
@@ -72,7 +113,6 @@ fn provide(need: &str, full: bool, tests: &mut Command) -> Result<bool> {
             true
         }
         "root" => is_root,
-        "time" => full,
         "machines" => is_root && full,
         "cloud-init" if is_root => {
             let script = cloud_init(&progress)?;
