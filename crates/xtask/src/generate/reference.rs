@@ -101,8 +101,8 @@ fn page(
         return Ok(page);
     }
     page.push_str(
-        "\n## Conditions\n\nEvery condition is set on the first reconcile and is `Unknown` until \
-         observed.\n\n| type | meaning |\n|---|---|\n",
+        "\n## Conditions\n\nUnless noted, a condition is set on the first reconcile and is \
+         `Unknown` until observed.\n\n| type | meaning |\n|---|---|\n",
     );
     for (name, meaning) in conditions {
         writeln!(page, "| `{name}` | {meaning} |")?;
