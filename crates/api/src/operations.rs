@@ -76,6 +76,7 @@ pub enum Rule {
 
 impl Mode {
     /// Looks an activity up. A new mode or activity does not compile until each of its cells is filled.
+    #[allow(clippy::match_same_arms, reason = "a table")]
     pub const fn rule(self, activity: Activity) -> Rule {
         use Rule::{Refused as X, Runs as R, Waits as W};
         #[rustfmt::skip]

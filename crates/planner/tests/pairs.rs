@@ -28,6 +28,7 @@ fn cross(
 }
 
 fn cross_all(control_plane: i32, depth: Depth) {
+    #[allow(clippy::disallowed_methods, reason = "selects tests")]
     let only = std::env::var("GUESTCLUSTER_PAIR").ok();
     let guests = [false, true].map(|has_volume| {
         let mut guest = guest(control_plane, has_volume);

@@ -115,7 +115,7 @@ pub fn points(guest: &World, operation: Operation, depth: Depth) -> Vec<Point> {
                 world: world.clone(),
                 operation,
                 is_undone,
-            })
+            });
         };
         apply(&mut world, steps);
         add(&world);

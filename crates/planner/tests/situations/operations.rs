@@ -102,7 +102,7 @@ fn revert_patch_cannot_put_another_spec_in_force() {
     world.request_restore(None);
     let patch = r#"{"spec": {"controlPlane": {"replicas": 3}}}"#;
     world.edit(|cluster| {
-        cluster.spec.restore.as_mut().unwrap().revert_patch = Some(patch.to_owned())
+        cluster.spec.restore.as_mut().unwrap().revert_patch = Some(patch.to_owned());
     });
     settle(&mut world);
     assert_eq!(world.running(), MACHINES);

@@ -131,11 +131,14 @@ impl<'a> Assembler<'_, 'a> {
             never_started: false,
             waits_to_start: false,
         };
-        self.judge(&mut view); Some(view) }
+        self.judge(&mut view);
+        Some(view)
+    }
 
-/// Sets the fields that are derived from the others.
-fn judge(&self, view: &mut MachineView<'_>) { let observed = self.observed;
-// Workers outlive the control plane during a restore, and their state is unknown.
+    /// Sets the fields that are derived from the others.
+    fn judge(&self, view: &mut MachineView<'_>) {
+        let observed = self.observed;
+        // Workers outlive the control plane during a restore, and their state is unknown.
         view.asked &=
             self.initialised || self.previous.restore.is_none() || !view.is_bootstrapped();
         view.boot_age = self.boot_age(view);
@@ -144,7 +147,8 @@ fn judge(&self, view: &mut MachineView<'_>) { let observed = self.observed;
         view.never_started =
             (!self.initialised && !view.is_waiting() && self.is_outdated_and_stuck(view))
                 || self.is_stranded(view)
-                || self.waits_for_lost_snapshot(view); }
+                || self.waits_for_lost_snapshot(view);
+    }
 
     /// The guest's API is down, so this must not take until the boot timeout.
     fn waits_for_lost_snapshot(&self, machine: &MachineView<'_>) -> bool {

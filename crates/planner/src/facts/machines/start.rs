@@ -39,9 +39,11 @@ impl MachineView<'_> {
     }
 
     /// Returns whether a resume still waits for the machine.
-pub(crate) fn is_starting(&self) -> bool { matches!(self.phase(), Phase::Joined | Phase::Unhealthy) }
+    pub(crate) fn is_starting(&self) -> bool {
+        matches!(self.phase(), Phase::Joined | Phase::Unhealthy)
+    }
 
-pub(crate) fn is_crash_looping(&self) -> bool {
+    pub(crate) fn is_crash_looping(&self) -> bool {
         self.vm.is_some_and(|vm| vm.failed_starts >= CRASH_LOOP) && self.lack_of_room().is_none()
     }
 

@@ -146,7 +146,7 @@ fn take_down(
         _ if plan.has_disruption() => {}
         // KubeVirt creates a new VMI, which is scheduled on another host.
         (_, Some(vmi)) if reason.is_temporary() => {
-            plan.delete(Kind::Instance, &machine.name, &vmi.meta, cause)
+            plan.delete(Kind::Instance, &machine.name, &vmi.meta, cause);
         }
         (Some(vm), _) if !reason.is_temporary() => {
             let vm = (Kind::VirtualMachine, &*machine.name, &vm.meta);

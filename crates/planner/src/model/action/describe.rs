@@ -110,7 +110,7 @@ impl Action {
     /// Returns the target of the action, such as `Secret prod-kubeconfig`.
     #[allow(clippy::too_many_lines, reason = "one arm for each action")]
     #[allow(clippy::too_many_lines, reason = "one arm for each action")]
-pub fn subject(&self) -> String {
+    pub fn subject(&self) -> String {
         match self {
             Self::AddFinalizer
             | Self::RemoveFinalizer
