@@ -26,7 +26,6 @@ use std::collections::BTreeMap;
 use guestcluster_api::labels::{self, Role};
 use guestcluster_api::names;
 use serde_json::{Value, json};
-use sha2::Digest;
 
 use crate::model::action::{Kind, Object};
 use crate::model::desired::{Desired, Identity, Pool};

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use guestcluster_api::names;
 use guestcluster_api::{GuestCluster, labels};
 use guestcluster_foreign::core::{ClaimRef, LauncherPod, SlimVolume};
 use guestcluster_foreign::kubevirt::VirtualMachineInstance;
@@ -107,13 +108,13 @@ pub(crate) fn from_stores(stores: &Stores, scope: &Scope<'_>) -> Observed {
         ..Observed::default()
     };
     for slice in of_cluster(&stores.slices, key, uid) {
-        add_slice(&mut observed, &slice);
+        add_slice(&mut observed, &key.name, &slice);
     }
     observed
 }
 
 /// Kubernetes copies a Service's labels to the slices that it creates, and gives their names a suffix.
-fn add_slice(observed: &mut Observed, slice: &SlimSlice) {
+fn add_slice(observed: &mut Observed, cluster: &str, slice: &SlimSlice) {
     let name = slice.name_any();
     match slice.labels().get(labels::MACHINE) {
         Some(machine) if *machine == name => {
@@ -125,8 +126,14 @@ fn add_slice(observed: &mut Observed, slice: &SlimSlice) {
                 selected.extend(convert::ready_addresses(slice));
             }
         }
-        None if slice.labels().contains_key(labels::MIRROR) => {}
-        None => observed.serving.extend(convert::ready_addresses(slice)),
+        None if name
+            .rsplit_once('-')
+            .is_some_and(|(service, _)| service == names::endpoint_service(cluster)) =>
+        {
+            observed.serving.extend(convert::ready_addresses(slice));
+        }
+        // Mirrors and the Service of a restore have the guest's labels too.
+        None => {}
     }
 }
 
@@ -255,5 +262,22 @@ mod tests {
             "target",
             "an unscheduled VMI uses the newest Pod"
         );
+    }
+
+    #[test]
+    fn only_the_endpoint_has_api_servers() {
+        let mut observed = Observed::default();
+        for (name, ip) in [
+            ("prod-api-x7k2p", "10.0.0.1"),
+            ("prod-restore-1-snapshot-b4n8q", "10.0.0.2"),
+        ] {
+            let slice = serde_json::json!({ "metadata": { "name": name }, "endpoints": [{ "addresses": [ip] }] });
+            add_slice(
+                &mut observed,
+                "prod",
+                &serde_json::from_value(slice).unwrap(),
+            );
+        }
+        assert_eq!(Vec::from_iter(observed.serving), ["10.0.0.1"]);
     }
 }
