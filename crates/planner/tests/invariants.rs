@@ -246,6 +246,8 @@ proptest! {
     ) {
         let mut world = after(&steps, pairs::guest(members, true).seeded(seed));
         undo_operations(&mut world);
+        // An evicted worker's Node stays ready until its VMI has stopped.
+        world.run_until(30, |_, _| false);
         ends_ready(world)?;
     }
 

@@ -326,3 +326,15 @@ fn cancelled_restore_returns_to_an_endpoint_that_the_old_machines_serve() {
     play(&mut world, &[Step::CancelRestore]);
     assert_eq!(world.status().endpoint.unwrap(), "api-0.example.com:6443");
 }
+
+#[test]
+fn volumes_are_switched_back_only_while_every_machine_is_off() {
+    let mut world = after(&[]);
+    world.step(Step::Restore(RestoreKind::Volumes));
+    until(&mut world, |world| {
+        world.restore_phase() == Some(RestorePhase::Restoring)
+    });
+    world.set_strategy(MACHINES[0], "Always");
+    play(&mut world, &[Step::CancelRestore]);
+    assert_eq!(world.read_volume("prod-pv-1"), Some("current"));
+}

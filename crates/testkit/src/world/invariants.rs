@@ -22,6 +22,8 @@ use super::kubevirt::role_of;
 pub(super) struct Invariants {
     /// Machines that have had an object.
     created: BTreeSet<String>,
+    /// Those that have had user-data.
+    configured: BTreeSet<String>,
     /// Machines that are fully deleted. Their names must not be reused.
     retired: BTreeSet<String>,
     /// Machines that the operator has started to remove.
@@ -34,6 +36,13 @@ pub(super) struct Invariants {
 impl Invariants {
     pub(super) fn removed(&self) -> impl Iterator<Item = &String> {
         self.removed.iter()
+    }
+
+    /// After a take-back, a name that no guest has ever seen may be used again.
+    pub(super) fn forget_unused_names(&mut self, present: &BTreeSet<&String>) {
+        for names in [&mut self.created, &mut self.retired] {
+            names.retain(|name| self.configured.contains(name) || present.contains(name));
+        }
     }
 
     pub(super) fn violations(&self) -> &[String] {
@@ -94,7 +103,8 @@ impl World {
             Action::WriteUserData(config) => {
                 self.check_name(&config.metadata);
                 self.check_address(desired, config);
-                if !config.waits() {
+                self.invariants.configured.insert(config.machine.clone());
+                if !config.waits() && config.boot != guestcluster_planner::action::FirstBoot::Init {
                     self.check_turn(&config.machine);
                 }
             }

@@ -45,6 +45,8 @@ impl World {
             cluster.metadata.deletion_timestamp,
         ) = (None, None, None);
         self.last_observed = None;
+        self.invariants
+            .forget_unused_names(&self.objects.machines().collect());
         self.record("the GuestCluster is created again");
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use guestcluster_api::autoscaler::AutoscalingStatus;
+use guestcluster_api::operations::Mode;
 use guestcluster_api::status::{MachineStatus, PoolStatus};
 use guestcluster_api::{GuestClusterStatus, names};
 use serde::{Deserialize, Serialize};
@@ -147,11 +148,13 @@ fn retired_ordinals(
                 .rev()
                 .map(|ordinal| (ordinal, names::machine(cluster, pool, ordinal)));
             let newest = used.find(|(_, name)| !is_reserved(name));
+            // A cancelled restore deletes its machines without that phase.
             let gone = newest.filter(|(_, name)| {
-                context
-                    .machines
-                    .get(name)
-                    .is_none_or(MachineView::is_leaving)
+                context.mode() == Mode::Switching
+                    || context
+                        .machines
+                        .get(name)
+                        .is_none_or(MachineView::is_leaving)
             });
             let ordinal = gone
                 .map(|(ordinal, _)| ordinal)

@@ -154,8 +154,11 @@ impl<'a> Restore<'a> {
         if pending.is_empty() {
             return self.set_run_strategy_of(workers, "Always");
         }
-        self.set_run_strategy_of(workers, HALTED);
-        if self.are_off(workers) {
+        // A user may have started any machine since, and it would attach the volumes.
+        let listed = [&**workers, &status.replaced_machines].concat();
+        let running = self.context.unfiltered.instances.keys().cloned();
+        self.set_run_strategy_of(&listed, HALTED);
+        if self.are_off(&listed.into_iter().chain(running).collect::<Vec<_>>()) {
             let waits: Vec<_> = pending.iter().map(|one| self.switch(one, data)).collect();
             let left = waits.len();
             self.report(&format!("replacing volumes ({left} left): {}", waits[0]));
