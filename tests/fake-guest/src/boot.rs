@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use crate::etcd::{Environment, Etcd, Member};
 use crate::guest::Guest;
+use crate::guest::access::Discovery;
 use crate::objects::Objects;
 use crate::user_data::{Command, FirstBoot};
 use crate::world::{Disk, Key, RunningMachine, Stage, World};
@@ -106,8 +107,12 @@ impl World {
                     ETCD_TIMEOUT
                 });
             }
-            self.restored.insert(ca.clone());
-        } else if self.guests.values().any(|guest| guest.ca_hash == ca) {
+            self.restored.insert(machine.disk.cluster.clone());
+        } else if self
+            .guests
+            .values()
+            .any(|guest| guest.ca_hashes.contains(&ca))
+        {
             self.violations.push(format!(
                 "kubeadm init for {namespace}/{name}: the guest exists"
             ));
@@ -121,14 +126,19 @@ impl World {
             started: Some(now),
         };
         let mut guest = Guest {
-            ca_hash: ca,
+            cluster: machine.disk.cluster.clone(),
+            ca_hashes: [ca].into(),
             etcd: Etcd::new(id, member),
             objects: Objects::default(),
             heartbeats: BTreeMap::new(),
             last_sync: now,
         };
         match restored {
-            Some(restored) => guest.objects = restored,
+            Some(restored) => {
+                guest.objects = restored;
+                self.restored_nodes
+                    .push((guest.cluster.clone(), guest.nodes()));
+            }
             None => guest.init(cluster, machine.boot),
         }
         self.guests.insert(id, guest);
@@ -144,11 +154,21 @@ impl World {
                 own
             }
         };
-        let Some((&id, guest)) = self.available(&machine.boot.ca_hash).next() else {
+        let cluster = &machine.disk.cluster;
+        let found = self.available(cluster).next();
+        let Some((&id, guest)) = found.filter(|_| !self.closed.contains(cluster)) else {
             return Outcome::Waits(limit(DISCOVERY_TIMEOUT));
         };
-        if !guest.accepts_token(&machine.boot.token) {
-            return Outcome::Waits(limit(DISCOVERY_TIMEOUT));
+        let obstacle = match guest.discover(machine.boot) {
+            Discovery::Waits => return Outcome::Waits(limit(DISCOVERY_TIMEOUT)),
+            Discovery::Failed => Some("cluster-info has another signature, CA or server"),
+            Discovery::Done => self.incompatibility(machine, id, &guest.version()),
+        };
+        if let Some(cause) = obstacle {
+            let (namespace, name) = machine.key;
+            self.violations
+                .push(format!("{namespace}/{name} cannot join: {cause}"));
+            return Outcome::Failed;
         }
         if machine.boot.is_control_plane() {
             let connected = self.connected(id);
@@ -172,6 +192,7 @@ impl World {
             if guest.etcd.add(member, via, env).is_err() {
                 return Outcome::Waits(limit(ETCD_TIMEOUT));
             }
+            guest.ca_hashes.insert(machine.boot.ca_hash.clone());
         }
         self.assign_to_guest(machine.key, id);
         Outcome::Reached(if machine.boot.is_control_plane() {
@@ -179,6 +200,34 @@ impl World {
         } else {
             Stage::Voter
         })
+    }
+
+    /// Returns why a machine cannot work with the guest's control plane.
+    fn incompatibility(
+        &self,
+        machine: Machine<'_>,
+        id: u64,
+        configured: &str,
+    ) -> Option<&'static str> {
+        let (boot, servers) = (machine.boot, self.servers(id));
+        let minor = |version: &str| version.split('.').nth(1)?.parse::<u32>().ok();
+        let of_image = |disk: &Disk| minor(disk.version.as_ref()?);
+        let is_trusted = |server: &FirstBoot| {
+            server.trusts(boot) && (!boot.is_control_plane() || boot.trusts(server))
+        };
+        if !servers.iter().all(|(_, server)| is_trusted(server)) {
+            return Some("a control-plane machine has other CAs");
+        }
+        let own = of_image(machine.disk)?;
+        if boot.is_control_plane() {
+            return (own != minor(configured)?)
+                .then_some("kubeadm-config has another minor version");
+        }
+        let oldest = servers
+            .iter()
+            .filter_map(|(disk, _)| of_image(disk))
+            .min()?;
+        (own > oldest).then_some("its kubelet is newer than an API server")
     }
 
     /// A running member publishes its name once there is a quorum.
@@ -248,7 +297,7 @@ impl World {
         if machine.boot.is_control_plane() && machine.boot.mark_control_plane {
             guest.mark_control_plane(machine.boot);
         }
-        if matches!(machine.boot.command, Command::Init { .. }) {
+        if matches!(machine.boot.command, Command::Init { .. }) && machine.boot.installs_addons {
             guest.add_addons(&guest.version());
         }
         Outcome::Reached(Stage::Done)

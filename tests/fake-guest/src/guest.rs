@@ -1,6 +1,9 @@
 //! A fake guest: its etcd, API objects and built-in controllers.
 
-use std::collections::BTreeMap;
+pub(crate) mod access;
+mod kube_proxy;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
@@ -11,6 +14,7 @@ use serde_json::{Value, json};
 use crate::etcd::{Connectivity, Etcd};
 use crate::objects::{Objects, now};
 use crate::user_data::FirstBoot;
+use crate::world::Key;
 
 const ROLE: &str = "node-role.kubernetes.io/control-plane";
 const NOT_READY: &str = "node.kubernetes.io/not-ready";
@@ -22,8 +26,10 @@ const COREDNS_REPLICAS: usize = 2;
 /// The state of a fake guest.
 #[derive(Clone, Debug)]
 pub struct Guest {
-    /// Hash of the CA's public key.
-    pub ca_hash: String,
+    /// The GuestCluster.
+    pub cluster: Key,
+    /// The public key hashes of the CAs that have signed.
+    pub ca_hashes: BTreeSet<String>,
     /// The etcd cluster.
     pub etcd: Etcd,
     /// The API objects.
@@ -53,6 +59,7 @@ impl Guest {
         });
         let key = format!("{SYSTEM}/configmaps/kubeadm-config");
         self.objects.put(&key, configuration);
+        self.init_access(boot);
         if let Some((id, secret)) = boot.token.split_once('.') {
             let expires = now() + SignedDuration::from_mins(1);
             let encoded = |text: &str| json!(STANDARD.encode(text));
@@ -73,7 +80,7 @@ impl Guest {
     /// Installs CoreDNS and then kube-proxy, as `kubeadm init` does last.
     pub fn add_addons(&mut self, version: &str) {
         let meta = |name: &str| json!({ "name": name, "namespace": "kube-system" });
-        let template = |name: &str, image: String| json!({ "spec": { "containers": [{ "name": name, "image": image }] } });
+        let template = |name: &str, image: String| json!({ "metadata": {}, "spec": { "containers": [{ "name": name, "image": image }] } });
         let core_dns = json!({
             "apiVersion": "apps/v1", "kind": "Deployment", "metadata": meta("coredns"),
             "spec": { "template": template(
@@ -117,7 +124,7 @@ impl Guest {
             && expiry(found).is_none_or(|expires| expires > now())
     }
 
-    /// Registers a Node and its system Pods.
+    /// Registers a Node and its static Pods.
     pub fn register(&mut self, boot: &FirstBoot, address: &str, version: &str) {
         let name = &boot.name;
         let mut labels = json!({
@@ -157,9 +164,6 @@ impl Guest {
             let meta = json!({ "annotations": { "kubernetes.io/config.mirror": "1" } });
             self.run_pod(&format!("{component}-{name}"), name, meta);
         }
-        let owner = json!({ "ownerReferences": [{ "apiVersion": "apps/v1", "kind": "DaemonSet",
-            "name": "kube-proxy", "uid": "kube-proxy", "controller": true }] });
-        self.run_pod(&format!("kube-proxy-{name}"), name, owner);
     }
 
     /// Labels and taints a control-plane Node.
@@ -173,7 +177,7 @@ impl Guest {
             });
     }
 
-    /// Updates Node readiness, deletes expired tokens and orphaned Pods, and schedules CoreDNS.
+    /// Updates Node readiness, deletes expired tokens and orphaned Pods, and runs kubeadm's add-ons.
     pub fn run_controllers(&mut self, grace: Duration) {
         let network = "/apis/apps/v1/namespaces/kube-flannel/daemonsets/kube-flannel";
         let connected = self.objects.get(network).is_some();
@@ -198,6 +202,8 @@ impl Guest {
         for key in expired {
             self.objects.remove(&key);
         }
+        self.sign_cluster_info();
+        self.roll_out_kube_proxy();
         self.place_pods();
     }
 
@@ -239,6 +245,19 @@ impl Guest {
             "spec": { "nodeName": node }, "status": { "phase": "Running" },
         });
         self.objects.put(&format!("{SYSTEM}/pods/{name}"), pod);
+    }
+
+    /// Returns whether a Node is cordoned, and runs only DaemonSet and static Pods.
+    pub(crate) fn is_drained(&self, name: &str) -> bool {
+        let node = self.objects.get(&format!("{NODES}{name}"));
+        let all = self.objects.with_prefix("/api/v1/namespaces/");
+        let mut pods = all.filter(|(_, pod)| pod["spec"]["nodeName"] == name);
+        let stays = |meta: &Value| {
+            meta["ownerReferences"][0]["kind"] == "DaemonSet"
+                || meta["annotations"]["kubernetes.io/config.mirror"].is_string()
+        };
+        node.is_some_and(|node| node["spec"]["unschedulable"] == true)
+            && pods.all(|(_, pod)| stays(&pod["metadata"]))
     }
 
     /// Returns the Node names.

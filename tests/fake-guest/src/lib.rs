@@ -11,10 +11,11 @@
 //! - Unsupported requests are rejected and recorded in [`world::World::unknown`].
 //!
 //! # Caveats
-//! - A join finds its guest by CA hash, not through the endpoint.
+//! - A join finds its guest by name. A closed endpoint holds it up, but one without backends does not.
 //! - A snapshot is a reference to objects in this process, so a rehearsal cannot open it.
 //! - Discovery lists only ConfigMaps, so add-ons can contain nothing else.
-//! - Objects are not validated, and any valid client certificate is authorized.
+//! - Objects are not validated, and only `cluster-admin` grants access.
+//! - There are no service account tokens, encryption or PodDisruptionBudgets.
 
 mod boot;
 pub mod conformance;

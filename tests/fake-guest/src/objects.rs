@@ -39,6 +39,14 @@ impl Objects {
         if let Some(spec) = spec.filter(|spec| spec.get("unschedulable") == Some(&json!(false))) {
             spec.remove("unschedulable");
         }
+        if key.starts_with("/apis/apps/") {
+            let before = self.all.get(key).unwrap_or(&Value::Null);
+            let generation = before["metadata"]["generation"]
+                .as_u64()
+                .unwrap_or_default();
+            object["metadata"]["generation"] =
+                json!(generation + u64::from(before["spec"] != object["spec"]));
+        }
         let before = self.all.get(key).map(|object| object["metadata"].clone());
         let metadata = &mut object["metadata"];
         metadata["resourceVersion"] = json!(self.version.to_string());
@@ -170,6 +178,14 @@ impl Objects {
                     return Reply::error(422, "Invalid", message);
                 };
                 changed
+            }
+            (Some(mut object), "application/merge-patch+json") => {
+                let version = object["metadata"]["resourceVersion"].clone();
+                json_patch::merge(&mut object, &request.body);
+                if object["metadata"]["resourceVersion"] != version {
+                    return Reply::error(409, "Conflict", "the object has been modified");
+                }
+                object
             }
             // The operator's applies never drop a field, so a merge is enough.
             (Some(before), _) => merged(before, &request.body),

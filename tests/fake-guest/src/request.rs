@@ -19,6 +19,17 @@ pub struct Request {
     pub body: Value,
 }
 
+/// Who sends a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Caller {
+    /// There is no client certificate.
+    Anonymous,
+    /// The server does not trust the certificate.
+    Untrusted,
+    /// The groups of a valid certificate.
+    Groups(Vec<String>),
+}
+
 /// The path of a collection or object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResourcePath {

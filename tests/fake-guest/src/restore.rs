@@ -42,19 +42,15 @@ impl World {
         )
     }
 
-    /// Connects workers to whichever control plane with their CA is up: the restored one, or the
+    /// Connects workers to whichever control plane of their guest is up: the restored one, or the
     /// old one after a cancel.
     pub(crate) fn follow_endpoints(&mut self) {
-        for ca_hash in self.restored.clone() {
-            let serving: Vec<u64> = self.available(&ca_hash).map(|(id, _)| *id).collect();
+        for cluster in self.restored.clone() {
+            let serving: Vec<u64> = self.available(&cluster).map(|(id, _)| *id).collect();
             let Some(&id) = serving.first() else { continue };
             let is_worker = |key: &&Key| {
-                let disk = self
-                    .running
-                    .get(*key)
-                    .and_then(|run| self.disks.get(&run.disk));
-                disk.and_then(|disk| disk.boot.as_ref())
-                    .is_some_and(|boot| boot.ca_hash == ca_hash && !boot.is_control_plane())
+                self.booted(key)
+                    .is_some_and(|(disk, boot)| disk.cluster == cluster && !boot.is_control_plane())
             };
             let others = self.machines.iter().filter(|(other, _)| **other != id);
             let workers = others.flat_map(|(_, machines)| machines).filter(is_worker);

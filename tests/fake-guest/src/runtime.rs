@@ -61,6 +61,7 @@ impl FakeGuests {
         tasks.spawn(server::serve(listeners.etcd, ETCD_PORT, shared.clone()));
         tasks.spawn(watch::vmis(shared.clone()));
         tasks.spawn(watch::slices(shared.clone()));
+        tasks.spawn(watch::endpoints(shared.clone()));
         tasks.spawn(run_clock(shared.clone()));
         Ok(Self {
             shared,

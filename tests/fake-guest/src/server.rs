@@ -16,7 +16,7 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::interceptor::{Admission, Outcome};
 use crate::reply::Reply;
-use crate::request::Request;
+use crate::request::{Caller, Request};
 use crate::runtime::Shared;
 use crate::world::{API_PORT, ETCD_PORT};
 
@@ -56,24 +56,24 @@ async fn serve_connection(stream: TcpStream, port: u16, shared: Arc<Shared>) -> 
         return Ok(());
     };
     let address = *local.ip();
-    let config = shared
+    let configs = shared
         .serving(address)
         .context("no machine at this address")?;
     let config = if port == API_PORT {
-        config.api
+        configs.api.clone()
     } else {
-        config.etcd
+        configs.etcd.clone()
     };
     let stream = TlsAcceptor::from(config).accept(stream).await?;
-    let authenticated = stream.get_ref().1.peer_certificates().is_some();
+    let caller = configs.authenticate(stream.get_ref().1.peer_certificates().unwrap_or_default());
     let service = service_fn(move |request: http::Request<Incoming>| {
-        let shared = shared.clone();
+        let (shared, caller) = (shared.clone(), caller.clone());
         async move {
             let is_watch = request
                 .uri()
                 .query()
                 .is_some_and(|query| query.contains("watch=true"));
-            let response = handle(address, port, request, authenticated, shared).await?;
+            let response = handle(address, port, request, caller, shared).await?;
             // The operator watches only Services, and a fake guest has none to report.
             Ok::<_, ConnectionClosed>(if is_watch && response.status().is_success() {
                 response.map(|_| StreamBody::new(futures::stream::pending()).boxed())
@@ -92,7 +92,7 @@ async fn handle(
     address: Ipv4Addr,
     port: u16,
     request: http::Request<Incoming>,
-    authenticated: bool,
+    caller: Caller,
     shared: Arc<Shared>,
 ) -> Result<http::Response<Full<Bytes>>, ConnectionClosed> {
     let (parts, body) = request.into_parts();
@@ -117,14 +117,12 @@ async fn handle(
     if !is_write(port, &request) {
         let reply = shared
             .world()
-            .handle(address, port, &request, authenticated, Instant::now());
+            .handle(address, port, &request, &caller, Instant::now());
         return respond(reply).await;
     }
     let line = format!("guest: {} {}", request.method, request.path);
     let reply = match shared.interceptor.admit(&line) {
-        Admission::Pass => {
-            execute_write(address, port, &request, authenticated, &shared, &line).await
-        }
+        Admission::Pass => execute_write(address, port, &request, &caller, &shared, &line).await,
         Admission::Reject(status) if port == ETCD_PORT => {
             let body = json!({ "code": 2, "message": "injected fault" });
             Reply::Json(status, body)
@@ -136,7 +134,7 @@ async fn handle(
             // Spawned, so that the write outlives the connection.
             tokio::spawn(async move {
                 tokio::time::sleep(wait).await;
-                execute_write(address, port, &request, authenticated, &shared, &line).await
+                execute_write(address, port, &request, &caller, &shared, &line).await
             });
             std::future::pending().await
         }
@@ -149,13 +147,13 @@ async fn execute_write(
     address: Ipv4Addr,
     port: u16,
     request: &Request,
-    authenticated: bool,
+    caller: &Caller,
     shared: &Shared,
     line: &str,
 ) -> Reply {
     let reply = shared
         .world()
-        .handle(address, port, request, authenticated, Instant::now());
+        .handle(address, port, request, caller, Instant::now());
     let sent = match reply.status() {
         Some(status) => {
             let outcome = Outcome::from_response(status, reply.body());

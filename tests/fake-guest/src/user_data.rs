@@ -9,7 +9,7 @@ use serde_json::Value;
 
 const KUBEADM_CONFIG_PATH: &str = "/run/kubeadm/kubeadm.yaml";
 const BOOTSTRAP_PATH: &str = "/usr/local/lib/guestcluster/bootstrap";
-const CA_CERT_PATH: &str = "/etc/kubernetes/pki/ca.crt";
+const PKI_DIR: &str = "/etc/kubernetes/pki/";
 
 /// Parsed user-data.
 #[derive(Clone, Debug, PartialEq)]
@@ -43,6 +43,12 @@ pub struct FirstBoot {
     pub token: String,
     /// Hash of the CA's public key, `sha256:…`.
     pub ca_hash: String,
+    /// The CAs that a control-plane machine trusts. The first one signs.
+    pub trusted: Vec<Certificate>,
+    /// The files in a control-plane machine's PKI directory.
+    pub pki: BTreeMap<String, String>,
+    /// Whether the `addon` phase runs.
+    pub installs_addons: bool,
     /// `host:port` of the guest's API.
     pub endpoint: String,
 }
@@ -63,6 +69,13 @@ pub enum Command {
 }
 
 impl FirstBoot {
+    /// Returns whether this control-plane machine accepts the certificates of `other`.
+    pub(crate) fn trusts(&self, other: &Self) -> bool {
+        self.trusted
+            .iter()
+            .any(|ca| ca.public_key_hash().to_string() == other.ca_hash)
+    }
+
     /// Returns whether the machine runs an API server and etcd.
     pub fn is_control_plane(&self) -> bool {
         !matches!(
@@ -93,11 +106,16 @@ impl UserData {
             .split("\n---\n")
             .map(serde_json::from_str)
             .collect::<Result<_, _>>()?;
+        let files = config["write_files"].as_array().into_iter().flatten();
+        let pki = files.filter_map(|file| {
+            let name = file["path"].as_str()?.strip_prefix(PKI_DIR)?;
+            Some((name.to_owned(), file["content"].as_str()?.to_owned()))
+        });
         Ok(Self::FirstBoot(Box::new(FirstBoot {
             snapshot_server: file(BOOTSTRAP_PATH).and_then(snapshot_server),
             waits_for_turn: file("/run/guestcluster/turn").is_some()
                 || file(BOOTSTRAP_PATH).and_then(gate_port).is_some(),
-            ..first_boot(&documents, file(CA_CERT_PATH))?
+            ..first_boot(&documents, pki.collect())?
         })))
     }
 }
@@ -120,7 +138,11 @@ fn snapshot_server(bootstrap: &str) -> Option<SocketAddrV4> {
     .ok()
 }
 
-fn first_boot(documents: &[Value], ca: Option<&str>) -> anyhow::Result<FirstBoot> {
+fn first_boot(documents: &[Value], pki: BTreeMap<String, String>) -> anyhow::Result<FirstBoot> {
+    let trusted = pki
+        .get("ca.crt")
+        .map(|pem| Certificate::from_pem_bundle(pem));
+    let trusted = trusted.transpose()?.unwrap_or_default();
     let of_kind = |kind: &str| documents.iter().find(|document| document["kind"] == kind);
     let text = |value: &Value| value.as_str().map(str::to_owned);
     let (document, command) = match (of_kind("InitConfiguration"), of_kind("JoinConfiguration")) {
@@ -135,45 +157,43 @@ fn first_boot(documents: &[Value], ca: Option<&str>) -> anyhow::Result<FirstBoot
         }
         (None, None) => anyhow::bail!("neither init nor join"),
     };
-    let advertise = ["/localAPIEndpoint", "/controlPlane/localAPIEndpoint"];
-    let advertise = advertise.iter().find_map(|path| {
-        document.pointer(path)?["advertiseAddress"]
-            .as_str()?
-            .parse()
-            .ok()
-    });
     let registration = &document["nodeRegistration"];
     let discovery = &document["discovery"]["bootstrapToken"];
     let (token, endpoint, ca) = match &command {
-        Command::Init { cluster } => {
-            let ca = Certificate::from_pem(ca.context("no CA certificate")?)?;
-            (
-                text(&document["bootstrapTokens"][0]["token"]),
-                text(&cluster["controlPlaneEndpoint"]),
-                Some(ca.public_key_hash().to_string()),
-            )
-        }
+        Command::Init { cluster } => (
+            text(&document["bootstrapTokens"][0]["token"]),
+            text(&cluster["controlPlaneEndpoint"]),
+            trusted.first().map(|ca| ca.public_key_hash().to_string()),
+        ),
         Command::Join { .. } => (
             text(&discovery["token"]),
             text(&discovery["apiServerEndpoint"]),
             text(&discovery["caCertHashes"][0]),
         ),
     };
+    let skipped = document["skipPhases"].to_string();
     Ok(FirstBoot {
         name: text(&registration["name"]).context("no Node name")?,
         command,
-        advertise,
+        advertise: advertise(document),
         labels: labels(&registration["kubeletExtraArgs"]),
         taints: registration["taints"].clone(),
-        mark_control_plane: !document["skipPhases"]
-            .to_string()
-            .contains("mark-control-plane"),
+        mark_control_plane: !skipped.contains("mark-control-plane"),
+        installs_addons: !skipped.contains(r#""addon""#),
+        trusted,
+        pki,
         snapshot_server: None,
         waits_for_turn: false,
         token: token.context("no token")?,
         ca_hash: ca.context("no CA hash")?,
         endpoint: endpoint.context("no endpoint")?,
     })
+}
+
+fn advertise(document: &Value) -> Option<Ipv4Addr> {
+    let paths = ["/localAPIEndpoint", "/controlPlane/localAPIEndpoint"];
+    let endpoint = paths.iter().find_map(|path| document.pointer(path))?;
+    endpoint["advertiseAddress"].as_str()?.parse().ok()
 }
 
 fn labels(arguments: &Value) -> BTreeMap<String, String> {

@@ -1,4 +1,4 @@
-//! Mirrors VMIs and EndpointSlices into the simulation.
+//! Mirrors VMIs, Services and EndpointSlices into the simulation.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::Ipv4Addr;
@@ -9,8 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use futures::StreamExt as _;
 use guestcluster_api::{labels, names};
-use guestcluster_pki::{CertificateAuthority, SecretData};
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
 use kube::runtime::watcher::{Config, Event, watcher};
@@ -155,11 +154,9 @@ async fn power_on(
             .and_then(|disk| disk.boot.clone()),
     };
     if let Some(boot) = boot.filter(crate::user_data::FirstBoot::is_control_plane) {
-        let kubernetes = read_ca(&secrets, &names::secrets::ca(cluster)).await?;
-        let etcd = read_ca(&secrets, &names::secrets::etcd(cluster)).await?;
-        shared.serve(address, TlsConfigs::new(&kubernetes, &etcd, &boot)?);
+        shared.serve(address, TlsConfigs::new(&boot)?);
         if let Some(server) = boot.snapshot_server {
-            let config = crate::tls::client(&etcd, &boot.name)?;
+            let config = crate::tls::client(&boot)?;
             tokio::spawn(restore::download(
                 shared.clone(),
                 disk.clone(),
@@ -170,6 +167,7 @@ async fn power_on(
     }
     shared.network.add(address).await?;
     let machine = PowerOn {
+        cluster: cluster.clone(),
         vmi_uid: vmi.uid().unwrap_or_default(),
         address,
         disk,
@@ -178,18 +176,6 @@ async fn power_on(
     };
     shared.world().power_on(&key(vmi), machine, Instant::now());
     Ok(())
-}
-
-async fn read_ca(secrets: &Api<Secret>, name: &str) -> anyhow::Result<CertificateAuthority> {
-    let data = secrets.get(name).await?.data.unwrap_or_default();
-    let text = |value: &[u8]| String::from_utf8_lossy(value).into_owned();
-    let data: Vec<(String, String)> = data
-        .into_iter()
-        .map(|(key, value)| (key, text(&value.0)))
-        .collect();
-    let data = data.iter().map(|(key, value)| (&**key, value.clone()));
-    let data: SecretData = data.collect();
-    Ok(CertificateAuthority::from_secret(&data)?)
 }
 
 /// Returns the Kubernetes version from the tag of the disk's source image.
@@ -245,6 +231,35 @@ pub async fn slices(shared: Arc<Shared>) {
         shared
             .world()
             .set_service_endpoint(&service, address, Instant::now());
+    }
+}
+
+/// Watches which endpoint Services are closed.
+pub async fn endpoints(shared: Arc<Shared>) {
+    let api = Api::<Service>::all(shared.client.clone());
+    let mut events = pin!(watcher(api, Config::default().labels(labels::CLUSTER)));
+    while let Some(event) = events.next().await {
+        let service = match event {
+            Ok(Event::InitApply(service) | Event::Apply(service)) => service,
+            Ok(Event::Delete(_) | Event::Init | Event::InitDone) => continue,
+            Err(_) => {
+                tokio::time::sleep(RETRY_DELAY).await;
+                continue;
+            }
+        };
+        let (namespace, name) = key(&service);
+        let cluster = service.labels().get(labels::CLUSTER).cloned();
+        let Some(cluster) = cluster.filter(|own| names::endpoint_service(own) == name) else {
+            continue;
+        };
+        let selects = service
+            .spec
+            .and_then(|spec| spec.selector?.remove(labels::ENDPOINT));
+        if selects.as_deref() == Some(labels::ENDPOINT_CLOSED) {
+            shared.world().closed.insert((namespace, cluster));
+        } else {
+            shared.world().closed.remove(&(namespace, cluster));
+        }
     }
 }
 

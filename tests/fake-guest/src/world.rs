@@ -1,14 +1,13 @@
 //! The simulation state of all fake machines and guests. It has no I/O or clock.
 
+mod requests;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use crate::gateway;
 use crate::guest::{Connected, Guest};
 use crate::objects::Objects;
-use crate::reply::Reply;
-use crate::request::Request;
 use crate::timing::Timing;
 use crate::user_data::{FirstBoot, UserData};
 
@@ -17,13 +16,9 @@ pub const API_PORT: u16 = 6443;
 /// The etcd client port.
 pub const ETCD_PORT: u16 = 2379;
 
-/// How long an API server waits when etcd has no leader.
-const NO_LEADER_TIMEOUT: Duration = Duration::from_secs(7);
 const CONTROLLER_INTERVAL: Duration = Duration::from_millis(100);
-/// How long requests to a partitioned machine hang.
-const PARTITION_DELAY: Duration = Duration::from_secs(3600);
 
-/// Namespace and name of a machine.
+/// Namespace and name of a machine or a GuestCluster.
 pub type Key = (String, String);
 
 /// Bootstrap progress, persisted on the disk.
@@ -47,6 +42,8 @@ pub enum Stage {
 /// The state of a root disk.
 #[derive(Clone, Debug, Default)]
 pub struct Disk {
+    /// The GuestCluster.
+    pub cluster: Key,
     /// Bootstrap progress.
     pub stage: Stage,
     /// ID of the guest.
@@ -83,6 +80,8 @@ pub struct RunningMachine {
 /// A machine to be powered on.
 #[derive(Clone, Debug)]
 pub struct PowerOn {
+    /// Name of the GuestCluster.
+    pub cluster: String,
     /// UID of the VMI.
     pub vmi_uid: String,
     /// Pod IP.
@@ -113,8 +112,14 @@ pub struct World {
     pub(crate) machines: BTreeMap<u64, BTreeSet<Key>>,
     /// The objects of each snapshot, by its ID.
     pub(crate) snapshots: BTreeMap<u64, Objects>,
-    /// The CA hashes that several etcd clusters share, because of a restore.
-    pub(crate) restored: BTreeSet<String>,
+    /// The GuestClusters that have several etcd clusters, because of a restore.
+    pub(crate) restored: BTreeSet<Key>,
+    /// The GuestClusters whose endpoint Service selects no machine.
+    pub(crate) closed: BTreeSet<Key>,
+    /// For each restore, the GuestCluster and the Nodes in the snapshot.
+    pub restored_nodes: Vec<(Key, Vec<String>)>,
+    /// The UIDs of the VMIs whose Node was drained when they stopped.
+    pub drained: BTreeSet<String>,
     /// Invariant violations.
     pub violations: Vec<String>,
     /// Unsupported requests.
@@ -136,6 +141,9 @@ impl World {
             machines: BTreeMap::new(),
             snapshots: BTreeMap::new(),
             restored: BTreeSet::new(),
+            closed: BTreeSet::new(),
+            restored_nodes: Vec::new(),
+            drained: BTreeSet::new(),
             violations: Vec::new(),
             unknown: Vec::new(),
             boot_errors: Vec::new(),
@@ -163,6 +171,7 @@ impl World {
             partitioned: false,
             console: Vec::new(),
         };
+        disk.cluster = (key.0.clone(), on.cluster);
         disk.version = disk.version.take().or(on.version);
         match (disk.stage, on.user_data) {
             (Stage::Fresh, UserData::FirstBoot(boot)) => {
@@ -191,7 +200,15 @@ impl World {
 
     /// Powers a machine off.
     pub fn power_off(&mut self, key: &Key) {
-        self.running.remove(key);
+        if let Some(run) = self.running.remove(key) {
+            let guest = self
+                .disks
+                .get(&run.disk)
+                .and_then(|disk| self.guests.get(&disk.guest?));
+            if guest.is_some_and(|guest| guest.is_drained(&key.1)) {
+                self.drained.insert(run.vmi_uid);
+            }
+        }
         for machines in self.machines.values_mut() {
             machines.remove(key);
         }
@@ -247,104 +264,6 @@ impl World {
         }
     }
 
-    /// Handles a request to a machine. `authenticated` means the client certificate is valid.
-    pub fn handle(
-        &mut self,
-        address: Ipv4Addr,
-        port: u16,
-        request: &Request,
-        authenticated: bool,
-        now: Instant,
-    ) -> Reply {
-        self.now = now;
-        let found = self.running.iter().find(|(_, run)| run.address == address);
-        let Some((key, run)) = found.map(|(key, run)| (key.clone(), run.clone())) else {
-            return Reply::Closed;
-        };
-        if run.partitioned {
-            return Reply::Delayed(PARTITION_DELAY, Box::new(Reply::Closed));
-        }
-        let disk = self.disks.get(&run.disk).cloned().unwrap_or_default();
-        let Some(id) = disk.guest.filter(|_| run.up_at <= now) else {
-            return Reply::Closed;
-        };
-        match port {
-            ETCD_PORT => self.handle_etcd(id, &key.1, request, now),
-            _ => self.handle_api(id, &key.1, request, authenticated),
-        }
-    }
-
-    fn handle_etcd(&mut self, id: u64, machine: &str, request: &Request, now: Instant) -> Reply {
-        let connected = self.connected(id);
-        let timing = self.timing.etcd;
-        let Some(guest) = self.guests.get_mut(&id) else {
-            return Reply::Closed;
-        };
-        let own = guest
-            .etcd
-            .member_on(machine)
-            .filter(|m| m.started.is_some());
-        // Removed and unstarted members do not listen.
-        let Some(own) = own.cloned() else {
-            return Reply::Closed;
-        };
-        if request.path == "/v3/maintenance/snapshot" {
-            let objects = guest.objects.clone();
-            return self.take_snapshot(objects);
-        }
-        let env = crate::etcd::Environment {
-            connectivity: &connected,
-            timing,
-            now,
-        };
-        let new_id = rand::random();
-        let (path, body) = (&request.path, &request.body);
-        let reply = gateway::handle(&mut guest.etcd, &own, env, path, body, new_id);
-        if reply.status() == Some(404) && reply.body().is_none() {
-            self.unknown.push(format!("etcd: {}", request.path));
-        }
-        reply
-    }
-
-    fn handle_api(
-        &mut self,
-        id: u64,
-        machine: &str,
-        request: &Request,
-        authenticated: bool,
-    ) -> Reply {
-        let serves = self.serves(id, machine);
-        let Some(guest) = self.guests.get_mut(&id) else {
-            return Reply::Closed;
-        };
-        if guest.etcd.member_on(machine).is_none_or(|own| own.learner) {
-            // The API server listens only once its etcd member votes.
-            return Reply::Closed;
-        }
-        match &*request.path {
-            "/readyz" | "/livez" | "/healthz" if serves => Reply::Text(200, "ok".to_owned()),
-            "/readyz" | "/livez" | "/healthz" => {
-                Reply::Text(500, "[-]etcd failed: reason withheld\n".to_owned())
-            }
-            path if !authenticated => {
-                let message = format!("User \"system:anonymous\" cannot use path {path}");
-                Reply::error(403, "Forbidden", message)
-            }
-            _ if !serves => {
-                let reply = Reply::error(500, "", "etcdserver: request timed out");
-                Reply::Delayed(NO_LEADER_TIMEOUT, Box::new(reply))
-            }
-            _ => {
-                let reply = guest.objects.handle(request);
-                if reply.status() == Some(405) {
-                    self.unknown
-                        .push(format!("{} {}", request.method, request.path));
-                }
-                reply
-            }
-        }
-    }
-
     /// Returns whether the machine's API server is ready.
     pub fn serves(&self, id: u64, machine: &str) -> bool {
         let Some(guest) = self.guests.get(&id) else {
@@ -363,13 +282,26 @@ impl World {
         connected.keys().any(|machine| self.serves(id, machine))
     }
 
-    /// Returns the available guests with this CA.
+    /// Returns the available guests of a GuestCluster.
     pub(crate) fn available<'a>(
         &'a self,
-        ca_hash: &'a str,
+        cluster: &'a Key,
     ) -> impl Iterator<Item = (&'a u64, &'a Guest)> {
         let guests = self.guests.iter();
-        guests.filter(move |(id, guest)| guest.ca_hash == ca_hash && self.is_available(**id))
+        guests.filter(move |(id, guest)| guest.cluster == *cluster && self.is_available(**id))
+    }
+
+    /// Returns the disk of a running machine, and its kubeadm configuration.
+    pub(crate) fn booted(&self, key: &Key) -> Option<(&Disk, &FirstBoot)> {
+        let disk = self.disks.get(&self.running.get(key)?.disk)?;
+        Some((disk, disk.boot.as_ref()?))
+    }
+
+    /// Returns the machines whose API server is ready.
+    pub(crate) fn servers(&self, id: u64) -> Vec<(&Disk, &FirstBoot)> {
+        let machines = self.machines.get(&id).into_iter().flatten();
+        let serving = machines.filter(|key| self.serves(id, &key.1));
+        serving.filter_map(|key| self.booted(key)).collect()
     }
 
     /// Returns the running etcd members that peers can reach through their Service.
@@ -395,13 +327,24 @@ impl World {
             return;
         }
         let machines = self.machines.get(&id).into_iter().flatten();
+        let servers = self.servers(id);
+        let is_accepted = |(disk, boot): (&Disk, &FirstBoot)| {
+            (boot.is_control_plane() || !self.closed.contains(&disk.cluster))
+                && servers.iter().any(|(_, server)| server.trusts(boot))
+        };
+        let cas = servers.iter().flat_map(|(_, server)| &server.trusted);
+        let cas: Vec<String> = cas.map(|ca| ca.pem().to_owned()).collect();
         let alive = machines.filter(|key| {
             let run = self.running.get(*key);
             run.is_some_and(|run| !run.partitioned && run.up_at <= now)
+                && self.booted(key).is_some_and(is_accepted)
         });
         let alive: Vec<String> = alive.map(|key| key.1.clone()).collect();
         if let Some(guest) = self.guests.get_mut(&id) {
             guest.last_sync = now;
+            for ca in &cas {
+                guest.publish_client_ca(ca);
+            }
             guest
                 .heartbeats
                 .extend(alive.into_iter().map(|name| (name, now)));

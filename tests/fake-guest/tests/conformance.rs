@@ -3,20 +3,28 @@
 //! The e2e group `fake-conformance` records and verifies `exchanges.json`. To re-record, delete the file and
 //! run that group.
 
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use guestcluster_fake_guest::Timing;
 use guestcluster_fake_guest::conformance::{Exchange, Target, Transport, run_script};
 use guestcluster_fake_guest::reply::Reply;
-use guestcluster_fake_guest::request::Request;
+use guestcluster_fake_guest::request::{Caller, Request};
 use guestcluster_fake_guest::user_data::{Command, FirstBoot, UserData};
 use guestcluster_fake_guest::world::{API_PORT, ETCD_PORT, Key, PowerOn, World};
+use guestcluster_pki::{CA_LIFETIME, CaKind, CertificateAuthority, Validity};
 use serde_json::{Value, json};
 
 const CONTROL_PLANE_IP: Ipv4Addr = Ipv4Addr::new(10, 244, 0, 10);
 const WORKER_IP: Ipv4Addr = Ipv4Addr::new(10, 244, 0, 11);
 const TOKEN: &str = "abcdef.0123456789abcdef";
+
+static CA: LazyLock<CertificateAuthority> = LazyLock::new(|| {
+    let validity = Validity::starting(1_800_000_000, CA_LIFETIME);
+    CertificateAuthority::generate(CaKind::Kubernetes, validity).unwrap()
+});
 
 struct FakeGuest {
     world: World,
@@ -62,6 +70,7 @@ impl FakeGuest {
     fn power_on(&mut self, name: &str, address: Ipv4Addr, boot: FirstBoot) {
         let key: Key = ("truth".to_owned(), name.to_owned());
         let on = PowerOn {
+            cluster: "truth".to_owned(),
             vmi_uid: name.to_owned(),
             address,
             disk: name.to_owned(),
@@ -85,9 +94,13 @@ impl FakeGuest {
         } else {
             API_PORT
         };
-        let authenticated = to != Target::AnonymousApi;
+        let caller = if to == Target::AnonymousApi {
+            Caller::Anonymous
+        } else {
+            Caller::Groups(vec!["system:masters".to_owned()])
+        };
         self.world
-            .handle(CONTROL_PLANE_IP, port, request, authenticated, self.now)
+            .handle(CONTROL_PLANE_IP, port, request, &caller, self.now)
     }
 }
 
@@ -107,7 +120,10 @@ fn boot(name: &str, command: Command) -> FirstBoot {
         snapshot_server: None,
         waits_for_turn: false,
         token: TOKEN.to_owned(),
-        ca_hash: "sha256:1".to_owned(),
+        ca_hash: CA.certificate().public_key_hash().to_string(),
+        trusted: vec![CA.certificate().clone()],
+        pki: BTreeMap::new(),
+        installs_addons: true,
         endpoint: "10.79.0.1:6443".to_owned(),
     }
 }
