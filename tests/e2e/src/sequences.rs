@@ -6,11 +6,14 @@
 //! # Invariants
 //! - No backup, volume, add-on object or guest's data is lost unless the docs say so ([`invariants`]).
 //! - A guest never exceeds its class ([`invariants`]).
+//! - Actions have their effect, and no worker is replaced without a request ([`effects`]).
 //! - Every failure names a way out, and following it works ([`way_out`]).
 //!
 //! A seed fixes the actions, but not their timing.
 
 mod actions;
+mod day_two;
+mod effects;
 mod invariants;
 mod manifests;
 mod plan;
@@ -28,10 +31,11 @@ use crate::cluster::Cluster;
 use crate::env::TestEnv;
 use crate::scenario;
 use crate::suite::Scenario;
+use effects::Effects;
 use invariants::{Deletions, ExpectedState};
 use plan::Plan;
 
-/// The seeds of CI, chosen so that a few short sequences use every feature.
+/// The seeds of CI, chosen so that a few short sequences contain every action.
 const SEEDS: [u64; 4] = [33, 43, 81, 1168];
 /// The default of `GUESTCLUSTER_STEPS`.
 const STEPS: u64 = 3;
@@ -96,6 +100,7 @@ struct Sequence<'a> {
     /// Makes names and revisions unique.
     counter: u32,
     expected: ExpectedState,
+    effects: Effects,
     /// What has been done, for the report.
     log: Vec<String>,
 }
@@ -115,11 +120,12 @@ async fn run_seed(
         guest: Cluster::new(env, &namespace, "g"),
         fakes,
         deletions,
-        manifest: manifests::guest(plan.schedule),
+        manifest: manifests::guest(env, plan.schedule),
         plan,
         offered: None,
         counter: 0,
         expected: ExpectedState::default(),
+        effects: Effects::default(),
         log: Vec::new(),
     };
     let started = Instant::now();
@@ -148,7 +154,7 @@ impl Sequence<'_> {
             let seconds = started.elapsed().as_secs();
             self.log
                 .push(format!("{seconds:3} s {action:?}, then {wait:?}"));
-            self.act(action).await?;
+            Box::pin(self.act(action)).await?;
             self.wait(wait).await?;
         }
         self.wait_for_retention().await

@@ -1,13 +1,14 @@
 //! Carries out the actions, with the commands that the docs give.
 
 use anyhow::{Context as _, Result};
-use guestcluster_api::{GuestCluster, labels};
+use guestcluster_api::{GuestCluster, GuestClusterBackup, labels};
 use kube::Api;
 use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 
 use super::Sequence;
-use super::manifests::{ELSEWHERE, addons, object, workers};
+use super::effects::Effects;
+use super::manifests::{ELSEWHERE, VERSION, addons, object, version, workers};
 use super::plan::{Action, Wait};
 use super::way_out::TIMEOUT;
 use crate::kubectl::{apply, kubectl};
@@ -27,9 +28,15 @@ impl Sequence<'_> {
             Action::Pause(paused) => self.edit(json!({ "paused": paused })).await,
             Action::Hibernate => self.edit(json!({ "hibernated": true })).await,
             Action::Revoke => {
+                self.effects.revoke();
                 let credentials = json!({ "kubeconfigGeneration": self.next_number() });
                 self.edit(json!({ "credentials": credentials })).await
             }
+            Action::Upgrade => self.upgrade().await,
+            Action::Drain { control_plane } => self.drain(control_plane).await,
+            Action::Rotate => self.rotate(false).await,
+            Action::CancelRotation => self.rotate(true).await,
+            Action::Autoscale { grows } => self.autoscale(grows).await,
             Action::OfferClass => self.offer_class().await,
             Action::UseClass => self.use_class().await,
             Action::ReviseClass => self.publish_class(&self.offered_class()?).await,
@@ -60,7 +67,7 @@ impl Sequence<'_> {
         Ok(self.api().get_opt(self.guest.name).await?)
     }
 
-    async fn kubectl(&self, line: &str) -> Result<()> {
+    pub(super) async fn kubectl(&self, line: &str) -> Result<()> {
         let line = format!("-n {} {line}", self.guest.namespace);
         kubectl(self.guest.env, &line).await.map(drop)
     }
@@ -79,6 +86,9 @@ impl Sequence<'_> {
 
     /// Edits the GuestCluster, or the manifest while there is none.
     pub(super) async fn edit(&mut self, spec: Value) -> Result<()> {
+        if spec.get("workers").is_some() {
+            self.effects.release_workers();
+        }
         json_patch::merge(&mut self.manifest, &spec);
         if self.find().await?.is_some() {
             self.patch(&spec).await?;
@@ -112,7 +122,13 @@ impl Sequence<'_> {
 
     pub(super) async fn use_class(&mut self) -> Result<()> {
         let class = json!({ "name": self.offered_class()? });
-        self.edit(json!({ "classRef": class, "version": null, "image": null }))
+        let pinned = self
+            .find()
+            .await?
+            .as_ref()
+            .map(version)
+            .filter(|own| *own != VERSION);
+        self.edit(json!({ "classRef": class, "version": pinned, "image": null }))
             .await
     }
 
@@ -150,7 +166,22 @@ impl Sequence<'_> {
             backups.last()
         };
         let backup = backup.context("the guest has no completed backup")?;
-        self.request_restore(&["--backup", backup]).await
+        let saved = self
+            .namespaced::<GuestClusterBackup>()
+            .get(backup)
+            .await?
+            .status;
+        let saved = saved
+            .and_then(|status| status.kubernetes_version)
+            .context("the backup has no version")?;
+        if saved == version(&self.guest.get().await?) {
+            return self.request_restore(&["--backup", backup]).await;
+        }
+        // This undoes an upgrade, which may have replaced workers already.
+        self.effects.release_workers();
+        let patch = json!({ "spec": self.version_edit(&saved).await? }).to_string();
+        self.request_restore(&["--backup", backup, "--patch", &patch])
+            .await
     }
 
     async fn restore_elsewhere(&mut self) -> Result<()> {
@@ -231,6 +262,9 @@ impl Sequence<'_> {
         let is_orphaned = !self.guest.vms().await?.is_empty();
         self.expected
             .begin_guest(is_orphaned, self.offered.is_some());
+        if !is_orphaned {
+            self.effects = Effects::default();
+        }
         Ok(is_orphaned)
     }
 

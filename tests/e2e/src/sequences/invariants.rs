@@ -146,7 +146,10 @@ impl ExpectedState {
             lineage: self.lineage,
             started: status.start_time.as_ref()?.0,
             file: status.location.as_ref()?.file.clone(),
-            is_scheduled: backup.labels().contains_key(labels::BACKUP_TRIGGER),
+            is_scheduled: backup
+                .labels()
+                .get(labels::BACKUP_TRIGGER)
+                .is_some_and(|trigger| trigger == "schedule"),
             is_completed: false,
         };
         let known = self.backups.entry(backup.name_any()).or_insert(first_seen);
@@ -196,7 +199,7 @@ impl ExpectedState {
 }
 
 impl Sequence<'_> {
-    fn namespaced<K>(&self) -> Api<K>
+    pub(super) fn namespaced<K>(&self) -> Api<K>
     where
         K: kube::Resource<Scope = kube::core::NamespaceResourceScope, DynamicType = ()>,
     {
@@ -220,6 +223,7 @@ impl Sequence<'_> {
             self.check_machines().await?;
         }
         self.check_fake_guest()?;
+        self.effects.check_revoked().await?;
         if let Some(guest) = &guest {
             self.expected.may_prune |= prune(guest) == Some(true);
             self.expected.has_earlier_cas = guest
@@ -246,7 +250,7 @@ impl Sequence<'_> {
         );
         self.expected.may_prune = prune(guest).unwrap_or(self.expected.may_prune);
         self.expected.may_start_empty = false;
-        Ok(())
+        Box::pin(self.check_effects(guest)).await
     }
 
     /// Returns the completed backups whose file is gone.
@@ -365,7 +369,7 @@ impl Sequence<'_> {
         Ok(())
     }
 
-    /// Fails if two control planes ran, or an empty one replaced the guest's.
+    /// Fails if two control planes ran, an empty one replaced the guest's, or a join failed.
     fn check_fake_guest(&self) -> Result<()> {
         let prefix = format!("{}/", self.guest.namespace);
         let mut world = self.fakes.world();

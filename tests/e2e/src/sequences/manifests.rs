@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::Sequence;
 use crate::backup::storage::KEY;
 use crate::cluster::merge;
+use crate::env::TestEnv;
 use crate::kubectl::{apply, kubectl};
 
 /// The classes' bound on a worker's CPUs.
@@ -21,8 +22,31 @@ const OTHER_ADDON: &str = "dns";
 pub const BACKUPS: &str = "backups";
 /// A PVC that is labelled for backups, but that no class or guest names.
 pub const ELSEWHERE: &str = "elsewhere";
-const VERSION: &str = "v1.36.3";
-const IMAGE: &str = "registry.local/guest/node:v1.36.3";
+pub const VERSION: &str = "v1.36.3";
+pub const NEXT_VERSION: &str = "v1.37.2";
+/// The worker pool, and the autoscaler's limit for it, which fits the quota.
+pub const POOL: &str = "w";
+pub const MAX_WORKERS: usize = 3;
+
+/// Returns `spec.image`. A fake machine runs the version in the tag. The digest selects the image
+/// that the infrastructure has, so that the next minor's need not be built.
+pub fn image(env: &TestEnv, version: &str) -> Value {
+    let built = env
+        .infra()
+        .ok()
+        .and_then(|infra| infra.options().image.as_ref());
+    let digest = built.map_or_else(|| format!("sha256:{:064}", 0), |image| image.digest.clone());
+    json!({ "registry": format!("registry.local/guest/node:{version}@{digest}") })
+}
+
+/// Returns the version that a guest asks for, or else the classes' default.
+pub fn version(guest: &GuestCluster) -> &'static str {
+    if guest.spec.version == NEXT_VERSION {
+        NEXT_VERSION
+    } else {
+        VERSION
+    }
+}
 
 /// Returns the settings that are the same with and without a class.
 fn template(schedule: &str) -> Value {
@@ -39,7 +63,7 @@ fn template(schedule: &str) -> Value {
 }
 
 pub fn workers(replicas: u32, cpu: u32) -> Value {
-    json!([{ "name": "w", "replicas": replicas, "machine": { "cpu": cpu, "memory": "2Gi" } }])
+    json!([{ "name": POOL, "replicas": replicas, "machine": { "cpu": cpu, "memory": "2Gi" } }])
 }
 
 /// Returns `spec.addons`, without [`ADDON`] if it has no `prune`. The other add-on keeps the
@@ -58,9 +82,9 @@ pub fn prune(guest: &GuestCluster) -> Option<bool> {
 }
 
 /// Returns the first spec, which has no class.
-pub fn guest(schedule: &str) -> Value {
+pub fn guest(env: &TestEnv, schedule: &str) -> Value {
     let mut spec = json!({
-        "version": VERSION, "image": { "registry": IMAGE }, "workers": workers(0, 1), "addons": addons(Some(true)),
+        "version": VERSION, "image": image(env, VERSION), "workers": workers(1, 1), "addons": addons(Some(true)),
     });
     merge(&mut spec, &template(schedule));
     spec
@@ -112,14 +136,16 @@ impl Sequence<'_> {
     /// Creates a class or revises it, and rolls it out. Each revision replaces the workers.
     pub(super) async fn publish_class(&mut self, name: &str) -> Result<()> {
         let revision = self.next_number();
+        let versions = [VERSION, NEXT_VERSION]
+            .map(|version| json!({ "version": version, "image": image(self.guest.env, version) }));
         let class = json!({
             "revision": revision.to_string(), "defaultVersion": VERSION,
-            "versions": [{ "version": VERSION, "image": { "registry": IMAGE } }],
+            "versions": versions,
             "template": template(self.plan.schedule),
             "workerTemplate": { "machine": { "cpu": 1, "memory": "2Gi", "rootDisk": { "size": format!("{}Gi", 20 + revision) } } },
             "allowedOverrides": [
                 { "path": "workers[].machine.cpu", "max": MAX_CPU }, { "path": "addons.manifests" },
-                { "path": "hibernated" }, { "path": "credentials" },
+                { "path": "hibernated" }, { "path": "credentials" }, { "path": "workers[].autoscaling" },
             ],
             "quota": { "cpu": QUOTA_CPU },
         });

@@ -21,6 +21,19 @@ pub enum Action {
     Hibernate,
     /// Revokes the kubeconfigs.
     Revoke,
+    /// Sets the next minor version.
+    Upgrade,
+    /// Drains the host of the control plane or of a worker.
+    Drain {
+        control_plane: bool,
+    },
+    /// Takes the next step of a rotation.
+    Rotate,
+    CancelRotation,
+    /// Asks for one worker more or fewer, as the autoscaler does.
+    Autoscale {
+        grows: bool,
+    },
     /// Ties the namespace to a class, or to the other class.
     OfferClass,
     /// Sets `classRef` to the offered class.
@@ -60,6 +73,8 @@ pub enum Action {
 pub enum Wait {
     /// Until a restore reaches this phase, or as for `Idle`.
     Phase(RestorePhase),
+    /// Until a rollout has added a control-plane machine, or as for `Idle`.
+    Surge,
     /// Until the operator has finished, or waits for the user.
     Idle,
     /// Until the guest is ready. The user does whatever the status advises.
@@ -84,8 +99,10 @@ struct Generator {
     steps: Vec<(Action, Wait)>,
     has_classes: bool,
     is_paused: bool,
+    /// The steps taken of an unfinished rotation.
+    rotation_steps: u32,
     /// A weight for each feature. Few features at a time meet more often than all of them.
-    weights: [u32; 5],
+    weights: [u32; 7],
 }
 
 impl Plan {
@@ -93,9 +110,10 @@ impl Plan {
     pub fn generate(seed: u64, steps: u64) -> Self {
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed);
         let mut generator = Generator {
-            weights: [(); 5].map(|()| if rng.random() { 6 } else { 1 }),
+            weights: [(); 7].map(|()| if rng.random() { 6 } else { 1 }),
             has_classes: rng.random_ratio(1, 3),
             is_paused: false,
+            rotation_steps: 0,
             steps: Vec::new(),
             rng,
         };
@@ -169,15 +187,27 @@ impl Generator {
             Action::Restore { .. } | Action::Recreate { fails: false } if self.rng.random() => {
                 Wait::Phase(phases[self.rng.random_range(0..phases.len())])
             }
-            Action::Pause(true) => Wait::Idle,
+            Action::Upgrade | Action::Rotate if self.rng.random() => Wait::Surge,
+            Action::Pause(true) | Action::Hibernate => Wait::Idle,
             _ if self.is_paused || self.rng.random() => Wait::Idle,
             _ => Wait::Ready,
+        };
+        self.rotation_steps = match action {
+            Action::Rotate => (self.rotation_steps + 1) % 3,
+            Action::CancelRotation => 0,
+            _ => self.rotation_steps,
         };
         match action {
             Action::OfferClass => self.has_classes = true,
             Action::Pause(paused) => self.is_paused = paused,
             // The user has had to unpause the guest.
-            Action::Restore { .. } | Action::RestoreElsewhere | Action::AddVolume => {
+            Action::Restore { .. }
+            | Action::RestoreElsewhere
+            | Action::AddVolume
+            | Action::Drain { .. }
+            | Action::Rotate
+            | Action::CancelRotation
+            | Action::Autoscale { .. } => {
                 self.is_paused = false;
             }
             _ => {}
@@ -194,7 +224,7 @@ impl Generator {
             Action::Delete => return vec![apply, (3, Action::Recreate { fails: coin })],
             _ => {}
         }
-        let [edit, class, addon, backup, life] = self.weights;
+        let [edit, class, addon, backup, life, machines, keys] = self.weights;
         let (replicas, cpu) = (self.rng.random_range(1..=2), self.rng.random_range(1..=3));
         let offered = if self.has_classes { class } else { 0 };
         let is_restoring = matches!(last.1, Wait::Phase(_));
@@ -214,6 +244,18 @@ impl Generator {
             (u32::from(is_restoring), Action::Cancel),
             (2 * life, Action::AddVolume),
             (1, Action::RetainDisks(coin)),
+            (life, Action::Hibernate),
+            (2 * machines, Action::Upgrade),
+            (
+                2 * machines,
+                Action::Drain {
+                    control_plane: coin,
+                },
+            ),
+            (2 * machines, Action::Autoscale { grows: coin }),
+            (keys, Action::Revoke),
+            (2 * keys + 20 * self.rotation_steps, Action::Rotate),
+            (10 * self.rotation_steps.min(1), Action::CancelRotation),
             (life, Action::Orphan),
             (2 * life, Action::Delete),
         ];
@@ -234,25 +276,52 @@ fn depends_on(action: Action, (last, wait): (Action, Wait)) -> bool {
         | (A::OfferClass | A::UseClass, A::Resize { .. } | A::RestoreElsewhere)
         | (A::DeleteClass | A::Resize { .. } | A::AddVolume, A::Orphan)
         | (A::SetAddon { prune: false }, A::RemoveAddon)
-        | (A::RemoveAddon, A::Restore { .. })
+        | (A::RemoveAddon | A::Revoke | A::Upgrade, A::Restore { .. })
+        | (A::Hibernate, A::Revoke)
+        | (
+            A::Autoscale { grows: true },
+            A::Autoscale { grows: false } | A::Hibernate | A::Orphan,
+        )
         | (A::AddVolume, A::RetainDisks(_))
         | (A::RetainDisks(_) | A::Recreate { .. }, A::Delete) => true,
         (_, A::Cancel | A::Orphan) => matches!(wait, Wait::Phase(_)),
+        (_, A::Hibernate) => wait == Wait::Surge,
         _ => false,
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::mem::discriminant;
+
     use super::super::{SEEDS, STEPS};
-    use super::Plan;
+    use super::{Action, Plan};
+
+    fn actions(seed: u64) -> Vec<Action> {
+        let steps = Plan::generate(seed, STEPS).steps;
+        steps.into_iter().map(|(action, _)| action).collect()
+    }
 
     #[test]
-    fn default_seeds_use_every_feature() {
-        let text = format!("{:?}", SEEDS.map(|seed| Plan::generate(seed, STEPS)));
-        let features = "Resize,Pause(true),OfferClass,UseClass,RemoveAddon,(Restore ,Cancel,Orphan,Recreate,Hibernate,Revoke";
-        for feature in features.split(',') {
-            assert!(text.contains(feature), "no {feature} in {text}");
+    fn default_seeds_contain_every_action() {
+        let used = SEEDS.map(actions).concat();
+        for action in (0..2000).flat_map(actions) {
+            let is_same = |other: &Action| match action {
+                Action::Pause(true) | Action::Drain { .. } | Action::Autoscale { .. } => {
+                    *other == action
+                }
+                _ => discriminant(other) == discriminant(&action),
+            };
+            assert!(used.iter().any(is_same), "no seed has {action:?}");
         }
+    }
+
+    #[test]
+    fn a_default_seed_completes_a_rotation() {
+        let completes = |actions: &Vec<Action>| {
+            let mut parts = actions.split(|a| matches!(a, Action::CancelRotation | Action::Delete));
+            parts.any(|part| part.iter().filter(|a| **a == Action::Rotate).count() >= 3)
+        };
+        assert!(SEEDS.map(actions).iter().any(completes));
     }
 }

@@ -40,7 +40,7 @@ fn restore(guest: &GuestCluster) -> Option<&RestoreStatus> {
         .then_some(restore)
 }
 
-fn progress(guest: &GuestCluster, has_classes: bool) -> Progress {
+fn progress(guest: &GuestCluster, has_classes: bool, pool_size: Option<usize>) -> Progress {
     let status = guest.status.clone().unwrap_or_default();
     if status.observed_generation != guest.metadata.generation
         || (has_classes && status.class.is_none())
@@ -60,16 +60,27 @@ fn progress(guest: &GuestCluster, has_classes: bool) -> Progress {
     }
     let unmet =
         ["Ready", "UpToDate"].map(|type_| find(type_, "False").or_else(|| find(type_, "Unknown")));
+    let credentials =
+        find("CredentialsUpToDate", "False").filter(|c| c.reason != "AwaitingRotationStep");
     let unmet: Vec<_> = unmet
         .into_iter()
-        .chain([find("Reconciling", "True")])
+        .chain([find("Reconciling", "True"), credentials])
         .flatten()
         .map(show)
         .collect();
     let addon = status.addons.iter().find(|addon| addon.name == ADDON);
     let expected = prune(guest).map(|_| AddonPhase::Ready);
+    let workers = status
+        .workers
+        .iter()
+        .flat_map(|pool| &pool.machines)
+        .count();
     if !unmet.is_empty() {
         Progress::Working(unmet.join("; "))
+    } else if let Some(size) = pool_size.filter(|size| *size != workers) {
+        Progress::Working(format!(
+            "the autoscaler asked for {size} workers, and has {workers}"
+        ))
     } else if addon.map(|addon| addon.phase) != expected {
         Progress::Working(format!("the add-on is {addon:?}"))
     } else if restore(guest).map_or(guest.spec.restore.is_some(), |restore| {
@@ -94,7 +105,13 @@ impl Sequence<'_> {
             if matches!(wait, Wait::Phase(target) if phase >= Some(target as u8)) {
                 return Ok(());
             }
-            let state = match progress(&guest, self.offered.is_some()) {
+            let mut statuses = guest.status.iter();
+            if wait == Wait::Surge && statuses.any(|status| status.control_plane.machines.len() > 1)
+            {
+                return Ok(());
+            }
+            self.check_hibernated(&guest).await?;
+            let state = match progress(&guest, self.offered.is_some(), self.effects.pool_size) {
                 Progress::Working(cause) => cause,
                 Progress::Ready if wait == Wait::Gone => "Ready".to_owned(),
                 Progress::Ready if self.expected.has_running_backup => {
@@ -104,7 +121,9 @@ impl Sequence<'_> {
                     Some(message) => self.follow(&message).await.map(|()| message)?,
                     None => return self.check_ready(&guest).await,
                 },
-                Progress::Blocked(_) if matches!(wait, Wait::Idle | Wait::Phase(_)) => {
+                Progress::Blocked(_)
+                    if matches!(wait, Wait::Idle | Wait::Surge | Wait::Phase(_)) =>
+                {
                     return Ok(());
                 }
                 Progress::Blocked(message) => {
@@ -186,6 +205,10 @@ impl Sequence<'_> {
                 .await
         } else if says("shrink or delete a guest") {
             self.edit(json!({ "workers": workers(1, 1) })).await
+        } else if says("until the restore ends: wait for it") {
+            Ok(())
+        } else if says("--cancel`") {
+            self.run_plugin(&["--cancel"]).await
         } else if says("use --follow") {
             Box::pin(self.wait(Wait::Ready)).await
         } else if let Some(ordinal) = after("set spec.restore.lastOrdinal to ") {
