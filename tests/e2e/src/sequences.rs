@@ -36,9 +36,9 @@ use invariants::{Deletions, ExpectedState};
 use plan::Plan;
 
 /// The seeds of CI, chosen so that a few short sequences contain every action.
-const SEEDS: [u64; 4] = [33, 43, 81, 1168];
+const SEEDS: [u64; 6] = [27_221, 39_672, 56_232, 108_407, 113_618, 122_280];
 /// The default of `GUESTCLUSTER_STEPS`.
-const STEPS: u64 = 3;
+const STEPS: u64 = 5;
 /// Sequences mostly wait, so two cores carry several.
 const CONCURRENCY: usize = 6;
 

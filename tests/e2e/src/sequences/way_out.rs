@@ -207,7 +207,7 @@ impl Sequence<'_> {
             self.edit(json!({ "workers": workers(1, 1) })).await
         } else if says("until the restore ends: wait for it") {
             Ok(())
-        } else if says("--cancel`") {
+        } else if says("--cancel` to revert the edit") {
             self.run_plugin(&["--cancel"]).await
         } else if says("use --follow") {
             Box::pin(self.wait(Wait::Ready)).await
