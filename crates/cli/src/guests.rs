@@ -2,7 +2,7 @@
 
 use anyhow::{Result, anyhow};
 use guestcluster_api::class::AppliedClass;
-use guestcluster_api::operations::{Activity, Mode};
+use guestcluster_api::operations::{Activity, Mode, Signals};
 use guestcluster_api::{GuestCluster, GuestClusterClass};
 use guestcluster_operator::snapshot::ListError;
 use guestcluster_planner::class;
@@ -26,7 +26,13 @@ pub async fn get(client: &Client, namespace: &str, name: &str) -> Result<GuestCl
 
 /// Fails if an activity would wait for more than the operator's own progress.
 pub fn ensure_runs(cluster: &GuestCluster, activity: Activity) -> Result<()> {
-    let mode = Mode::of(cluster);
+    let mut signals = Signals::of(cluster);
+    // The class has yet to admit the last edit, which may be the one that this error asked for.
+    let admitted = cluster.class().map(|class| class.observed_generation);
+    if admitted.is_some_and(|admitted| admitted != cluster.metadata.generation) {
+        signals.hibernated = cluster.requested_spec().hibernated;
+    }
+    let mode = signals.mode();
     let passes = matches!(
         mode,
         Mode::Creating | Mode::Verifying | Mode::Switching | Mode::Rebuilding | Mode::Resuming
