@@ -18,3 +18,7 @@ jobs:
     uses: ./.github/workflows/debian.yaml
     with:
       command: .ci/run
+  rustdoc:
+    uses: ./.github/workflows/debian.yaml
+    with:
+      command: cargo xtask check rustdoc

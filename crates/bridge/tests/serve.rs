@@ -6,46 +6,26 @@
     reason = "a test fails by panicking"
 )]
 
-#[path = "serve/addresses.rs"]
 mod addresses;
-#[path = "serve/blocked.rs"]
 mod blocked;
-#[path = "serve/capk_regressions.rs"]
 mod capk_regressions;
-#[path = "serve/clusterctl_move.rs"]
 mod clusterctl_move;
-#[path = "serve/endpoints.rs"]
 mod endpoints;
-#[path = "serve/etcd_members.rs"]
 mod etcd_members;
-#[path = "serve/evictions.rs"]
 mod evictions;
-#[path = "serve/external_infra.rs"]
 mod external_infra;
-#[path = "serve/extras.rs"]
 mod extras;
-#[path = "serve/forced.rs"]
 mod forced;
-#[path = "serve/machines.rs"]
 mod machines;
-#[path = "serve/nodes.rs"]
 mod nodes;
-#[path = "serve/paused_vms.rs"]
 mod paused_vms;
-#[path = "serve/priority.rs"]
 mod priority;
-#[path = "serve/readiness.rs"]
 mod readiness;
-#[path = "serve/rejected_deletion.rs"]
 mod rejected_deletion;
-#[path = "serve/templates.rs"]
 mod templates;
-#[path = "serve/unreachable.rs"]
 mod unreachable;
-#[path = "serve/user_data.rs"]
 mod user_data;
-#[path = "serve/world.rs"]
-mod world;
+pub(crate) mod world;
 
 use guestcluster_bridge::capi;
 use guestcluster_bridge::serve::{Action, Schema, is_progress, plan};

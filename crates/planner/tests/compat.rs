@@ -7,9 +7,7 @@
 
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
-#[path = "compat/e36c536.rs"]
 mod e36c536;
-#[path = "compat/stored_guest.rs"]
 mod stored_guest;
 
 use guestcluster_api::{GuestCluster, GuestClusterBackup, HostMaintenance, Reason};
@@ -20,7 +18,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
 fn fixture<T: DeserializeOwned>(name: &str) -> T {
-    let text = std::fs::read_to_string(format!("tests/compat/{name}.json")).unwrap();
+    let text = std::fs::read_to_string(format!("compat/{name}.json")).unwrap();
     serde_json::from_str(&text).unwrap()
 }
 

@@ -1,14 +1,9 @@
 //! HostMaintenance actions and status.
 
-#[path = "maintenance/capacity.rs"]
 mod capacity;
-#[path = "maintenance/eviction.rs"]
 mod eviction;
-#[path = "maintenance/forced.rs"]
 mod forced;
-#[path = "maintenance/live_migration.rs"]
 mod live_migration;
-#[path = "maintenance/local_disks.rs"]
 mod local_disks;
 
 use guestcluster_api::host_maintenance::{

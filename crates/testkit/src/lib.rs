@@ -12,3 +12,7 @@ pub mod world;
 
 pub use build::{cluster, guest_infra};
 pub use world::{Fault, ReconcileFault, RestoreKind, Step, Transition, World};
+
+/// With glibc, the simulator spends a quarter of its time allocating.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

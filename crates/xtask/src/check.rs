@@ -19,7 +19,7 @@ use clap::{Args, ValueEnum};
 use crate::project::Project;
 use crate::{generate, process};
 
-/// Runs lints and static checks; by default all of them, fastest first.
+/// Runs lints and static checks; by default all but rustdoc, fastest first.
 #[derive(Args)]
 pub struct Options {
     /// The checks to run.
@@ -51,8 +51,10 @@ enum Check {
     Argocd,
     /// Clippy and rustc report no warnings.
     Clippy,
-    /// Rustdoc builds cleanly, links resolve and every invariant lists its tests.
+    /// Links resolve, and every invariant lists its tests.
     Docs,
+    /// Rustdoc reports no warnings. It is not incremental, so it runs only when named.
+    Rustdoc,
 }
 
 impl Check {
@@ -78,6 +80,7 @@ impl Check {
                 "warnings",
             ])),
             Self::Docs => docs::check(project),
+            Self::Rustdoc => docs::rustdoc(project),
         }
     }
 
@@ -89,11 +92,11 @@ impl Check {
 
 /// Runs the selected checks, continuing after a failure.
 pub fn run(project: &Project, options: &Options) -> ExitCode {
-    let checks = if options.gates.is_empty() {
-        Check::value_variants()
-    } else {
-        &options.gates
-    };
+    let mut checks = options.gates.clone();
+    if checks.is_empty() {
+        checks.extend(Check::value_variants());
+        checks.retain(|check| *check != Check::Rustdoc);
+    }
     let mut failed = Vec::new();
     for check in checks {
         process::announce(&format!("check {}", check.name()));

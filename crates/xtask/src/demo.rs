@@ -67,7 +67,7 @@ async fn perform(project: &Project, options: &Options) -> Result<ExitCode> {
     host_packages::ensure(&progress)?;
     // Together they keep the cores busy. Spinners would overwrite cargo's progress bar.
     let operator = tools::in_parallel(
-        || build::infra_only(project).and_then(|()| build::dev_operator(project)),
+        || build::infra_only(project).and_then(|()| build::demo_operator(project)),
         || {
             node_image::ensure_base(&Progress::plain())?;
             tools::ensure(&Progress::plain()).map(drop)

@@ -4,7 +4,7 @@ use guestcluster_bridge::adopt::{Kind, Observed, Reason, Secret};
 use guestcluster_planner::observed::Probe;
 use serde_json::{Value, json};
 
-use crate::fixture::{all, first, guest_mut};
+use crate::adopt::fixture::{all, first, guest_mut};
 
 /// A change to the snapshot.
 pub type Edit = fn(&mut Observed);

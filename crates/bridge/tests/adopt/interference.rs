@@ -4,8 +4,8 @@ use guestcluster_bridge::adopt::{Goal, Kind, Observed, Phase, Reason, adopt, cur
 use guestcluster_planner::observed::Probe;
 use serde_json::{Value, json};
 
-use crate::fixture::{all, first, healthy_cluster};
-use crate::lifecycle::{MAX_WRITES, assert_same, server_after, snapshot};
+use crate::adopt::fixture::{all, first, healthy_cluster};
+use crate::adopt::lifecycle::{MAX_WRITES, assert_same, server_after, snapshot};
 
 fn unpause(observed: &mut Observed) {
     let cluster = first(observed, Kind::Cluster);

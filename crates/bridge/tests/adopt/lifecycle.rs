@@ -8,8 +8,8 @@ use guestcluster_bridge::adopt::{
 use guestcluster_planner::observed::Probe;
 use serde_json::{Value, json};
 
-use crate::fixture::{all, first, healthy_cluster};
-use crate::server::Server;
+use crate::adopt::fixture::{all, first, healthy_cluster};
+use crate::adopt::server::Server;
 
 /// More writes than any goal needs.
 pub const MAX_WRITES: usize = 1000;

@@ -7,9 +7,9 @@ use guestcluster_bridge::export::{Options, export};
 use guestcluster_planner::observed::Probe;
 use serde_json::{Value, json};
 
-use crate::edits::{version, vm};
-use crate::fixture::{first, healthy_cluster};
-use crate::{format_findings, reasons};
+use crate::adopt::edits::{version, vm};
+use crate::adopt::fixture::{first, healthy_cluster};
+use crate::adopt::{format_findings, reasons};
 
 fn accepted(observed: &Observed) -> Value {
     let adoption = adopt(observed);

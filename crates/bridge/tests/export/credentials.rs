@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::Secret;
 use serde_json::json;
 
 use super::exported;
-use super::support::{cluster, customized, full};
+use crate::support::{cluster, customized, full};
 
 const CAS: [&str; 4] = ["prod-ca", "prod-etcd", "prod-proxy", "prod-sa"];
 

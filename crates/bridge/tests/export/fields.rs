@@ -136,7 +136,7 @@ pub fn customized_without(path: &str) -> Value {
         .replace("0/secretKeyRef", "1/secretKeyRef")
         .replace("0/configMapKeyRef", "2/configMapKeyRef");
     let (parent, key) = path.rsplit_once('/').unwrap();
-    let mut spec = super::support::customized();
+    let mut spec = crate::support::customized();
     let old = spec
         .pointer_mut(parent)
         .and_then(|parent| parent.as_object_mut()?.remove(key));

@@ -8,8 +8,8 @@ use guestcluster_bridge::import::import;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use super::support::{cluster, customized, full};
 use super::{exported, without_annotation};
+use crate::support::{cluster, customized, full};
 
 fn export(spec: &Value) -> Export {
     exported(&cluster(spec), ApiVersion::V1Beta2)

@@ -1,6 +1,5 @@
 //! A fake cluster. Planned writes take effect immediately; tests drive everything else.
 
-#[path = "world/secrets.rs"]
 mod secrets;
 
 use std::collections::BTreeMap;

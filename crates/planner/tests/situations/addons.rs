@@ -11,7 +11,7 @@ use guestcluster_testkit::World;
 use rstest::rstest;
 use serde_json::{Value, json};
 
-use crate::{prod, settled, until};
+use crate::situations::{prod, settled, until};
 
 fn guest() -> World {
     let addon = AddonManifest {

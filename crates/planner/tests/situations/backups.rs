@@ -2,9 +2,7 @@
 
 #![cfg(test)]
 
-#[path = "backups/ownership.rs"]
 mod ownership;
-#[path = "backups/volumes.rs"]
 mod volumes;
 
 use guestcluster_api::backup::{BackupPhase, BackupPolicy, BackupResult, DAMAGED};

@@ -1,10 +1,7 @@
 //! Restores from a backup or a surviving member.
 
-#[path = "restore/first_machine.rs"]
 mod first_machine;
-#[path = "restore/setbacks.rs"]
 mod setbacks;
-#[path = "restore/volumes.rs"]
 mod volumes;
 
 use guestcluster_api::restore::RestorePhase::{

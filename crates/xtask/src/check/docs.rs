@@ -16,13 +16,18 @@ const GUARANTEE_PAGES: [(&str, GuaranteeParser); 2] = [
     ("docs/dev/capk-faults.md", parse_table_row),
 ];
 
-/// Runs the three checks.
+/// Checks the Markdown pages.
 pub fn check(project: &Project) -> Result<()> {
     let mut problems = broken_links(project)?;
     problems.extend(untested_guarantees(project)?);
     if !problems.is_empty() {
         bail!("{}", problems.join("\n  "));
     }
+    Ok(())
+}
+
+/// Fails on any warning of rustdoc.
+pub fn rustdoc(project: &Project) -> Result<()> {
     let mut rustdoc = project.cargo();
     // Links to private items resolve because those are documented too.
     rustdoc.env(

@@ -91,6 +91,7 @@ const LAYERS: &[Layer] = &[
         ],
     ),
     with_io("testkit", &["api", "foreign", "planner"]),
+    with_io("planner-tests", &["api", "capacity", "planner"]),
     with_io("envtest", &["api", "capacity", "placement", "planner"]),
     with_io("infra", &["api", "foreign"]),
     with_io("fake-guest", &["api", "infra", "pki"]),

@@ -3,7 +3,9 @@
 use guestcluster_planner::class::preview;
 use serde_json::{Value, from_value, json};
 
-use crate::cluster::{Cluster, GUESTS, assert_response, cases, eventually, guest, read_yaml};
+use crate::admission::cluster::{
+    Cluster, GUESTS, assert_response, cases, eventually, guest, read_yaml,
+};
 
 const CLASS: &str = "/apis/guestcluster.dev/v1alpha1/guestclusterclasses/standard";
 const ROLLOUTS: &str = "/apis/guestcluster.dev/v1alpha1/guestclusterrollouts";

@@ -13,7 +13,7 @@ use rand::seq::{IndexedMutRandom, IndexedRandom, IteratorRandom};
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, GUESTS, crd, guest, schema};
+use crate::admission::cluster::{Cluster, GUESTS, crd, guest, schema};
 
 const SEEDS: u64 = 20;
 const EDITS_PER_SEED: usize = 40;

@@ -9,7 +9,7 @@ use guestcluster_planner::load_balancers::{GuestService, Limits};
 use guestcluster_testkit::{ReconcileFault, World, cluster};
 use serde_json::{Value, from_value, json};
 
-use crate::cluster::Cluster;
+use crate::admission::cluster::Cluster;
 
 /// Returns the first manifest of each Service of a new guest with a load balancer.
 fn created_services() -> BTreeMap<String, Value> {

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, ROOT, guest, read_yaml};
+use crate::admission::cluster::{Cluster, ROOT, guest, read_yaml};
 
 const CATEGORY: &str = "guestcluster-all";
 

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, ROOT, User, assert_response, cases, eventually};
+use crate::admission::cluster::{Cluster, ROOT, User, assert_response, cases, eventually};
 
 pub const OPERATOR: &str = "system:serviceaccount:guestcluster-system:guestcluster-operator";
 

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::cluster::{ROOT, read_yaml, schema};
+use crate::admission::cluster::{ROOT, read_yaml, schema};
 
 fn unbounded(path: &str, schema: &Value, found: &mut Vec<String>) {
     let has = |keyword: &str| schema.get(keyword).is_some();

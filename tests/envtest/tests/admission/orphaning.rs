@@ -3,7 +3,7 @@
 use guestcluster_envtest::tools;
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, assert_response, eventually};
+use crate::admission::cluster::{Cluster, assert_response, eventually};
 
 const CORE: &str = "cluster.x-k8s.io/v1beta2";
 const CAPK: &str = "infrastructure.cluster.x-k8s.io/v1alpha1";

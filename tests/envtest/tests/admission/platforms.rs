@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::cluster::Cluster;
+use crate::admission::cluster::Cluster;
 
 const CHART: &str = "charts/guestcluster-operator";
 

@@ -2,7 +2,9 @@
 
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, GUESTS, User, assert_response, cases, crd, eventually, guest};
+use crate::admission::cluster::{
+    Cluster, GUESTS, User, assert_response, cases, crd, eventually, guest,
+};
 
 fn specs() -> Vec<(&'static str, Value)> {
     let mut specs = cases(include_str!("specs.txt"));

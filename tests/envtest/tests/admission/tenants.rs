@@ -3,7 +3,9 @@
 use guestcluster_envtest::tools;
 use serde_json::json;
 
-use crate::cluster::{Cluster, GUESTS, assert_response, cases, eventually, guest, read_yaml};
+use crate::admission::cluster::{
+    Cluster, GUESTS, assert_response, cases, eventually, guest, read_yaml,
+};
 
 const SPECS: &str = "
 PriorityClass system-node-critical | controlPlane: {machine: {priorityClassName: system-node-critical}}

@@ -5,8 +5,8 @@ use guestcluster_planner::volumes::{controller, guest};
 use guestcluster_planner::{Desired, Observed};
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, GUESTS, User, assert_response, cases, eventually};
-use crate::least_privilege::OPERATOR;
+use crate::admission::cluster::{Cluster, GUESTS, User, assert_response, cases, eventually};
+use crate::admission::least_privilege::OPERATOR;
 
 const DRIVER: &str = "system:serviceaccount:tenant-a:prod-guest-csi";
 const DATA_VOLUMES: &str = "/apis/cdi.kubevirt.io/v1beta1/namespaces/tenant-a/datavolumes";
@@ -51,7 +51,7 @@ async fn deploy(cluster: &Cluster) {
     let (admin, operator) = (cluster.admin(), cluster.user(OPERATOR));
     let spec = json!({ "volumes": { "enabled": true, "snapshots": true, "storageClasses": [{ "name": "a", "allowVolumeExpansion": true }] } });
     let object = admin
-        .send("POST", GUESTS, &crate::cluster::guest("prod", &spec))
+        .send("POST", GUESTS, &super::cluster::guest("prod", &spec))
         .await
         .unwrap();
     let desired = Desired::parse(

@@ -14,8 +14,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::pods::{ExistingPod, RUNTIME_CLASS, launcher_shape, overhead};
-use crate::scenarios::{Candidate, PendingMachine, Scenario};
+use crate::scheduler::pods::{ExistingPod, RUNTIME_CLASS, launcher_shape, overhead};
+use crate::scheduler::scenarios::{Candidate, PendingMachine, Scenario};
 
 const NAMESPACE: &str = "default";
 /// Scheduling all Pods usually takes seconds.

@@ -7,7 +7,7 @@ use guestcluster_placement::{Requirements, Toleration};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use crate::pods::{self, ExistingPod, GPU, HUGE_PAGES, launcher_shape};
+use crate::scheduler::pods::{self, ExistingPod, GPU, HUGE_PAGES, launcher_shape};
 
 /// A machine and its candidate hosts.
 #[derive(Clone, Debug)]

@@ -10,7 +10,7 @@ use rstest::rstest;
 use serde_json::{from_value, json};
 
 use super::*;
-use crate::spec::{assert_has, condition};
+use crate::situations::spec::{assert_has, condition};
 
 #[rstest]
 #[case::full("persistentvolumeclaims", ["4", "4"], Some("persistentvolumeclaims by 4"))]
@@ -191,7 +191,11 @@ fn restore_has_the_etcdutl_of_its_rehearsal(#[case] version: &str, #[case] is_se
         .build();
     let desired = Desired::parse(&cluster, &settings).unwrap();
     let (mut pod, _) = server::objects(&desired, &SnapshotTask::default(), "operator", "uid");
-    server::add_etcdutl(&mut pod, &desired, &crate::world(cluster).observe());
+    server::add_etcdutl(
+        &mut pod,
+        &desired,
+        &crate::situations::world(cluster).observe(),
+    );
     let image = pod["spec"]["initContainers"][1]["image"].as_str();
     assert_eq!(image, is_served.then_some("mirror/etcd:3.6.8-0"));
 }

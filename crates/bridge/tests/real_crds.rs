@@ -11,15 +11,8 @@
     reason = "a test fails by panicking"
 )]
 
-#[path = "../serve/world.rs"]
-#[allow(dead_code, reason = "other tests use the rest")]
-mod fixture;
 mod server;
-#[path = "../import/shapes.rs"]
-mod shapes;
 mod statuses;
-#[path = "../support/mod.rs"]
-mod support;
 
 use guestcluster_api::GuestCluster;
 use guestcluster_bridge::export::{ApiVersion, Options, export};
@@ -28,6 +21,10 @@ use guestcluster_bridge::serve::Schema;
 use kube::CustomResourceExt;
 use serde_json::json;
 use server::Api;
+
+use crate::import::shapes;
+use crate::serve::world as fixture;
+use crate::support;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs tools"]

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-mod shapes;
+pub(crate) mod shapes;
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,7 @@
 //! Specs that together cover every field.
 
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
 use guestcluster_api::{GuestCluster, GuestClusterSpec};
 use json_patch::merge;
 use serde_json::{Value, json};
@@ -54,7 +56,7 @@ pub fn full() -> Value {
 }
 
 /// A CA certificate.
-pub const CA: &str = include_str!("../../../bootstrap/tests/fixtures/authority-p256.crt");
+pub const CA: &str = include_str!("../../bootstrap/tests/fixtures/authority-p256.crt");
 
 /// [`full`] with shared CPUs and every optional machine, node and API server setting.
 pub fn customized() -> Value {

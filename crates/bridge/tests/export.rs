@@ -9,18 +9,16 @@
 mod credentials;
 mod fields;
 mod settings;
-#[path = "../support/mod.rs"]
-mod support;
 
 use std::collections::BTreeSet;
 
+use crate::support::{self, cluster, full, variants};
 use fields::{alternatives, fields};
 use guestcluster_api::GuestCluster;
 use guestcluster_bridge::export::{ApiVersion, Export, Handling, Options, export};
 use guestcluster_bridge::import::{ImportError, import};
 use kube::CustomResourceExt;
 use serde_json::{Value, json};
-use support::{cluster, full, variants};
 
 const VERSIONS: [ApiVersion; 2] = [ApiVersion::V1Beta1, ApiVersion::V1Beta2];
 

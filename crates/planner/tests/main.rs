@@ -1,0 +1,15 @@
+//! The planner's integration tests, in one executable so that they are linked once and run side by side.
+
+mod adopted;
+mod compat;
+mod desired;
+mod invariants;
+mod maintenance;
+mod model;
+mod node_labels;
+mod pairs;
+mod phases;
+mod regressions;
+mod render;
+mod situations;
+mod topologies;

@@ -1,0 +1,4 @@
+//! The integration tests, in one executable so that they are linked once and run side by side.
+
+mod admission;
+mod scheduler;
