@@ -18,32 +18,40 @@ use super::World;
 use super::guest::{Machine, Stage};
 use super::transitions::ENDPOINT_GRACE;
 
-/// 128 bits make collisions among millions of states negligible.
-#[derive(Default)]
-struct Hasher128(DefaultHasher, DefaultHasher);
+/// Collects the state first, because SipHash is slow for short writes.
+struct Hasher128(Vec<u8>);
+
+impl Hasher128 {
+    /// 128 bits make collisions among millions of states negligible.
+    fn finish_wide(mut self) -> u128 {
+        let high = self.finish();
+        self.0.push(1);
+        (u128::from(high) << 64) | u128::from(self.finish())
+    }
+}
 
 impl Hasher for Hasher128 {
     fn write(&mut self, bytes: &[u8]) {
-        self.0.write(bytes);
-        self.1.write(bytes);
+        self.0.extend_from_slice(bytes);
     }
 
     fn finish(&self) -> u64 {
-        self.0.finish()
+        let mut hasher = DefaultHasher::new();
+        hasher.write(&self.0);
+        hasher.finish()
     }
 }
 
 impl World {
     /// Returns a hash that is equal for equivalent states.
     pub fn fingerprint(&self) -> u128 {
-        let mut hasher = Hasher128::default();
-        hasher.1.write_u8(1);
+        let mut hasher = Hasher128(Vec::with_capacity(8192));
         self.write_spec_and_status(&mut hasher);
         self.write_objects(&mut hasher);
         self.write_guest(&mut hasher);
         self.write_restore(&mut hasher);
         self.invariants.hash(&mut hasher);
-        (u128::from(hasher.0.finish()) << 64) | u128::from(hasher.1.finish())
+        hasher.finish_wide()
     }
 
     fn write_spec_and_status(&self, hasher: &mut impl Hasher) {

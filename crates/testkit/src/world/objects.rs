@@ -1,6 +1,7 @@
 //! Simulates the infrastructure API server for the operator's objects.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use guestcluster_api::labels;
 use guestcluster_planner::action::{Kind, Object, UserData, VersionedRef};
@@ -23,7 +24,7 @@ use super::load_balancers::mirrored_ports;
 pub(super) struct Objects {
     pub(super) secrets: BTreeMap<String, Secret>,
     /// The input of each user-data Secret, by Secret name.
-    pub(super) user_data: BTreeMap<String, UserData>,
+    pub(super) user_data: BTreeMap<String, Arc<UserData>>,
     pub(super) services: BTreeMap<String, Service>,
     pub(super) slices: BTreeMap<String, Slice>,
     pub(super) disks: BTreeMap<String, Disk>,

@@ -391,7 +391,7 @@ impl World {
         };
         if self.create_secret(&config.metadata, fields) {
             let name = names::user_data_secret(&config.machine);
-            self.objects.user_data.insert(name, config.clone());
+            self.objects.user_data.insert(name, config.clone().into());
         } else {
             self.guest.tokens.remove(&token);
         }
