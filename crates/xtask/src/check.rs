@@ -97,14 +97,16 @@ pub fn run(project: &Project, options: &Options) -> ExitCode {
         checks.extend(Check::value_variants());
         checks.retain(|check| *check != Check::Rustdoc);
     }
-    let mut failed = Vec::new();
-    for check in checks {
-        process::announce(&format!("check {}", check.name()));
-        if let Err(error) = check.run(project) {
-            eprintln!("check {} failed: {error:#}", check.name());
-            failed.push(check.name());
-        }
-    }
+    // Clippy rarely fills the cores, and each other check uses one.
+    let (clippy, others): (Vec<_>, Vec<_>) = checks
+        .into_iter()
+        .partition(|check| *check == Check::Clippy);
+    let (mut failed, mut of_clippy) = (Vec::new(), Vec::new());
+    std::thread::scope(|scope| {
+        scope.spawn(|| of_clippy = failures(project, &clippy));
+        failed = failures(project, &others);
+    });
+    failed.extend(of_clippy);
     if failed.is_empty() {
         process::announce("all checks passed");
         return ExitCode::SUCCESS;
@@ -114,4 +116,16 @@ pub fn run(project: &Project, options: &Options) -> ExitCode {
         failed.join(", ")
     );
     ExitCode::FAILURE
+}
+
+fn failures(project: &Project, checks: &[Check]) -> Vec<String> {
+    let mut failed = Vec::new();
+    for check in checks {
+        process::announce(&format!("check {}", check.name()));
+        if let Err(error) = check.run(project) {
+            eprintln!("check {} failed: {error:#}", check.name());
+            failed.push(check.name());
+        }
+    }
+    failed
 }

@@ -23,32 +23,47 @@ const TIME: &str = "time";
 /// How many jobs share the slow tests.
 pub const SLOW_JOBS: usize = 5;
 
-/// Runs both passes.
+/// Runs both passes side by side: the first computes, and the second often waits for its servers.
 pub fn run(project: &Project, full: bool) -> Result<Tally> {
     process::announce("tests of all crates");
-    let mut tally = process::follow_tests(project.cargo().args(TEST))?;
-    if full {
-        // Their own jobs count them.
-        tally.take_waiting(TIME);
-    }
-    let mut command = project.cargo();
-    let mut names = Vec::new();
-    for need in tally.needs() {
-        if provide(&need, full, &mut command)? {
-            names.extend(tally.take_waiting(&need));
+    let (mut skipped, mut second) = (skipped(project)?, project.cargo());
+    let (mut provided, mut names) = (Vec::new(), Vec::new());
+    for need in skipped.needs() {
+        if provide(&need, full, &mut second)? {
+            names.extend(skipped.take_waiting(&need));
+            provided.push(need);
         }
     }
-    if !names.is_empty() {
-        process::announce("tests with prerequisites");
-        tally += process::follow_tests(by_name(command, &names).arg("--ignored"))?;
+    // Their own jobs count the slow tests.
+    provided.extend(full.then(|| TIME.to_owned()));
+    let threads = 2 * std::thread::available_parallelism()?.get();
+    let mut second = by_name(second, &names);
+    second.args(["--ignored", &format!("--test-threads={threads}")]);
+    // Short-lived API servers need not collect garbage so often.
+    second.env("GOGC", "400");
+    let mut rest = Tally::default();
+    let mut tally = tools::in_parallel(
+        || process::follow_tests(project.cargo().args(TEST)),
+        || {
+            if !names.is_empty() {
+                rest = process::follow_tests(&mut second)?;
+            }
+            Ok(())
+        },
+    )?;
+    for need in provided {
+        tally.take_waiting(&need);
     }
+    tally += rest;
     Ok(tally)
 }
 
 /// Runs one job's share of the slow tests. Jobs are counted from 0.
 pub fn run_slow(project: &Project, job: usize) -> Result<Tally> {
     process::announce("slow tests");
-    let all = slow_tests(project)?;
+    let mut all = skipped(project)?.take_waiting(TIME);
+    all.sort_unstable();
+    all.dedup();
     let names: Vec<_> = all.into_iter().skip(job).step_by(SLOW_JOBS).collect();
     ensure!(
         !names.is_empty(),
@@ -57,8 +72,9 @@ pub fn run_slow(project: &Project, job: usize) -> Result<Tally> {
     process::follow_tests(by_name(project.cargo(), &names).arg("--ignored"))
 }
 
-/// The sorted names of the tests that need time.
-fn slow_tests(project: &Project) -> Result<Vec<String>> {
+/// Builds the tests, and finds the ignored ones without running any.
+fn skipped(project: &Project) -> Result<Tally> {
+    process::run(project.cargo().args(TEST).arg("--no-run"))?;
     let list = process::output(by_name(project.cargo(), &[]).args(["--ignored", "--list"]))?;
     let ignored = list.lines().filter_map(|line| line.strip_suffix(": test"));
     let ignored: Vec<_> = ignored.map(str::to_owned).collect();
@@ -67,10 +83,7 @@ fn slow_tests(project: &Project) -> Result<Vec<String>> {
     for line in process::output(&mut by_name(project.cargo(), &ignored))?.lines() {
         tally.read(line);
     }
-    let mut names = tally.take_waiting(TIME);
-    names.sort_unstable();
-    names.dedup();
-    Ok(names)
+    Ok(tally)
 }
 
 /// Makes `cargo` select the tests with these names, or all if there are none.
