@@ -26,6 +26,41 @@ infra:
   # UDP ports of the infrastructure's overlay, if not 4789, 6081 or 8472. Guests may not use them.
   overlayPorts: []
 
+# How node images are baked for guests without spec.image. A change affects only later bakes.
+nodeImages:
+  # Bake each version once for all guests, in this namespace. It needs the label
+  # guestcluster.dev/guests=true. Default: in each guest's namespace.
+  namespace: ""
+  # The stock cloud disk, in the form of spec.image. Default: quay.io/containerdisks/debian:13.
+  base: {}
+  # The image's PVC, in the form of rootDisk. No root disk can be smaller. Without a storageClassName
+  # and a namespace, it has the class and modes of the control plane's root disk.
+  disk:
+    size: 8Gi
+  # Replaces https://dl.k8s.io.
+  kubernetesMirror: ""
+  # Replaces https://github.com.
+  githubMirror: ""
+  # As in spec.node. They stay on the image.
+  registryMirrors: []
+  # Replaces the disk's apt sources during the bake, in the deb822 format.
+  packageSources: ""
+  # Other releases of containerd, runc, crictl and cniPlugins, such as {runc: v1.6.1}.
+  versions: {}
+  # The builder's HTTP proxy, as `http://HOST:PORT`.
+  proxy: ""
+  # For a proxy with a password: a Secret in that namespace, with the URL in the key url.
+  proxySecret: ""
+  # Hosts and domains that are reached without the proxy.
+  noProxy: []
+  # PEM certificates of the mirrors and the proxy. They stay on the image.
+  trustedCAs: []
+  # How long an image that no guest uses is kept, for a guest that is restored. Default: 6h.
+  keepUnused: ""
+  # Scheduling of the builder VM.
+  nodeSelector: {}
+  tolerations: []
+
 backup:
   # Repository of the etcd images that rehearse backups, if not registry.k8s.io/etcd.
   etcdRepository: ""

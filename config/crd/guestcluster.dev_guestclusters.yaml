@@ -87,6 +87,9 @@ spec:
                     items:
                       description: "An add-on: the manifests in all keys of a ConfigMap or Secret."
                       properties:
+                        afterUpgrade:
+                          description: Leave the add-on as it is in the guest while the control plane is older than `spec.version`.
+                          type: boolean
                         configMap:
                           description: Name of a ConfigMap with the label `guestcluster.dev/addon=true`.
                           maxLength: 253
@@ -1384,7 +1387,7 @@ spec:
                 description: Stop all machines, and keep their disks and addresses.
                 type: boolean
               image:
-                description: "Node image, from exactly one of `registry`, `http`, `pvc` and `dataSource`. It is imported\nonce per namespace and cloned for each root disk. Required without a class."
+                description: "Node image, from exactly one of `registry`, `http`, `pvc` and `dataSource`. It is imported\nonce per namespace and cloned for each root disk. Default: the class's, or one that the\noperator bakes for `version`."
                 properties:
                   caConfigMap:
                     description: ConfigMap with the CA certificates of `registry` or `http`. Changing it replaces no machine.
@@ -2133,7 +2136,7 @@ spec:
                 - message: "volumes can be restored only from a backup: set location, or remove volumes"
                   rule: "!has(self.volumes) || !self.volumes || has(self.location)"
               rolloutAfter:
-                description: Once this time (RFC 3339) has passed, machines created before it are replaced in a rollout.
+                description: "Once this time (RFC 3339) has passed, machines created before it are replaced in a rollout.\nWithout `image`, a fresh node image is baked first."
                 format: date-time
                 maxLength: 35
                 nullable: true
@@ -2159,12 +2162,12 @@ spec:
                 - message: "topology is immutable: create a new cluster"
                   rule: self == oldSelf
               version:
-                description: "Kubernetes version of the guest, such as `v1.36.3`. Supported: v1.31 to v1.37. Required\nwithout a class. With one, it pins one of the class's versions."
+                description: "Kubernetes version of the guest, such as `v1.36.3`. A minor after v1.37 is accepted with a\nwarning. Required without a class. With one, it pins one of the class's versions, and a minor\nsuch as `v1.36` follows the newest patch that the class offers."
                 maxLength: 20
                 type: string
                 x-kubernetes-validations:
-                - message: version must be a Kubernetes release from v1.31 to v1.37, such as v1.36.3
-                  rule: self.matches('^v1[.]3[1-7][.](0|[1-9][0-9]*)$')
+                - message: version must be a Kubernetes release from v1.31 on, such as v1.36.3
+                  rule: self.matches('^v1[.](3[1-9]|[4-9][0-9])([.](0|[1-9][0-9]*))?$')
               volumes:
                 description: "PersistentVolumes for the guest's workloads, through KubeVirt's CSI driver. Default: none."
                 nullable: true
@@ -3145,8 +3148,10 @@ spec:
               rule: "!(has(self.credentials) && has(self.credentials.rotation)) || self.credentials.rotation.step != 'Drop' || (has(oldSelf.credentials) && has(oldSelf.credentials.rotation) && (self.credentials.rotation.generation < oldSelf.credentials.rotation.generation || (self.credentials.rotation.generation == oldSelf.credentials.rotation.generation && oldSelf.credentials.rotation.step != 'Trust')))"
             - message: tenant is immutable, because it is a label on every machine
               rule: "has(self.tenant) ? has(oldSelf.tenant) && self.tenant == oldSelf.tenant : !has(oldSelf.tenant)"
-            - message: "spec.version and spec.image are required: set both, or set classRef"
-              rule: has(self.classRef) || (has(self.version) && has(self.image))
+            - message: "spec.version is required: set it, or set classRef"
+              rule: has(self.classRef) || has(self.version)
+            - message: version needs a patch release unless a class chooses one, such as v1.36.3
+              rule: has(self.classRef) || !has(self.version) || !self.version.matches('^v1[.][0-9]+$')
             - message: "a pool's size needs a class: set classRef, or use machine instead"
               rule: has(self.classRef) || self.workers.all(w, !has(w.size))
           status:
@@ -3575,6 +3580,48 @@ spec:
                 - machine
                 - pod
                 type: object
+              nodeImages:
+                description: The node images that the operator has baked and keeps for this guest, one for each version.
+                items:
+                  description: A node image that the operator has baked.
+                  properties:
+                    contents:
+                      additionalProperties:
+                        maxLength: 32768
+                        type: string
+                      default: {}
+                      description: The base disk, the operating system, and the URL and digest of each download.
+                      maxProperties: 10000
+                      type: object
+                    name:
+                      description: Name of its DataVolume. It ends in the Unix time at which the base disk was requested.
+                      maxLength: 32768
+                      type: string
+                    namespace:
+                      description: Namespace of its DataVolume.
+                      maxLength: 32768
+                      type: string
+                    size:
+                      description: Its size, which is the smallest size of a root disk.
+                      maxLength: 32768
+                      type: string
+                    storage:
+                      description: The requested StorageClass, access mode and volume mode, separated by `/`.
+                      maxLength: 32768
+                      type: string
+                    version:
+                      description: Kubernetes version.
+                      maxLength: 32768
+                      type: string
+                  required:
+                  - name
+                  - namespace
+                  - size
+                  - storage
+                  - version
+                  type: object
+                maxItems: 10000
+                type: array
               observedGeneration:
                 description: The `metadata.generation` that this status reflects.
                 format: int64
@@ -4023,6 +4070,8 @@ spec:
         x-kubernetes-validations:
         - message: "the operator must record the current spec before classRef is added: annotate the namespace with guestcluster.dev/classes and try again"
           rule: "!has(self.spec.classRef) || has(oldSelf.spec.classRef) || (has(oldSelf.status) && has(oldSelf.status.class))"
+        - message: "without the class's image, all machines would be replaced: set spec.image in the edit that removes classRef"
+          rule: has(self.spec.classRef) || !has(oldSelf.spec.classRef) || has(self.spec.image) || !has(oldSelf.status) || !oldSelf.status.initialised || has(oldSelf.status.nodeImages)
         - fieldPath: .spec.controlPlane.endpoint
           message: "endpoint type, port, gateway and vip are immutable once the guest has a machine, because kubeconfigs depend on them: change host, or create a new cluster"
           rule: "((has(self.spec.controlPlane.endpoint.gateway) ? has(oldSelf.spec.controlPlane.endpoint.gateway) && self.spec.controlPlane.endpoint.gateway == oldSelf.spec.controlPlane.endpoint.gateway : !has(oldSelf.spec.controlPlane.endpoint.gateway)) && (has(self.spec.controlPlane.endpoint.port) ? has(oldSelf.spec.controlPlane.endpoint.port) && self.spec.controlPlane.endpoint.port == oldSelf.spec.controlPlane.endpoint.port : !has(oldSelf.spec.controlPlane.endpoint.port)) && (has(self.spec.controlPlane.endpoint.type) ? has(oldSelf.spec.controlPlane.endpoint.type) && self.spec.controlPlane.endpoint.type == oldSelf.spec.controlPlane.endpoint.type : !has(oldSelf.spec.controlPlane.endpoint.type)) && (has(self.spec.controlPlane.endpoint.vip) ? has(oldSelf.spec.controlPlane.endpoint.vip) && self.spec.controlPlane.endpoint.vip == oldSelf.spec.controlPlane.endpoint.vip : !has(oldSelf.spec.controlPlane.endpoint.vip))) || !has(oldSelf.status) || (!oldSelf.status.initialised && !has(oldSelf.status.originalUID) && !has(oldSelf.status.restore) && size(oldSelf.status.controlPlane.machines) == 0 && oldSelf.status.workers.all(w, size(w.machines) == 0))"

@@ -506,6 +506,8 @@ spec:
                       manifests:
                         items:
                           properties:
+                            afterUpgrade:
+                              type: boolean
                             configMap:
                               maxLength: 253
                               nullable: true
@@ -1944,7 +1946,7 @@ spec:
                   description: A Kubernetes version and its node image.
                   properties:
                     image:
-                      description: Node image, as in a GuestCluster.
+                      description: "Node image, as in a GuestCluster. Default: the operator bakes one."
                       properties:
                         caConfigMap:
                           description: ConfigMap with the CA certificates of `registry` or `http`. Changing it replaces no machine.
@@ -2178,10 +2180,11 @@ spec:
                       maxLength: 20
                       type: string
                       x-kubernetes-validations:
-                      - message: version must be a Kubernetes release from v1.31 to v1.37, such as v1.36.3
-                        rule: self.matches('^v1[.]3[1-7][.](0|[1-9][0-9]*)$')
+                      - message: version must be a Kubernetes release from v1.31 on, such as v1.36.3
+                        rule: self.matches('^v1[.](3[1-9]|[4-9][0-9])([.](0|[1-9][0-9]*))?$')
+                      - message: "a class lists patch releases, such as v1.36.3: its guests can then ask for v1.36"
+                        rule: "!self.matches('^v1[.][0-9]+$')"
                   required:
-                  - image
                   - version
                   type: object
                 maxItems: 16

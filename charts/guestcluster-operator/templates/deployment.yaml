@@ -90,6 +90,15 @@ spec:
             {{- end }}
             {{- end }}
             {{- end }}
+            {{- $nodeImages := dict }}
+            {{- range $key, $value := .Values.nodeImages }}
+            {{- if and $value (ne (toJson $value) `{"size":"8Gi"}`) }}
+            {{- $_ := set $nodeImages $key $value }}
+            {{- end }}
+            {{- end }}
+            {{- with $nodeImages }}
+            - {{ toJson . | printf "--node-images=%s" | quote }}
+            {{- end }}
             {{- range $name, $gateway := .Values.gateways }}
             - --gateway={{ $gateway.namespace }}/{{ $name }}={{ $gateway.domain }}
             {{- end }}

@@ -85,7 +85,7 @@ rules:
   # manage disks and golden images
   - apiGroups: ["cdi.kubevirt.io"]
     resources: ["datavolumes"]
-    verbs: ["get", "list", "watch", "create", "delete"]
+    verbs: ["get", "list", "watch", "create", "patch", "delete"]
   # clone disks from the golden image
   - apiGroups: ["cdi.kubevirt.io"]
     resources: ["datavolumes/source"]

@@ -145,7 +145,8 @@ pub struct ClassVersion {
     /// Kubernetes version, such as `v1.36.3`.
     #[schemars(schema_with = "schema::version")]
     pub version: String,
-    /// Node image, as in a GuestCluster.
+    /// Node image, as in a GuestCluster. Default: the operator bakes one.
+    #[serde(default, skip_serializing_if = "Image::is_baked")]
     pub image: Image,
     /// Node images for the pools of single sizes, for example with GPU drivers.
     #[serde(default, rename = "sizeImages", skip_serializing_if = "Vec::is_empty")]

@@ -161,7 +161,7 @@ documented! {
     EndpointPending,
     /// The API servers are healthy but unreachable through the endpoint.
     EndpointUnreachable,
-    /// The node image is still being imported, or the import failed.
+    /// The node image is still being imported or baked, or that failed.
     ImagePending,
     /// `kubeadm init` has not completed yet.
     NotInitialised,
@@ -333,4 +333,6 @@ documented! {
     WaitingToStart,
     /// The machines are up to date, but kube-proxy or CoreDNS is still being upgraded.
     AddonsOutdated,
+    /// Warning: `spec.version` is newer than the minors that the operator knows. Reconciliation continues.
+    VersionUntested,
 }

@@ -115,6 +115,12 @@ pub const IMAGE: &str = "guestcluster.dev/image";
 pub const DISK: &str = "guestcluster.dev/disk";
 /// Value of [`DISK`] on the imported image that root disks are cloned from.
 pub const DISK_GOLDEN: &str = "golden";
+/// Value of [`DISK`] on a node image that the operator bakes.
+pub const DISK_BAKED: &str = "baked";
+/// Annotation of such an image: the state of its bake, as JSON.
+pub const BAKE: &str = "guestcluster.dev/bake";
+/// On a root disk: the name of the baked image that it was made from.
+pub const NODE_IMAGE: &str = "guestcluster.dev/node-image";
 /// Value of [`DISK`] on the DataVolume behind a guest's PersistentVolume.
 pub const DISK_VOLUME: &str = "volume";
 /// Value of [`DISK`] on a backup's VolumeSnapshot.

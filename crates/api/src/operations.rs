@@ -60,6 +60,8 @@ documented! {
     Retention,
     /// A fleet rollout's update of the guest.
     FleetRollout,
+    /// Baking a node image. A bake that no guest may wait for is abandoned, and starts again later.
+    Baking,
 }
 
 /// What becomes of an activity in a mode.
@@ -120,6 +122,7 @@ impl Mode {
             Activity::Backup          => [W, R, R, W, R, R, W, R, R, W, R, R, X, X],
             Activity::Retention       => [W, R, R, W, W, W, W, W, R, W, R, R, X, X],
             Activity::FleetRollout    => [R, R, R, W, W, W, W, W, W, W, W, X, X, X],
+            Activity::Baking          => [R, R, W, W, R, R, R, R, R, W, R, W, X, X],
         };
         row[self as usize]
     }

@@ -158,7 +158,7 @@ pub const RULES: &[Rule] = &[
     rule(
         "cdi.kubevirt.io",
         &["datavolumes"],
-        &["get", "list", "watch", "create", "delete"],
+        &["get", "list", "watch", "create", "patch", "delete"],
         "manage disks and golden images",
     ),
     rule(

@@ -75,6 +75,9 @@ pub use volumes::{GuestStorageClass, Volumes};
     validation = Rule::new("!has(self.spec.classRef) || has(oldSelf.spec.classRef) || (has(oldSelf.status) && has(oldSelf.status.class))")
         .message("the operator must record the current spec before classRef is added: annotate the \
              namespace with guestcluster.dev/classes and try again"),
+    validation = Rule::new("has(self.spec.classRef) || !has(oldSelf.spec.classRef) || has(self.spec.image) || !has(oldSelf.status) || !oldSelf.status.initialised || has(oldSelf.status.nodeImages)")
+        .message("without the class's image, all machines would be replaced: set spec.image in the edit \
+             that removes classRef"),
     validation = crate::updates::fixed_by_first_machine("controlPlane.endpoint",
         "endpoint type, port, gateway and vip are immutable once the guest has a machine, because \
          kubeconfigs depend on them: change host, or create a new cluster"),
@@ -98,8 +101,10 @@ pub use volumes::{GuestStorageClass, Volumes};
 #[schemars(transform = crate::rules::machine_counts, transform = crate::rules::common_node_size)]
 #[x_kube(validation = Rule::new("has(self.tenant) ? has(oldSelf.tenant) && self.tenant == oldSelf.tenant : !has(oldSelf.tenant)")
     .message("tenant is immutable, because it is a label on every machine"))]
-#[x_kube(validation = Rule::new("has(self.classRef) || (has(self.version) && has(self.image))")
-    .message("spec.version and spec.image are required: set both, or set classRef"))]
+#[x_kube(validation = Rule::new("has(self.classRef) || has(self.version)")
+    .message("spec.version is required: set it, or set classRef"))]
+#[x_kube(validation = Rule::new("has(self.classRef) || !has(self.version) || !self.version.matches('^v1[.][0-9]+$')")
+    .message("version needs a patch release unless a class chooses one, such as v1.36.3"))]
 #[x_kube(validation = Rule::new("has(self.classRef) || self.workers.all(w, !has(w.size))")
     .message("a pool's size needs a class: set classRef, or use machine instead"))]
 pub struct GuestClusterSpec {
@@ -116,16 +121,18 @@ pub struct GuestClusterSpec {
              letter or digit"))]
     pub tenant: Option<String>,
 
-    /// Kubernetes version of the guest, such as `v1.36.3`. Supported: v1.31 to v1.37. Required
-    /// without a class. With one, it pins one of the class's versions.
+    /// Kubernetes version of the guest, such as `v1.36.3`. A minor after v1.37 is accepted with a
+    /// warning. Required without a class. With one, it pins one of the class's versions, and a minor
+    /// such as `v1.36` follows the newest patch that the class offers.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schemars(length(max = 20))]
-    #[x_kube(validation = Rule::new("self.matches('^v1[.]3[1-7][.](0|[1-9][0-9]*)$')")
-        .message("version must be a Kubernetes release from v1.31 to v1.37, such as v1.36.3"))]
+    #[x_kube(validation = Rule::new("self.matches('^v1[.](3[1-9]|[4-9][0-9])([.](0|[1-9][0-9]*))?$')")
+        .message("version must be a Kubernetes release from v1.31 on, such as v1.36.3"))]
     pub version: String,
 
     /// Node image, from exactly one of `registry`, `http`, `pvc` and `dataSource`. It is imported
-    /// once per namespace and cloned for each root disk. Required without a class.
+    /// once per namespace and cloned for each root disk. Default: the class's, or one that the
+    /// operator bakes for `version`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub image: Image,
 
@@ -149,6 +156,7 @@ pub struct GuestClusterSpec {
     pub kubeadm_timeout_seconds: Option<i32>,
 
     /// Once this time (RFC 3339) has passed, machines created before it are replaced in a rollout.
+    /// Without `image`, a fresh node image is baked first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(transform = crate::rules::time)]
     pub rollout_after: Option<Time>,

@@ -97,6 +97,28 @@ pub struct GuestClusterStatus {
     /// State of each add-on. A removed add-on is listed until its objects are pruned.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub addons: Vec<AddonStatus>,
+    /// The node images that the operator has baked and keeps for this guest, one for each version.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub node_images: Vec<NodeImageStatus>,
+}
+
+/// A node image that the operator has baked.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NodeImageStatus {
+    /// Kubernetes version.
+    pub version: String,
+    /// Namespace of its DataVolume.
+    pub namespace: String,
+    /// Name of its DataVolume. It ends in the Unix time at which the base disk was requested.
+    pub name: String,
+    /// Its size, which is the smallest size of a root disk.
+    pub size: String,
+    /// The requested StorageClass, access mode and volume mode, separated by `/`.
+    pub storage: String,
+    /// The base disk, the operating system, and the URL and digest of each download.
+    #[serde(default)]
+    pub contents: BTreeMap<String, String>,
 }
 
 /// The credentials in use.

@@ -112,7 +112,10 @@ pub(crate) fn fixed_by_first_machine(parent: &str, message: &str) -> kube::core:
 
 const IN_PLACE: &[&str] = &[
     "addons.flannelImage",
-    "addons.manifests",
+    "addons.manifests[].configMap",
+    "addons.manifests[].name",
+    "addons.manifests[].prune",
+    "addons.manifests[].secret",
     "controlPlane.endpoint.annotations",
     "controlPlane.endpoint.sourceRanges",
     "controlPlane.replicas",
@@ -135,6 +138,7 @@ const IN_PLACE: &[&str] = &[
 
 const POLICY: &[&str] = &[
     "addons.cni",
+    "addons.manifests[].afterUpgrade",
     "backup",
     "capacityPolicy",
     "capacityScope",

@@ -29,6 +29,7 @@ use guestcluster_api::restore::NO_ANSWER;
 pub use digest::Hashed;
 pub use keys::Keys;
 pub use store::{S3Credentials, S3Options, Store, StoredFile};
+pub use transport::get_text;
 
 /// Why a backup cannot be written or read.
 #[derive(Debug, thiserror::Error)]

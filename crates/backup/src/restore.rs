@@ -144,7 +144,7 @@ fn check(header: &Header, task: &SnapshotTask, digests: &KeyDigests) -> Result<(
     {
         return Err(format!(
             "the backup is of Kubernetes {version}, but spec.version is {}: set spec.version and \
-             spec.image to the backup's minor version",
+             any spec.image to the backup's minor version",
             task.version
         ));
     }

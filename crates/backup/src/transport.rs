@@ -1,4 +1,4 @@
-//! A blocking HTTP client. It follows no redirects.
+//! A blocking HTTP client. Signed requests follow no redirects.
 
 pub(crate) mod proxy;
 mod verifier;
@@ -155,6 +155,26 @@ impl Client {
             chunk: Bytes::new(),
         }))
     }
+}
+
+/// Downloads a small text, through the proxy of the standard variables. It follows three redirects.
+pub fn get_text(url: &str) -> io::Result<String> {
+    let mut url = url.to_owned();
+    for _ in 0..4 {
+        let proxy = proxy::select(None, &url.parse().map_err(io::Error::other)?)?;
+        let response =
+            Client::for_s3(None, proxy)?.send(Method::GET, &url, Bytes::new(), READ_TIMEOUT)?;
+        let status = response.status();
+        match response.headers().get(header::LOCATION) {
+            _ if status.is_success() => return response.into_body().text(),
+            Some(next) if status.is_redirection() => next
+                .to_str()
+                .map_err(io::Error::other)?
+                .clone_into(&mut url),
+            _ => return Err(io::Error::other(status.to_string())),
+        }
+    }
+    Err(io::Error::other("too many redirects"))
 }
 
 pub(crate) fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {

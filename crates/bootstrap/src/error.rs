@@ -4,7 +4,7 @@
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The Kubernetes version is malformed or unsupported.
-    #[error("unsupported Kubernetes version `{0}`: use v1.31.x to v1.37.x, such as v1.36.3")]
+    #[error("unsupported Kubernetes version `{0}`: use v1.31.0 or later, such as v1.36.3")]
     UnsupportedVersion(String),
     /// A name is not a valid DNS label.
     #[error(

@@ -17,6 +17,7 @@
 //! (with masquerade, every machine) has a Service with a known ClusterIP.
 
 mod api_server;
+pub mod bake;
 mod cloud_config;
 mod config;
 pub mod console;

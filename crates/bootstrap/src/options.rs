@@ -193,7 +193,7 @@ impl Options {
     }
 }
 
-fn hosts_toml(registry: &str, urls: &[String]) -> NodeFile {
+pub(crate) fn hosts_toml(registry: &str, urls: &[String]) -> NodeFile {
     let mut text = String::new();
     for url in urls {
         let _ = writeln!(

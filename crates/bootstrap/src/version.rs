@@ -14,7 +14,7 @@ pub struct Version {
 }
 
 impl Version {
-    /// Minors whose kubeadm reads `v1beta4`.
+    /// Minors whose kubeadm is known to read `v1beta4`. Later ones parse too.
     pub const SUPPORTED_MINORS: RangeInclusive<u16> = 31..=37;
 
     /// Returns the minor version.
@@ -49,7 +49,7 @@ impl FromStr for Version {
             let minor = version.minor.try_into().ok()?;
             let patch = version.patch.try_into().ok()?;
             let is_release = version.pre.is_empty() && version.build.is_empty();
-            (is_release && version.major == 1 && Self::SUPPORTED_MINORS.contains(&minor))
+            (is_release && version.major == 1 && minor >= *Self::SUPPORTED_MINORS.start())
                 .then_some(Self { minor, patch })
         };
         parse().ok_or_else(|| Error::UnsupportedVersion(text.to_owned()))

@@ -172,13 +172,12 @@ fn accepts_kubelet_labels() {
 
 #[test]
 fn parses_only_supported_versions() {
-    for text in ["v1.34.0", "v1.36.3", "v1.37.12"] {
+    for text in ["v1.34.0", "v1.36.3", "v1.37.12", "v1.38.0"] {
         assert_eq!(text.parse::<Version>().unwrap().to_string(), text);
     }
     for text in [
         "1.36.3",
         "v1.30.9",
-        "v1.38.0",
         "v1.36",
         "v1.36.03",
         "v1.36.3-rc.0",

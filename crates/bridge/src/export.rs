@@ -84,6 +84,10 @@ pub enum ExportError {
 /// If the spec is invalid or a requested CA is missing.
 pub fn export(cluster: &GuestCluster, options: &Options<'_>) -> Result<Export, ExportError> {
     let desired = Desired::parse(cluster, &Settings::default())?;
+    if desired.image.is_baked() {
+        let message = "Cluster API bakes no node image: name one with --image";
+        return Err(SpecErrors(vec![message.to_owned()]).into());
+    }
     let mut objects = manifests(&desired, &cluster.spec, options.api_version);
     let imported = read(&objects)?;
     let json = |spec: &_| {

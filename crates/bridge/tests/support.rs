@@ -99,7 +99,7 @@ pub fn customized() -> Value {
         "addons": {
             "flannelImage": "r.example/flannel:v1",
             "cni": "None", "kubeProxy": false,
-            "manifests": [{ "name": "a", "configMap": "a", "prune": false }, { "name": "b", "secret": "b" }],
+            "manifests": [{ "name": "a", "configMap": "a", "prune": false, "afterUpgrade": true }, { "name": "b", "secret": "b" }],
         },
         "network": { "machine": { "podTrafficNetwork": "app" } },
         "node": node("all"),

@@ -8,6 +8,7 @@ use guestcluster_planner::desired::Settings;
 use kube::Resource;
 use serde_json::{Value, json};
 
+use crate::releases::Releases;
 use crate::{manifests, output};
 
 /// Print a GuestCluster manifest.
@@ -25,11 +26,11 @@ pub struct Options {
     /// GuestClusterClass that provides the version, image and machine sizes.
     #[arg(long, value_name = "NAME")]
     class: Option<String>,
-    /// Kubernetes version, such as v1.36.3. With --class, this pins the version.
+    /// Kubernetes version, such as v1.36.3, or v1.36 for its newest patch. With --class, this pins the version.
     #[arg(long, required_unless_present = "class")]
     version: Option<String>,
-    /// Node image in a registry, with a tag or digest.
-    #[arg(long, required_unless_present = "class", conflicts_with = "class")]
+    /// Node image in a registry, with a tag or digest. Default: the operator bakes one.
+    #[arg(long, conflicts_with = "class")]
     image: Option<String>,
     /// Availability profile.
     #[arg(long, value_parser = ["Production", "Lab"])]
@@ -62,19 +63,25 @@ pub struct Options {
     /// DNS name or IP address of the guest's API.
     #[arg(long, value_name = "HOST")]
     endpoint_host: Option<String>,
+    #[command(flatten)]
+    releases: Releases,
     /// Output format.
     #[arg(short, long, value_name = "FORMAT", default_value = "yaml")]
     output: output::Document,
 }
 
 /// Runs the subcommand.
-pub fn run(options: &Options) -> Result<()> {
+pub async fn run(options: &Options) -> Result<()> {
     let has_size = options.workers.iter().any(|pool| !pool["size"].is_null());
     ensure!(
         options.class.is_some() || !has_size,
         "a SIZE in --workers needs --class: use --cpu and --memory instead"
     );
-    let manifest = manifest(options);
+    let mut manifest = manifest(options);
+    // A class has its own patches, and an image contains one.
+    if let (Some(version), None, None) = (&options.version, &options.class, &options.image) {
+        manifest["spec"]["version"] = options.releases.resolve(version).await?.into();
+    }
     let cluster = manifests::admit(manifest.clone())?;
     if options.class.is_none() {
         Desired::parse(&cluster, &Settings::default())?;

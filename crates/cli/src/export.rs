@@ -37,6 +37,9 @@ pub struct Options {
     /// Needs no cluster.
     #[arg(short, long, value_name = "FILE", conflicts_with_all = ["name", "with_pki"])]
     filename: Vec<PathBuf>,
+    /// Node image in a registry, for a guest without spec.image.
+    #[arg(long)]
+    image: Option<String>,
     /// API version of the Cluster API objects; v1beta1 is for older tools.
     #[arg(long, value_name = "VERSION", default_value = "v1beta2")]
     api_version: Version,
@@ -65,7 +68,7 @@ enum Output {
 
 /// Runs the subcommand.
 pub async fn run(connection: &Connection, options: &Options) -> anyhow::Result<()> {
-    let (clusters, cas) = if let Some(name) = &options.name {
+    let (mut clusters, cas) = if let Some(name) = &options.name {
         let (client, default_namespace) = connection.open().await?;
         let (cluster, cas) = from_cluster(client, &default_namespace, options, name).await?;
         (vec![cluster], cas)
@@ -84,7 +87,10 @@ pub async fn run(connection: &Connection, options: &Options) -> anyhow::Result<(
         authorities: cas.as_deref(),
     };
     let mut exports = Vec::new();
-    for cluster in &clusters {
+    for cluster in &mut clusters {
+        if cluster.spec.image.is_baked() {
+            cluster.spec.image.registry.clone_from(&options.image);
+        }
         let export = export::export(cluster, &export_options);
         exports.push(export.with_context(|| format!("cannot export {}", cluster.name_any()))?);
     }

@@ -19,6 +19,7 @@ mod manifests;
 mod map;
 mod output;
 mod plan;
+mod releases;
 mod restore;
 mod rotate;
 mod undrain;
@@ -111,7 +112,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
             }
             Command::Check(options) => check::run(&arguments.connection, options).await,
             Command::Completion(options) => completion::run(Arguments::command(), options).await,
-            Command::Create(options) => create::run(options),
+            Command::Create(options) => create::run(options).await,
             Command::Describe(options) => describe::run(&arguments.connection, options).await,
             Command::Export(options) => export::run(&arguments.connection, options).await,
             Command::Gameday(options) => {

@@ -25,6 +25,7 @@ use crate::connection::Connection;
 use crate::guests::{self, if_permitted, object_name};
 use crate::manifests;
 use crate::output::Format;
+use crate::releases::Releases;
 use report::{NPlusOne, Report};
 
 const UNCHECKED: &str = "capacity, quotas, N+1 and other prerequisites are not checked";
@@ -53,6 +54,11 @@ pub struct Options {
         requires = "server_side"
     )]
     field_manager: String,
+    /// Also look up the newest patch release of each `spec.version`.
+    #[arg(long)]
+    newest_patch: bool,
+    #[command(flatten)]
+    releases: Releases,
     /// Output format.
     #[arg(short, long, value_name = "FORMAT", default_value = "text")]
     output: Format,
@@ -97,6 +103,11 @@ pub async fn run(connection: &Connection, options: &Options) -> Result<ExitCode>
     for (live, proposed) in proposals {
         let mut report = Box::pin(session.plan(live, &proposed)).await?;
         report.notes.extend_from_slice(&notes);
+        if options.newest_patch && !proposed.spec.version.is_empty() {
+            report
+                .notes
+                .push(options.releases.compare(&proposed.spec.version).await?);
+        }
         reports.push(report);
     }
     options.output.print(&reports, |all| {

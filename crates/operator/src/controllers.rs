@@ -2,6 +2,7 @@
 
 pub(crate) mod addons;
 pub(crate) mod backup;
+pub(crate) mod baking;
 pub mod capi;
 pub(crate) mod class;
 pub mod failed_writes;

@@ -31,7 +31,9 @@ use crate::cache::sync::{SyncGate, wait_for_sync};
 use crate::controllers::guest_cluster::state::ClusterStates;
 use crate::controllers::guest_cluster::{Context, etcd};
 use crate::controllers::leader::{API_TIMEOUT, Leader};
-use crate::controllers::{DEBOUNCE, STALL_TIMEOUT, addons, backup, capi, class, host_maintenance};
+use crate::controllers::{
+    DEBOUNCE, STALL_TIMEOUT, addons, backup, baking, capi, class, host_maintenance,
+};
 use crate::guest::client_cache::ClientCache;
 use crate::n_plus_one::Analyzer;
 use crate::secrets::SecretReader;
@@ -64,8 +66,7 @@ pub async fn run(args: Args) -> anyhow::Result<Cause> {
     let args = with_own_image(args, &client).await?;
     let queues = queues();
     let states = ClusterStates::with_queue(queues.clusters.clone());
-    let analyzer = Analyzer::default();
-    let capi = CapiMachines::new(args.capk_provider);
+    let (analyzer, capi) = (Analyzer::default(), CapiMachines::new(args.capk_provider));
     let watches = Watches::build(&client, &queues, &states, &analyzer, &capi, installed);
     diagnostics.register_stores(&watches, &queues.clusters, &analyzer);
     watching.store(true, Ordering::Relaxed);
@@ -102,6 +103,7 @@ pub async fn run(args: Args) -> anyhow::Result<Cause> {
         tokio::join!(
             addons::run(&context, guests.clone(), health, &shutdown),
             run_controllers(&args, &diagnostics, queues, &context, &hosts, &shutdown),
+            baking::run(&context, &guests, health, &shutdown),
             class::run(&context, watches.classes, health, &shutdown),
             backup::run(&context, watches.backups, &guests, health, &shutdown),
         );
@@ -167,6 +169,7 @@ fn settings(args: &Args) -> Settings {
             force_cluster_traffic_policy: args.force_cluster_traffic_policy,
         },
         backup_proxy: args.proxy.clone().into(),
+        node_images: Arc::new(args.node_images.clone()),
         gateways: args.gateways.clone(),
         autoscaler: guestcluster_planner::autoscaling::Images::new(
             args.autoscaler_repository.clone(),

@@ -89,7 +89,7 @@ fn invalid_machines() -> Vec<(Value, &'static str)> {
 
 fn invalid_settings() -> Vec<(Value, &'static str)> {
     vec![
-        (json!({ "version": "v1.30.9" }), "v1.31 to v1.37"),
+        (json!({ "version": "v1.30.9" }), "from v1.31 on"),
         (
             json!({ "profile": "Lab", "controlPlane": { "replicas": 3 } }),
             "replicas: 1",

@@ -28,6 +28,12 @@ pub mod action {
     pub use crate::exports::compat::action::*;
 }
 
+/// The node images that the operator bakes.
+pub mod baking {
+    pub use crate::fleet::baking::{Bake, BakeKey, BakePlan, Builder, Retention, Write, plan};
+    pub use crate::model::baking::{BakeSettings, NodeImage, NodeImages};
+}
+
 /// Add-ons: manifests that are applied in a guest, kept in sync and pruned.
 pub mod addons {
     pub use crate::features::addons::{BuiltIn, MAX_REMOVED, built_in};

@@ -4,6 +4,7 @@
 
 pub(crate) mod backends;
 pub(crate) mod backup;
+pub(crate) mod baking;
 pub(crate) mod blockers;
 pub(crate) mod capacity;
 pub(crate) mod drift;
@@ -65,6 +66,8 @@ pub(crate) struct Context<'a> {
     pub(crate) preflight_error: Option<preflight::PreflightIssue>,
     /// The lowest control-plane version, while it is below `spec.version`.
     pub(crate) old_control_plane_version: Option<&'a str>,
+    /// `spec.rolloutAfter` waits for a fresh image. Repairs use the old one meanwhile.
+    pub(crate) awaits_fresh_image: bool,
     /// Why no machine can be created, by pool.
     pub(crate) creation_blockers: BTreeMap<String, Blocker>,
     /// Why a machine must be replaced, by machine.
@@ -99,6 +102,7 @@ impl<'a> Context<'a> {
             keys: rotation::keys(desired, observed),
             machines,
             old_control_plane_version: None,
+            awaits_fresh_image: baking::awaits_fresh_image(desired, now),
             creation_blockers: BTreeMap::new(),
             outdated: BTreeMap::new(),
             standbys: BTreeMap::new(),
@@ -117,6 +121,10 @@ impl<'a> Context<'a> {
     /// has arrived.
     pub(crate) fn without_creation_blockers(mut self) -> Self {
         self.creation_blockers.clear();
+        if std::mem::take(&mut self.awaits_fresh_image) {
+            self.outdated = rollout::outdated_machines(&self);
+            self.standbys = standby::machines(&self);
+        }
         self.signals = Signals::default();
         self.rollouts = by_pool(self.desired, |pool| Some(rollout::target(&self, pool)));
         self

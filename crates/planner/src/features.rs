@@ -3,6 +3,7 @@
 pub(crate) mod addons;
 pub(crate) mod autoscaling;
 pub(crate) mod backup;
+pub(crate) mod baking;
 pub(crate) mod credentials;
 pub(crate) mod drift;
 pub(crate) mod etcd;

@@ -1,5 +1,6 @@
-//! Decisions outside one guest's reconcile: classes, host drains, headroom and previews.
+//! Decisions outside one guest's reconcile: node images, classes, host drains, headroom and previews.
 
+pub(crate) mod baking;
 pub(crate) mod class;
 pub(crate) mod drains;
 pub(crate) mod headroom;

@@ -4,6 +4,7 @@
 pub(crate) mod allocatable;
 pub(crate) mod autoscaler;
 pub(crate) mod backup_pod;
+pub(crate) mod baking;
 mod canonical;
 pub(crate) mod csi;
 mod disk;
@@ -31,12 +32,13 @@ use crate::model::action::{Kind, Object};
 use crate::model::desired::{Desired, Identity, Pool};
 use crate::model::node_update;
 
+pub(crate) use disk::with_access_mode;
 pub use disk::{etcd_disk, machine_disks, retained_labels, root_disk};
 pub use flannel::{cni_digest, flannel};
 pub(crate) use hash::{certificate_digest, template_aliases};
 pub use hash::{configuration_digest, template_hash, template_hashes};
-pub(crate) use image::local_pvc;
 pub use image::{golden, golden_for, golden_name, golden_name_for, golden_names};
+pub(crate) use image::{has_golden, local_pvc};
 pub use machine::{firmware_uuid, virtual_machine};
 pub use migration::{
     can_migrate, migrates_within, migration_name, migration_policy, migration_policy_digest,

@@ -5,6 +5,7 @@ pub(crate) mod addons;
 pub(crate) mod address;
 pub(crate) mod autoscaling;
 pub(crate) mod backup;
+pub(crate) mod baking;
 pub(crate) mod cidr;
 pub(crate) mod condition;
 pub(crate) mod desired;

@@ -16,7 +16,7 @@ use crate::facts::machines::{MachineView, Phase, machines};
 use crate::facts::ordinals::Ordinals;
 use crate::facts::verdict::Facts;
 use crate::facts::{drain_timeout, endpoint, initialised, mode};
-use crate::features::{addons, autoscaling, credentials, drift, hibernation, mtu, restore};
+use crate::features::{addons, autoscaling, baking, credentials, drift, hibernation, mtu, restore};
 use crate::lifecycle::disruption::{REMEDIATION_RESET_AFTER, remediations};
 use crate::lifecycle::record;
 use crate::manifests;
@@ -60,6 +60,7 @@ pub fn status(
         conditions: Vec::new(),
         rejected_writes: conditions::rejected_writes(observed, plan),
         addons: addons::statuses(desired, observed, previous),
+        node_images: baking::statuses(desired, observed, previous, now),
         enforced: drift::enforced(observed, previous),
         template_aliases: manifests::template_aliases(desired, observed),
         restore: previous.restore.clone(),

@@ -84,6 +84,7 @@ fn operation() -> impl Strategy<Value = Step> {
         Step::Orphan,
         Step::LoseStatus,
         Step::DeleteSnapshotService,
+        Step::RemoveImage,
         Step::AddClass,
     ];
     let on = || prop::bool::weighted(0.4);

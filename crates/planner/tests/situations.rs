@@ -8,6 +8,7 @@ mod addresses;
 mod attachments;
 mod autoscaling;
 mod backups;
+mod baking;
 mod capacity;
 mod class_life_cycle;
 mod class_rollouts;

@@ -6,6 +6,7 @@
 
 mod adopted;
 mod autoscaler;
+mod baking;
 mod boot;
 mod class;
 mod commands;
@@ -81,6 +82,8 @@ pub enum Fault {
     ZoneFull,
     /// The disks of workers cannot be mounted.
     MountsFail,
+    /// A builder cannot download anything.
+    MirrorDown,
 }
 
 /// A simulated GuestCluster and its environment.
@@ -108,6 +111,7 @@ pub struct World {
     machines: BTreeMap<String, Machine>,
     guest: Guest,
     restores: restore::Restores,
+    bakes: baking::Bakes,
     class: Option<Arc<guestcluster_api::GuestClusterClass>>,
     commands: commands::Commands,
     revocations: revocation::Revocations,
@@ -158,6 +162,7 @@ impl World {
             guest: Guest::default(),
             restores: restore::Restores::default(),
             class: None,
+            bakes: baking::Bakes::default(),
             commands: commands::Commands::default(),
             revocations: revocation::Revocations::default(),
             former: None,
@@ -318,6 +323,7 @@ impl World {
 
     fn tick(&mut self) {
         self.now += TICK;
+        self.run_bakes();
         self.run_kubevirt();
         self.run_machines();
         self.run_commands();

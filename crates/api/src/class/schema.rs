@@ -42,7 +42,14 @@ pub(super) fn sizes(_: &mut SchemaGenerator) -> Schema {
 }
 
 pub(super) fn version(_: &mut SchemaGenerator) -> Schema {
-    partial(spec_schema()["properties"]["version"].take(), |_| true)
+    let mut version = spec_schema()["properties"]["version"].take();
+    if let Some(rules) = version[RULES].as_array_mut() {
+        rules.push(json!({
+            "rule": "!self.matches('^v1[.][0-9]+$')",
+            "message": "a class lists patch releases, such as v1.36.3: its guests can then ask for v1.36",
+        }));
+    }
+    partial(version, |_| true)
 }
 
 pub(super) fn amount(_: &mut SchemaGenerator) -> Schema {

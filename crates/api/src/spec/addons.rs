@@ -56,6 +56,9 @@ pub struct AddonManifest {
     /// CRDs, Namespaces, PVs and PVCs are never deleted. Default: true, except for a CNI.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prune: Option<bool>,
+    /// Leave the add-on as it is in the guest while the control plane is older than `spec.version`.
+    #[serde(default, skip_serializing_if = "super::is_default")]
+    pub after_upgrade: bool,
     /// Namespace of the source, if not the guest's. Not part of the API: a tenant must not set it.
     #[serde(skip)]
     pub namespace: Option<String>,

@@ -50,6 +50,11 @@ pub struct Image {
 }
 
 impl Image {
+    /// Returns whether no source is set, so that the operator bakes the image.
+    pub fn is_baked(&self) -> bool {
+        is_default(self)
+    }
+
     /// Returns the namespace of `pvc` or `dataSource`, if set.
     pub fn namespace(&self) -> Option<&str> {
         let pvc_namespace = self.pvc.as_ref().and_then(|pvc| pvc.namespace.as_deref());

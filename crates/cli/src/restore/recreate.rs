@@ -170,7 +170,7 @@ pub(super) fn manifest(
     );
     ensure!(
         minor_release(data) == minor_release(spec),
-        "the backup is of Kubernetes {data}, but spec.version is {spec}: set spec.version and spec.image with --patch"
+        "the backup is of Kubernetes {data}, but spec.version is {spec}: set spec.version and any spec.image with --patch"
     );
     Ok(manifest)
 }

@@ -60,6 +60,8 @@ pub struct Stores {
     pub network_policies: Store<PartialObjectMeta<NetworkPolicy>>,
     /// Disks, and golden images, which belong to no cluster.
     pub disks: Store<DataVolume>,
+    /// The DataVolumes of baked node images.
+    pub node_images: Store<DataVolume>,
     /// PVCs.
     pub claims: Store<PartialObjectMeta<PersistentVolumeClaim>>,
     /// All PVs. Empty if RBAC forbids listing them.

@@ -72,12 +72,7 @@ async fn reconcile(
     let result = async {
         let addons = sources::load(context.infra(), &request).await?;
         let client = context.doors.uncached(&target, WRITE_TIMEOUT).await?;
-        sync::sync(
-            ObjectClient::new(client, &may_write),
-            &addons,
-            &request.epoch,
-        )
-        .await
+        sync::sync(ObjectClient::new(client, &may_write), &addons, &request).await
     };
     let result = Box::pin(result).await;
     let delay = syncs.if_current(&key, &request, |guest| {

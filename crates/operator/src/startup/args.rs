@@ -111,6 +111,10 @@ pub struct Args {
     )]
     pub etcd_repository: String,
 
+    /// How node images are baked: the chart value `nodeImages`, as JSON.
+    #[arg(long, value_name = "JSON", default_value = "{}")]
+    pub node_images: guestcluster_planner::baking::BakeSettings,
+
     /// The proxy of backup and restore Pods.
     #[command(flatten)]
     pub proxy: proxy::ProxyArgs,

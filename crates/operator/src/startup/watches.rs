@@ -10,7 +10,7 @@
 //! | backup Pod | status | its guest's backups |
 //! | VirtualMachine, VMI | partial, owned | owner (invalidating its probes), maintenances |
 //! | Service, EndpointSlice, migration, MigrationPolicy | partial, owned | owner |
-//! | DataVolume | partial, owned | owner, or the whole namespace for a golden image |
+//! | DataVolume | partial, owned | owner, or the whole namespace for a golden image; bakes and the guests of its version for a node image |
 //! | VolumeSnapshot | partial, owned | its guest and that guest's backups |
 //! | PV | `claimRef` and node affinity | owner of the PVC |
 //! | PVC, Secret, NetworkPolicy | metadata, owned | owner |
@@ -239,6 +239,7 @@ impl Builder<'_> {
             migration_policies: self.owned(Triggers::child, installed.migration_policies),
             volumes: self.volumes(&disks),
             disks,
+            node_images: self.node_images(installed.cdi),
             network_policies: self.packed(Triggers::child, true),
             claims: self.packed(Triggers::child, true),
             secrets: self.packed(Triggers::child, true),
@@ -329,6 +330,15 @@ impl Builder<'_> {
             .slim(slim)
             .packed();
         self.add(watch, must_sync, Triggers::disk)
+    }
+
+    fn node_images(&mut self, must_sync: bool) -> Store<DataVolume> {
+        let selector = format!("{}={}", labels::DISK, labels::DISK_BAKED);
+        self.add(
+            Watch::new(self.all()).labels(&selector).slim(slim),
+            must_sync,
+            Triggers::node_image,
+        )
     }
 
     /// Startup does not wait for PVs: they are optional, and RBAC may forbid listing them.

@@ -73,6 +73,7 @@ siblings:
   kubeProxy: {cni: None}
   manifests[].name: {configMap: a}
   manifests[].prune: {configMap: a}
+  manifests[].afterUpgrade: {configMap: a}
   image.dataSource: {registry: null}
   image.http: {registry: null}
   image.pvc: {registry: null}

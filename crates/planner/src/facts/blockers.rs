@@ -6,7 +6,7 @@ use k8s_openapi::jiff::SignedDuration;
 use super::machines::MachineView;
 use super::networks::{allocation, checks};
 use super::preflight::cdi_ignores_checksums;
-use super::{Context, backup, etcd, priority, rotation, spread};
+use super::{Context, backup, baking, etcd, priority, rotation, spread};
 use crate::manifests;
 use crate::model::action::{Blocker, CaKind};
 use crate::model::desired::Pool;
@@ -75,10 +75,12 @@ fn user_data_blocker(context: &Context<'_>, pool: &Pool) -> Option<Blocker> {
 fn image_blocker(context: &Context<'_>, pool: &Pool) -> Option<Blocker> {
     let name = clone_source(context, pool);
     let image = context.observed.disks.get(&name);
-    if manifests::local_pvc(context.desired, context.desired.image_of(pool)).is_some()
-        || image.is_some_and(Disk::is_populated)
-    {
+    if image.is_some_and(Disk::is_populated) {
         return None;
+    }
+    let baking = baking::blocker(context, pool);
+    if baking.is_some() || !manifests::has_golden(context.desired, pool) {
+        return baking;
     }
     if let (None, Some(release)) = (image, unverifying_cdi(context, pool)) {
         return Some(Blocker::for_user(
@@ -108,7 +110,11 @@ pub(crate) fn clone_source(context: &Context<'_>, pool: &Pool) -> String {
     let disks = &context.observed.disks;
     let is_populated = |name: &String| disks.get(name).is_some_and(Disk::is_populated);
     let own = manifests::golden_name_for(context.desired, pool);
-    if is_populated(&own) || !context.initialised || pool.image.is_some() {
+    if is_populated(&own)
+        || !context.initialised
+        || pool.image.is_some()
+        || context.desired.image.is_baked()
+    {
         return own;
     }
     Some(manifests::golden_name(context.desired))

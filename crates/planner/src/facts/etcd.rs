@@ -81,7 +81,7 @@ fn too_old_to_upgrade(context: &Context<'_>, etcd: &Etcd) -> Option<Blocker> {
     let (oldest, member) = versions().min().filter(|_| is_crossing && !has_begun)?;
     (oldest < Version::new(3, 5, 24)).then(|| Blocker::for_user(Reason::VersionSkew, format!(
             "The upgrade to {} needs etcd 3.5.24 or later, but {member} runs etcd {oldest}: first \
-             set spec.version and spec.image to v1.33.6 or a later patch release",
+             set spec.version and any spec.image to v1.33.6 or a later patch release",
             context.desired.version
         )))
 }

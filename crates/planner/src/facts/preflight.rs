@@ -41,7 +41,21 @@ pub fn preflight_error(
 
 /// Returns the first warning that does not block reconciliation.
 pub(crate) fn preflight_warning(desired: &Desired, observed: &Observed) -> Option<PreflightIssue> {
-    older_image(desired, observed).or_else(|| untested_kubevirt(observed))
+    older_image(desired, observed)
+        .or_else(|| untested_version(desired))
+        .or_else(|| untested_kubevirt(observed))
+}
+
+fn untested_version(desired: &Desired) -> Option<PreflightIssue> {
+    let newest = *guestcluster_bootstrap::Version::SUPPORTED_MINORS.end();
+    (minor_release(&desired.version)? > (1, newest.into())).then(|| PreflightIssue {
+        reason: Reason::VersionUntested,
+        message: format!(
+            "Kubernetes {} is newer than this operator, which knows up to v1.{newest}; reconciliation \
+             continues, but CoreDNS is not upgraded",
+            desired.version
+        ),
+    })
 }
 
 fn untested_kubevirt(observed: &Observed) -> Option<PreflightIssue> {

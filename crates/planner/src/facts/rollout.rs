@@ -11,6 +11,7 @@ use super::machines::MachineView;
 use super::preflight::host_refusals;
 use super::{Context, blockers, capacity, endpoint, eviction, quota, removal, rotation, spread};
 use crate::manifests;
+use crate::model::baking;
 use crate::model::desired::Pool;
 use crate::model::disruption::DisruptionReason;
 use crate::model::version::parse_version;
@@ -108,7 +109,8 @@ fn has_old_certificate_settings(context: &Context<'_>, machine: &MachineView<'_>
     recorded.is_some_and(|digest| *digest != manifests::certificate_digest(context.desired))
 }
 
-/// A VM can be recreated on its old disk, so the machine dates from its user-data.
+/// A VM can be recreated on its old disk, so the machine dates from its user-data, or from the
+/// baked image of that disk.
 fn predates_rollout_after(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
     let (Some(after), Some(vm)) = (context.desired.rollout_after, machine.vm) else {
         return false;
@@ -116,7 +118,10 @@ fn predates_rollout_after(context: &Context<'_>, machine: &MachineView<'_>) -> b
     let created = machine
         .user_data
         .map_or(vm.meta.created, |secret| secret.meta.created);
-    after <= context.now && created.is_some_and(|created| created < after)
+    let image = machine.root_disk.and_then(|disk| disk.node_image.as_ref());
+    let is_older = created.is_some_and(|created| created < after)
+        || image.is_some_and(|name| baking::predates(name, Some(after), context.now));
+    after <= context.now && is_older && !context.awaits_fresh_image
 }
 
 /// Certificates are renewed by replacing the machine. The threshold is based on the replacement's

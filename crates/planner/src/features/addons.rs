@@ -8,10 +8,12 @@ pub(crate) mod manifest;
 pub(crate) mod readiness;
 
 use guestcluster_api::GuestClusterStatus;
+use guestcluster_api::labels::Role;
 use guestcluster_api::status::{AddonPhase, AddonStatus};
 use serde_json::{Value, json};
 
 use crate::facts::Context;
+use crate::facts::machines::MachineView;
 use crate::lifecycle::{Flow, PlanBuilder};
 use crate::manifests::csi::guest;
 use crate::manifests::{autoscaler, mtu};
@@ -20,6 +22,7 @@ use crate::model::desired::Desired;
 use crate::model::digest::digest;
 use crate::model::mtu::VXLAN_OVERHEAD;
 use crate::model::observed::Observed;
+use crate::model::version::parse_version;
 
 /// Removed add-ons that status lists. Any one of them keeps the pruning going.
 pub const MAX_REMOVED: usize = 32;
@@ -107,11 +110,25 @@ fn request(context: &Context<'_>) -> Option<Request> {
         let pod = machine.saturating_sub(VXLAN_OVERHEAD);
         variables.extend([("MTU", machine.to_string()), ("POD_MTU", pod.to_string())]);
     }
+    let held = desired
+        .manifests
+        .iter()
+        .filter(|addon| addon.after_upgrade && is_upgrading(context));
     Some(Request {
+        held: held.map(|addon| addon.name.clone()).collect(),
         addons,
         variables,
         epoch: epoch(context),
     })
+}
+
+/// A machine that is being removed may still serve, so status counts too.
+fn is_upgrading(context: &Context<'_>) -> bool {
+    let is_leaving = |m: &MachineView<'_>| m.role == Role::ControlPlane && m.is_leaving();
+    let lowest = context.previous.version.as_deref().and_then(parse_version);
+    context.old_control_plane_version.is_some()
+        || (lowest < parse_version(&context.desired.version)
+            && context.machines.values().any(is_leaving))
 }
 
 /// A take-back counts too, because it may follow a restore of the disks.

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use guestcluster_api::Reason;
 use serde_json::json;
 
 use super::{Flow, PlanBuilder};
-use crate::facts::Context;
 use crate::facts::blockers::{clone_source, unverifying_cdi};
 use crate::facts::machines::{MachineView, Phase};
 use crate::facts::removal::Grounds;
+use crate::facts::{Context, baking};
 use crate::manifests;
 use crate::model::action::{Action, Kind, Object};
 use crate::model::desired::Pool;
@@ -17,7 +18,8 @@ use crate::model::observed::Disk;
 pub(crate) fn import_images(context: &Context<'_>, plan: &mut PlanBuilder) {
     let (desired, observed) = (context.desired, context.observed);
     let is_imported = |pool: &&Pool| {
-        manifests::local_pvc(desired, desired.image_of(pool)).is_none()
+        manifests::has_golden(desired, pool)
+            && baking::blocker(context, pool).is_none()
             && unverifying_cdi(context, pool).is_none()
     };
     let mut created = BTreeSet::new();
@@ -37,7 +39,10 @@ pub(crate) fn images(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     // A running guest also keeps its old image until the new one is imported.
     let is_pending =
         |disk: &Disk| !disk.is_populated() && (disk.meta.machine.is_some() || context.initialised);
-    if !observed.disks.values().any(is_pending) {
+    let mut blockers = context.creation_blockers.values();
+    let is_baking = context.desired.image.is_baked()
+        && blockers.any(|blocker| blocker.reason == Reason::ImagePending);
+    if !is_baking && !observed.disks.values().any(is_pending) {
         delete_stale_images(context, plan);
     }
     Flow::Next
@@ -73,22 +78,11 @@ pub(super) fn create_disks(
     }
 }
 
-/// CDI creates no PVC unless the DataVolume or the StorageProfile gives an access mode.
-fn create(context: &Context<'_>, plan: &mut PlanBuilder, mut disk: Object) {
-    let infra = &context.observed.infra;
-    let storage = &disk.body["spec"]["storage"];
-    let class = storage["storageClassName"]
-        .as_str()
-        .or(infra.default_storage_class.as_deref());
-    let profile = class.and_then(|class| infra.storage_profiles.get(class));
-    let has_no_default = profile.is_some_and(|known| match storage["volumeMode"].as_str() {
-        Some(mode) => !known.contains(mode),
-        None => known.is_empty(),
-    });
-    if has_no_default && storage["accessModes"].is_null() {
-        disk.body["spec"]["storage"]["accessModes"] = json!(["ReadWriteOnce"]);
-    }
-    plan.push(Action::Create(disk));
+fn create(context: &Context<'_>, plan: &mut PlanBuilder, disk: Object) {
+    plan.push(Action::Create(manifests::with_access_mode(
+        &context.observed.infra,
+        disk,
+    )));
 }
 
 /// Deletes the disks of a machine that has not booted yet, if they are from an earlier spec.

@@ -12,6 +12,7 @@ use super::image::golden_name_for;
 use super::{cluster_labels, machine_labels, object};
 use crate::model::action::{Kind, Object};
 use crate::model::desired::{Desired, Pool};
+use crate::model::observed::Infra;
 
 /// Renders all disks of a machine, root disk first.
 pub fn machine_disks(desired: &Desired, pool: &Pool, machine: &str) -> Vec<Object> {
@@ -32,7 +33,16 @@ pub fn root_disk(desired: &Desired, pool: &Pool, machine: &str) -> Object {
     }});
     let name = names::root_disk(machine);
     let disk = &pool.machine.root_disk;
-    machine_disk(desired, pool, machine, &name, "root", &source, disk)
+    let mut root = machine_disk(desired, pool, machine, &name, "root", &source, disk);
+    if let Some(baked) = desired
+        .source
+        .node_image
+        .as_ref()
+        .filter(|_| pool.image.is_none())
+    {
+        root.body["metadata"]["labels"][labels::NODE_IMAGE] = json!(baked.name);
+    }
+    root
 }
 
 /// Renders the blank etcd disk, if the pool has one.
@@ -96,4 +106,21 @@ pub fn retained_labels(desired: &Desired, machine: Option<&str>) -> BTreeMap<Str
     labels.insert(labels::RETAINED.to_owned(), "true".to_owned());
     labels.extend(machine.map(|name| (labels::MACHINE.to_owned(), name.to_owned())));
     labels
+}
+
+/// CDI creates no PVC unless the DataVolume or the StorageProfile gives an access mode.
+pub(crate) fn with_access_mode(infra: &Infra, mut disk: Object) -> Object {
+    let storage = &disk.body["spec"]["storage"];
+    let class = storage["storageClassName"]
+        .as_str()
+        .or(infra.default_storage_class.as_deref());
+    let profile = class.and_then(|class| infra.storage_profiles.get(class));
+    let has_no_default = profile.is_some_and(|known| match storage["volumeMode"].as_str() {
+        Some(mode) => !known.contains(mode),
+        None => known.is_empty(),
+    });
+    if has_no_default && storage["accessModes"].is_null() {
+        disk.body["spec"]["storage"]["accessModes"] = json!(["ReadWriteOnce"]);
+    }
+    disk
 }

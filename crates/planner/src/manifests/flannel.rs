@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use crate::model::desired::Desired;
 use crate::model::digest::{RENDER, digest};
 
-const IMAGE: &str = "ghcr.io/flannel-io/flannel:v0.27.4";
+pub(super) const IMAGE: &str = "ghcr.io/flannel-io/flannel:v0.27.4";
 const NAMESPACE: &str = "kube-flannel";
 const NAME: &str = "kube-flannel";
 

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use super::canonical;
 use super::disk::data_volume;
 use crate::model::action::Object;
+use crate::model::baking;
 use crate::model::desired::{Desired, Pool};
 use crate::model::digest::digest;
 
@@ -24,6 +25,24 @@ pub(crate) fn local_pvc<'a>(desired: &Desired, image: &'a Image) -> Option<&'a s
         .as_ref()
         .is_none_or(|namespace| *namespace == desired.identity.namespace);
     is_local.then_some(&*pvc.name)
+}
+
+/// Returns whether a pool's root disks are cloned from a golden image.
+pub(crate) fn has_golden(desired: &Desired, pool: &Pool) -> bool {
+    let image = desired.image_of(pool);
+    local_pvc(desired, image).is_none()
+        && local_baked(desired, image, &pool.machine.root_disk).is_none()
+}
+
+/// A baked image that is as good as a golden one is cloned directly. It has no name until it exists.
+fn local_baked<'a>(desired: &'a Desired, image: &Image, disk: &Disk) -> Option<&'a str> {
+    match &desired.source.node_image {
+        _ if !image.is_baked() => None,
+        None => Some(""),
+        Some(baked) => (baked.namespace == desired.identity.namespace
+            && baked.storage == baking::storage(disk))
+        .then_some(&baked.name),
+    }
 }
 
 /// Returns the name of the PVC that a pool's root disks are cloned from.
@@ -46,15 +65,16 @@ pub fn golden(desired: &Desired) -> Object {
     render(desired, &desired.image, &common_disk(desired))
 }
 
-/// Returns the names of all PVCs that the guest may clone from.
+/// Returns the names of all PVCs that the guest may clone from, except baked images.
 pub fn golden_names(desired: &Desired) -> BTreeSet<String> {
     let of_pools = desired
         .pools
         .iter()
+        .filter(|pool| !desired.image_of(pool).is_baked() || has_golden(desired, pool))
         .map(|pool| golden_name_for(desired, pool));
     let edited = desired.source.edited.as_deref().into_iter().flatten();
     of_pools
-        .chain([golden_name(desired)])
+        .chain((!desired.image.is_baked()).then(|| golden_name(desired)))
         .chain(edited.flat_map(golden_names))
         .collect()
 }
@@ -97,7 +117,7 @@ fn smallest_root<'a>(
 }
 
 fn name(desired: &Desired, image: &Image, disk: &Disk) -> String {
-    if let Some(pvc) = local_pvc(desired, image) {
+    if let Some(pvc) = local_pvc(desired, image).or_else(|| local_baked(desired, image, disk)) {
         return pvc.to_owned();
     }
     let mut spec = vec![
@@ -119,8 +139,12 @@ fn render(desired: &Desired, image: &Image, disk: &Disk) -> Object {
     });
     let metadata =
         json!({ "name": name, "namespace": desired.identity.namespace, "labels": labels });
-    let mut image = data_volume(metadata, json!({ field: source }), disk);
-    // No VM ever consumes this PVC.
+    image_volume(metadata, json!({ field: source }), disk)
+}
+
+/// Renders a DataVolume that is filled without waiting for a VM.
+pub(super) fn image_volume(metadata: Value, spec: Value, disk: &Disk) -> Object {
+    let mut image = data_volume(metadata, spec, disk);
     image.body["metadata"]["annotations"]["cdi.kubevirt.io/storage.bind.immediate.requested"] =
         json!("true");
     image
@@ -128,7 +152,22 @@ fn render(desired: &Desired, image: &Image, disk: &Disk) -> Object {
 
 /// Returns the name and value of the DataVolume's source field.
 fn source(desired: &Desired, image: &Image) -> (&'static str, Value) {
-    let namespace = image.namespace().unwrap_or(&desired.identity.namespace);
+    match desired
+        .source
+        .node_image
+        .as_ref()
+        .filter(|_| image.is_baked())
+    {
+        Some(baked) => (
+            "source",
+            json!({ "pvc": { "namespace": baked.namespace, "name": baked.name } }),
+        ),
+        None => source_in(&desired.identity.namespace, image),
+    }
+}
+
+pub(super) fn source_in(own: &str, image: &Image) -> (&'static str, Value) {
+    let namespace = image.namespace().unwrap_or(own);
     if let Some(source) = &image.data_source {
         return (
             "sourceRef",

@@ -19,6 +19,8 @@ pub struct Request {
     pub variables: Variables,
     /// Changes whenever the guest's data may have been rewound. Empty until the first time.
     pub epoch: String,
+    /// Names of the add-ons that wait for the upgrade of the control plane.
+    pub held: Vec<String>,
 }
 
 /// A named set of objects.

@@ -6,6 +6,7 @@ mod reservations;
 mod validation;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use guestcluster_api::backup::BackupPolicy;
 use guestcluster_api::labels::{self, Role};
@@ -18,6 +19,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::autoscaling::Images;
 use super::backup::proxy::BackupProxy;
+use super::baking::BakeSettings;
 use super::cidr::Cidr;
 use super::gateway::Gateway;
 use super::load_balancers::limits::Limits;
@@ -55,6 +57,8 @@ pub struct Settings {
     pub gateways: Vec<Gateway>,
     /// Images of the Cluster Autoscaler.
     pub autoscaler: Images,
+    /// How node images are baked.
+    pub node_images: Arc<BakeSettings>,
 }
 
 impl Settings {

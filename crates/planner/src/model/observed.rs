@@ -21,6 +21,7 @@ use k8s_openapi::jiff::Timestamp;
 use super::action::Kind;
 use super::autoscaling::AutoscalerState;
 use super::backup::BackupState;
+use super::baking::NodeImages;
 use super::cidr::Cidr;
 use super::drift::{Finding, Managed};
 use super::gateway::Route;
@@ -119,6 +120,8 @@ pub struct Observed {
     pub image_shared: bool,
     /// Golden images in the namespace that no spec references.
     pub stale_images: BTreeMap<String, Meta>,
+    /// The images that the operator bakes.
+    pub node_images: NodeImages,
     /// `kubeadm init` has not applied its last add-on. Probed only until the cluster is
     /// initialised.
     pub init_unfinished: bool,

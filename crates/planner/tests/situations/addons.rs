@@ -152,3 +152,24 @@ fn deployment_is_ready_once_rolled_out(#[case] change: Value, #[case] expected: 
         expected
     );
 }
+
+#[test]
+fn addon_waits_until_no_old_api_server_runs() {
+    let mut world = guest();
+    let is_held = |world: &World| {
+        world
+            .dry_run()
+            .0
+            .addons
+            .is_none_or(|request| request.held == ["web"])
+    };
+    world.edit(|cluster| cluster.spec.addons.manifests[0].after_upgrade = true);
+    assert!(!is_held(&world));
+    world.step(guestcluster_testkit::Step::Upgrade(4));
+    until(&mut world, |world| !is_held(world));
+    let running = world.running();
+    assert_eq!(
+        running[..4],
+        ["prod-cp-4", "prod-cp-5", "prod-cp-6", "prod-general-1"]
+    );
+}

@@ -41,6 +41,8 @@ operations! {
     ScaleDown: [Step::RemoveWorker], undo [Step::AddWorker];
     /// Kubernetes is upgraded.
     Upgrade: [Step::Upgrade(4)], undo [];
+    /// The machines move to an image that the operator bakes.
+    Bake: [Step::RemoveImage], undo [];
     /// A worker hangs, and is remediated.
     Hang: [Step::Freeze(usize::MAX)], undo [];
     /// The host of most machines is drained.
@@ -110,7 +112,7 @@ impl Operation {
     /// if it stays.
     pub(super) const fn deletes(self) -> usize {
         match self {
-            Self::Upgrade | Self::Rotate => super::WORKERS.len(),
+            Self::Upgrade | Self::Bake | Self::Rotate => super::WORKERS.len(),
             Self::ScaleDown | Self::Hang => 1,
             _ => 0,
         }
@@ -128,6 +130,7 @@ pub const fn covering(activity: Activity) -> Option<Result<Operation, &'static s
         Activity::Provisioning => Operation::ScaleUp,
         Activity::Retry => Operation::FailingBootstrap,
         Activity::ScaleDown => Operation::ScaleDown,
+        Activity::Baking => Operation::Bake,
         Activity::Rollout => Operation::Upgrade,
         Activity::Remediation => Operation::Hang,
         Activity::Autoscaling | Activity::Autoscaler => Operation::Autoscale,

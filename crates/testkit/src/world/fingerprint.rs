@@ -50,6 +50,7 @@ impl World {
         self.write_objects(&mut hasher);
         self.write_guest(&mut hasher);
         self.write_restore(&mut hasher);
+        self.bakes.hash(&mut hasher);
         self.invariants.hash(&mut hasher);
         hasher.finish_wide()
     }
@@ -78,6 +79,9 @@ impl World {
         let since_repair = last_repair.map(|time| self.minutes_since(time, 60));
         (known.last_ordinal, known.repairs, since_repair).hash(hasher);
         (status.initialised, &status.version).hash(hasher);
+        for image in &status.node_images {
+            image.name.hash(hasher);
+        }
         for machine in recorded(status) {
             self.write_recorded(machine, hasher);
         }

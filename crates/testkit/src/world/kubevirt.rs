@@ -54,11 +54,11 @@ impl World {
     }
 
     fn image_imported(&self) -> bool {
-        // A source PVC needs no import.
+        // A source PVC or a baked image needs no import.
         if self
             .cluster
             .as_ref()
-            .is_some_and(|c| c.spec.image.pvc.is_some())
+            .is_some_and(|c| c.spec.image.pvc.is_some() || c.spec.image.is_baked())
         {
             return true;
         }

@@ -68,6 +68,7 @@ impl World {
             migration_policies: (!self.has(Fault::NoMigrationPolicies))
                 .then(|| objects.migration_policies.clone()),
             network_policies: objects.network_policies.clone(),
+            node_images: self.bakes.observe(),
             image_shared: self.image_shared,
             snapshot_server: self.snapshot_server(),
             snapshot_failure: self.snapshot_failure(),

@@ -102,6 +102,8 @@ pub enum Step {
     BreakBootstrap(bool),
     /// A user writes a spec that does not parse, or corrects it.
     BreakSpec(bool),
+    /// A user removes `spec.image`.
+    RemoveImage,
     /// A fault begins or ends.
     Inject(Fault, bool),
     /// A user deletes the Service of a restore's Pod.
@@ -128,5 +130,5 @@ names! {
     DeleteVm AddWorker Scale RemoveWorker Upgrade Rename Hibernate Revoke Rotate Drain Uncordon
     StartMaintenance EndMaintenance Freeze Pause Backup Restore CancelRestore Orphan LoseStatus
     ReplaceCa AddClass LimitQuota Autoscaling Autoscale BreakStorageClass BreakBootstrap BreakSpec
-    Inject DeleteSnapshotService
+    Inject DeleteSnapshotService RemoveImage
 }

@@ -23,8 +23,10 @@ memory must be | revision: b, workerTemplate: {machine: {memory: 8GB}}
 unknown field | revision: b, template: {paused: true}";
 
 const SPECS: &str = "
-are required | version: null
-are required | image: null
+is required | version: null
+ok | image: null
+ok | version: v1.38.0
+needs a patch | version: v1.36
 needs a class | pool: {size: small}
 annotate the namespace | classRef: {name: standard}";
 

@@ -77,9 +77,8 @@ fn versions(input: &Input<'_>, verdict: &mut Verdict) {
             Reason::Version,
             kind_and_name(kubeadm),
             format!(
-                "Kubernetes {version} is not supported (supported: v1.{} to v1.{})",
-                minors.start(),
-                minors.end()
+                "Kubernetes {version} is not supported (supported: v1.{} and later)",
+                minors.start()
             ),
             "upgrade to a supported version with Cluster API first",
         );

@@ -2,7 +2,7 @@
 //!
 //! # Guarantees
 //! - An object is in the inventory before it is created, so that an interrupted sync leaks nothing.
-//! - Nothing is pruned while any source is missing or invalid: the object may have moved there.
+//! - Nothing is pruned while any source is missing, invalid or held: the object may have moved there.
 //! - Nothing is pruned on the word of an entry from before a restore.
 //! - A sync without changes or drift only reads.
 
@@ -13,7 +13,7 @@ use guestcluster_api::status::{AddonPhase, AddonStatus};
 use guestcluster_planner::addons::inventory::{Entry, Inventory, ObjectId, fingerprint};
 use guestcluster_planner::addons::manifest::Manifest;
 use guestcluster_planner::addons::readiness::waiting_for;
-use guestcluster_planner::addons::{Addon, MAX_REMOVED, Source};
+use guestcluster_planner::addons::{Addon, MAX_REMOVED, Request, Source};
 use kube::core::Status;
 use tracing::info;
 
@@ -28,7 +28,7 @@ const RECREATED: [&str; 2] = ["StorageClass", "CSIDriver"];
 pub(super) async fn sync(
     client: ObjectClient<'_>,
     addons: &[Loaded<'_>],
-    epoch: &str,
+    Request { epoch, held, .. }: &Request,
 ) -> Result<Vec<AddonStatus>, Error> {
     let stored = client.read_inventory().await?;
     let mut run = Run {
@@ -45,6 +45,10 @@ pub(super) async fn sync(
     for (addon, manifests) in addons {
         run.status(&addon.name).revision = addon.revision();
         match manifests {
+            Ok(_) if held.contains(&addon.name) => run.wait(
+                &addon.name,
+                Some("waiting for the upgrade of the control plane".to_owned()),
+            ),
             Ok(manifests) => changes.extend(run.compare_all(addon, manifests).await),
             Err(reason) => run.fail(&addon.name, reason),
         }
@@ -64,7 +68,9 @@ pub(super) async fn sync(
             );
         }
     }
-    let unusable = addons.iter().find(|(_, manifests)| manifests.is_err());
+    let unusable = addons
+        .iter()
+        .find(|(addon, manifests)| manifests.is_err() || held.contains(&addon.name));
     run.prune(unusable.map(|(addon, _)| *addon)).await;
     run.save().await;
     // The report stays in memory, and the guest can fill the inventory with names.

@@ -103,6 +103,8 @@ impl Fixture {
     async fn sync_with(&self, addons: &[&Addon], limit: usize) -> (String, usize) {
         let request = Request {
             addons: addons.iter().copied().cloned().collect(),
+            epoch: self.1.to_owned(),
+            held: vec!["held".to_owned()],
             ..Request::default()
         };
         let (client, writer) = (&self.0, &Writer::new("test", SYNC_TIMEOUT));
@@ -114,7 +116,7 @@ impl Fixture {
         let report = Box::pin(sync::sync(
             ObjectClient::new(self.0.clone(), &may_write),
             &loaded,
-            self.1,
+            &request,
         ))
         .await
         .unwrap();
@@ -183,7 +185,18 @@ async fn syncs_addons() {
     interrupted_sync_leaks_nothing(&guest).await;
     rejected_object_holds_up_no_other(&guest).await;
     recreates_built_in_storage_class(&guest).await;
+    held_addon_is_neither_applied_nor_pruned(&guest).await;
     restored_inventory_prunes_nothing(&guest).await;
+}
+
+/// The same edit renames the add-on, so its objects belong to none that is listed.
+async fn held_addon_is_neither_applied_nor_pruned(guest: &Fixture) {
+    guest
+        .sync(&[&guest.addon("before", &map("v1")).await], "")
+        .await;
+    let held = guest.addon("held", &map("v2")).await;
+    guest.sync(&[&held], "waiting for the upgrade").await;
+    assert!(guest.has("v1").await && !guest.has("v2").await);
 }
 
 /// The inventory is as a backup has it. What was removed since may have been released.

@@ -133,7 +133,7 @@ const fn is_warning(type_: ConditionType, reason: Reason) -> bool {
         (type_, reason),
         (
             ConditionType::Accepted,
-            Reason::KubeVirtUntested | Reason::ImageVersionMismatch
+            Reason::KubeVirtUntested | Reason::VersionUntested | Reason::ImageVersionMismatch
         ) | (ConditionType::AddonsReady, Reason::AddonFailed)
             | (ConditionType::Hibernated, Reason::ResumeBlocked)
             | (ConditionType::CertificatesReady, Reason::CaExpiring)

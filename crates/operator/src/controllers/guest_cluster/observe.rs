@@ -3,10 +3,10 @@
 mod ca_secrets;
 pub(crate) mod cached;
 mod certificates;
-mod consoles;
+pub(crate) mod consoles;
 pub(crate) mod convert;
 mod diagnostics;
-pub(super) mod infra;
+pub(crate) mod infra;
 pub(super) mod ownership;
 mod probes;
 
@@ -17,6 +17,7 @@ use super::context::Context;
 use super::scope::Scope;
 use super::state::ClusterState;
 use super::{drift, etcd, load_balancers, networks, node_files, restore, targets, volumes};
+use crate::controllers::baking;
 
 impl Context {
     /// Observes a cluster. Never fails: unreadable state is reported as unknown.
@@ -33,6 +34,7 @@ impl Context {
         observed.orphaned = ownership::probe_orphaned(api, scope, &observed).await;
         observed.backups = self.stores.backup_state(scope.cluster);
         observed.addons = self.memories.addons.report(scope.key);
+        observed.node_images = baking::observe::for_guest(self, scope.cluster);
         observed.fleet = self.forecast.view(scope.key);
         observed.taken = state.name_conflicts(monotonic());
         observed.rejections = state.failed_writes.rejections(monotonic());
@@ -65,12 +67,8 @@ impl Context {
         let found = &mut state.diagnostics;
         let diagnosis = diagnostics::diagnose(api, guests, scope, &mut observed, found);
         Box::pin(diagnosis).await;
-        Box::pin(super::autoscaler::read_marks(
-            api,
-            scope,
-            &mut observed.autoscaler,
-        ))
-        .await;
+        let marks = super::autoscaler::read_marks(api, scope, &mut observed.autoscaler);
+        Box::pin(marks).await;
         let check = &mut state.volume_attachments;
         observed.csi.mismatches =
             volumes::attachments::check(guests, scope, &observed, check).await;

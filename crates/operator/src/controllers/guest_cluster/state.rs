@@ -16,6 +16,7 @@ use guestcluster_shell::queue::Queue;
 
 pub use super::etcd::tasks::EtcdTasks;
 use crate::controllers::addons::requests::AddonSyncs;
+use crate::controllers::baking::Bakes;
 use crate::controllers::failed_writes::FailedWrites;
 use crate::guest::host_monitor::HostMonitor;
 use crate::mutex::lock;
@@ -174,6 +175,7 @@ pub struct ClusterStates {
     /// Serializes class admission.
     pub(crate) admission: Arc<tokio::sync::Mutex<()>>,
     pub(crate) addons: AddonSyncs,
+    pub(crate) bakes: Bakes,
     /// Lets watches on guests request a reconcile.
     pub(super) queue: Option<Queue<NamespacedName>>,
     pub(super) warnings: RecentWarnings,

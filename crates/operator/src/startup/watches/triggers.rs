@@ -21,6 +21,7 @@ use super::Queues;
 use crate::cache::capi_machines::CapiMachines;
 use crate::cache::stores::cluster_of;
 use crate::controllers::backup::stores::{guest_of, guest_of_pod};
+use crate::controllers::baking;
 use crate::controllers::guest_cluster::state::ClusterStates;
 use crate::n_plus_one::Analyzer;
 
@@ -48,6 +49,9 @@ impl Triggers {
         self.all_maintenances();
         self.queues.clusters.add(NamespacedName::of(cluster));
         self.backups.add(NamespacedName::of(cluster));
+        if baking::concerns(cluster) {
+            self.states.bakes.enqueue();
+        }
         if let Some(class) = cluster.class().and_then(|class| class.name.as_ref()) {
             self.classes.add(NamespacedName::new("", class));
         }
@@ -159,6 +163,16 @@ impl Triggers {
         match cluster_of(disk) {
             Some(cluster) => self.queues.clusters.add(cluster),
             None => self.clusters_in(disk.metadata.namespace.as_deref().unwrap_or_default()),
+        }
+    }
+
+    pub(super) fn node_image(&self, image: &DataVolume) {
+        self.states.bakes.enqueue();
+        let version = image.labels().get(guestcluster_api::labels::IMAGE);
+        for cluster in
+            self.keys(|cluster| version.is_some_and(|version| baking::needs(cluster, version)))
+        {
+            self.queues.clusters.add(cluster);
         }
     }
 

@@ -10,6 +10,7 @@ use serde_json::{Map, Value, json};
 use super::bounds::Bounds;
 use super::fields::{Field, Kind, SPEC};
 use crate::model::desired::SpecErrors;
+use crate::model::version::parse_version;
 
 /// The result of [`merge`].
 #[derive(Clone, Debug, PartialEq)]
@@ -88,11 +89,12 @@ fn version<'a>(
     } else {
         &requested.version
     };
-    let Some(offer) = class
+    let minor = format!("{version}.");
+    let offers = class
         .versions
         .iter()
-        .find(|offer| offer.version == *version)
-    else {
+        .filter(|offer| offer.version == *version || offer.version.starts_with(&minor));
+    let Some(offer) = offers.max_by_key(|offer| parse_version(&offer.version)) else {
         let offered: Vec<_> = class.versions.iter().map(|offer| &*offer.version).collect();
         return Err(format!(
             "spec.version: {version} is not offered: remove it, or use one of {}",

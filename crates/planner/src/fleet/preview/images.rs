@@ -18,6 +18,17 @@ pub(super) fn warnings(change: &Change<'_>) -> Vec<String> {
         ))
     });
     let warning = |(field, image): (String, &Image)| {
+        if image.is_baked() {
+            let is_new = change.current.is_none_or(|current| {
+                !current.image.is_baked() || current.version != desired.version
+            });
+            return is_new.then(|| {
+                format!(
+                    "The node image of {} is baked first, unless it exists",
+                    desired.version
+                )
+            });
+        }
         Some(format!(
             "Warning: {field} {}, but spec.version is {version}: use an image that contains {version}",
             doubt(change, image)?,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use guestcluster_api::autoscaler::AutoscalingStatus;
 use guestcluster_api::operations::Mode;
-use guestcluster_api::status::{MachineStatus, PoolStatus};
+use guestcluster_api::status::{MachineStatus, NodeImageStatus, PoolStatus};
 use guestcluster_api::{GuestClusterStatus, names};
 use serde::{Deserialize, Serialize};
 
@@ -32,6 +32,8 @@ pub(super) struct Inherited {
     certificate_settings: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     template_aliases: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    node_images: Vec<NodeImageStatus>,
     /// While a restore's edit can be reverted.
     #[serde(skip_serializing_if = "Option::is_none")]
     spec_digest: Option<String>,
@@ -73,6 +75,7 @@ impl Inherited {
                 .filter_map(|m| Some((m.name.clone(), m.certificate_settings.clone()?)))
                 .collect(),
             template_aliases: status.template_aliases.clone(),
+            node_images: status.node_images.clone(),
             spec_digest: status.spec_digest.clone().filter(|_| has_edit),
             ..Self::sizes(status)
         };
@@ -116,6 +119,7 @@ impl Inherited {
                 ..MachineStatus::default()
             });
         }
+        status.node_images = self.node_images;
         status.template_aliases.extend(self.template_aliases);
         status.spec_digest = status.spec_digest.take().or(self.spec_digest);
     }

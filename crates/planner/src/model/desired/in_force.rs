@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use guestcluster_api::restore::{Edit, RestorePhase};
+use guestcluster_api::status::NodeImageStatus;
 use guestcluster_api::{GuestCluster, GuestClusterSpec};
 use serde_json::json;
 
@@ -63,6 +64,8 @@ fn digest(spec: &GuestClusterSpec) -> String {
 pub struct Source {
     pub(crate) spec: Arc<GuestClusterSpec>,
     pub(crate) edit: Edit,
+    /// The baked image of its version, once status has chosen one.
+    pub(crate) node_image: Option<NodeImageStatus>,
     /// `spec` is the one from before a held edit.
     pub(crate) is_earlier: bool,
     /// The user asks for a step of a rotation that is not in force.
@@ -89,10 +92,16 @@ impl Source {
             cluster.status.get_or_insert_default().edited_spec = None;
             Box::new(Desired::parse(&cluster, settings))
         };
+        let mut images = status.into_iter().flat_map(|status| &status.node_images);
         let rotation = cluster.requested_spec().credentials.rotation;
         Self {
             spec: Arc::new(cluster.spec.clone()),
             edit,
+            node_image: images
+                .find(|image| {
+                    cluster.spec.image.is_baked() && image.version == cluster.spec.version
+                })
+                .cloned(),
             is_earlier: edited.is_some(),
             has_held_rotation: rotation.is_some() && rotation != cluster.spec.credentials.rotation,
             edited: edited.filter(|_| is_verified).map(parse),

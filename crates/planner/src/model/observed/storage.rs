@@ -20,6 +20,8 @@ pub struct Disk {
     pub first_failure: Option<Timestamp>,
     /// Template hash of its machine.
     pub template_hash: Option<String>,
+    /// The baked image that it was made from.
+    pub node_image: Option<String>,
 }
 
 impl Disk {

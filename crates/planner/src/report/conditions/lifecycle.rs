@@ -6,6 +6,7 @@ use super::creation_blocker;
 use crate::facts::machines::{MachineView, Phase};
 use crate::facts::verdict::{Facts, Verdict, blocked_by, no, unknown, yes};
 use crate::facts::{Context, restore};
+use crate::features::baking;
 use crate::lifecycle::kubeadm::outdated_addons;
 use crate::manifests;
 use crate::model::action::Action;
@@ -33,7 +34,11 @@ pub(super) fn change_in_progress(facts: &Facts<'_>) -> Option<Verdict> {
     if let Some((_, reason, message)) = blocked_by(facts, &IN_PROGRESS) {
         return Some(with_blocker(facts, yes(reason, message)));
     }
-    let (machine, reason) = facts.plan.departures.iter().flatten().next()?;
+    let Some((machine, reason)) = facts.plan.departures.iter().flatten().next() else {
+        let (_, reason, message) = baking::refresh(facts)
+            .filter(|_| !facts.desired.paused && !facts.desired.identity.deleting)?;
+        return Some(yes(reason, message));
+    };
     let message = reason.message(machine, reason.description());
     Some(yes(reason.reason(), message))
 }
@@ -86,6 +91,7 @@ pub(super) fn up_to_date(facts: &Facts<'_>) -> Verdict {
     match (vms().count(), outdated.sum::<usize>()) {
         (0, _) => unknown(Reason::Pending, "No VMs created yet"),
         (_, 0) => blocked_by(facts, &[Reason::AddonsOutdated])
+            .or_else(|| baking::refresh(facts))
             .or_else(|| unplanned_rollout(facts))
             .unwrap_or_else(|| yes(Reason::Settled, "All machines are up to date")),
         (all, old) => no(

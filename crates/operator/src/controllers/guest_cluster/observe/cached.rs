@@ -103,7 +103,7 @@ pub(crate) fn from_stores(stores: &Stores, scope: &Scope<'_>) -> Observed {
             convert::network_policy,
         ),
         image_shared: scope.desired.identity.deleting && image_shared(stores, scope),
-        stale_images: stale_images(stores, &key.namespace),
+        stale_images: stale_images(stores, scope),
         disks,
         ..Observed::default()
     };
@@ -208,11 +208,13 @@ fn image_shared(stores: &Stores, scope: &Scope<'_>) -> bool {
 }
 
 /// Returns the namespace's golden images that no spec references.
-fn stale_images(stores: &Stores, namespace: &str) -> BTreeMap<String, Meta> {
+fn stale_images(stores: &Stores, scope: &Scope<'_>) -> BTreeMap<String, Meta> {
+    let namespace = &scope.key.namespace;
     let images = stores
         .disks
         .with_label(namespace, labels::DISK, Some(labels::DISK_GOLDEN));
-    if images.len() < 2 {
+    // A guest with a baked image may have no golden one.
+    if images.len() + usize::from(scope.desired.image.is_baked()) < 2 {
         return BTreeMap::new();
     }
     let mut stale = convert::by_name(&images, convert::meta);

@@ -102,7 +102,7 @@ pub(super) async fn read_consoles(
     state.consoles.iter().map(lines).collect()
 }
 
-async fn read_console(api: Api<Pod>, calls: Writer, pod: String) -> Option<Vec<String>> {
+pub(crate) async fn read_console(api: Api<Pod>, calls: Writer, pod: String) -> Option<Vec<String>> {
     let params = LogParams {
         container: Some(CONTAINER.to_owned()),
         tail_lines: Some(TAIL_LINES),

@@ -123,7 +123,7 @@ fn message(conditions: &[VmCondition], type_: &str, status: &str) -> Option<Stri
     found.message.clone()
 }
 
-pub(super) fn vm(object: &VirtualMachine) -> Vm {
+pub(crate) fn vm(object: &VirtualMachine) -> Vm {
     let status = object.status.as_ref();
     Vm {
         meta: meta(object),
@@ -147,7 +147,7 @@ pub(super) fn vm(object: &VirtualMachine) -> Vm {
 }
 
 /// Converts a VMI. Scheduling failures appear on its launcher Pod first.
-pub(super) fn to_vmi(object: &VirtualMachineInstance, launcher: Option<&LauncherPod>) -> Vmi {
+pub(crate) fn to_vmi(object: &VirtualMachineInstance, launcher: Option<&LauncherPod>) -> Vmi {
     let status = object.status.clone().unwrap_or_default();
     let unscheduled = message(&status.conditions, "PodScheduled", "False");
     let mut phases = status.phase_transition_timestamps.iter();

@@ -36,7 +36,6 @@ pub(super) fn without_hosts(stores: &Stores, settings: &Settings, scope: &Scope<
             all
         });
     services.extend(&settings.infra_service_ranges);
-    let classes = stores.storage_classes.all();
     let has_label = |namespace: &str, label: &str| {
         let namespace = stores.namespaces.get(&NamespacedName::new("", namespace));
         namespace.is_some_and(|namespace| is_true(namespace.labels(), label))
@@ -55,7 +54,6 @@ pub(super) fn without_hosts(stores: &Stores, settings: &Settings, scope: &Scope<
         kubevirt: stores.kubevirts.fold(None, |found, kubevirt| {
             found.or_else(|| kubevirt.status.as_ref()?.observed_kube_virt_version.clone())
         }),
-        storage_classes: classes.iter().map(|class| class.name_any()).collect(),
         priority_classes: Some(
             stores
                 .priority_classes
@@ -65,17 +63,26 @@ pub(super) fn without_hosts(stores: &Stores, settings: &Settings, scope: &Scope<
                 .collect(),
         ),
         quotas: quotas(stores, &key.namespace),
-        default_storage_class: default_class(&classes),
-        storage_profiles: storage_profiles(stores),
-        cdi: stores.cdis.fold(None, |found, cdi| {
-            found.or_else(|| cdi.status.as_ref()?.observed_version.clone())
-        }),
         hosts: Vec::new(),
         usage: Usage::default(),
         emptied: maintenance::draining_hosts(stores.maintenances.all().iter().map(AsRef::as_ref)),
         drains: BTreeMap::new(),
         forced: forced_hosts(stores, scope),
-        holdings: Vec::new(),
+        ..storage(stores)
+    }
+}
+
+/// Returns only the StorageClasses and CDI.
+pub(crate) fn storage(stores: &Stores) -> Infra {
+    let classes = stores.storage_classes.all();
+    Infra {
+        storage_classes: classes.iter().map(|class| class.name_any()).collect(),
+        default_storage_class: default_class(&classes),
+        storage_profiles: storage_profiles(stores),
+        cdi: stores.cdis.fold(None, |found, cdi| {
+            found.or_else(|| cdi.status.as_ref()?.observed_version.clone())
+        }),
+        ..Infra::default()
     }
 }
 

@@ -220,7 +220,7 @@ impl Restore<'_> {
         }
         let version = version_of(machine)?;
         (minor_release(version) != minor_release(&self.status.version))
-            .then(|| format!("{name} runs Kubernetes {version}: set spec.version and spec.image to that minor version"))
+            .then(|| format!("{name} runs Kubernetes {version}: set spec.version and any spec.image to that minor version"))
     }
 
     fn blocker(&self, after: &Context<'_>, replaced: &[String]) -> Option<String> {

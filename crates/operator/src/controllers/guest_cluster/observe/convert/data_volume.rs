@@ -25,6 +25,7 @@ pub(crate) fn disk(object: &DataVolume) -> Disk {
         is_failing: error.is_some(),
         first_failure: since.flatten().filter(|_| !has_retried),
         message: error.or_else(|| progress(status?)),
+        node_image: object.labels().get(labels::NODE_IMAGE).cloned(),
         template_hash: object.labels().get(labels::TEMPLATE_HASH).cloned(),
     }
 }

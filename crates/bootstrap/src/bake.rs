@@ -1,0 +1,240 @@
+//! Renders the user-data of the builder, the VM that turns a stock disk into a node image.
+
+use std::collections::BTreeMap;
+
+use guestcluster_api::spec::RegistryMirror;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::cloud_config::{CloudConfig, File};
+use crate::console::PREFIX;
+use crate::options::hosts_toml;
+use crate::{Error, UserData, Version};
+
+const COMMAND: &str =
+    "systemd-run --no-block --property=After=cloud-final.service /bin/sh /run/guestcluster/bake";
+
+const FILES: [(&str, &str); 8] = [
+    ("/run/guestcluster/bake", include_str!("bake/bake.sh")),
+    (
+        "/run/guestcluster/console",
+        include_str!("scripts/console.sh"),
+    ),
+    (
+        "/etc/containerd/config.toml",
+        include_str!("bake/containerd.toml"),
+    ),
+    (
+        "/etc/crictl.yaml",
+        "runtime-endpoint: unix:///run/containerd/containerd.sock\ntimeout: 30\n",
+    ),
+    (
+        "/etc/default/grub.d/99-guestcluster.cfg",
+        include_str!("bake/grub.cfg"),
+    ),
+    (
+        "/etc/systemd/system/containerd.service",
+        include_str!("bake/containerd.service"),
+    ),
+    (
+        "/etc/systemd/system/kubelet.service",
+        include_str!("bake/kubelet.service"),
+    ),
+    (
+        "/etc/systemd/system/kubelet.service.d/10-kubeadm.conf",
+        include_str!("bake/10-kubeadm.conf"),
+    ),
+];
+
+/// What the builder downloads, and from where. An empty field has its default.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Sources {
+    kubernetes_mirror: String,
+    github_mirror: String,
+    registry_mirrors: Vec<RegistryMirror>,
+    #[serde(rename = "packageSources")]
+    apt: String,
+    versions: BTreeMap<String, String>,
+    proxy: String,
+    no_proxy: Vec<String>,
+    /// A Secret with the proxy's URL, which the builder gets as a disk.
+    pub proxy_secret: String,
+    #[serde(rename = "trustedCAs")]
+    trusted_cas: Vec<String>,
+}
+
+impl Sources {
+    /// Fails if a setting is malformed, or would leave a password on the disk.
+    pub fn validate(&self) -> Result<(), String> {
+        let endpoints = self
+            .registry_mirrors
+            .iter()
+            .flat_map(|mirror| &mirror.endpoints);
+        let urls = [
+            ("kubernetesMirror", &self.kubernetes_mirror),
+            ("githubMirror", &self.github_mirror),
+            ("proxy", &self.proxy),
+        ];
+        let urls = urls
+            .into_iter()
+            .chain(endpoints.map(|url| ("registryMirrors", url)));
+        for (field, url) in urls.filter(|(_, url)| !url.is_empty()) {
+            if !matches!(url.split_once("://"), Some(("http" | "https", _)))
+                || url.contains(['@', '\'', ' ', '\n'])
+            {
+                return Err(format!(
+                    "{field} must be an HTTP or HTTPS URL without credentials: put a proxy's into proxySecret"
+                ));
+            }
+        }
+        if self
+            .apt
+            .split_whitespace()
+            .any(|word| word.contains("://") && word.contains('@'))
+        {
+            return Err(
+                "packageSources must have no credentials, because tenants can read them".to_owned(),
+            );
+        }
+        for pem in &self.trusted_cas {
+            guestcluster_pki::Certificate::from_pem_bundle(pem)
+                .map_err(|error| format!("trustedCAs: {error}"))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the release of each component besides Kubernetes.
+    pub fn versions(&self, kubernetes: Version) -> [String; 4] {
+        let minor = kubernetes.minor().min(*Version::SUPPORTED_MINORS.end());
+        [
+            ("containerd", "v2.3.9"),
+            ("runc", "v1.5.4"),
+            ("crictl", &format!("v1.{minor}.0")),
+            ("cniPlugins", "v1.9.1"),
+        ]
+        .map(|(name, default)| {
+            self.versions
+                .get(name)
+                .map_or(default, |own| own)
+                .to_owned()
+        })
+    }
+
+    fn variables(&self, version: Version, optional_images: &[&str]) -> String {
+        let [containerd, runc, crictl, cni_plugins] = self.versions(version);
+        let mirror = |own: &str, default: &str| {
+            let url = if own.is_empty() { default } else { own };
+            url.trim_end_matches('/').to_owned()
+        };
+        [
+            ("version", version.to_string()),
+            (
+                "kubernetes_mirror",
+                mirror(&self.kubernetes_mirror, "https://dl.k8s.io"),
+            ),
+            (
+                "github_mirror",
+                mirror(&self.github_mirror, "https://github.com"),
+            ),
+            ("containerd", containerd),
+            ("runc", runc),
+            ("crictl", crictl),
+            ("cni_plugins", cni_plugins),
+            ("optional_images", optional_images.join(" ")),
+            ("proxy", self.proxy.clone()),
+            ("direct", self.no_proxy.join(",")),
+            ("has_proxy_secret", self.proxy_secret.clone()),
+        ]
+        .map(|(name, value)| format!("{name}='{}'\n", value.replace('\'', r"'\''")))
+        .concat()
+    }
+}
+
+/// Renders the builder's user-data. It holds no secret. A bake survives the lack of an optional image.
+pub fn user_data(
+    sources: &Sources,
+    version: Version,
+    optional_images: &[&str],
+) -> Result<UserData, Error> {
+    let mut files = Vec::from(FILES.map(|(path, text)| File::public(path, text)));
+    let variables = sources.variables(version, optional_images);
+    files.push(File::public("/run/guestcluster/settings", &variables));
+    if !sources.apt.is_empty() {
+        files.push(File::public(
+            "/run/guestcluster/apt/site.sources",
+            &sources.apt,
+        ));
+    }
+    // These stay: during an upgrade, machines pull the kube-proxy of another version.
+    for mirror in &sources.registry_mirrors {
+        files.push(File::encoded(&hosts_toml(
+            &mirror.registry,
+            &mirror.endpoints,
+        )));
+    }
+    for (index, pem) in sources.trusted_cas.iter().enumerate() {
+        files.push(File::public(
+            &format!("/usr/local/share/ca-certificates/site-{index}.crt"),
+            pem,
+        ));
+    }
+    CloudConfig::new("builder", files, COMMAND.split(' ').collect())
+        // The default would add the distribution's user.
+        .with([("users", json!(["root"]))].into())
+        .to_user_data()
+}
+
+/// Reads from the builder's console what it has installed.
+pub fn contents(lines: &[String]) -> BTreeMap<String, String> {
+    let entry = |line: &String| {
+        let (name, value) = line
+            .split_once(PREFIX)?
+            .1
+            .strip_prefix("contains ")?
+            .split_once('=')?;
+        Some((format!("{name:.63}"), format!("{value:.600}")))
+    };
+    lines.iter().filter_map(entry).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refuses_credentials_without_quoting_them() {
+        let url = "https://user:hunter2@example.com";
+        for settings in [
+            json!({ "proxy": url }),
+            json!({ "githubMirror": url }),
+            json!({ "registryMirrors": [{ "registry": "quay.io", "endpoints": [url] }] }),
+            json!({ "packageSources": format!("URIs: {url}") }),
+        ] {
+            let error = Sources::deserialize(settings)
+                .unwrap()
+                .validate()
+                .unwrap_err();
+            assert!(
+                error.contains("credentials") && !error.contains("hunter2"),
+                "{error}"
+            );
+        }
+    }
+
+    #[test]
+    fn settings_stay_text() {
+        let text = "a'$(exit 1)\"`b`";
+        let variables = Sources::default().variables("v1.39.1".parse().unwrap(), &[text]);
+        let script = variables + r#"printf %s "$crictl $optional_images""#;
+        let output = std::process::Command::new("sh")
+            .args(["-ec", &script])
+            .output()
+            .unwrap();
+        assert_eq!(
+            String::from_utf8_lossy(&output.stdout),
+            format!("v1.37.0 {text}")
+        );
+    }
+}

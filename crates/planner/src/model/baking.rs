@@ -1,0 +1,219 @@
+//! The node images that the operator bakes for guests without `spec.image` (ADR 26).
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+
+use guestcluster_api::spec::{self, Image, Toleration};
+use guestcluster_api::status::NodeImageStatus;
+use guestcluster_bootstrap::bake::Sources;
+use guestcluster_capacity::Quantity;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::action::Blocker;
+use super::observed::Disk;
+
+const BASE: &str = "quay.io/containerdisks/debian:13";
+
+/// The chart value `nodeImages`. No field of a tenant's object may end up here.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct BakeSettings {
+    /// Where images are baked for all guests. If empty, each namespace has its own.
+    pub(crate) namespace: String,
+    base: Image,
+    pub(crate) disk: spec::Disk,
+    pub(crate) node_selector: BTreeMap<String, String>,
+    pub(crate) tolerations: Vec<Toleration>,
+    pub(crate) keep_unused: SignedDuration,
+    #[serde(flatten)]
+    pub(crate) sources: Sources,
+}
+
+impl Default for BakeSettings {
+    fn default() -> Self {
+        Self {
+            namespace: String::new(),
+            base: Image::default(),
+            disk: spec::Disk {
+                size: "8Gi".to_owned(),
+                ..spec::Disk::default()
+            },
+            node_selector: BTreeMap::new(),
+            tolerations: Vec::new(),
+            keep_unused: SignedDuration::from_hours(6),
+            sources: Sources::default(),
+        }
+    }
+}
+
+impl FromStr for BakeSettings {
+    type Err = String;
+
+    fn from_str(json: &str) -> Result<Self, String> {
+        let settings: Self = serde_json::from_str(json).map_err(|error| error.to_string())?;
+        settings.sources.validate()?;
+        if settings.disk.size.parse::<Quantity>().is_err() {
+            return Err("disk.size must be a quantity, such as 8Gi".to_owned());
+        }
+        let has_secret =
+            !settings.sources.proxy_secret.is_empty() || settings.base.pull_secret.is_some();
+        if has_secret && !settings.is_shared() {
+            return Err(
+                "proxySecret and base.pullSecret stay out of tenants' namespaces: set namespace"
+                    .to_owned(),
+            );
+        }
+        if settings
+            .base
+            .http
+            .iter()
+            .any(|http| http.url.contains(['@', '?']))
+        {
+            return Err("tenants can read base.http.url, so it must have no credentials or query: set base.pullSecret".to_owned());
+        }
+        Ok(settings)
+    }
+}
+
+impl BakeSettings {
+    pub(crate) const fn is_shared(&self) -> bool {
+        !self.namespace.is_empty()
+    }
+
+    /// Returns where the images of a guest in `own` are baked.
+    pub fn namespace_for<'a>(&'a self, own: &'a str) -> &'a str {
+        if self.is_shared() {
+            &self.namespace
+        } else {
+            own
+        }
+    }
+
+    pub(crate) fn base(&self) -> Image {
+        let mut base = self.base.clone();
+        if base.http.is_none() && base.pvc.is_none() && base.data_source.is_none() {
+            base.registry.get_or_insert_with(|| BASE.to_owned());
+        }
+        base
+    }
+}
+
+/// How far a bake has come.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Phase {
+    /// No builder is known to have run.
+    #[default]
+    Importing,
+    Building,
+    /// The builder has finished, and may still write to the disk.
+    Stopping,
+    Baked,
+    Failed,
+}
+
+/// The value of the annotation `guestcluster.dev/bake`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Record {
+    pub(crate) phase: Phase,
+    pub(crate) image: NodeImageStatus,
+    /// Guests of every namespace may use it.
+    pub(crate) is_shared: bool,
+    /// Digest of the settings. An unfinished bake starts again when they change.
+    pub(crate) settings: String,
+    /// How many bakes in a row have failed.
+    pub(crate) failures: u32,
+    pub(crate) last_failure: Option<String>,
+    pub(crate) retry_at: Option<Timestamp>,
+}
+
+/// The DataVolume of a node image.
+#[derive(Clone, Debug, PartialEq)]
+pub struct NodeImage {
+    /// Its state in CDI.
+    pub disk: Disk,
+    pub(crate) record: Record,
+}
+
+impl NodeImage {
+    /// Returns `None` if the annotation cannot be read. Such an image is neither used nor deleted.
+    pub fn parse(namespace: &str, name: &str, disk: Disk, annotation: &str) -> Option<Self> {
+        let mut record: Record = serde_json::from_str(annotation).ok()?;
+        (record.image.namespace, record.image.name) = (namespace.to_owned(), name.to_owned());
+        Some(Self { disk, record })
+    }
+
+    /// Returns what a guest's status says of it.
+    pub const fn status(&self) -> &NodeImageStatus {
+        &self.record.image
+    }
+
+    /// Returns whether its builder has finished and is gone.
+    pub fn is_baked(&self) -> bool {
+        self.record.phase == Phase::Baked
+    }
+
+    /// Returns whether it was baked for all namespaces.
+    pub const fn is_shared(&self) -> bool {
+        self.record.is_shared
+    }
+
+    pub(crate) fn is(&self, status: &NodeImageStatus) -> bool {
+        self.status().name == status.name && self.status().namespace == status.namespace
+    }
+
+    /// Returns whether a guest may clone it. The annotation alone opens no image to another namespace.
+    pub fn serves(
+        &self,
+        settings: &BakeSettings,
+        namespace: &str,
+        in_use: &[NodeImageStatus],
+    ) -> bool {
+        let is_visible = [namespace, &settings.namespace].contains(&&*self.status().namespace)
+            || in_use.iter().any(|status| self.is(status));
+        is_visible && self.is_baked() && !self.disk.meta.deleting
+    }
+}
+
+/// What a guest sees of the node images.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct NodeImages {
+    /// Those that it may clone.
+    pub baked: Vec<NodeImageStatus>,
+    /// The state of each bake, by version.
+    pub progress: BTreeMap<String, Blocker>,
+}
+
+/// The name has the time, so that it outlasts a restore of the namespace and a root disk can refer to it.
+pub(crate) fn name(version: &str, now: Timestamp) -> String {
+    format!(
+        "guest-image-{}-{}",
+        version.replace('.', "-"),
+        now.as_second()
+    )
+}
+
+/// Returns whether the image of this name is too old for a `rolloutAfter` that has passed.
+pub(crate) fn predates(name: &str, rollout_after: Option<Timestamp>, now: Timestamp) -> bool {
+    let time = name
+        .rsplit('-')
+        .next()
+        .and_then(|seconds| seconds.parse::<i64>().ok());
+    time.zip(rollout_after)
+        .is_some_and(|(time, after)| after <= now && time < after.as_second())
+}
+
+/// Identifies the volumes between which CDI clones quickly.
+pub(crate) fn storage(disk: &spec::Disk) -> String {
+    let parts = [
+        disk.storage_class_name.as_deref(),
+        disk.access_mode.map(spec::AccessMode::as_str),
+        disk.volume_mode.map(|mode| match mode {
+            spec::VolumeMode::Filesystem => "Filesystem",
+            spec::VolumeMode::Block => "Block",
+        }),
+    ];
+    parts.map(Option::unwrap_or_default).join("/")
+}
