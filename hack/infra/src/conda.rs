@@ -10,22 +10,29 @@ use crate::progress::Progress;
 
 /// Returns the cached `binary` of `package` (`NAME=VERSION`), installing it with micromamba.
 pub fn binary(package: &str, binary: &str, progress: &Progress) -> Result<PathBuf> {
+    Ok(binaries(binary, package, &[binary], progress)?.join(binary))
+}
+
+/// Returns a directory, cached as `kind`, with some binaries of the space-separated packages.
+pub(crate) fn binaries(
+    kind: &str,
+    package: &str,
+    names: &[&str],
+    progress: &Progress,
+) -> Result<PathBuf> {
     let key = KeyBuilder::default().input("package", package).key();
-    let dir = Cache::open()?.ensure(binary, &key, progress, |dir| {
+    Cache::open()?.ensure(kind, &key, progress, |dir| {
         let scratch = dir.join("scratch");
         let mut install = child_command("micromamba");
         install.env("CONDA_PKGS_DIRS", scratch.join("packages"));
-        install.args([
-            "create",
-            "--yes",
-            "--no-deps",
-            "--channel=conda-forge",
-            package,
-        ]);
+        install
+            .args(["create", "--yes", "--no-deps", "--channel=conda-forge"])
+            .args(package.split(' '));
         run(install.arg("--prefix").arg(scratch.join("env")))
             .with_context(|| format!("cannot install {package}: is micromamba in PATH?"))?;
-        std::fs::copy(scratch.join("env/bin").join(binary), dir.join(binary))?;
+        for binary in names {
+            std::fs::copy(scratch.join("env/bin").join(binary), dir.join(binary))?;
+        }
         Ok(std::fs::remove_dir_all(scratch)?)
-    })?;
-    Ok(dir.join(binary))
+    })
 }

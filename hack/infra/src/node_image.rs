@@ -13,6 +13,7 @@ mod debian;
 mod debian_binaries;
 mod layer;
 pub mod oci;
+pub(crate) mod stock;
 mod store;
 pub(crate) mod tree;
 

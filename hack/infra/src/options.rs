@@ -52,6 +52,8 @@ pub struct RunnerOptions {
     pub image: Option<NodeImage>,
     /// Node image of the next minor version, if requested for upgrade tests.
     pub next_image: Option<NodeImage>,
+    /// A disk without Kubernetes, from which the operator bakes images on fake hosts.
+    pub stock_image: Option<NodeImage>,
     /// Set if the hosts are real.
     pub real: Option<RealHosts>,
     /// The helper that starts machines.
@@ -104,7 +106,10 @@ impl RunnerOptions {
 
     /// Lists the available node images.
     pub fn images(&self) -> impl Iterator<Item = &NodeImage> {
-        self.image.iter().chain(&self.next_image)
+        self.image
+            .iter()
+            .chain(&self.next_image)
+            .chain(&self.stock_image)
     }
 
     /// Returns the path of a binary.

@@ -10,6 +10,7 @@ mod cluster_api;
 mod conformance;
 mod crds;
 mod kubevirt;
+mod releases;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -32,6 +33,7 @@ pub use catalogue::{
 pub use cluster_api::{CAPK_VERSION, CLUSTER_API_VERSION, ClusterApi, ensure_cluster_api};
 pub(crate) use conformance::{ensure_conformance, kubernetes_source};
 pub(crate) use kubevirt::ensure_kubevirt;
+pub use releases::{PREVIOUS_KUBERNETES_VERSION, ensure_release};
 
 /// A set of built binaries.
 #[derive(Clone, Debug, PartialEq, Eq)]

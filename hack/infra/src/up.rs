@@ -269,6 +269,10 @@ fn prepare(options: UpOptions, progress: &Progress) -> anyhow::Result<RunnerOpti
     };
     let mut image = built(Release::Current, !options.fake_vms)?;
     let next_image = built(Release::Next, !options.fake_vms && options.upgrades)?;
+    let layered = image.as_ref().filter(|_| options.real.is_none());
+    let stock_image = layered
+        .map(|image| node_image::stock::ensure(image, progress))
+        .transpose()?;
     let mut real = None;
     if let (Some(flags), Some(image)) = (&options.real, &mut image) {
         let host_image = std::mem::replace(image, node_image::bootable::ensure(progress)?);
@@ -287,6 +291,7 @@ fn prepare(options: UpOptions, progress: &Progress) -> anyhow::Result<RunnerOpti
         cdi_crds: tools.cdi_crds,
         image,
         next_image,
+        stock_image,
         real,
         machine_helper: find_binary(HELPER)?,
         operator_binary,

@@ -3,6 +3,7 @@
 
 pub mod autoscaling;
 pub mod backup;
+pub mod baking;
 mod baseline;
 pub mod fleet;
 pub mod growth;

@@ -76,6 +76,14 @@ pub fn all() -> Vec<Group> {
             .rig(|options| options.hosts = 6)
             .timeout(30),
         Group::new("operations", crate::operations::scenarios, 9).rig(|_| {}),
+        Group::new("baking", crate::baking::scenarios, 9)
+            .installs_operator()
+            .prepare(crate::baking::prepare)
+            .timeout(25),
+        Group::new("minors", crate::baking::minors::scenarios, 20)
+            .installs_operator()
+            .prepare(crate::baking::minors::prepare)
+            .timeout(60),
         Group::new("elastic", crate::elastic::scenarios, 12)
             .rig(|_| {})
             .prepare(|_, progress| crate::elastic::gateway::prepare(progress)),

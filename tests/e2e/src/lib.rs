@@ -3,6 +3,7 @@
 
 pub mod audit;
 pub mod backup;
+mod baking;
 pub mod bench;
 pub mod bridge;
 pub mod cluster;

@@ -106,7 +106,8 @@ pub(super) fn write(
     for (binary, path, extras) in STATIC_IMAGES {
         let mut files = skeleton();
         files.copy(path, binaries.path(binary));
-        for other in *extras {
+        debian_binaries::add_libc(&mut files, debian, &binaries.path(binary));
+        for other in extras.iter().filter(|name| binaries.path(name).exists()) {
             files.copy(&format!("usr/local/bin/{other}"), binaries.path(other));
         }
         let layer = layout.layer(&files)?;
@@ -132,6 +133,7 @@ pub(super) fn write(
             }
         };
         files.copy("usr/local/bin/kube-proxy", entrypoint);
+        debian_binaries::add_libc(&mut files, debian, &binaries.path("kube-proxy"));
         let proxy = layout.layer(&files)?;
         let layers = [&busybox, &network, &proxy];
         layout.image(reference, "/usr/local/bin/kube-proxy", &layers)?;

@@ -72,6 +72,27 @@ pub(super) fn add_network(files: &mut Files, debian: &Path) -> Result<()> {
     Ok(())
 }
 
+/// Adds glibc if `binary` needs it, as those from conda-forge do.
+pub(super) fn add_libc(files: &mut Files, debian: &Path, binary: &Path) {
+    if crate::static_binary::check(binary).is_ok() {
+        return;
+    }
+    let dir = "usr/lib/x86_64-linux-gnu";
+    for name in [
+        "libc.so.6",
+        "libdl.so.2",
+        "libpthread.so.0",
+        "libresolv.so.2",
+    ] {
+        files.copy(&format!("{dir}/{name}"), debian.join(dir).join(name));
+    }
+    files.copy(
+        "usr/lib64/ld-linux-x86-64.so.2",
+        debian.join(dir).join("ld-linux-x86-64.so.2"),
+    );
+    files.link("lib64", "usr/lib64");
+}
+
 /// Returns the libraries that `paths` load, as (path in the root, path on the host).
 ///
 /// Library symlinks may be absolute, so they are resolved inside the root.

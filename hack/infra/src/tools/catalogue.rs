@@ -136,7 +136,7 @@ pub(super) const fn versioned(
     }
 }
 
-const fn kubernetes(variables: Variables) -> [Binary; 7] {
+pub(super) const fn kubernetes(variables: Variables) -> [Binary; 7] {
     [
         versioned(
             "kube-apiserver",
@@ -160,7 +160,7 @@ const fn kubernetes(variables: Variables) -> [Binary; 7] {
     ]
 }
 
-const fn etcd() -> [Binary; 3] {
+pub(super) const fn etcd() -> [Binary; 3] {
     [
         binary("etcd", "go.etcd.io/etcd/server/v3"),
         binary("etcdctl", "go.etcd.io/etcd/etcdctl/v3"),
@@ -180,7 +180,7 @@ const KUBERNETES: Module = Module::plain(
     ]),
 );
 
-const NEXT_KUBERNETES: Module = Module::plain(
+pub(super) const NEXT_KUBERNETES: Module = Module::plain(
     "kubernetes-next",
     &kubernetes(&[
         (
@@ -193,7 +193,7 @@ const NEXT_KUBERNETES: Module = Module::plain(
 );
 
 const ETCD: Module = Module::plain("etcd", &etcd());
-const NEXT_ETCD: Module = Module::plain("etcd-next", &etcd());
+pub(super) const NEXT_ETCD: Module = Module::plain("etcd-next", &etcd());
 
 const COREDNS: Module = Module::shared(
     "coredns",

@@ -330,7 +330,7 @@ pub(crate) async fn ensure_marker(client: Client, marker: &str) -> Result<u64> {
 }
 
 /// Checks the Secret, the revision and the workload, and that the restore left nothing behind.
-async fn ensure_intact(
+pub(crate) async fn ensure_intact(
     cluster: &Cluster<'_>,
     config: Config,
     marker: &str,

@@ -11,6 +11,8 @@ pub(crate) enum Group {
     BackupSave,
     /// Restores of a one-machine guest, against its creation plus etcdutl.
     BackupRestore,
+    /// Time to a Ready guest with a baked image, against a prebuilt one.
+    Baking,
     /// Time to a Ready guest, against a baseline without the operator.
     Guest,
     /// Time to create one machine and six, and to add two members.
@@ -41,8 +43,9 @@ pub(crate) enum Group {
 }
 
 impl Group {
-    const ALL: [Self; 21] = [
+    const ALL: [Self; 22] = [
         Self::Autoscaling,
+        Self::Baking,
         Self::BackupSave,
         Self::BackupRestore,
         Self::Guest,
@@ -70,6 +73,7 @@ impl Group {
             Self::Autoscaling => "autoscaling".to_owned(),
             Self::BackupSave => "backup/save".to_owned(),
             Self::BackupRestore => "backup/restore".to_owned(),
+            Self::Baking => "baking".to_owned(),
             Self::Guest => "guest".to_owned(),
             Self::Life => "life".to_owned(),
             Self::FleetScale => "fleet/scale".to_owned(),
@@ -110,6 +114,7 @@ impl Group {
             | Self::Vip
             | Self::FleetHanging
             | Self::FleetCopies
+            | Self::Baking
             | Self::WatchMemory => 4,
             Self::Growth | Self::Life | Self::BridgeUpgrade(_) => 5,
             Self::BackupSave => 0,
@@ -156,6 +161,7 @@ impl Group {
             | Self::BridgeGuest(_)
             | Self::BridgeUpgrade(_)
             | Self::BridgeFleet(_)
+            | Self::Baking
             | Self::WatchMemory => 1,
         }
     }

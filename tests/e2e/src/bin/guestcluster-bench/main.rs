@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use anyhow::Context as _;
 use clap::Parser;
 use guestcluster_e2e::bench::{
-    Results, autoscaling, backup, fleet, growth, guest, life, restore, services, vip,
+    Results, autoscaling, backup, baking, fleet, growth, guest, life, restore, services, vip,
 };
 use guestcluster_e2e::bridge::bench::{self as bridge, Stack, replay::Order};
 use guestcluster_e2e::compat::release;
@@ -15,6 +15,7 @@ use guestcluster_e2e::env::{Backend, TestEnv};
 use guestcluster_e2e::install::{install_chart, install_operator};
 use guestcluster_infra::options::Delays;
 use guestcluster_infra::progress::Progress;
+use guestcluster_infra::servers::mirror;
 use guestcluster_infra::tools::ensure_cluster_api;
 use guestcluster_infra::up::{Infra, UpOptions, down, up};
 
@@ -131,6 +132,9 @@ async fn enter(arguments: &Arguments, group: Group) -> anyhow::Result<Results> {
             arguments.rounds.unwrap_or(group.rounds()),
         );
     }
+    if group == Group::Baking {
+        mirror::install(&[], &Progress::detect())?;
+    }
     let options = UpOptions {
         name: group.infra(),
         hosts: group.hosts(),
@@ -180,6 +184,7 @@ async fn measure(arguments: &Arguments, group: Group) -> anyhow::Result<()> {
         Group::BackupSave => anyhow::bail!("backup/save runs without an infrastructure"),
         Group::BackupRestore => Box::pin(restore::run(&env, &mut results, rounds)).await?,
         Group::Autoscaling => Box::pin(autoscaling::run(&env, &mut results, rounds)).await?,
+        Group::Baking => Box::pin(baking::run(&env, &mut results)).await?,
         Group::Guest => guest::run(&env, &mut results, rounds).await?,
         Group::Life => life::run(&env, &mut results, rounds).await?,
         Group::LoadBalancer => {
