@@ -1,6 +1,6 @@
 //! Observes a guest's TLSRoute.
 
-use guestcluster_foreign::gateway::RouteStatus;
+use guestcluster_foreign::gateway::{RouteStatus, TlsRoute};
 use guestcluster_planner::gateway::Route;
 use guestcluster_planner::render;
 use kube::ResourceExt;
@@ -11,6 +11,10 @@ use crate::cache::stores::{Stores, of_cluster};
 
 pub(super) fn route(stores: &Stores, scope: &Scope<'_>) -> Option<Route> {
     let live = of_cluster(&stores.routes, scope.key, &scope.desired.identity.uid).pop()?;
+    Some(convert_route(&live))
+}
+
+fn convert_route(live: &TlsRoute) -> Route {
     // A verdict on an earlier port or Gateway can stay in status.
     let conditions = || {
         let all = live.status.iter().flat_map(RouteStatus::conditions);
@@ -18,12 +22,33 @@ pub(super) fn route(stores: &Stores, scope: &Scope<'_>) -> Option<Route> {
             c.observed_generation.is_none() || c.observed_generation >= live.metadata.generation
         })
     };
-    let refusal = conditions()
-        .find(|c| c.status == "False" && ["Accepted", "ResolvedRefs"].contains(&&*c.type_));
+    // Envoy Gateway calls a Service without ready endpoints unresolved, as it is before the first machine.
+    let refusal = conditions().find(|c| c.status == "False" && c.type_ == "Accepted");
     let mut route = Route::default();
-    route.meta = convert::meta(live.as_ref());
+    route.meta = convert::meta(live);
     route.render = live.annotations().get(render::RENDER).cloned();
     route.is_accepted = conditions().any(|c| c.type_ == "Accepted" && c.status == "True");
     route.refusal = refusal.map(|c| format!("{} {}", c.reason, c.message).trim().to_owned());
-    Some(route)
+    route
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    #[test]
+    fn a_route_without_endpoints_is_not_refused() {
+        for (accepted, refusal) in [("True", None), ("False", Some("Reason"))] {
+            let conditions = json!([
+                { "type": "ResolvedRefs", "status": "False", "reason": "EndpointsNotFound", "message": "" },
+                { "type": "Accepted", "status": accepted, "reason": "Reason", "message": "" },
+            ]);
+            let live = json!({ "metadata": {}, "spec": {}, "status": { "parents": [{ "conditions": conditions }] } });
+            let route = super::convert_route(&serde_json::from_value(live).unwrap());
+            assert_eq!(
+                (route.is_accepted, route.refusal.as_deref()),
+                (refusal.is_none(), refusal)
+            );
+        }
+    }
 }
