@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use guestcluster_api::Reason;
+use guestcluster_placement::SelectorKey;
 use serde_json::json;
 
 use super::{Flow, PlanBuilder};
@@ -72,10 +73,38 @@ pub(super) fn create_disks(
             continue;
         }
         if let Some(source) = disk.body.pointer_mut("/spec/source/pvc/name") {
-            *source = json!(clone_source(context, pool));
+            let name = clone_source(context, pool);
+            *source = json!(name);
+            if may_be_host_local(context, pool, &name) {
+                disk.body["metadata"]["annotations"]["cdi.kubevirt.io/cloneType"] = json!("copy");
+            }
         }
         create(context, plan, disk);
     }
+}
+
+/// A driver of host-local volumes may put a snapshot's clone on the source's host, wherever its VM is
+/// scheduled. CDI's own copy follows the VM.
+fn may_be_host_local(context: &Context<'_>, pool: &Pool, source: &str) -> bool {
+    let (desired, hosts) = (context.desired, &context.observed.infra.hosts);
+    let Some(volumes) = context
+        .observed
+        .volumes
+        .as_ref()
+        .filter(|_| hosts.len() > 1)
+    else {
+        return false;
+    };
+    let Some(volume) = volumes.get(source) else {
+        // Nothing waits for a user's PVC to be bound.
+        return manifests::local_pvc(desired, desired.image_of(pool)).is_some();
+    };
+    // A zone may have only one host.
+    let is_zonal = |key: &SelectorKey| matches!(key, SelectorKey::Label(label) if label.ends_with("zone") || label.ends_with("region"));
+    volume.reach.as_ref().is_some_and(|reach| {
+        hosts.iter().filter(|host| reach.matches(host)).count() == 1
+            && !reach.terms.iter().flatten().all(|term| is_zonal(&term.of))
+    })
 }
 
 fn create(context: &Context<'_>, plan: &mut PlanBuilder, disk: Object) {

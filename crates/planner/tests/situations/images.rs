@@ -1,6 +1,10 @@
 //! Golden images: StorageProfiles, CDI releases and shared sources.
 
+use guestcluster_planner::Action;
 use guestcluster_planner::desired::{Desired, Settings};
+use guestcluster_planner::observed::{
+    SelectorKey, SelectorOperator, SelectorRequirement, Volume, VolumeAffinity,
+};
 use guestcluster_planner::render;
 use serde_json::json;
 
@@ -95,4 +99,44 @@ fn a_guest_of_the_first_release_keeps_its_golden_image() {
         .map(|disk| disk["spec"]["source"]["pvc"]["name"].clone())
         .collect();
     assert_eq!(sources, [name(&plain), name(&plain)]);
+}
+
+#[test]
+fn a_host_local_image_is_copied() {
+    let is_clone = |object: &serde_json::Value| object["spec"]["source"]["pvc"].is_object();
+    let mut world = world(guest(&json!({})));
+    super::until_planned(
+        &mut world,
+        |action| matches!(action, Action::Create(disk) if is_clone(&disk.body)),
+    );
+    for (hosts, strategy) in [(1, json!("copy")), (2, json!(null))] {
+        let mut observed = world.observe();
+        let hosts = observed.infra.hosts[..hosts]
+            .iter()
+            .map(|host| host.name.clone());
+        let on = SelectorRequirement {
+            of: SelectorKey::Name,
+            test: SelectorOperator::In(hosts.collect()),
+        };
+        let volume = Volume {
+            name: "pv".to_owned(),
+            reach: Some(VolumeAffinity {
+                terms: vec![vec![on]],
+            }),
+        };
+        observed.volumes = Some(
+            observed
+                .disks
+                .keys()
+                .map(|name| (name.clone(), volume.clone()))
+                .collect(),
+        );
+        let clone = objects(world.dry_run_with(&observed).0)
+            .find(is_clone)
+            .unwrap();
+        assert_eq!(
+            clone["metadata"]["annotations"]["cdi.kubevirt.io/cloneType"],
+            strategy
+        );
+    }
 }
