@@ -6,6 +6,7 @@ metadata:
   namespace: tenant-a
 spec:
   version: v1.36.3
+  # Your own node image, with the GPU's driver.
   image:
     registry: registry.example.com/guest/node:v1.36.3
   workers:

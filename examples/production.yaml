@@ -7,8 +7,6 @@ metadata:
 spec:
   tenant: payments
   version: v1.36.3
-  image:
-    registry: registry.example.com/guest/node:v1.36.3
   controlPlane:
     replicas: 3
     machine:

@@ -6,8 +6,6 @@ metadata:
   namespace: tenant-a
 spec:
   version: v1.36.3
-  image:
-    registry: registry.example.com/guest/node:v1.36.3
   profile: Lab
   controlPlane:
     machine:

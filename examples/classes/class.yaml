@@ -8,11 +8,7 @@ spec:
   defaultVersion: v1.36.3
   versions:
     - version: v1.36.3
-      image:
-        registry: registry.example.com/guest/node:v1.36.3
     - version: v1.35.6
-      image:
-        registry: registry.example.com/guest/node:v1.35.6
   template:
     controlPlane:
       machine: {cpu: 2, memory: 4Gi}

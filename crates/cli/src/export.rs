@@ -218,9 +218,15 @@ mod tests {
         Options::from_arg_matches(&command.get_matches_from(arguments)).unwrap()
     }
 
+    fn production() -> GuestCluster {
+        let mut cluster = parse(include_str!("../../../examples/production.yaml")).unwrap();
+        cluster.spec.image.registry = Some("registry.example.com/guest/node:v1.36.3".to_owned());
+        cluster
+    }
+
     /// An infrastructure cluster with the guest `prod` in the namespace `tenant-a`.
     fn infrastructure() -> Client {
-        let mut cluster = parse(include_str!("../../../examples/production.yaml")).unwrap();
+        let mut cluster = production();
         cluster.metadata.name = Some("prod".to_owned());
         cluster.metadata.namespace = Some("tenant-a".to_owned());
         let (client, _) = fake::client(move |request| {
@@ -272,7 +278,7 @@ mod tests {
     }
 
     fn example() -> Export {
-        let cluster = parse(include_str!("../../../examples/production.yaml")).unwrap();
+        let cluster = production();
         let export = export::export(&cluster, &export::Options::default());
         export.map_err(|error| error.to_string()).unwrap()
     }

@@ -45,7 +45,7 @@ pub struct Options {
 }
 
 const DURATION: &str =
-    "On two cores the first run takes over 20 more minutes, and later runs about one.";
+    "On two cores the first run takes about 20 more minutes, and later runs about one.";
 const NAMESPACE: &str = "demo";
 const CLUSTER: &str = "demo";
 /// Long enough for software emulation on a busy machine.

@@ -19,13 +19,14 @@ export PATH=$RUN_DIR/dist:$BINARIES:$PATH
 unset HTTP_PROXY HTTPS_PROXY http_proxy https_proxy
 export ns=tenant-a name=prod
 
-# A user's checkout, with our node image in the examples.
+# A user's checkout, with our node image in the examples, because there is no mirror to bake from.
 if [ ! -d "$RUN_DIR/manual" ]; then
 	mkdir -p "$RUN_DIR/manual/target"
 	cp -r "$CHECKOUT"/{charts,config,examples} "$RUN_DIR/manual"
 	ln -s "$RUN_DIR/dist" "$RUN_DIR/manual/target/dist"
-	find "$RUN_DIR/manual/examples" -name '*.yaml' \
-		-exec sed -i "s|registry.example.com/guest/node:v1.36.3|$IMAGE|" {} +
+	find "$RUN_DIR/manual/examples" -name '*.yaml' ! -name gpu.yaml ! -name demo.yaml \
+		-exec sed -i -e "s|^  version: v1.36.3$|&\n  image: {registry: $IMAGE}|" \
+		-e "s|^    - version: v1.36.3$|&\n      image: {registry: $IMAGE}|" {} +
 fi
 cd "$RUN_DIR/manual"
 

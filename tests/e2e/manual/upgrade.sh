@@ -7,10 +7,9 @@ backup=before-upgrade
 kubectl guestcluster backup create prod --name "$backup" -n tenant-a
 
 step upgrade
-kubectl -n tenant-a patch guestcluster prod --type=merge \
-	-p "{\"spec\":{\"version\":\"$NEXT_VERSION\",\"image\":{\"registry\":\"$NEXT_IMAGE\"}}}"
 infra -n "$ns" patch guestcluster "$name" --type=merge \
-	-p '{"spec":{"version":"v1.37.2","image":{"registry":"'"$NEXT_IMAGE"'"}}}' | has 'no change'
+	-p '{"spec":{"version":"v1.37.2","image":{"registry":"'"$NEXT_IMAGE"'"}}}'
+kubectl -n tenant-a patch guestcluster prod --type=merge -p '{"spec":{"version":"v1.37.2"}}' | has 'no change'
 kubectl -n tenant-a wait --for=condition=UpToDate --timeout=60m guestcluster/prod
 infra -n "$ns" wait "guestcluster/$name" --for=condition=UpToDate --timeout=20m
 guest get nodes | refused has v1.36

@@ -88,7 +88,9 @@ async fn only_administrators_outrank_other_tenants() {
         example["spec"] = read_yaml(format!("examples/{name}.yaml"))["spec"].take();
         // Some clients send unset fields as null.
         for field in ["pvc", "http", "pullSecret"] {
-            example["spec"]["image"][field] = json!(null);
+            if let Some(image) = example["spec"].get_mut("image") {
+                image[field] = json!(null);
+            }
         }
         assert_response(tenant.dry_run(GUESTS, &example).await, "ok", &example);
     }
