@@ -12,7 +12,8 @@ for unit in containerd kubelet; do
 TimerSlackNSec=20ms
 CPUSchedulingPolicy=batch
 Environment=GOGC=400
-ExecStartPre=/bin/sh -ec 'cd /sys/kernel/debug/sched; echo 80000000 > latency_ns; echo 10000000 > min_granularity_ns'
+ExecStartPre=/bin/sh -ec 'cd /sys/kernel/debug/sched; if [ -e base_slice_ns ]; then echo 20000000 > base_slice_ns; \
+	else echo 80000000 > latency_ns; echo 10000000 > min_granularity_ns; fi'
 UNIT
 done
 

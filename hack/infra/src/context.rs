@@ -119,6 +119,18 @@ impl InfraContext {
             && self.fake_vms_label(namespace).as_deref() != Some(FAKE_VMS_PROBED)
     }
 
+    /// Returns whether the target Pod of a bridged VM's migration gets the VM's address.
+    pub fn keeps_addresses(&self, namespace: &str) -> bool {
+        let namespace = self.namespaces.find("", namespace);
+        namespace.is_some_and(|namespace| {
+            namespace
+                .metadata
+                .labels
+                .iter()
+                .any(|all| all.contains_key(KEEPS_ADDRESSES_LABEL))
+        })
+    }
+
     fn fake_vms_label(&self, namespace: &str) -> Option<String> {
         let namespace = self.namespaces.find("", namespace)?;
         namespace
@@ -136,6 +148,9 @@ pub const FAKE_VMS_LABEL: &str = "guestcluster.dev/paper";
 /// Label value for namespaces where a fake guest listens on the VMI addresses, so that launcher
 /// Pods are probed as usual.
 pub const FAKE_VMS_PROBED: &str = "answers";
+
+/// The label of a namespace whose network keeps the addresses of bridged VMs that may live-migrate.
+pub const KEEPS_ADDRESSES_LABEL: &str = "guestcluster.dev/keeps-addresses";
 
 /// Returns the VMI resource for untyped access, which preserves unknown fields.
 pub fn vmi_resource() -> ApiResource {

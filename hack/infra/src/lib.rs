@@ -4,6 +4,7 @@
 pub mod addresses;
 mod build_command;
 pub mod cache;
+pub mod cilium;
 pub mod cluster_api;
 pub mod conda;
 pub mod conformance;
@@ -41,4 +42,4 @@ pub mod up;
 mod virt_handler;
 mod vms;
 
-pub use context::{FAKE_VMS_LABEL, FAKE_VMS_PROBED};
+pub use context::{FAKE_VMS_LABEL, FAKE_VMS_PROBED, KEEPS_ADDRESSES_LABEL};

@@ -111,6 +111,11 @@ pub fn ensure(release: Release, progress: &Progress) -> Result<NodeImage> {
     })
 }
 
+/// Returns the node's Debian root.
+pub(crate) fn debian_root(progress: &Progress) -> Result<PathBuf> {
+    Ok(debian::ensure(&Cache::open()?, progress)?.root)
+}
+
 /// Builds only the Debian root, which needs no Go binaries and can overlap with other builds.
 pub fn ensure_base(progress: &Progress) -> Result<()> {
     host_packages::ensure(progress)?;

@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
+use crate::cilium::Cilium;
 use crate::node_image::NodeImage;
 use crate::progress::Progress;
 pub use guest::{chart_flags, guest_spec};
@@ -42,6 +43,9 @@ pub struct RealHostOptions {
     /// On real KubeVirt, run VMs with KVM instead of software emulation.
     #[arg(long)]
     pub kvm: bool,
+    /// On real KubeVirt, use Cilium instead of the bridge plugin and kube-proxy. There are no secondary networks then.
+    #[arg(long)]
+    pub cilium: bool,
     /// On real KubeVirt, also run CDI and KubeVirt's CSI driver from the OCI archives in this directory.
     #[arg(long, value_name = "DIR")]
     pub images: Option<PathBuf>,
@@ -60,6 +64,8 @@ pub struct RealHosts {
     pub images: Vec<images::Image>,
     /// MetalLB's manifest.
     pub metallb: PathBuf,
+    /// The CNI, if it is not the bridge plugin.
+    pub cilium: Option<Cilium>,
     /// Upstream's CDI and CSI driver. Without them, CDI is faked and guests have no volumes.
     pub upstream: Option<Upstream>,
     /// The directory of the snapshot CRDs, with [`Self::upstream`].
@@ -73,14 +79,17 @@ impl RealHostOptions {
             .images
             .iter()
             .flat_map(|dir| ["--images".into(), dir.into()]);
-        images.chain(self.kvm.then(|| "--kvm".into())).collect()
+        images
+            .chain(self.kvm.then(|| "--kvm".into()))
+            .chain(self.cilium.then(|| "--cilium".into()))
+            .collect()
     }
 
-    /// Builds the images unless they are cached. Hosts boot `host_image`, and guests `guest_image`.
+    /// Builds the images unless they are cached. Hosts boot `host_image`, and VMs one of `disks`.
     pub(crate) fn build(
         &self,
         host_image: NodeImage,
-        guest_image: &NodeImage,
+        disks: &[&NodeImage],
         progress: &Progress,
     ) -> Result<RealHosts> {
         let accelerator = if self.kvm {
@@ -92,9 +101,13 @@ impl RealHostOptions {
         let mut images = images::kubevirt(accelerator, progress)?;
         let (load_balancer, metallb) = metallb::build(progress)?;
         images.extend(load_balancer);
+        let cilium = self.cilium.then(|| Cilium::ensure(progress)).transpose()?;
+        images.extend(cilium.iter().flat_map(Cilium::images));
         let mut snapshot_crds = None;
         if let Some(upstream) = &upstream {
-            images.push(images::container_disk(guest_image, progress)?);
+            for disk in disks {
+                images.push(images::container_disk(disk, progress)?);
+            }
             let (sidecars, crds) = images::sidecars(progress)?;
             images.extend(sidecars);
             snapshot_crds = Some(crds);
@@ -106,6 +119,7 @@ impl RealHostOptions {
             registry: crate::servers::registry::install(progress)?,
             images,
             metallb,
+            cilium,
             upstream,
             snapshot_crds,
         })

@@ -6,6 +6,7 @@
 mod argocd;
 mod build;
 mod catalogue;
+mod cilium;
 mod cluster_api;
 mod conformance;
 mod crds;
@@ -30,6 +31,7 @@ pub use catalogue::{
     KUBERNETES_VERSION, KUBEVIRT_VERSION, NEXT_COREDNS_VERSION, NEXT_ETCD_VERSION,
     NEXT_KUBERNETES_VERSION, Release,
 };
+pub(crate) use cilium::{CILIUM_VERSION, ensure_cilium};
 pub use cluster_api::{CAPK_VERSION, CLUSTER_API_VERSION, ClusterApi, ensure_cluster_api};
 pub(crate) use conformance::{ensure_conformance, kubernetes_source};
 pub(crate) use kubevirt::ensure_kubevirt;

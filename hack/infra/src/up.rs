@@ -269,15 +269,23 @@ fn prepare(options: UpOptions, progress: &Progress) -> anyhow::Result<RunnerOpti
     };
     let mut image = built(Release::Current, !options.fake_vms)?;
     let next_image = built(Release::Next, !options.fake_vms && options.upgrades)?;
-    let layered = image.as_ref().filter(|_| options.real.is_none());
-    let stock_image = layered
+    let mut host_image = None;
+    if let (Some(_), Some(image)) = (&options.real, &mut image) {
+        host_image = Some(std::mem::replace(
+            image,
+            node_image::bootable::ensure(progress)?,
+        ));
+    }
+    let stock_image = image
+        .as_ref()
         .map(|image| node_image::stock::ensure(image, progress))
         .transpose()?;
-    let mut real = None;
-    if let (Some(flags), Some(image)) = (&options.real, &mut image) {
-        let host_image = std::mem::replace(image, node_image::bootable::ensure(progress)?);
-        real = Some(flags.build(host_image, image, progress)?);
-    }
+    let disks: Vec<_> = image.iter().chain(&stock_image).collect();
+    let real = options
+        .real
+        .zip(host_image)
+        .map(|(flags, host_image)| flags.build(host_image, &disks, progress))
+        .transpose()?;
     let operator_binary = options
         .operator_binary
         .map(|binary| static_binary::check(&binary))

@@ -41,7 +41,12 @@ pub(super) async fn run(mut state: PodState) {
     {
         return finish(state, PowerState::PowerOff).await;
     }
-    match state.ctx.network.allocate_ip() {
+    let kept = state.ctx.vms.address_of(&vmi).filter(|_| {
+        state
+            .ctx
+            .keeps_addresses(&state.pod().namespace().unwrap_or_default())
+    });
+    match kept.map_or_else(|| state.ctx.network.allocate_ip(), Ok) {
         Ok(address) => state.view.address = Some(address),
         Err(error) => {
             tracing::error!("{error:#}");
@@ -308,6 +313,7 @@ async fn finish(mut state: PodState, exit: PowerState) {
 impl PodState {
     fn has_vm(&self, vmi: &str) -> bool {
         self.ctx.vms.is_in_pod(vmi, self.view.address)
+            && self.ctx.vms.is_on_host(vmi, &self.host.name)
     }
 }
 

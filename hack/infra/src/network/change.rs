@@ -13,7 +13,7 @@ pub struct RouterChange(Command);
 
 impl RouterChange {
     /// Runs a shell script in the router's network namespace.
-    pub(crate) fn apply(infra: &Infra, script: &str, undo: &str) -> Result<Self> {
+    pub fn apply(infra: &Infra, script: &str, undo: &str) -> Result<Self> {
         let mut change = Self(infra.command("sh"));
         change.0.args(["-c", undo]);
         run(infra.command("sh").args(["-ec", script]))?;

@@ -3,12 +3,12 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use serde_json::Value;
 
 use super::containers::{self, KubeProxy, References};
 use super::{ImageFormat, LAYER_DIR, Layers, NodeImage, REPOSITORY, STORE_DIR, debian, tree};
-use crate::build_command::{child_command, run};
+use crate::build_command::{Sandbox, child_command, run};
 use crate::cache::{Cache, KeyBuilder};
 use crate::progress::Progress;
 use crate::real_hosts::images::Image;
@@ -22,10 +22,21 @@ fn script(name: &str) -> PathBuf {
     super::sources().with_file_name("stock-image").join(name)
 }
 
-/// Derives the stock disk from a node image.
+/// Returns a stock disk in the format of this node image.
 pub(crate) fn ensure(node: &NodeImage, progress: &Progress) -> Result<NodeImage> {
     let ImageFormat::Layers(layers) = &node.format else {
-        bail!("only fake hosts have a stock disk");
+        let dir = bootable(progress)?;
+        return Ok(NodeImage {
+            kubernetes: TAG.to_owned(),
+            digest: format!(
+                "sha256:{}",
+                KeyBuilder::default()
+                    .input("dir", dir.display().to_string())
+                    .digest()
+            ),
+            reference: reference(),
+            format: ImageFormat::Qcow2(dir.join("disk.qcow2")),
+        });
     };
     let script = script("layer.sh");
     let digest = KeyBuilder::default()
@@ -46,6 +57,20 @@ pub(crate) fn ensure(node: &NodeImage, progress: &Progress) -> Result<NodeImage>
             layer: dir.join(LAYER_DIR),
             containerd: dir.join(STORE_DIR),
         }),
+    })
+}
+
+/// Returns a directory with the disk for VMs, and the package repository `packages`.
+pub(crate) fn bootable(progress: &Progress) -> Result<PathBuf> {
+    let script = script("disk.sh");
+    let key = KeyBuilder::default()
+        .input("script", fs::read(&script)?)
+        .key();
+    Cache::open()?.ensure("stock-disks", &key, progress, |dir| {
+        let step = progress.step("write a Debian 13 cloud disk");
+        run(Sandbox::Host.command("sh").arg(&script).arg(dir))?;
+        step.done("");
+        Ok(())
     })
 }
 

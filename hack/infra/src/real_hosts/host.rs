@@ -71,13 +71,32 @@ impl Booter<'_> {
         self.machines.start(&spec).await
     }
 
+    /// The bridge plugin and kube-proxy.
+    fn bridge_files(&self, host: &Host, kubeconfig: String) -> [(&'static str, String); 5] {
+        let proxy_unit = format!(
+            "[Service]\nExecStart={} --config=/etc/kubernetes/kube-proxy.yaml\nRestart=always\n",
+            self.control_plane.bin_dir.join("kube-proxy").display()
+        );
+        [
+            (PROXY_KUBECONFIG, kubeconfig),
+            (
+                "/etc/kubernetes/kube-proxy.yaml",
+                proxy_config(&host.name, PROXY_KUBECONFIG),
+            ),
+            ("/etc/systemd/system/kube-proxy.service", proxy_unit),
+            (
+                "/opt/cni/bin/multus",
+                include_str!("../../real-hosts/multus.sh").to_owned(),
+            ),
+            (
+                "/etc/cni/net.d/10-pods.conflist",
+                cni_config(host).to_string(),
+            ),
+        ]
+    }
+
     fn user_data(&self, host: &Host) -> Result<Value> {
-        let ControlPlane {
-            ca,
-            tokens,
-            bin_dir,
-            ..
-        } = self.control_plane;
+        let ControlPlane { ca, tokens, .. } = self.control_plane;
         let serving = ca.issue(&host.name, &host.name, vec![host.address.to_string()])?;
         let server = format!("https://{ROUTER}:{API_PORT}");
         let kubeconfig = |identity| tokens.kubeconfig_for(&server, identity, Path::new(CA));
@@ -86,11 +105,8 @@ impl Booter<'_> {
             "KUBELET_KUBEADM_ARGS=--bootstrap-kubeconfig= --node-ip={} --node-labels=topology.kubernetes.io/zone={}\n",
             host.address, host.zone
         );
-        let proxy_unit = format!(
-            "[Service]\nExecStart={} --config=/etc/kubernetes/kube-proxy.yaml\nRestart=always\n",
-            bin_dir.join("kube-proxy").display()
-        );
-        let files = [
+
+        let mut files = vec![
             (CA, fs::read_to_string(ca.file())?),
             (
                 "/etc/kubernetes/kubelet.crt",
@@ -106,26 +122,19 @@ impl Booter<'_> {
             ),
             ("/var/lib/kubelet/config.yaml", kubelet_config().to_string()),
             ("/var/lib/kubelet/kubeadm-flags.env", flags),
-            (PROXY_KUBECONFIG, kubeconfig(Identity::Proxy)),
-            (
-                "/etc/kubernetes/kube-proxy.yaml",
-                proxy_config(&host.name, PROXY_KUBECONFIG),
-            ),
-            ("/etc/systemd/system/kube-proxy.service", proxy_unit),
-            (
-                "/opt/cni/bin/multus",
-                include_str!("../../real-hosts/multus.sh").to_owned(),
-            ),
-            (
-                "/etc/cni/net.d/10-pods.conflist",
-                cni_config(host).to_string(),
-            ),
         ];
+        let mut restart = "systemctl restart containerd kubelet".to_owned();
+        if self.real.cilium.is_none() {
+            files.extend(self.bridge_files(host, kubeconfig(Identity::Proxy)));
+            restart += " kube-proxy";
+        }
+        let file =
+            |(path, content)| json!({"path": path, "content": content, "permissions": "0700"});
         Ok(json!({
             "ca_certs": {"trusted": [fs::read_to_string(ca.file())?]},
-            "write_files": files.map(|(path, content)| json!({"path": path, "content": content, "permissions": "0700"})),
+            "write_files": files.into_iter().map(file).collect::<Value>(),
             // containerd reads the trust store only when it starts.
-            "runcmd": ["systemctl daemon-reload", "systemctl restart containerd kubelet kube-proxy"],
+            "runcmd": ["systemctl daemon-reload", restart],
         }))
     }
 }

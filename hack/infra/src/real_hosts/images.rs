@@ -138,7 +138,7 @@ fn base_layer(progress: &Progress) -> Result<PathBuf> {
     Ok(dir.join(FILE))
 }
 
-/// Wraps the bootable node image as a containerDisk.
+/// Wraps a bootable disk as a containerDisk.
 pub(super) fn container_disk(image: &NodeImage, progress: &Progress) -> Result<Image> {
     const FILE: &str = "node.oci.tar";
     let ImageFormat::Qcow2(disk) = &image.format else {

@@ -7,6 +7,8 @@ use tokio::process::Command;
 use super::images::KUBEVIRT_REPOSITORY;
 use super::registry::REGISTRY;
 use super::{Accelerator, RealHosts};
+use crate::addresses::host_pods;
+use crate::hosts::Host;
 use crate::kubectl::{APPLY, Kubectl};
 use crate::kubevirt::namespace;
 use crate::options::RunnerOptions;
@@ -21,6 +23,30 @@ pub(crate) struct Installer<'a> {
 }
 
 impl Installer<'_> {
+    /// Installs Cilium, if the hosts use it.
+    pub(crate) async fn cilium(&self, hosts: &[Host]) -> Result<()> {
+        let Some(cilium) = &self.real.cilium else {
+            return Ok(());
+        };
+        for host in hosts {
+            let node = format!("node/{}", host.name);
+            self.kubectl
+                .run(
+                    &["wait", "--timeout=5m", "--for=create", &node],
+                    String::new(),
+                )
+                .await?;
+            let patch = json!({"spec": {"podCIDR": host_pods(host.address)}}).to_string();
+            self.kubectl
+                .run(&["patch", &node, "-p", &patch], String::new())
+                .await?;
+        }
+        self.kubectl
+            .apply_text(cilium.host_manifest(&self.options.binary("helm"))?)
+            .await?;
+        self.wait_for("Ready", "nodes --all").await
+    }
+
     /// Installs CDI, or only its CRDs for the fake. KubeVirt's components look for them when they start.
     pub(crate) async fn cdi(&self) -> Result<()> {
         let Some(upstream) = &self.real.upstream else {

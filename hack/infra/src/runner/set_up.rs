@@ -153,6 +153,7 @@ impl SetUp {
             real,
             kubectl: &kubectl,
         };
+        installer.cilium(hosts).await?;
         self.step("CDI");
         installer.snapshots().await?;
         installer.cdi().await?;

@@ -8,6 +8,7 @@ use anyhow::Result;
 use serde_json::{Value, json};
 
 use super::Process;
+use super::proxy::Proxy;
 use super::registry::{self, Registry};
 use crate::addresses::ROUTER;
 use crate::build_command::child_command;
@@ -52,6 +53,11 @@ impl Mirror {
         })
     }
 
+    /// Returns the registry, which mirrors all others.
+    pub fn registry(&self) -> &Registry {
+        &self.registry
+    }
+
     /// Returns the file server's URL.
     pub fn url() -> String {
         format!("http://{ROUTER}:{PORT}")
@@ -81,17 +87,35 @@ impl Mirror {
         )?)
     }
 
+    /// Adds the packages that the stock disk of real hosts lacks. Returns the chart's `packageSources`.
+    pub fn publish_packages(&self) -> Result<String> {
+        let packages = stock::bootable(&Progress::detect())?.join("packages");
+        std::os::unix::fs::symlink(packages, self.files.dir.path().join("packages"))?;
+        Ok(package_source("github/debian") + "\n" + &package_source("packages"))
+    }
+
+    /// Starts a proxy through which machines reach the mirror.
+    pub fn start_proxy() -> Result<Proxy> {
+        Proxy::start_on(ROUTER, registry::PORT)
+    }
+
     /// Returns the chart value `nodeImages`.
     pub fn chart_values(&self) -> Result<Value> {
         let (url, mut values) = (Self::url(), self.registry.node_settings("_default")?);
         values["base"] = json!({ "registry": stock::reference() });
         values["githubMirror"] = format!("{url}/github").into();
-        values["packageSources"] =
-            format!("Types: deb\nURIs: {url}/github/debian\nSuites: ./\nTrusted: yes\n").into();
+        values["packageSources"] = package_source("github/debian").into();
         values["kubernetesMirror"] = url.into();
         for name in ["containerd", "runc", "crictl", "cniPlugins"] {
             values["versions"][name] = COMPONENT_VERSION.into();
         }
         Ok(values)
     }
+}
+
+fn package_source(path: &str) -> String {
+    format!(
+        "Types: deb\nURIs: {}/{path}\nSuites: ./\nTrusted: yes\n",
+        Mirror::url()
+    )
 }

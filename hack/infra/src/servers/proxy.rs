@@ -1,4 +1,4 @@
-//! An HTTP proxy on loopback.
+//! An HTTP proxy.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -24,23 +24,27 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    /// Starts a proxy that allows `CONNECT` only to `tls_port`, as sites allow it only to 443.
+    /// Starts a proxy on loopback that allows `CONNECT` only to `tls_port`, as sites allow it only to 443.
     pub fn start(tls_port: u16) -> Result<Self> {
+        Self::start_on(Ipv4Addr::LOCALHOST, tls_port)
+    }
+
+    pub(super) fn start_on(address: Ipv4Addr, tls_port: u16) -> Result<Self> {
         let port = free_ports(1)?[0];
         let config = format!(
-            "Listen 127.0.0.1\nPort {port}\nAllow 127.0.0.1\nConnectPort {tls_port}\n\
+            "Listen {address}\nPort {port}\nConnectPort {tls_port}\n\
              BasicAuth site secret\nLogLevel Info\n"
         );
         let mut tinyproxy = child_command(install()?);
         tinyproxy.args(["-d", "-c", "config"]);
         let files = [("config", &*config)];
-        let mut process = Process::start(&mut tinyproxy, Ipv4Addr::LOCALHOST, &files)?;
+        let mut process = Process::start(&mut tinyproxy, address, &files)?;
         let mut is_listening = Command::new("grep");
         is_listening.arg("Accepting connections");
         process.wait_for(is_listening.arg(process.dir.path().join("log")))?;
         Ok(Self {
             process,
-            address: format!("127.0.0.1:{port}"),
+            address: format!("{address}:{port}"),
         })
     }
 

@@ -13,7 +13,7 @@ use crate::host_packages::{self, Marker, package};
 use crate::progress::Progress;
 use crate::real_hosts::images::Image;
 
-const PORT: u16 = 5000;
+pub(super) const PORT: u16 = 5000;
 
 /// Installs the registry and its client, and returns the registry's binary.
 pub(crate) fn install(progress: &Progress) -> Result<PathBuf> {

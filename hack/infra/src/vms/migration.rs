@@ -12,6 +12,11 @@ use crate::machine::Machine;
 use crate::network::Binding;
 
 impl Vms {
+    /// Returns the IP of the Pod that runs VMI `uid`.
+    pub fn address_of(&self, uid: &str) -> Option<Ipv4Addr> {
+        self.lock().get(uid).map(|vm| vm.config.address)
+    }
+
     /// Returns whether VMI `uid` runs in the Pod with this IP.
     pub fn is_in_pod(&self, uid: &str, address: Option<Ipv4Addr>) -> bool {
         let vms = self.lock();
@@ -37,25 +42,25 @@ impl Vms {
             let machine = vm.machine.clone();
             (vm.config.clone(), machine, vm.frozen, vm.cut)
         };
-        if config.address == to {
-            return Ok(());
-        }
-        if let (Some(machine), Some(spec)) = (machine, &config.machine) {
-            let Binding::Masquerade(ports) = &spec.binding else {
-                anyhow::bail!("only VMs with masquerade binding can be migrated");
-            };
+        let is_moved = config.address != to;
+        if let (Some(machine), Some(spec), true) = (machine, &config.machine, is_moved) {
             let netns = self.network.netns_for(&spec.id);
-            let rewire = self.network.migrate(&netns, to, ports);
-            if frozen {
-                rewire.await?;
-            } else {
-                while_paused(&machine, rewire).await?;
+            if let Binding::Masquerade(ports) = &spec.binding {
+                let rewire = self.network.migrate(&netns, to, ports);
+                if frozen {
+                    rewire.await?;
+                } else {
+                    while_paused(&machine, rewire).await?;
+                }
             }
-            if cut {
+            // A bridged VM keeps its DHCP lease, whose address the network no longer routes.
+            if cut || spec.binding == Binding::Bridge {
                 self.network.disconnect(&netns).await?;
             }
         }
-        self.network.move_partitions(config.address, to).await?;
+        if is_moved {
+            self.network.move_partitions(config.address, to).await?;
+        }
         if let Some(vm) = self.lock().get_mut(uid) {
             host.clone_into(&mut vm.config.host);
             vm.config.address = to;
