@@ -25,6 +25,11 @@ infra:
   serviceCIDRs: []
   # UDP ports of the infrastructure's overlay, if not 4789, 6081 or 8472. Guests may not use them.
   overlayPorts: []
+  # MTU of new machines, unless their guest sets one. With 0, it follows the pod network.
+  podMTU: 0
+  # The pod network keeps a VM's address through a live migration, as OVN-Kubernetes and Calico 3.32 can.
+  # New bridged machines with ReadWriteMany disks then live-migrate.
+  keepsVMAddresses: false
 
 # How node images are baked for guests without spec.image. A change affects only later bakes.
 nodeImages:
@@ -34,9 +39,8 @@ nodeImages:
   # The stock cloud disk, in the form of spec.image. Default: quay.io/containerdisks/debian:13.
   base: {}
   # The image's PVC, in the form of rootDisk. No root disk can be smaller. Without a storageClassName
-  # and a namespace, it has the class and modes of the control plane's root disk.
-  disk:
-    size: 8Gi
+  # and a namespace, it has the class and modes of the control plane's root disk. Default size: 8Gi.
+  disk: {}
   # Replaces https://dl.k8s.io.
   kubernetesMirror: ""
   # Replaces https://github.com.

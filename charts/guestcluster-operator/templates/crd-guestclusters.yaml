@@ -692,7 +692,7 @@ spec:
                           description: An extra blank disk.
                           properties:
                             accessMode:
-                              description: "Access mode of the PVC, which the StorageClass must support. Live migration needs\n`ReadWriteMany` on every disk of a machine, and `network.machine.binding: Masquerade`. Default:\nfrom the class's CDI StorageProfile, or `ReadWriteOnce` if the profile is empty."
+                              description: "Access mode of the PVC, which the StorageClass must support. Live migration needs\n`ReadWriteMany` on every disk of a machine, and a suitable `network.machine.binding`. Default:\nfrom the class's CDI StorageProfile, or `ReadWriteOnce` if the profile is empty."
                               enum:
                               - ReadWriteOnce
                               - ReadWriteMany
@@ -746,7 +746,7 @@ spec:
                         nullable: true
                         properties:
                           accessMode:
-                            description: "Access mode of the PVC, which the StorageClass must support. Live migration needs\n`ReadWriteMany` on every disk of a machine, and `network.machine.binding: Masquerade`. Default:\nfrom the class's CDI StorageProfile, or `ReadWriteOnce` if the profile is empty."
+                            description: "Access mode of the PVC, which the StorageClass must support. Live migration needs\n`ReadWriteMany` on every disk of a machine, and a suitable `network.machine.binding`. Default:\nfrom the class's CDI StorageProfile, or `ReadWriteOnce` if the profile is empty."
                             enum:
                             - ReadWriteOnce
                             - ReadWriteMany
@@ -907,7 +907,7 @@ spec:
                         description: Boot disk, cloned from `spec.image`.
                         properties:
                           accessMode:
-                            description: "Access mode of the PVC, which the StorageClass must support. Live migration needs\n`ReadWriteMany` on every disk of a machine, and `network.machine.binding: Masquerade`. Default:\nfrom the class's CDI StorageProfile, or `ReadWriteOnce` if the profile is empty."
+                            description: "Access mode of the PVC, which the StorageClass must support. Live migration needs\n`ReadWriteMany` on every disk of a machine, and a suitable `network.machine.binding`. Default:\nfrom the class's CDI StorageProfile, or `ReadWriteOnce` if the profile is empty."
                             enum:
                             - ReadWriteOnce
                             - ReadWriteMany
@@ -1692,7 +1692,7 @@ spec:
                     properties:
                       binding:
                         default: Bridge
-                        description: "KubeVirt interface binding: `Bridge` or `Masquerade`. Live migration needs `Masquerade`, and\n`accessMode: ReadWriteMany` on every disk. With `Masquerade`, each machine gets a Service\nwhose ClusterIP is its Node IP. That IP exposes only the kubelet, CNI, API server and etcd\nports, not NodePorts."
+                        description: "KubeVirt interface binding: `Bridge` or `Masquerade`. Live migration needs `Masquerade` or the\nchart value `infra.keepsVMAddresses`, and\n`accessMode: ReadWriteMany` on every disk. With `Masquerade`, each machine gets a Service\nwhose ClusterIP is its Node IP. That IP exposes only the kubelet, CNI, API server and etcd\nports, not NodePorts."
                         enum:
                         - Bridge
                         - Masquerade
@@ -2465,7 +2465,7 @@ spec:
                             description: An extra blank disk.
                             properties:
                               accessMode:
-                                description: "Access mode of the PVC, which the StorageClass must support. Live migration needs\n`ReadWriteMany` on every disk of a machine, and `network.machine.binding: Masquerade`. Default:\nfrom the class's CDI StorageProfile, or `ReadWriteOnce` if the profile is empty."
+                                description: "Access mode of the PVC, which the StorageClass must support. Live migration needs\n`ReadWriteMany` on every disk of a machine, and a suitable `network.machine.binding`. Default:\nfrom the class's CDI StorageProfile, or `ReadWriteOnce` if the profile is empty."
                                 enum:
                                 - ReadWriteOnce
                                 - ReadWriteMany
@@ -2519,7 +2519,7 @@ spec:
                           nullable: true
                           properties:
                             accessMode:
-                              description: "Access mode of the PVC, which the StorageClass must support. Live migration needs\n`ReadWriteMany` on every disk of a machine, and `network.machine.binding: Masquerade`. Default:\nfrom the class's CDI StorageProfile, or `ReadWriteOnce` if the profile is empty."
+                              description: "Access mode of the PVC, which the StorageClass must support. Live migration needs\n`ReadWriteMany` on every disk of a machine, and a suitable `network.machine.binding`. Default:\nfrom the class's CDI StorageProfile, or `ReadWriteOnce` if the profile is empty."
                               enum:
                               - ReadWriteOnce
                               - ReadWriteMany
@@ -2680,7 +2680,7 @@ spec:
                           description: Boot disk, cloned from `spec.image`.
                           properties:
                             accessMode:
-                              description: "Access mode of the PVC, which the StorageClass must support. Live migration needs\n`ReadWriteMany` on every disk of a machine, and `network.machine.binding: Masquerade`. Default:\nfrom the class's CDI StorageProfile, or `ReadWriteOnce` if the profile is empty."
+                              description: "Access mode of the PVC, which the StorageClass must support. Live migration needs\n`ReadWriteMany` on every disk of a machine, and a suitable `network.machine.binding`. Default:\nfrom the class's CDI StorageProfile, or `ReadWriteOnce` if the profile is empty."
                               enum:
                               - ReadWriteOnce
                               - ReadWriteMany
@@ -3192,6 +3192,33 @@ spec:
                   type: object
                 maxItems: 10000
                 type: array
+              addressChange:
+                description: Why bridged machines no longer live-migrate. A later `spec.rolloutAfter` clears it.
+                nullable: true
+                properties:
+                  from:
+                    description: The address that it booted with.
+                    maxLength: 32768
+                    type: string
+                  machine:
+                    description: The machine.
+                    maxLength: 32768
+                    type: string
+                  time:
+                    description: When the operator saw it.
+                    format: date-time
+                    maxLength: 32768
+                    nullable: true
+                    type: string
+                  to:
+                    description: The address of the target Pod.
+                    maxLength: 32768
+                    type: string
+                required:
+                - from
+                - machine
+                - to
+                type: object
               capacity:
                 description: Result of the N+1 analysis.
                 properties:

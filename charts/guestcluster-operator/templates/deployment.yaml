@@ -92,7 +92,7 @@ spec:
             {{- end }}
             {{- $nodeImages := dict }}
             {{- range $key, $value := .Values.nodeImages }}
-            {{- if and $value (ne (toJson $value) `{"size":"8Gi"}`) }}
+            {{- if $value }}
             {{- $_ := set $nodeImages $key $value }}
             {{- end }}
             {{- end }}
@@ -110,6 +110,12 @@ spec:
             {{- end }}
             {{- range .Values.infra.podCIDRs }}
             - --infra-pod-cidr={{ . }}
+            {{- end }}
+            {{- with .Values.infra.podMTU }}
+            - --infra-pod-mtu={{ . }}
+            {{- end }}
+            {{- if .Values.infra.keepsVMAddresses }}
+            - --infra-keeps-vm-addresses
             {{- end }}
             {{- range .Values.infra.overlayPorts }}
             - --infra-overlay-port={{ . }}

@@ -144,6 +144,8 @@ documented! {
     Migratable,
     /// A machine cannot live-migrate. A host drain restarts it on another host with the same disks.
     NotMigratable,
+    /// The network did not keep a bridged machine's address, so the guest no longer live-migrates.
+    AddressNotKept,
     /// etcd's disks are spread as far as hosts and zones allow.
     DisksSpread,
     /// Several etcd disks are local to the same host. The message names them and the fix.

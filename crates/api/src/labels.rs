@@ -68,6 +68,10 @@ pub const BACKEND: &str = "guestcluster.dev/backend";
 pub const BACKEND_REMOVED: &str = "guestcluster.dev/backend-removed";
 /// Launcher Pod annotation: live migration timed out and is not retried.
 pub const MIGRATION_RULED_OUT: &str = "guestcluster.dev/migration-ruled-out";
+/// VMI annotation: it may live-migrate because the administrator says that the network keeps its address.
+pub const KEEPS_ADDRESS: &str = "guestcluster.dev/keeps-address";
+/// User-data Secret annotation: the address that such a VMI booted with, as `VMI_UID=IP`.
+pub const BOOT_ADDRESS: &str = "guestcluster.dev/boot-address";
 /// On a namespace: `true` reserves it for guest clusters.
 pub const GUESTS_NAMESPACE: &str = "guestcluster.dev/guests";
 /// Namespace annotation: the classes that its guests must choose from, comma-separated.

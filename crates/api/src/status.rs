@@ -100,6 +100,24 @@ pub struct GuestClusterStatus {
     /// The node images that the operator has baked and keeps for this guest, one for each version.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub node_images: Vec<NodeImageStatus>,
+    /// Why bridged machines no longer live-migrate. A later `spec.rolloutAfter` clears it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub address_change: Option<AddressChange>,
+}
+
+/// A live migration in which the network did not keep a bridged machine's address.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AddressChange {
+    /// The machine.
+    pub machine: String,
+    /// The address that it booted with.
+    pub from: String,
+    /// The address of the target Pod.
+    pub to: String,
+    /// When the operator saw it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time: Option<Time>,
 }
 
 /// A node image that the operator has baked.

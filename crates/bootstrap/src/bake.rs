@@ -11,6 +11,8 @@ use crate::console::PREFIX;
 use crate::options::hosts_toml;
 use crate::{Error, UserData, Version};
 
+const KUBERNETES: &str = "https://dl.k8s.io";
+const GITHUB: &str = "https://github.com";
 const COMMAND: &str =
     "systemd-run --no-block --property=After=cloud-final.service /bin/sh /run/guestcluster/bake";
 
@@ -122,22 +124,43 @@ impl Sources {
         })
     }
 
+    /// Returns the URL of each server that a bake cannot do without.
+    pub fn servers(&self) -> Vec<String> {
+        let registry = ["registry.k8s.io", "_default"].iter().find_map(|name| {
+            let mirror = self
+                .registry_mirrors
+                .iter()
+                .find(|mirror| mirror.registry == *name)?;
+            mirror.endpoints.first()
+        });
+        let mut packages = self
+            .apt
+            .lines()
+            .filter_map(|line| line.strip_prefix("URIs:")?.split_whitespace().next());
+        vec![
+            mirror(&self.kubernetes_mirror, KUBERNETES),
+            mirror(&self.github_mirror, GITHUB),
+            mirror(
+                registry.map_or("", String::as_str),
+                "https://registry.k8s.io",
+            ),
+            mirror(
+                packages.next().unwrap_or_default(),
+                "https://deb.debian.org",
+            ),
+        ]
+    }
+
     fn variables(&self, version: Version, optional_images: &[&str]) -> String {
         let [containerd, runc, crictl, cni_plugins] = self.versions(version);
-        let mirror = |own: &str, default: &str| {
-            let url = if own.is_empty() { default } else { own };
-            url.trim_end_matches('/').to_owned()
-        };
+
         [
             ("version", version.to_string()),
             (
                 "kubernetes_mirror",
-                mirror(&self.kubernetes_mirror, "https://dl.k8s.io"),
+                mirror(&self.kubernetes_mirror, KUBERNETES),
             ),
-            (
-                "github_mirror",
-                mirror(&self.github_mirror, "https://github.com"),
-            ),
+            ("github_mirror", mirror(&self.github_mirror, GITHUB)),
             ("containerd", containerd),
             ("runc", runc),
             ("crictl", crictl),
@@ -150,6 +173,11 @@ impl Sources {
         .map(|(name, value)| format!("{name}='{}'\n", value.replace('\'', r"'\''")))
         .concat()
     }
+}
+
+fn mirror(own: &str, default: &str) -> String {
+    let url = if own.is_empty() { default } else { own };
+    url.trim_end_matches('/').to_owned()
 }
 
 /// Renders the builder's user-data. It holds no secret. A bake survives the lack of an optional image.
@@ -219,6 +247,28 @@ mod tests {
             assert!(
                 error.contains("credentials") && !error.contains("hunter2"),
                 "{error}"
+            );
+        }
+    }
+
+    #[test]
+    fn failures_name_the_next_step_and_no_password() {
+        let (_, rest) = FILES[0].1.split_once("\nfinish() {").unwrap();
+        let (finish, _) = rest.split_once("\n}\n").unwrap();
+        for (command, expected) in [
+            ("cp /etc/passwd /dev/full", "raise nodeImages.disk.size"),
+            ("cat user:hunter2@proxy", "withheld"),
+        ] {
+            let script = format!("say() {{ echo \"$1\"; }}; finish() {{ {finish}\n}}; has_proxy_secret=a log=$(mktemp)
+                LC_ALL=C {command} 2>$log; finish; rm $log");
+            let output = std::process::Command::new("sh")
+                .args(["-c", &script])
+                .output()
+                .unwrap();
+            let message = String::from_utf8_lossy(&output.stdout);
+            assert!(
+                message.contains(expected) && !message.contains("hunter2"),
+                "{message}"
             );
         }
     }

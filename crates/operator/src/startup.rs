@@ -3,6 +3,7 @@
 pub mod args;
 mod election;
 pub mod gauges;
+mod pod_mtu;
 mod tasks;
 pub mod watches;
 
@@ -157,6 +158,8 @@ fn settings(args: &Args) -> Settings {
         infra_pod_ranges: args.infra_pod_cidrs.clone(),
         infra_service_ranges: args.infra_service_cidrs.clone(),
         infra_overlay_ports: args.infra_overlay_ports.clone(),
+        infra_pod_mtu: args.infra_pod_mtu.or_else(pod_mtu::detect),
+        infra_keeps_vm_addresses: args.infra_keeps_vm_addresses,
         operator_namespace: args.lease_namespace.clone(),
         unhealthy_after: Some(args.unhealthy_after),
         image: args.image.clone(),

@@ -31,7 +31,8 @@ pub mod action {
 /// The node images that the operator bakes.
 pub mod baking {
     pub use crate::fleet::baking::{Bake, BakeKey, BakePlan, Builder, Retention, Write, plan};
-    pub use crate::model::baking::{BakeSettings, NodeImage, NodeImages};
+    pub use crate::manifests::{network_data, source_in};
+    pub use crate::model::baking::{BakeSettings, NodeImage, NodeImages, baked_specs};
 }
 
 /// Add-ons: manifests that are applied in a guest, kept in sync and pruned.
@@ -244,8 +245,8 @@ pub mod observed {
     pub use crate::model::observed::{
         AlarmKind, Certificate, Disk, Etcd, EtcdAlarm, EtcdDatabase, EtcdMaintenance, EtcdMember,
         Guest, GuestNode, GuestPod, Infra, Launcher, Meta, Migratable, Migration, MigrationPolicy,
-        NetworkPolicy, Observed, Pause, PodCounts, Predecessor, Probe, Progress, Secret, Service,
-        Slice, Vm, Vmi, Volume,
+        NetworkPolicy, Observed, Pause, PodAddresses, PodCounts, Predecessor, Probe, Progress,
+        Secret, Service, Slice, Vm, Vmi, Volume,
     };
     pub use guestcluster_capacity::{Allocation, Host, Quantity, Usage};
     pub use guestcluster_placement::{

@@ -12,6 +12,7 @@ pub(crate) mod endpoint;
 pub(crate) mod etcd;
 pub(crate) mod eviction;
 pub(crate) mod inventory;
+pub(crate) mod kept_address;
 pub(crate) mod machines;
 pub(crate) mod mode;
 pub(crate) mod n_plus_one;

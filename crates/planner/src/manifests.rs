@@ -37,9 +37,10 @@ pub use disk::{etcd_disk, machine_disks, retained_labels, root_disk};
 pub use flannel::{cni_digest, flannel};
 pub(crate) use hash::{certificate_digest, template_aliases};
 pub use hash::{configuration_digest, template_hash, template_hashes};
-pub use image::{golden, golden_for, golden_name, golden_name_for, golden_names};
+pub use image::{golden, golden_for, golden_name, golden_name_for, golden_names, source_in};
 pub(crate) use image::{has_golden, local_pvc};
-pub use machine::{firmware_uuid, virtual_machine};
+pub use machine::{firmware_uuid, network_data, virtual_machine};
+pub(crate) use migration::allow_bridged_migration;
 pub use migration::{
     can_migrate, migrates_within, migration_name, migration_policy, migration_policy_digest,
     vmi_migration,

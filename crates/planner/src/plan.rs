@@ -57,6 +57,7 @@ const STEPS: &[(Option<Activity>, Step)] = &[
     (Some(Activity::AddonSync), addons::step),
     (Some(Activity::Provisioning), join::step),
     (Some(Activity::Provisioning), boot_record::step),
+    (Some(Activity::Routing), disruption::lost_address::step),
     (Some(Activity::HostDrain), disruption::step),
     (Some(Activity::HostDrain), failover::step),
     (Some(Activity::Defragmentation), etcd::decide::step),

@@ -12,6 +12,7 @@ use guestcluster_bootstrap::console;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
+use crate::facts::kept_address;
 use crate::facts::machines::{MachineView, Phase, machines};
 use crate::facts::ordinals::Ordinals;
 use crate::facts::verdict::Facts;
@@ -73,6 +74,7 @@ pub fn status(
         resume_by: hibernation::condition::resume_by(desired, &machines, &control_plane).map(Time),
         credentials: credentials::condition::status(desired, observed, previous),
         mtu: mtu::status(desired, observed, previous),
+        address_change: kept_address::status(desired, &machines, previous, now),
         original_uid: previous.original_uid.clone(),
         history_uid: record::history_uid(desired, observed, previous),
         endpoint: endpoint::in_use(desired, observed, previous, &machines)

@@ -68,6 +68,10 @@ pub enum Fault {
     MigrationsHang,
     /// Migrations fail.
     MigrationsFail,
+    /// The chart says that the network keeps the addresses of bridged VMs.
+    KeptAddressesDeclared,
+    /// It does not keep them.
+    AddressesChange,
     /// KubeVirt has no MigrationPolicy.
     NoMigrationPolicies,
     /// The operator cannot reach the guest's API server or etcd.

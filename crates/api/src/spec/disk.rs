@@ -48,7 +48,7 @@ pub struct DataDisk {
 }
 
 /// Access mode of the PVC, which the StorageClass must support. Live migration needs
-/// `ReadWriteMany` on every disk of a machine, and `network.machine.binding: Masquerade`. Default:
+/// `ReadWriteMany` on every disk of a machine, and a suitable `network.machine.binding`. Default:
 /// from the class's CDI StorageProfile, or `ReadWriteOnce` if the profile is empty.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AccessMode {

@@ -131,7 +131,8 @@ fn dns_domain() -> String {
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct MachineNetwork {
-    /// KubeVirt interface binding: `Bridge` or `Masquerade`. Live migration needs `Masquerade`, and
+    /// KubeVirt interface binding: `Bridge` or `Masquerade`. Live migration needs `Masquerade` or the
+    /// chart value `infra.keepsVMAddresses`, and
     /// `accessMode: ReadWriteMany` on every disk. With `Masquerade`, each machine gets a Service
     /// whose ClusterIP is its Node IP. That IP exposes only the kubelet, CNI, API server and etcd
     /// ports, not NodePorts.

@@ -9,8 +9,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use guestcluster_api::{GuestCluster, GuestClusterSpec};
+use guestcluster_api::GuestCluster;
 use guestcluster_planner::Blocker;
+use guestcluster_planner::baking::baked_specs;
 use guestcluster_planner::baking::{self, BakeKey, Retention, Write};
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::backoff::Jitter;
@@ -53,16 +54,6 @@ impl Bakes {
 
 fn key() -> NamespacedName {
     NamespacedName::new("", "node-images")
-}
-
-fn baked_specs(cluster: &GuestCluster) -> impl Iterator<Item = &GuestClusterSpec> {
-    let edited = cluster
-        .status
-        .iter()
-        .filter_map(|status| status.edited_spec.as_deref());
-    edited
-        .chain([&cluster.spec])
-        .filter(|spec| spec.image.is_baked())
 }
 
 /// Returns whether the guest, or its restore, needs a baked image of this version.

@@ -14,6 +14,7 @@ use k8s_openapi::jiff::SignedDuration;
 /// Runs Kubernetes clusters on KubeVirt VMs, as described by GuestCluster objects.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "guestcluster-operator", version, about)]
+#[allow(clippy::struct_excessive_bools, reason = "command-line flags")]
 pub struct Args {
     /// Pod CIDR of the infrastructure cluster, if its Nodes do not list it in spec.podCIDRs.
     /// Repeatable. Guests with overlapping CIDRs are rejected.
@@ -29,6 +30,15 @@ pub struct Args {
     /// Guests with the same overlay port are rejected.
     #[arg(long = "infra-overlay-port", value_name = "PORT")]
     pub infra_overlay_ports: Vec<u16>,
+
+    /// MTU of new machines, unless their guest sets one. Default: that of this Pod's default route, if
+    /// the route has its own.
+    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u16).range(576..))]
+    pub infra_pod_mtu: Option<u16>,
+
+    /// The pod network keeps a VM's address through a live migration, so bridged machines may migrate.
+    #[arg(long)]
+    pub infra_keeps_vm_addresses: bool,
 
     /// How long a machine may be unhealthy before it is replaced, such as 5m or 90s.
     #[arg(long, value_name = "DURATION", default_value = "5m")]

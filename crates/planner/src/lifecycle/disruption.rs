@@ -23,6 +23,7 @@ pub(crate) mod forced;
 mod latency;
 mod live_migration;
 mod load_balancers;
+pub(crate) mod lost_address;
 mod remediation;
 mod selection;
 mod sequence;

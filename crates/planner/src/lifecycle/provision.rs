@@ -10,6 +10,7 @@ use k8s_openapi::jiff::SignedDuration;
 use super::{
     Flow, PlanBuilder, addresses, boot_record, disruption, networks, scale, storage, turns,
 };
+use crate::facts::kept_address;
 use crate::facts::machines::{MachineView, Phase};
 use crate::facts::{Context, count, priority, rotation, spread, standby};
 use crate::manifests::{self, nics};
@@ -284,6 +285,9 @@ fn create_vm(context: &Context<'_>, plan: &mut PlanBuilder, pool: &Pool, identit
     let template_hash = disk.and_then(|disk| disk.template_hash.as_deref());
     let pool = with_existing_disks(context, pool, name);
     let mut vm = manifests::virtual_machine(desired, &pool, name, template_hash);
+    if kept_address::recorded_change(desired, context.previous, context.now).is_none() {
+        manifests::allow_bridged_migration(&mut vm, desired, &pool);
+    }
     nics::add_nics(&mut vm, desired, &identity.nics);
     spread::confine_vm(&mut vm, identity.domain.as_deref());
     let vm = priority::protect(vm, &context.observed.infra, &pool);

@@ -2,10 +2,11 @@
 
 use guestcluster_api::labels::{self, Role};
 use guestcluster_api::spec::{Disk, Toleration};
-use guestcluster_bootstrap::{Error, NETWORK_DATA, USER_DATA_KEY, bake};
+use guestcluster_bootstrap::{Error, USER_DATA_KEY, bake};
 use serde_json::{Value, json};
 
 use super::image::{image_volume, source_in};
+use super::machine::network_data;
 use super::{flannel, object};
 use crate::model::action::{Kind, Object};
 use crate::model::baking::{BakeSettings, NodeImage, Record};
@@ -68,14 +69,15 @@ pub(crate) fn builder(
             "stringData": { USER_DATA_KEY: user_data.expose() },
         }),
     };
-    let template = json!({ "metadata": { "labels": labels }, "spec": vmi_spec(site, &status.name, tolerations) });
+    let template = json!({ "metadata": { "labels": labels }, "spec": vmi_spec(settings, &status.name, tolerations) });
     // A second boot would find a half-made disk.
     let spec = json!({ "runStrategy": "Once", "template": template });
     Ok([secret, object(Kind::VirtualMachine, &metadata, &spec)])
 }
 
-fn vmi_spec(site: &BakeSettings, name: &str, tolerations: &[Toleration]) -> Value {
-    let cloud_init = json!({ "secretRef": { "name": name }, "networkData": NETWORK_DATA });
+fn vmi_spec(settings: &Settings, name: &str, tolerations: &[Toleration]) -> Value {
+    let site = &settings.node_images;
+    let cloud_init = json!({ "secretRef": { "name": name }, "networkData": network_data(settings.infra_pod_mtu) });
     let mut volumes = vec![
         json!({ "name": "root", "dataVolume": { "name": name } }),
         json!({ "name": "cloud-init", "cloudInitNoCloud": cloud_init }),

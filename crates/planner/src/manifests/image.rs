@@ -166,7 +166,8 @@ fn source(desired: &Desired, image: &Image) -> (&'static str, Value) {
     }
 }
 
-pub(super) fn source_in(own: &str, image: &Image) -> (&'static str, Value) {
+/// Returns the name and value of the source field of a DataVolume in the namespace `own`.
+pub fn source_in(own: &str, image: &Image) -> (&'static str, Value) {
     let namespace = image.namespace().unwrap_or(own);
     if let Some(source) = &image.data_source {
         return (

@@ -254,9 +254,10 @@ fn disks(machine: &Machine) -> Value {
     Value::Array(disks)
 }
 
-fn network_data(desired: &Desired) -> String {
+/// Renders cloud-init's network-data. `mtu` overrides that of DHCP.
+pub fn network_data(mtu: Option<u16>) -> String {
     const DHCP: &str = "    dhcp4: true\n";
-    match desired.network.mtu.machine {
+    match mtu {
         Some(mtu) => NETWORK_DATA.replace(
             DHCP,
             &format!("{DHCP}    dhcp4-overrides: {{use-mtu: false}}\n    mtu: {mtu}\n"),
@@ -279,7 +280,7 @@ fn volumes(desired: &Desired, machine: &Machine, name: &str) -> Value {
         "name": "cloud-init",
         "cloudInitNoCloud": {
             "secretRef": { "name": names::user_data_secret(name) },
-            "networkData": network_data(desired),
+            "networkData": network_data(desired.network.mtu.machine.or(desired.settings.infra_pod_mtu)),
         },
     }));
     Value::Array(volumes)

@@ -16,9 +16,18 @@ const NAMESPACE_NAME: &str = "kubernetes.io/metadata.name";
 /// Returns whether the pool's spec allows live migration. KubeVirt decides for each running VMI.
 pub fn can_migrate(desired: &Desired, pool: &Pool) -> bool {
     let mut disks = pool.machine.disks();
-    desired.is_masqueraded()
+    (desired.is_masqueraded() || desired.settings.infra_keeps_vm_addresses)
         && !pool.has_devices()
         && disks.all(|disk| disk.access_mode == Some(AccessMode::ReadWriteMany))
+}
+
+/// Lets a bridged VM live-migrate. A CNI reads this when it sets up the Pod, so it cannot be added later.
+pub(crate) fn allow_bridged_migration(vm: &mut Object, desired: &Desired, pool: &Pool) {
+    if !desired.is_masqueraded() && can_migrate(desired, pool) {
+        let annotations = &mut vm.body["spec"]["template"]["metadata"]["annotations"];
+        annotations["kubevirt.io/allow-pod-bridge-network-live-migration"] = json!("true");
+        annotations[labels::KEEPS_ADDRESS] = json!("true");
+    }
 }
 
 /// Returns the migration name for a launcher Pod. It is deterministic, so each Pod gets one attempt

@@ -100,7 +100,7 @@ fn address_ports(desired: &Desired, pool: &Pool) -> Value {
 /// certificates and etcd, whereas the Pod IP changes on every restart.
 ///
 /// A bridged machine's Service selects its launcher Pod, so that it follows a restart without the
-/// operator. A masqueraded machine's cannot, because it has two Pods during a live migration.
+/// operator. A masqueraded machine's cannot, because its two Pods in a live migration have two addresses.
 pub fn address_service(desired: &Desired, pool: &Pool, machine: &str) -> Object {
     let metadata = metadata(desired, machine, &machine_labels(desired, pool, machine));
     let mut spec = json!({ "type": "ClusterIP", "ports": address_ports(desired, pool) });

@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use guestcluster_api::spec::{self, Image, Toleration};
 use guestcluster_api::status::NodeImageStatus;
+use guestcluster_api::{GuestCluster, GuestClusterSpec};
 use guestcluster_bootstrap::bake::Sources;
 use guestcluster_capacity::Quantity;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -13,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::action::Blocker;
 use super::observed::Disk;
 
+const DISK_SIZE: &str = "8Gi";
 const BASE: &str = "quay.io/containerdisks/debian:13";
 
 /// The chart value `nodeImages`. No field of a tenant's object may end up here.
@@ -36,7 +38,7 @@ impl Default for BakeSettings {
             namespace: String::new(),
             base: Image::default(),
             disk: spec::Disk {
-                size: "8Gi".to_owned(),
+                size: DISK_SIZE.to_owned(),
                 ..spec::Disk::default()
             },
             node_selector: BTreeMap::new(),
@@ -51,7 +53,13 @@ impl FromStr for BakeSettings {
     type Err = String;
 
     fn from_str(json: &str) -> Result<Self, String> {
-        let settings: Self = serde_json::from_str(json).map_err(|error| error.to_string())?;
+        let given: serde_json::Value =
+            serde_json::from_str(json).map_err(|error| error.to_string())?;
+        let mut settings = Self::deserialize(&given).map_err(|error| error.to_string())?;
+        // The type's own default is that of a root disk.
+        if given["disk"]["size"].is_null() {
+            DISK_SIZE.clone_into(&mut settings.disk.size);
+        }
         settings.sources.validate()?;
         if settings.disk.size.parse::<Quantity>().is_err() {
             return Err("disk.size must be a quantity, such as 8Gi".to_owned());
@@ -90,13 +98,30 @@ impl BakeSettings {
         }
     }
 
-    pub(crate) fn base(&self) -> Image {
+    /// Returns the URL of each server that the builder downloads from.
+    pub fn servers(&self) -> Vec<String> {
+        self.sources.servers()
+    }
+
+    /// Returns the stock disk.
+    pub fn base(&self) -> Image {
         let mut base = self.base.clone();
         if base.http.is_none() && base.pvc.is_none() && base.data_source.is_none() {
             base.registry.get_or_insert_with(|| BASE.to_owned());
         }
         base
     }
+}
+
+/// Returns those specs of a guest and of its restore that need a baked image.
+pub fn baked_specs(cluster: &GuestCluster) -> impl Iterator<Item = &GuestClusterSpec> {
+    let edited = cluster
+        .status
+        .iter()
+        .filter_map(|status| status.edited_spec.as_deref());
+    edited
+        .chain([&cluster.spec])
+        .filter(|spec| spec.image.is_baked())
 }
 
 /// How far a bake has come.

@@ -38,6 +38,10 @@ pub struct Settings {
     pub infra_service_ranges: Vec<Cidr>,
     /// UDP ports of the infrastructure's overlay network.
     pub infra_overlay_ports: Vec<u16>,
+    /// The MTU of the pod network, where it is below that of a Pod's interface.
+    pub infra_pod_mtu: Option<u16>,
+    /// The pod network keeps the address of a bridged VM through a live migration.
+    pub infra_keeps_vm_addresses: bool,
     /// How long a machine may be unhealthy before it is replaced; `None` means
     /// [`Settings::UNHEALTHY_AFTER`].
     pub unhealthy_after: Option<SignedDuration>,

@@ -38,7 +38,9 @@ use super::volumes::CsiState;
 
 pub use etcd::{AlarmKind, EtcdAlarm, EtcdDatabase, EtcdMaintenance};
 pub use guest::{Etcd, EtcdMember, Guest, GuestNode, GuestPod, PodCounts};
-pub use kubevirt::{Launcher, Migratable, Migration, MigrationPolicy, Pause, Progress, Vm, Vmi};
+pub use kubevirt::{
+    Launcher, Migratable, Migration, MigrationPolicy, Pause, PodAddresses, Progress, Vm, Vmi,
+};
 pub use network_policy::NetworkPolicy;
 pub use storage::{Disk, Volume};
 
@@ -347,6 +349,8 @@ pub struct Secret {
     pub restore_id: Option<u32>,
     /// On user-data: the host label, as `key=value`, that the machine needs.
     pub failure_domain: Option<String>,
+    /// User-data: the value of `guestcluster.dev/boot-address`.
+    pub boot_address: Option<String>,
     /// On the kubeconfig: the group in its certificate.
     pub admin_group: Option<String>,
     /// In the lasting record: the value of the `guestcluster.dev/revocations` annotation.

@@ -1,5 +1,7 @@
 //! Live migration during host maintenance.
 
+mod bridged;
+
 use std::collections::BTreeSet;
 
 use guestcluster_api::host_maintenance::CapacityPolicy;

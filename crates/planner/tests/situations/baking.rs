@@ -4,6 +4,7 @@
 
 use guestcluster_api::spec::Image;
 use guestcluster_api::{GuestCluster, GuestClusterSpec};
+use guestcluster_planner::baking::BakeSettings;
 use guestcluster_planner::desired::Settings;
 use guestcluster_testkit::{Fault, Step, World, cluster};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -209,4 +210,25 @@ fn reverting_rollout_after_returns_to_a_usable_image() {
     world.edit(|cluster| cluster.spec.rollout_after = None);
     settle(&mut world);
     assert_eq!((world.running(), world.status().node_images), before);
+}
+
+#[test]
+fn a_disk_without_a_size_has_the_default_of_images() {
+    let settings = site(r#"{"disk": {"storageClassName": "fast"}}"#).node_images;
+    assert_eq!(json!(*settings)["disk"]["size"], "8Gi");
+}
+
+#[test]
+fn refuses_a_base_url_with_credentials() {
+    for url in [
+        "https://user:hunter2@example.com/a",
+        "https://example.com/a?key=hunter2",
+    ] {
+        let settings = json!({ "base": { "http": { "url": url, "checksum": "sha256:ab" } } });
+        let error = settings.to_string().parse::<BakeSettings>().unwrap_err();
+        assert!(
+            error.contains("base.pullSecret") && !error.contains("hunter2"),
+            "{error}"
+        );
+    }
 }

@@ -5,7 +5,7 @@
 use guestcluster_planner::desired::Settings;
 use guestcluster_planner::mtu::Measurement;
 use guestcluster_planner::observed::Probe;
-use guestcluster_planner::{Desired, report};
+use guestcluster_planner::{Desired, render, report};
 use guestcluster_testkit::cluster;
 use rstest::rstest;
 
@@ -56,4 +56,29 @@ fn reports_the_path_mtu(#[case] line: &str, #[case] expected: &str, #[case] path
         "Unknown MtuCheckFailed: timeout"
     );
     assert_eq!(later.mtu, status.mtu);
+}
+
+#[rstest]
+#[case(None, "mtu: 1450")]
+#[case(Some(1300), "mtu: 1300")]
+fn the_sites_mtu_is_a_default_that_replaces_no_machine(
+    #[case] own: Option<u16>,
+    #[case] expected: &str,
+) {
+    let guest = cluster("prod")
+        .with(|spec| spec.network.mtu.machine = own)
+        .build();
+    let [before, after] = [None, Some(1450)].map(|infra_pod_mtu| {
+        let desired = Desired::parse(
+            &guest,
+            &Settings {
+                infra_pod_mtu,
+                ..Settings::default()
+            },
+        )
+        .unwrap();
+        render::virtual_machine(&desired, &desired.pools[0], "prod-cp-1", None).body
+    });
+    assert_eq!(before["metadata"], after["metadata"]);
+    assert_has(&after.to_string(), expected);
 }

@@ -119,7 +119,9 @@ impl World {
                         object.kind,
                         Kind::Migration | Kind::MigrationPolicy | Kind::NetworkPolicy
                     ) => {}
-            Action::Delete { object, .. } if self.is_redundant_slice(object) => {}
+            Action::Delete { object, .. }
+                if self.is_redundant_slice(object)
+                    || object.kind == Kind::Instance && self.has_lost_address(&object.name) => {}
             Action::Delete { object, .. } if !desired.identity.deleting => {
                 self.check_delete(observed, object);
             }

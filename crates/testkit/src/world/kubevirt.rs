@@ -245,6 +245,9 @@ impl World {
                 let (address, launcher) = self.new_launcher(name);
                 let migratable = self.migratability(name);
                 if let Some(vmi) = self.objects.vmis.get_mut(name) {
+                    if self.objects.keep_address.contains(name) {
+                        vmi.pod_addresses.get_or_insert_default().current = Some(address.clone());
+                    }
                     vmi.address = Some(address);
                     vmi.launcher = Some(launcher);
                     vmi.migratable = migratable;
@@ -276,7 +279,7 @@ impl World {
         }
         let spec = self.cluster.as_ref().map(|cluster| &cluster.spec);
         let masquerade = spec.is_some_and(|s| s.network.machine.binding == Binding::Masquerade);
-        if masquerade {
+        if masquerade || self.objects.keep_address.contains(name) {
             Migratable::Yes
         } else {
             Migratable::No("its interface is a bridge".to_owned())

@@ -1,6 +1,7 @@
 //! Simulates KubeVirt's migration controller.
 
 use guestcluster_planner::action::Kind;
+use guestcluster_planner::desired::Settings;
 use guestcluster_planner::observed::{Allocation, Infra, Meta, Migration, Progress};
 
 use super::{Fault, World};
@@ -28,6 +29,18 @@ impl MigrationState {
 }
 
 impl World {
+    pub(super) fn settings(&self) -> Settings {
+        Settings {
+            infra_keeps_vm_addresses: self.has(Fault::KeptAddressesDeclared),
+            ..Settings::default()
+        }
+    }
+
+    /// Whether a bridged VM is cut off, as after a migration to another address.
+    pub(super) fn has_lost_address(&self, machine: &str) -> bool {
+        self.objects.keep_address.contains(machine) && self.frozen.contains(machine)
+    }
+
     /// Advances each migration: it is scheduled, then succeeds or fails.
     pub(super) fn migrate_machines(&mut self) {
         let names: Vec<String> = self.objects.migrations.keys().cloned().collect();
@@ -89,8 +102,21 @@ impl World {
     }
 
     fn complete_migration(&mut self, machine: &str, host: String) {
-        let (address, launcher) = self.new_launcher(machine);
+        let (mut address, launcher) = self.new_launcher(machine);
+        let changes = self.has(Fault::AddressesChange);
         if let Some(vmi) = self.objects.vmis.get_mut(machine) {
+            if let Some(current) = vmi
+                .pod_addresses
+                .as_mut()
+                .and_then(|pods| pods.current.as_mut())
+            {
+                if changes {
+                    current.clone_from(&address);
+                    self.frozen.insert(machine.to_owned());
+                } else {
+                    address.clone_from(current);
+                }
+            }
             vmi.host = Some(host);
             vmi.address = Some(address);
             vmi.launcher = Some(launcher);

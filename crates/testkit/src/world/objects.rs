@@ -35,6 +35,8 @@ pub(super) struct Objects {
     pub(super) autoscaler: guestcluster_planner::autoscaling::AutoscalerState,
     pub(super) vms: BTreeMap<String, Vm>,
     pub(super) vmis: BTreeMap<String, Vmi>,
+    /// The bridged VMs that may live-migrate.
+    pub(super) keep_address: std::collections::BTreeSet<String>,
     pub(super) migrations: BTreeMap<String, MigrationState>,
     pub(super) migration_policies: BTreeMap<String, MigrationPolicy>,
     pub(super) network_policies: BTreeMap<String, NetworkPolicy>,
@@ -198,6 +200,11 @@ impl World {
                     run_strategy: text(&body["spec"]["runStrategy"]),
                     ..Vm::default()
                 };
+                if body["spec"]["template"]["metadata"]["annotations"][labels::KEEPS_ADDRESS]
+                    .is_string()
+                {
+                    self.objects.keep_address.insert(name.clone());
+                }
                 self.objects.vms.insert(name, vm);
             }
             Kind::DataVolume if name.contains("-pv-") => self.clone_volume(object, meta),

@@ -9,7 +9,6 @@ use guestcluster_api::GuestCluster;
 use guestcluster_api::{GuestClusterStatus, names};
 use guestcluster_planner::action::{Action, Executor, FirstBoot, Kind, Outcome, VersionedRef};
 use guestcluster_planner::decide::endpoint::server;
-use guestcluster_planner::desired::Settings;
 use guestcluster_planner::desired::{Identity, SpecErrors};
 use guestcluster_planner::observed::{GuestPod, Observed, Probe};
 use guestcluster_planner::plan_for_invalid_spec;
@@ -89,7 +88,7 @@ impl World {
             return Plan::default();
         };
         let previous = cluster.status.clone().unwrap_or_default();
-        let (desired, errors) = Desired::parse_partial(&cluster, &Settings::default());
+        let (desired, errors) = Desired::parse_partial(&cluster, &self.settings());
         let observed = self.view(fault);
         let decide = || decide(&cluster, (&desired, errors.as_ref()), &observed, self.now);
         let (plan, mut status) = decide();

@@ -130,6 +130,9 @@ impl World {
         if let Some(record) = annotations.get(labels::REVOCATIONS) {
             secret.revocations = Some(record.clone());
         }
+        if let Some(record) = annotations.get(labels::BOOT_ADDRESS) {
+            secret.boot_address = Some(record.clone());
+        }
         if let Some(record) = annotations.get(labels::RECORD) {
             secret.record = Some(record.clone());
         }

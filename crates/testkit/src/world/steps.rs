@@ -3,7 +3,6 @@
 use guestcluster_api::GuestClusterStatus;
 use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_planner::action::Kind;
-use guestcluster_planner::desired::Settings;
 use guestcluster_planner::machines::recorded;
 use guestcluster_planner::observed::Pause;
 use guestcluster_planner::{Desired, Observed, Plan};
@@ -235,7 +234,7 @@ impl World {
         let Some(cluster) = &self.in_force() else {
             return (Plan::default(), previous);
         };
-        let (desired, errors) = Desired::parse_partial(cluster, &Settings::default());
+        let (desired, errors) = Desired::parse_partial(cluster, &self.settings());
         super::operator::decide(cluster, (&desired, errors.as_ref()), observed, self.now)
     }
 

@@ -10,7 +10,7 @@ use k8s_openapi::jiff::Timestamp;
 use serde_json::json;
 
 use super::BakeKey;
-use crate::model::baking::{BakeSettings, NodeImage, predates};
+use crate::model::baking::{BakeSettings, NodeImage, baked_specs, predates};
 use crate::model::digest::digest;
 
 /// Where a bake would run for one guest. No guest has a say in what is installed.
@@ -72,12 +72,7 @@ pub(super) fn of<'a>(
         let in_use = status.map_or(&[][..], |status| &status.node_images);
         demand.kept.extend(in_use.iter().map(id));
         let namespace = guest.metadata.namespace.as_deref().unwrap_or_default();
-        let edited = status.and_then(|status| status.edited_spec.as_deref());
-        for spec in edited
-            .into_iter()
-            .chain([&guest.spec])
-            .filter(|spec| spec.image.is_baked())
-        {
+        for spec in baked_specs(guest) {
             let after = spec.rollout_after.as_ref().map(|time| time.0);
             demand.next_refresh = after
                 .filter(|after| *after > now)

@@ -11,7 +11,7 @@ use super::{
     Wait, has_started, live_migration, report_blocked_evictions, selection, sequence, traffic,
 };
 use crate::facts::machines::MachineView;
-use crate::facts::{Context, eviction, quorum};
+use crate::facts::{Context, eviction, kept_address, quorum};
 use crate::lifecycle::{Flow, PlanBuilder, addresses};
 use crate::model::action::{Action, Kind};
 use crate::model::disruption::DisruptionReason;
@@ -118,6 +118,7 @@ fn keeps_running(machine: &MachineView<'_>) -> bool {
         && is_settled
         && !machine.host_is_dead
         && !machine.is_stopped()
+        && !kept_address::is_lost(machine)
         && machine.pause().is_none()
         && machine.removal_reason().is_none()
 }

@@ -13,7 +13,7 @@ use k8s_openapi::jiff::SignedDuration;
 
 use super::{Wait, load_balancers, traffic};
 use crate::facts::machines::MachineView;
-use crate::facts::{Context, capacity, quota};
+use crate::facts::{Context, capacity, kept_address, quota};
 use crate::lifecycle::PlanBuilder;
 use crate::manifests;
 use crate::model::action::{Action, Kind};
@@ -75,6 +75,19 @@ fn start(
     if !is_migratable || shortfall.is_some() || !matches!(fit(), Some(Rollout::Surge { .. })) {
         return Ok(());
     }
+    if vmi.pod_addresses.is_some() {
+        let has_failed =
+            kept_address::recorded_change(context.desired, context.previous, context.now).is_some();
+        if has_failed || !context.desired.settings.infra_keeps_vm_addresses {
+            return Ok(());
+        }
+        if kept_address::at_boot(machine).is_none() {
+            // Without a record, a lost address would go unnoticed.
+            let is_due =
+                kept_address::missing_record(machine).is_some() && machine.user_data.is_some();
+            return if is_due { Err(Wait::Acting) } else { Ok(()) };
+        }
+    }
     load_balancers::withdraw(context, plan, machine)?;
     traffic::withdraw(context, plan, machine)?;
     if !plan.has_disruption() {
@@ -103,14 +116,20 @@ fn monitor(
         return Err(Wait::For("the live migration to be cancelled".to_owned()));
     }
     if pod.migration_ruled_out {
-        abort(plan, migration, "timed out");
+        abort(
+            plan,
+            migration,
+            "timed out, or would change the machine's address",
+        );
         return Err(Wait::Acting);
     }
     let deadline = migration
         .meta
         .created
         .map(|started| after(started, MIGRATION_TIMEOUT));
-    let Some(deadline) = deadline.filter(|deadline| context.now < *deadline) else {
+    // The address Service selects both Pods, so with two addresses half of its connections fail.
+    let can_succeed = kept_address::other(machine).is_none();
+    let Some(deadline) = deadline.filter(|deadline| can_succeed && context.now < *deadline) else {
         plan.push(Action::RuleOutMigration {
             machine: machine.name.clone(),
             pod: pod.clone(),

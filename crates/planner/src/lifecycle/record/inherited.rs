@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use guestcluster_api::autoscaler::AutoscalingStatus;
 use guestcluster_api::operations::Mode;
-use guestcluster_api::status::{MachineStatus, NodeImageStatus, PoolStatus};
+use guestcluster_api::status::{AddressChange, MachineStatus, NodeImageStatus, PoolStatus};
 use guestcluster_api::{GuestClusterStatus, names};
 use serde::{Deserialize, Serialize};
 
@@ -34,6 +34,8 @@ pub(super) struct Inherited {
     template_aliases: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     node_images: Vec<NodeImageStatus>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    address_change: Option<AddressChange>,
     /// While a restore's edit can be reverted.
     #[serde(skip_serializing_if = "Option::is_none")]
     spec_digest: Option<String>,
@@ -76,6 +78,7 @@ impl Inherited {
                 .collect(),
             template_aliases: status.template_aliases.clone(),
             node_images: status.node_images.clone(),
+            address_change: status.address_change.clone(),
             spec_digest: status.spec_digest.clone().filter(|_| has_edit),
             ..Self::sizes(status)
         };
@@ -120,6 +123,7 @@ impl Inherited {
             });
         }
         status.node_images = self.node_images;
+        status.address_change = self.address_change;
         status.template_aliases.extend(self.template_aliases);
         status.spec_digest = status.spec_digest.take().or(self.spec_digest);
     }

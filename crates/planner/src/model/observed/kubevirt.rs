@@ -66,6 +66,20 @@ pub struct Vmi {
     pub migratable: Migratable,
     /// Why it is paused.
     pub pause: Option<Pause>,
+    /// Set if it is bridged, and relies on the network to keep its address.
+    pub pod_addresses: Option<PodAddresses>,
+}
+
+/// The addresses of a VMI's launcher Pods, where they are known.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PodAddresses {
+    /// Of the Pod that runs the VM.
+    pub current: Option<String>,
+    /// Of the source of the last live migration, while that Pod exists.
+    pub source: Option<String>,
+    /// Of the target of an unfinished live migration.
+    pub target: Option<String>,
 }
 
 /// Why KubeVirt has paused a VM.

@@ -130,6 +130,9 @@ fn cpu_manager_hint(facts: &Facts<'_>, machine: &MachineView<'_>) -> Option<&'st
 
 /// Evaluates machines without devices. The message has no counts, which would change on every boot.
 pub(super) fn live_migratable(facts: &Facts<'_>) -> Verdict {
+    if let Some(verdict) = address_not_kept(facts) {
+        return verdict;
+    }
     let reported = || {
         let has_devices =
             |m: &MachineView<'_>| facts.desired.pool(&m.pool).is_some_and(Pool::has_devices);
@@ -141,11 +144,18 @@ pub(super) fn live_migratable(facts: &Facts<'_>) -> Verdict {
         Migratable::Yes | Migratable::Unknown => None,
     });
     if let Some((name, reason)) = pinned {
+        let binding = if facts.desired.settings.infra_keeps_vm_addresses
+            && !facts.desired.is_masqueraded()
+        {
+            "a machine that is newer than the chart value infra.keepsVMAddresses (set spec.rolloutAfter)"
+        } else {
+            "binding Masquerade"
+        };
         return no(
             Reason::NotMigratable,
             format!(
                 "{name} cannot live-migrate ({reason}), so a host drain restarts it. Live \
-                 migration needs binding Masquerade, and accessMode ReadWriteMany on every disk"
+                 migration needs {binding}, and accessMode ReadWriteMany on every disk"
             ),
         );
     }
@@ -156,6 +166,27 @@ pub(super) fn live_migratable(facts: &Facts<'_>) -> Verdict {
     }
     let message = "No VMI has reported whether it can live-migrate yet";
     unknown(Reason::Pending, message)
+}
+
+/// KubeVirt calls these machines migratable.
+fn address_not_kept(facts: &Facts<'_>) -> Option<Verdict> {
+    if let Some(change) = &facts.status.address_change {
+        let message = format!(
+            "The network gave {} the address {} instead of {} in a live migration, so a host drain restarts \
+             machines. Correct the network or the chart value infra.keepsVMAddresses, then set spec.rolloutAfter",
+            change.machine, change.to, change.from
+        );
+        return Some(no(Reason::AddressNotKept, message));
+    }
+    let mut vmis = facts.observed.instances.values();
+    (!facts.desired.settings.infra_keeps_vm_addresses
+        && vmis.any(|vmi| vmi.pod_addresses.is_some()))
+    .then(|| {
+        no(
+            Reason::NotMigratable,
+            "The chart value infra.keepsVMAddresses is off, so a host drain restarts machines",
+        )
+    })
 }
 
 /// Reports a machine whose second launcher Pod would exceed a ResourceQuota.

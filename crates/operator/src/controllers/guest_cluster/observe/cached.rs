@@ -69,7 +69,13 @@ pub(crate) fn from_stores(stores: &Stores, scope: &Scope<'_>) -> Observed {
         let pods = launchers.get(&vmi.name_any());
         let mut converted = convert::to_vmi(vmi, pods.and_then(|pods| launcher_of(vmi, pods)));
         let target = pods.and_then(|pods| convert::target_address(vmi, pods));
-        converted.address = target.or(converted.address);
+        converted.pod_addresses = convert::pod_addresses(vmi, pods.map_or(&[], Vec::as_slice));
+        // OVN-Kubernetes serves DHCP itself, so without a guest agent such a VMI reports no address.
+        let current = converted
+            .pod_addresses
+            .as_ref()
+            .and_then(|pods| pods.current.clone());
+        converted.address = target.or(current).or(converted.address);
         converted
     };
     let mut disks = convert::by_name(&of_cluster(&stores.disks, key, uid), convert::disk);
@@ -87,7 +93,7 @@ pub(crate) fn from_stores(stores: &Stores, scope: &Scope<'_>) -> Observed {
         csi: volumes::observe::csi(stores, scope),
         autoscaler: autoscaler::observe(stores, scope),
         route: gateway::route(stores, scope),
-        volumes: persistent_volumes(stores, key, &disks),
+        volumes: persistent_volumes(stores, scope, &disks),
         vms: convert::by_name(&of_cluster(&stores.vms, key, uid), convert::vm),
         instances: convert::by_name(&of_cluster(&stores.instances, key, uid), vmi),
         migrations: convert::by_name(
@@ -151,13 +157,22 @@ fn retained(stores: &Stores, key: &NamespacedName) -> BTreeSet<String> {
 /// Returns the cluster's PVs by PVC name. Matches on `claimRef`, as a PVC may lack our labels.
 fn persistent_volumes(
     stores: &Stores,
-    key: &NamespacedName,
+    scope: &Scope<'_>,
     disks: &BTreeMap<String, Disk>,
 ) -> Option<BTreeMap<String, Volume>> {
+    let (key, desired) = (scope.key, scope.desired);
+    // A baked image or a user's PVC is not among the disks.
+    let sources: Vec<_> = desired
+        .pools
+        .iter()
+        .map(|pool| render::golden_name_for(desired, pool))
+        .collect();
     let collect = |mut found: BTreeMap<String, Volume>, volume: &Arc<SlimVolume>| {
         let pvc = volume.spec.claim_ref.as_ref();
-        let ours =
-            |pvc: &&ClaimRef| *pvc.namespace == *key.namespace && disks.contains_key(&pvc.name);
+        let ours = |pvc: &&ClaimRef| {
+            *pvc.namespace == *key.namespace
+                && (disks.contains_key(&pvc.name) || sources.contains(&pvc.name))
+        };
         if let Some(pvc) = pvc.filter(ours) {
             let (name, reach) = (volume.name_any(), node_affinity(volume));
             found.insert(pvc.name.clone(), Volume { name, reach });

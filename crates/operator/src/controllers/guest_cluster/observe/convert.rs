@@ -23,7 +23,7 @@ use kube::{Resource, ResourceExt};
 
 pub(crate) use data_volume::disk;
 pub(crate) use meta::{controller_uid, meta, nic_record};
-pub(super) use migration::{migration, migration_policy, target_address};
+pub(super) use migration::{migration, migration_policy, pod_addresses, target_address};
 
 use crate::cache::views::SlimSlice;
 
@@ -55,6 +55,7 @@ pub(super) fn secret<K: Resource>(object: &K) -> Secret {
             .get(labels::RESTORE)
             .and_then(|id| id.parse().ok()),
         failure_domain: annotations.get(labels::FAILURE_DOMAIN).cloned(),
+        boot_address: annotations.get(labels::BOOT_ADDRESS).cloned(),
         admin_group: annotations.get(labels::ADMIN_GROUP).cloned(),
         revocations: annotations.get(labels::REVOCATIONS).cloned(),
         record: annotations.get(labels::RECORD).cloned(),
@@ -168,6 +169,7 @@ pub(crate) fn to_vmi(object: &VirtualMachineInstance, launcher: Option<&Launcher
         priority_class: object.spec.priority_class_name.clone(),
         failure: message(&status.conditions, "Synchronized", "False"),
         warning: None,
+        pod_addresses: None,
         migratable: migration::migratable(&status.conditions),
         pause: (status.conditions.iter())
             .find(|c| c.type_ == "Paused" && c.status == "True")

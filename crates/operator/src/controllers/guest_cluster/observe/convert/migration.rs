@@ -3,16 +3,19 @@
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use guestcluster_api::labels;
 use guestcluster_foreign::core::LauncherPod;
 use guestcluster_foreign::kubevirt::{
     self as kubevirt, VirtualMachineInstance, VirtualMachineInstanceMigration, VmCondition,
 };
-use guestcluster_planner::observed::{Migratable, Migration, MigrationPolicy, Progress};
-use guestcluster_planner::render;
+use guestcluster_planner::observed::{
+    Migratable, Migration, MigrationPolicy, PodAddresses, Progress,
+};
+use guestcluster_planner::{inventory, render};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
-use super::meta;
+use super::{controller_uid, meta};
 
 pub(super) fn migratable(conditions: &[VmCondition]) -> Migratable {
     let found = conditions.iter().find(|c| c.type_ == "LiveMigratable");
@@ -43,10 +46,48 @@ pub(in super::super) fn target_address(
     let pod = pods
         .iter()
         .find(|pod| has_moved && pod.name_any() == state.target_pod)?;
+    ipv4(pod)
+}
+
+fn ipv4(pod: &LauncherPod) -> Option<String> {
     pod.status
         .pod_ip
         .clone()
         .filter(|ip| ip.parse::<Ipv4Addr>().is_ok())
+}
+
+/// Returns `None` unless the VMI relies on the network to keep its address.
+pub(in super::super) fn pod_addresses(
+    vmi: &VirtualMachineInstance,
+    pods: &[Arc<LauncherPod>],
+) -> Option<PodAddresses> {
+    vmi.annotations().get(labels::KEEPS_ADDRESS)?;
+    let mut addresses = PodAddresses::default();
+    let Some(status) = vmi
+        .status
+        .as_ref()
+        .filter(|status| status.phase.as_deref() == Some("Running"))
+    else {
+        return Some(addresses);
+    };
+    // The cache may still have the Pod of the machine's previous VMI.
+    let mut pods: Vec<&LauncherPod> = pods.iter().map(AsRef::as_ref).collect();
+    pods.retain(|pod| controller_uid(*pod) == vmi.metadata.uid.as_deref());
+    let on_host = |host: Option<&str>| {
+        ipv4(inventory::launcher(&pods, host).filter(|pod| pod.spec.node_name.as_deref() == host)?)
+    };
+    addresses.current = on_host(status.node_name.as_deref());
+    addresses.source = status
+        .migration_state
+        .as_ref()
+        .and_then(|state| on_host(Some(&state.source_node)));
+    let moving = status
+        .migration_state
+        .as_ref()
+        .filter(|state| !state.completed && !state.failed);
+    addresses.target =
+        moving.and_then(|state| ipv4(pods.iter().find(|pod| pod.name_any() == state.target_pod)?));
+    Some(addresses)
 }
 
 /// Returns when the VMI was marked for eviction. KubeVirt may write a null time.
