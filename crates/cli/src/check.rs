@@ -5,6 +5,7 @@
 mod components;
 mod finding;
 mod hosts;
+mod live;
 mod namespaces;
 mod network;
 mod snapshot;
@@ -18,24 +19,29 @@ use crate::connection::Connection;
 use crate::guests::object_name;
 use crate::output::Format;
 use finding::{Finding, Outcome, Status};
+pub use snapshot::OPERATOR;
 use snapshot::{Read, Snapshot};
 
 /// Check that the infrastructure cluster can run guests, and print a fix for each problem.
 ///
-/// Read-only, and works before the operator is installed. FAIL: a guest with default settings will
+/// Read-only without --live, and works before the operator is installed.
+/// FAIL: a guest with default settings will
 /// not work. WARN: some guests will not work, or a setup step remains. UNKNOWN: the API does not
 /// show it, or you lack RBAC permission. The exit code is 1 if any check fails.
 #[derive(Args)]
 pub struct Options {
     #[command(flatten)]
     guest: PlannedGuest,
+
+    #[command(flatten)]
+    live: live::LiveOptions,
     /// Output format.
     #[arg(short, long, value_name = "FORMAT", default_value = "text")]
     output: Format,
 }
 
 /// The settings of a future guest that change what it needs.
-#[derive(Args)]
+#[derive(Args, Default)]
 struct PlannedGuest {
     /// Namespace of the guest; default: every namespace labelled for guests.
     #[arg(short, long, value_name = "NAME", value_parser = object_name)]
@@ -55,14 +61,35 @@ struct PlannedGuest {
 pub async fn run(connection: &Connection, options: &Options) -> anyhow::Result<()> {
     let (client, _) = connection.open().await?;
     let cluster = Snapshot::read(&client, options.guest.namespace.as_deref()).await?;
-    let findings = evaluate(&cluster, &options.guest);
+    let mut findings = evaluate(&cluster, &options.guest);
+    let live = Box::pin(live::run(
+        &client,
+        &cluster,
+        &options.guest,
+        &options.live,
+        &mut findings,
+    ))
+    .await;
     options
         .output
         .print(&findings, |all| finding::render(all))?;
+    live?;
     let failed = findings.iter().filter(|f| f.outcome.status == Status::Fail);
     let failed: Vec<_> = failed.map(|finding| finding.check).collect();
     anyhow::ensure!(failed.is_empty(), "failed checks: {}", failed.join(", "));
     Ok(())
+}
+
+/// Returns the findings for a default guest in this namespace.
+pub async fn findings(client: &kube::Client, namespace: &str) -> anyhow::Result<Vec<Finding>> {
+    let cluster = Snapshot::read(client, Some(namespace)).await?;
+    Ok(evaluate(
+        &cluster,
+        &PlannedGuest {
+            namespace: Some(namespace.to_owned()),
+            ..PlannedGuest::default()
+        },
+    ))
 }
 
 fn evaluate(cluster: &Snapshot, guest: &PlannedGuest) -> Vec<Finding> {
@@ -83,6 +110,7 @@ fn evaluate(cluster: &Snapshot, guest: &PlannedGuest) -> Vec<Finding> {
         ("pod-cidrs", network::pod_cidrs(cluster)),
         ("load-balancer", network::load_balancer(cluster)),
         ("namespace", namespaces::label(cluster, namespace)),
+        ("pod-security", namespaces::pod_security(cluster)),
         ("primary-network", namespaces::primary_network(cluster)),
     ];
     let findings = checks.map(|(check, outcome)| Finding {

@@ -7,7 +7,8 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow};
 use clap::Args;
 use guestcluster_shell::error::is_absent;
-use kube::api::ListParams;
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams, LogParams};
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Api, Client, Config, Resource};
 use serde::de::DeserializeOwned;
@@ -94,6 +95,23 @@ pub fn interactive_client(mut config: Config) -> Result<Client, kube::Error> {
     Client::try_from(config)
 }
 
+/// An `apiVersion` and a kind.
+pub type TypeName<'a> = (&'a str, &'a str);
+
+/// Returns the API of a kind with all its fields, in one namespace or in all.
+pub fn dynamic(
+    client: &Client,
+    namespace: Option<&str>,
+    (version, kind): TypeName<'_>,
+) -> Api<DynamicObject> {
+    let (group, version) = version.split_once('/').unwrap_or(("", version));
+    let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind));
+    match namespace {
+        Some(namespace) => Api::namespaced_with(client.clone(), namespace, &resource),
+        None => Api::all_with(client.clone(), &resource),
+    }
+}
+
 /// Lists all objects that match an optional label selector.
 pub async fn list<K>(api: Api<K>, label: Option<&str>) -> Result<Vec<K>, kube::Error>
 where
@@ -120,6 +138,16 @@ where
         if params.continue_token.is_none() {
             return Ok(items);
         }
+    }
+}
+
+/// Reads a Pod's log. A console can print any bytes.
+pub async fn log(pods: &Api<Pod>, name: &str, params: &LogParams) -> kube::Result<String> {
+    match pods.logs(name, params).await {
+        Err(kube::Error::FromUtf8(error)) => {
+            Ok(String::from_utf8_lossy(error.as_bytes()).into_owned())
+        }
+        result => result,
     }
 }
 

@@ -37,20 +37,33 @@ pub struct Options {
 pub async fn run(connection: &Connection, options: &Options) -> Result<()> {
     let (client, default_namespace) = connection.open().await?;
     let namespace = options.namespace.as_ref().unwrap_or(&default_namespace);
-    let cluster = guests::get(&client, namespace, &options.name).await?;
+    options.output.print(
+        &read(&client, namespace, &options.name).await?,
+        tree::render,
+    )
+}
+
+/// Reads what the user may see of a guest.
+pub async fn read(client: &kube::Client, namespace: &str, name: &str) -> Result<Report> {
+    let cluster = guests::get(client, namespace, name).await?;
     // Status reports an invalid spec.
     let (desired, _) = Desired::parse_partial(&cluster, &Settings::default());
     let mut notes = Vec::new();
-    let observed = snapshot::machines(&client, &cluster, &desired).await;
+    let observed = snapshot::machines(client, &cluster, &desired).await;
     let observed = if_permitted(observed, "VMs, Pods and disks are not shown", &mut notes)?
         .unwrap_or_default();
     let hosts = if_permitted(
-        snapshot::hosts(&client).await,
+        snapshot::hosts(client).await,
         "the state of hosts is unknown",
         &mut notes,
     )?;
     let status = cluster.status.unwrap_or_default();
     let views = machines(&desired, &observed, &status, now());
-    let report = Report::new(&desired, &status, &views, hosts.as_deref(), notes);
-    options.output.print(&report, tree::render)
+    Ok(Report::new(
+        &desired,
+        &status,
+        &views,
+        hosts.as_deref(),
+        notes,
+    ))
 }

@@ -5,29 +5,27 @@ mod experiments;
 mod guest;
 mod report;
 mod restore;
-mod signals;
 #[cfg(test)]
 mod tests;
 
-use std::io::Write as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use anyhow::{Result, anyhow, bail, ensure};
 use clap::Args;
 use guestcluster_shell::clock::monotonic;
 use guestcluster_shell::prober::Prober;
 use k8s_openapi::api::core::v1::Node;
-use k8s_openapi::jiff::SignedDuration;
 use kube::Api;
 
 use crate::connection::Connection;
 use crate::manifests;
 use crate::output::Format;
+use crate::progress::{duration, log};
+use crate::signals::Signals;
 use experiments::Experiment;
 use guest::Guest;
 use report::{Report, Step, Verdict};
-use signals::Signals;
 
 /// Run failure experiments on a disposable guest, and report which pass.
 ///
@@ -70,16 +68,6 @@ impl Options {
         });
         all
     }
-}
-
-fn duration(text: &str) -> Result<Duration> {
-    let parsed = text
-        .parse::<SignedDuration>()
-        .ok()
-        .filter(SignedDuration::is_positive);
-    Ok(parsed
-        .context("expected a positive duration, such as 90s or 20m")?
-        .unsigned_abs())
 }
 
 pub async fn run(connection: &Connection, options: &Options) -> Result<()> {
@@ -190,23 +178,13 @@ async fn timed(
     work: impl Future<Output = Result<String>>,
 ) -> Step {
     log(&format!("{name}: started"));
-    guest.waiting_for.take();
     let started = monotonic();
-    let (verdict, message) = match tokio::time::timeout(limit, Box::pin(work)).await {
-        Ok(Ok(message)) => (Verdict::Passed, message),
-        Ok(Err(error)) => (Verdict::Failed, format!("{error:#}")),
-        Err(_) => (
-            Verdict::Failed,
-            format!("timed out after {limit:?}: {}", guest.waiting_for.take()),
-        ),
+    let (verdict, message) = match guest.progress.within(limit, work).await {
+        Ok(message) => (Verdict::Passed, message),
+        Err(error) => (Verdict::Failed, format!("{error:#}")),
     };
     Step {
         seconds: Some(started.elapsed().as_secs()),
         ..Step::new(name, verdict, message)
     }
-}
-
-/// Unlike `eprintln!`, this does not panic when the terminal is gone, so the cleanup still runs.
-fn log(line: &str) {
-    let _ = writeln!(std::io::stderr(), "{}", line.replace(char::is_control, " "));
 }

@@ -2,6 +2,7 @@
 
 mod adopt;
 mod backup;
+mod bundle;
 mod capacity;
 mod check;
 mod columns;
@@ -19,9 +20,11 @@ mod manifests;
 mod map;
 mod output;
 mod plan;
+mod progress;
 mod releases;
 mod restore;
 mod rotate;
+mod signals;
 mod undrain;
 
 use std::process::ExitCode;
@@ -48,6 +51,7 @@ struct Arguments {
 enum Command {
     Adopt(adopt::Options),
     Backup(backup::Options),
+    Bundle(bundle::Options),
     Capacity(capacity::Options),
     Check(check::Options),
     Completion(completion::Options),
@@ -110,7 +114,8 @@ fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
             Command::Capacity(options) => {
                 Box::pin(capacity::run(&arguments.connection, options)).await
             }
-            Command::Check(options) => check::run(&arguments.connection, options).await,
+            Command::Bundle(options) => Box::pin(bundle::run(&arguments.connection, options)).await,
+            Command::Check(options) => Box::pin(check::run(&arguments.connection, options)).await,
             Command::Completion(options) => completion::run(Arguments::command(), options).await,
             Command::Create(options) => create::run(options).await,
             Command::Describe(options) => describe::run(&arguments.connection, options).await,

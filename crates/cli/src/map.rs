@@ -67,29 +67,7 @@ pub async fn run(connection: &Connection, options: &Options) -> anyhow::Result<(
     let (client, default_namespace) = connection.open().await?;
     let namespace = options.namespace.as_ref().unwrap_or(&default_namespace);
     let namespace = (!options.all_namespaces).then_some(namespace.as_str());
-    let selector = Some(labels::MACHINE);
-    let (vms, vmis, launchers, hosts) = tokio::join!(
-        list(api::<VirtualMachine>(&client, namespace), selector),
-        list(api::<VirtualMachineInstance>(&client, namespace), selector),
-        list(api::<LauncherPod>(&client, namespace), selector),
-        list(Api::<HostNode>::all(client.clone()), None),
-    );
-    let vms = vms.map_err(explain::<VirtualMachine>)?;
-    let vmis = vmis.map_err(explain::<VirtualMachineInstance>)?;
-    let launchers = launchers.map_err(explain::<LauncherPod>)?;
-    let hosts = match hosts {
-        Ok(hosts) => Some(with_zones(hosts, &options.topology_key)),
-        Err(error) if is_forbidden(&error) => {
-            eprintln!("note: listing nodes is forbidden, so zones and host status are unknown");
-            None
-        }
-        Err(error) => return Err(explain::<HostNode>(error)),
-    };
-    let links = inventory::links(&Objects {
-        vms: vms.iter().collect(),
-        instances: vmis.iter().collect(),
-        launchers: launchers.iter().collect(),
-    });
+    let (links, hosts) = read(&client, namespace, &options.topology_key).await?;
     let scope = namespace.map(|name| format!("namespace {name}"));
     if links.is_empty() {
         let scope = scope.as_deref().unwrap_or("any namespace");
@@ -112,6 +90,48 @@ pub async fn run(connection: &Connection, options: &Options) -> anyhow::Result<(
             table(&rows, layout)
         }
     })
+}
+
+/// Returns the rows of one guest.
+pub async fn of_guest(
+    client: &Client,
+    namespace: &str,
+    name: &str,
+) -> anyhow::Result<Vec<rows::Row>> {
+    let (mut links, hosts) = read(client, Some(namespace), labels::ZONE).await?;
+    links.retain(|link| link.cluster == name);
+    Ok(rows(&links, hosts.as_deref(), SortBy::Guest))
+}
+
+async fn read(
+    client: &Client,
+    namespace: Option<&str>,
+    zone_key: &str,
+) -> anyhow::Result<(Vec<inventory::Link>, Option<Vec<HostNode>>)> {
+    let selector = Some(labels::MACHINE);
+    let (vms, vmis, launchers, hosts) = tokio::join!(
+        list(api::<VirtualMachine>(client, namespace), selector),
+        list(api::<VirtualMachineInstance>(client, namespace), selector),
+        list(api::<LauncherPod>(client, namespace), selector),
+        list(Api::<HostNode>::all(client.clone()), None),
+    );
+    let vms = vms.map_err(explain::<VirtualMachine>)?;
+    let vmis = vmis.map_err(explain::<VirtualMachineInstance>)?;
+    let launchers = launchers.map_err(explain::<LauncherPod>)?;
+    let hosts = match hosts {
+        Ok(hosts) => Some(with_zones(hosts, zone_key)),
+        Err(error) if is_forbidden(&error) => {
+            eprintln!("note: listing nodes is forbidden, so zones and host status are unknown");
+            None
+        }
+        Err(error) => return Err(explain::<HostNode>(error)),
+    };
+    let links = inventory::links(&Objects {
+        vms: vms.iter().collect(),
+        instances: vmis.iter().collect(),
+        launchers: launchers.iter().collect(),
+    });
+    Ok((links, hosts))
 }
 
 fn with_zones(mut hosts: Vec<HostNode>, key: &str) -> Vec<HostNode> {

@@ -33,6 +33,7 @@ kubectl get vm -A -l guestcluster.dev/cluster -o json | jq -r '.items[]
   | .metadata.namespace + "/" + .metadata.name' | refused has prod
 
 step plugin
+kubectl guestcluster bundle prod -n tenant-a | has 'Wrote prod-bundle-'
 kubectl guestcluster map -n tenant-a | has "$machine .*host-"
 kubectl guestcluster map -A -o html > map.html
 has "$machine" < map.html 2> /dev/null

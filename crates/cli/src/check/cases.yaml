@@ -182,6 +182,9 @@ cases:
   Cilium with kube-proxy and its own IPAM:
     given: {configmaps: [{data: {ipam: cluster-pool, kube-proxy-replacement: "false"}}]}
     expect: {pod-cidrs: [warn, Cilium, infra.podCIDRs]}
+  Cilium with netkit:
+    given: {configmaps: [{data: {ipam: kubernetes, datapath-mode: netkit}}]}
+    expect: {cni: [warn, netkit, bpf.datapathMode=veth]}
   ConfigMaps unreadable:
     given: {configmaps: 403}
     expect: {cni: [unknown, may not read configmaps], pod-cidrs: [unknown]}
@@ -226,3 +229,14 @@ cases:
       namespaces:
         - metadata: {name: blue, labels: {guestcluster.dev/guests: "true", k8s.ovn.org/primary-user-defined-network: ""}}
     expect: {primary-network: [fail, blue, created without the label]}
+  restricted namespace:
+    given:
+      namespaces: &restricted
+        - metadata: {name: blue, labels: {guestcluster.dev/guests: "true", pod-security.kubernetes.io/enforce: restricted}}
+    expect: {pod-security: [fail, blue, enforce=baseline]}
+  restricted namespace with a seccomp profile:
+    given:
+      namespaces: *restricted
+      kubevirts:
+        - spec: {configuration: {seccompConfiguration: {virtualMachineInstanceProfile: {customProfile: {runtimeDefaultProfile: true}}}}}
+          status: *deployed

@@ -99,7 +99,7 @@ pub fn cpu_manager(cluster: &Snapshot, shared_cpu: bool) -> Read<Outcome> {
     }
 }
 
-fn vm_hosts(cluster: &Snapshot) -> Read<Vec<&HostNode>> {
+pub fn vm_hosts(cluster: &Snapshot) -> Read<Vec<&HostNode>> {
     let nodes = cluster.nodes.as_ref()?.iter();
     Ok(nodes
         .filter(|node| node.is_ready() && !node.spec.unschedulable)
@@ -107,7 +107,7 @@ fn vm_hosts(cluster: &Snapshot) -> Read<Vec<&HostNode>> {
         .collect())
 }
 
-fn kubevirt(cluster: &Snapshot) -> Read<&Value> {
+pub fn kubevirt(cluster: &Snapshot) -> Read<&Value> {
     let kubevirt = cluster.kubevirts.as_ref()?.first();
     Ok(kubevirt.map_or(&Value::Null, |kubevirt| &kubevirt.data))
 }
@@ -129,7 +129,7 @@ fn has_device(host: &HostNode, name: &str) -> Option<bool> {
     Some(count.0 != "0")
 }
 
-fn is_tainted(host: &HostNode) -> bool {
+pub fn is_tainted(host: &HostNode) -> bool {
     let mut taints = host.spec.taints.iter();
     taints.any(|taint| taint.effect != "PreferNoSchedule")
 }

@@ -55,3 +55,36 @@ pub fn primary_network(cluster: &Snapshot) -> Read<Outcome> {
         format!("put guests in a namespace created without the label {PRIMARY_UDN}"),
     ))
 }
+
+/// Launcher Pods have no seccomp profile unless KubeVirt is given one.
+pub fn pod_security(cluster: &Snapshot) -> Read<Outcome> {
+    const LEVEL: &str = "pod-security.kubernetes.io/enforce";
+    let mut restricted: Vec<_> = cluster.namespaces.as_ref()?.iter().collect();
+    restricted.retain(|namespace| {
+        namespace
+            .labels()
+            .get(LEVEL)
+            .is_some_and(|level| level == "restricted")
+    });
+    if restricted.is_empty() {
+        return Ok(Outcome::pass("no guest namespace is labelled restricted"));
+    }
+    let seccomp =
+        &super::hosts::kubevirt(cluster)?["spec"]["configuration"]["seccompConfiguration"];
+    let profile = &seccomp["virtualMachineInstanceProfile"]["customProfile"];
+    Ok(
+        if profile["runtimeDefaultProfile"] == true || profile["localhostProfile"].is_string() {
+            Outcome::pass("launcher Pods have a seccomp profile")
+        } else {
+            Outcome::fail(
+                format!(
+                    "the level restricted rejects every launcher Pod in {}",
+                    names(restricted)
+                ),
+                format!(
+                    "set the namespace label {LEVEL}=baseline, or spec.configuration.seccompConfiguration of the KubeVirt object"
+                ),
+            )
+        },
+    )
+}

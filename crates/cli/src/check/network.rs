@@ -5,7 +5,7 @@ use kube::api::DynamicObject;
 use serde_json::Value;
 
 use super::finding::{Outcome, Unknown, names};
-use super::snapshot::{Read, Snapshot, items};
+use super::snapshot::{Read, Snapshot};
 
 /// CNIs that by default ignore `Node.spec.podCIDRs`, by the name of their DaemonSet.
 const OWN_IPAM: [(&str, &str); 5] = [
@@ -26,6 +26,18 @@ pub fn cni(cluster: &Snapshot) -> Read<Outcome> {
             "set Cilium's Helm value socketLB.hostNamespaceOnly=true and restart its agents",
         ));
     }
+    if let Ok(Some(config)) = cilium
+        && let Some(mode) = config["datapath-mode"]
+            .as_str()
+            .filter(|mode| *mode != "veth")
+    {
+        return Ok(Outcome::warn(
+            format!(
+                "Cilium's datapath mode is {mode}, and a bridged VM may have no network on a netkit device"
+            ),
+            "try it with --live, or set Cilium's Helm value bpf.datapathMode=veth and restart the hosts",
+        ));
+    }
     if kindnet? {
         return Ok(Outcome::fail(
             "kindnet's point-to-point (ptp) links cut bridged VMs off from Pods on the same host",
@@ -44,7 +56,7 @@ fn translates_in_pod_sockets(config: &Value) -> bool {
 }
 
 pub fn pod_cidrs(cluster: &Snapshot) -> Read<Outcome> {
-    let configured = configured_pod_cidrs(cluster);
+    let configured = cluster.operator_flag("--infra-pod-cidr=");
     if let Ok(cidrs @ [_, ..]) = configured.as_deref() {
         let cidrs = cidrs.join(", ");
         return Ok(Outcome::pass(format!("infra.podCIDRs is {cidrs}")));
@@ -73,13 +85,24 @@ fn why_node_cidrs_mislead(cluster: &Snapshot) -> Read<Option<String>> {
     Ok(node.map(|node| format!("Node {} has no spec.podCIDRs", node.name_any())))
 }
 
-fn configured_pod_cidrs(cluster: &Snapshot) -> Read<Vec<&str>> {
-    let deployments = cluster.operators.as_ref()?.iter();
-    Ok(deployments
-        .flat_map(|deployment| items(&deployment.data["spec"]["template"]["spec"]["containers"]))
-        .flat_map(|container| items(&container["args"]))
-        .filter_map(|argument| argument.as_str()?.strip_prefix("--infra-pod-cidr="))
-        .collect())
+/// Returns by how many bytes Cilium's Pod routes are smaller than the Pod interfaces.
+pub fn route_overhead(cluster: &Snapshot) -> u16 {
+    let Ok(Some(config)) = cilium_config(cluster) else {
+        return 0;
+    };
+    let tunnel = if config["underlay-protocol"] == "ipv6" {
+        70
+    } else {
+        50
+    };
+    [
+        ("routing-mode", "tunnel", tunnel),
+        ("enable-wireguard", "true", 95),
+        ("enable-ipsec", "true", 77),
+    ]
+    .into_iter()
+    .filter_map(|(key, value, bytes)| (config[key] == value).then_some(bytes))
+    .sum()
 }
 
 pub fn load_balancer(cluster: &Snapshot) -> Read<Outcome> {

@@ -11,6 +11,9 @@ use serde_json::Value;
 use super::finding::Unknown;
 use crate::connection::{is_forbidden, list, list_matching};
 
+/// Selects the operator's Deployment and Pods.
+pub const OPERATOR: &str = "app.kubernetes.io/name=guestcluster-operator";
+
 /// A value, or the reason why it is not known.
 pub type Read<T> = Result<T, Unknown>;
 
@@ -36,6 +39,18 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
+    /// Returns the values of a flag of the operator. `prefix` includes the `=`.
+    pub fn operator_flag(&self, prefix: &str) -> Read<Vec<&str>> {
+        let deployments = self.operators.as_ref()?.iter();
+        Ok(deployments
+            .flat_map(|deployment| {
+                items(&deployment.data["spec"]["template"]["spec"]["containers"])
+            })
+            .flat_map(|container| items(&container["args"]))
+            .filter_map(|argument| argument.as_str()?.strip_prefix(prefix))
+            .collect())
+    }
+
     /// Fails only if the cluster is unreachable or rejects the credentials.
     pub async fn read(client: &Client, namespace: Option<&str>) -> anyhow::Result<Self> {
         let version = match client.apiserver_version().await {
@@ -52,7 +67,7 @@ impl Snapshot {
             classify(&resource.plural, list_matching(api, params).await)
         };
         let all = ListParams::default;
-        let operator = all().labels("app.kubernetes.io/name=guestcluster-operator");
+        let operator = all().labels(OPERATOR);
         let cilium = all().fields("metadata.name=cilium-config");
         let load_balancer = all().fields("spec.type=LoadBalancer");
         Ok(Self {

@@ -108,7 +108,10 @@ pub fn hotplug(cluster: &Snapshot, is_needed: bool) -> Read<Outcome> {
 }
 
 /// Follows CDI: the default virt class comes first; among several defaults, the newest wins.
-fn select<'a>(classes: &'a [DynamicObject], requested: Option<&str>) -> Option<&'a DynamicObject> {
+pub fn select<'a>(
+    classes: &'a [DynamicObject],
+    requested: Option<&str>,
+) -> Option<&'a DynamicObject> {
     if let Some(name) = requested {
         return classes.iter().find(|class| class.name_any() == name);
     }
@@ -121,7 +124,10 @@ fn select<'a>(classes: &'a [DynamicObject], requested: Option<&str>) -> Option<&
 }
 
 /// Returns the class name and the first property set of its profile, which is CDI's default.
-fn pvc_defaults<'a>(cluster: &'a Snapshot, requested: Option<&str>) -> Read<(String, &'a Value)> {
+pub fn pvc_defaults<'a>(
+    cluster: &'a Snapshot,
+    requested: Option<&str>,
+) -> Read<(String, &'a Value)> {
     let name = select(cluster.storage_classes.as_ref()?, requested)
         .ok_or_else(|| {
             Unknown::new(

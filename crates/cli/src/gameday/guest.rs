@@ -4,7 +4,6 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::fmt::{self};
 use std::hash::{BuildHasher as _, RandomState};
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use guestcluster_api::spec::Deletion;
@@ -19,10 +18,9 @@ use kube::api::{Patch, PatchParams, PostParams};
 use kube::{Api, Client, Config, Resource, ResourceExt};
 use serde_json::{Value, json};
 
-use super::log;
 use crate::connection::{explain, interactive_client, is_forbidden, list};
+use crate::progress::Progress;
 
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How many polls a new guest may stay Stalled.
 const MAX_STALLED_POLLS: u32 = 30;
 /// A ConfigMap in the guest that must survive every experiment.
@@ -35,8 +33,7 @@ pub(super) struct Guest {
     pub uid: String,
     /// Kinds of which an object may have been created.
     pub created_kinds: RefCell<BTreeSet<String>>,
-    /// Why the last poll failed, for the message of a timeout.
-    pub waiting_for: RefCell<String>,
+    pub progress: Progress,
 }
 
 impl fmt::Display for Guest {
@@ -108,7 +105,7 @@ impl Guest {
             name,
             uid: created.uid().unwrap_or_default(),
             created_kinds: RefCell::new([GuestCluster::kind(&()).into_owned()].into()),
-            waiting_for: RefCell::default(),
+            progress: Progress::default(),
         })
     }
 
@@ -186,20 +183,8 @@ impl Guest {
         Ok(interactive_client(self.config().await?)?)
     }
 
-    /// Polls until `check` succeeds, and logs why it does not. The caller sets the time limit.
-    pub async fn until<T>(&self, mut check: impl AsyncFnMut() -> Result<T>) -> Result<T> {
-        loop {
-            let reason = match Box::pin(check()).await {
-                Err(error) if !error.downcast_ref().is_some_and(is_forbidden) => {
-                    format!("{error:#}")
-                }
-                result => return result,
-            };
-            if self.waiting_for.replace(reason.clone()) != reason {
-                log(&format!("  {reason}"));
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
+    pub async fn until<T>(&self, check: impl AsyncFnMut() -> Result<T>) -> Result<T> {
+        self.progress.until(check).await
     }
 
     pub async fn wait_until_created(&self) -> Result<String> {

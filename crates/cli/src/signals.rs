@@ -1,4 +1,4 @@
-//! The signals after which a game day still cleans up.
+//! The signals after which a command still cleans up.
 
 use anyhow::Result;
 #[cfg(unix)]
@@ -10,9 +10,9 @@ use tokio::signal::windows::{
     CtrlBreak as Terminate, CtrlC as Interrupt, CtrlClose as Hangup, ctrl_break, ctrl_c, ctrl_close,
 };
 
-use super::log;
+use crate::progress::log;
 
-pub(super) struct Signals {
+pub struct Signals {
     interrupt: Interrupt,
     terminate: Terminate,
     hangup: Hangup,

@@ -1,0 +1,179 @@
+//! Cleans messages and logs, which can quote what the list of fields leaves out.
+
+use std::cmp::Reverse;
+
+use anyhow::Result;
+use regex::Regex;
+use serde_json::Value;
+
+use super::fields::OMITTED;
+
+/// A shorter value would match ordinary words.
+const MIN_LENGTH: usize = 8;
+
+/// Console lines of the bootstrap scripts, the kernel and systemd. cloud-init's can quote the user-data,
+/// and a unit's description its command.
+const LISTED_LINE: &str = r"guestcluster: .*|^\[ *\d+\.\d+\] [^\[]*$|^\[(  OK  |FAILED|DEPEND| TIME )\] [\w ]* [\w@-]+\.(service|target|mount)";
+
+/// A user's commands write to the same log as kubeadm, and may print any Secret.
+const KUBEADM_LINE: &str = r"^guestcluster: \| \s*(\[(ERROR|WARNING) \w[\w-]*\]: |\[(preflight|certs|etcd|kubelet-\w+|control-plane[\w-]*|wait-control-plane)\] |(error: )?error execution phase )";
+
+/// What follows these is a program's output, a proxy's address, or a part of a rejected object.
+const QUOTATION: &str = concat!(
+    r"(guestcluster: \| |last output: |was started again: | exited: |cloud-init\[\d+\]: ",
+    r"|resolve proxy: |proxyconnect |(Failed to|Could not|Unable to) connect to ",
+    r"|(Invalid|Unsupported|Duplicate) value: |, got ).*"
+);
+
+/// The credentials and queries of URLs, and bootstrap tokens.
+const CREDENTIAL: &str = r"(://)\S+@|(://[^\s?]+\?)\S+|\b[a-z0-9]{6}\.[a-z0-9]{16}\b";
+
+pub struct Redactor {
+    /// The longest comes first.
+    secrets: Vec<String>,
+    listed_line: Regex,
+    kubeadm_line: Regex,
+    quotation: Regex,
+    credential: Regex,
+    escape: Regex,
+}
+
+impl Redactor {
+    /// Hides the `omitted` values wherever they appear, unless the spec or metadata of `guest` shows them.
+    pub fn new(omitted: &[Value], guest: &Value) -> Result<Self> {
+        let mut secrets = Vec::new();
+        for value in omitted {
+            collect(value, &mut secrets);
+        }
+        let shown = [
+            "/apiVersion",
+            "/metadata",
+            "/spec",
+            "/status/class/effectiveSpec",
+        ]
+        .map(|path| guest.pointer(path));
+        let shown = serde_json::to_string(&shown)?;
+        secrets.retain(|text| text.len() >= MIN_LENGTH && !shown.contains(text));
+        secrets.sort_by_cached_key(|text| (Reverse(text.len()), text.clone()));
+        secrets.dedup();
+        Ok(Self {
+            secrets,
+            listed_line: Regex::new(LISTED_LINE)?,
+            kubeadm_line: Regex::new(KUBEADM_LINE)?,
+            quotation: Regex::new(QUOTATION)?,
+            credential: Regex::new(CREDENTIAL)?,
+            escape: Regex::new(r"\x1b\[[0-9;?]*[A-Za-z]|[\x00-\x08\x0b-\x1f]")?,
+        })
+    }
+
+    pub fn value(&self, value: Value) -> Value {
+        match value {
+            Value::String(text) => self.message(&text).into(),
+            Value::Array(items) => items.into_iter().map(|item| self.value(item)).collect(),
+            Value::Object(fields) => fields
+                .into_iter()
+                .map(|(key, value)| (key, self.value(value)))
+                .collect(),
+            other => other,
+        }
+    }
+
+    /// A message's further lines are quoted from a console.
+    pub fn message(&self, text: &str) -> String {
+        match text.split_once('\n') {
+            Some((first, rest)) => format!("{}\n{}", self.line(first), self.console(rest)),
+            None => self.line(text),
+        }
+    }
+
+    pub fn console(&self, log: &str) -> String {
+        let log = self.escape.replace_all(log, "");
+        let listed = log.lines().filter_map(|line| self.listed_line.find(line));
+        listed
+            .map(|found| self.line(found.as_str()) + "\n")
+            .collect()
+    }
+
+    fn line(&self, line: &str) -> String {
+        let (kept, rest) =
+            line.split_at(self.kubeadm_line.find(line).map_or(0, |found| found.end()));
+        let end = self
+            .quotation
+            .captures(rest)
+            .and_then(|found| found.get(1))
+            .map(|start| start.end());
+        let mut text = end.map_or_else(
+            || line.to_owned(),
+            |end| format!("{kept}{}{OMITTED}", &rest[..end]),
+        );
+        for secret in &self.secrets {
+            if text.contains(secret) {
+                text = text.replace(secret, OMITTED);
+            }
+        }
+        self.credential
+            .replace_all(&text, format!("${{1}}${{2}}{OMITTED}"))
+            .into_owned()
+    }
+}
+
+/// Collects each line of a value, and those of its words that look like a key or a host name.
+fn collect(value: &Value, found: &mut Vec<String>) {
+    match value {
+        Value::String(text) => {
+            let words = text.split(|c: char| !c.is_alphanumeric() && !"._+-".contains(c));
+            let unusual = words.filter(|word| {
+                word.len() >= 24 || word.contains(|c: char| c.is_ascii_digit() || c == '.')
+            });
+            found.extend(
+                text.lines()
+                    .map(str::trim)
+                    .chain(unusual)
+                    .map(str::to_owned),
+            );
+        }
+        Value::Array(items) => items.iter().for_each(|item| collect(item, found)),
+        Value::Object(fields) => fields.values().for_each(|item| collect(item, found)),
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn redactor() -> Redactor {
+        let omitted = json!({ "a": ["login SECRET-1 v1.35.12", "a SECRET flag", "http://SECRET.example:3128"] });
+        Redactor::new(&[omitted], &json!({ "spec": { "version": "v1.35.12" } })).unwrap()
+    }
+
+    #[test]
+    fn hides_what_messages_quote() {
+        for text in [
+            "a-cp-1 failed: guestcluster: | SECRET\nguestcluster: | SECRET\nSECRET\n[ 1.5] cloud-init[7]: SECRET",
+            "postKubeadmCommands failed; last output: SECRET",
+            "kubelet: invalid argument \"a SECRET flag\", or SECRET-1",
+            "cannot resolve SECRET.example",
+            "curl: (7) Failed to connect to SECRET port 3128",
+            "etcd exited: SECRET",
+            "failed\n[  OK  ] Started run-1.service - agent SECRET",
+            "GET https://user:SEC/RET@host/a, and https://host/a?signature=SECRET",
+            "data.key: Invalid value: \"SECRET\"",
+        ] {
+            let clean = redactor().message(text);
+            assert!(!clean.contains("SEC") && clean[..4] == text[..4], "{clean}");
+        }
+    }
+
+    #[test]
+    fn keeps_the_diagnosis() {
+        let log = "[    0.1] Linux version 6.1\n[FAILED] Failed to start kubelet.service\n\
+                   guestcluster: | \t[ERROR NumCPU]: too few for v1.35.12\nguestcluster: bootstrap failed: kubeadm init\n";
+        assert_eq!(
+            redactor().console(&log.replace("FAILED", "\x1b[0;1;31mFAILED\x1b[0m")),
+            log
+        );
+    }
+}

@@ -1,0 +1,235 @@
+//! The objects of a live check. Its disks and VMs are made like a guest's.
+
+use anyhow::{Result, anyhow, ensure};
+use guestcluster_api::spec::Image;
+use guestcluster_capacity::Quantity;
+use guestcluster_planner::baking::{BakeSettings, network_data, source_in};
+use serde_json::{Value, json};
+
+use super::LiveOptions;
+use crate::check::snapshot::{Snapshot, items};
+use crate::check::{PlannedGuest, hosts, network, storage};
+use crate::connection::TypeName;
+
+pub const DATA_VOLUME: TypeName<'_> = ("cdi.kubevirt.io/v1beta1", "DataVolume");
+pub const VMI: TypeName<'_> = ("kubevirt.io/v1", "VirtualMachineInstance");
+pub const SERVICE: TypeName<'_> = ("v1", "Service");
+/// The label with a VM's name.
+pub const ROLE: &str = "guestcluster.dev/check";
+/// `probe.sh` serves this port and the next.
+const PORT: u16 = 8080;
+
+/// What the operator would make of the cluster and its chart values.
+#[derive(Clone, Default)]
+pub struct Site {
+    pub image: Image,
+    /// The namespace of the objects that `image` names.
+    pub image_namespace: String,
+    pub shared_cpu: bool,
+    pub has_two_hosts: bool,
+    /// Empty if the builder needs a password to reach them.
+    pub servers: Vec<String>,
+    /// The chart value `nodeImages`, with its defaults.
+    node_images: Value,
+    storage: Value,
+    binds_late: bool,
+    mtu: Option<u16>,
+    /// By how much the operator lowers DHCP's MTU on its own.
+    route_overhead: u16,
+}
+
+impl Site {
+    pub fn new(cluster: &Snapshot, guest: &PlannedGuest, options: &LiveOptions) -> Result<Self> {
+        let flag = |prefix| cluster.operator_flag(prefix).ok()?.pop();
+        let settings = flag("--node-images=")
+            .unwrap_or("{}")
+            .parse::<BakeSettings>();
+        let settings =
+            settings.map_err(|error| anyhow!("the chart value nodeImages is invalid: {error}"))?;
+        let (node_images, class) = (json!(settings), guest.storage_class.as_deref());
+        let size = options
+            .disk_size
+            .as_deref()
+            .or(node_images["disk"]["size"].as_str());
+        ensure!(
+            size.is_some_and(|size| size.parse::<Quantity>().is_ok()),
+            "--disk-size must be a quantity, such as 25Gi"
+        );
+        let mut storage =
+            json!({ "resources": { "requests": { "storage": size } }, "storageClassName": class });
+        if storage::pvc_defaults(cluster, class)
+            .is_ok_and(|(_, defaults)| defaults["accessModes"].is_null())
+        {
+            storage["accessModes"] = json!(["ReadWriteOnce"]);
+        }
+        let class = storage::select(
+            cluster.storage_classes.as_deref().unwrap_or_default(),
+            class,
+        );
+        let mut hosts = hosts::vm_hosts(cluster).unwrap_or_default();
+        hosts.retain(|host| node_images["tolerations"] != json!([]) || !hosts::is_tainted(host));
+        let mtu = flag("--infra-pod-mtu=").and_then(|mtu| mtu.parse().ok());
+        Ok(Self {
+            image: match &options.image {
+                Some(reference) => Image {
+                    registry: Some(reference.clone()),
+                    ..Image::default()
+                },
+                None => settings.base(),
+            },
+            image_namespace: settings
+                .namespace_for(guest.namespace.as_deref().unwrap_or("default"))
+                .to_owned(),
+            shared_cpu: guest.shared_cpu,
+            has_two_hosts: hosts.len() != 1,
+            servers: if node_images["proxySecret"] == "" {
+                settings.servers()
+            } else {
+                Vec::new()
+            },
+            node_images,
+            storage,
+            binds_late: class
+                .is_some_and(|class| class.data["volumeBindingMode"] == "WaitForFirstConsumer"),
+            route_overhead: if mtu.is_some() {
+                0
+            } else {
+                network::route_overhead(cluster)
+            },
+            mtu,
+        })
+    }
+
+    pub fn import(&self) -> Value {
+        let (field, source) = source_in(&self.image_namespace, &self.image);
+        let mut disk = object(
+            DATA_VOLUME,
+            "image",
+            &json!({ field: source, "storage": self.storage }),
+        );
+        disk["metadata"]["annotations"] =
+            json!({ "cdi.kubevirt.io/storage.bind.immediate.requested": "true" });
+        disk
+    }
+
+    /// Returns the disk, user-data and VMI of `server`, `client` or `pinned`.
+    pub fn machine(&self, namespace: &str, name: &str, targets: &[(&str, String)]) -> [Value; 3] {
+        let source = json!({ "pvc": { "namespace": namespace, "name": "image" } });
+        let mut disk = object(
+            DATA_VOLUME,
+            name,
+            &json!({ "source": source, "storage": self.storage }),
+        );
+        if self.binds_late {
+            disk["metadata"]["annotations"] = json!({ "cdi.kubevirt.io/cloneType": "copy" });
+        }
+        let secret = json!({
+            "apiVersion": "v1", "kind": "Secret", "metadata": { "name": name },
+            "stringData": { "userdata": format!("#cloud-config\n{}\n", self.cloud_config(name, targets)) },
+        });
+        let mut vmi = object(VMI, name, &self.vmi_spec(name));
+        vmi["metadata"]["labels"] = json!({ ROLE: name });
+        [disk, secret, vmi]
+    }
+
+    fn cloud_config(&self, name: &str, targets: &[(&str, String)]) -> Value {
+        let join = |key: &str, separator| {
+            items(&self.node_images[key])
+                .filter_map(Value::as_str)
+                .collect::<Vec<_>>()
+                .join(separator)
+        };
+        let settings = [
+            ("role", name.to_owned()),
+            ("sources", self.servers.join(" ")),
+            (
+                "proxy",
+                self.node_images["proxy"]
+                    .as_str()
+                    .unwrap_or_default()
+                    .to_owned(),
+            ),
+            ("direct", join("noProxy", ",")),
+            ("overhead", self.route_overhead.to_string()),
+        ];
+        let mut command = vec!["env".to_owned()];
+        command.extend(
+            settings
+                .iter()
+                .chain(targets)
+                .map(|(key, value)| format!("{key}={value}")),
+        );
+        command.extend(["sh", "/run/probe"].map(str::to_owned));
+        json!({
+            "write_files": [
+                { "path": "/run/probe", "content": include_str!("probe.sh") },
+                { "path": "/run/site.crt", "content": join("trustedCAs", "\n") },
+            ],
+            // An RSA key takes a slow VM many seconds.
+            "ssh_genkeytypes": ["ed25519"],
+            "runcmd": [command],
+        })
+    }
+
+    fn vmi_spec(&self, name: &str) -> Value {
+        let size = json!({ "cpu": "1", "memory": "1Gi" });
+        let disks =
+            ["root", "cloud-init"].map(|name| json!({ "name": name, "disk": { "bus": "virtio" } }));
+        let mut spec = json!({
+            "evictionStrategy": "None",
+            "terminationGracePeriodSeconds": 0,
+            "tolerations": self.node_images["tolerations"],
+            "domain": {
+                "cpu": { "cores": 1, "dedicatedCpuPlacement": name == "pinned" },
+                "resources": { "requests": size, "limits": size },
+                "devices": {
+                    // A stock GRUB may not boot without one.
+                    "autoattachGraphicsDevice": true,
+                    "logSerialConsole": true,
+                    "rng": {},
+                    "disks": disks,
+                    "interfaces": [{ "name": "default", "bridge": {}, "model": "virtio" }],
+                },
+            },
+            "networks": [{ "name": "default", "pod": {} }],
+            "volumes": [
+                { "name": "root", "dataVolume": { "name": name } },
+                { "name": "cloud-init", "cloudInitNoCloud": { "secretRef": { "name": name }, "networkData": network_data(self.mtu) } },
+            ],
+        });
+        if name == "client" && self.has_two_hosts {
+            spec["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] = json!([{
+                "topologyKey": "kubernetes.io/hostname", "labelSelector": { "matchLabels": { ROLE: "server" } },
+            }]);
+        }
+        spec
+    }
+}
+
+pub fn services() -> [Value; 3] {
+    [
+        ("server", "server", "ClusterIP"),
+        ("client", "client", "ClusterIP"),
+        ("balancer", "server", "LoadBalancer"),
+    ]
+    .map(|(name, vm, type_)| {
+        let spec = json!({
+            "type": type_, "selector": { ROLE: vm }, "ports": [{ "port": PORT }],
+            "ipFamilies": ["IPv4"], "publishNotReadyAddresses": true,
+        });
+        object(SERVICE, name, &spec)
+    })
+}
+
+/// Closes the server's second port.
+pub fn network_policy() -> Value {
+    let spec = json!({
+        "podSelector": { "matchLabels": { ROLE: "server" } },
+        "ingress": [{ "from": [{ "podSelector": {} }], "ports": [{ "port": PORT }] }],
+    });
+    object(("networking.k8s.io/v1", "NetworkPolicy"), "server", &spec)
+}
+
+fn object((version, kind): TypeName<'_>, name: &str, spec: &Value) -> Value {
+    json!({ "apiVersion": version, "kind": kind, "metadata": { "name": name }, "spec": spec })
+}
