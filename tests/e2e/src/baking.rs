@@ -76,7 +76,7 @@ async fn create(cluster: &Cluster<'_>, version: &str, workers: u32) -> Result<()
         .map(drop)
 }
 
-async fn wait_for_version(cluster: &Cluster<'_>, version: &str) -> Result<()> {
+pub(crate) async fn wait_for_version(cluster: &Cluster<'_>, version: &str) -> Result<()> {
     cluster.wait_until_healthy(1, 1).await?;
     for (name, node) in cluster.nodes().await? {
         let kubelet = node
@@ -92,7 +92,7 @@ async fn wait_for_version(cluster: &Cluster<'_>, version: &str) -> Result<()> {
     Ok(())
 }
 
-async fn images(cluster: &Cluster<'_>) -> Result<Vec<NodeImageStatus>> {
+pub(crate) async fn images(cluster: &Cluster<'_>) -> Result<Vec<NodeImageStatus>> {
     Ok(cluster.get().await?.status.unwrap_or_default().node_images)
 }
 
@@ -103,7 +103,7 @@ async fn wait_for_bake(cluster: &Cluster<'_>, fragments: &[&str]) -> Result<()> 
 }
 
 /// Deletes the last guest, and with it every image.
-async fn delete(cluster: &Cluster<'_>) -> Result<()> {
+pub(crate) async fn delete(cluster: &Cluster<'_>) -> Result<()> {
     cluster.delete().await?;
     until("no image or builder is left", READY_TIMEOUT, || async {
         let left = kubectl(

@@ -84,6 +84,14 @@ pub fn all() -> Vec<Group> {
             .installs_operator()
             .prepare(crate::baking::minors::prepare)
             .timeout(60),
+        Group::new("first-day", crate::first_day::scenarios, 15)
+            .installs_operator()
+            .prepare(crate::first_day::prepare)
+            .timeout(20),
+        Group::new("cilium", crate::cilium::scenarios, 15)
+            .installs_operator()
+            .prepare(crate::cilium::prepare)
+            .timeout(40),
         Group::new("elastic", crate::elastic::scenarios, 12)
             .rig(|_| {})
             .prepare(|_, progress| crate::elastic::gateway::prepare(progress)),
@@ -111,9 +119,11 @@ pub fn all() -> Vec<Group> {
             .split_at("create_with_snapshots", 25)
             .split_at("create_balanced", 24)
             .split_at("create_masqueraded", 22)
+            .split_at("live_check", 10)
+            .split_at("bake_a_stock_disk", 25)
             .rig(crate::kubevirt::rig)
             .prepare(crate::kubevirt::prepare)
-            .timeout(35),
+            .timeout(45),
         Group::new("bridge", crate::bridge::scenarios, 9)
             .split_at("remediate_drain_upgrade", 19)
             .split_at("template_options", 15)

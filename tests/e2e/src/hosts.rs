@@ -4,7 +4,7 @@
 pub(crate) mod admission;
 mod colocation;
 mod host_labels;
-mod live_migration;
+pub(crate) mod live_migration;
 pub(crate) mod maintenance;
 pub(crate) mod masquerade;
 mod n_plus_one;

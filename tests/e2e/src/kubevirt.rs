@@ -3,11 +3,13 @@
 //! Durations are printed, not asserted.
 
 mod agent;
+mod baking;
 mod lifecycle;
 mod load_balancers;
 mod migration;
 mod networks;
 mod node;
+mod site;
 mod snapshots;
 mod volumes;
 mod workload;
@@ -19,6 +21,8 @@ use anyhow::{Context as _, Result};
 use guestcluster_infra::host_packages::{self, Marker, package};
 use guestcluster_infra::progress::Progress;
 use guestcluster_infra::real_hosts::{RealHostOptions, guest_spec};
+use guestcluster_infra::servers::{mirror, proxy};
+use guestcluster_infra::tools::KUBERNETES_VERSION;
 use guestcluster_infra::up::UpOptions;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, LogParams};
@@ -65,6 +69,8 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(load_balancers::deletion_releases_addresses, faults),
         scenario!(migration::create_masqueraded, faults, prerequisite),
         scenario!(migration::maintenance_live_migrates, faults),
+        scenario!(site::live_check, faults),
+        scenario!(baking::bake_a_stock_disk, faults),
     ]
 }
 
@@ -74,9 +80,11 @@ pub fn rig(options: &mut UpOptions) {
     (options.hosts, options.real) = (real.hosts, real.real);
 }
 
-/// Installs the SSH client and the DHCP server.
+/// Installs the SSH client, the DHCP server, the mirror and the proxy.
 pub fn prepare(_project: &Path, progress: &Progress) -> Result<()> {
     crate::services::lan::prepare(progress)?;
+    mirror::install(&[KUBERNETES_VERSION], progress)?;
+    proxy::install()?;
     host_packages::install(
         &[package("openssh-client", Marker::Binary("ssh"))],
         progress,

@@ -105,7 +105,7 @@ async fn failed_migration_restarts_vm(
 /// A machine's VMI UID and boot ID.
 type Boot = (String, String);
 
-async fn boots(guest: &Cluster<'_>) -> anyhow::Result<BTreeMap<String, Boot>> {
+pub(crate) async fn boots(guest: &Cluster<'_>) -> anyhow::Result<BTreeMap<String, Boot>> {
     let mut boots = BTreeMap::new();
     for (machine, vmi) in guest.vmis().await? {
         let argv = ["cat", "/proc/sys/kernel/random/boot_id"];

@@ -189,7 +189,7 @@ async fn wait_for_status(
 }
 
 /// Waits for the phase Done.
-pub(super) async fn wait_until_drained(
+pub(crate) async fn wait_until_drained(
     env: &TestEnv,
     name: &str,
 ) -> anyhow::Result<HostMaintenanceStatus> {

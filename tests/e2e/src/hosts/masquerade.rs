@@ -93,23 +93,28 @@ pub(crate) async fn check_pod_network(cluster: &Cluster<'_>) -> anyhow::Result<(
         Ok((found.iter().filter(has_ip).count() == 2).then_some(()))
     })
     .await?;
-    for pod in pods.list(&selector).await?.items {
-        let name = pod.metadata.name.context("no name")?;
-        let address = pod.status.and_then(|status| status.pod_ip);
-        let url = format!("http://{}:8080/", address.context("no address")?);
-        wait_for_log(&guest, &name).await?;
-        for machine in cluster.vms().await?.into_keys() {
-            let what = format!("{name} is reachable from {machine}");
-            until(&what, POD_TIMEOUT, || async {
-                let argv = ["curl", "--silent", "--fail", "--max-time", "5", &*url];
-                let target = cluster.target(&machine);
-                let response = cluster.env.exec(target, &argv).await?;
-                Ok(response.contains("hello").then_some(()))
-            })
-            .await?;
-        }
-    }
-    Ok(())
+    // A Pod gets another address when its machine restarts.
+    until(
+        "each Pod is reachable from each machine",
+        POD_TIMEOUT,
+        || async {
+            for pod in pods.list(&selector).await?.items {
+                let address = pod.status.and_then(|status| status.pod_ip);
+                let url = format!("http://{}:8080/", address.context("no address")?);
+                for machine in cluster.vms().await?.into_keys() {
+                    let argv = ["curl", "--silent", "--fail", "--max-time", "5", &*url];
+                    let response = cluster.env.exec(cluster.target(&machine), &argv).await?;
+                    anyhow::ensure!(
+                        response.contains("hello"),
+                        "{machine} got {response:?} from {url}"
+                    );
+                }
+                wait_for_log(&guest, &pod.metadata.name.context("no name")?).await?;
+            }
+            Ok(Some(()))
+        },
+    )
+    .await
 }
 
 /// Reading a log shows that the API server reaches the kubelet.
