@@ -36,6 +36,14 @@ finish() {
     say "bootstrap failed: $step: ${cause%.}. $advice"
 }
 
+# Debian 13 ignores DHCP's search domains, and so sends no query for a mirror or proxy in cluster.local.
+resolve_local_names() {
+    mkdir -p /etc/systemd/networkd.conf.d
+    printf '[Network]\nUseDomains=yes\n' >/etc/systemd/networkd.conf.d/guestcluster.conf
+    # That takes effect at the next boot.
+    resolvectl domain "$(ip -o -4 route show default | sed -n '1s/.* dev \([^ ]*\).*/\1/p')" '~local' '~.' || true
+}
+
 use_proxy() {
     if [ -n "$has_proxy_secret" ]; then
         begin 'reading the proxy' 'Give the Secret of nodeImages.proxySecret the key url'
@@ -175,6 +183,7 @@ cd "$work"
 # Machines must not change by themselves. An update of systemd can cut off their Pods.
 systemctl mask --now apt-daily.timer apt-daily-upgrade.timer
 update-ca-certificates
+resolve_local_names
 use_proxy
 install_binaries
 update_packages

@@ -62,7 +62,9 @@ print(1000 * sorted(times)[len(times) * 99 // 100])")"
 # A site may give VMs a resolver that knows only names outside the cluster.
 resolve() {
     report step 'resolving names'
-    for name in kubernetes.default.svc.cluster.local client $(echo "$sources" | tr ' ' '\n' | cut -d / -f 3 | cut -d : -f 1); do
+    # As in a builder: Debian 13 ignores DHCP's search domains, and so sends no query for a name in .local.
+    resolvectl domain "$device" '~local' '~.' 2>/dev/null
+    for name in kubernetes.default.svc.cluster.local $(echo "$sources" | tr ' ' '\n' | cut -d / -f 3 | cut -d : -f 1); do
         case $name in *[a-z]*) timeout 5 getent ahostsv4 "$name" >/dev/null && report dns yes && return ;; esac
     done
     report dns no
