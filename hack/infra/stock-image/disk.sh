@@ -29,7 +29,11 @@ cp --archive "$loop" "$loop"p* root/dev
 cp /etc/hosts /etc/resolv.conf root/etc
 printf '#!/bin/sh\nexit 101\n' > root/usr/sbin/policy-rc.d
 chmod +x root/usr/sbin/policy-rc.d
-echo "PARTUUID=$(blkid -p -o value -s PART_ENTRY_UUID "${loop}p1") / ext4 rw,discard,x-systemd.growfs 0 1" > root/etc/fstab
+partition=$(blkid -p -o value -s PART_ENTRY_UUID "${loop}p1")
+# Without this link, GRUB would name the loop device as the root.
+mkdir -p root/dev/disk/by-partuuid
+ln -s "${loop}p1" "root/dev/disk/by-partuuid/$partition"
+echo "PARTUUID=$partition / ext4 rw,discard,x-systemd.growfs 0 1" > root/etc/fstab
 
 apt() {
 	chroot root apt-get -q -y --no-install-recommends -o Dpkg::Options::=--force-unsafe-io "$@"
@@ -56,7 +60,7 @@ for file in root/var/cache/apt/archives/*.deb; do
 done > packages/Packages
 
 rm -rf root/usr/sbin/policy-rc.d root/var/lib/apt/lists/* root/etc/ssh/ssh_host_* root/var/lib/dbus/machine-id \
-	root/etc/.resolv.conf.* root/etc/hostname root/run/* root/dev/loop*
+	root/etc/.resolv.conf.* root/etc/hostname root/run/* root/dev/loop* root/dev/disk
 : > root/etc/machine-id
 echo '127.0.0.1 localhost' > root/etc/hosts
 ln -sf ../run/systemd/resolve/stub-resolv.conf root/etc/resolv.conf

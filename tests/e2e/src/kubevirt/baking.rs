@@ -63,7 +63,8 @@ pub async fn bake_a_stock_disk(env: &TestEnv) -> Result<()> {
 
     vm.wait_for_console("Linux version").await?;
     vm.wait_for_console("bootstrap succeeded").await?;
-    super::lifecycle::wait_until_ready(&vm).await?;
+    vm.wait("GuestCluster Ready", || vm.cluster.ensure_settled())
+        .await?;
     delete(&vm.cluster).await?;
     kubectl(env, &format!("-n {namespace} delete secret proxy")).await?;
     install_operator(env).await
