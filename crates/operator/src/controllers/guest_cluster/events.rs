@@ -185,6 +185,7 @@ fn severity(
         ConditionType::Reconciling | ConditionType::Stalled | ConditionType::AddonsReady => {
             return None;
         }
+        ConditionType::LiveMigratable if reason == Reason::AddressNotKept => Severity::Warning,
         ConditionType::Remediating if after.status == "True" => Severity::Warning,
         // These can be False without ever having been True.
         ConditionType::BackupHealthy

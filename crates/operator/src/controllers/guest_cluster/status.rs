@@ -269,6 +269,10 @@ fn counts_remediation(before: &GuestClusterStatus, after: &GuestClusterStatus) -
 }
 
 fn is_urgent(before: &GuestClusterStatus, after: &GuestClusterStatus) -> bool {
+    // The restart of a machine that is cut off waits for this.
+    if before.address_change != after.address_change {
+        return true;
+    }
     let condition_status = |status: &GuestClusterStatus, type_: ConditionType| {
         let condition = status.conditions.iter().find(|c| c.type_ == type_.as_str());
         condition.map(|condition| condition.status.clone())
