@@ -92,6 +92,10 @@ impl MigrationWorker {
             is_current
         };
         update_vmi(&self.ctx.clients.handler, &mut self.updates, change).await;
+        // The next migration may have begun during the delay, and that update has been consumed.
+        if *step == Step::CleanUp {
+            self.updates.mark_changed();
+        }
         Ok(())
     }
 
