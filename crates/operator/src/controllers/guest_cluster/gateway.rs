@@ -39,10 +39,8 @@ mod tests {
     #[test]
     fn a_route_without_endpoints_is_not_refused() {
         for (accepted, refusal) in [("True", None), ("False", Some("Reason"))] {
-            let conditions = json!([
-                { "type": "ResolvedRefs", "status": "False", "reason": "EndpointsNotFound", "message": "" },
-                { "type": "Accepted", "status": accepted, "reason": "Reason", "message": "" },
-            ]);
+            let conditions = [("ResolvedRefs", "False", "EndpointsNotFound"), ("Accepted", accepted, "Reason")].map(|(type_, status, reason)| {
+json!({ "type": type_, "status": status, "reason": reason, "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z" }) });
             let live = json!({ "metadata": {}, "spec": {}, "status": { "parents": [{ "conditions": conditions }] } });
             let route = super::convert_route(&serde_json::from_value(live).unwrap());
             assert_eq!(

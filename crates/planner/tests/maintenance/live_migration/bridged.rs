@@ -92,9 +92,13 @@ fn cancels_a_migration_to_another_address() {
     assert!(drain_migrates(&mut world));
     for is_kept in [true, false] {
         let mut observed = world.observe();
+        let moving = observed
+            .migrations
+            .values()
+            .find_map(|migration| migration.meta.machine.as_ref());
         let pods = observed
             .instances
-            .get_mut(MACHINE)
+            .get_mut(moving.unwrap())
             .unwrap()
             .pod_addresses
             .as_mut()

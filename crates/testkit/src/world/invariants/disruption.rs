@@ -34,6 +34,12 @@ impl World {
             }
             let is_member = |name: &str| role_of(name) == Role::ControlPlane;
             let (needs_guest, needs_etcd) = match action {
+                // The machine is cut off, and may be the only API server.
+                Action::Delete { object, .. }
+                    if object.kind == Kind::Instance && self.has_lost_address(&object.name) =>
+                {
+                    (false, false)
+                }
                 Action::Delete { object, .. } => (true, is_member(&object.name)),
                 // A live migration drains no Node, and a single member has no quorum to lose.
                 Action::Create(migration) => (
