@@ -4,12 +4,12 @@ use anyhow::anyhow;
 use guestcluster_api::labels;
 use guestcluster_foreign::core::HostNode;
 use guestcluster_shell::error::is_absent;
-use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams};
+use kube::api::{DynamicObject, ListParams};
 use kube::{Api, Client};
 use serde_json::Value;
 
 use super::finding::Unknown;
-use crate::connection::{is_forbidden, list, list_matching};
+use crate::connection::{dynamic, is_forbidden, list, list_matching};
 
 /// Selects the operator's Deployment and Pods.
 pub const OPERATOR: &str = "app.kubernetes.io/name=guestcluster-operator";
@@ -61,10 +61,15 @@ impl Snapshot {
                 return Err(anyhow!(error).context(advice));
             }
         };
-        let read = async |group, version, kind, params| {
-            let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind));
-            let api = Api::all_with(client.clone(), &resource);
-            classify(&resource.plural, list_matching(api, params).await)
+        let read = async |version, kind, params| {
+            let api = dynamic(client, None, (version, kind));
+            let plural = api
+                .resource_url()
+                .rsplit('/')
+                .next()
+                .unwrap_or_default()
+                .to_owned();
+            classify(&plural, list_matching(api, params).await)
         };
         let all = ListParams::default;
         let operator = all().labels(OPERATOR);
@@ -73,28 +78,27 @@ impl Snapshot {
         Ok(Self {
             version,
             nodes: classify("nodes", list(Api::all(client.clone()), None).await),
-            kubevirts: read("kubevirt.io", "v1", "KubeVirt", all()).await,
-            cdis: read("cdi.kubevirt.io", "v1beta1", "CDI", all()).await,
-            operators: read("apps", "v1", "Deployment", operator).await,
-            storage_classes: read("storage.k8s.io", "v1", "StorageClass", all()).await,
-            storage_profiles: read("cdi.kubevirt.io", "v1beta1", "StorageProfile", all()).await,
-            daemon_sets: read("apps", "v1", "DaemonSet", all()).await,
-            cilium_configs: read("", "v1", "ConfigMap", cilium).await,
-            load_balancers: read("", "v1", "Service", load_balancer).await,
+            kubevirts: read("kubevirt.io/v1", "KubeVirt", all()).await,
+            cdis: read("cdi.kubevirt.io/v1beta1", "CDI", all()).await,
+            operators: read("apps/v1", "Deployment", operator).await,
+            storage_classes: read("storage.k8s.io/v1", "StorageClass", all()).await,
+            storage_profiles: read("cdi.kubevirt.io/v1beta1", "StorageProfile", all()).await,
+            daemon_sets: read("apps/v1", "DaemonSet", all()).await,
+            cilium_configs: read("v1", "ConfigMap", cilium).await,
+            load_balancers: read("v1", "Service", load_balancer).await,
             namespaces: namespaces(client, namespace).await,
         })
     }
 }
 
 async fn namespaces(client: &Client, name: Option<&str>) -> Objects {
-    let resource = ApiResource::from_gvk(&GroupVersionKind::gvk("", "v1", "Namespace"));
-    let api = Api::all_with(client.clone(), &resource);
+    let api = dynamic(client, None, ("v1", "Namespace"));
     let found = match name {
         // Tenants may often get their own namespace but not list any.
         Some(name) => api.get(name).await.map(|namespace| vec![namespace]),
         None => list(api, Some(&format!("{}=true", labels::GUESTS_NAMESPACE))).await,
     };
-    classify(&resource.plural, found)
+    classify("namespaces", found)
 }
 
 /// Only a 404 proves absence.
