@@ -11,8 +11,7 @@ use std::time::Duration;
 
 use guestcluster_api::GuestCluster;
 use guestcluster_planner::Blocker;
-use guestcluster_planner::baking::baked_specs;
-use guestcluster_planner::baking::{self, BakeKey, Retention, Write};
+use guestcluster_planner::baking::{self, BakeKey, Retention, Write, baked_specs};
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::backoff::Jitter;
 use guestcluster_shell::clock::{monotonic, now};

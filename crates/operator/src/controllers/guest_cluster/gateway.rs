@@ -23,7 +23,9 @@ fn convert_route(live: &TlsRoute) -> Route {
         })
     };
     // Envoy Gateway calls a Service without ready endpoints unresolved, as it is before the first machine.
-    let refusal = conditions().find(|c| c.status == "False" && c.type_ == "Accepted");
+    let refusal = conditions()
+        .filter(|c| c.reason != "EndpointsNotFound")
+        .find(|c| c.status == "False" && ["Accepted", "ResolvedRefs"].contains(&&*c.type_));
     let mut route = Route::default();
     route.meta = convert::meta(live);
     route.render = live.annotations().get(render::RENDER).cloned();
@@ -38,14 +40,26 @@ mod tests {
 
     #[test]
     fn a_route_without_endpoints_is_not_refused() {
-        for (accepted, refusal) in [("True", None), ("False", Some("Reason"))] {
-            let conditions = [("ResolvedRefs", "False", "EndpointsNotFound"), ("Accepted", accepted, "Reason")].map(|(type_, status, reason)| {
-json!({ "type": type_, "status": status, "reason": reason, "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z" }) });
+        let condition = |type_, status, reason| {
+            json!({
+                "type": type_, "status": status, "reason": reason, "message": "",
+                "lastTransitionTime": "2026-01-01T00:00:00Z",
+            })
+        };
+        for (accepted, unresolved, refusal) in [
+            ("True", "EndpointsNotFound", None),
+            ("False", "EndpointsNotFound", Some("Reason")),
+            ("True", "BackendNotFound", Some("BackendNotFound")),
+        ] {
+            let conditions = [
+                condition("ResolvedRefs", "False", unresolved),
+                condition("Accepted", accepted, "Reason"),
+            ];
             let live = json!({ "metadata": {}, "spec": {}, "status": { "parents": [{ "conditions": conditions }] } });
             let route = super::convert_route(&serde_json::from_value(live).unwrap());
             assert_eq!(
                 (route.is_accepted, route.refusal.as_deref()),
-                (refusal.is_none(), refusal)
+                (accepted == "True", refusal)
             );
         }
     }
