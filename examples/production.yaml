@@ -36,18 +36,18 @@ spec:
       certSANs: [payments.internal]
       # Allowed client CIDRs. The guest's own machines are always allowed.
       sourceRanges: [203.0.113.0/24]
-    # Immutable, so decide before you create the cluster.
-    # encryptionAtRest: true
-    audit:
-      policy:
-        omitStages: [RequestReceived]
-        rules:
-          - level: None
-            verbs: [get, list, watch]
-          - level: Metadata
-    apiServer:
-      extraArgs:
-        profiling: "false"
+    oidc:
+      issuerURL: https://login.example.com
+      clientID: kubernetes
+      groupsClaim: groups
+      groupsPrefix: "oidc:"
+  security:
+    # These two cannot be added later.
+    hardened: true
+    serviceAccountIssuer: https://oidc.example.com/{namespace}/{name}
+    networkPolicies: true
+    groupBindings:
+      - {group: payments-admins, clusterRole: cluster-admin}
   workers:
     - name: general
       replicas: 5
@@ -72,6 +72,7 @@ spec:
       verify: true
   loadBalancers:
     enabled: true
+    fixedAddresses: true
   # A default StorageClass in the guest, backed by the infrastructure cluster's.
   volumes:
     enabled: true

@@ -13,6 +13,12 @@ spec:
     controlPlane:
       machine: {cpu: 2, memory: 4Gi}
       encryptionAtRest: true
+    security:
+      hardened: true
+      networkPolicies: true
+      serviceAccountIssuer: https://oidc.example.com/{namespace}/{name}
+    loadBalancers:
+      fixedAddresses: true
   workerTemplate:
     drainTimeoutSeconds: 600
   sizes:
@@ -23,6 +29,8 @@ spec:
   allowedOverrides:
     - path: controlPlane.replicas
       max: 3
+    - path: controlPlane.oidc
+    - path: security.groupBindings
     - path: node.sshAuthorizedKeys
     - path: workers[].machine.rootDisk.size
       max: 200Gi

@@ -91,6 +91,9 @@ documented! {
     CredentialsUpToDate,
     /// The Cluster Autoscaler runs. Does not affect Ready. Absent until the guest uses this feature.
     AutoscalerReady,
+    /// kube-network-policies runs on every Node. Does not affect Ready.
+    /// Absent until the guest uses this feature, or has NetworkPolicies with flannel.
+    NetworkPoliciesEnforced,
 }
 
 documented! {
@@ -337,4 +340,8 @@ documented! {
     AddonsOutdated,
     /// Warning: `spec.version` is newer than the minors that the operator knows. Reconciliation continues.
     VersionUntested,
+    /// The guest has NetworkPolicies, and flannel enforces none: set `spec.security.networkPolicies`.
+    PoliciesNotEnforced,
+    /// The operator enforces no NetworkPolicies. The guest has none, or another CNI.
+    EnforcementDisabled,
 }

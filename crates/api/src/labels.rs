@@ -171,6 +171,12 @@ pub mod secret_purpose {
     /// The backup for undoing an adoption.
     pub const ADOPTION: &str = "adoption";
 }
+/// Annotation on a namespace: the addresses that its guests' Services may ask for.
+pub const LOAD_BALANCER_ADDRESSES: &str = "guestcluster.dev/load-balancer-addresses";
+/// Label on the ConfigMap with the public documents of a service account issuer.
+pub const ISSUER: &str = "guestcluster.dev/issuer";
+/// Annotation on that ConfigMap: when it was last written (RFC 3339).
+pub const PUBLISHED_AT: &str = "guestcluster.dev/published-at";
 /// Annotation on a user-data Secret: the ID of its bootstrap token.
 pub const TOKEN_ID: &str = "guestcluster.dev/token-id";
 /// Annotation on the user-data Secret of a machine that boots before it may join: `waiting`, and then

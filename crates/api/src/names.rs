@@ -29,6 +29,11 @@ pub fn endpoint_service(cluster: &str) -> String {
     format!("{cluster}-api")
 }
 
+/// The ConfigMap with the public documents of the guest's service account issuer.
+pub fn issuer(cluster: &str) -> String {
+    format!("{cluster}-issuer")
+}
+
 /// The NetworkPolicy of the guest's machines.
 pub fn network_policy(cluster: &str) -> String {
     format!("{cluster}-isolation")

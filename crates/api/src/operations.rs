@@ -62,6 +62,8 @@ documented! {
     FleetRollout,
     /// Baking a node image. A bake that no guest may wait for is abandoned, and starts again later.
     Baking,
+    /// Approving and denying the certificate requests of kubelets.
+    Approval,
 }
 
 /// What becomes of an activity in a mode.
@@ -123,6 +125,7 @@ impl Mode {
             Activity::Retention       => [W, R, R, W, W, W, W, W, R, W, R, R, X, X],
             Activity::FleetRollout    => [R, R, R, W, W, W, W, W, W, W, W, X, X, X],
             Activity::Baking          => [R, R, W, W, R, R, R, R, R, W, R, W, X, X],
+            Activity::Approval        => [R, R, R, W, W, R, W, R, R, W, R, R, X, X],
         };
         row[self as usize]
     }

@@ -187,6 +187,12 @@ pub const RULES: &[Rule] = &[
     ),
     rule(
         "",
+        &["configmaps"],
+        &["create", "patch"],
+        "publish the keys of service account issuers",
+    ),
+    rule(
+        "",
         &["persistentvolumeclaims"],
         &["get", "list", "watch", "create", "patch"],
         "find volumes, wait for deletion, label retained PVCs, hold a restore's snapshot",

@@ -23,6 +23,7 @@ mod node;
 mod rollout;
 pub(crate) mod schema;
 mod secondary_network;
+mod security;
 mod volumes;
 
 use std::collections::BTreeMap;
@@ -47,6 +48,7 @@ pub use node::{KeyRef, Kubelet, NodeConfig, NodeFile, Proxy, RegistryMirror};
 pub use rollout::Rollout;
 use schema::{is_default, without_default_replicas};
 pub use secondary_network::{Addressing, Route, SecondaryNetwork, Vip};
+pub use security::{GroupBinding, KubeletCertificates, Security};
 pub use volumes::{GuestStorageClass, Volumes};
 
 /// A Kubernetes cluster made of KubeVirt virtual machines.
@@ -96,6 +98,9 @@ pub use volumes::{GuestStorageClass, Volumes};
     .message("profile Lab allows only one control-plane machine: set controlPlane.replicas: 1, or \
          profile: Production"))]
 #[x_kube(validation = credentials::no_skipped_step())]
+#[x_kube(validation = security::same_issuer())]
+#[x_kube(validation = security::same_encryption())]
+#[x_kube(validation = security::has_groups_claim())]
 #[serde(rename_all = "camelCase", remote = "Self")]
 #[schemars(!remote, rename = "GuestClusterSpec")]
 #[schemars(transform = crate::rules::machine_counts, transform = crate::rules::common_node_size)]
@@ -192,6 +197,9 @@ pub struct GuestClusterSpec {
     /// Add-ons that the operator installs and maintains in the guest.
     #[serde(default)]
     pub addons: Addons,
+    /// Policy, identity and hardening inside the guest.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub security: Security,
 
     /// Addresses for the guest's Services of type LoadBalancer.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -253,6 +261,11 @@ pub struct GuestClusterSpec {
 }
 
 impl GuestClusterSpec {
+    /// Returns whether the guest's Secrets are encrypted in etcd.
+    pub const fn encrypts_at_rest(&self) -> bool {
+        self.control_plane.encryption_at_rest || self.security.hardened
+    }
+
     /// Returns `image`, and those of the pools.
     pub fn images(&self) -> impl Iterator<Item = &Image> {
         let of_pools = self.workers.iter().filter_map(|pool| pool.image.as_ref());
@@ -374,11 +387,16 @@ pub struct WorkerPool {
 
 /// Addresses for the guest's Services of type LoadBalancer.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
 pub struct LoadBalancers {
     /// Mirror each such Service to the infrastructure cluster, whose load balancer assigns the
     /// address. Turning this off releases the addresses.
     #[serde(default)]
     pub enabled: bool,
+    /// Give a Service the address in its `spec.loadBalancerIP`. The namespace's annotation
+    /// `guestcluster.dev/load-balancer-addresses` must list it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub fixed_addresses: bool,
 }
 
 /// Deletion protection and disk retention.

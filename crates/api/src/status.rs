@@ -156,6 +156,9 @@ pub struct CredentialsStatus {
     /// The last `kubeconfigGeneration` and the number of revocations, as `GENERATION/NUMBER`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revocations: Option<String>,
+    /// With `controlPlane.oidc`: the PEM certificates of the trusted CAs, for users' kubeconfigs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate_authority: Option<String>,
 }
 
 /// The measured MTUs.

@@ -129,6 +129,8 @@ const IN_PLACE: &[&str] = &[
     "workers[].image.pullSecret",
     "maintenance.migration",
     "network.isolation",
+    "security.groupBindings",
+    "security.networkPolicies",
     "volumes.enabled",
     "workers[].autoscaling",
     "workers[].labels",
@@ -139,6 +141,7 @@ const IN_PLACE: &[&str] = &[
 const POLICY: &[&str] = &[
     "addons.cni",
     "addons.manifests[].afterUpgrade",
+    "addons.networkPoliciesImage",
     "backup",
     "capacityPolicy",
     "capacityScope",
@@ -180,6 +183,8 @@ const ROLLOUT: &[&str] = &[
     "network.mtu.machine",
     "node",
     "profile",
+    "security.hardened",
+    "security.kubeletCertificates",
     "version",
     "workers[].devices",
     "workers[].image.dataSource",
@@ -192,6 +197,9 @@ const ROLLOUT: &[&str] = &[
     "workers[].placement",
     "workers[].size",
 ];
+
+/// An immutable field that is left out of a guest's record unless it is set.
+pub const ISSUER: &str = "security.serviceAccountIssuer";
 
 const IMMUTABLE: &[&str] = &[
     "addons.kubeProxy",
@@ -206,6 +214,7 @@ const IMMUTABLE: &[&str] = &[
     "network.overlayPort",
     "network.podCIDR",
     "network.serviceCIDR",
+    ISSUER,
     "tenant",
     "topology",
 ];
@@ -215,7 +224,7 @@ pub fn immutable_values(spec: &GuestClusterSpec, namespace: &str) -> BTreeMap<&'
     let mut all = json!(spec);
     all["tenant"] = json!(spec.tenant.as_deref().unwrap_or(namespace));
     all["addons"]["kubeProxy"] = json!(spec.addons.kube_proxy != Some(false));
-    all["controlPlane"]["encryptionAtRest"] = json!(spec.control_plane.encryption_at_rest);
+    all["controlPlane"]["encryptionAtRest"] = json!(spec.encrypts_at_rest());
     all["topology"] = json!(spec.topology);
     let value = |path: &str| path.split('.').fold(&all, |value, key| &value[key]).clone();
     IMMUTABLE.iter().map(|path| (*path, value(path))).collect()

@@ -150,7 +150,7 @@ fn check(header: &Header, task: &SnapshotTask, digests: &KeyDigests) -> Result<(
     }
     let saved = saved_cluster(header).map_err(|error| error.to_string())?;
     let encryption = names::secrets::encryption(&header.manifest.cluster);
-    if saved.spec.control_plane.encryption_at_rest && !digests.contains_key(&encryption) {
+    if saved.spec.encrypts_at_rest() && !digests.contains_key(&encryption) {
         return Err("the backup needs spec.controlPlane.encryptionAtRest: true".to_owned());
     }
     let spec = json!(saved.spec);

@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use guestcluster_pki::EncryptionKey;
 use serde_json::{Map, Value, json};
 
-use crate::NodeFile;
+use crate::{NodeFile, hardening};
+
+/// Where the public keys are, below the URL of a service account issuer.
+pub const JWKS_PATH: &str = "/openid/v1/jwks";
 
 // kubeadm already mounts the PKI directory into the API server.
 const AUDIT_POLICY: &str = "/etc/kubernetes/pki/audit-policy.json";
@@ -28,6 +31,12 @@ pub struct ApiServerOptions {
     pub encryption_key: Option<EncryptionKey>,
     /// Keys of other generations, which only decrypt.
     pub decryption_keys: Vec<EncryptionKey>,
+    /// Harden the control plane. Without an `audit_policy`, a default one applies.
+    pub hardened: bool,
+    /// Accept only kubelet certificates of the cluster's CA.
+    pub verifies_kubelets: bool,
+    /// The issuer of service account tokens. Default: kubeadm's.
+    pub issuer: Option<String>,
 }
 
 impl ApiServerOptions {
@@ -35,7 +44,7 @@ impl ApiServerOptions {
     pub fn args(&self) -> BTreeMap<String, String> {
         let mut args = self.oidc_args.clone();
         let mut set = |name: &str, value: &str| args.insert(name.to_owned(), value.to_owned());
-        if self.audit_policy.is_some() {
+        if self.policy().is_some() {
             set("audit-policy-file", AUDIT_POLICY);
             set("audit-log-path", &format!("{AUDIT_LOGS}/audit.log"));
             // Unrotated logs would fill the root disk.
@@ -48,12 +57,30 @@ impl ApiServerOptions {
         if self.encryption_at_rest {
             set("encryption-provider-config", ENCRYPTION_CONFIG);
         }
+        if self.verifies_kubelets {
+            set(
+                "kubelet-certificate-authority",
+                "/etc/kubernetes/pki/ca.crt",
+            );
+        }
+        if let Some(issuer) = &self.issuer {
+            set("service-account-issuer", issuer);
+            set("service-account-jwks-uri", &format!("{issuer}{JWKS_PATH}"));
+        }
+        for (name, value) in hardening::API_SERVER.iter().filter(|_| self.hardened) {
+            set(name, value);
+        }
         args
+    }
+
+    fn policy(&self) -> Option<Value> {
+        let own = self.audit_policy.clone().map(Value::Object);
+        own.or_else(|| self.hardened.then(hardening::audit_policy))
     }
 
     /// Returns kubeadm's `apiServer.extraVolumes`, if any are needed.
     pub fn volumes(&self) -> Option<Value> {
-        self.audit_policy.as_ref().map(|_| {
+        self.policy().map(|_| {
             json!([{
                 "name": "audit-logs",
                 "hostPath": AUDIT_LOGS,
@@ -66,8 +93,8 @@ impl ApiServerOptions {
     /// Returns the files that the flags refer to.
     pub fn files(&self) -> Vec<NodeFile> {
         let mut files = Vec::new();
-        if let Some(policy) = &self.audit_policy {
-            let mut policy = json!(policy);
+        files.extend(self.hardened.then(hardening::admission_config));
+        if let Some(mut policy) = self.policy() {
             policy["apiVersion"] = json!("audit.k8s.io/v1");
             policy["kind"] = json!("Policy");
             files.push(NodeFile::new(AUDIT_POLICY, "0644", policy.to_string()));

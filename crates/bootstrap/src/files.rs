@@ -91,6 +91,9 @@ pub(crate) fn machine(config: &MachineConfig, options: &Options) -> Vec<File> {
         config.converged,
         Some(RESOLV_CONF),
     ));
+    if options.kubelet.hardened {
+        files.extend(crate::hardening::file_modes());
+    }
     if config.role.has_etcd_disk() {
         files.push(File::public(
             ETCD_DISK,

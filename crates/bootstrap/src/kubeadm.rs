@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use guestcluster_pki::BootstrapToken;
 use serde_json::{Value, json};
 
+use crate::hardening;
 use crate::{
     API_SERVER_PORT, Binding, ClusterConfig, Components, Error, MachineConfig, Options, Role,
     Secrets, Version, patches,
@@ -142,6 +143,11 @@ fn init(config: &MachineConfig, options: &Options, token: &BootstrapToken) -> Va
 fn cluster(cluster: &ClusterConfig, components: &Components, options: &Options) -> Value {
     let mut api_server = options.api_server.args();
     api_server.extend(components.api_server.clone());
+    let flags = |hardened: hardening::Flags, own: &BTreeMap<String, String>| {
+        let defaults = hardened.iter().filter(|_| options.api_server.hardened);
+        let defaults = defaults.map(|&(name, value)| (name.to_owned(), value.to_owned()));
+        arguments(&defaults.chain(own.clone()).collect())
+    };
     let mut etcd = components.etcd.clone();
     etcd.extend(ETCD_ARGUMENTS.map(|(name, value)| (name.to_owned(), value.to_owned())));
     etcd.insert(
@@ -164,8 +170,8 @@ fn cluster(cluster: &ClusterConfig, components: &Components, options: &Options) 
             "certSANs": components.cert_sans,
             "extraArgs": arguments(&api_server),
         },
-        "controllerManager": { "extraArgs": arguments(&components.controller_manager) },
-        "scheduler": { "extraArgs": arguments(&components.scheduler) },
+        "controllerManager": { "extraArgs": flags(hardening::CONTROLLER_MANAGER, &components.controller_manager) },
+        "scheduler": { "extraArgs": flags(hardening::SCHEDULER, &components.scheduler) },
         "etcd": { "local": { "extraArgs": arguments(&etcd) } },
     });
     if let Some(volumes) = options.api_server.volumes() {

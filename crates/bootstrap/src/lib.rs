@@ -23,6 +23,7 @@ mod config;
 pub mod console;
 mod error;
 mod files;
+mod hardening;
 mod kubeadm;
 mod networks;
 mod options;
@@ -34,7 +35,7 @@ mod turn;
 mod validation;
 mod version;
 
-pub use api_server::ApiServerOptions;
+pub use api_server::{ApiServerOptions, JWKS_PATH};
 use cloud_config::CloudConfig;
 pub use cloud_config::{USER_DATA_KEY, UserData};
 pub use config::{

@@ -33,12 +33,23 @@ pub struct KubeletOptions {
     pub eviction_hard: BTreeMap<String, String>,
     /// Flags by name.
     pub extra_args: BTreeMap<String, String>,
+    /// Harden the kubelet and its files.
+    pub hardened: bool,
+    /// Request a serving certificate from the cluster's CA.
+    pub requests_certificate: bool,
 }
 
 impl KubeletOptions {
     /// Returns the settings as a KubeletConfiguration patch.
     pub fn patch(&self) -> Value {
-        let mut patch = json!({});
+        let mut patch = if self.hardened {
+            crate::hardening::kubelet()
+        } else {
+            json!({})
+        };
+        if self.requests_certificate {
+            patch["serverTLSBootstrap"] = json!(true);
+        }
         if self.reserve_for.is_some() || !self.eviction_hard.is_empty() {
             patch["evictionHard"] = DEFAULT_EVICTION.into_iter().collect();
         }

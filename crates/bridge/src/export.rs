@@ -83,7 +83,9 @@ pub enum ExportError {
 /// # Errors
 /// If the spec is invalid or a requested CA is missing.
 pub fn export(cluster: &GuestCluster, options: &Options<'_>) -> Result<Export, ExportError> {
-    let desired = Desired::parse(cluster, &Settings::default())?;
+    let mut desired = Desired::parse(cluster, &Settings::default())?;
+    // Nothing would approve certificates or publish keys there.
+    desired.security = guestcluster_api::spec::Security::default();
     if desired.image.is_baked() {
         let message = "Cluster API bakes no node image: name one with --image";
         return Err(SpecErrors(vec![message.to_owned()]).into());

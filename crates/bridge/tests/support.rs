@@ -61,7 +61,8 @@ pub const CA: &str = include_str!("../../bootstrap/tests/fixtures/authority-p256
 /// [`full`] with shared CPUs and every optional machine, node and API server setting.
 pub fn customized() -> Value {
     let mut spec = full();
-    spec["loadBalancers"] = json!({ "enabled": true });
+    spec["loadBalancers"] = json!({ "enabled": true, "fixedAddresses": true });
+    spec["security"] = security();
     let pool = |name: &str| {
         json!({
             "node": node(name),
@@ -98,6 +99,7 @@ pub fn customized() -> Value {
         "rolloutAfter": "2026-01-02T03:04:05Z",
         "addons": {
             "flannelImage": "r.example/flannel:v1",
+            "networkPoliciesImage": "r.example/policies:v1",
             "cni": "None", "kubeProxy": false,
             "manifests": [{ "name": "a", "configMap": "a", "prune": false, "afterUpgrade": true }, { "name": "b", "secret": "b" }],
         },
@@ -359,4 +361,12 @@ pub fn variants() -> Vec<(&'static str, Value)> {
 
 fn http(url: &str) -> Value {
     json!({ "http": { "url": url, "checksum": format!("sha256:{}", "cd".repeat(32)) } })
+}
+
+fn security() -> Value {
+    json!({
+        "networkPolicies": true, "hardened": true, "kubeletCertificates": "Signed",
+        "serviceAccountIssuer": "https://oidc.example",
+        "groupBindings": [{ "group": "dev", "clusterRole": "view" }],
+    })
 }

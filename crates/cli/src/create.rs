@@ -1,5 +1,7 @@
 //! `kubectl guestcluster create`: prints a GuestCluster manifest.
 
+mod security;
+
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use guestcluster_api::GuestCluster;
@@ -63,6 +65,8 @@ pub struct Options {
     /// DNS name or IP address of the guest's API.
     #[arg(long, value_name = "HOST")]
     endpoint_host: Option<String>,
+    #[command(flatten)]
+    security: security::Security,
     #[command(flatten)]
     releases: Releases,
     /// Output format.
@@ -139,6 +143,7 @@ fn manifest(options: &Options) -> Value {
             "workers": workers,
         },
     });
+    options.security.add_to(&mut manifest["spec"]);
     prune(&mut manifest);
     manifest
 }

@@ -2,6 +2,7 @@
 
 mod file;
 mod merge;
+mod oidc;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -44,6 +45,12 @@ pub struct Options {
     /// Lifetime of the certificate; default: 8h. If set, never falls back to the long-lived one.
     #[arg(long, value_name = "DURATION", value_parser = ttl)]
     ttl: Option<SignedDuration>,
+    /// Sign in through the guest's OIDC provider with kubelogin. The result holds no secret.
+    #[arg(long, conflicts_with = "ttl")]
+    oidc: bool,
+    /// A further scope to ask the provider for, such as groups. Repeatable.
+    #[arg(long, value_name = "SCOPE", requires = "oidc")]
+    oidc_scope: Vec<String>,
     /// Add or refresh a context in your kubeconfig. The current context stays.
     #[arg(long, conflicts_with = "output")]
     merge: bool,
@@ -68,6 +75,13 @@ pub async fn run(connection: &Connection, options: &Options) -> Result<()> {
     let (client, default_namespace) = connection.open().await?;
     let namespace = options.namespace.as_ref().unwrap_or(&default_namespace);
     let cluster = guests::get(&client, namespace, &options.name).await?;
+    if options.oidc {
+        return deliver(
+            connection,
+            options,
+            &oidc::access(cluster, &options.oidc_scope)?,
+        );
+    }
     let text = credentials(&Api::namespaced(client, namespace), &cluster, options.ttl).await?;
     let expiry = Timestamp::from_second(KubeconfigFacts::read(&text)?.client.not_after())?;
     ensure!(
@@ -80,12 +94,16 @@ pub async fn run(connection: &Connection, options: &Options) -> Result<()> {
         Identity::of(&cluster).uid,
     )?;
     eprintln!("The certificate expires at {expiry}");
+    deliver(connection, options, &access)
+}
+
+fn deliver(connection: &Connection, options: &Options, access: &Access) -> Result<()> {
     let files = match &options.merge_into {
         Some(file) => vec![file.clone()],
         None if options.merge => connection.files(),
         None => return options.output.print(&access.document()),
     };
-    let (file, context) = file::merge(&files, &access)?;
+    let (file, context) = file::merge(&files, access)?;
     println!("Saved context {context} in {}", file.display());
     Ok(())
 }

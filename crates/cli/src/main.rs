@@ -55,7 +55,7 @@ enum Command {
     Capacity(capacity::Options),
     Check(check::Options),
     Completion(completion::Options),
-    Create(create::Options),
+    Create(Box<create::Options>),
     Describe(describe::Options),
     Export(export::Options),
     Gameday(gameday::Options),

@@ -23,6 +23,7 @@ mod error;
 mod kubeconfig;
 mod pem;
 mod private_key;
+mod request;
 mod rotation;
 mod secret;
 mod service_account;
@@ -37,6 +38,7 @@ pub use encryption::EncryptionKey;
 pub use error::Error;
 pub use kubeconfig::{Kubeconfig, KubeconfigDocument, KubeconfigFacts};
 pub use private_key::PrivateKey;
+pub use request::RequestedIdentity;
 pub use secret::{
     BOOTSTRAP_TOKEN_SECRET_TYPE, CLUSTER_SECRET_TYPE, KUBECONFIG_KEY, KUBECONFIG_SECRET_SUFFIX,
     SecretData, TLS_CERTIFICATE_KEY, TLS_PRIVATE_KEY_KEY,

@@ -1,5 +1,13 @@
 //! The key pair that signs service-account tokens.
 
+use std::collections::BTreeMap;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use sha2::{Digest as _, Sha256};
+use x509_parser::prelude::{FromDer as _, SubjectPublicKeyInfo};
+use x509_parser::public_key::PublicKey;
+
 use crate::{Error, PrivateKey, SecretData, pem};
 
 /// How service-account tokens are signed.
@@ -62,6 +70,40 @@ impl ServiceAccountKeys {
     /// Returns the public key as PEM.
     pub fn public_pem(&self) -> &str {
         &self.public
+    }
+
+    /// Returns the public key as a JSON Web Key, with the ID that the API server puts into tokens.
+    pub fn jwk(&self) -> Result<BTreeMap<&'static str, String>, Error> {
+        let der = self.private.public_key_der()?;
+        let (_, info) = SubjectPublicKeyInfo::from_der(&der).map_err(|_| Error::UnusableKey)?;
+        let encode = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
+        let unsigned = |bytes: &[u8]| encode(bytes.strip_prefix(&[0]).unwrap_or(bytes));
+        let mut jwk = BTreeMap::from([
+            ("use", "sig".to_owned()),
+            ("kid", encode(&Sha256::digest(&der))),
+        ]);
+        match info.parsed() {
+            Ok(PublicKey::RSA(key)) => jwk.extend([
+                ("kty", "RSA".to_owned()),
+                ("alg", "RS256".to_owned()),
+                ("n", unsigned(key.modulus)),
+                ("e", unsigned(key.exponent)),
+            ]),
+            Ok(PublicKey::EC(point)) => {
+                let coordinates = point.data().get(1..).unwrap_or_default();
+                let (x, y) = coordinates.split_at(coordinates.len() / 2);
+                let bits = x.len() * 8;
+                jwk.extend([
+                    ("kty", "EC".to_owned()),
+                    ("alg", format!("ES{bits}")),
+                    ("crv", format!("P-{bits}")),
+                    ("x", encode(x)),
+                    ("y", encode(y)),
+                ]);
+            }
+            _ => return Err(Error::UnusableKey),
+        }
+        Ok(jwk)
     }
 
     /// Returns the private key.

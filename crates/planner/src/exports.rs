@@ -344,3 +344,10 @@ pub mod volumes {
         pub use crate::model::volumes::snapshots::Snapshot;
     }
 }
+
+/// Policy, identity and hardening inside a guest.
+pub mod security {
+    pub use crate::model::security::{
+        CertificateRequest, GROUP_BINDINGS, SecurityAction, SecurityState,
+    };
+}

@@ -12,4 +12,5 @@ pub(crate) mod isolation;
 pub(crate) mod load_balancers;
 pub(crate) mod mtu;
 pub(crate) mod restore;
+pub(crate) mod security;
 pub(crate) mod volumes;

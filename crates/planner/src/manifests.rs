@@ -18,6 +18,7 @@ pub(crate) mod mtu;
 mod network_policy;
 pub(crate) mod nics;
 mod node;
+pub(crate) mod security;
 mod service;
 pub(crate) mod sidecar;
 pub(crate) mod spread;

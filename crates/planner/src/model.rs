@@ -23,6 +23,7 @@ pub(crate) mod node_update;
 pub(crate) mod observed;
 pub(crate) mod pod_ids;
 pub(crate) mod restore;
+pub(crate) mod security;
 pub(crate) mod time;
 pub(crate) mod turn;
 pub(crate) mod version;

@@ -7,7 +7,7 @@ use k8s_openapi::jiff::Timestamp;
 use crate::facts::Context;
 use crate::features::{
     addons, autoscaling, backup, credentials, drift, etcd, hibernation, isolation, load_balancers,
-    restore, volumes,
+    restore, security, volumes,
 };
 use crate::lifecycle::{
     Flow, PlanBuilder, addresses, boot_record, cleanup, deletion, disruption, failover, join,
@@ -30,6 +30,7 @@ type Step = fn(&Context<'_>, &mut PlanBuilder) -> Flow;
 /// - `load_balancers` follows `disruption`, which names the machines that are about to stop.
 /// - `preflight` guards what new machines need. Existing ones are maintained before it.
 /// - `rotation` precedes the machines that are made from its keys.
+/// - `issuer` follows the check of the key Secrets, so that it never publishes a dropped key.
 /// - `images` precedes the endpoint, which may block, because an import takes minutes.
 /// - `migration_policy` precedes the endpoint so that no machine migrates without it.
 /// - `start_history` is as late as possible, because a guest without machines can still be restored.
@@ -50,6 +51,7 @@ const STEPS: &[(Option<Activity>, Step)] = &[
     (Some(Activity::Isolation), isolation::decide::step),
     (Some(Activity::Revocation), credentials::revocation::step),
     (Some(Activity::Revocation), credentials::kubeconfig::step),
+    (Some(Activity::Approval), security::approval::step),
     (Some(Activity::Autoscaler), autoscaling::decide::step),
     (None, restore::decide::step),
     (Some(Activity::Resume), hibernation::decide::resume),
@@ -70,6 +72,7 @@ const STEPS: &[(Option<Activity>, Step)] = &[
         prerequisites::certificate_authorities,
     ),
     (Some(Activity::Provisioning), credentials::rotation::step),
+    (Some(Activity::Provisioning), security::issuer::step),
     (Some(Activity::DriftRepair), drift::decide::step),
     (Some(Activity::Provisioning), storage::images),
     (Some(Activity::Provisioning), migration_policy::step),

@@ -85,6 +85,7 @@ fn operation() -> impl Strategy<Value = Step> {
         Step::LoseStatus,
         Step::DeleteSnapshotService,
         Step::RemoveImage,
+        Step::VerifyKubelets,
         Step::AddClass,
     ];
     let on = || prop::bool::weighted(0.4);

@@ -54,6 +54,7 @@ mod replacement;
 mod restore;
 mod safeguards;
 mod scale_down;
+mod security;
 mod settings;
 mod spec;
 mod spelling;

@@ -280,6 +280,10 @@ fn check_status(world: &World) -> Result<(), String> {
         return Ok(());
     }
     ensure(
+        !is_done || !world.has_pending_request(),
+        "a kubelet has no certificate",
+    )?;
+    ensure(
         !spec.hibernated
             || is(Hibernated)
             || is(Stalled)

@@ -27,6 +27,7 @@ mod operator;
 mod ownership;
 mod restore;
 mod revocation;
+mod security;
 mod snapshots;
 mod step;
 mod steps;

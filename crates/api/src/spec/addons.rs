@@ -22,6 +22,10 @@ pub struct Addons {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 500), pattern("^[-A-Za-z0-9._:/@]+$"))]
     pub flannel_image: Option<String>,
+    /// Overrides the image of kube-network-policies. A change is applied in place.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 500), pattern("^[-A-Za-z0-9._:/@]+$"))]
+    pub network_policies_image: Option<String>,
     /// Set to false to leave out kube-proxy, for a CNI that replaces it. Default: true. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kube_proxy: Option<bool>,

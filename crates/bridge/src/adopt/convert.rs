@@ -67,7 +67,7 @@ pub(super) fn convert(observed: &Observed) -> Converted {
 fn drop_translated_settings(cluster: &mut Value) {
     let annotation = &mut cluster["metadata"]["annotations"][capi::KEPT];
     if let Some(Ok(Value::Object(mut kept))) = annotation.as_str().map(serde_json::from_str) {
-        kept.retain(|path, _| !is_translated(path));
+        kept.retain(|path, _| !is_translated(path) && !path.starts_with("/security"));
         *annotation = Value::Object(kept).to_string().into();
     }
 }

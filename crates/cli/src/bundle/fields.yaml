@@ -17,6 +17,7 @@ guest:
       files: {copy: path permissions configMapKeyRef secretKeyRef}
       kubelet: {copy: evictionHard kubeReserved maxPods systemReserved, extraArgs: {}}
       registryMirrors: {copy: registry}
+    security: {copy: hardened kubeletCertificates networkPolicies}
     controlPlane:
       copy: certificateValidityPeriod drainTimeoutSeconds encryptionAtRest placement replicas
       apiServer: &component {extraArgs: {}}

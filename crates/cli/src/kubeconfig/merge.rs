@@ -116,7 +116,9 @@ impl Access {
                     value,
                 )?;
             }
-            if kind == "user" || (kind == "cluster" && old[field].is_string()) {
+            if (kind == "user" && value.is_string())
+                || (kind == "cluster" && old[field].is_string())
+            {
                 text.replace(&format!("{path}/{field}"), value)?;
             }
         }

@@ -24,6 +24,7 @@ pub(crate) mod observe;
 mod orphans;
 mod restore;
 mod scope;
+mod security;
 pub mod state;
 pub(super) mod status;
 mod targets;

@@ -14,6 +14,7 @@ values:
   image.registry: ["example.com/a:1", "example.com/a:2"]
   url: &urls ["https://a.example.com", "https://b.example.com"]
   issuerURL: *urls
+  serviceAccountIssuer: *urls
   httpProxy: *urls
   httpsProxy: *urls
   endpoints[]: *urls
@@ -86,6 +87,7 @@ siblings:
   cpuOvercommit: {dedicatedCPU: false}
   allowTo: {restrictEgress: true}
   numa: {hugepages: 2Mi}
+  spec.security: {controlPlane: {encryptionAtRest: true}}
   files[].path: {content: a}
   files[].permissions: {content: a}
   tolerations[].effect: {key: a}

@@ -16,6 +16,7 @@ use crate::facts::Context;
 use crate::facts::machines::MachineView;
 use crate::lifecycle::{Flow, PlanBuilder};
 use crate::manifests::csi::guest;
+use crate::manifests::security;
 use crate::manifests::{autoscaler, mtu};
 use crate::model::addons::{Addon, Request, Source, Variables};
 use crate::model::desired::Desired;
@@ -52,6 +53,14 @@ pub fn built_in(desired: &Desired, observed: &Observed) -> Vec<BuiltIn> {
         BuiltIn {
             name: "mtu-check",
             objects: mtu::deployment(desired, observed).into_iter().collect(),
+        },
+        BuiltIn {
+            name: "network-policies",
+            objects: security::policy_engine::objects(desired),
+        },
+        BuiltIn {
+            name: "group-bindings",
+            objects: security::group_bindings(desired),
         },
     ]
 }
@@ -93,7 +102,9 @@ fn request(context: &Context<'_>) -> Option<Request> {
     context.initialised_guest()?;
     let (desired, (host, port)) = (context.desired, context.endpoint.as_ref()?);
     let addons = desired_addons(desired, context.observed);
-    if addons.is_empty() && context.previous.addons.is_empty() {
+    // A restore brings back group bindings that have been removed since.
+    let may_have_bindings = desired.control_plane.oidc.is_some() && !epoch(context).is_empty();
+    if addons.is_empty() && context.previous.addons.is_empty() && !may_have_bindings {
         return None;
     }
     let mut variables = Variables::from([

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use guestcluster_api::Reason;
-use guestcluster_api::updates::immutable_values;
+use guestcluster_api::updates::{ISSUER, immutable_values};
 use serde_json::Value;
 
 use super::{Flow, PlanBuilder, record};
@@ -41,6 +41,9 @@ fn take_back(context: &Context<'_>, plan: &mut PlanBuilder, predecessor: &Predec
         &context.desired.source.spec,
         &context.desired.identity.namespace,
     );
+    if !recorded.is_empty() {
+        recorded.entry(ISSUER.to_owned()).or_default();
+    }
     // Earlier releases recorded these fields as one value.
     if let Some(network) = recorded.remove("network") {
         let field = |path: &&str| {

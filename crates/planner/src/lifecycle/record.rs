@@ -8,7 +8,7 @@ mod inherited;
 use std::collections::BTreeMap;
 
 use guestcluster_api::restore::{RestorePhase, RestoreStatus};
-use guestcluster_api::updates::immutable_values;
+use guestcluster_api::updates::{ISSUER, immutable_values};
 use guestcluster_api::{GuestClusterStatus, labels, names};
 use serde_json::json;
 
@@ -163,11 +163,9 @@ impl Record {
         let may_differ =
             desired.identity.deleting || (status.class.is_some() && context.initialised);
         let immutable = || {
-            json!(immutable_values(
-                &desired.source.spec,
-                &desired.identity.namespace
-            ))
-            .to_string()
+            let mut values = immutable_values(&desired.source.spec, &desired.identity.namespace);
+            values.retain(|path, value| *path != ISSUER || !value.is_null());
+            json!(values).to_string()
         };
         let has_acted = |restore: &&RestoreStatus| {
             let is_harmless = matches!(

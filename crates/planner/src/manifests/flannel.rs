@@ -167,11 +167,16 @@ pub(crate) fn image(desired: &Desired) -> &str {
 }
 
 fn cni_config(desired: &Desired) -> Value {
+    let umask = if desired.security.hardened {
+        "umask 077\n"
+    } else {
+        ""
+    };
     json!({
         "name": "cni-config",
         "image": image(desired),
         "imagePullPolicy": "IfNotPresent",
-        "command": ["/bin/sh", "-c", WRITE_CNI_CONFIG],
+        "command": ["/bin/sh", "-c", format!("{umask}{WRITE_CNI_CONFIG}")],
         "resources": { "requests": { "cpu": "5m", "memory": "8Mi" } },
         "volumeMounts": [
             { "name": "run", "mountPath": "/run/flannel", "readOnly": true },

@@ -76,6 +76,12 @@ fn template(desired: &Desired, pool: &Pool) -> Value {
     if let Some(cap) = spread::enforced_cap(desired) {
         template["maxPerHost"] = json!(cap);
     }
+    if desired.security.hardened {
+        template["hardened"] = json!(true);
+    }
+    if desired.security.effective_kubelet_certificates().is_some() {
+        template["signedKubelet"] = json!(true);
+    }
     let node = pool.node.merged();
     if node != NodeConfig::default() {
         template["node"] = json!(node);
@@ -141,6 +147,12 @@ fn add_control_plane_options(desired: &Desired, hashed: &mut Value) {
         ("imageRepository", json!(desired.image_repository)),
         ("audit", json!(control_plane.audit)),
         ("oidc", json!(control_plane.oidc)),
+        ("hardened", json!(desired.security.hardened.then_some(true))),
+        (
+            "kubeletCertificates",
+            json!(desired.security.effective_kubelet_certificates()),
+        ),
+        ("issuer", json!(desired.issuer())),
         (
             "encryptionAtRest",
             json!(control_plane.encryption_at_rest.then_some(true)),

@@ -9,6 +9,7 @@ use crate::manifests;
 use crate::model::action::{Action, Kind, Object};
 use crate::model::desired::Desired;
 use crate::model::digest::{RENDER, digest};
+use crate::model::load_balancers::fixed_address;
 use crate::model::load_balancers::guest_service::{GuestService, ServiceStatus};
 use crate::model::observed::{Observed, Service};
 
@@ -35,6 +36,8 @@ pub(crate) struct Admission<'a> {
     pub(crate) mirror: Result<Object, String>,
     /// The existing mirror that stays as it is, because the Service's new settings exceed a limit.
     pub(crate) kept: Option<&'a String>,
+    /// The address that it asks for, if the guest may.
+    fixed: Option<&'a String>,
 }
 
 /// Decides which of the known guest Services get a mirror. No limit displaces an existing one.
@@ -72,10 +75,10 @@ pub(crate) fn admit<'a>(desired: &Desired, observed: &'a Observed) -> Vec<Admiss
             let manifest = manifest(desired, &name, service);
             let held = live.map_or(0, |(_, live)| port_count(live));
             let is_unchanged = live.is_some_and(|(_, live)| is_applied(&manifest, live));
-            if let Some(excess) = limits
+            let excess = limits
                 .excess(service, held, ports)
-                .filter(|_| !is_unchanged)
-            {
+                .filter(|_| !is_unchanged);
+            if let Some(excess) = address_refusal(desired, observed, service, &name).or(excess) {
                 kept = live.map(|(name, _)| name);
                 Err(excess)
             } else {
@@ -88,9 +91,33 @@ pub(crate) fn admit<'a>(desired: &Desired, observed: &'a Observed) -> Vec<Admiss
             service,
             mirror,
             kept,
+            fixed: fixed(desired, service),
         })
     };
     services.into_iter().flatten().filter_map(admit).collect()
+}
+
+fn fixed<'a>(desired: &Desired, service: &'a GuestService) -> Option<&'a String> {
+    service
+        .address
+        .as_ref()
+        .filter(|_| desired.load_balancers.fixed_addresses)
+}
+
+/// A load balancer releases a Service's address before it finds that the new one is in use.
+fn address_refusal(
+    desired: &Desired,
+    observed: &Observed,
+    service: &GuestService,
+    mirror: &str,
+) -> Option<String> {
+    let address = fixed(desired, service)?;
+    let has_it = |live: &Service| live.load_balancer.contains(address);
+    let is_taken = !observed.services.get(mirror).is_some_and(has_it)
+        && observed.services.values().any(has_it);
+    fixed_address::refusal(address, observed.infra.load_balancer_addresses.as_deref()).or_else(
+        || is_taken.then(|| format!("Another Service of this guest has the address {address}")),
+    )
 }
 
 fn port_count(mirror: &Service) -> usize {
@@ -131,6 +158,12 @@ impl Admission<'_> {
                 let name = &mirror.name;
                 match rejection.filter(|_| !is_current) {
                     Some(error) => (Reason::WriteRejected, error.clone()),
+                    None if self.fixed.is_some_and(|fixed| !addresses.contains(fixed)) => (
+                        Reason::LoadBalancerPending,
+                        format!(
+                            "Waiting for the infrastructure Service {name} to get spec.loadBalancerIP, which must be free"
+                        ),
+                    ),
                     None if addresses.is_empty() => (
                         Reason::LoadBalancerPending,
                         format!("Waiting for the infrastructure Service {name} to get an address"),
@@ -142,8 +175,12 @@ impl Admission<'_> {
                 }
             }
         };
-        if !self.service.ignored.is_empty() {
-            message = format!("{message}. Not copied: {}", self.service.ignored.join(", "));
+        let mut ignored = self.service.ignored.clone();
+        if self.service.address.as_ref() != self.fixed {
+            ignored.insert(0, "spec.loadBalancerIP".to_owned());
+        }
+        if !ignored.is_empty() {
+            message = format!("{message}. Not copied: {}", ignored.join(", "));
         }
         (
             reason,
@@ -156,7 +193,7 @@ impl Admission<'_> {
     }
 }
 
-/// Copies nothing with which a tenant could claim an address or a port of the infrastructure.
+/// Besides an allowed address, copies nothing with which a tenant could claim an address or a port of the infrastructure.
 fn manifest(desired: &Desired, name: &str, service: &GuestService) -> Object {
     let ports = service.ports.iter().map(|port| {
         json!({
@@ -180,6 +217,9 @@ fn manifest(desired: &Desired, name: &str, service: &GuestService) -> Object {
     if let Some(config) = &service.session_affinity {
         spec["sessionAffinity"] = json!("ClientIP");
         spec["sessionAffinityConfig"] = json!(config);
+    }
+    if let Some(address) = fixed(desired, service) {
+        spec["loadBalancerIP"] = json!(address);
     }
     if let Some(class) = &desired.endpoint().load_balancer_class {
         spec["loadBalancerClass"] = json!(class);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use guestcluster_api::labels::Role;
-use guestcluster_api::spec::{self, ControlPlane, Oidc, Proxy};
+use guestcluster_api::spec::{self, KubeletCertificates, Oidc, Proxy};
 use guestcluster_bootstrap::{ApiServerOptions, KubeletOptions, NodeFile, Options};
 
 use crate::model::desired::{Desired, Pool};
@@ -36,9 +36,11 @@ pub fn bootstrap_options(desired: &Desired, pool: &Pool, endpoint_host: Option<&
             system_reserved: node.kubelet.system_reserved,
             eviction_hard: node.kubelet.eviction_hard,
             extra_args: node.kubelet.extra_args,
+            hardened: desired.security.hardened,
+            requests_certificate: desired.security.effective_kubelet_certificates().is_some(),
         },
         api_server: match pool.role {
-            Role::ControlPlane => api_server(&desired.control_plane),
+            Role::ControlPlane => api_server(desired),
             Role::Worker => ApiServerOptions::default(),
         },
         skip_kube_proxy: !desired.kube_proxy,
@@ -101,7 +103,8 @@ fn proxy_variables(
     ])
 }
 
-fn api_server(control_plane: &ControlPlane) -> ApiServerOptions {
+fn api_server(desired: &Desired) -> ApiServerOptions {
+    let (control_plane, security) = (&desired.control_plane, &desired.security);
     let oidc = control_plane.oidc.as_ref();
     ApiServerOptions {
         audit_policy: control_plane.audit.clone().map(|audit| audit.policy),
@@ -110,6 +113,10 @@ fn api_server(control_plane: &ControlPlane) -> ApiServerOptions {
         encryption_at_rest: control_plane.encryption_at_rest,
         encryption_key: None,
         decryption_keys: Vec::new(),
+        hardened: security.hardened,
+        verifies_kubelets: security.effective_kubelet_certificates()
+            == Some(KubeletCertificates::Verified),
+        issuer: desired.issuer(),
     }
 }
 

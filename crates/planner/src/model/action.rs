@@ -324,6 +324,8 @@ pub enum Action {
     Credentials(CredentialsAction),
     /// Stop a VM for a hibernation at this time, or start it again. Both record that on the VM.
     SetHibernated(VersionedRef, Option<Timestamp>),
+    /// Answer a certificate request, or publish an issuer's keys.
+    Security(super::security::SecurityAction),
     /// Advance a restore.
     Restore(RestoreAction),
     /// Transfer etcd leadership before the leader stops.

@@ -101,6 +101,8 @@ pub struct Desired {
     pub profile: Profile,
     /// The control plane's settings.
     pub control_plane: ControlPlane,
+    /// Policy, identity and hardening.
+    pub security: guestcluster_api::spec::Security,
     /// All pools, the control plane's first.
     pub pools: Vec<Pool>,
     /// `spec.network`, unparsed.
@@ -181,6 +183,13 @@ pub struct Identity {
     pub repair_drift: bool,
 }
 
+fn control_plane(spec: &GuestClusterSpec) -> ControlPlane {
+    ControlPlane {
+        encryption_at_rest: spec.encrypts_at_rest(),
+        ..spec.control_plane.clone()
+    }
+}
+
 fn kubeadm_timeout(spec: &GuestClusterSpec) -> SignedDuration {
     let seconds = spec.kubeadm_timeout_seconds.map(i64::from);
     SignedDuration::from_secs(seconds.unwrap_or(guestcluster_bootstrap::DEFAULT_KUBEADM_TIMEOUT))
@@ -249,7 +258,8 @@ impl Desired {
             kubeadm_timeout: kubeadm_timeout(spec),
             topology: spec.topology,
             profile: spec.profile,
-            control_plane: spec.control_plane.clone(),
+            control_plane: control_plane(spec),
+            security: spec.security.clone(),
             pools,
             network: spec.network.clone(),
             pod_range,
@@ -318,6 +328,16 @@ impl Desired {
     /// Returns whether machines use the masquerade binding.
     pub fn is_masqueraded(&self) -> bool {
         self.network.machine.binding == Binding::Masquerade
+    }
+
+    /// Returns the URL of the guest's own service account issuer.
+    pub fn issuer(&self) -> Option<String> {
+        let template = self.security.service_account_issuer.as_ref()?;
+        Some(
+            template
+                .replace("{namespace}", &self.identity.namespace)
+                .replace("{name}", &self.identity.name),
+        )
     }
 
     /// Returns the endpoint settings.

@@ -141,6 +141,8 @@ pub struct Observed {
     pub snapshot_failure: Option<guestcluster_api::PodFailure>,
     /// The result of the last add-on sync.
     pub addons: Option<Vec<guestcluster_api::status::AddonStatus>>,
+    /// Certificate requests, NetworkPolicies and public keys.
+    pub security: super::security::SecurityState,
     /// The result of the MTU check.
     pub mtu: Probe<Measurement>,
     /// Recent etcd maintenance.
@@ -260,6 +262,8 @@ pub struct Infra {
     pub namespace_for_guests: bool,
     /// The IDs that OpenShift admits in the namespace.
     pub pod_ids: Option<PodIds>,
+    /// The namespace's annotation `guestcluster.dev/load-balancer-addresses`.
+    pub load_balancer_addresses: Option<String>,
     /// Pod CIDRs. Empty if unknown.
     pub pod_ranges: Vec<Cidr>,
     /// Service CIDRs. Empty if unknown.

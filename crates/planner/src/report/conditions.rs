@@ -32,13 +32,14 @@ pub(crate) use storage::sharing as disks_sharing_storage;
 
 /// Conditions that appear once their feature is used, and then stay. `BackupHealthy` is not one:
 /// a guest without backups is worth a line, and released plugins read it.
-const OPTIONAL: [ConditionType; 6] = [
+const OPTIONAL: [ConditionType; 7] = [
     ConditionType::MtuVerified,
     ConditionType::VolumesReady,
     ConditionType::LoadBalancersReady,
     ConditionType::Hibernated,
     ConditionType::CredentialsUpToDate,
     ConditionType::AutoscalerReady,
+    ConditionType::NetworkPoliciesEnforced,
 ];
 
 fn is_omitted(type_: ConditionType, previous: &[Condition]) -> bool {
@@ -77,6 +78,7 @@ pub(super) fn conditions(
         facts.desired.hibernated || mode::has_stopped_vm(facts.observed),
         credentials::condition::is_in_use(facts),
         autoscaling::is_enabled(facts.desired),
+        features::security::condition::is_in_use(facts),
     ];
     for (type_, in_use) in OPTIONAL.into_iter().zip(in_use) {
         if !in_use && is_omitted(type_, previous) {
@@ -216,7 +218,11 @@ fn evaluate(type_: ConditionType, facts: &Facts<'_>) -> Option<Verdict> {
             devices::with_device_pools(facts, infrastructure::live_migratable(facts))
         }
         ConditionType::StorageSpread => storage::spread(facts),
-        ConditionType::CertificatesReady => infrastructure::certificates(facts),
+        ConditionType::CertificatesReady => features::security::condition::with_unread_requests(
+            facts,
+            infrastructure::certificates(facts),
+        ),
+        ConditionType::NetworkPoliciesEnforced => features::security::condition::enforced(facts),
         ConditionType::EndpointReady => credentials::condition::closed_endpoint(facts)
             .unwrap_or_else(|| infrastructure::endpoint_ready(facts)),
         ConditionType::ControlPlaneAvailable => guest::control_plane(facts),

@@ -43,6 +43,8 @@ operations! {
     Upgrade: [Step::Upgrade(4)], undo [];
     /// The machines move to an image that the operator bakes.
     Bake: [Step::RemoveImage], undo [];
+    /// Kubelets get certificates of the guest's CA.
+    VerifyKubelets: [Step::VerifyKubelets], undo [];
     /// A worker hangs, and is remediated.
     Hang: [Step::Freeze(usize::MAX)], undo [];
     /// The host of most machines is drained.
@@ -112,7 +114,9 @@ impl Operation {
     /// if it stays.
     pub(super) const fn deletes(self) -> usize {
         match self {
-            Self::Upgrade | Self::Bake | Self::Rotate => super::WORKERS.len(),
+            Self::Upgrade | Self::Bake | Self::VerifyKubelets | Self::Rotate => {
+                super::WORKERS.len()
+            }
             Self::ScaleDown | Self::Hang => 1,
             _ => 0,
         }
@@ -131,6 +135,7 @@ pub const fn covering(activity: Activity) -> Option<Result<Operation, &'static s
         Activity::Retry => Operation::FailingBootstrap,
         Activity::ScaleDown => Operation::ScaleDown,
         Activity::Baking => Operation::Bake,
+        Activity::Approval => Operation::VerifyKubelets,
         Activity::Rollout => Operation::Upgrade,
         Activity::Remediation => Operation::Hang,
         Activity::Autoscaling | Activity::Autoscaler => Operation::Autoscale,

@@ -122,6 +122,10 @@ fn edit(spec: &mut GuestClusterSpec, step: Step) {
         Step::Scale(replicas) => spec.control_plane.replicas = replicas,
         Step::Hibernate(hibernated) => spec.hibernated = hibernated,
         Step::RemoveImage => spec.image = guestcluster_api::spec::Image::default(),
+        Step::VerifyKubelets => {
+            spec.security.kubelet_certificates =
+                Some(guestcluster_api::spec::KubeletCertificates::Verified);
+        }
         Step::Pause(paused) => spec.paused = paused,
         Step::Revoke => spec.credentials.kubeconfig_generation += 1,
         Step::Rotate(step) => spec.credentials.rotation = step.map(|step| Rotation::new(2, step)),

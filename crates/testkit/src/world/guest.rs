@@ -39,6 +39,8 @@ pub(super) struct Guest {
     /// Version of the add-ons.
     pub(super) addons: Option<String>,
     pub(super) services: Vec<guestcluster_planner::load_balancers::GuestService>,
+    /// Names of the approved certificate requests.
+    pub(super) approved: std::collections::BTreeSet<String>,
     /// Pods by Node.
     pub(super) pods: BTreeMap<String, Vec<GuestPod>>,
 }

@@ -25,8 +25,7 @@ impl World {
             .unwrap_or_else(|| self.observe_own())
     }
 
-    fn observe_own(&self) -> Observed {
-        let objects = &self.objects;
+    fn observe_infra(&self) -> guestcluster_planner::observed::Infra {
         let mut infra = self.infra.clone();
         for host in &mut infra.hosts {
             host.ready = !self.hosts_down.contains(&host.name);
@@ -34,6 +33,12 @@ impl World {
         }
         self.observe_maintenances(&mut infra);
         self.place(&mut infra);
+        infra
+    }
+
+    fn observe_own(&self) -> Observed {
+        let objects = &self.objects;
+        let infra = self.observe_infra();
         let fleet = self.fleet_view(&infra);
         let probed = self.should_probe();
         let (guest, etcd) = if probed {
@@ -43,6 +48,7 @@ impl World {
         };
         Observed {
             rejections: self.rejections.clone(),
+            security: self.observe_security(),
             retained: self
                 .retained
                 .values()

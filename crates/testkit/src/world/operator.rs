@@ -212,6 +212,7 @@ impl World {
             | Action::Evict { .. }
             | Action::DeleteNode { .. }
             | Action::ApplyCni { .. } => return self.act_in_guest(action),
+            Action::Security(action) => self.answer_request(action)?,
             Action::RepairAttachment(_) => return Err("attachments are not simulated".to_owned()),
         }
         Ok(())

@@ -104,6 +104,8 @@ pub enum Step {
     BreakSpec(bool),
     /// A user removes `spec.image`.
     RemoveImage,
+    /// Kubelets get certificates of the guest's CA.
+    VerifyKubelets,
     /// A fault begins or ends.
     Inject(Fault, bool),
     /// A user deletes the Service of a restore's Pod.
@@ -130,5 +132,5 @@ names! {
     DeleteVm AddWorker Scale RemoveWorker Upgrade Rename Hibernate Revoke Rotate Drain Uncordon
     StartMaintenance EndMaintenance Freeze Pause Backup Restore CancelRestore Orphan LoseStatus
     ReplaceCa AddClass LimitQuota Autoscaling Autoscale BreakStorageClass BreakBootstrap BreakSpec
-    Inject DeleteSnapshotService RemoveImage
+    Inject DeleteSnapshotService RemoveImage VerifyKubelets
 }

@@ -55,6 +55,7 @@ impl World {
             | Step::BreakBootstrap(_)
             | Step::BreakSpec(_)
             | Step::RemoveImage
+            | Step::VerifyKubelets
             | Step::Rename(_) => self.edit_spec(step),
             Step::Backup => self.back_up(),
             Step::Restore(kind) => self.run_restore(kind),

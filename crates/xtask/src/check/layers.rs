@@ -90,7 +90,7 @@ const LAYERS: &[Layer] = &[
             "shell",
         ],
     ),
-    with_io("testkit", &["api", "foreign", "planner"]),
+    with_io("testkit", &["api", "foreign", "pki", "planner"]),
     with_io("planner-tests", &["api", "capacity", "planner"]),
     with_io("envtest", &["api", "capacity", "placement", "planner"]),
     with_io("infra", &["api", "foreign"]),

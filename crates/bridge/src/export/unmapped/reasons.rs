@@ -26,6 +26,16 @@ pub(super) const REASONS: &[Caveat<'_>] = &[
         "deploy the Cluster Autoscaler, and annotate the MachineDeployment with its range",
     ),
     (
+        "/security",
+        "Cluster API approves no certificates, publishes no keys and has no hardening profile",
+        "set the flags in the KubeadmControlPlane, and deploy the add-ons with a ClusterResourceSet",
+    ),
+    (
+        "/addons/networkPoliciesImage",
+        "Cluster API installs no policy engine",
+        "deploy one with a ClusterResourceSet",
+    ),
+    (
         "/hibernated",
         "Cluster API cannot stop a cluster",
         "pause the Cluster and stop its VMs",

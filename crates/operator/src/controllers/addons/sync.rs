@@ -14,6 +14,7 @@ use guestcluster_planner::addons::inventory::{Entry, Inventory, ObjectId, finger
 use guestcluster_planner::addons::manifest::Manifest;
 use guestcluster_planner::addons::readiness::waiting_for;
 use guestcluster_planner::addons::{Addon, MAX_REMOVED, Request, Source};
+use guestcluster_planner::security::GROUP_BINDINGS;
 use kube::core::Status;
 use tracing::info;
 
@@ -223,7 +224,8 @@ impl Run<'_> {
         // The rank at which each add-on waits: a finalizer may need the objects below it.
         let mut waiting = BTreeMap::new();
         for (id, entry) in obsolete {
-            if let Some(Addon { name, .. }) = unusable {
+            // A removed binding must not grant access until some other add-on is fixed.
+            if let Some(Addon { name, .. }) = unusable.filter(|_| entry.addon != GROUP_BINDINGS) {
                 self.wait(
                     &entry.addon,
                     Some(format!("pruning waits for the source of add-on {name}")),

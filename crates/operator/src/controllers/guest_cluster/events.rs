@@ -3,6 +3,7 @@
 use guestcluster_api::{ConditionType, GuestCluster, GuestClusterStatus, Reason};
 use guestcluster_planner::action::{CredentialsAction, Kind, RestoreAction};
 use guestcluster_planner::machines::{Phase, recorded};
+use guestcluster_planner::security::SecurityAction;
 use guestcluster_planner::{Action, Observed};
 use guestcluster_shell::error::{Class, Classify};
 use guestcluster_shell::events::{EventRecord, Events, Severity};
@@ -94,6 +95,7 @@ fn action_event(
         }
         Action::Restore(RestoreAction::Record(_)) => ("Restore", None),
         Action::RepairAttachment(_) => ("AttachmentRepaired", None),
+        Action::Security(SecurityAction::Deny(..)) => ("CertificateDenied", None),
         Action::MaintainEtcd(_) => ("EtcdMaintenance", None),
         Action::Credentials(CredentialsAction::RotateKeys(_)) => ("KeysRotated", None),
         Action::MintKubeconfig { .. } => ("KubeconfigCreated", None),
@@ -122,7 +124,9 @@ fn action_severity(action: &Action, status: &GuestClusterStatus) -> Severity {
             Severity::Warning
         }
         Action::Delete { object, .. } if has_failed(&object.name) => Severity::Warning,
-        Action::RemoveEtcdMember { .. } => Severity::Warning,
+        Action::RemoveEtcdMember { .. } | Action::Security(SecurityAction::Deny(..)) => {
+            Severity::Warning
+        }
         _ => Severity::Normal,
     }
 }
@@ -135,6 +139,10 @@ const fn is_warning(type_: ConditionType, reason: Reason) -> bool {
             ConditionType::Accepted,
             Reason::KubeVirtUntested | Reason::VersionUntested | Reason::ImageVersionMismatch
         ) | (ConditionType::AddonsReady, Reason::AddonFailed)
+            | (
+                ConditionType::NetworkPoliciesEnforced,
+                Reason::PoliciesNotEnforced
+            )
             | (ConditionType::Hibernated, Reason::ResumeBlocked)
             | (ConditionType::CertificatesReady, Reason::CaExpiring)
     )
@@ -203,6 +211,7 @@ fn severity(
         | ConditionType::Hibernated
         | ConditionType::CredentialsUpToDate
         | ConditionType::AutoscalerReady
+        | ConditionType::NetworkPoliciesEnforced
         | ConditionType::Paused
         | ConditionType::Deleting => Severity::Normal,
         ConditionType::Ready

@@ -267,6 +267,9 @@ async fn execute_action(
             ))
             .await
         }
+        Action::Security(action) => {
+            super::security::execute::execute(objects, guest, action, state).await
+        }
         Action::SetHibernated(vm, since) => disruption::set_hibernated(objects, vm, *since).await,
         Action::LoadBalancer(action) => {
             load_balancers::execute::execute(objects, guest, action, state).await

@@ -64,6 +64,8 @@ impl Context {
             scope,
         };
         observed.drift = Box::pin(reader.check(&observed, state)).await;
+        observed.security =
+            Box::pin(super::security::observe::observe(reader, &observed, state)).await;
         let found = &mut state.diagnostics;
         let diagnosis = diagnostics::diagnose(api, guests, scope, &mut observed, found);
         Box::pin(diagnosis).await;

@@ -49,6 +49,8 @@ pub struct ClusterState {
     pub diagnostics: Diagnostics,
     /// The guest's LoadBalancer Services.
     pub load_balancers: super::load_balancers::state::State,
+    /// Certificate requests and public keys.
+    pub security: super::security::state::State,
     /// Writes that failed.
     pub failed_writes: FailedWrites,
     /// Why user-data cannot be rendered, by pool.

@@ -32,6 +32,10 @@ pub(crate) fn status(
     status.admin_group.clone_from(&kubeconfig.admin_group);
     status.revocations = Revocations::of(desired, observed, previous).text();
     (status.generation, status.also_trusted) = (keys.signing, keys.other);
+    if desired.control_plane.oidc.is_some() {
+        let before = || previous.credentials.as_ref()?.certificate_authority.clone();
+        status.certificate_authority = observed.security.ca_bundle.clone().or_else(before);
+    }
     Some(status)
 }
 

@@ -4,6 +4,7 @@
 //! 1. A generation signs only after every control-plane machine trusts it.
 //! 2. A generation that has signed is dropped only after every machine was made without it.
 //! 3. No machine is created while the Secrets or `cluster-info` disagree.
+//! 4. A generation signs only after the guest's issuer has published it.
 
 use guestcluster_api::Reason;
 use guestcluster_api::labels::Role;
@@ -13,8 +14,12 @@ use guestcluster_api::spec::RotationStep;
 use crate::facts::Context;
 use crate::facts::rotation::{creation_blocker, is_outdated, is_torn, is_unpublished};
 use crate::lifecycle::{Flow, PlanBuilder};
+use crate::manifests::security::issuer;
 use crate::model::action::{Action, CaKind, CredentialsAction};
 use crate::model::keys::Keys;
+
+/// Seconds for a changed ConfigMap to reach the Pods that mount it.
+const PROPAGATION: i64 = 120;
 
 /// Returns what the current state is waiting for.
 pub(super) fn pending(context: &Context<'_>) -> Option<String> {
@@ -41,6 +46,17 @@ pub(super) fn pending(context: &Context<'_>) -> Option<String> {
         .find(|m| m.role == Role::ControlPlane && !m.is_bootstrapped());
     if let Some(machine) = joining.filter(|_| keys.other.is_some()) {
         return Some(format!("{} to join", machine.name));
+    }
+    let published = || issuer::current_since(context.desired, context.observed);
+    if keys.other.is_some()
+        && !keys.swapped
+        && context.desired.issuer().is_some()
+        && published().is_none_or(|since| since > context.in_seconds(-PROPAGATION))
+    {
+        let name = guestcluster_api::names::issuer(&context.desired.identity.name);
+        return Some(format!(
+            "the new key to have been in ConfigMap {name} for two minutes"
+        ));
     }
     (keys.serial > 0 && keys.other.is_none() && guest.retired_keys != keys)
         .then(|| "the guest's Secrets to be rewritten".to_owned())

@@ -15,6 +15,7 @@ impl Action {
             RuleOutMigration MoveLeader MaintainEtcd Restore SetDrain Evict DeleteNode
             RemoveEtcdMember Delete RetainDisk SetHibernated RecordPoolSizes IssueAutoscalerKubeconfig;
             Self::Credentials(action) => action.kind(),
+            Self::Security(action) => action.kind(),
             Self::LoadBalancer(action) => action.kind(),
         }
     }
@@ -81,6 +82,7 @@ impl Action {
             Self::MaintainEtcd(_) | Self::SetHibernated(_, None) => done("Started"),
             Self::Restore(action) => action.describe(),
             Self::Credentials(action) => action.describe(),
+            Self::Security(action) => action.describe(),
             Self::SetHibernated(_, Some(_)) => done("Stopped"),
             Self::SetDrain { node, since, .. } => match since {
                 Some(_) => format!("Cordoned guest Node {node}"),
@@ -108,7 +110,6 @@ impl Action {
     }
 
     /// Returns the target of the action, such as `Secret prod-kubeconfig`.
-    #[allow(clippy::too_many_lines, reason = "one arm for each action")]
     #[allow(clippy::too_many_lines, reason = "one arm for each action")]
     pub fn subject(&self) -> String {
         match self {
@@ -155,6 +156,7 @@ impl Action {
             Self::RuleOutMigration { machine, .. } => format!("live migration of {machine}"),
             Self::MaintainEtcd(operation) => operation.to_string(),
             Self::Restore(action) => action.subject(),
+            Self::Security(action) => action.subject(),
             Self::Credentials(action) => action.subject().to_owned(),
             Self::LoadBalancer(action) => action.subject(),
             Self::MoveLeader { from, to } => format!("etcd leadership from {from} to {to:x}"),

@@ -32,7 +32,7 @@ fn check(spec: &GuestClusterSpec, errors: &mut Vec<String>) {
     check_sans(&control_plane.endpoint, errors);
     check_topology(spec, errors);
     check_arguments(control_plane, errors);
-    check_api_server(control_plane, errors);
+    check_api_server(spec, errors);
     check_node("spec", &spec.node, errors);
     check_node("spec.controlPlane", &control_plane.node, errors);
     check_metadata("spec.controlPlane", &control_plane.machine, errors);
@@ -43,20 +43,35 @@ fn check(spec: &GuestClusterSpec, errors: &mut Vec<String>) {
     }
 }
 
-fn check_api_server(control_plane: &ControlPlane, errors: &mut Vec<String>) {
+fn check_api_server(spec: &GuestClusterSpec, errors: &mut Vec<String>) {
+    let (control_plane, security) = (&spec.control_plane, &spec.security);
     let oidc = control_plane.oidc.as_ref();
     for (is_set, field, flag) in [
         (
             control_plane.encryption_at_rest,
-            "encryptionAtRest",
+            "controlPlane.encryptionAtRest",
             "encryption-provider-config",
         ),
-        (control_plane.audit.is_some(), "audit", "audit-policy-file"),
-        (oidc.is_some(), "oidc", "authentication-config"),
+        (
+            control_plane.audit.is_some(),
+            "controlPlane.audit",
+            "audit-policy-file",
+        ),
+        (oidc.is_some(), "controlPlane.oidc", "authentication-config"),
+        (
+            security.hardened,
+            "security.hardened",
+            "encryption-provider-config",
+        ),
+        (
+            security.service_account_issuer.is_some(),
+            "security.serviceAccountIssuer",
+            "service-account-issuer",
+        ),
     ] {
         if is_set && control_plane.api_server.extra_args.contains_key(flag) {
             errors.push(format!(
-                "spec.controlPlane.apiServer.extraArgs: {flag} conflicts with spec.controlPlane.{field}: \
+                "spec.controlPlane.apiServer.extraArgs: {flag} conflicts with spec.{field}: \
                  remove the flag"
             ));
         }

@@ -69,6 +69,8 @@ pub struct GuestService {
     pub status: Option<ServiceStatus>,
     /// Another controller has assigned an address.
     pub(crate) has_foreign_address: bool,
+    /// `spec.loadBalancerIP`.
+    pub(crate) address: Option<String>,
     pub(crate) ports: Vec<ServicePort>,
     pub(crate) source_ranges: Vec<String>,
     pub(crate) session_affinity: Option<SessionAffinityConfig>,
@@ -132,6 +134,7 @@ impl GuestService {
             ports,
             source_ranges,
             session_affinity: spec.session_affinity_config,
+            address: spec.load_balancer_ip,
             annotations,
         })
     }
@@ -182,17 +185,11 @@ fn source_ranges(spec: &ServiceSpec, annotation: &str) -> Vec<String> {
 }
 
 fn ignored(spec: &ServiceSpec, annotations: &BTreeMap<String, String>) -> Vec<String> {
-    let fields = [
-        spec.load_balancer_ip
-            .as_ref()
-            .map(|_| "spec.loadBalancerIP"),
-        spec.external_ips.as_ref().map(|_| "spec.externalIPs"),
-    ];
+    let field = spec.external_ips.as_ref().map(|_| "spec.externalIPs");
     let keys = annotations.keys().map(String::as_str);
     let keys = keys.filter(|key| !TOOL_PREFIXES.iter().any(|prefix| key.starts_with(prefix)));
-    fields
+    field
         .into_iter()
-        .flatten()
         .chain(keys)
         .take(MAX_IGNORED)
         .map(str::to_owned)

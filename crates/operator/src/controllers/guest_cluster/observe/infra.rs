@@ -49,6 +49,7 @@ pub(super) fn without_hosts(stores: &Stores, settings: &Settings, scope: &Scope<
         namespace_for_guests: has_label(&key.namespace, labels::GUESTS_NAMESPACE),
         image_namespace_shared: image_namespaces.all(|name| has_label(name, labels::SHARED_IMAGES)),
         pod_ids: pod_ids(stores, &key.namespace),
+        load_balancer_addresses: load_balancer_addresses(stores, &key.namespace),
         pod_ranges: pods.into_iter().collect(),
         service_ranges: services.into_iter().collect(),
         kubevirt: stores.kubevirts.fold(None, |found, kubevirt| {
@@ -104,6 +105,14 @@ pub(crate) fn drop_unneeded_hosts(infra: &mut Infra, plan: &Plan) {
 fn pod_ids(stores: &Stores, namespace: &str) -> Option<PodIds> {
     let namespace = stores.namespaces.get(&NamespacedName::new("", namespace))?;
     PodIds::of_namespace(namespace.annotations())
+}
+
+fn load_balancer_addresses(stores: &Stores, namespace: &str) -> Option<String> {
+    let namespace = stores.namespaces.get(&NamespacedName::new("", namespace))?;
+    namespace
+        .annotations()
+        .get(labels::LOAD_BALANCER_ADDRESSES)
+        .cloned()
 }
 
 fn quotas(stores: &Stores, namespace: &str) -> BTreeMap<String, ResourceQuota> {

@@ -1,0 +1,110 @@
+//! Policy, identity and hardening inside a guest.
+
+use kube::KubeSchema;
+use kube::core::Rule;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::schema::is_default;
+
+/// Policy, identity and hardening inside the guest.
+#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Security {
+    /// Enforce the guest's NetworkPolicies with kube-network-policies. Has no effect with
+    /// `addons.cni: None`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub network_policies: bool,
+    /// Apply the CIS Kubernetes Benchmark. That includes encryption at rest, so it can be changed only
+    /// on a guest with `controlPlane.encryptionAtRest`. A change replaces all machines.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub hardened: bool,
+    /// `Signed`: kubelets serve with certificates of the guest's CA. `Verified`: the API server also
+    /// refuses any other. Default: `Verified` if `hardened`, otherwise they are self-signed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kubelet_certificates: Option<KubeletCertificates>,
+    /// HTTPS URL in the `iss` claim of service account tokens. `{namespace}` and `{name}` stand for
+    /// the GuestCluster's. The ConfigMap `<cluster>-issuer` has the documents to serve there. Immutable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 253))]
+    #[x_kube(validation = Rule::new("self.matches('^https://([-a-z0-9.]|[{]name(space)?[}])+(:[0-9]{1,5})?(/([-A-Za-z0-9._~]|[{]name(space)?[}])+)*$')")
+        .message("serviceAccountIssuer must be an HTTPS URL without a query or a trailing slash, such as \
+                  https://oidc.example.com/{namespace}/{name}"))]
+    pub service_account_issuer: Option<String>,
+    /// ClusterRoles for groups of the OIDC provider.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64))]
+    pub group_bindings: Vec<GroupBinding>,
+}
+
+impl Security {
+    /// Returns `kubeletCertificates` or its default. `None` means self-signed.
+    pub fn effective_kubelet_certificates(&self) -> Option<KubeletCertificates> {
+        self.kubelet_certificates
+            .or(self.hardened.then_some(KubeletCertificates::Verified))
+    }
+}
+
+/// The serving certificates of kubelets.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum KubeletCertificates {
+    /// The guest's CA signs them.
+    Signed,
+    /// The API server also verifies them.
+    Verified,
+}
+
+/// Grants a ClusterRole to a group.
+#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct GroupBinding {
+    /// The group as the provider names it, without `oidc.groupsPrefix`.
+    #[schemars(length(min = 1, max = 253))]
+    #[x_kube(validation = Rule::new("!self.matches('^(system|kubeadm|guestcluster):|[$][{]')")
+        .message("group must be one of the provider's: it cannot start with system:, kubeadm: or guestcluster:, or contain ${"))]
+    pub group: String,
+    /// A ClusterRole of the guest, such as `cluster-admin`, `edit` or `view`.
+    #[schemars(length(min = 1, max = 200), pattern("^[A-Za-z0-9][-A-Za-z0-9._:]*$"))]
+    pub cluster_role: String,
+}
+
+/// With a class, the operator compares the effective specs instead.
+fn unchanged(value: impl Fn(&str) -> String) -> Rule {
+    let (new, old) = (value("self"), value("oldSelf"));
+    Rule::new(format!(
+        "has(self.classRef) || has(oldSelf.classRef) || ({new}) == ({old})"
+    ))
+}
+
+pub(super) fn same_issuer() -> Rule {
+    let issuer = |spec: &str| {
+        let field = format!("{spec}.security.serviceAccountIssuer");
+        format!("has({spec}.security) && has({field}) ? {field} : ''")
+    };
+    unchanged(issuer).message(
+        "security.serviceAccountIssuer is immutable, because a change would end every token: create a new cluster",
+    )
+}
+
+pub(super) fn same_encryption() -> Rule {
+    let implied = |spec: &str| {
+        format!(
+            "(has(self.controlPlane.encryptionAtRest) && self.controlPlane.encryptionAtRest) || \
+             (has({spec}.security) && has({spec}.security.hardened) && {spec}.security.hardened)"
+        )
+    };
+    unchanged(implied).message(
+        "security.hardened includes encryption at rest, which is immutable: create a new cluster",
+    )
+}
+
+pub(super) fn has_groups_claim() -> Rule {
+    Rule::new(
+        "has(self.classRef) || !has(self.security) || !has(self.security.groupBindings) || \
+         size(self.security.groupBindings) == 0 || !has(self.controlPlane.oidc) || has(self.controlPlane.oidc.groupsClaim)",
+    )
+    .message("security.groupBindings needs the users' groups: set controlPlane.oidc.groupsClaim")
+}

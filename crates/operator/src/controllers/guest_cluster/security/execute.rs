@@ -1,0 +1,41 @@
+//! Answers certificate requests, and publishes an issuer's keys.
+
+use guestcluster_planner::security::SecurityAction;
+use k8s_openapi::api::core::v1::ConfigMap;
+
+use crate::controllers::guest_cluster::execute::objects::Objects;
+use crate::controllers::guest_cluster::guest_clients::GuestWriter;
+use crate::controllers::guest_cluster::state::ClusterState;
+use crate::error::Error;
+
+pub(crate) async fn execute(
+    objects: Objects<'_>,
+    guest: GuestWriter<'_>,
+    action: &SecurityAction,
+    state: &mut ClusterState,
+) -> Result<(), Error> {
+    let (request, type_, message) = match action {
+        SecurityAction::Approve(request) => (
+            request,
+            "Approved",
+            "the names and addresses are the machine's",
+        ),
+        SecurityAction::Deny(request, cause) => (request, "Denied", cause.as_str()),
+        SecurityAction::PublishIssuer(manifest) => {
+            let written = objects
+                .infra
+                .writer
+                .apply(&objects.api::<ConfigMap>(), manifest)
+                .await?;
+            state.security.found.published = Some(Box::new(written));
+            return Ok(());
+        }
+        _ => return Err(Error::Malformed("unknown security action".to_owned())),
+    };
+    (state.security.guest_read, state.security.found.requests) = (None, None);
+    guest
+        .write(state, async |api| {
+            api.answer_request(request, type_, message).await
+        })
+        .await
+}

@@ -1,0 +1,14 @@
+//! What is remembered between reconciles.
+
+use guestcluster_planner::security::SecurityState;
+use guestcluster_shell::clock::Instant;
+
+/// The latest results, and when they were read.
+#[derive(Debug, Default)]
+pub struct State {
+    pub(super) found: SecurityState,
+    pub(super) guest_read: Option<Instant>,
+    pub(super) issuer_read: Option<Instant>,
+    /// The resourceVersions of the CA and service account Secrets.
+    pub(super) versions: [Option<String>; 2],
+}

@@ -1,0 +1,86 @@
+//! What is observed and done for `spec.security`.
+
+use std::collections::BTreeMap;
+
+use guestcluster_pki::RequestedIdentity;
+use k8s_openapi::api::core::v1::ConfigMap;
+use serde_json::Value;
+
+/// Name of the add-on with `spec.security.groupBindings`.
+pub const GROUP_BINDINGS: &str = "builtin.group-bindings";
+
+/// The observed state. `None` means unknown, or not needed.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct SecurityState {
+    /// The requests for kubelet serving certificates that are pending or approved.
+    pub requests: Option<Vec<CertificateRequest>>,
+    /// Why they cannot be listed.
+    pub requests_error: Option<String>,
+    /// Whether the guest has NetworkPolicies.
+    pub has_policies: Option<bool>,
+    /// The PEM certificates of the trusted Kubernetes CAs.
+    pub ca_bundle: Option<String>,
+    /// The trusted service account keys, as JSON Web Keys.
+    pub keys: Option<Vec<BTreeMap<&'static str, String>>>,
+    /// The issuer's ConfigMap. It has no name if it does not exist.
+    pub published: Option<Box<ConfigMap>>,
+}
+
+/// A CertificateSigningRequest for the signer `kubernetes.io/kubelet-serving`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CertificateRequest {
+    /// Name.
+    pub name: String,
+    /// The version that was read.
+    pub resource_version: String,
+    /// The Node whose credentials created it, if any did.
+    pub node: Option<String>,
+    /// What it asks for. `None` if no kubelet would write it that way.
+    pub identity: Option<RequestedIdentity>,
+    /// It has been approved.
+    pub approved: bool,
+}
+
+/// A write for `spec.security`.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub enum SecurityAction {
+    /// Approve this request.
+    Approve(CertificateRequest),
+    /// Deny it for this reason.
+    Deny(CertificateRequest, String),
+    /// Apply the issuer's ConfigMap.
+    PublishIssuer(Value),
+}
+
+impl SecurityAction {
+    pub(crate) const fn kind(&self) -> &'static str {
+        match self {
+            Self::Approve(_) => "ApproveCertificate",
+            Self::Deny(..) => "DenyCertificate",
+            Self::PublishIssuer(_) => "PublishIssuer",
+        }
+    }
+
+    pub(crate) fn subject(&self) -> String {
+        match self {
+            Self::Approve(request) | Self::Deny(request, _) => {
+                format!("guest CSR {:.253}", request.name)
+            }
+            Self::PublishIssuer(object) => format!(
+                "ConfigMap {}",
+                object["metadata"]["name"].as_str().unwrap_or_default()
+            ),
+        }
+    }
+
+    pub(crate) fn describe(&self) -> String {
+        match self {
+            Self::Approve(_) => format!("Approved {}", self.subject()),
+            Self::Deny(_, cause) => format!("Denied {}: {cause}", self.subject()),
+            Self::PublishIssuer(_) => format!("Applied {}", self.subject()),
+        }
+    }
+}

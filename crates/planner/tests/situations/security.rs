@@ -1,0 +1,88 @@
+//! Certificate requests, and the issuer's part in a rotation.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use guestcluster_api::spec::{KubeletCertificates, Rotation, RotationStep};
+use guestcluster_planner::desired::Settings;
+use guestcluster_planner::security::SecurityAction;
+use guestcluster_planner::{Action, Desired, Observed};
+use guestcluster_testkit::pairs::settle;
+use guestcluster_testkit::{World, cluster};
+use k8s_openapi::jiff::SignedDuration;
+use rstest::rstest;
+
+fn guest() -> World {
+    let cluster = cluster("g").control_plane(1).workers("w", 1).with(|spec| {
+        spec.security.kubelet_certificates = Some(KubeletCertificates::Verified);
+        spec.security.service_account_issuer = Some("https://oidc.example/{name}".to_owned());
+    });
+    let mut world = World::new(1, cluster.build());
+    settle(&mut world);
+    assert!(world.is_ready() && !world.has_pending_request());
+    world
+}
+
+fn actions(world: &World, observed: &Observed) -> Vec<Action> {
+    let desired = Desired::parse(world.cluster().unwrap(), &Settings::default()).unwrap();
+    guestcluster_planner::plan(&desired, observed, &world.status(), world.now()).actions
+}
+
+#[rstest]
+#[case::own(Some("g-w-1"), "g-w-1", "g-w-1", "ApproveCertificate")]
+#[case::other_name(Some("g-w-1"), "g-w-1", "g-cp-1", "DenyCertificate")]
+#[case::api_server(Some("g-w-1"), "g-w-1", "kubernetes", "DenyCertificate")]
+#[case::other_address(Some("g-w-1"), "g-w-1", "192.0.2.1", "DenyCertificate")]
+#[case::other_subject(Some("g-w-1"), "g-cp-1", "g-w-1", "DenyCertificate")]
+#[case::not_a_node(None, "g-w-1", "g-w-1", "DenyCertificate")]
+#[case::users_own_node(Some("edge"), "edge", "edge", "")]
+fn approves_only_what_is_the_machines(
+    #[case] sender: Option<&str>,
+    #[case] subject: &str,
+    #[case] san: &str,
+    #[case] expected: &str,
+) {
+    let world = guest();
+    let mut observed = world.observe();
+    let request = &mut observed.security.requests.as_mut().unwrap()[0];
+    (request.approved, request.node) = (false, sender.map(str::to_owned));
+    let identity = request.identity.as_mut().unwrap();
+    identity.subject.common_name = format!("system:node:{subject}");
+    identity.names = vec![san.parse().unwrap()];
+    assert_eq!(
+        actions(&world, &observed)
+            .iter()
+            .map(Action::kind)
+            .collect::<String>(),
+        expected
+    );
+}
+
+#[test]
+fn key_signs_only_after_it_was_published() {
+    let mut world = guest();
+    world.edit(|cluster| {
+        cluster.spec.credentials.rotation = Some(Rotation::new(2, RotationStep::Sign));
+    });
+    settle(&mut world);
+    let credentials = world.status().credentials.unwrap();
+    assert_eq!(
+        (credentials.generation, credentials.also_trusted),
+        (1, Some(2))
+    );
+
+    let mut observed = world.observe();
+    observed.security.keys = Some(
+        ["old", "new"]
+            .map(|id| [("kid", id.to_owned())].into())
+            .into(),
+    );
+    observed.security.published = Some(Box::default());
+    let [Action::Security(SecurityAction::PublishIssuer(map))] = &actions(&world, &observed)[..]
+    else {
+        panic!("the keys are not published");
+    };
+    observed.security.published = serde_json::from_value(map.clone()).unwrap();
+    assert_eq!(actions(&world, &observed), []);
+    world.skip(SignedDuration::from_mins(2));
+    assert_eq!(actions(&world, &observed)[0].kind(), "RotateKeys");
+}
