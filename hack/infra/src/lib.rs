@@ -1,6 +1,7 @@
 //! A local infrastructure cluster on one Linux machine: real Kubernetes and KubeVirt controllers,
 //! and hosts that are either simulated or run all of KubeVirt.
 
+pub mod addon_images;
 pub mod addresses;
 mod build_command;
 pub mod cache;

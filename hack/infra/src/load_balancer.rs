@@ -33,6 +33,15 @@ impl IpPool {
         Some(addresses::load_balancer(index))
     }
 
+    /// Like MetalLB, gives a Service the address that it asks for, or none.
+    fn reserve(&mut self, uid: &str, address: &str) -> Option<Ipv4Addr> {
+        let address: Ipv4Addr = address.parse().ok()?;
+        let index = address.octets()[3];
+        (address == addresses::load_balancer(index)
+            && self.0.entry(index).or_insert_with(|| uid.to_owned()) == uid)
+            .then_some(address)
+    }
+
     fn release(&mut self, uid: &str) {
         self.0.retain(|_, owner| owner != uid);
     }
@@ -70,7 +79,15 @@ pub async fn run(ctx: Arc<InfraContext>) {
 }
 
 async fn assign_ip(ctx: &InfraContext, service: &Service, pool: &mut IpPool) -> bool {
-    let Some(address) = pool.allocate(&service.uid().unwrap_or_default()) else {
+    let uid = service.uid().unwrap_or_default();
+    let requested = service
+        .spec
+        .as_ref()
+        .and_then(|spec| spec.load_balancer_ip.as_ref());
+    if requested.is_some_and(|address| pool.reserve(&uid, address).is_none()) {
+        return false;
+    }
+    let Some(address) = pool.allocate(&uid) else {
         tracing::warn!(
             service = service.name_any(),
             "every load balancer address is in use"

@@ -118,6 +118,22 @@ pub fn ensure_policy_engine(progress: &Progress) -> Result<PathBuf> {
     Ok(root.join("bin/kube-network-policies"))
 }
 
+/// Builds metrics-server unless it is cached. Returns its path and that of its source.
+pub(crate) fn ensure_metrics_server(progress: &Progress) -> Result<(PathBuf, PathBuf)> {
+    const MODULE: Module = Module::plain(
+        "metrics-server",
+        &[catalogue::binary(
+            "metrics-server",
+            "sigs.k8s.io/metrics-server/cmd/metrics-server",
+        )],
+    );
+    let (root, _) = assemble("metrics-server", &[&MODULE], progress)?;
+    Ok((
+        root.join("bin/metrics-server"),
+        build::download(&MODULE, "sigs.k8s.io/metrics-server")?,
+    ))
+}
+
 /// Returns a directory with the Gateway API's CRDs.
 pub fn ensure_gateway_crds(progress: &Progress) -> Result<PathBuf> {
     Ok(assemble("gateway-api", &[&crds::GATEWAY_API], progress)?

@@ -26,11 +26,14 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(parallel, faults),
         scenario!(serial, faults),
         scenario!(load_balancers, faults),
+        scenario!(hardened, faults),
+        scenario!(network_policies, faults),
     ]
 }
 
 /// Builds the suite and its images.
 pub fn prepare(_project: &Path, progress: &Progress) -> Result<()> {
+    guestcluster_infra::tools::ensure_policy_engine(progress)?;
     Suite::ensure(progress).map(drop)
 }
 
@@ -47,11 +50,20 @@ async fn load_balancers(env: &TestEnv) -> Result<()> {
     run(env, "balanced", "Feature: containsAny LoadBalancer", 4).await
 }
 
+async fn hardened(env: &TestEnv) -> Result<()> {
+    run(env, "hardened", "Conformance && !Serial", 10).await
+}
+
+async fn network_policies(env: &TestEnv) -> Result<()> {
+    run(env, "policies", "Feature: consistsOf NetworkPolicy", 6).await
+}
+
 /// Creates the guest `name`, and runs the tests with these labels in it.
 async fn run(env: &TestEnv, name: &str, labels: &str, processes: u32) -> Result<()> {
     let suite = tokio::task::block_in_place(|| Suite::ensure(&Progress::detect()))?;
     let registry = Registry::start()?;
     suite.push_images(&registry).await?;
+    guestcluster_infra::addon_images::push_policy_engine(&registry).await?;
     let cluster = Cluster::new(env, "conformance", name);
     let mut spec = json!({
         "controlPlane": { "replicas": 1 },
@@ -62,10 +74,27 @@ async fn run(env: &TestEnv, name: &str, labels: &str, processes: u32) -> Result<
         // Some serial tests fill half of the Nodes. Two cores cannot start 100 Pods in time.
         spec["node"]["kubelet"] = json!({ "maxPods": 30 });
     }
+    if name == "hardened" {
+        spec["security"] = json!({ "hardened": true, "networkPolicies": true });
+    }
     cluster.apply(2, &spec).await?;
     cluster.wait_until_healthy(1, 2).await?;
+    if name == "policies" {
+        crate::security::enforce_policies(&cluster).await?;
+    }
 
-    let dir = env.infra()?.run_dir().logs().join(name);
+    run_suite(&cluster, &suite, labels, processes).await?;
+    cluster.settle().await?;
+    cluster.delete().await
+}
+
+async fn run_suite(
+    cluster: &Cluster<'_>,
+    suite: &Suite,
+    labels: &str,
+    processes: u32,
+) -> Result<()> {
+    let dir = cluster.env.infra()?.run_dir().logs().join(cluster.name);
     fs::create_dir_all(&dir)?;
     let kubeconfig = serde_json::to_vec(&cluster.kubeconfig().await?)?;
     fs::write(dir.join("kubeconfig"), kubeconfig)?;
@@ -105,8 +134,7 @@ async fn run(env: &TestEnv, name: &str, labels: &str, processes: u32) -> Result<
     let report = fs::read(dir.join("report.json")).context("the suite wrote no report")?;
     judge(&serde_json::from_slice(&report)?)?;
     ensure!(status.success(), "ginkgo failed: {status}");
-    cluster.settle().await?;
-    cluster.delete().await
+    Ok(())
 }
 
 /// Prints the counts of Ginkgo's report. Fails unless every test that it selected has passed.

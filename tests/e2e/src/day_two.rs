@@ -1,7 +1,7 @@
 //! Group `day-two`: one guest in three racks loses its operator, hibernates and changes its keys.
 
 mod placement;
-mod rotation;
+pub(crate) mod rotation;
 
 use anyhow::{Result, bail, ensure};
 use k8s_openapi::api::core::v1::Node;

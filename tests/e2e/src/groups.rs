@@ -58,6 +58,8 @@ pub fn all() -> Vec<Group> {
         Group::new("conformance", crate::conformance::scenarios, 20)
             .split_at("serial", 20)
             .split_at("load_balancers", 17)
+            .split_at("hardened", 20)
+            .split_at("network_policies", 15)
             .rig(|options| options.hosts = 3)
             .prepare(crate::conformance::prepare)
             .timeout(60),
@@ -106,6 +108,9 @@ pub fn all() -> Vec<Group> {
             .split_at("interrupted_gameday_cleans_up", 15)
             .prepare(crate::platform::monitoring::prepare)
             .timeout(20),
+        Group::new("security", crate::security::scenarios, 18)
+            .prepare(|_, progress| guestcluster_infra::addon_images::ensure(progress))
+            .timeout(30),
         Group::new("settings", crate::settings::scenarios, 5),
         // It leaves classes, devices and huge pages behind, so it gets its own infrastructure.
         Group::new("examples", crate::examples::scenarios, 10)

@@ -33,6 +33,7 @@ mod operations;
 pub mod platform;
 pub mod prober;
 pub mod safety;
+mod security;
 pub mod sequences;
 pub mod services;
 pub mod settings;

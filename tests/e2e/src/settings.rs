@@ -4,7 +4,7 @@
 mod api_server;
 mod machine;
 mod node;
-mod services;
+pub(crate) mod services;
 
 use k8s_openapi::jiff::Timestamp;
 use serde_json::json;

@@ -8,7 +8,7 @@ use kube::config::AuthInfo;
 use kube::{Api, Config};
 use serde_json::{Value, from_value, json};
 
-use super::{NAME, cluster, ensure_accepted, ensure_refused};
+use super::{cluster, ensure_accepted, ensure_refused};
 use crate::backup::restore::{back_up, ensure_marker, restore, write_marker};
 use crate::backup::storage;
 use crate::cluster::{Cluster, READY_TIMEOUT};
@@ -17,8 +17,19 @@ use crate::prober::Prober;
 use crate::wait::until;
 
 /// Runs `kubectl guestcluster rotate`, and waits for the end of the step.
-async fn step(cluster: &Cluster<'_>, flags: &[&str], control_plane: usize) -> Result<()> {
-    let command = ["rotate", NAME, "-n", NAME, "--yes", "--no-wait"];
+pub(crate) async fn step(
+    cluster: &Cluster<'_>,
+    flags: &[&str],
+    control_plane: usize,
+) -> Result<()> {
+    let command = [
+        "rotate",
+        cluster.name,
+        "-n",
+        cluster.namespace,
+        "--yes",
+        "--no-wait",
+    ];
     let text = cluster.env.plugin(&[&command, flags].concat()).await?;
     println!(
         "  {}",

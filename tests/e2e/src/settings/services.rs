@@ -93,7 +93,8 @@ impl Server {
         Ok((Self::https(env, "issuer", documents).await?, token))
     }
 
-    async fn https(env: &TestEnv, service: &str, documents: Value) -> anyhow::Result<Self> {
+    /// A static server of JSON documents by path.
+    pub async fn https(env: &TestEnv, service: &str, documents: Value) -> anyhow::Result<Self> {
         let directory = pki(env, service)?;
         let leaf = Leaf {
             certificate: directory.join("server.crt"),
