@@ -1,6 +1,6 @@
 //! Makes a control-plane machine trust a second generation of CAs and keys (ADR 8).
 
-use guestcluster_pki::{Certificate, ClusterPki};
+use guestcluster_pki::{Certificate, CertificateAuthority, ClusterPki};
 use serde_json::json;
 
 use crate::cloud_config::File;
@@ -10,7 +10,10 @@ use crate::restore::KUBEADM_STEP;
 
 const SCRIPT: &str = "/usr/local/lib/guestcluster/cross-sign";
 
-/// The public parts of the generation that a machine trusts but does not sign with.
+/// Removed with the other inputs when the bootstrap ends.
+const ISSUERS: &str = "/run/guestcluster/issuers";
+
+/// The generation that a machine trusts but does not sign with.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct OtherGeneration {
@@ -19,15 +22,60 @@ pub struct OtherGeneration {
     signer: Certificate,
     /// What to append to the files in the PKI directory.
     trusted: [(&'static str, String); 4],
-    /// The machine's own CAs, certified by the other generation's.
-    cross_signed: [(&'static str, Certificate); 2],
+    /// For the Kubernetes CA and etcd's, by directory.
+    links: [(&'static str, Link); 2],
+}
+
+/// Makes a machine's certificates valid under both generations of one CA.
+#[derive(Clone, Debug)]
+struct Link {
+    /// Their issuer, certified by the generation that does not issue them.
+    cross_signed: Certificate,
+    /// The other generation. It issues them if it cannot certify a CA.
+    issuer: Option<CertificateAuthority>,
+}
+
+impl Link {
+    fn new(
+        own: &CertificateAuthority,
+        other: &CertificateAuthority,
+        own_is_old: bool,
+        now: i64,
+    ) -> Result<Self, guestcluster_pki::Error> {
+        let is_reversed = other.signs_only_leaves()?;
+        let (root, issuer) = if is_reversed {
+            (own, other)
+        } else {
+            (other, own)
+        };
+        // Anyone can keep this certificate. It must not make the old clients valid after the rotation.
+        let cross_signed = if own_is_old == is_reversed {
+            root.cross_sign(issuer, now)?
+        } else {
+            root.cross_sign_for_servers(issuer, now)?
+        };
+        Ok(Self {
+            cross_signed,
+            issuer: is_reversed.then(|| other.clone()),
+        })
+    }
 }
 
 impl OtherGeneration {
-    /// Cross-signs the CAs of `own`. `now` is in Unix seconds.
+    /// For a machine whose `own` generation is the new one. `now` is in Unix seconds.
     pub fn new(
         own: &ClusterPki,
         other: &ClusterPki,
+        now: i64,
+    ) -> Result<Self, guestcluster_pki::Error> {
+        Self::between(own, other, false, now)
+    }
+
+    /// Cross-signs the CAs of the two generations.
+    pub fn between(
+        own: &ClusterPki,
+        other: &ClusterPki,
+        own_is_old: bool,
         now: i64,
     ) -> Result<Self, guestcluster_pki::Error> {
         Ok(Self {
@@ -42,15 +90,12 @@ impl OtherGeneration {
                 ),
                 ("sa.pub", other.service_account.public_pem().to_owned()),
             ],
-            cross_signed: [
+            links: [
                 (
-                    "cross-signed.crt",
-                    other.kubernetes.cross_sign(&own.kubernetes, now)?,
+                    "",
+                    Link::new(&own.kubernetes, &other.kubernetes, own_is_old, now)?,
                 ),
-                (
-                    "etcd/cross-signed.crt",
-                    other.etcd.cross_sign(&own.etcd, now)?,
-                ),
+                ("etcd/", Link::new(&own.etcd, &other.etcd, own_is_old, now)?),
             ],
         })
     }
@@ -74,8 +119,21 @@ impl OtherGeneration {
             }
         }
         files.push(File::public(SCRIPT, include_str!("scripts/cross-sign.sh")));
-        for (name, certificate) in &self.cross_signed {
-            files.push(File::public(&format!("{PKI}/{name}"), certificate.pem()));
+        for (dir, link) in &self.links {
+            files.push(File::public(
+                &format!("{PKI}/{dir}cross-signed.crt"),
+                link.cross_signed.pem(),
+            ));
+            if let Some(ca) = &link.issuer {
+                files.push(File::public(
+                    &format!("{ISSUERS}/{dir}ca.crt"),
+                    ca.certificate().pem(),
+                ));
+                files.push(File::secret(
+                    &format!("{ISSUERS}/{dir}ca.key"),
+                    ca.key().expose_pem(),
+                ));
+            }
         }
         // kube-controller-manager does not start if its signing file has two certificates.
         if !self.has_custom_signer {

@@ -99,12 +99,37 @@ impl EncryptionKey {
 impl CertificateAuthority {
     /// Certifies another CA. A server that presents the result is accepted by clients of either.
     pub fn cross_sign(&self, other: &Self, now: i64) -> Result<Certificate, Error> {
+        self.certify(other, Vec::new(), now)
+    }
+
+    /// Like [`Self::cross_sign`], but no client certificate of `other` is accepted through the result.
+    pub fn cross_sign_for_servers(&self, other: &Self, now: i64) -> Result<Certificate, Error> {
+        self.certify(other, vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth], now)
+    }
+
+    /// Returns whether the CA has `pathlen:0`, as those of Cluster API do.
+    pub fn signs_only_leaves(&self) -> Result<bool, Error> {
+        let block = pem::single(
+            self.certificate().pem(),
+            "the certificate",
+            &["CERTIFICATE"],
+        )?;
+        let certificate = parse(&block.der)?;
+        let constraints = certificate.basic_constraints().ok().flatten();
+        Ok(constraints.is_some_and(|found| found.value.path_len_constraint == Some(0)))
+    }
+
+    fn certify(
+        &self,
+        other: &Self,
+        usages: Vec<rcgen::ExtendedKeyUsagePurpose>,
+        now: i64,
+    ) -> Result<Certificate, Error> {
         let der =
             |ca: &Self| pem::single(ca.certificate().pem(), "the certificate", &["CERTIFICATE"]);
         let (own_der, other_der) = (der(self)?, der(other)?);
         let (own, subject) = (parse(&own_der.der)?, parse(&other_der.der)?);
-        let constraints = own.basic_constraints().ok().flatten();
-        if constraints.is_some_and(|found| found.value.path_len_constraint == Some(0)) {
+        if self.signs_only_leaves()? {
             return Err(Error::Generation(
                 "the CA has pathlen:0, so it cannot certify another".to_owned(),
             ));
@@ -121,6 +146,7 @@ impl CertificateAuthority {
             KeyUsagePurpose::DigitalSignature,
             KeyUsagePurpose::KeyCertSign,
         ];
+        params.extended_key_usages = usages;
         params.use_authority_key_identifier_extension = true;
         for extension in subject.extensions() {
             if let ParsedExtension::SubjectKeyIdentifier(id) = extension.parsed_extension() {

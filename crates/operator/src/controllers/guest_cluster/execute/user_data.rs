@@ -182,11 +182,14 @@ async fn add_keys(
         let (key, others) = secrets.encryption_keys()?;
         (api_server.encryption_key, api_server.decryption_keys) = (Some(key), others);
     }
-    if Keys::parse(request.metadata["labels"][labels::KEYS].as_str())
-        .other
-        .is_some()
-    {
-        let other = OtherGeneration::new(&pki, &secrets.pki(true)?, run.now.as_second());
+    let keys = Keys::parse(request.metadata["labels"][labels::KEYS].as_str());
+    if let Some(generation) = keys.other {
+        let other = OtherGeneration::between(
+            &pki,
+            &secrets.pki(true)?,
+            keys.signing < generation,
+            run.now.as_second(),
+        );
         let other = options
             .other_generation
             .insert(other.map_err(Error::Minting)?);
