@@ -125,6 +125,12 @@ spec:
                     x-kubernetes-list-map-keys:
                     - name
                     x-kubernetes-list-type: map
+                  networkPoliciesImage:
+                    description: Overrides the image of kube-network-policies. A change is applied in place.
+                    maxLength: 500
+                    nullable: true
+                    pattern: ^[-A-Za-z0-9._:/@]+$
+                    type: string
                 type: object
                 x-kubernetes-validations:
                 - message: "flannel needs kube-proxy: with kubeProxy: false, set cni: None and supply a CNI that replaces it"
@@ -1513,6 +1519,9 @@ spec:
                     default: false
                     description: "Mirror each such Service to the infrastructure cluster, whose load balancer assigns the\naddress. Turning this off releases the addresses."
                     type: boolean
+                  fixedAddresses:
+                    description: "Give a Service the address in its `spec.loadBalancerIP`. The namespace's annotation\n`guestcluster.dev/load-balancer-addresses` must list it."
+                    type: boolean
                 type: object
               maintenance:
                 default:
@@ -2142,6 +2151,56 @@ spec:
                 nullable: true
                 pattern: ^[0-8][-0-9]{9}[Tt][0-9:]{8}([.][0-9]{1,9})?([Zz]|[-+][01][0-9]:[0-5][0-9])$
                 type: string
+              security:
+                description: Policy, identity and hardening inside the guest.
+                properties:
+                  groupBindings:
+                    description: ClusterRoles for groups of the OIDC provider.
+                    items:
+                      description: Grants a ClusterRole to a group.
+                      properties:
+                        clusterRole:
+                          description: A ClusterRole of the guest, such as `cluster-admin`, `edit` or `view`.
+                          maxLength: 200
+                          minLength: 1
+                          pattern: ^[A-Za-z0-9][-A-Za-z0-9._:]*$
+                          type: string
+                        group:
+                          description: The group as the provider names it, without `oidc.groupsPrefix`.
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                          x-kubernetes-validations:
+                          - message: "group must be one of the provider's: it cannot start with system:, kubeadm: or guestcluster:, or contain ${"
+                            rule: "!self.matches('^(system|kubeadm|guestcluster):|[$][{]')"
+                      required:
+                      - clusterRole
+                      - group
+                      type: object
+                    maxItems: 64
+                    type: array
+                  hardened:
+                    description: "Apply the CIS Kubernetes Benchmark. That includes encryption at rest, so it can be changed only\non a guest with `controlPlane.encryptionAtRest`. A change replaces all machines."
+                    type: boolean
+                  kubeletCertificates:
+                    description: The serving certificates of kubelets.
+                    enum:
+                    - Signed
+                    - Verified
+                    nullable: true
+                    type: string
+                  networkPolicies:
+                    description: "Enforce the guest's NetworkPolicies with kube-network-policies. Has no effect with\n`addons.cni: None`."
+                    type: boolean
+                  serviceAccountIssuer:
+                    description: "HTTPS URL in the `iss` claim of service account tokens. `{namespace}` and `{name}` stand for\nthe GuestCluster's. The ConfigMap `<cluster>-issuer` has the documents to serve there. Immutable."
+                    maxLength: 253
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: serviceAccountIssuer must be an HTTPS URL without a query or a trailing slash, such as https://oidc.example.com/{namespace}/{name}
+                      rule: self.matches('^https://([-a-z0-9.]|[{]name(space)?[}])+(:[0-9]{1,5})?(/([-A-Za-z0-9._~]|[{]name(space)?[}])+)*$')
+                type: object
               tenant:
                 description: "Tenant that owns the cluster, used for labels, quotas and policies. Default: the namespace.\nImmutable."
                 maxLength: 63
@@ -3146,6 +3205,12 @@ spec:
               rule: self.profile != 'Lab' || !has(self.controlPlane.replicas) || self.controlPlane.replicas == 1
             - message: "credentials.rotation.step Drop must follow Sign of the same generation: set step: Sign, and renew your kubeconfigs and tokens first"
               rule: "!(has(self.credentials) && has(self.credentials.rotation)) || self.credentials.rotation.step != 'Drop' || (has(oldSelf.credentials) && has(oldSelf.credentials.rotation) && (self.credentials.rotation.generation < oldSelf.credentials.rotation.generation || (self.credentials.rotation.generation == oldSelf.credentials.rotation.generation && oldSelf.credentials.rotation.step != 'Trust')))"
+            - message: "security.serviceAccountIssuer is immutable, because a change would end every token: create a new cluster"
+              rule: "has(self.classRef) || has(oldSelf.classRef) || (has(self.security) && has(self.security.serviceAccountIssuer) ? self.security.serviceAccountIssuer : '') == (has(oldSelf.security) && has(oldSelf.security.serviceAccountIssuer) ? oldSelf.security.serviceAccountIssuer : '')"
+            - message: "security.hardened includes encryption at rest, which is immutable: create a new cluster"
+              rule: has(self.classRef) || has(oldSelf.classRef) || ((has(self.controlPlane.encryptionAtRest) && self.controlPlane.encryptionAtRest) || (has(self.security) && has(self.security.hardened) && self.security.hardened)) == ((has(self.controlPlane.encryptionAtRest) && self.controlPlane.encryptionAtRest) || (has(oldSelf.security) && has(oldSelf.security.hardened) && oldSelf.security.hardened))
+            - message: "security.groupBindings needs the users' groups: set controlPlane.oidc.groupsClaim"
+              rule: has(self.classRef) || !has(self.security) || !has(self.security.groupBindings) || size(self.security.groupBindings) == 0 || !has(self.controlPlane.oidc) || has(self.controlPlane.oidc.groupsClaim)
             - message: tenant is immutable, because it is a label on every machine
               rule: "has(self.tenant) ? has(oldSelf.tenant) && self.tenant == oldSelf.tenant : !has(oldSelf.tenant)"
             - message: "spec.version is required: set it, or set classRef"
@@ -3547,6 +3612,11 @@ spec:
                     minimum: 0.0
                     nullable: true
                     type: integer
+                  certificateAuthority:
+                    description: "With `controlPlane.oidc`: the PEM certificates of the trusted CAs, for users' kubeconfigs."
+                    maxLength: 32768
+                    nullable: true
+                    type: string
                   generation:
                     default: 0
                     description: Generation of the CAs and keys that sign.

@@ -539,6 +539,11 @@ spec:
                         x-kubernetes-list-map-keys:
                         - name
                         x-kubernetes-list-type: map
+                      networkPoliciesImage:
+                        maxLength: 500
+                        nullable: true
+                        pattern: ^[-A-Za-z0-9._:/@]+$
+                        type: string
                     type: object
                   backup:
                     nullable: true
@@ -1473,6 +1478,8 @@ spec:
                     properties:
                       enabled:
                         type: boolean
+                      fixedAddresses:
+                        type: boolean
                     type: object
                   maintenance:
                     properties:
@@ -1852,6 +1859,47 @@ spec:
                         - Move
                         - Report
                         type: string
+                    type: object
+                  security:
+                    properties:
+                      groupBindings:
+                        items:
+                          properties:
+                            clusterRole:
+                              maxLength: 200
+                              minLength: 1
+                              pattern: ^[A-Za-z0-9][-A-Za-z0-9._:]*$
+                              type: string
+                            group:
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                              x-kubernetes-validations:
+                              - message: "group must be one of the provider's: it cannot start with system:, kubeadm: or guestcluster:, or contain ${"
+                                rule: "!self.matches('^(system|kubeadm|guestcluster):|[$][{]')"
+                          required:
+                          - clusterRole
+                          - group
+                          type: object
+                        maxItems: 64
+                        type: array
+                      hardened:
+                        type: boolean
+                      kubeletCertificates:
+                        enum:
+                        - Signed
+                        - Verified
+                        nullable: true
+                        type: string
+                      networkPolicies:
+                        type: boolean
+                      serviceAccountIssuer:
+                        maxLength: 253
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: serviceAccountIssuer must be an HTTPS URL without a query or a trailing slash, such as https://oidc.example.com/{namespace}/{name}
+                          rule: self.matches('^https://([-a-z0-9.]|[{]name(space)?[}])+(:[0-9]{1,5})?(/([-A-Za-z0-9._~]|[{]name(space)?[}])+)*$')
                     type: object
                   topology:
                     enum:

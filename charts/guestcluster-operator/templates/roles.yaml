@@ -102,6 +102,10 @@ rules:
   - apiGroups: [""]
     resources: ["configmaps"]
     verbs: ["get"]
+  # publish the keys of service account issuers
+  - apiGroups: [""]
+    resources: ["configmaps"]
+    verbs: ["create", "patch"]
   # find volumes, wait for deletion, label retained PVCs, hold a restore's snapshot
   - apiGroups: [""]
     resources: ["persistentvolumeclaims"]

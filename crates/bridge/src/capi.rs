@@ -16,7 +16,7 @@ pub const BOOTSTRAP: &str = "bootstrap.cluster.x-k8s.io";
 pub const CONTROL_PLANE: &str = "controlplane.cluster.x-k8s.io";
 
 /// Label on a CRD that implements Cluster API's v1beta2 contract.
-pub const NEW_CONTRACT: &str = "cluster.x-k8s.io/v1beta2";
+pub const NEW_CONTRACT: &str = guestcluster_foreign::capk::contract::LABEL;
 /// Label on the Machines of a control plane.
 pub const CONTROL_PLANE_MACHINE: &str = "cluster.x-k8s.io/control-plane";
 /// Label on a Machine or MachineSet: its MachineDeployment.

@@ -8,6 +8,7 @@ mod check;
 mod columns;
 mod completion;
 mod connection;
+mod contract;
 mod create;
 mod describe;
 mod export;
@@ -67,6 +68,7 @@ enum Command {
     Resume(hibernate::Resume),
     Rotate(rotate::Options),
     Undrain(undrain::Options),
+    Contract(contract::Options),
 }
 
 fn main() -> ExitCode {
@@ -133,6 +135,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
             Command::Hibernate(options) => options.run(&arguments.connection).await,
             Command::Resume(options) => options.run(&arguments.connection).await,
             Command::Rotate(options) => rotate::run(&arguments.connection, options).await,
+            Command::Contract(options) => contract::run(&arguments.connection, options).await,
             Command::Undrain(options) => undrain::run(&arguments.connection, options).await,
             Command::Map(options) => map::run(&arguments.connection, options).await,
         }?;

@@ -3,6 +3,8 @@
 //! CAPK v0.11 and its main branch use different schemas under this version. The fields that differ,
 //! conditions and failure domains, stay untyped.
 
+pub mod contract;
+
 use std::collections::BTreeMap;
 
 use kube::CustomResource;

@@ -6,19 +6,18 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use guestcluster_foreign::capk::contract::{CAPK_LEASE, active_holder};
 use guestcluster_shell::clock::now;
 use k8s_openapi::api::coordination::v1::Lease;
-use k8s_openapi::jiff::{SignedDuration, Timestamp};
+
 use kube::api::ListParams;
-use kube::{Api, Client, ResourceExt};
+use kube::{Api, Client};
 use tracing::{info, warn};
 
 use crate::mutex::lock;
 
-const LEASE: &str = "controller-leader-election-capk";
 /// A starting manager is detected within two intervals.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
-const DEFAULT_LEASE_SECONDS: i32 = 15;
 
 /// A shared handle to the detection result.
 #[derive(Clone, Debug, Default)]
@@ -52,7 +51,7 @@ impl CapkDetector {
     /// Polls the Lease forever.
     pub async fn watch(self, client: Client) {
         let api = Api::<Lease>::all(client);
-        let params = ListParams::default().fields(&format!("metadata.name={LEASE}"));
+        let params = ListParams::default().fields(CAPK_LEASE);
         loop {
             match api.list(&params).await {
                 Ok(leases) => self.set(leases.iter().find_map(|lease| active_holder(lease, now()))),
@@ -78,26 +77,9 @@ impl CapkDetector {
     }
 }
 
-/// Describes the Lease and its holder, unless the Lease is released or expired.
-fn active_holder(lease: &Lease, now: Timestamp) -> Option<String> {
-    let spec = lease.spec.as_ref()?;
-    let holder = spec
-        .holder_identity
-        .as_deref()
-        .filter(|holder| !holder.is_empty())?;
-    let renewed = spec.renew_time.as_ref()?.0;
-    let seconds = spec.lease_duration_seconds.unwrap_or(DEFAULT_LEASE_SECONDS);
-    let is_held = now.duration_since(renewed) < SignedDuration::from_secs(seconds.into());
-    is_held.then(|| {
-        format!(
-            "Lease {}/{LEASE} held by {holder}",
-            lease.namespace().unwrap_or_default()
-        )
-    })
-}
-
 #[cfg(test)]
 mod tests {
+    use k8s_openapi::jiff::Timestamp;
     use serde_json::json;
 
     use super::*;
@@ -106,7 +88,7 @@ mod tests {
     fn ignores_expired_and_released_leases() {
         let renewed = |holder: &str, time: &str| -> Lease {
             serde_json::from_value(json!({
-                "metadata": { "name": LEASE, "namespace": "capk-system" },
+                "metadata": { "namespace": "capk-system" },
                 "spec": {
                     "holderIdentity": holder, "leaseDurationSeconds": 15,
                     "renewTime": time,

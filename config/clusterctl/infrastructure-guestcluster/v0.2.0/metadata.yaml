@@ -1,5 +1,4 @@
-# Which contract of Cluster API each series of releases serves: that of the kinds that it brings, which are those
-# of CAPK 0.11.
+# Which contract of Cluster API each series of releases serves.
 apiVersion: clusterctl.cluster.x-k8s.io/v1alpha3
 kind: Metadata
 releaseSeries:
@@ -8,4 +7,4 @@ releaseSeries:
     contract: v1beta1
   - major: 0
     minor: 2
-    contract: v1beta1
+    contract: v1beta2

@@ -64,7 +64,7 @@ pub struct GroupBinding {
     /// The group as the provider names it, without `oidc.groupsPrefix`.
     #[schemars(length(min = 1, max = 253))]
     #[x_kube(validation = Rule::new("!self.matches('^(system|kubeadm|guestcluster):|[$][{]')")
-        .message("group must be one of the provider's: it cannot start with system:, kubeadm: or guestcluster:, or contain ${"))]
+        .message("group must be one of the provider's: it cannot start with system:, kubeadm: or guestcluster:, or contain a variable"))]
     pub group: String,
     /// A ClusterRole of the guest, such as `cluster-admin`, `edit` or `view`.
     #[schemars(length(min = 1, max = 200), pattern("^[A-Za-z0-9][-A-Za-z0-9._:]*$"))]

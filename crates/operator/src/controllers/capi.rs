@@ -62,10 +62,8 @@ const STATUS_DELAY: Duration = Duration::from_secs(10);
 
 /// State shared by all reconciles.
 struct Context {
-    /// Schema of the CAPK CRDs.
-    schema: Schema,
-    /// Cluster API contract that the CRDs declare.
-    contract: Schema,
+    /// Schema of the CAPK CRDs, and the contract that they declare.
+    schemas: std::sync::Mutex<(Schema, Schema)>,
     stores: Stores,
     queue: Queue<NamespacedName>,
     /// The management cluster, which is also the default infrastructure cluster.

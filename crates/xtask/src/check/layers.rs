@@ -112,7 +112,7 @@ const LAYERS: &[Layer] = &[
         ],
     ),
     // Without the planner, so that a first `cargo xtask` starts soon.
-    with_io("xtask", &["api", "infra"]),
+    with_io("xtask", &["api", "foreign", "infra"]),
 ];
 
 /// Crates allowed as a dev-dependency everywhere.

@@ -50,8 +50,7 @@ pub(super) fn providers(input: &Input<'_>, verdict: &mut Verdict) {
         verdict.add(
             Reason::ClusterClass,
             kind_and_name(cluster),
-            "uses a ClusterClass, whose controller would revert the adoption's changes",
-            USE_PROVIDER,
+            "uses a ClusterClass, whose controller would revert the adoption's changes", format!("Cluster API does not let you remove spec.topology, so move the workloads to a new GuestCluster, or {USE_PROVIDER}"),
         );
     }
     control_plane(input, cluster, verdict);
@@ -179,8 +178,7 @@ fn infrastructure(input: &Input<'_>, cluster: &Value, verdict: &mut Verdict) {
             Reason::OtherInfrastructure,
             kind_and_name(object),
             "uses an external infrastructure cluster (infraClusterSecretRef), which a \
-             GuestCluster does not support",
-            "keep it on Cluster API",
+             GuestCluster does not support", "create a GuestCluster in the infrastructure cluster and move the workloads, or keep it on Cluster API",
         );
     }
 }
@@ -199,8 +197,7 @@ fn bootstrap(input: &Input<'_>, verdict: &mut Verdict) {
             verdict.add(
                 Reason::BootstrapProvider,
                 kind_and_name(object),
-                format!("bootstrap config kind is {kind:?}, but only kubeadm is supported"),
-                USE_PROVIDER,
+                format!("bootstrap config kind is {kind:?}, but only kubeadm is supported"), format!("replace it with a MachineDeployment that has a KubeadmConfigTemplate, or {USE_PROVIDER}"),
             );
         }
         let kind = text(object, &format!("{spec}/infrastructureRef/kind")).unwrap_or_default();

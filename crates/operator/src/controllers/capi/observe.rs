@@ -53,8 +53,8 @@ impl Context {
             self.observe_machine(object, cached, state)
         };
         let mut observed = Observed {
-            dialect: self.schema,
-            contract: self.contract,
+            dialect: self.schemas().0,
+            contract: self.schemas().1,
             namespace: key.namespace.to_string(),
             name: key.name.to_string(),
             cluster: cluster.map(|cluster| (*cluster).clone()),

@@ -102,8 +102,7 @@ pub async fn serve(config: ProviderConfig, health: &Health, shutdown: &Shutdown)
     let stores = Stores::new(&mut watches);
     let local = InfraCluster::local(&config.client, &stores, &mut watches, &writer);
     let context = Context {
-        schema,
-        contract,
+        schemas: Mutex::new((schema, contract)),
         queue: queues.clusters.clone(),
         expectations: stores.expectations(),
         stores,
@@ -135,7 +134,7 @@ pub async fn serve(config: ProviderConfig, health: &Health, shutdown: &Shutdown)
             queue: queues.clusters.clone(),
             capk: context.capk.clone(),
         });
-        run_controllers(&context, queues, health, shutdown).await;
+        run_controllers(&context, &config.client, queues, health, shutdown).await;
     };
     tokio::select! {
         // Only `work` completes, on shutdown.
@@ -181,7 +180,14 @@ async fn wait_for_crds(
     }
 }
 
-async fn run_controllers(context: &Context, queues: Queues, health: &Health, shutdown: &Shutdown) {
+async fn run_controllers(
+    context: &Context,
+    client: &Client,
+    queues: Queues,
+    health: &Health,
+    shutdown: &Shutdown,
+) {
+    let follow = context.follow_crds(client, queues.templates.clone());
     let jitter = || Jitter::from_seed(rand::random());
     let clusters = Loop::new(queues.clusters, Limits::default(), jitter())
         .fair_by(|key| &key.namespace)
@@ -190,8 +196,12 @@ async fn run_controllers(context: &Context, queues: Queues, health: &Health, shu
     let reconcile_cluster = |key: NamespacedName| async move { context.reconcile(&key).await };
     let reconcile_template =
         |key: NamespacedName| async move { context.reconcile_template(&key).await };
-    tokio::join!(
+    let loops = futures::future::join(
         clusters.run(shutdown, reconcile_cluster),
-        templates.run(shutdown, reconcile_template)
+        templates.run(shutdown, reconcile_template),
     );
+    tokio::select! {
+        _ = loops => {}
+        () = follow => {}
+    }
 }

@@ -2,14 +2,17 @@
 
 use guestcluster_bridge::capi as names;
 use guestcluster_bridge::serve::{Schema, capacity};
+use guestcluster_foreign::capk::contract::POLL_SECONDS;
 use guestcluster_foreign::capk::{KubevirtMachineTemplate, KubevirtMachineTemplateStatus};
 use guestcluster_shell::NamespacedName;
+use guestcluster_shell::queue::Queue;
 use guestcluster_shell::queue::Requeue;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::{Api, Client, ResourceExt};
 
 use super::{CAPK_RETRY, Context};
 use crate::error::Error;
+use crate::mutex::lock;
 
 /// The Cluster API version that the operator reads.
 const CORE_VERSION: &str = "v1beta2";
@@ -80,13 +83,42 @@ fn schema(crd: &CustomResourceDefinition) -> Schema {
 }
 
 impl Context {
+    pub(super) fn schemas(&self) -> Schemas {
+        *lock(&self.schemas)
+    }
+
+    /// Reconciles everything again whenever the schema or the contract changes. Never returns.
+    pub(super) async fn follow_crds(&self, client: &Client, templates: Queue<NamespacedName>) {
+        let crds = Api::<CustomResourceDefinition>::all(client.clone());
+        let (name, mut known) = (format!("kubevirtmachines.{}", names::INFRASTRUCTURE), None);
+        loop {
+            tokio::time::sleep(std::time::Duration::from_secs(POLL_SECONDS)).await;
+            if let Ok(crd) = crds.get_metadata(&name).await
+                && crd.resource_version() != known
+                && let Ok(Ok(found)) = discover_schemas(client).await
+            {
+                known = crd.resource_version();
+                if std::mem::replace(&mut *lock(&self.schemas), found) == found {
+                    continue;
+                }
+                tracing::info!(schema = ?found.0, contract = ?found.1, "the CAPK CRDs have changed");
+                for cluster in self.stores.clusters.all() {
+                    self.queue.add(NamespacedName::of(&*cluster));
+                }
+                for template in self.stores.templates.all() {
+                    templates.add(NamespacedName::of(&*template));
+                }
+            }
+        }
+    }
+
     /// Writes `status.capacity`, which the autoscaler needs to scale from zero.
     pub(super) async fn reconcile_template(&self, key: &NamespacedName) -> Result<Requeue, Error> {
         let Some(template) = self.stores.templates.get(key) else {
             return Ok(Requeue::Gone);
         };
         // The v1beta1 schema has no capacity field.
-        if self.schema == Schema::V1Beta1 {
+        if self.schemas().0 == Schema::V1Beta1 {
             return Ok(Requeue::OnChange);
         }
         if self.capk.blocker().is_some() {
