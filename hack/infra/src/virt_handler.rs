@@ -25,6 +25,7 @@ use crate::machine::{PowerState, imported_image};
 use crate::node_image::NodeImage;
 use crate::vms::VmConfig;
 
+mod container_disk;
 mod io_error;
 mod machine_spec;
 mod migratable;
@@ -180,14 +181,26 @@ impl VmiWorker {
         let machine = if self.ctx.uses_fake_vms(&namespace) {
             None
         } else {
-            let manifest = to_json(&vmi);
+            let mut manifest = to_json(&vmi);
+            let scratch = container_disk::prepare(&self.ctx, &mut manifest, &uid)?;
             let secrets = self.secrets(&namespace, &seed::secrets(&manifest)).await?;
             let nics = multus::nics(&self.ctx.clients.admin, pod).await?;
             let inputs = machine_spec::MachineInputs {
                 namespace: &namespace,
                 address,
-                image: &|disk| self.image(disk),
-                disk: &|pvc| self.disk(&namespace, pvc),
+                image: &|disk| {
+                    scratch
+                        .as_ref()
+                        .map_or_else(|| self.image(disk), |(_, image)| Ok(image.clone()))
+                },
+                disk: &|pvc| {
+                    self.disk(&namespace, pvc).or_else(|| {
+                        scratch
+                            .as_ref()
+                            .filter(|_| pvc == uid)
+                            .map(|(dir, _)| dir.clone())
+                    })
+                },
                 secret: &|name, keys| {
                     let data = secrets.get(name)?;
                     keys.iter()

@@ -28,6 +28,8 @@ kubectl patch validatingwebhookconfiguration capk-validating-webhook-configurati
 	-p '[{"op": "replace", "path": "/webhooks/0/failurePolicy", "value": "Ignore"}]'
 helm upgrade guestcluster-operator charts/guestcluster-operator \
 	--namespace guestcluster-system --reuse-values --set capkProvider.enabled=true --wait
+eventually declare kubectl guestcluster contract v1beta2
+kubectl guestcluster contract v1beta1
 
 step adopt, and undo that
 eventually --shadow kubectl guestcluster adopt prod -n "$ns"

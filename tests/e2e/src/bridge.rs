@@ -12,9 +12,11 @@ mod guest;
 mod lifecycle;
 mod maintenance;
 mod manifests;
+mod move_in;
 mod options;
 mod post_adoption;
 mod provider_switch;
+mod public_manifests;
 mod schemas;
 mod single_worker;
 pub(crate) mod smoke;
@@ -70,6 +72,11 @@ pub fn scenarios() -> Vec<Scenario> {
             long
         ),
         scenario!(post_adoption::replace_adopted_machines, cluster_api, long),
+        scenario!(move_in::move_in_for_good, cluster_api, long),
+        scenario!(public_manifests::opaque_user_data, cluster_api, long),
+        scenario!(public_manifests::quick_start, cluster_api, long),
+        scenario!(public_manifests::cluster_class, cluster_api, long),
+        scenario!(public_manifests::secondary_network, cluster_api, long),
     ]
 }
 
@@ -86,6 +93,14 @@ impl Provider {
     /// Makes this the only running provider.
     async fn activate(self, env: &TestEnv) -> anyhow::Result<()> {
         install_operator(env).await?;
+        let label = guestcluster_foreign::capk::contract::LABEL;
+        if env
+            .kubectl(&["get", "crd", "-l", label, "-o", "name"])
+            .await?
+            .contains("kubevirtmachines")
+        {
+            env.plugin(&["contract", "v1beta1"]).await?;
+        }
         match self {
             Self::Capk => {
                 set_provider_enabled(env, false).await?;

@@ -136,6 +136,8 @@ pub fn all() -> Vec<Group> {
             .split_at("switch_provider", 16)
             .split_at("undo_adoption", 10)
             .split_at("upgrade_adopted_guest", 18)
+            .split_at("move_in_for_good", 20)
+            .split_at("opaque_user_data", 10)
             .timeout(25),
     ]
 }

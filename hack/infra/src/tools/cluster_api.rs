@@ -117,6 +117,7 @@ fn write_objects(kubectl: &Path, dir: &Path, progress: &Progress) -> Result<()> 
         let step = progress.step(format!("render the manifests of {binary}"));
         let source = source_dir(module, go_module)?.join(kustomization);
         let text = run(child_command(kubectl).arg("kustomize").arg(&source))?;
+        let text = text.replace("${CLUSTER_TOPOLOGY:=false}", "true");
         let objects = serde_saphyr::from_multiple::<Value>(&with_defaults(&text))
             .with_context(|| format!("parse the manifests of {binary}"))?;
         let file = dir.join(format!("{binary}.json"));

@@ -47,6 +47,7 @@ pub fn from_vmi(vmi: &Value, inputs: &MachineInputs<'_>) -> anyhow::Result<Machi
         address: inputs.address,
         binding: binding(vmi)?,
         mac: string_at(vmi, "/spec/domain/devices/interfaces/0/macAddress")
+            .filter(|_| vmi.pointer("/spec/networks/0/multus").is_none())
             .map_or_else(|| mac_of(inputs.address), str::to_owned),
         image: (inputs.image)(&disk)?,
         disk,

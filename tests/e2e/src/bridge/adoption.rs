@@ -123,19 +123,24 @@ pub(super) async fn create_and_adopt<'a>(
     guest.wait_for_machines(1, 0).await?;
     guest.scale(control_plane, workers).await?;
     guest.wait_for_machines(control_plane, workers).await?;
+    let cluster = Cluster::new(env, namespace, name);
+    take_over(&guest, &cluster).await?;
+    Ok(cluster)
+}
+
+pub(super) async fn take_over(guest: &Guest<'_>, cluster: &Cluster<'_>) -> anyhow::Result<()> {
     guest.wait_until_adoptable().await?;
-    let before = Snapshot::capture(&guest).await?;
+    let before = Snapshot::capture(guest).await?;
     let prober = Prober::start(guest.config().await?);
-    adopt(&guest, &["--shadow"]).await?;
-    wait_for_shadow_status(&guest, before.vmis.len()).await?;
-    adopt(&guest, &["--take-over", "--yes"]).await?;
+    adopt(guest, &["--shadow"]).await?;
+    wait_for_shadow_status(guest, before.vmis.len()).await?;
+    adopt(guest, &["--take-over", "--yes"]).await?;
     let left = guest.kubectl(&["get", CAPI_KINDS, "-o", "name"]).await?;
     anyhow::ensure!(left.is_empty(), "Cluster API objects remain: {left}");
-    let cluster = Cluster::new(env, namespace, name);
     cluster.wait_until_ready().await?;
-    before.ensure_unchanged(&guest).await?;
+    before.ensure_unchanged(guest).await?;
     prober.stop().await?.ensure_none_lost()?;
-    Ok(cluster)
+    Ok(())
 }
 
 /// Runs `adopt` and prints its duration.

@@ -41,6 +41,9 @@ pub async fn external_infra_cluster(env: &TestEnv) -> anyhow::Result<()> {
     guest.wait_for_machines(1, 0).await?;
     guest.scale(1, 1).await?;
     guest.wait_for_machines(1, 1).await?;
+    guest
+        .ensure_refused("create a GuestCluster in the infrastructure cluster")
+        .await?;
     check_revoked_access(env, &guest, &external).await?;
     drain_worker_host(env, &external).await?;
     guest.wait_for_machines(1, 1).await?;

@@ -248,6 +248,22 @@ impl<'a> Guest<'a> {
         self.env.plugin(&[&adopt[..], flags].concat()).await
     }
 
+    /// Fails unless `adopt` refuses with this advice.
+    pub(super) async fn ensure_refused(&self, advice: &str) -> anyhow::Result<()> {
+        // The plugin prints its blockers to stdout, and fails.
+        let plugin = std::env::current_exe()?.with_file_name("kubectl-guestcluster");
+        let script = [
+            "-c",
+            r#"! "$0" adopt "$1" -n "$2" -o json"#,
+            &plugin.to_string_lossy(),
+            self.name,
+            self.namespace,
+        ];
+        let report = self.env.run("sh".as_ref(), &script, "").await?;
+        anyhow::ensure!(report.contains(advice), "{report}");
+        Ok(())
+    }
+
     /// Waits until the adopted GuestCluster passes `check`.
     pub(super) async fn wait_for_guest_cluster(
         &self,

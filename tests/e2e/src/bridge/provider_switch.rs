@@ -49,6 +49,9 @@ pub async fn switch_provider_with_clusterctl(env: &TestEnv) -> anyhow::Result<()
     let mut workers = 0;
     for (old, new) in [("kubevirt", "guestcluster"), ("guestcluster", "kubevirt")] {
         let before = Snapshot::capture(&guest).await?;
+        if new == "kubevirt" {
+            env.plugin(&["contract", "v1beta1"]).await?;
+        }
         clusterctl.run(&delete(old)).await?;
         clusterctl.run(&init(new)).await?;
         workers += 1;

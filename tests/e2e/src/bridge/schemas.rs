@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::Provider;
 use super::guest::Guest;
-use crate::env::{RELEASE, SYSTEM, TestEnv};
+use crate::env::TestEnv;
 use crate::wait::until;
 
 /// The kinds that differ.
@@ -80,20 +80,14 @@ async fn get_crds(env: &TestEnv) -> anyhow::Result<Vec<Value>> {
     Ok(found)
 }
 
-/// Replaces the CRDs and restarts the operator, which reads them at start-up.
+/// Replaces the CRDs, and waits until the operator has noticed.
 async fn replace_crds(env: &TestEnv, crds: &[Value]) -> anyhow::Result<()> {
     let list = json!({"apiVersion": "v1", "kind": "List", "items": crds});
     env.kubectl_with(&["replace", "-f", "-"], &list.to_string())
         .await?;
-    let deployment = format!("deployment/{RELEASE}");
-    for subcommand in [&["restart"][..], &["status", "--timeout=120s"]] {
-        let arguments = [
-            &["--namespace", SYSTEM, "rollout"],
-            subcommand,
-            &[&deployment],
-        ]
-        .concat();
-        env.kubectl(&arguments).await?;
-    }
+    tokio::time::sleep(Duration::from_secs(
+        2 * guestcluster_foreign::capk::contract::POLL_SECONDS,
+    ))
+    .await;
     Ok(())
 }

@@ -1,6 +1,8 @@
 //! Rotates the CAs and keys, and restores backups from each stage.
 
 use anyhow::{Context as _, Result, ensure};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use k8s_openapi::api::core::v1::{ConfigMap, ServiceAccount};
 use k8s_openapi::api::rbac::v1::ClusterRoleBinding;
 use kube::api::PostParams;
@@ -69,6 +71,25 @@ async fn with_token(cluster: &Cluster<'_>) -> Result<Config> {
     Ok(config)
 }
 
+/// Appends the cross-signed CA, which every client receives, to a client's own certificate.
+pub(crate) async fn with_served_chain(cluster: &Cluster<'_>, mut config: Config) -> Result<Config> {
+    let machine = cluster.control_plane().await?.pop().context("no machine")?;
+    let chain = cluster
+        .env
+        .exec(
+            cluster.target(&machine),
+            &["cat", "/etc/kubernetes/pki/cross-signed.crt"],
+        )
+        .await?;
+    let own = config
+        .auth_info
+        .client_certificate_data
+        .as_mut()
+        .context("no certificate")?;
+    *own = STANDARD.encode([STANDARD.decode(&own)?, chain.into_bytes()].concat());
+    Ok(config)
+}
+
 async fn save(cluster: &Cluster<'_>, name: &str) -> Result<()> {
     write_marker(cluster, name).await?;
     back_up(cluster, storage::pvc(cluster).await?, name)
@@ -91,6 +112,7 @@ pub(super) async fn rotate(env: &TestEnv) -> Result<()> {
     let old = [cluster.guest_config().await?, with_token(cluster).await?];
     let probers = old.clone().map(Prober::start);
     step(cluster, &[], 3).await?;
+    let chained = with_served_chain(cluster, old[0].clone()).await?;
     // Under the old key, so that the rotation has to rewrite it.
     let revision = write_marker(cluster, "during").await?;
     step(cluster, &[], 3).await?;
@@ -110,7 +132,7 @@ pub(super) async fn rotate(env: &TestEnv) -> Result<()> {
         ensure_accepted(old[0].clone()).await.is_err(),
         "the old kubeconfig works"
     );
-    for mut config in old {
+    for mut config in old.into_iter().chain([chained]) {
         config.root_cert.clone_from(&new[0].root_cert);
         ensure_refused(config, 401).await?;
     }

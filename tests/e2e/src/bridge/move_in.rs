@@ -1,0 +1,194 @@
+//! A cluster that CAPK made becomes a GuestCluster like any other.
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::json;
+
+use super::adoption::{Snapshot, take_over};
+use super::guest::Guest;
+use super::{Provider, STEP_TIMEOUT};
+use crate::audit::Mark;
+use crate::backup::restore::{back_up, ensure_marker, restore, write_marker};
+use crate::backup::storage;
+use crate::cluster::Cluster;
+use crate::day_two::ensure_refused;
+use crate::day_two::rotation::{step, with_served_chain};
+use crate::env::TestEnv;
+use crate::kubectl::{apply, kubectl};
+use crate::prober::Prober;
+use crate::wait::until;
+
+const NAME: &str = "move";
+
+/// It changes provider and contract, goes back once, is adopted and rotates its CAs. No request is lost.
+pub async fn move_in_for_good(env: &TestEnv) -> Result<()> {
+    Provider::Capk.activate(env).await?;
+    let (guest, cluster) = (
+        &Guest::new(env, Provider::Capk, NAME, NAME),
+        &Cluster::new(env, NAME, NAME),
+    );
+    guest.apply().await?;
+    guest.wait_for_machines(1, 0).await?;
+    let (old, before) = (guest.config().await?, Snapshot::capture(guest).await?);
+    let prober = Prober::start(old.clone());
+    let refusal = env
+        .plugin(&["contract", "v1beta2"])
+        .await
+        .err()
+        .context("CAPK got the new contract")?;
+    ensure!(refusal.to_string().contains("CAPK is running"), "{refusal}");
+    switch(env, guest).await?;
+    Provider::Capk.activate(env).await?;
+    guest.scale(1, 1).await?;
+    guest.wait_for_machines(1, 1).await?;
+    switch(env, guest).await?;
+    guest.wait_for_machines(1, 1).await?;
+    before.ensure_unchanged(guest).await?;
+
+    take_over(guest, cluster).await?;
+    step(cluster, &[], 1).await?;
+    cluster.ensure_kubelet_access().await?;
+    step(cluster, &[], 1).await?;
+    let (mut chained, new) = (
+        with_served_chain(cluster, old).await?,
+        cluster.guest_config().await?,
+    );
+    let next = Prober::start(new.clone());
+    let first = prober.stop().await?.ensure_none_lost();
+    step(cluster, &[], 1).await?;
+    let second = next.stop().await?.ensure_none_lost();
+    chained.root_cert = new.root_cert;
+    ensure_refused(chained, 401).await?;
+    cluster.ensure_kubelet_access().await?;
+
+    hibernate_and_restore(cluster).await?;
+    add_class(cluster).await?;
+    export(cluster).await?;
+    first.and(second)
+}
+
+/// Cluster API keeps the failure domains when they turn from a map into a list, and no VM is written.
+async fn switch(env: &TestEnv, guest: &Guest<'_>) -> Result<()> {
+    let mark = Mark::now(env)?;
+    Provider::Operator.activate(env).await?;
+    for is_new in [false, true] {
+        if is_new {
+            env.plugin(&["contract", "v1beta2"]).await?;
+        }
+        until("the status follows the contract", STEP_TIMEOUT, || async {
+            let status = guest.get("kubevirtcluster/move").await?["status"].take();
+            let zones = &status["failureDomains"];
+            ensure!(
+                if is_new {
+                    zones.is_array()
+                } else {
+                    zones.is_object()
+                },
+                "{status}"
+            );
+            let machine = guest.get("kubevirtmachines").await?["items"][0]["status"].take();
+            for status in [status, machine] {
+                ensure!(
+                    (status["initialization"]["provisioned"] == true) == is_new,
+                    "{status}"
+                );
+            }
+            Ok(guest.get("cluster/move").await?["status"]["failureDomains"]
+                .get(1)
+                .map(drop))
+        })
+        .await?;
+    }
+    ensure!(
+        mark.writes(env)?
+            .iter()
+            .all(|write| !write.resource().starts_with("virtualmachine")),
+        "a VM was written"
+    );
+    println!("  switched to the operator and to v1beta2");
+    Ok(())
+}
+
+async fn hibernate_and_restore(cluster: &Cluster<'_>) -> Result<()> {
+    write_marker(cluster, "saved").await?;
+    for command in ["hibernate", "resume"] {
+        cluster.env.plugin(&[command, NAME, "-n", NAME]).await?;
+    }
+    cluster.wait_until_healthy(1, 1).await?;
+    back_up(cluster, storage::pvc(cluster).await?, NAME).await?;
+    write_marker(cluster, "lost").await?;
+    restore(cluster, &["--backup", NAME]).await?;
+    cluster.wait_until_healthy(1, 1).await?;
+    println!("  hibernated and restored");
+    ensure_marker(cluster.guest().await?, "saved")
+        .await
+        .map(drop)
+}
+
+async fn add_class(cluster: &Cluster<'_>) -> Result<()> {
+    let (env, spec, before) = (cluster.env, cluster.get().await?.spec, cluster.vms().await?);
+    let allowed = "addons backup capacityPolicy controlPlane credentials network profile repair workers[].machine workers[].rollout";
+    let allowed: Vec<_> = allowed
+        .split(' ')
+        .map(|path| json!({ "path": path }))
+        .collect();
+    let class = json!({
+        "apiVersion": "guestcluster.dev/v1alpha1", "kind": "GuestClusterClass", "metadata": { "name": NAME },
+        "spec": {
+            "revision": "1", "defaultVersion": spec.version, "allowedOverrides": allowed,
+            "versions": [{ "version": spec.version, "image": spec.image }],
+        },
+    });
+    apply(env, &class).await?;
+    kubectl(env, "annotate namespace move guestcluster.dev/classes=move").await?;
+    let edit = json!({ "classRef": { "name": NAME }, "image": null });
+    until("the class is added", STEP_TIMEOUT, || async {
+        cluster.edit(&edit).await.map(Some)
+    })
+    .await?;
+    cluster.settle().await?;
+    ensure!(
+        cluster.vms().await?.keys().eq(before.keys()),
+        "the class replaced a machine"
+    );
+    println!("  put under a class");
+    Ok(())
+}
+
+/// The operator's provider creates the export, with kubelet and API server settings.
+async fn export(cluster: &Cluster<'_>) -> Result<()> {
+    let (env, copy) = (
+        cluster.env,
+        Guest::new(cluster.env, Provider::Operator, "move-out", NAME),
+    );
+    let settings = json!({
+        "node": { "kubelet": { "maxPods": 77 }, "files": [{ "path": "/etc/exported", "content": "yes" }] },
+        "audit": { "policy": { "rules": [{ "level": "Metadata", "verbs": ["create"] }] } },
+    });
+    cluster.edit(&json!({ "controlPlane": settings })).await?;
+    let manifests = until("the class accepts the settings", STEP_TIMEOUT, || async {
+        let text = env
+            .plugin(&["export", NAME, "-n", NAME, "--to-namespace", "move-out"])
+            .await?;
+        Ok(text.contains("/etc/exported").then_some(text))
+    })
+    .await?;
+    cluster.delete().await?;
+    kubectl(env, "delete guestclusterclass move").await?;
+    copy.apply_all(copy.prerequisites()?).await?;
+    env.kubectl_with(&["apply", "--server-side", "-f", "-"], &manifests)
+        .await?;
+    copy.kubectl(&["label", "cluster/move", "pod-network=move"])
+        .await?;
+    copy.wait_for_machines(1, 1).await?;
+    let machine = copy
+        .machines("cluster.x-k8s.io/role=control-plane")
+        .await?
+        .concat();
+    let script = "grep yes /etc/exported; grep 'maxPods: 77' /var/lib/kubelet/config.yaml; test -s /var/log/kubernetes/audit/audit.log";
+    env.exec(
+        Cluster::new(env, "move-out", NAME).target(&machine),
+        &["sh", "-exc", script],
+    )
+    .await?;
+    copy.delete().await
+}
