@@ -1875,7 +1875,7 @@ spec:
                               minLength: 1
                               type: string
                               x-kubernetes-validations:
-                              - message: "group must be one of the provider's: it cannot start with system:, kubeadm: or guestcluster:, or contain ${"
+                              - message: "group must be one of the provider's: it cannot start with system:, kubeadm: or guestcluster:, or contain a variable"
                                 rule: "!self.matches('^(system|kubeadm|guestcluster):|[$][{]')"
                           required:
                           - clusterRole

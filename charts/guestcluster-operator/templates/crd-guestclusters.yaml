@@ -2173,7 +2173,7 @@ spec:
                           minLength: 1
                           type: string
                           x-kubernetes-validations:
-                          - message: "group must be one of the provider's: it cannot start with system:, kubeadm: or guestcluster:, or contain ${"
+                          - message: "group must be one of the provider's: it cannot start with system:, kubeadm: or guestcluster:, or contain a variable"
                             rule: "!self.matches('^(system|kubeadm|guestcluster):|[$][{]')"
                       required:
                       - clusterRole
@@ -3207,9 +3207,9 @@ spec:
               rule: self.profile != 'Lab' || !has(self.controlPlane.replicas) || self.controlPlane.replicas == 1
             - message: "credentials.rotation.step Drop must follow Sign of the same generation: set step: Sign, and renew your kubeconfigs and tokens first"
               rule: "!(has(self.credentials) && has(self.credentials.rotation)) || self.credentials.rotation.step != 'Drop' || (has(oldSelf.credentials) && has(oldSelf.credentials.rotation) && (self.credentials.rotation.generation < oldSelf.credentials.rotation.generation || (self.credentials.rotation.generation == oldSelf.credentials.rotation.generation && oldSelf.credentials.rotation.step != 'Trust')))"
-            - message: "security.serviceAccountIssuer is immutable, because a change would end every token: create a new cluster"
+            - message: "security.serviceAccountIssuer is immutable, because a change would end every token: create a new cluster. If a class had set it, add classRef again, and set it in the edit that removes classRef"
               rule: "has(self.classRef) || has(oldSelf.classRef) || (has(self.security) && has(self.security.serviceAccountIssuer) ? self.security.serviceAccountIssuer : '') == (has(oldSelf.security) && has(oldSelf.security.serviceAccountIssuer) ? oldSelf.security.serviceAccountIssuer : '')"
-            - message: "security.hardened includes encryption at rest, which is immutable: create a new cluster"
+            - message: "security.hardened includes encryption at rest, which is immutable: create a new cluster. If a class had set it, add classRef again, and set it in the edit that removes classRef"
               rule: has(self.classRef) || has(oldSelf.classRef) || ((has(self.controlPlane.encryptionAtRest) && self.controlPlane.encryptionAtRest) || (has(self.security) && has(self.security.hardened) && self.security.hardened)) == ((has(self.controlPlane.encryptionAtRest) && self.controlPlane.encryptionAtRest) || (has(oldSelf.security) && has(oldSelf.security.hardened) && oldSelf.security.hardened))
             - message: "security.groupBindings needs the users' groups: set controlPlane.oidc.groupsClaim"
               rule: has(self.classRef) || !has(self.security) || !has(self.security.groupBindings) || size(self.security.groupBindings) == 0 || !has(self.controlPlane.oidc) || has(self.controlPlane.oidc.groupsClaim)

@@ -229,3 +229,12 @@ pub fn immutable_values(spec: &GuestClusterSpec, namespace: &str) -> BTreeMap<&'
     let value = |path: &str| path.split('.').fold(&all, |value, key| &value[key]).clone();
     IMMUTABLE.iter().map(|path| (*path, value(path))).collect()
 }
+
+/// Returns what a message about one of the [`immutable_values`] must add.
+pub fn hint(path: &str) -> &'static str {
+    if path == "controlPlane.encryptionAtRest" {
+        " (spec.security.hardened includes it)"
+    } else {
+        ""
+    }
+}

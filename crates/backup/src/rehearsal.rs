@@ -50,7 +50,8 @@ fn saved_ca(header: &Header) -> Result<String, Error> {
             .object(kind, name)
             .ok_or_else(|| Error::Damaged(format!("{kind} {name} is missing")))
     };
-    if find("GuestCluster", name)?["spec"]["controlPlane"]["encryptionAtRest"] == true {
+    let spec = &find("GuestCluster", name)?["spec"];
+    if spec["controlPlane"]["encryptionAtRest"] == true || spec["security"]["hardened"] == true {
         find("Secret", &secrets::encryption(name))?;
     }
     for secret in [secrets::etcd, secrets::proxy, secrets::service_account] {

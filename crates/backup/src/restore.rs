@@ -151,7 +151,12 @@ fn check(header: &Header, task: &SnapshotTask, digests: &KeyDigests) -> Result<(
     let saved = saved_cluster(header).map_err(|error| error.to_string())?;
     let encryption = names::secrets::encryption(&header.manifest.cluster);
     if saved.spec.encrypts_at_rest() && !digests.contains_key(&encryption) {
-        return Err("the backup needs spec.controlPlane.encryptionAtRest: true".to_owned());
+        let field = if saved.spec.security.hardened {
+            "security.hardened"
+        } else {
+            "controlPlane.encryptionAtRest"
+        };
+        return Err(format!("the backup needs spec.{field}: true"));
     }
     let spec = json!(saved.spec);
     for (path, value) in &task.spec {

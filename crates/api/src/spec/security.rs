@@ -85,7 +85,8 @@ pub(super) fn same_issuer() -> Rule {
         format!("has({spec}.security) && has({field}) ? {field} : ''")
     };
     unchanged(issuer).message(
-        "security.serviceAccountIssuer is immutable, because a change would end every token: create a new cluster",
+        "security.serviceAccountIssuer is immutable, because a change would end every token: create a new \
+         cluster. If a class had set it, add classRef again, and set it in the edit that removes classRef",
     )
 }
 
@@ -97,7 +98,8 @@ pub(super) fn same_encryption() -> Rule {
         )
     };
     unchanged(implied).message(
-        "security.hardened includes encryption at rest, which is immutable: create a new cluster",
+        "security.hardened includes encryption at rest, which is immutable: create a new \
+         cluster. If a class had set it, add classRef again, and set it in the edit that removes classRef",
     )
 }
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use guestcluster_api::Reason;
-use guestcluster_api::updates::{ISSUER, immutable_values};
+use guestcluster_api::updates::{ISSUER, hint, immutable_values};
 use serde_json::Value;
 
 use super::{Flow, PlanBuilder, record};
@@ -57,7 +57,7 @@ fn take_back(context: &Context<'_>, plan: &mut PlanBuilder, predecessor: &Predec
     let changed: Vec<String> = recorded
         .iter()
         .filter(|(path, value)| current.get(path.as_str()).is_some_and(|now| now != *value))
-        .map(|(path, value)| format!("spec.{path}: {value}"))
+        .map(|(path, value)| format!("spec.{path}: {value}{}", hint(path)))
         .collect();
     if changed.is_empty() {
         plan.push(Action::RecordTakeBack(predecessor.uid.clone()));

@@ -160,8 +160,10 @@ impl Record {
     fn next(&self, context: &Context<'_>) -> Self {
         let (desired, observed, status) = (context.desired, context.unfiltered, context.previous);
         // A class can change these fields without the user, and Velero gives no notice.
-        let may_differ =
-            desired.identity.deleting || (status.class.is_some() && context.initialised);
+        // Admission does not compare `spec.security` when a class is added.
+        let is_unguarded =
+            status.class.is_some() || desired.security.hardened || desired.issuer().is_some();
+        let may_differ = desired.identity.deleting || (is_unguarded && context.initialised);
         let immutable = || {
             let mut values = immutable_values(&desired.source.spec, &desired.identity.namespace);
             values.retain(|path, value| *path != ISSUER || !value.is_null());

@@ -38,6 +38,8 @@ pub(crate) struct Admission<'a> {
     pub(crate) kept: Option<&'a String>,
     /// The address that it asks for, if the guest may.
     fixed: Option<&'a String>,
+    /// Why it cannot have that address. An existing mirror keeps its own, and gets the other settings.
+    refusal: Option<String>,
 }
 
 /// Decides which of the known guest Services get a mirror. No limit displaces an existing one.
@@ -57,28 +59,30 @@ pub(crate) fn admit<'a>(desired: &Desired, observed: &'a Observed) -> Vec<Admiss
         if is_new && service.has_foreign_address {
             return None;
         }
-        let mirror = if let Some(port) = service.ports.iter().find(|p| p.node_port.is_none()) {
-            Err(format!(
-                "Port {} has no nodePort: set allocateLoadBalancerNodePorts: true",
-                port.port
-            ))
-        } else if let Some(owner) = observed.taken.get(&name) {
-            Err(format!(
-                "The infrastructure Service name {name} is taken by {owner}: rename this Service"
-            ))
+        let refusal = address_refusal(desired, observed, service, &name);
+        let obstacle = obstacle(observed, service, &name).or(refusal.clone().filter(|_| is_new));
+        let mirror = if let Some(obstacle) = obstacle {
+            Err(obstacle)
         } else if is_new && count >= max {
             Err(format!(
                 "The guest has reached its limit of {max} load balancers: delete one, or ask the \
                  administrator to raise loadBalancers.maxPerGuest"
             ))
         } else {
-            let manifest = manifest(desired, &name, service);
+            let manifest = manifest(
+                desired,
+                &name,
+                service,
+                fixed(desired, service)
+                    .filter(|_| refusal.is_none())
+                    .or_else(|| refusal.as_ref().and(held_address(live?.1))),
+            );
             let held = live.map_or(0, |(_, live)| port_count(live));
             let is_unchanged = live.is_some_and(|(_, live)| is_applied(&manifest, live));
             let excess = limits
                 .excess(service, held, ports)
                 .filter(|_| !is_unchanged);
-            if let Some(excess) = address_refusal(desired, observed, service, &name).or(excess) {
+            if let Some(excess) = excess {
                 kept = live.map(|(name, _)| name);
                 Err(excess)
             } else {
@@ -92,9 +96,23 @@ pub(crate) fn admit<'a>(desired: &Desired, observed: &'a Observed) -> Vec<Admiss
             mirror,
             kept,
             fixed: fixed(desired, service),
+            refusal,
         })
     };
     services.into_iter().flatten().filter_map(admit).collect()
+}
+
+fn obstacle(observed: &Observed, service: &GuestService, name: &str) -> Option<String> {
+    if let Some(port) = service.ports.iter().find(|p| p.node_port.is_none()) {
+        return Some(format!(
+            "Port {} has no nodePort: set allocateLoadBalancerNodePorts: true",
+            port.port
+        ));
+    }
+    let owner = observed.taken.get(name)?;
+    Some(format!(
+        "The infrastructure Service name {name} is taken by {owner}: rename this Service"
+    ))
 }
 
 fn fixed<'a>(desired: &Desired, service: &'a GuestService) -> Option<&'a String> {
@@ -118,6 +136,13 @@ fn address_refusal(
     fixed_address::refusal(address, observed.infra.load_balancer_addresses.as_deref()).or_else(
         || is_taken.then(|| format!("Another Service of this guest has the address {address}")),
     )
+}
+
+fn held_address(mirror: &Service) -> Option<&String> {
+    mirror
+        .load_balancer
+        .iter()
+        .find(|address| address.parse::<std::net::Ipv4Addr>().is_ok())
 }
 
 fn port_count(mirror: &Service) -> usize {
@@ -158,6 +183,10 @@ impl Admission<'_> {
                 let name = &mirror.name;
                 match rejection.filter(|_| !is_current) {
                     Some(error) => (Reason::WriteRejected, error.clone()),
+                    None if self.refusal.is_some() => (
+                        Reason::LoadBalancerRefused,
+                        self.refusal.clone().unwrap_or_default(),
+                    ),
                     None if self.fixed.is_some_and(|fixed| !addresses.contains(fixed)) => (
                         Reason::LoadBalancerPending,
                         format!(
@@ -194,7 +223,12 @@ impl Admission<'_> {
 }
 
 /// Besides an allowed address, copies nothing with which a tenant could claim an address or a port of the infrastructure.
-fn manifest(desired: &Desired, name: &str, service: &GuestService) -> Object {
+fn manifest(
+    desired: &Desired,
+    name: &str,
+    service: &GuestService,
+    address: Option<&String>,
+) -> Object {
     let ports = service.ports.iter().map(|port| {
         json!({
             "name": port.name.as_deref().unwrap_or("default"),
@@ -218,7 +252,7 @@ fn manifest(desired: &Desired, name: &str, service: &GuestService) -> Object {
         spec["sessionAffinity"] = json!("ClientIP");
         spec["sessionAffinityConfig"] = json!(config);
     }
-    if let Some(address) = fixed(desired, service) {
+    if let Some(address) = address {
         spec["loadBalancerIP"] = json!(address);
     }
     if let Some(class) = &desired.endpoint().load_balancer_class {

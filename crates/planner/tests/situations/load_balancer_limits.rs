@@ -131,3 +131,16 @@ fn update_of_a_mirror_names_no_ip_family() {
     world.services_mut()[0] = service("web", &ports(0..2)).unwrap();
     assert_eq!(planned_mirror(&world).body["spec"].get("ipFamilies"), None);
 }
+
+#[test]
+fn refused_address_does_not_hold_up_other_settings() {
+    let mut world = with_service(two_workers(), &ports(0..1));
+    world.edit(|cluster| cluster.spec.load_balancers.fixed_addresses = true);
+    run(&mut world);
+    let (before, mut patch) = (addresses(&world), ports(0..2));
+    patch["spec"]["loadBalancerIP"] = json!("192.0.2.77");
+    edit(&mut world, &patch);
+    assert_eq!(condition(&world), "False LoadBalancerRefused");
+    assert_eq!(status(&mut world, 0).addresses, before);
+    assert_eq!(published_ports(&world.observe()).len(), 2);
+}
