@@ -4,12 +4,13 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, anyhow, bail};
 use clap::{Args, ValueEnum};
+use guestcluster_api::spec::EndpointType;
 use guestcluster_api::{GuestCluster, names};
 use guestcluster_bridge::export::{self, ApiVersion, Export, Handling};
 use guestcluster_planner::desired::put_in_force;
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::error::is_absent;
-use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::api::core::v1::{Secret, Service};
 use kube::{Api, Client, ResourceExt};
 use serde_json::json;
 
@@ -134,6 +135,7 @@ async fn from_cluster(
         .await
         .map_err(|error| explain(error, &format!("GuestCluster {name}"), namespace))?;
     put_in_force(&mut cluster);
+    release_adopted_endpoint(&Api::namespaced(client.clone(), namespace), &mut cluster).await;
     let cas = if options.with_pki {
         Some(ca_secrets(client, namespace, name).await?)
     } else {
@@ -141,6 +143,25 @@ async fn from_cluster(
     };
     cluster.metadata.namespace = Some(to.to_owned());
     Ok((cluster, cas))
+}
+
+/// An adopted guest's host is the address of CAPK's Service, which a new Cluster cannot have. If that
+/// Service cannot be read, the export's notes say what to change.
+async fn release_adopted_endpoint(services: &Api<Service>, cluster: &mut GuestCluster) {
+    let name = format!("{}-lb", cluster.name_any());
+    let endpoint = &mut cluster.spec.control_plane.endpoint;
+    if endpoint.type_ == EndpointType::External
+        && let Some(host) = &endpoint.host
+        && let Ok(service) = services.get(&name).await
+    {
+        let service = json!(service);
+        let ingress = &service["status"]["loadBalancer"]["ingress"][0];
+        if ingress["ip"] == *host || ingress["hostname"] == *host {
+            (endpoint.type_, endpoint.host) = (EndpointType::LoadBalancer, None);
+        } else if service["spec"]["clusterIP"] == *host {
+            (endpoint.type_, endpoint.host) = (EndpointType::ClusterIp, None);
+        }
+    }
 }
 
 async fn ca_secrets(client: Client, namespace: &str, cluster: &str) -> anyhow::Result<Vec<Secret>> {

@@ -62,7 +62,10 @@ pub async fn move_in_for_good(env: &TestEnv) -> Result<()> {
 
     hibernate_and_restore(cluster).await?;
     add_class(cluster).await?;
-    export(cluster).await?;
+    env.plugin(&["export", NAME, "-n", NAME, "--to-namespace", "move-out"])
+        .await?;
+    cluster.delete().await?;
+    kubectl(env, "delete guestclusterclass/move namespace/move").await?;
     first.and(second)
 }
 
@@ -154,32 +157,37 @@ async fn add_class(cluster: &Cluster<'_>) -> Result<()> {
     Ok(())
 }
 
-/// The operator's provider creates the export, with kubelet and API server settings.
-async fn export(cluster: &Cluster<'_>) -> Result<()> {
-    let (env, copy) = (
-        cluster.env,
-        Guest::new(cluster.env, Provider::Operator, "move-out", NAME),
-    );
+/// The operator's provider creates the export of an adopted guest, with kubelet and API server settings.
+pub async fn export_adopted_guest(env: &TestEnv) -> Result<()> {
+    Provider::Operator.activate(env).await?;
+    let [guest, copy] = ["move-in", "move-out"]
+        .map(|namespace| Guest::new(env, Provider::Operator, namespace, NAME));
+    let cluster = Cluster::new(env, "move-in", NAME);
+    guest.apply().await?;
+    guest.wait_for_machines(1, 0).await?;
+    take_over(&guest, &cluster).await?;
     let settings = json!({
         "node": { "kubelet": { "maxPods": 77 }, "files": [{ "path": "/etc/exported", "content": "yes" }] },
         "audit": { "policy": { "rules": [{ "level": "Metadata", "verbs": ["create"] }] } },
     });
     cluster.edit(&json!({ "controlPlane": settings })).await?;
-    let manifests = until("the class accepts the settings", STEP_TIMEOUT, || async {
-        let text = env
-            .plugin(&["export", NAME, "-n", NAME, "--to-namespace", "move-out"])
-            .await?;
-        Ok(text.contains("/etc/exported").then_some(text))
-    })
-    .await?;
+    let manifests = env
+        .plugin(&[
+            "export",
+            NAME,
+            "-n",
+            "move-in",
+            "--to-namespace",
+            "move-out",
+        ])
+        .await?;
     cluster.delete().await?;
-    kubectl(env, "delete guestclusterclass move").await?;
     copy.apply_all(copy.prerequisites()?).await?;
     env.kubectl_with(&["apply", "--server-side", "-f", "-"], &manifests)
         .await?;
     copy.kubectl(&["label", "cluster/move", "pod-network=move"])
         .await?;
-    copy.wait_for_machines(1, 1).await?;
+    copy.wait_for_machines(1, 0).await?;
     let machine = copy
         .machines("cluster.x-k8s.io/role=control-plane")
         .await?
