@@ -91,11 +91,14 @@ fn every_field_is_exported_or_listed() {
         .iter()
         .filter(|path| !others.contains_key(path.as_str()))
     {
-        assert_export_differs(
-            path,
-            &support::customized(),
-            &fields::customized_without(path),
-        );
+        let mut specs = [support::customized(), fields::customized_without(path)];
+        // Hardening includes it.
+        if path == "/controlPlane/encryptionAtRest" {
+            for spec in &mut specs {
+                spec["security"]["hardened"] = json!(false);
+            }
+        }
+        assert_export_differs(path, &specs[0], &specs[1]);
     }
     for (path, other) in &others {
         let mut changed = full();

@@ -105,7 +105,7 @@ fn take_back_requires_same_immutable_fields() {
     assert_eq!((plan.actions, status.original_uid), (vec![], None));
     let message = &plan.holds[0].message;
     assert!(
-        message.ends_with("with spec.controlPlane.encryptionAtRest: false"),
+        message.contains("with spec.controlPlane.encryptionAtRest: false"),
         "{message}"
     );
 }

@@ -13,9 +13,10 @@ use super::World;
 
 const CLASS: &str = "standard";
 /// Everything that steps edit.
-const OVERRIDES: [&str; 10] = [
+const OVERRIDES: [&str; 11] = [
     "addons",
     "capacityPolicy",
+    "security",
     "controlPlane",
     "credentials",
     "hibernated",

@@ -261,7 +261,8 @@ impl World {
 
     /// Returns a new launcher Pod and its IP.
     pub(super) fn new_launcher(&mut self, name: &str) -> (String, Launcher) {
-        let address = format!("10.77.0.{}", self.next_id());
+        let id = self.next_id();
+        let address = format!("10.77.{}.{}", id / 256, id % 256);
         let launcher = Launcher {
             name: format!("virt-launcher-{name}-{}", self.next_id()),
             meta: self.new_meta(None, None),
