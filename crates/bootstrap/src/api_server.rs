@@ -18,6 +18,7 @@ const AUDIT_LOGS: &str = "/var/log/kubernetes/audit";
 
 /// Optional features of the API server.
 #[derive(Clone, Debug, Default)]
+#[allow(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct ApiServerOptions {
     /// Fields of an audit Policy.
     pub audit_policy: Option<Map<String, Value>>,
@@ -35,6 +36,8 @@ pub struct ApiServerOptions {
     pub hardened: bool,
     /// Accept only kubelet certificates of the cluster's CA.
     pub verifies_kubelets: bool,
+    /// No other API server could take its clients, so it stays ready while etcd is slow.
+    pub is_only_server: bool,
     /// The issuer of service account tokens. Default: kubeadm's.
     pub issuer: Option<String>,
 }

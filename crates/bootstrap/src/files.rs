@@ -91,6 +91,12 @@ pub(crate) fn machine(config: &MachineConfig, options: &Options) -> Vec<File> {
         config.converged,
         Some(RESOLV_CONF),
     ));
+    files.extend(
+        options
+            .api_server
+            .is_only_server
+            .then(patches::tolerate_slow_etcd),
+    );
     if options.kubelet.hardened {
         files.extend(crate::hardening::file_modes());
     }

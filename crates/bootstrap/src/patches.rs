@@ -104,6 +104,20 @@ pub(crate) fn files(
     files
 }
 
+/// By default, the health checks fail if etcd takes 2 s. Probes wait for 15 s.
+pub(crate) fn tolerate_slow_etcd() -> File {
+    // First, so that the user's flags win.
+    let add = |check: &str| {
+        let flag = format!("--etcd-{check}-timeout=14s");
+        json!({ "op": "add", "path": "/spec/containers/0/command/1", "value": flag })
+    };
+    let path = format!("{DIRECTORY}/kube-apiserver-guestcluster+json.json");
+    File::public(
+        &path,
+        &json!(["healthcheck", "readycheck"].map(add)).to_string(),
+    )
+}
+
 fn amounts(amount: Amount) -> Value {
     json!({
         "cpu": format!("{}m", amount.millicpu),

@@ -117,6 +117,7 @@ fn api_server(desired: &Desired) -> ApiServerOptions {
         verifies_kubelets: security.effective_kubelet_certificates()
             == Some(KubeletCertificates::Verified),
         issuer: desired.issuer(),
+        is_only_server: desired.control_plane_size() == 1,
     }
 }
 
