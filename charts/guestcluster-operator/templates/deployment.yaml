@@ -124,9 +124,9 @@ spec:
             - --infra-service-cidr={{ . }}
             {{- end }}
           env:
-            # glibc keeps the freed memory of each thread apart, which inflates resident memory.
-            - name: MALLOC_ARENA_MAX
-              value: "1"
+            # Transparent huge pages would inflate resident memory.
+            - name: MIMALLOC_ALLOW_THP
+              value: "0"
             - name: POD_NAME
               valueFrom:
                 fieldRef:

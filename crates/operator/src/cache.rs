@@ -8,6 +8,7 @@ pub(crate) mod capi_stores;
 pub mod csi;
 pub(crate) mod drains;
 pub mod host_pod;
+pub(crate) mod host_snapshots;
 pub mod stores;
 pub mod sync;
 pub mod views;

@@ -9,6 +9,10 @@ use guestcluster_operator::subcommands;
 use guestcluster_shell::telemetry::{self, Format};
 use tracing::error;
 
+/// With large caches, glibc's allocator takes a third of an idle operator's CPU.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// The operator is I/O-bound.
 const THREADS: usize = 2;
 

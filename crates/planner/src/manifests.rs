@@ -8,7 +8,7 @@ pub(crate) mod baking;
 mod canonical;
 pub(crate) mod csi;
 mod disk;
-mod flannel;
+pub(crate) mod flannel;
 mod hash;
 mod image;
 mod machine;

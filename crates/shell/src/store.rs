@@ -173,6 +173,11 @@ impl<K> Store<K> {
         self.read().len()
     }
 
+    /// Returns a number that grows with every change.
+    pub fn revision(&self) -> u64 {
+        self.read().revision
+    }
+
     /// Returns true if there are no objects.
     pub fn is_empty(&self) -> bool {
         self.len() == 0

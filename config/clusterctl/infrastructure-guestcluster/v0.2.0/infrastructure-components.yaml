@@ -913,8 +913,8 @@ spec:
         - --csi-allow-default-storage-class=true
         - --csi-pull-policy=IfNotPresent
         env:
-        - name: MALLOC_ARENA_MAX
-          value: "1"
+        - name: MIMALLOC_ALLOW_THP
+          value: "0"
         - name: POD_NAME
           valueFrom:
             fieldRef:

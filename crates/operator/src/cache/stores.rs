@@ -64,7 +64,7 @@ pub struct Stores {
     pub node_images: Store<DataVolume>,
     /// PVCs.
     pub claims: Store<PartialObjectMeta<PersistentVolumeClaim>>,
-    /// All PVs. Empty if RBAC forbids listing them.
+    /// All PVs, indexed by their claim's namespace. Empty if RBAC forbids listing them.
     pub volumes: Store<SlimVolume>,
     /// The objects of CSI controllers and autoscalers.
     pub csi: super::csi::CsiStores,

@@ -41,7 +41,7 @@ use guestcluster_shell::queue::Requeue;
 use tracing::{debug, info};
 
 use crate::cache::architecture;
-use crate::cache::stores::{STALE_CACHE_RETRY, Stores, is_behind};
+use crate::cache::stores::{STALE_CACHE_RETRY, is_behind};
 use crate::controllers::class::admission::Admission;
 use crate::error::Error;
 pub use context::Context;
@@ -129,6 +129,8 @@ impl Context {
             return Ok(Requeue::OnChange);
         }
         let mut observed = Box::pin(self.observe(&scope, state)).await;
+        let snapshots = &self.memories.snapshots;
+        let loan = observe::infra::add_hosts(&mut observed.infra, &self.stores, snapshots, &scope);
         let (now, started) = (now(), monotonic());
         let (plan, status) = if let Some(mut status) = invalid {
             report::add_revocation(&mut status, &desired, &observed, &previous, now);
@@ -143,7 +145,14 @@ impl Context {
             (plan, status)
         };
         drop(previous);
-        observe::infra::drop_unneeded_hosts(&mut observed.infra, &plan);
+        // Only the actions of a restore read the hosts.
+        if !plan
+            .actions
+            .iter()
+            .any(|action| matches!(action, guestcluster_planner::Action::Restore(_)))
+        {
+            snapshots.take_back(loan, &mut observed.infra);
+        }
         let run = Reconcile {
             scope: &scope,
             observed: &observed,
@@ -173,7 +182,7 @@ impl Context {
             let written = self.reporter().report_invalid(run.scope, run.status, state);
             written.await.map(|()| None)
         } else {
-            let revised = revised_status(&self.stores, &run, state);
+            let revised = revised_status(self, &run, state);
             let status = revised.as_ref().unwrap_or(run.status);
             self.reporter()
                 .report(&Reconcile { status, ..run }, &execution, state)
@@ -213,7 +222,7 @@ fn conclude(execution: Execution<'_>, requeue: Result<Requeue, Error>) -> Result
 /// Recomputes the status if executing the plan changed the rejections. Otherwise they would vanish
 /// from the conditions whenever the operator restarts.
 fn revised_status(
-    stores: &Stores,
+    context: &Context,
     run: &Reconcile<'_>,
     state: &mut ClusterState,
 ) -> Option<GuestClusterStatus> {
@@ -223,7 +232,12 @@ fn revised_status(
             rejections,
             ..run.observed.clone()
         };
-        observe::infra::add_hosts(&mut observed.infra, stores, run.scope);
+        observe::infra::add_hosts(
+            &mut observed.infra,
+            &context.stores,
+            &context.memories.snapshots,
+            run.scope,
+        );
         let previous = run.scope.cluster.status.clone().unwrap_or_default();
         report::status(run.scope.desired, &observed, run.plan, &previous, run.now)
     })

@@ -153,18 +153,15 @@ impl GuestApi<'_> {
         filter: &NodeFilter,
     ) -> Result<Guest, Error> {
         let client = self.client().await?;
-        // First and alone: a failure would cancel the other requests, and each would cost a
-        // struggling API server a new TLS handshake on every retry.
+        // One request at a time, because each concurrent one costs both sides a TLS handshake.
         self.ready(&client).await?;
-        let (nodes, tokens, cni, (configuration, addons), info, admin_group, kube_proxy) = futures::try_join!(
-            self.nodes(&client, filter),
-            self.tokens(&client, known_tokens),
-            self.cni(&client),
-            self.configuration(&client),
-            self.cluster_info(&client),
-            self.admin_group(&client),
-            self.kube_proxy(&client),
-        )?;
+        let nodes = self.nodes(&client, filter).await?;
+        let tokens = self.tokens(&client, known_tokens).await?;
+        let cni = self.cni(&client).await?;
+        let (configuration, addons) = self.configuration(&client).await?;
+        let info = self.cluster_info(&client).await?;
+        let admin_group = self.admin_group(&client).await?;
+        let kube_proxy = self.kube_proxy(&client).await?;
         let pods = self.pods_to_evict(&client, &nodes, filter).await?;
         Ok(Guest {
             nodes,

@@ -343,7 +343,9 @@ impl Builder<'_> {
 
     /// Startup does not wait for PVs: they are optional, and RBAC may forbid listing them.
     fn volumes(&mut self, disks: &Store<DataVolume>) -> Store<SlimVolume> {
-        let watch = Watch::new(self.all::<SlimVolume>()).slim(slim_volume);
+        let watch = Watch::new(self.all::<SlimVolume>())
+            .slim(slim_volume)
+            .indexed_with(|volume| Some(&volume.spec.claim_ref.as_ref()?.namespace));
         let (store, feed) = watch.split();
         let (triggers, disks) = (self.triggers.clone(), disks.clone());
         // If the DataVolume is not cached yet, its own event enqueues the cluster.

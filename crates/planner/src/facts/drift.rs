@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::{Context, endpoint};
 use crate::manifests::csi::controller;
-use crate::manifests::{self, mirrors};
+use crate::manifests::{self, flannel, mirrors};
 use crate::model::action::{Action, Kind, Object};
 use crate::model::address;
 use crate::model::desired::Desired;
@@ -76,9 +76,13 @@ pub fn managed(desired: &Desired, observed: &Observed) -> Vec<(Managed, Option<S
 }
 
 fn in_guest(desired: &Desired, observed: &Observed) -> impl Iterator<Item = Managed> {
-    let flannel = flannel(desired, observed).into_iter();
-    flannel
-        .filter_map(|object| Some(Managed::Flannel(object["kind"].as_str()?.to_owned())))
+    let is_current = applied_flannel(desired, observed).is_some_and(|((host, port), digest)| {
+        *digest == manifests::cni_digest(desired, (&host, port))
+    });
+    flannel::KINDS
+        .into_iter()
+        .filter(move |_| is_current)
+        .map(|kind| Managed::Flannel(kind.to_owned()))
         .chain([Managed::KubeadmConfig, Managed::CoreDns])
         // Other CNIs may replace kube-proxy.
         .chain((desired.cni == Cni::Flannel).then_some(Managed::KubeProxy))
@@ -122,9 +126,10 @@ pub(crate) fn manifest(object: &Managed, desired: &Desired, observed: &Observed)
             "rules": [{ "resources": ["secrets"], "resourceNames": [kubeconfig], "verbs": ["get"] }],
         }),
         Managed::Vm(name) => virtual_machine(desired, observed, name)?,
-        Managed::Flannel(kind) => flannel(desired, observed)
-            .into_iter()
-            .find(|object| object["kind"] == *kind)?,
+        Managed::Flannel(kind) => {
+            let ((host, port), digest) = applied_flannel(desired, observed)?;
+            flannel::object(desired, (&host, port), digest, kind)?
+        }
         Managed::KubeadmConfig => json!({
             "apiVersion": "v1", "kind": "ConfigMap", "metadata": system("kubeadm-config"),
             "data": { "ClusterConfiguration": null },
@@ -173,15 +178,13 @@ fn current_network_policy<'a>(desired: &Desired, observed: &'a Observed) -> Opti
     policy.was_applied_from(&manifest).then_some(&policy.meta)
 }
 
-/// Returns flannel's manifests if they are the ones that were last applied.
-fn flannel(desired: &Desired, observed: &Observed) -> Vec<Value> {
-    let applied = observed.guest.known().and_then(|guest| guest.cni.as_ref());
-    match address::published(desired, observed).filter(|_| desired.cni == Cni::Flannel) {
-        Some((host, port)) if applied == Some(&manifests::cni_digest(desired, (&host, port))) => {
-            manifests::flannel(desired, (&host, port))
-        }
-        _ => Vec::new(),
-    }
+/// Returns the endpoint that flannel must use, and the digest of its manifests in the guest.
+fn applied_flannel<'a>(
+    desired: &Desired,
+    observed: &'a Observed,
+) -> Option<((String, u16), &'a String)> {
+    let endpoint = address::published(desired, observed).filter(|_| desired.cni == Cni::Flannel);
+    endpoint.zip(observed.guest.known()?.cni.as_ref())
 }
 
 /// Returns the fields of an up-to-date VM that every release of the operator renders alike.

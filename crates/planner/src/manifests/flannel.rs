@@ -24,12 +24,25 @@ const WRITE_CNI_CONFIG: &str = include_str!("flannel/write-cni-config.sh");
 /// - udev would replace a random MAC after flanneld has announced it.
 const START_BEHIND_NAT: &str = include_str!("flannel/start-behind-nat.sh");
 
+/// There is one object of each, in apply order.
+pub(crate) const KINDS: [&str; 6] = [
+    "Namespace",
+    "ServiceAccount",
+    "ClusterRole",
+    "ClusterRoleBinding",
+    "ConfigMap",
+    "DaemonSet",
+];
+
 /// `host` and port of the guest's API.
 type Endpoint<'a> = (&'a str, u16);
 
 /// Returns the digest that an up-to-date DaemonSet is annotated with.
 pub fn cni_digest(desired: &Desired, endpoint: Endpoint<'_>) -> String {
-    digest(&json!(objects(desired, endpoint, "")).to_string(), 16)
+    digest(
+        &Value::Array(objects(desired, endpoint, "")).to_string(),
+        16,
+    )
 }
 
 /// Renders the flannel manifests in apply order.
@@ -38,6 +51,19 @@ pub fn flannel(desired: &Desired, endpoint: Endpoint<'_>) -> Vec<Value> {
 }
 
 fn objects(desired: &Desired, endpoint: Endpoint<'_>, digest: &str) -> Vec<Value> {
+    KINDS
+        .iter()
+        .filter_map(|kind| object(desired, endpoint, digest, kind))
+        .collect()
+}
+
+/// Renders the object of one of [`KINDS`].
+pub(crate) fn object(
+    desired: &Desired,
+    endpoint: Endpoint<'_>,
+    digest: &str,
+    kind: &str,
+) -> Option<Value> {
     let network = json!({
         "Network": desired.network.pod_cidr,
         "EnableIPv4": true,
@@ -45,15 +71,15 @@ fn objects(desired: &Desired, endpoint: Endpoint<'_>, digest: &str) -> Vec<Value
     });
     let in_namespace = json!({ "name": NAME, "namespace": NAMESPACE });
     let account = json!({ "kind": "ServiceAccount", "name": NAME, "namespace": NAMESPACE });
-    vec![
-        json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": {
+    Some(match kind {
+        "Namespace" => json!({ "apiVersion": "v1", "kind": kind, "metadata": {
             "name": NAMESPACE,
             "labels": { "pod-security.kubernetes.io/enforce": "privileged" },
         }}),
-        json!({ "apiVersion": "v1", "kind": "ServiceAccount", "metadata": in_namespace }),
-        json!({
+        "ServiceAccount" => json!({ "apiVersion": "v1", "kind": kind, "metadata": in_namespace }),
+        "ClusterRole" => json!({
             "apiVersion": "rbac.authorization.k8s.io/v1",
-            "kind": "ClusterRole",
+            "kind": kind,
             "metadata": { "name": NAME },
             "rules": [
                 // flanneld learns its Node's name from its own Pod.
@@ -62,9 +88,9 @@ fn objects(desired: &Desired, endpoint: Endpoint<'_>, digest: &str) -> Vec<Value
                 { "apiGroups": [""], "resources": ["nodes/status"], "verbs": ["patch"] },
             ],
         }),
-        json!({
+        "ClusterRoleBinding" => json!({
             "apiVersion": "rbac.authorization.k8s.io/v1",
-            "kind": "ClusterRoleBinding",
+            "kind": kind,
             "metadata": { "name": NAME },
             "roleRef": {
                 "apiGroup": "rbac.authorization.k8s.io",
@@ -73,14 +99,15 @@ fn objects(desired: &Desired, endpoint: Endpoint<'_>, digest: &str) -> Vec<Value
             },
             "subjects": [account],
         }),
-        json!({
+        "ConfigMap" => json!({
             "apiVersion": "v1",
-            "kind": "ConfigMap",
+            "kind": kind,
             "metadata": in_namespace,
             "data": { "net-conf.json": network.to_string() },
         }),
-        daemon_set(desired, endpoint, digest),
-    ]
+        "DaemonSet" => daemon_set(desired, endpoint, digest),
+        _ => return None,
+    })
 }
 
 fn daemon_set(desired: &Desired, endpoint: Endpoint<'_>, digest: &str) -> Value {

@@ -31,13 +31,19 @@ impl<K> Clone for Entry<K> {
     }
 }
 
+pub(super) type IndexKey<K> = fn(&K) -> Option<&str>;
+
 pub(super) struct Contents<K> {
     entries: BTreeMap<Arc<NamespacedName>, Stored<K>>,
     /// Set if readable objects are stored packed.
     pub(super) codec: Option<Codec<K>>,
     index_label: Option<&'static str>,
+    /// Takes the place of the label for readable objects.
+    pub(super) index_key: Option<IndexKey<K>>,
     index: BTreeMap<String, BTreeSet<Arc<NamespacedName>>>,
     unreadable: usize,
+    /// Counts the changes.
+    pub(super) revision: u64,
     /// The newest resource version observed.
     newest: Option<Version>,
     /// Names seen so far in the current relist.
@@ -55,9 +61,11 @@ impl<K> Contents<K> {
         Self {
             entries: BTreeMap::new(),
             codec: None,
+            index_key: None,
             index_label,
             index: BTreeMap::new(),
             unreadable: 0,
+            revision: 0,
             newest: None,
             listed: None,
         }
@@ -148,7 +156,6 @@ impl<K: Resource> Contents<K> {
     /// Inserts an object and returns the new and the previous entry.
     pub(super) fn apply(&mut self, arrived: Guarded<K>) -> (Entry<K>, Option<Entry<K>>) {
         let name = Arc::new(NamespacedName::of(&arrived));
-        let label = self.label(arrived.meta());
         self.record_version(&arrived);
         if let Some(listed) = &mut self.listed {
             listed.insert(Arc::clone(&name));
@@ -158,7 +165,7 @@ impl<K: Resource> Contents<K> {
             Ok(object) => Entry::Readable(Arc::new(object)),
             Err(invalid) => Entry::Unreadable(invalid),
         };
-        if let Some(value) = label {
+        if let Some(value) = self.index_value(&entry) {
             self.index
                 .entry(value)
                 .or_default()
@@ -192,18 +199,13 @@ impl<K: Resource> Contents<K> {
     }
 
     fn take(&mut self, name: &NamespacedName) -> Option<Entry<K>> {
+        self.revision += 1;
         let entry = match self.entries.remove(name)? {
             Stored::Plain(entry) => entry,
             packed @ Stored::Packed(_) => Entry::Readable(self.readable(&packed)?),
         };
-        let label = match &entry {
-            Entry::Readable(object) => self.label(object.meta()),
-            Entry::Unreadable(invalid) => {
-                self.unreadable -= 1;
-                self.label(&invalid.meta)
-            }
-        };
-        if let Some(value) = label
+        self.unreadable -= usize::from(matches!(entry, Entry::Unreadable(_)));
+        if let Some(value) = self.index_value(&entry)
             && let Some(names) = self.index.get_mut(&value)
         {
             names.remove(name);
@@ -214,7 +216,12 @@ impl<K: Resource> Contents<K> {
         Some(entry)
     }
 
-    fn label(&self, meta: &ObjectMeta) -> Option<String> {
+    fn index_value(&self, entry: &Entry<K>) -> Option<String> {
+        let meta: &ObjectMeta = match (entry, self.index_key) {
+            (Entry::Readable(object), Some(key)) => return key(object).map(str::to_owned),
+            (Entry::Readable(object), None) => object.meta(),
+            (Entry::Unreadable(invalid), _) => &invalid.meta,
+        };
         meta.labels.as_ref()?.get(self.index_label?).cloned()
     }
 

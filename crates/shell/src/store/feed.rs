@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tracing::warn;
 
-use super::contents::{Contents, Entry};
+use super::contents::{Contents, Entry, IndexKey};
 use super::guarded::Guarded;
 use super::packed::Codec;
 use super::{NamespacedName, Store, slim_meta};
@@ -31,6 +31,7 @@ pub struct Watch<K> {
     index_label: Option<&'static str>,
     slim: fn(&mut K),
     codec: Option<Codec<K>>,
+    index_key: Option<IndexKey<K>>,
 }
 
 impl<K> Watch<K>
@@ -46,6 +47,7 @@ where
             index_label: None,
             slim: |_| {},
             codec: None,
+            index_key: None,
         }
     }
 
@@ -67,6 +69,13 @@ where
     #[must_use]
     pub fn indexed_by(mut self, label: &'static str) -> Self {
         self.index_label = Some(label);
+        self
+    }
+
+    /// Like [`Self::indexed_by`], for a value that is not a label.
+    #[must_use]
+    pub fn indexed_with(mut self, key: fn(&K) -> Option<&str>) -> Self {
+        self.index_key = Some(key);
         self
     }
 
@@ -144,6 +153,7 @@ where
     fn store(&mut self) -> (Store<K>, StoreWriter<K>) {
         let (store, writer) = StoreWriter::new(self.index_label, self.slim);
         store.write().codec = self.codec.take();
+        store.write().index_key = self.index_key;
         (store, writer)
     }
 }

@@ -20,7 +20,7 @@ use super::{drift, etcd, load_balancers, networks, node_files, restore, targets,
 use crate::controllers::baking;
 
 impl Context {
-    /// Observes a cluster. Never fails: unreadable state is reported as unknown.
+    /// Observes a cluster, except for the hosts. Never fails: unreadable state is reported as unknown.
     pub(super) async fn observe(&self, scope: &Scope<'_>, state: &mut ClusterState) -> Observed {
         // An edit often follows a change in the guest, such as a drain before scaling down.
         let generation = scope.desired.identity.generation;
@@ -78,7 +78,7 @@ impl Context {
             restore::observe::snapshot_server(api, scope, &mut observed).await;
         observed.consoles =
             consoles::read_consoles(api, &self.stores, scope, &observed, state).await;
-        infra::add_hosts(&mut observed.infra, &self.stores, scope);
+
         observed
     }
 }

@@ -178,6 +178,7 @@ pub struct ClusterStates {
     pub(crate) admission: Arc<tokio::sync::Mutex<()>>,
     pub(crate) addons: AddonSyncs,
     pub(crate) bakes: Bakes,
+    pub(super) snapshots: crate::cache::host_snapshots::HostSnapshots,
     /// Lets watches on guests request a reconcile.
     pub(super) queue: Option<Queue<NamespacedName>>,
     pub(super) warnings: RecentWarnings,

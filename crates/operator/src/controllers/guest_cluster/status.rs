@@ -238,7 +238,7 @@ fn decide(
     let Some(before) = &cluster.status else {
         return Ok(Decision::Write);
     };
-    if stays_paused(cluster, after) {
+    if before == after || stays_paused(cluster, after) {
         return Ok(Decision::Skip);
     }
     let value =

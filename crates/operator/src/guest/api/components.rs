@@ -66,13 +66,12 @@ impl GuestApi<'_> {
         let managed = COMPONENTS
             .into_iter()
             .filter(|(namespace, _)| has_flannel || *namespace != FLANNEL);
-        let reads =
-            managed.map(|(namespace, selector)| self.pod_failure(&client, namespace, selector));
-        let mut failure = futures::future::try_join_all(reads)
-            .await?
-            .into_iter()
-            .flatten()
-            .next();
+        let mut failure = None;
+        for (namespace, selector) in managed {
+            if failure.is_none() {
+                failure = self.pod_failure(&client, namespace, selector).await?;
+            }
+        }
         if failure.is_none() && has_flannel && guest.nodes.values().any(|node| !node.ready) {
             let events = warning_events::list(&client, self.calls, FLANNEL)
                 .await

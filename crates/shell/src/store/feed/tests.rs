@@ -231,3 +231,15 @@ fn lists_one_namespace() {
         ["b", "c"]
     );
 }
+
+#[test]
+fn index_follows_a_field() {
+    let fixture = Fixture::new();
+    fixture.store.write().index_key = Some(|map| map.metadata.resource_version.as_deref());
+    fixture.apply(config_map("a", "x", 1));
+    fixture.apply(config_map("a", "x", 2));
+    assert_eq!(
+        ["x", "1", "2"].map(|key| fixture.names(key).len()),
+        [0, 0, 1]
+    );
+}

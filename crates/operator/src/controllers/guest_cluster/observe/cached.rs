@@ -55,7 +55,12 @@ pub(crate) fn without_probes(
         desired,
     };
     let mut infra = infra::without_hosts(stores, &desired.settings, &scope);
-    infra::add_hosts(&mut infra, stores, &scope);
+    infra::add_hosts(
+        &mut infra,
+        stores,
+        &crate::cache::host_snapshots::HostSnapshots::default(),
+        &scope,
+    );
     Observed {
         infra,
         ..from_stores(stores, &scope)
@@ -169,10 +174,7 @@ fn persistent_volumes(
         .collect();
     let collect = |mut found: BTreeMap<String, Volume>, volume: &Arc<SlimVolume>| {
         let pvc = volume.spec.claim_ref.as_ref();
-        let ours = |pvc: &&ClaimRef| {
-            *pvc.namespace == *key.namespace
-                && (disks.contains_key(&pvc.name) || sources.contains(&pvc.name))
-        };
+        let ours = |pvc: &&ClaimRef| disks.contains_key(&pvc.name) || sources.contains(&pvc.name);
         if let Some(pvc) = pvc.filter(ours) {
             let (name, reach) = (volume.name_any(), node_affinity(volume));
             found.insert(pvc.name.clone(), Volume { name, reach });
@@ -180,7 +182,13 @@ fn persistent_volumes(
         found
     };
     let is_listed = stores.volumes.is_ready();
-    is_listed.then(|| stores.volumes.fold(BTreeMap::new(), collect))
+    is_listed.then(|| {
+        stores
+            .volumes
+            .labelled(&key.namespace)
+            .iter()
+            .fold(BTreeMap::new(), collect)
+    })
 }
 
 fn launcher_of<'a>(

@@ -7,14 +7,15 @@ use std::sync::Arc;
 use guestcluster_api::labels;
 use guestcluster_capacity::Usage;
 use guestcluster_planner::desired::Settings;
+use guestcluster_planner::maintenance;
 use guestcluster_planner::observed::Infra;
 use guestcluster_planner::pod_ids::PodIds;
-use guestcluster_planner::{Plan, maintenance};
 use guestcluster_shell::NamespacedName;
 use k8s_openapi::api::core::v1::ResourceQuota;
 use kube::{Resource, ResourceExt};
 
-use crate::cache::capacity::{self, allocations, usage};
+use crate::cache::capacity::allocations;
+use crate::cache::host_snapshots::{HostSnapshots, Loan};
 use crate::cache::stores::Stores;
 use crate::controllers::guest_cluster::scope::Scope;
 
@@ -87,19 +88,16 @@ pub(crate) fn storage(stores: &Stores) -> Infra {
     }
 }
 
-/// Copies every host. That is megabytes in a large cluster, so a reconcile does it after its last
-/// read, and calls [`drop_unneeded_hosts`] before it waits again.
-pub(crate) fn add_hosts(infra: &mut Infra, stores: &Stores, scope: &Scope<'_>) {
-    infra.hosts = capacity::hosts(stores);
-    infra.usage = usage(stores);
+/// The hosts are megabytes in a large cluster, so a reconcile adds them after its last read, and
+/// returns them before it waits again.
+pub(crate) fn add_hosts(
+    infra: &mut Infra,
+    stores: &Stores,
+    snapshots: &HostSnapshots,
+    scope: &Scope<'_>,
+) -> Loan {
     infra.holdings = allocations(stores, scope.key, &scope.desired.identity.uid);
-}
-
-pub(crate) fn drop_unneeded_hosts(infra: &mut Infra, plan: &Plan) {
-    if plan.actions.is_empty() {
-        infra.hosts = Vec::new();
-        infra.usage = Usage::default();
-    }
+    snapshots.lend(stores, infra)
 }
 
 fn pod_ids(stores: &Stores, namespace: &str) -> Option<PodIds> {
