@@ -71,9 +71,18 @@ pub(crate) fn may_add(context: &Context<'_>, pool: &Pool) -> bool {
         context.active_machines(&pool.name).len(),
         context.members(&pool.name).len(),
     );
-    // The machines that are needed get their hosts and their share of the quota first.
+    // The machines that are needed get their hosts and their share of the quota first. One whose
+    // disk is being filled is ahead, and the standby gives way if it overtakes it.
     let is_placed = |m: &MachineView<'_>| {
-        m.host().is_some() && m.phase() != Phase::Failed && !must_move(context, m)
+        // The check for spare room counts the pool's own standbys.
+        let is_counted = m.pool == pool.name
+            && m.vm.is_some()
+            && context.standbys.contains_key(&m.name)
+            && m.problem().is_none()
+            && !lacks_room(m);
+        (m.host().is_some() || m.is_filling_disk() || is_counted)
+            && m.phase() != Phase::Failed
+            && !must_move(context, m)
     };
     members == limits.places
         && all - members < limits.standbys

@@ -58,6 +58,27 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     Flow::Next
 }
 
+/// Creates only the disks of a pool's missing machines, while others still hold the hosts.
+pub(crate) fn prepare_disks(context: &Context<'_>, plan: &mut PlanBuilder, pool: &Pool) {
+    if context.creation_blockers.contains_key(&pool.name) {
+        return;
+    }
+    let names = machine_names(context, plan, pool);
+    // Conditions take a size to mean that the plan has reached [`step`].
+    plan.inner.sizes.remove(&pool.name);
+    if let Some(last) = names.record {
+        plan.push(Action::RecordOrdinals([(pool.name.clone(), last)].into()));
+        return;
+    }
+    for name in &names.all {
+        if !context.machines.contains_key(name)
+            && !plan.block_if_taken(context, &names::root_disk(name))
+        {
+            storage::create_disks(context, plan, pool, name);
+        }
+    }
+}
+
 /// Creates a pool's next machines. Each pool has its own share of the plan, so that a pool whose
 /// objects are rejected holds up no other.
 fn create_batch(context: &Context<'_>, plan: &mut PlanBuilder, pool: &Pool, names: &[String]) {
@@ -75,14 +96,15 @@ fn create_batch(context: &Context<'_>, plan: &mut PlanBuilder, pool: &Pool, name
     }
 }
 
-/// Returns the machine that will run `kubeadm init`, until KubeVirt starts it. It is created alone so
+/// Returns the machine that will run `kubeadm init`, until CDI fills its disk. It is created alone so
 /// that, when many guests are created at once, its disk does not queue behind disks that are not
 /// needed yet.
 fn init_machine<'a>(
     context: &Context<'_>,
     machines: &[(&'a Pool, &'a String)],
 ) -> Option<(&'a Pool, &'a String)> {
-    let has_started = |m: &MachineView<'_>| m.instance.is_some() && !m.is_waiting();
+    let has_started =
+        |m: &MachineView<'_>| (m.instance.is_some() || m.is_filling_disk()) && !m.is_waiting();
     if context.initialised || context.machines.values().any(has_started) {
         return None;
     }

@@ -5,6 +5,7 @@
 use guestcluster_api::GuestClusterSpec;
 use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_planner::Action;
+use guestcluster_planner::desired::{Desired, Settings};
 use guestcluster_planner::observed::Observed;
 use guestcluster_testkit::{ReconcileFault, Step, World, cluster, guest_infra};
 use rstest::rstest;
@@ -165,4 +166,33 @@ fn the_rollout_ends_after(#[case] event: fn(&mut World)) {
     finish(&mut world);
     assert_eq!(world.running().len(), 6);
     assert_eq!(waiting(&world.observe()), [""; 0]);
+}
+
+fn new_guest() -> World {
+    super::world(cluster("prod").control_plane(3).build())
+}
+
+/// Returns whether further machines are prepared while this one's disk is in that phase.
+fn prepares_more(world: &World, machine: &str, phase: &str) -> bool {
+    let mut observed = world.observe();
+    observed.instances.remove(machine);
+    observed
+        .disks
+        .get_mut(&format!("{machine}-root"))
+        .unwrap()
+        .phase = Some(phase.to_owned());
+    let desired = Desired::parse(world.cluster().unwrap(), &Settings::default()).unwrap();
+    let plan = guestcluster_planner::plan(&desired, &observed, &world.status(), world.now());
+    plan.actions.iter().any(|action| {
+        matches!(action, Action::RecordOrdinals(_)) || action.id().starts_with("Create DataVolume")
+    })
+}
+
+#[rstest]
+#[case::creation(new_guest(), "prod-cp-1")]
+#[case::rollout(guest(5, |_| ()), "prod-cp-4")]
+fn disks_fill_together_once_the_first_has_begun(#[case] mut world: World, #[case] first: &str) {
+    until(&mut world, |world| world.observe().vms.contains_key(first));
+    assert!(!prepares_more(&world, first, "CloneScheduled"));
+    assert!(prepares_more(&world, first, "CloneInProgress"));
 }

@@ -16,6 +16,22 @@ const CRASH_LOOP: u32 = 3;
 pub const POST_COMMANDS_PERIOD: SignedDuration = SignedDuration::from_mins(30);
 
 impl MachineView<'_> {
+    /// Returns whether CDI is at work on the root disk that its VM waits for, and no other disk is pending.
+    pub(crate) fn is_filling_disk(&self) -> bool {
+        let is_filling = |disk: &crate::model::observed::Disk| {
+            !disk.is_failing
+                && disk
+                    .phase
+                    .as_ref()
+                    .is_some_and(|phase| phase.ends_with("InProgress"))
+        };
+        self.vm.and(self.root_disk).is_some_and(is_filling)
+            && self
+                .disks
+                .iter()
+                .all(|(_, disk)| disk.is_populated() || is_filling(disk))
+    }
+
     /// Returns whether a joined machine does not run, but could with its disks.
     pub(super) fn can_still_start(&self, observed: &Observed) -> bool {
         let is_running = self.instance.is_some_and(|vmi| vmi.phase == "Running");

@@ -164,6 +164,7 @@ impl Restore<'_> {
             return self.enter(RestorePhase::Restoring);
         }
         self.create_first_machine(self.context);
+        self.prepare_other_members();
         Flow::Stop
     }
 

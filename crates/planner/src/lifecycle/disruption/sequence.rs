@@ -198,6 +198,10 @@ pub(super) fn wait_for_other_disruptions(
     machine: &MachineView<'_>,
 ) -> Result<(), Wait> {
     let others = context.machines.values().filter(|m| m.name != machine.name);
+    // A drained machine serves nothing, so a rollout's next worker need not wait for its shutdown.
+    let is_replaced = |m: &MachineView<'_>| m.removal_reason() == Some(DisruptionReason::Outdated);
+    let overlaps = machine.role == Role::Worker && is_replaced(machine);
+    let others = others.filter(|m| !(overlaps && is_replaced(m) && m.is_leaving()));
     for other in others.filter(|m| !m.host_is_dead && !m.is_unmanaged()) {
         let is_stopping = other.vm.is_some_and(|vm| vm.meta.deleting)
             || other.instance.is_some_and(|vmi| vmi.meta.deleting);

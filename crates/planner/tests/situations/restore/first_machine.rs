@@ -181,3 +181,19 @@ fn its_name_must_be_new_to_the_backup() {
         true
     });
 }
+
+#[test]
+fn other_disks_fill_while_the_old_members_stop() {
+    let mut world = booted();
+    world.hold_verification(false);
+    reach(&mut world, Stopping);
+    for _ in 0..3 {
+        world.reconcile(guestcluster_testkit::ReconcileFault::None);
+    }
+    assert_eq!(world.restore_phase(), Some(Stopping));
+    assert!(world.object_names().concat().contains("prod-cp-6-root"));
+    finish(&mut world.clone(), Completed, &NEW);
+    world.cancel_restore();
+    finish(&mut world, Cancelled, &OLD);
+    assert!(!world.object_names().concat().contains("prod-cp-6"));
+}

@@ -91,6 +91,18 @@ impl Restore<'_> {
         }
     }
 
+    /// Their disks fill while the old machines shut down, but never ahead of the first machine's.
+    pub(super) fn prepare_other_members(&mut self) {
+        let (context, first) = (self.context, self.status.first_machine.as_ref());
+        if first
+            .and_then(|name| context.machines.get(name))
+            .is_some_and(|m| m.is_filling_disk() || m.host().is_some())
+            && let Some(pool) = context.desired.pool(names::CONTROL_PLANE_POOL)
+        {
+            provision::prepare_disks(context, self.plan, pool);
+        }
+    }
+
     /// Otherwise the old control plane would stop for a machine that cannot take over.
     pub(super) fn discard_unfit_machine(&mut self, after: &Context<'_>) -> Option<Flow> {
         let machine = after.machines.get(self.status.first_machine.as_ref()?)?;
