@@ -10,6 +10,7 @@ use super::guest::{Guest, condition};
 use super::single_worker::SingleWorker;
 use super::{Provider, STEP_TIMEOUT};
 use crate::cluster::{Cluster, merge};
+use crate::elastic::autoscaler;
 use crate::env::TestEnv;
 use crate::kubectl::ensure_fields;
 use crate::services::lan;
@@ -68,7 +69,7 @@ pub async fn quick_start(env: &TestEnv) -> Result<()> {
         &template["status"]["capacity"],
         &json!({ "cpu": "2", "memory": "4Gi" }),
     )?;
-    guest.scale(1, 1).await?;
+    grow_from_zero(env, &guest).await?;
     guest.wait_for_machines(1, 1).await?;
     let labelled = guest
         .kubectl(&[
@@ -96,6 +97,49 @@ pub async fn quick_start(env: &TestEnv) -> Result<()> {
         "an adopted machine remains"
     );
     cluster.delete().await
+}
+
+/// Lets the real autoscaler add a worker, if the caller has provided it.
+async fn grow_from_zero(env: &TestEnv, guest: &Guest<'_>) -> Result<()> {
+    let Some(binary) = autoscaler::binary() else {
+        println!("  scaling with kubectl, because GUESTCLUSTER_AUTOSCALER is not set");
+        return guest.scale(1, 1).await;
+    };
+    let annotate = async |suffixes: [&str; 2]| {
+        let [min, max] =
+            suffixes.map(|end| format!("cluster.x-k8s.io/cluster-api-autoscaler-node-group-{end}"));
+        guest
+            .kubectl(&["annotate", "machinedeployment/quick-workers", &min, &max])
+            .await
+    };
+    annotate(["min-size=0", "max-size=1"]).await?;
+    let (file, decode) = (
+        tempfile::NamedTempFile::new()?,
+        "--template={{.data.value | base64decode}}",
+    );
+    std::fs::write(
+        &file,
+        guest
+            .kubectl(&["get", "secret/quick-kubeconfig", decode])
+            .await?,
+    )?;
+    let arguments = [
+        "--cloud-provider=clusterapi",
+        "--leader-elect=false",
+        "--address=127.0.0.1:18085",
+        &format!("--kubeconfig={}", file.path().display()),
+        &format!(
+            "--cloud-config={}",
+            env.infra()?.run_dir().kubeconfig().display()
+        ),
+        "--node-group-auto-discovery=clusterapi:namespace=quick",
+    ];
+    let client = guest.config().await?.try_into()?;
+    tokio::select! {
+        ended = env.run(&binary, &arguments, "") => anyhow::bail!("the autoscaler ended: {ended:?}"),
+        result = autoscaler::demand(client, 1, "2Gi") => result?,
+    }
+    annotate(["min-size-", "max-size-"]).await.map(drop)
 }
 
 /// A ClusterClass creates a guest and rotates a template. Adoption is refused.

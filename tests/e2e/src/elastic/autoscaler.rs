@@ -92,7 +92,7 @@ pub(crate) async fn replay(cluster: &Cluster<'_>) -> Result<()> {
 }
 
 /// Runs Pods that each need a Node of their own.
-async fn demand(cluster: &Cluster<'_>, replicas: u32, memory: &str) -> Result<()> {
+pub(crate) async fn demand(guest: kube::Client, replicas: u32, memory: &str) -> Result<()> {
     let labels = json!({ "app": "demand" });
     let deployment = json!({
         "apiVersion": "apps/v1", "kind": "Deployment", "metadata": { "name": "demand" },
@@ -111,7 +111,7 @@ async fn demand(cluster: &Cluster<'_>, replicas: u32, memory: &str) -> Result<()
             }},
         },
     });
-    let api = Api::<Deployment>::default_namespaced(cluster.guest().await?);
+    let api = Api::<Deployment>::default_namespaced(guest);
     api.patch(
         "demand",
         &PatchParams::apply("e2e"),
@@ -153,7 +153,7 @@ pub(super) async fn grow_and_shrink(env: &TestEnv) -> Result<()> {
         .await?;
     let mark = Mark::now(env)?;
 
-    demand(cluster, 2, "2Gi").await?;
+    demand(cluster.guest().await?, 2, "2Gi").await?;
     cluster.wait_until_healthy(1, 2).await?;
     let grown = workers(cluster).await?;
     ensure!(
@@ -171,7 +171,7 @@ pub(super) async fn grow_and_shrink(env: &TestEnv) -> Result<()> {
     env.kubectl_with(&["diff", "-f", "-"], &cluster.manifest(0, &spec)?)
         .await?;
 
-    demand(cluster, 0, "2Gi").await?;
+    demand(cluster.guest().await?, 0, "2Gi").await?;
     cluster.wait_until_healthy(1, 0).await?;
     for write in mark
         .all_writes(env)?
