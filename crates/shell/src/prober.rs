@@ -102,6 +102,29 @@ impl Outcome {
             .ok_or_else(|| format!("none of {sent} requests succeeded"))
     }
 
+    /// Counts the failed requests: first those whose connection was refused or reset, then those that
+    /// were slow or timed out, and last those that got an error response.
+    pub fn failures_by_kind(&self) -> [usize; 3] {
+        let mut counts = [0; 3];
+        for request in self.0.iter().filter(|request| request.has_failed()) {
+            let error = request
+                .error
+                .as_deref()
+                .unwrap_or("timed out")
+                .to_lowercase();
+            let mentions = |texts: &[&str]| texts.iter().any(|text| error.contains(text));
+            let kind = if mentions(&["timed out", "timeout", "deadline"]) {
+                1
+            } else if mentions(&["os error", "closed", "eof"]) {
+                0
+            } else {
+                2
+            };
+            counts[kind] += 1;
+        }
+        counts
+    }
+
     /// Returns the longest gap between successful requests.
     pub fn longest_outage(&self) -> Duration {
         let mut all: Vec<_> = self.0.clone();

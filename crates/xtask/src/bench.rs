@@ -13,10 +13,10 @@ use crate::{build, operator, process};
 /// Needs root and an idle machine.
 #[derive(Args)]
 pub struct Options {
-    /// Groups to run (default: all): guest (time to Ready, against a baseline without the
-    /// operator), growth (create one machine and 3 + 3, and scale to five members), life (upgrades, scaling and remediation), fleet (up to 1,000 fake guests; parts
-    /// fleet/scale, fleet/copies and fleet/hanging), bridge (comparison with Cluster API and CAPK). Parts of bridge:
-    /// bridge/guest/capk, bridge/guest/native, bridge/guest/provider, bridge/upgrade/capk, bridge/upgrade/native,
+    /// Groups to run (default: all): pace (the operator's own share of a change; parts pace/3 and pace/100),
+    /// upgrade (lost requests), growth (create one machine and 3 + 3, and scale to five members), life (scaling and remediation), fleet (up to 1,000 fake guests; parts
+    /// fleet/copies and fleet/hanging), bridge (comparison with Cluster API and CAPK). Parts of bridge:
+    /// bridge/guest/capk, bridge/guest/native, bridge/upgrade/capk, bridge/upgrade/native,
     /// bridge/fleet/capk, bridge/fleet/native, bridge/fleet/replay, bridge/fleet/vms-last.
     /// backup (backup and restore, against stock tools) has the parts backup/save and backup/restore.
     /// services has the parts services/load-balancer, services/vip and services/memory.
@@ -31,6 +31,9 @@ pub struct Options {
     /// Also run this past commit, in turns with the current tree. Both operators are dev builds.
     #[arg(long, value_name = "COMMIT")]
     against: Option<String>,
+    /// In fleet/copies, also run this binary of the operator on the same fleet.
+    #[arg(long, value_name = "FILE")]
+    baseline: Option<PathBuf>,
     /// Also write the results to this file as a flat JSON object.
     #[arg(long)]
     json: Option<PathBuf>,
@@ -53,6 +56,9 @@ pub fn run(project: &Project, options: &Options) -> Result<ExitCode> {
         None => operator::build(project)?,
     };
     command.arg("--operator").arg(operator);
+    if let Some(baseline) = &options.baseline {
+        command.arg("--baseline").arg(baseline);
+    }
     if let Some(json) = &options.json {
         command.arg("--json").arg(json);
     }

@@ -18,15 +18,19 @@ pub struct Delays {
     pub boot: Duration,
     /// To fill a machine's disk, whether by a clone or by the VM's own import.
     pub disk: Duration,
+    /// To shut a fake VM down.
+    #[serde(default)]
+    pub shutdown: Duration,
 }
 
 impl Delays {
     /// Returns the model of real hardware, or no delays.
     pub const fn new(enabled: bool) -> Self {
-        let (boot, disk) = if enabled { (40, 15) } else { (0, 0) };
+        let (boot, disk, shutdown) = if enabled { (40, 15, 10) } else { (0, 0, 0) };
         Self {
             boot: Duration::from_secs(boot),
             disk: Duration::from_secs(disk),
+            shutdown: Duration::from_secs(shutdown),
         }
     }
 }

@@ -88,16 +88,18 @@ pub struct Vms {
     table: Arc<Mutex<BTreeMap<String, Vm>>>,
     /// Incremented on each start to wake waiters.
     starts: Arc<watch::Sender<u64>>,
+    fake_shutdown: Duration,
 }
 
 impl Vms {
     /// Creates an empty registry. Without a machine host, only fake VMs can start.
-    pub fn new(host: Option<MachineHost>, network: Arc<Network>) -> Self {
+    pub fn new(host: Option<MachineHost>, network: Arc<Network>, fake_shutdown: Duration) -> Self {
         Self {
             host,
             network,
             table: Arc::default(),
             starts: Arc::default(),
+            fake_shutdown,
         }
     }
 
@@ -171,7 +173,10 @@ impl Vms {
                 return PowerState::PowerOff;
             };
             match vms.machine(&uid) {
-                None => vms.end(&uid, PowerState::PowerOff),
+                None => {
+                    tokio::time::sleep(vms.fake_shutdown.min(grace)).await;
+                    vms.end(&uid, PowerState::PowerOff);
+                }
                 Some(machine) => {
                     if let Err(error) = machine.power_off().await {
                         tracing::warn!(uid, "graceful shutdown failed: {error:#}");

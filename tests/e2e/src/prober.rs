@@ -36,6 +36,10 @@ impl Outcome {
         let (sent, failed) = self.since(Duration::ZERO);
         if let Some(last) = self.last_failure() {
             println!("  {failed} of {sent} requests failed; the last was {last}");
+            let [refused, slow, other] = self.failures_by_kind();
+            println!(
+                "  {refused} refused or reset, {slow} slow or timed out, {other} with an error"
+            );
         }
         if let Err(lost) = self.check_none_lost() {
             println!("  {lost}");

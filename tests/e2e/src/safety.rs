@@ -4,6 +4,7 @@ mod failover;
 mod full_etcd;
 mod orphan;
 mod preemption;
+mod slow_server;
 
 use serde_json::{Value, json};
 
@@ -27,6 +28,7 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(failover::endpoint_failover, faults),
         scenario!(full_etcd::raise_quota_of_full_etcd, faults, long),
         scenario!(delete_shared_guest),
+        scenario!(slow_server::slow_sole_api_server, faults),
     ]
 }
 

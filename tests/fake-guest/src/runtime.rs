@@ -28,10 +28,14 @@ pub struct FakeGuests {
     _tasks: JoinSet<()>,
 }
 
+/// Edits the text of a response.
+pub type Rewrite = Arc<dyn Fn(&str) -> String + Send + Sync>;
+
 /// State shared by all tasks.
 pub struct Shared {
     world: Mutex<World>,
     serving: Mutex<HashMap<Ipv4Addr, TlsConfigs>>,
+    aliases: Mutex<HashMap<Ipv4Addr, (Ipv4Addr, Rewrite)>>,
     pub(crate) network: Network,
     pub(crate) interceptor: Arc<dyn Interceptor>,
     pub(crate) client: Client,
@@ -51,6 +55,7 @@ impl FakeGuests {
         let shared = Arc::new(Shared {
             world: Mutex::new(World::new(timing, Instant::now())),
             serving: Mutex::default(),
+            aliases: Mutex::default(),
             network,
             interceptor,
             client,
@@ -69,6 +74,17 @@ impl FakeGuests {
         })
     }
 
+    /// Also serves the machine at `address` at `alias`, where its responses are rewritten.
+    pub async fn add_alias(
+        &self,
+        alias: Ipv4Addr,
+        address: Ipv4Addr,
+        rewrite: Rewrite,
+    ) -> anyhow::Result<()> {
+        self.shared.aliases().insert(alias, (address, rewrite));
+        self.shared.network.add(alias).await
+    }
+
     /// Locks the simulation state.
     pub fn world(&self) -> MutexGuard<'_, World> {
         self.shared.world()
@@ -79,6 +95,10 @@ impl Shared {
     /// Locks the simulation state, ignoring poisoning.
     pub fn world(&self) -> MutexGuard<'_, World> {
         self.world.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn aliases(&self) -> MutexGuard<'_, HashMap<Ipv4Addr, (Ipv4Addr, Rewrite)>> {
+        self.aliases.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn serving(&self, address: Ipv4Addr) -> Option<TlsConfigs> {

@@ -55,7 +55,8 @@ async fn serve_connection(stream: TcpStream, port: u16, shared: Arc<Shared>) -> 
     let SocketAddr::V4(local) = stream.local_addr()? else {
         return Ok(());
     };
-    let address = *local.ip();
+    let (original, rewrite) = shared.aliases().get(local.ip()).cloned().unzip();
+    let address = original.unwrap_or(*local.ip());
     let configs = shared
         .serving(address)
         .context("no machine at this address")?;
@@ -67,13 +68,16 @@ async fn serve_connection(stream: TcpStream, port: u16, shared: Arc<Shared>) -> 
     let stream = TlsAcceptor::from(config).accept(stream).await?;
     let caller = configs.authenticate(stream.get_ref().1.peer_certificates().unwrap_or_default());
     let service = service_fn(move |request: http::Request<Incoming>| {
-        let (shared, caller) = (shared.clone(), caller.clone());
+        let (shared, caller, rewrite) = (shared.clone(), caller.clone(), rewrite.clone());
         async move {
             let is_watch = request
                 .uri()
                 .query()
                 .is_some_and(|query| query.contains("watch=true"));
             let response = handle(address, port, request, caller, shared).await?;
+            let response = response.map(|text| {
+                Full::new(Bytes::from(rewrite.map(|edit| edit(&text)).unwrap_or(text)))
+            });
             // The operator watches only Services, and a fake guest has none to report.
             Ok::<_, ConnectionClosed>(if is_watch && response.status().is_success() {
                 response.map(|_| StreamBody::new(futures::stream::pending()).boxed())
@@ -94,7 +98,7 @@ async fn handle(
     request: http::Request<Incoming>,
     caller: Caller,
     shared: Arc<Shared>,
-) -> Result<http::Response<Full<Bytes>>, ConnectionClosed> {
+) -> Result<http::Response<String>, ConnectionClosed> {
     let (parts, body) = request.into_parts();
     let body = body
         .collect()
@@ -172,7 +176,7 @@ fn is_write(port: u16, request: &Request) -> bool {
     request.is_write() && !(port == ETCD_PORT && is_read)
 }
 
-async fn respond(reply: Reply) -> Result<http::Response<Full<Bytes>>, ConnectionClosed> {
+async fn respond(reply: Reply) -> Result<http::Response<String>, ConnectionClosed> {
     let (status, kind, body) = match reply {
         Reply::Json(status, body) => (status, "application/json", body.to_string()),
         Reply::Text(status, text) => (status, "text/plain", text),
@@ -185,6 +189,6 @@ async fn respond(reply: Reply) -> Result<http::Response<Full<Bytes>>, Connection
     http::Response::builder()
         .status(status)
         .header(http::header::CONTENT_TYPE, kind)
-        .body(Full::new(Bytes::from(body)))
+        .body(body)
         .map_err(|_| ConnectionClosed)
 }

@@ -207,7 +207,7 @@ impl SetUp {
             ),
             None => None,
         };
-        let vms = Vms::new(machine_host, network.clone());
+        let vms = Vms::new(machine_host, network.clone(), self.options.delays.shutdown);
         let (run, options) = (self.run.clone(), self.options.clone());
         Ok(InfraContext::new(run, options, clients, network, vms))
     }

@@ -2,7 +2,7 @@
 
 pub mod copies;
 pub mod hanging;
-pub mod scale;
+mod idle;
 
 use std::time::{Duration, Instant};
 
@@ -87,7 +87,7 @@ impl<'a> Fleet<'a> {
     }
 }
 
-fn manifest(namespace: &str, name: &str) -> Value {
+pub(super) fn manifest(namespace: &str, name: &str) -> Value {
     json!({
         "apiVersion": "guestcluster.dev/v1alpha1",
         "kind": "GuestCluster",

@@ -1,5 +1,4 @@
-//! Group `life`: duration and writes of upgrades, remediation and scaling, compared with baseline
-//! joins.
+//! Groups `life` and `upgrade`: remediation and scaling, and the requests that an upgrade loses.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -7,9 +6,6 @@ use std::time::{Duration, Instant};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::baseline::time_joins;
-use super::results::median;
-use super::stages::Stages;
 use super::{Results, phases};
 use crate::audit::Mark;
 use crate::cluster::Cluster;
@@ -27,16 +23,11 @@ const ROLLOUT_TIMEOUT: Duration = Duration::from_secs(1200);
 pub async fn run(env: &TestEnv, results: &mut Results, rounds: usize) -> anyhow::Result<()> {
     let mut samples = Samples::default();
     for round in 0..rounds {
-        let (control_plane, worker) = time_joins(env, &format!("hand-{round}")).await?;
-        samples
-            .joins
-            .push(3.0 * (control_plane + worker).as_secs_f64());
-        println!("  a bare join takes {control_plane:.1?}, or {worker:.1?} for a worker");
         let name = format!("life-{round}");
         let cluster = Cluster::new(env, NAMESPACE, &name);
         cluster.apply(3, &json!({})).await?;
         cluster.wait_until_healthy(3, 3).await?;
-        samples.upgrade(&cluster).await?;
+
         samples.remediate(&cluster).await?;
         samples.scale(&cluster).await?;
         cluster.delete().await?;
@@ -45,15 +36,31 @@ pub async fn run(env: &TestEnv, results: &mut Results, rounds: usize) -> anyhow:
     Ok(())
 }
 
+/// Upgrades a real guest of 3 + 1 to the next minor while probing its API.
+pub async fn upgrade(env: &TestEnv, results: &mut Results) -> anyhow::Result<()> {
+    let (cluster, (version, image)) = (Cluster::new(env, NAMESPACE, "upgrade"), env.next_image()?);
+    cluster.apply(1, &json!({})).await?;
+    cluster.wait_until_healthy(3, 1).await?;
+    let prober = Prober::start(cluster.guest_config().await?);
+    let spec = json!({ "version": version, "image": { "registry": image } });
+    let (elapsed, writes) = measure_change(&cluster, &spec, 3, 1).await?;
+    let outcome = prober.stop().await?;
+    outcome.report_failures();
+    results.add("upgrade_seconds", elapsed);
+    results.add("upgrade_writes", writes);
+    results.add("upgrade_requests", to_f64(outcome.since(Duration::ZERO).0)?);
+    for (kind, count) in ["refused_or_reset", "slow", "error"]
+        .iter()
+        .zip(outcome.failures_by_kind())
+    {
+        results.add(&format!("upgrade_{kind}_requests"), to_f64(count)?);
+    }
+    Ok(())
+}
+
 /// One sample per round.
 #[derive(Default)]
 struct Samples {
-    /// Baseline time for three control-plane joins and three worker joins.
-    joins: Vec<f64>,
-    upgrades: Vec<f64>,
-    upgrade_stages: Vec<Stages>,
-    upgrade_writes: Vec<f64>,
-    lost: Vec<f64>,
     remediations: Vec<f64>,
     remediation_writes: Vec<f64>,
     scale_up_writes: Vec<f64>,
@@ -62,25 +69,6 @@ struct Samples {
 }
 
 impl Samples {
-    /// Upgrades 3 + 3 machines to the next minor while probing the API.
-    async fn upgrade(&mut self, cluster: &Cluster<'_>) -> anyhow::Result<()> {
-        let (version, image) = cluster.env.next_image()?;
-        let prober = Prober::start(cluster.guest_config().await?);
-        let spec = json!({ "version": version, "image": { "registry": image } });
-        let mut stages = Stages::default();
-        let (elapsed, writes) = tokio::select! {
-            measured = measure_change(cluster, &spec, 3, 3) => measured?,
-            Err(error) = stages.sample(cluster, 6) => return Err(error),
-        };
-        let lost = prober.stop().await?.report_failures();
-        println!("  upgraded in {elapsed:.0} s, with {lost} failed requests");
-        self.upgrades.push(elapsed);
-        self.upgrade_stages.push(stages);
-        self.upgrade_writes.push(writes);
-        self.lost.push(to_f64(lost)?);
-        Ok(())
-    }
-
     /// Measures the time from deleting a member's VM until etcd is healthy again.
     async fn remediate(&mut self, cluster: &Cluster<'_>) -> anyhow::Result<()> {
         let before: BTreeSet<String> = cluster.vms().await?.into_keys().collect();
@@ -114,17 +102,6 @@ impl Samples {
     }
 
     fn report(&self, results: &mut Results) {
-        results.add_median("six_bare_joins_seconds", &self.joins);
-        results.add_median("upgrade_3_3_seconds", &self.upgrades);
-        let stage =
-            |pick: fn(&Stages) -> f64| self.upgrade_stages.iter().map(pick).collect::<Vec<_>>();
-        results.add_median("upgrade_3_3_joining_seconds", &stage(|s| s.joining));
-        results.add_median("upgrade_3_3_removing_seconds", &stage(|s| s.removing));
-        results.add_median("upgrade_3_3_other_seconds", &stage(|s| s.other));
-        let ratio = median(&self.upgrades) / median(&self.joins);
-        results.add("ratio_upgrade_3_3", ratio);
-        results.add_median("upgrade_3_3_lost_requests", &self.lost);
-        results.add_median("upgrade_3_3_writes", &self.upgrade_writes);
         results.add_median("member_death_to_3_of_3_seconds", &self.remediations);
         results.add_median("member_death_to_3_of_3_writes", &self.remediation_writes);
         results.add_median("from_3_to_5_members_writes", &self.scale_up_writes);

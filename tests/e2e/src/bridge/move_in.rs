@@ -61,7 +61,7 @@ pub async fn move_in_for_good(env: &TestEnv) -> Result<()> {
     cluster.ensure_kubelet_access().await?;
 
     hibernate_and_restore(cluster).await?;
-    add_class(cluster).await?;
+    Box::pin(add_class(cluster)).await?;
     env.plugin(&["export", NAME, "-n", NAME, "--to-namespace", "move-out"])
         .await?;
     cluster.delete().await?;

@@ -1,12 +1,12 @@
-//! `fleet/copies`: the operator's memory with 1,000 guests of 3 + 3.
+//! `fleet/copies`: the operator's memory and CPU with 1,000 live guests of 3 + 3.
 //!
 //! Two cores cannot run KubeVirt's controllers for that many. So the objects of one Ready fake guest
 //! are copied into the etcd of a bare API server, once for each guest. The copies keep their
-//! addresses and CAs, and so that one guest answers all probes. They are paused, because each would
-//! otherwise label that guest's Nodes with its own hosts.
+//! addresses and CAs, and so that one guest answers all probes. Each rack reaches it at an address
+//! of its own, where the Nodes have the labels of that rack's hosts.
 
 use std::path::Path;
-use std::time::Duration;
+use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use base64::Engine as _;
@@ -20,11 +20,9 @@ use kube::api::{ListParams, PostParams};
 use kube::{Api, Client};
 use regex::Regex;
 use serde_json::{Value, json};
-use tokio::time::sleep;
 
-use super::{count_ready, manifest};
+use super::manifest;
 use crate::bench::Results;
-use crate::bench::process::Process;
 use crate::cluster::Cluster;
 use crate::env::TestEnv;
 use crate::kubectl::apply;
@@ -33,10 +31,6 @@ const GUESTS: u32 = 1000;
 /// This many guests share one copy of the hosts.
 const GUESTS_PER_RACK: u32 = 10;
 const NAMESPACE: &str = "original";
-const POLL_INTERVAL: Duration = Duration::from_secs(20);
-const MAX_POLLS: u32 = 15;
-/// Every guest is probed about once a minute.
-const IDLE_PERIOD: Duration = Duration::from_secs(120);
 
 /// The resources to copy, as kubectl's arguments and etcd's key prefix.
 type Resources = &'static [(&'static str, &'static str)];
@@ -62,66 +56,68 @@ const GUEST: Resources = &[
     ("services", "services/specs"),
     ("endpointslices", "endpointslices"),
     ("networkpolicies", "networkpolicies"),
+    ("roles", "roles"),
 ];
 
-/// Runs the benchmark with the operator's binary.
-pub async fn run(env: &TestEnv, results: &mut Results, operator: &Path) -> Result<()> {
+/// Runs the benchmark with each named binary of the operator, one after the other.
+pub async fn run(env: &TestEnv, results: &mut Results, operators: &[(&str, &Path)]) -> Result<()> {
     let original = Cluster::new(env, NAMESPACE, "guest");
-    let _fakes = original.fake_machines().await?;
+    let fakes = original.fake_machines().await?;
     let mut guest = manifest(NAMESPACE, original.name);
     guest["spec"]["controlPlane"]["replicas"] = json!(3);
     guest["spec"]["workers"] =
         json!([{ "name": "general", "replicas": 3, "machine": { "cpu": 2, "memory": "2Gi" } }]);
+    guest["spec"]["controlPlane"]["endpoint"] = json!({});
     apply(env, &guest).await?;
-    original.wait_until_ready().await?;
+    original.settle().await?;
+    // It would repair the machine that is made to fail.
+    crate::guest::scale_operator(env, 0).await?;
+    let address = fakes
+        .world()
+        .running
+        .get(&(NAMESPACE.to_owned(), "guest-cp-1".to_owned()))
+        .context("no machine")?
+        .address;
+    let host = Regex::new("host-[0-9]")?;
+    for rack in 0..GUESTS / GUESTS_PER_RACK {
+        let (host, name) = (host.clone(), format!("$0-{rack}"));
+        let rename = Arc::new(move |text: &str| host.replace_all(text, &name).into_owned());
+        fakes
+            .add_alias(alias(rack).parse()?, address, rename)
+            .await?;
+    }
 
     let bin = tools::ensure(&Progress::detect())?.binaries.bin;
     let scratch = tempfile::tempdir_in(env.infra()?.run_dir().root())?;
     let server = Server::start(&bin, scratch.path()).await;
-    load(env, &server).await?;
-    let child = tokio::process::Command::new(operator)
-        .args(["--leader-election=false", "--log-level=warn"])
-        .args(["--http-address=127.0.0.1:0", "--image=unused"])
-        .env("KUBECONFIG", server.kubeconfig())
-        // As in the chart.
-        .env("MALLOC_ARENA_MAX", "1")
-        .kill_on_drop(true)
-        .spawn()?;
-    let process = Process::new(child.id().context("the operator has exited")?);
-    for _ in 0..MAX_POLLS {
-        sleep(POLL_INTERVAL).await;
-        let (ready, mib) = (count_ready(server.admin()).await?, process.mib("VmRSS")?);
-        println!("  {ready} guests are Ready, with {mib:.0} MiB");
-        if ready == GUESTS {
-            break;
-        }
+    let service = original.infra_object("service/guest-api").await?;
+    load(
+        env,
+        &server,
+        &host,
+        &service["spec"]["clusterIP"].to_string(),
+    )
+    .await?;
+    let worker = (NAMESPACE.to_owned(), "guest-general-1".to_owned());
+    for (name, binary) in operators {
+        let fail = |is_failed| {
+            fakes.world().set_partitioned(&worker, is_failed);
+        };
+        super::idle::measure(&server, binary, fail, |figure, value| {
+            results.add(&format!("{name}_{figure}"), value);
+        })
+        .await?;
     }
-    let before = process.cpu_seconds()?;
-    sleep(IDLE_PERIOD).await;
-    let cores = (process.cpu_seconds()? - before) / IDLE_PERIOD.as_secs_f64();
-    results.add("copies_idle_millicores", 1000.0 * cores);
-    results.add("copies_resident_mib", process.mib("VmRSS")?);
-    results.add("copies_peak_mib", process.mib("VmHWM")?);
-    let ready = count_ready(server.admin()).await?;
-    results.add("copies_ready_guests", ready.into());
-    print_not_ready(server.admin()).await
-}
-
-/// Prints the Ready condition of the first few guests that are not Ready.
-async fn print_not_ready(client: Client) -> Result<()> {
-    let api = Api::<GuestCluster>::all(client);
-    let guests = api.list(&ListParams::default()).await?;
-    let statuses = guests.into_iter().filter_map(|guest| guest.status);
-    let not_ready = statuses
-        .flat_map(|status| status.conditions)
-        .filter(|condition| condition.type_ == "Ready" && condition.status != "True");
-    for condition in not_ready.take(5) {
-        println!("  {}: {}", condition.reason, condition.message);
-    }
+    results.compare("copies", "baseline");
     Ok(())
 }
 
-async fn load(env: &TestEnv, server: &Server) -> Result<()> {
+fn alias(rack: u32) -> String {
+    format!("10.244.250.{}", rack + 1)
+}
+
+/// `endpoint` is the quoted ClusterIP of the original's endpoint Service.
+async fn load(env: &TestEnv, server: &Server, host: &Regex, endpoint: &str) -> Result<()> {
     let crds = Api::<CustomResourceDefinition>::all(env.client());
     for mut crd in crds.list(&ListParams::default()).await? {
         crd.metadata.resource_version = None;
@@ -132,15 +128,25 @@ async fn load(env: &TestEnv, server: &Server) -> Result<()> {
     put(&etcd, read(env, SHARED).await?).await?;
     let (hosts, guest) = (read(env, HOSTS).await?, read(env, GUEST).await?);
     println!("  copying {} objects for each guest", guest.len());
-    let host = Regex::new("host-[0-9]")?;
-    let uid = Regex::new("[0-9a-f]{8}((?:-[0-9a-f]{4}){3}-[0-9a-f]{12})")?;
+    // Other UIDs stay, because the administrators' group in the guest is named after its CA's.
+    let original = Api::<GuestCluster>::namespaced(env.client(), NAMESPACE)
+        .get("guest")
+        .await?;
+    let uid = original.metadata.uid.context("no UID")?;
     for number in 0..GUESTS {
         let rack = format!("$0-{}", number / GUESTS_PER_RACK);
-        let (prefix, namespace) = (format!("{number:08}$1"), format!("tenant-{number}"));
+        let (own, namespace) = (
+            format!("{number:08}{}", &uid[8..]),
+            format!("tenant-{number}"),
+        );
         let rename = |text: &String| {
-            let text = host.replace_all(text, &rack);
-            uid.replace_all(&text, &prefix)
+            host.replace_all(text, &rack)
+                .replace(&uid, &own)
                 .replace(NAMESPACE, &namespace)
+                .replace(
+                    endpoint,
+                    &json!(alias(number / GUESTS_PER_RACK)).to_string(),
+                )
         };
         let hosts = hosts.iter().filter(|_| number % GUESTS_PER_RACK == 0);
         let copies = hosts
@@ -162,7 +168,6 @@ async fn read(env: &TestEnv, resources: Resources) -> Result<Vec<[String; 2]>> {
             // A copy is Ready only once the operator has probed it.
             if object["kind"] == "GuestCluster" {
                 object["status"]["conditions"] = json!([]);
-                object["spec"]["paused"] = json!(true);
             }
             let path = ["namespace", "name"].map(|field| object["metadata"][field].as_str());
             let path = path.into_iter().flatten().collect::<Vec<_>>().join("/");

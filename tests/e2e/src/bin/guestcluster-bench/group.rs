@@ -13,15 +13,15 @@ pub(crate) enum Group {
     BackupRestore,
     /// Time to a Ready guest with a baked image, against a prebuilt one.
     Baking,
-    /// Time to a Ready guest, against a baseline without the operator.
-    Guest,
+    /// The requests that an upgrade of a real guest loses.
+    Upgrade,
     /// Time to create one machine and six, and to add two members.
     Growth,
-    /// Upgrades, remediation and scaling, against baseline joins.
+    /// Remediation and scaling.
     Life,
-    /// Memory, CPU and writes of up to 1,000 idle fake guests.
-    FleetScale,
-    /// Memory with 1,000 copies of a fake guest of 3 + 3.
+    /// Changes of a fake guest with this many workers, against their limits.
+    Pace(usize),
+    /// Memory and CPU with 1,000 copies of a fake guest of 3 + 3.
     FleetCopies,
     /// Reaction time for one guest while others hang, against a quiet fleet.
     FleetHanging,
@@ -48,10 +48,11 @@ impl Group {
         Self::Baking,
         Self::BackupSave,
         Self::BackupRestore,
-        Self::Guest,
+        Self::Upgrade,
         Self::Growth,
         Self::Life,
-        Self::FleetScale,
+        Self::Pace(3),
+        Self::Pace(100),
         Self::FleetCopies,
         Self::FleetHanging,
         Self::LoadBalancer,
@@ -59,7 +60,6 @@ impl Group {
         Self::Vip,
         Self::BridgeGuest(Stack::Capk),
         Self::BridgeGuest(Stack::Native),
-        Self::BridgeGuest(Stack::Provider),
         Self::BridgeUpgrade(Stack::Capk),
         Self::BridgeUpgrade(Stack::Native),
         Self::BridgeFleet(Stack::Capk),
@@ -74,9 +74,9 @@ impl Group {
             Self::BackupSave => "backup/save".to_owned(),
             Self::BackupRestore => "backup/restore".to_owned(),
             Self::Baking => "baking".to_owned(),
-            Self::Guest => "guest".to_owned(),
+            Self::Upgrade => "upgrade".to_owned(),
             Self::Life => "life".to_owned(),
-            Self::FleetScale => "fleet/scale".to_owned(),
+            Self::Pace(workers) => format!("pace/{workers}"),
             Self::FleetCopies => "fleet/copies".to_owned(),
             Self::FleetHanging => "fleet/hanging".to_owned(),
             Self::BridgeReplay(order) => format!("bridge/fleet/{}", order.name()),
@@ -106,8 +106,7 @@ impl Group {
     /// Five etcd members need five hosts, and fake VMs consume capacity too.
     pub(crate) const fn hosts(self) -> u8 {
         match self {
-            Self::Guest
-            | Self::Autoscaling
+            Self::Autoscaling
             | Self::BackupRestore
             | Self::BridgeGuest(_)
             | Self::LoadBalancer
@@ -116,9 +115,9 @@ impl Group {
             | Self::FleetCopies
             | Self::Baking
             | Self::WatchMemory => 4,
-            Self::Growth | Self::Life | Self::BridgeUpgrade(_) => 5,
+            Self::Growth | Self::Upgrade | Self::Life | Self::BridgeUpgrade(_) => 5,
             Self::BackupSave => 0,
-            Self::FleetScale => 80,
+            Self::Pace(_) => 8,
             Self::BridgeFleet(_) | Self::BridgeReplay(_) => 30,
         }
     }
@@ -126,7 +125,7 @@ impl Group {
     pub(crate) const fn uses_fake_vms(self) -> bool {
         matches!(
             self,
-            Self::FleetScale
+            Self::Pace(_)
                 | Self::FleetCopies
                 | Self::FleetHanging
                 | Self::BridgeFleet(_)
@@ -137,7 +136,7 @@ impl Group {
     pub(crate) fn needs_cluster_api(self) -> bool {
         matches!(
             self,
-            Self::BridgeGuest(Stack::Capk | Stack::Provider)
+            Self::BridgeGuest(Stack::Capk)
                 | Self::BridgeFleet(Stack::Capk)
                 | Self::BridgeUpgrade(Stack::Capk)
         )
@@ -149,12 +148,11 @@ impl Group {
             Self::Autoscaling
             | Self::BackupRestore
             | Self::BackupSave
-            | Self::Guest
             | Self::Growth
             | Self::Life
             | Self::Vip
             | Self::LoadBalancer => 3,
-            Self::FleetScale
+            Self::Pace(_)
             | Self::FleetCopies
             | Self::FleetHanging
             | Self::BridgeReplay(_)
@@ -162,13 +160,14 @@ impl Group {
             | Self::BridgeUpgrade(_)
             | Self::BridgeFleet(_)
             | Self::Baking
+            | Self::Upgrade
             | Self::WatchMemory => 1,
         }
     }
 
     /// Whether a round leaves its fleet behind, so that the next needs a fresh infrastructure.
     pub(crate) const fn leaves_fleet(self) -> bool {
-        self.uses_fake_vms() || matches!(self, Self::WatchMemory)
+        self.uses_fake_vms() || matches!(self, Self::WatchMemory | Self::Upgrade)
     }
 
     /// The infrastructure's name, of at most 12 characters. Subgroups run sequentially and can reuse it.
@@ -213,11 +212,8 @@ mod tests {
                 "bridge/fleet/vms-last"
             ]
         );
-        assert_eq!(names(&["bridge"]).len(), 9);
-        assert_eq!(
-            names(&["fleet"]),
-            ["fleet/scale", "fleet/copies", "fleet/hanging"]
-        );
+        assert_eq!(names(&["bridge"]).len(), 8);
+        assert_eq!(names(&["fleet"]), ["fleet/copies", "fleet/hanging"]);
         assert_eq!(names(&[]).len(), Group::ALL.len());
         assert!(selected(&["bri".to_owned()]).is_err());
     }

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use anyhow::Context as _;
 use clap::Parser;
 use guestcluster_e2e::bench::{
-    Results, autoscaling, backup, baking, fleet, growth, guest, life, restore, services, vip,
+    Results, autoscaling, backup, baking, fleet, growth, life, pace, restore, services, vip,
 };
 use guestcluster_e2e::bridge::bench::{self as bridge, Stack, replay::Order};
 use guestcluster_e2e::compat::release;
@@ -38,6 +38,9 @@ struct Arguments {
     /// Also run this past commit, in turns with the operator.
     #[arg(long, value_name = "COMMIT")]
     against: Option<String>,
+    /// In fleet/copies, also run this binary of the operator on the same fleet.
+    #[arg(long, value_name = "FILE")]
+    baseline: Option<PathBuf>,
     /// The chart of a past commit.
     #[arg(long, hide = true)]
     chart: Option<PathBuf>,
@@ -139,8 +142,8 @@ async fn enter(arguments: &Arguments, group: Group) -> anyhow::Result<Results> {
         name: group.infra(),
         hosts: group.hosts(),
         fake_vms: group.uses_fake_vms(),
-        delays: Delays::new(arguments.delays),
-        upgrades: matches!(group, Group::Life | Group::BridgeUpgrade(_)),
+        delays: Delays::new(arguments.delays || group.matches("pace")),
+        upgrades: matches!(group, Group::Upgrade | Group::BridgeUpgrade(_)),
         operator_binary: Some(arguments.operator.clone()),
         ..UpOptions::default()
     };
@@ -158,6 +161,12 @@ async fn enter(arguments: &Arguments, group: Group) -> anyhow::Result<Results> {
                 .chart
                 .iter()
                 .map(|chart| format!("--chart={}", chart.display())),
+        )
+        .args(
+            arguments
+                .baseline
+                .iter()
+                .map(|path| format!("--baseline={}", path.display())),
         )
         .arg("--inside")
         .arg(group.name())
@@ -185,16 +194,18 @@ async fn measure(arguments: &Arguments, group: Group) -> anyhow::Result<()> {
         Group::BackupRestore => Box::pin(restore::run(&env, &mut results, rounds)).await?,
         Group::Autoscaling => Box::pin(autoscaling::run(&env, &mut results, rounds)).await?,
         Group::Baking => Box::pin(baking::run(&env, &mut results)).await?,
-        Group::Guest => guest::run(&env, &mut results, rounds).await?,
+        Group::Upgrade => Box::pin(life::upgrade(&env, &mut results)).await?,
         Group::Life => life::run(&env, &mut results, rounds).await?,
         Group::LoadBalancer => {
             Box::pin(services::load_balancer(&env, &mut results, rounds)).await?;
         }
         Group::Vip => Box::pin(vip::run(&env, &mut results, rounds)).await?,
         Group::WatchMemory => services::memory(&env, &mut results).await?,
-        Group::FleetScale => fleet::scale::run(&env, &mut results).await?,
+        Group::Pace(workers) => Box::pin(pace::run(&env, &mut results, workers)).await?,
         Group::FleetCopies => {
-            Box::pin(fleet::copies::run(&env, &mut results, &arguments.operator)).await?;
+            let mut operators = vec![("copies", &*arguments.operator)];
+            operators.extend(arguments.baseline.as_deref().map(|path| ("baseline", path)));
+            Box::pin(fleet::copies::run(&env, &mut results, &operators)).await?;
         }
         Group::FleetHanging => fleet::hanging::run(&env, &mut results).await?,
         Group::BridgeReplay(order) => bridge::replay::run(&env, &mut results, order).await?,

@@ -166,7 +166,7 @@ async fn time_upgrade(
 const fn provider(stack: Stack) -> Provider {
     match stack {
         Stack::Capk => Provider::Capk,
-        Stack::Native | Stack::Provider => Provider::Operator,
+        Stack::Native => Provider::Operator,
     }
 }
 

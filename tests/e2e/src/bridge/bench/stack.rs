@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::{DeleteParams, ListParams};
 
-use super::super::{Provider, install_cluster_api};
+use super::super::install_cluster_api;
 use crate::audit::{Mark, Write};
 use crate::bench::process::{Process, pod_names};
 use crate::env::{SYSTEM, TestEnv};
@@ -35,8 +35,6 @@ pub enum Stack {
     Capk,
     /// The operator, from GuestClusters.
     Native,
-    /// Cluster API with the operator as its KubeVirt provider.
-    Provider,
 }
 
 impl Stack {
@@ -45,7 +43,6 @@ impl Stack {
         match self {
             Self::Capk => "capk",
             Self::Native => "native",
-            Self::Provider => "provider",
         }
     }
 
@@ -54,7 +51,6 @@ impl Stack {
         match self {
             Self::Capk => [&CLUSTER_API[..], &["capk-system"]].concat(),
             Self::Native => vec![SYSTEM],
-            Self::Provider => [&CLUSTER_API[..], &[SYSTEM]].concat(),
         }
     }
 
@@ -63,7 +59,6 @@ impl Stack {
         match self {
             Self::Capk => install_cluster_api(env, cluster_api::Provider::Capk).await?,
             Self::Native => install_operator(env).await?,
-            Self::Provider => Provider::Operator.activate(env).await?,
         }
         self.wait_for_leaders(env).await
     }
