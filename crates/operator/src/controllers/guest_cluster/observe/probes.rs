@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use guestcluster_planner::hibernation::has_stopped_vm;
-use guestcluster_planner::observed::{Observed, Probe};
+use guestcluster_planner::observed::{Etcd, Observed, Probe};
 use guestcluster_shell::clock::{Instant, monotonic, now};
 use tokio::time::timeout;
 
@@ -54,6 +54,9 @@ pub(super) async fn probe(
         } else {
             BOOTING_TIMEOUT
         };
+        let expects_health = settled
+            && observed.unreachable.is_empty()
+            && !has_unhealthy_member(&probes.etcd.answer);
         let latency = &mut probes.latency;
         let results = futures::future::join4(
             timeout(limit, async {
@@ -63,7 +66,10 @@ pub(super) async fn probe(
                 }
                 guest
             }),
-            timeout(limit, probe_etcd(guests, scope, observed)),
+            timeout(
+                limit,
+                confirmed(expects_health, || probe_etcd(guests, scope, observed)),
+            ),
             timeout(limit, probe_init(guests, scope, observed, init_finished)),
             timeout(limit, probe_endpoint(guests, scope, observed, initialised)),
         );
@@ -160,7 +166,7 @@ async fn probe_etcd(
     guests: GuestClients<'_>,
     scope: &Scope<'_>,
     observed: &Observed,
-) -> (Probe<guestcluster_planner::observed::Etcd>, bool) {
+) -> (Probe<Etcd>, bool) {
     let members = etcd_endpoints(scope.key, observed);
     let etcd = guests.etcd(&members);
     let (mut result, quorum_lost) = etcd.observe().await;
@@ -168,6 +174,24 @@ async fn probe_etcd(
         etcd.mark_disconnected(state).await;
     }
     (result, quorum_lost)
+}
+
+/// A busy operator can miss one response of a healthy member, which must not flap status. Asks
+/// again instead of keeping the last result, because etcd's health decides disruptions.
+async fn confirmed<F: Future<Output = (Probe<Etcd>, bool)>>(
+    expects_health: bool,
+    probe: impl Fn() -> F,
+) -> F::Output {
+    let first = probe().await;
+    if expects_health && has_unhealthy_member(&first.0) {
+        return probe().await;
+    }
+    first
+}
+
+fn has_unhealthy_member(etcd: &Probe<Etcd>) -> bool {
+    etcd.known()
+        .is_some_and(|etcd| etcd.members.iter().any(|member| !member.healthy))
 }
 
 fn no_response<T>() -> Probe<T> {

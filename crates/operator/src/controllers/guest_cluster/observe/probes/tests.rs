@@ -1,3 +1,8 @@
+use std::cell::RefCell;
+
+use guestcluster_planner::observed::EtcdMember;
+use rstest::rstest;
+
 use super::*;
 
 fn probes(probed_at: Instant, failures: u32) -> Probes {
@@ -45,4 +50,33 @@ fn backs_off_after_failures() {
     assert!(is_due_when_booting(&probes(start, 30), after(1)));
     assert!(!is_due_when_booting(&probes(start, 300), after(14)));
     assert!(is_due_when_booting(&probes(start, 300), after(15)));
+}
+
+#[rstest]
+#[case::healthy(true, &[true])]
+#[case::one_missed_response(true, &[false, true])]
+#[case::failed(true, &[false, false])]
+#[case::expected_failure(false, &[false])]
+#[tokio::test]
+async fn asks_again_before_reporting_a_member(
+    #[case] expects_health: bool,
+    #[case] answers: &[bool],
+) {
+    let remaining = RefCell::new(answers.iter());
+    let (result, _) = confirmed(expects_health, || async {
+        let members = vec![EtcdMember {
+            healthy: *remaining.borrow_mut().next().unwrap(),
+            ..EtcdMember::default()
+        }];
+        (
+            Probe::Known(Etcd {
+                members,
+                ..Etcd::default()
+            }),
+            false,
+        )
+    })
+    .await;
+    assert_eq!(remaining.borrow().len(), 0);
+    assert_eq!(has_unhealthy_member(&result), answers.ends_with(&[false]));
 }
