@@ -9,6 +9,7 @@ use std::sync::mpsc;
 use anyhow::Context as _;
 use guestcluster_infra::addresses::ROUTER;
 use nix::sched::{CloneFlags, unshare};
+use nix::sys::socket::{self, Backlog};
 use nix::unistd::{getpid, gettid};
 use tokio::sync::oneshot;
 
@@ -98,6 +99,8 @@ fn enter() -> anyhow::Result<(String, Listeners)> {
     unshare(CloneFlags::CLONE_NEWNET).context("cannot create a network namespace (needs root)")?;
     let listen = |port| {
         let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port))?;
+        // One listener stands for every machine, so the default backlog would drop connections.
+        socket::listen(&listener, Backlog::MAXCONN)?;
         listener.set_nonblocking(true)?;
         anyhow::Ok(listener)
     };

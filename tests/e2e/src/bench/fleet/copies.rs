@@ -79,8 +79,10 @@ pub async fn run(env: &TestEnv, results: &mut Results, operators: &[(&str, &Path
         .context("no machine")?
         .address;
     let host = Regex::new("host-[0-9]")?;
+    // A probe that bypasses the alias makes the operator label the shared Nodes for its own rack.
+    let any_rack = Regex::new("(host-[0-9])(-[0-9]+)?")?;
     for rack in 0..GUESTS / GUESTS_PER_RACK {
-        let (host, name) = (host.clone(), format!("$0-{rack}"));
+        let (host, name) = (any_rack.clone(), format!("$1-{rack}"));
         let rename = Arc::new(move |text: &str| host.replace_all(text, &name).into_owned());
         fakes
             .add_alias(alias(rack).parse()?, address, rename)
