@@ -73,6 +73,7 @@ pub fn scenarios() -> Vec<Scenario> {
         ),
         scenario!(post_adoption::replace_adopted_machines, cluster_api, long),
         scenario!(move_in::move_in_for_good, cluster_api, long),
+        scenario!(move_in::cancel_rotation, cluster_api, long),
         scenario!(move_in::export_adopted_guest, cluster_api, long),
         scenario!(public_manifests::opaque_user_data, cluster_api, long),
         scenario!(public_manifests::quick_start, cluster_api, long),

@@ -157,6 +157,29 @@ async fn add_class(cluster: &Cluster<'_>) -> Result<()> {
     Ok(())
 }
 
+/// Three members sign with new CAs, and return to Cluster API's. Its clients lose no request.
+pub async fn cancel_rotation(env: &TestEnv) -> Result<()> {
+    Provider::Operator.activate(env).await?;
+    let guest = &Guest::new(env, Provider::Operator, "move-back", NAME);
+    let cluster = &Cluster::new(env, "move-back", NAME);
+    guest.apply().await?;
+    guest.scale(3, 1).await?;
+    guest.wait_for_machines(3, 1).await?;
+    let old = guest.config().await?;
+    take_over(guest, cluster).await?;
+    let prober = Prober::start(old.clone());
+    step(cluster, &[], 3).await?;
+    step(cluster, &[], 3).await?;
+    cluster.ensure_kubelet_access().await?;
+    let mut new = cluster.guest_config().await?;
+    step(cluster, &["--cancel"], 3).await?;
+    cluster.ensure_kubelet_access().await?;
+    new.root_cert = old.root_cert;
+    ensure_refused(new, 401).await?;
+    prober.stop().await?.ensure_none_lost()?;
+    cluster.delete().await
+}
+
 /// The operator's provider creates the export of an adopted guest, with kubelet and API server settings.
 pub async fn export_adopted_guest(env: &TestEnv) -> Result<()> {
     Provider::Operator.activate(env).await?;
