@@ -300,6 +300,8 @@ pub mod render {
 pub mod restore {
     pub use crate::model::restore::phase;
 
+    pub use crate::model::restore::is_switching;
+
     /// The Pod that fetches, verifies and serves a restore's snapshot.
     pub mod server {
         pub use crate::features::restore::server::{add_etcdutl, objects};

@@ -12,7 +12,7 @@ pub fn phase(status: &GuestClusterStatus) -> Option<RestorePhase> {
 }
 
 /// Returns whether one control plane is being stopped to make way for another.
-pub(crate) fn is_switching(status: &GuestClusterStatus) -> bool {
+pub fn is_switching(status: &GuestClusterStatus) -> bool {
     matches!(
         phase(status),
         Some(RestorePhase::Stopping | RestorePhase::Cancelling)

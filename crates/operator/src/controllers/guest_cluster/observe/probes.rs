@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use guestcluster_planner::hibernation::has_stopped_vm;
 use guestcluster_planner::observed::{Etcd, Observed, Probe};
+use guestcluster_planner::restore::is_switching;
 use guestcluster_shell::clock::{Instant, monotonic, now};
 use tokio::time::timeout;
 
@@ -184,7 +185,11 @@ async fn confirmed<F: Future<Output = (Probe<Etcd>, bool)>>(
 ) -> F::Output {
     let first = probe().await;
     if expects_health && has_unhealthy_member(&first.0) {
-        return probe().await;
+        let second = probe().await;
+        // A failed probe is tolerated, and would leave the member healthy.
+        if second.0.known().is_some() {
+            return second;
+        }
     }
     first
 }
@@ -201,8 +206,14 @@ fn no_response<T>() -> Probe<T> {
 /// Probing starts when a control-plane VMI runs. It stops on deletion, which needs no probes.
 fn should_probe(scope: &Scope<'_>, observed: &Observed) -> bool {
     let is_running = || control_plane_addresses(observed).next().is_some();
-    // A forced drain needs etcd's health even if a deletion is blocked.
-    (!scope.desired.identity.deleting || !observed.infra.forced.is_empty())
+    let is_needed = if scope.desired.identity.deleting {
+        // A forced drain needs etcd's health even if a deletion is blocked.
+        !observed.infra.forced.is_empty()
+    } else {
+        // The planner ignores a control plane that a restore stops, and each probe would time out.
+        !scope.cluster.status.as_ref().is_some_and(is_switching)
+    };
+    is_needed
         && (!has_stopped_vm(observed) || is_running())
         && (scope.is_initialised() || has_ready_control_plane(observed) || is_running())
 }

@@ -1,6 +1,10 @@
 use std::cell::RefCell;
 
+use guestcluster_api::restore::{RestorePhase, RestoreStatus};
+use guestcluster_api::{GuestCluster, GuestClusterStatus};
+use guestcluster_planner::desired::{Desired, Settings};
 use guestcluster_planner::observed::EtcdMember;
+use guestcluster_shell::NamespacedName;
 use rstest::rstest;
 
 use super::*;
@@ -53,30 +57,58 @@ fn backs_off_after_failures() {
 }
 
 #[rstest]
-#[case::healthy(true, &[true])]
-#[case::one_missed_response(true, &[false, true])]
-#[case::failed(true, &[false, false])]
-#[case::expected_failure(false, &[false])]
+#[case::healthy(true, &[Some(true)], false)]
+#[case::one_missed_response(true, &[Some(false), Some(true)], false)]
+#[case::failed(true, &[Some(false), Some(false)], true)]
+#[case::no_second_answer(true, &[Some(false), None], true)]
+#[case::expected_failure(false, &[Some(false)], true)]
 #[tokio::test]
 async fn asks_again_before_reporting_a_member(
     #[case] expects_health: bool,
-    #[case] answers: &[bool],
+    #[case] answers: &[Option<bool>],
+    #[case] is_reported: bool,
 ) {
+    let etcd = |healthy| {
+        Probe::Known(Etcd {
+            members: vec![EtcdMember {
+                healthy,
+                ..EtcdMember::default()
+            }],
+            ..Etcd::default()
+        })
+    };
     let remaining = RefCell::new(answers.iter());
     let (result, _) = confirmed(expects_health, || async {
-        let members = vec![EtcdMember {
-            healthy: *remaining.borrow_mut().next().unwrap(),
-            ..EtcdMember::default()
-        }];
-        (
-            Probe::Known(Etcd {
-                members,
-                ..Etcd::default()
-            }),
-            false,
-        )
+        let answer = remaining.borrow_mut().next().unwrap();
+        (answer.map_or_else(no_response, etcd), false)
     })
     .await;
     assert_eq!(remaining.borrow().len(), 0);
-    assert_eq!(has_unhealthy_member(&result), answers.ends_with(&[false]));
+    assert_eq!(has_unhealthy_member(&result), is_reported);
+}
+
+#[rstest]
+#[case(RestorePhase::Verifying, true)]
+#[case(RestorePhase::Stopping, false)]
+#[case(RestorePhase::Restoring, true)]
+#[case(RestorePhase::Cancelling, false)]
+#[case(RestorePhase::Cancelled, true)]
+fn skips_a_control_plane_that_a_restore_stops(#[case] phase: RestorePhase, #[case] expected: bool) {
+    let cluster = &GuestCluster {
+        status: Some(GuestClusterStatus {
+            initialised: true,
+            restore: Some(RestoreStatus {
+                phase,
+                ..RestoreStatus::default()
+            }),
+            ..GuestClusterStatus::default()
+        }),
+        ..guestcluster_testkit::cluster("a").build()
+    };
+    let scope = Scope {
+        key: &NamespacedName::new("n", "a"),
+        cluster,
+        desired: &Desired::parse(cluster, &Settings::default()).unwrap(),
+    };
+    assert_eq!(should_probe(&scope, &Observed::default()), expected);
 }
