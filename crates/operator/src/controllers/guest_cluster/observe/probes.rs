@@ -211,7 +211,8 @@ fn should_probe(scope: &Scope<'_>, observed: &Observed) -> bool {
         !observed.infra.forced.is_empty()
     } else {
         // The planner ignores a control plane that a restore stops, and each probe would time out.
-        !scope.cluster.status.as_ref().is_some_and(is_switching)
+        // A pause may leave it serving, and then metrics need the probes.
+        scope.desired.paused || !scope.cluster.status.as_ref().is_some_and(is_switching)
     };
     is_needed
         && (!has_stopped_vm(observed) || is_running())

@@ -111,4 +111,10 @@ fn skips_a_control_plane_that_a_restore_stops(#[case] phase: RestorePhase, #[cas
         desired: &Desired::parse(cluster, &Settings::default()).unwrap(),
     };
     assert_eq!(should_probe(&scope, &Observed::default()), expected);
+    let desired = &mut scope.desired.clone();
+    desired.paused = true;
+    assert!(should_probe(
+        &Scope { desired, ..scope },
+        &Observed::default()
+    ));
 }
