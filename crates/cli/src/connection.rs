@@ -67,6 +67,13 @@ impl Connection {
 
     /// Returns a client and the context's namespace.
     pub async fn open(&self) -> anyhow::Result<(Client, String)> {
+        let config = self.config().await?;
+        let namespace = config.default_namespace.clone();
+        Ok((interactive_client(config)?, namespace))
+    }
+
+    /// Reads the configuration of the selected context.
+    pub async fn config(&self) -> anyhow::Result<Config> {
         anyhow::ensure!(
             self.as_user.is_some() || self.as_group.is_empty(),
             "--as-group needs --as"
@@ -82,8 +89,7 @@ impl Connection {
             config.auth_info.impersonate = Some(user.clone());
             config.auth_info.impersonate_groups = Some(self.as_group.clone());
         }
-        let namespace = config.default_namespace.clone();
-        Ok((interactive_client(config)?, namespace))
+        Ok(config)
     }
 }
 

@@ -1,5 +1,6 @@
 //! `kubectl guestcluster create`: prints a GuestCluster manifest.
 
+mod existing;
 mod security;
 
 use anyhow::{Context as _, Result, ensure};
@@ -10,13 +11,15 @@ use guestcluster_planner::desired::Settings;
 use kube::Resource;
 use serde_json::{Value, json};
 
+use crate::connection::Connection;
 use crate::releases::Releases;
 use crate::{manifests, output};
 
 /// Print a GuestCluster manifest.
 ///
 /// Needs no cluster and creates nothing: pipe the result to `kubectl apply -f -`. The manifest is
-/// validated against the CRD, and omits what you leave at its default.
+/// validated against the CRD, and omits what you leave at its default. If a guest of that name can
+/// be read, the manifest keeps its security settings.
 #[derive(Args)]
 pub struct Options {
     /// Name of the GuestCluster.
@@ -75,7 +78,7 @@ pub struct Options {
 }
 
 /// Runs the subcommand.
-pub async fn run(options: &Options) -> Result<()> {
+pub async fn run(connection: &Connection, options: &Options) -> Result<()> {
     let has_size = options.workers.iter().any(|pool| !pool["size"].is_null());
     ensure!(
         options.class.is_some() || !has_size,
@@ -89,6 +92,13 @@ pub async fn run(options: &Options) -> Result<()> {
     let cluster = manifests::admit(manifest.clone())?;
     if options.class.is_none() {
         Desired::parse(&cluster, &Settings::default())?;
+    }
+    if options.security.hardens(&manifest["spec"])
+        && let Some(guest) =
+            existing::read(connection, options.namespace.as_deref(), &options.new_name).await
+    {
+        eprintln!("note: {}", security::keep(&guest, &mut manifest["spec"]));
+        prune(&mut manifest);
     }
     options.output.print(&manifest)
 }

@@ -119,7 +119,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
             Command::Bundle(options) => Box::pin(bundle::run(&arguments.connection, options)).await,
             Command::Check(options) => Box::pin(check::run(&arguments.connection, options)).await,
             Command::Completion(options) => completion::run(Arguments::command(), options).await,
-            Command::Create(options) => create::run(options).await,
+            Command::Create(options) => create::run(&arguments.connection, options).await,
             Command::Describe(options) => describe::run(&arguments.connection, options).await,
             Command::Export(options) => export::run(&arguments.connection, options).await,
             Command::Gameday(options) => {

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+#[path = "files/existing_guest.rs"]
+mod existing_guest;
 #[path = "files/offline.rs"]
 mod offline;
 

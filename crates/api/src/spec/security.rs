@@ -98,8 +98,8 @@ pub(super) fn same_encryption() -> Rule {
         )
     };
     unchanged(implied).message(
-        "security.hardened includes encryption at rest, which is immutable: create a new \
-         cluster. If a class had set it, add classRef again, and set it in the edit that removes classRef",
+        "security.hardened includes encryption at rest, which is immutable: keep its value, or create a new \
+         cluster. The plugin's create leaves it out with --no-hardening. If a class had set it, add classRef again, and set it in the edit that removes classRef",
     )
 }
 

@@ -1,6 +1,8 @@
-//! The security settings of a new guest.
+//! The security settings of the manifest.
 
 use clap::Args;
+use guestcluster_api::GuestCluster;
+use guestcluster_shell::NamespacedName;
 use serde_json::{Value, json};
 
 #[derive(Args)]
@@ -24,9 +26,14 @@ pub(super) struct Security {
 }
 
 impl Security {
+    /// Returns whether neither a class nor a flag overrides the default.
+    pub(super) fn hardens(&self, spec: &Value) -> bool {
+        spec["classRef"]["name"].is_null() && !self.no_hardening
+    }
+
     /// Sets the fields of `spec`. Those that do not apply are null.
     pub(super) fn add_to(&self, spec: &mut Value) {
-        let on = (spec["classRef"]["name"].is_null() && !self.no_hardening).then_some(true);
+        let on = self.hardens(spec).then_some(true);
         spec["security"] = json!({
             "hardened": on,
             "networkPolicies": on,
@@ -41,6 +48,35 @@ impl Security {
             });
         }
     }
+}
+
+/// Replaces the defaults with an existing guest's settings, and returns a note on that.
+///
+/// Group bindings are not kept, because leaving out a `--bind-group` must revoke it.
+pub(super) fn keep(guest: &GuestCluster, spec: &mut Value) -> String {
+    let own = json!(guest.spec);
+    for (section, field) in [
+        ("security", "hardened"),
+        ("security", "networkPolicies"),
+        ("security", "kubeletCertificates"),
+        ("loadBalancers", "fixedAddresses"),
+        ("controlPlane", "encryptionAtRest"),
+    ] {
+        spec[section][field] = own[section][field].clone();
+    }
+    let (security, issuer) = (
+        &guest.spec.security,
+        &mut spec["security"]["serviceAccountIssuer"],
+    );
+    if issuer.is_null() {
+        *issuer = json!(security.service_account_issuer);
+    }
+    format!(
+        "GuestCluster {} exists, so the manifest keeps its security settings (hardened: {}, networkPolicies: {})",
+        NamespacedName::of(guest),
+        security.hardened,
+        security.network_policies
+    )
 }
 
 fn binding(text: &str) -> Result<Value, &'static str> {
