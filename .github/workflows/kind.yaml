@@ -4,7 +4,7 @@ on:
   push:
     branches: [main]
   pull_request:
-    paths: [hack/kind/**, .github/workflows/kind.yaml]
+    paths: [hack/kind/**, examples/guestcluster.yaml, .github/workflows/kind.yaml]
   workflow_dispatch:
 
 permissions:
@@ -26,7 +26,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
         with:
-          go-version: stable
+          go-version: "1.26"
           cache-dependency-path: hack/tools/*/go.sum
       - uses: azure/setup-helm@v4
       - run: cargo xtask dist
@@ -42,8 +42,20 @@ jobs:
 
   smoke:
     needs: build
-    runs-on: ubuntu-24.04
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          # The README's guest, on the oldest KubeVirt for Kubernetes 1.36 and on the newest.
+          - {kubevirt: v1.8.4, cdi: v1.65.0}
+          - {kubevirt: v1.10.0, cdi: v1.66.0}
+          # A guest with the node image that a release publishes.
+          - {kubevirt: v1.9.0, cdi: v1.65.0, archive: target/image/node.oci.tar}
+    runs-on: ${{ vars.KIND_RUNNER || 'ubuntu-24.04' }}
     timeout-minutes: 90
+    env:
+      KUBEVIRT_VERSION: ${{ matrix.kubevirt }}
+      CDI_VERSION: ${{ matrix.cdi }}
     steps:
       - uses: actions/checkout@v5
       - uses: azure/setup-helm@v4
@@ -70,7 +82,7 @@ jobs:
           sha256sum --check SHA256SUMS
           chmod +x kubectl-guestcluster
       - run: hack/kind/up.sh
-      - run: hack/kind/smoke.sh target/dist target/image/node.oci.tar
+      - run: hack/kind/smoke.sh target/dist ${{ matrix.archive }}
       - name: Show the cluster's state
         if: failure()
         run: |

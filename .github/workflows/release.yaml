@@ -51,7 +51,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
         with:
-          go-version: stable
+          go-version: "1.26"
           cache: false
       - uses: azure/setup-helm@v4
       - uses: actions/download-artifact@v7
@@ -68,6 +68,13 @@ jobs:
           done
           cargo xtask dist "${flags[@]}" --image "ghcr.io/${GITHUB_REPOSITORY,,}/operator" \
             --download-url "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$GITHUB_REF_NAME"
+      - name: Add clusterctl's files
+        working-directory: target/dist
+        run: |
+          for file in "../../config/clusterctl/infrastructure-guestcluster/$GITHUB_REF_NAME"/*; do
+            sed "s|registry.local/guestcluster/operator|ghcr.io/${GITHUB_REPOSITORY,,}/operator|" "$file" >"${file##*/}"
+            sha256sum "${file##*/}" >>SHA256SUMS
+          done
       - run: cargo xtask image
       - uses: actions/upload-artifact@v6
         with:

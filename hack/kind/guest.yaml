@@ -1,4 +1,4 @@
-# The guest of smoke.sh. Its CPUs are shared because all kind nodes would pin the same cores.
+# The guest of smoke.sh if it is given a node image.
 apiVersion: guestcluster.dev/v1alpha1
 kind: GuestCluster
 metadata:

@@ -5,11 +5,11 @@ here=$(dirname "${BASH_SOURCE[0]}")
 # shellcheck source-path=SCRIPTDIR source=common.sh
 . "$here/common.sh"
 
-[ $# -eq 2 ] || die "usage: $0 DIST_DIRECTORY NODE_IMAGE_ARCHIVE"
-dist=$1 archive=$2
+(($# == 1 || $# == 2)) || die "usage: $0 DIST_DIRECTORY [NODE_IMAGE_ARCHIVE]"
+dist=$1 archive=${2:-}
 [ -f "$dist/SHA256SUMS" ] || die "$dist is not the output of 'cargo xtask dist'"
-[ -f "$archive" ] || die "$archive does not exist; build it with 'cargo xtask image'"
-require docker kind kubectl helm skopeo
+[ -z "$archive" ] || [ -f "$archive" ] || die "$archive does not exist; build it with 'cargo xtask image'"
+require docker kind kubectl helm
 guest_kubeconfig=$(mktemp)
 trap 'rm -f "$guest_kubeconfig"' EXIT
 
@@ -27,18 +27,35 @@ has_rebooted() {
   current=$(boot_id "$1") && [ "$current" != "$2" ]
 }
 
-image=$(registry_address)/guest/node:kind
-skopeo copy --dest-tls-verify=false "oci-archive:$archive" "docker://$image"
+manifest() {
+  local readme=$here/../../examples/guestcluster.yaml
+  if [ -n "$archive" ]; then
+    sed "s|NODE_IMAGE|$image|" "$here/guest.yaml"
+  elif (($(nproc) >= 16 && $(awk '/^MemTotal/ {print $2}' /proc/meminfo) >= 60 << 20)); then
+    cat "$readme"
+  else
+    echo "This machine is too small for the README's guest, so small.yaml shrinks it" >&2
+    kubectl patch --local -f "$readme" --type=merge --patch-file="$here/small.yaml" -o yaml
+  fi
+}
+
+if [ -n "$archive" ]; then
+  require skopeo
+  image=$(registry_address)/guest/node:kind
+  skopeo copy --dest-tls-verify=false "oci-archive:$archive" "docker://$image"
+fi
 kind load image-archive --name "$cluster" "$dist/guestcluster-operator.oci.tar"
 helm upgrade --install guestcluster-operator "$dist"/guestcluster-operator-*.tgz \
   --namespace guestcluster-system --create-namespace --wait
 kubectl apply -f "$here/../../examples/namespace.yaml"
 "$dist/kubectl-guestcluster" check -n tenant-a
 
-sed "s|NODE_IMAGE|$image|" "$here/guest.yaml" | kubectl apply -f -
-kubectl -n tenant-a wait guestcluster/smoke --for=condition=Ready --timeout=30m
-kubectl -n tenant-a get secret smoke-kubeconfig -o 'jsonpath={.data.value}' | base64 -d >"$guest_kubeconfig"
+name=$(manifest | kubectl apply -f - -o 'jsonpath={.metadata.name}')
+kubectl -n tenant-a wait "guestcluster/$name" --for=condition=Ready --timeout=30m
+kubectl -n tenant-a get secret "$name-kubeconfig" -o 'jsonpath={.data.value}' | base64 -d >"$guest_kubeconfig"
 retry guest -n kube-system wait deployment/coredns --for=condition=Available --timeout=0
+accepted=$(kubectl -n tenant-a get "guestcluster/$name" -o 'jsonpath={.status.conditions[?(@.type=="Accepted")]}')
+[[ $accepted != *RootDiskNotExpanded* && $accepted != *FeatureGateMissing* ]] || die "$accepted"
 guest create configmap survives-restart
 
 nodes=$(guest get nodes -o 'jsonpath={.items[*].metadata.name}')
@@ -47,8 +64,8 @@ for node in $nodes; do
   kubectl -n tenant-a delete vmi "$node"
   retry has_rebooted "$node" "$before"
 done
-kubectl -n tenant-a wait guestcluster/smoke --for=condition=Ready --timeout=10m
+kubectl -n tenant-a wait "guestcluster/$name" --for=condition=Ready --timeout=10m
 guest get configmap survives-restart
 
-kubectl -n tenant-a delete guestcluster/smoke --timeout=10m
-echo "Passed. For more guests, use spec.image.registry: $image"
+kubectl -n tenant-a delete "guestcluster/$name" --timeout=10m
+echo "Passed.${archive:+ For more guests, use spec.image.registry: $image}"

@@ -61,7 +61,8 @@ YAML
 install_kubevirt() {
   local emulation=true
   [ ! -e /dev/kvm ] || emulation=false
-  kubectl apply -f "https://github.com/kubevirt/kubevirt/releases/download/$kubevirt/kubevirt-operator.yaml"
+  # From v1.10, the CRD is too large for a client-side apply.
+  kubectl apply --server-side -f "https://github.com/kubevirt/kubevirt/releases/download/$kubevirt/kubevirt-operator.yaml"
   retry kubectl wait crd/kubevirts.kubevirt.io --for=condition=Established --timeout=0
   kubectl apply -f - <<YAML
 apiVersion: kubevirt.io/v1
@@ -75,11 +76,11 @@ spec:
 YAML
   kubectl -n kubevirt wait kubevirt/kubevirt --for=condition=Available --timeout=15m
   kubectl wait nodes -l topology.kubernetes.io/zone --timeout=5m \
-    --for='jsonpath={.metadata.labels.cpumanager}=true'
+    --for='jsonpath={.metadata.labels.kubevirt\.io/cpumanager}=true'
 }
 
 install_cdi() {
-  kubectl apply -f "https://github.com/kubevirt/containerized-data-importer/releases/download/$cdi/cdi-operator.yaml"
+  kubectl apply --server-side -f "https://github.com/kubevirt/containerized-data-importer/releases/download/$cdi/cdi-operator.yaml"
   retry kubectl wait crd/cdis.cdi.kubevirt.io --for=condition=Established --timeout=0
   kubectl apply -f - <<YAML
 apiVersion: cdi.kubevirt.io/v1beta1
@@ -91,9 +92,6 @@ spec:
     insecureRegistries: ["$(registry_address)"]
 YAML
   kubectl wait cdi/cdi --for=condition=Available --timeout=10m
-  # CDI does not know kind's local-path provisioner and creates this profile empty.
-  retry kubectl patch storageprofile standard --type=merge \
-    -p '{"spec":{"claimPropertySets":[{"accessModes":["ReadWriteOnce"],"volumeMode":"Filesystem"}]}}'
 }
 
 check_host
