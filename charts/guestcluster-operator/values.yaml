@@ -28,6 +28,7 @@ infra:
   # MTU of new machines, unless their guest sets one. With 0, it follows the pod network.
   podMTU: 0
   # The pod network keeps a VM's address through a live migration, as OVN-Kubernetes and Calico 3.32 can.
+  # Calico needs BGP, without an overlay or WireGuard.
   # New bridged machines with ReadWriteMany disks then live-migrate.
   keepsVMAddresses: false
 
@@ -51,6 +52,11 @@ nodeImages:
   packageSources: ""
   # Other releases of containerd, runc, crictl and cniPlugins, such as {runc: v1.6.1}.
   versions: {}
+  # Pinned checksums of those four and of kubeadm, kubelet and kubectl, for up to 32 versions each, such
+  # as {runc: {v1.6.1: "sha256:HEX"}}.
+  checksums: {}
+  # Up to 64 further Debian packages, such as [open-iscsi].
+  packages: []
   # The builder's HTTP proxy, as `http://HOST:PORT`.
   proxy: ""
   # For a proxy with a password: a Secret in that namespace, with the URL in the key url.

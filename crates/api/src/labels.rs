@@ -59,6 +59,8 @@ pub const ENDPOINT_CLOSED: &str = "closed";
 pub const LEFT_ENDPOINT: &str = "guestcluster.dev/left-endpoint";
 /// `true` on a Service that mirrors a guest's LoadBalancer Service.
 pub const MIRROR: &str = "guestcluster.dev/mirror";
+/// `true` on a mirror with a fixed address, so that an address pool can select it.
+pub const FIXED_ADDRESS: &str = "guestcluster.dev/fixed-address";
 /// Annotation on a mirror: its guest Service, as `namespace/name`.
 pub const GUEST_SERVICE: &str = "guestcluster.dev/guest-service";
 /// `true` on the launcher Pods that mirrors select. A mirror with the traffic policy `Local` has a

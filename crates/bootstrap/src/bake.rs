@@ -1,5 +1,9 @@
 //! Renders the user-data of the builder, the VM that turns a stock disk into a node image.
 
+mod downloads;
+#[cfg(test)]
+mod tests;
+
 use std::collections::BTreeMap;
 
 use guestcluster_api::spec::RegistryMirror;
@@ -13,10 +17,11 @@ use crate::{Error, UserData, Version};
 
 const KUBERNETES: &str = "https://dl.k8s.io";
 const GITHUB: &str = "https://github.com";
+const MAX_PACKAGES: usize = 64;
 const COMMAND: &str =
     "systemd-run --no-block --property=After=cloud-final.service /bin/sh /run/guestcluster/bake";
 
-const FILES: [(&str, &str); 8] = [
+const FILES: [(&str, &str); 11] = [
     ("/run/guestcluster/bake", include_str!("bake/bake.sh")),
     (
         "/run/guestcluster/console",
@@ -46,6 +51,18 @@ const FILES: [(&str, &str); 8] = [
         "/etc/systemd/system/kubelet.service.d/10-kubeadm.conf",
         include_str!("bake/10-kubeadm.conf"),
     ),
+    (
+        "/etc/sysctl.d/10-guestcluster-image.conf",
+        include_str!("bake/sysctl.conf"),
+    ),
+    (
+        "/etc/systemd/system/guestcluster-storage-identity.service",
+        include_str!("bake/storage-identity.service"),
+    ),
+    (
+        "/usr/local/lib/guestcluster/storage-identity",
+        include_str!("bake/storage-identity.sh"),
+    ),
 ];
 
 /// What the builder downloads, and from where. An empty field has its default.
@@ -65,6 +82,12 @@ pub struct Sources {
     pub proxy_secret: String,
     #[serde(rename = "trustedCAs")]
     trusted_cas: Vec<String>,
+    // Skipped while empty: another digest of the settings would restart an unfinished bake.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    packages: Vec<String>,
+    /// By component and version.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    checksums: BTreeMap<String, BTreeMap<String, String>>,
 }
 
 impl Sources {
@@ -104,24 +127,20 @@ impl Sources {
             guestcluster_pki::Certificate::from_pem_bundle(pem)
                 .map_err(|error| format!("trustedCAs: {error}"))?;
         }
-        Ok(())
+        if self.packages.len() > MAX_PACKAGES {
+            return Err(format!("packages must have at most {MAX_PACKAGES} names"));
+        }
+        if let Some(name) = self.packages.iter().find(|name| !is_package(name)) {
+            return Err(format!(
+                "packages: {name:?} must be the name of a Debian package, such as open-iscsi"
+            ));
+        }
+        self.validate_checksums()
     }
 
     /// Returns the release of each component besides Kubernetes.
     pub fn versions(&self, kubernetes: Version) -> [String; 4] {
-        let minor = kubernetes.minor().min(*Version::SUPPORTED_MINORS.end());
-        [
-            ("containerd", "v2.3.9"),
-            ("runc", "v1.5.4"),
-            ("crictl", &format!("v1.{minor}.0")),
-            ("cniPlugins", "v1.9.1"),
-        ]
-        .map(|(name, default)| {
-            self.versions
-                .get(name)
-                .map_or(default, |own| own)
-                .to_owned()
-        })
+        downloads::COMPONENTS.map(|name| self.release(name, Some(kubernetes)).unwrap_or_default())
     }
 
     /// Returns the URL of each server that a bake cannot do without.
@@ -152,27 +171,31 @@ impl Sources {
     }
 
     fn variables(&self, version: Version, optional_images: &[&str]) -> String {
-        let [containerd, runc, crictl, cni_plugins] = self.versions(version);
-
         [
             ("version", version.to_string()),
-            (
-                "kubernetes_mirror",
-                mirror(&self.kubernetes_mirror, KUBERNETES),
-            ),
-            ("github_mirror", mirror(&self.github_mirror, GITHUB)),
-            ("containerd", containerd),
-            ("runc", runc),
-            ("crictl", crictl),
-            ("cni_plugins", cni_plugins),
+            ("packages", self.packages.join(" ")),
             ("optional_images", optional_images.join(" ")),
             ("proxy", self.proxy.clone()),
             ("direct", self.no_proxy.join(",")),
             ("has_proxy_secret", self.proxy_secret.clone()),
         ]
-        .map(|(name, value)| format!("{name}='{}'\n", value.replace('\'', r"'\''")))
+        .map(|(name, value)| format!("{name}={}\n", quote(&value)))
         .concat()
     }
+}
+
+fn quote(text: &str) -> String {
+    format!("'{}'", text.replace('\'', r"'\''"))
+}
+
+/// apt takes a leading `-` for an option, and a trailing one for a removal.
+fn is_package(name: &str) -> bool {
+    (2..=100).contains(&name.len())
+        && name
+            .bytes()
+            .all(|c| matches!(c, b'a'..=b'z' | b'0'..=b'9' | b'+' | b'-' | b'.'))
+        && !name.starts_with(['+', '-', '.'])
+        && !name.ends_with(['-', '.'])
 }
 
 fn mirror(own: &str, default: &str) -> String {
@@ -189,6 +212,8 @@ pub fn user_data(
     let mut files = Vec::from(FILES.map(|(path, text)| File::public(path, text)));
     let variables = sources.variables(version, optional_images);
     files.push(File::public("/run/guestcluster/settings", &variables));
+    let downloads = sources.download_commands(version);
+    files.push(File::public("/run/guestcluster/downloads", &downloads));
     if !sources.apt.is_empty() {
         files.push(File::public(
             "/run/guestcluster/apt/site.sources",
@@ -225,66 +250,4 @@ pub fn contents(lines: &[String]) -> BTreeMap<String, String> {
         Some((format!("{name:.63}"), format!("{value:.600}")))
     };
     lines.iter().filter_map(entry).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn refuses_credentials_without_quoting_them() {
-        let url = "https://user:hunter2@example.com";
-        for settings in [
-            json!({ "proxy": url }),
-            json!({ "githubMirror": url }),
-            json!({ "registryMirrors": [{ "registry": "quay.io", "endpoints": [url] }] }),
-            json!({ "packageSources": format!("URIs: {url}") }),
-        ] {
-            let error = Sources::deserialize(settings)
-                .unwrap()
-                .validate()
-                .unwrap_err();
-            assert!(
-                error.contains("credentials") && !error.contains("hunter2"),
-                "{error}"
-            );
-        }
-    }
-
-    #[test]
-    fn failures_name_the_next_step_and_no_password() {
-        let (_, rest) = FILES[0].1.split_once("\nfinish() {").unwrap();
-        let (finish, _) = rest.split_once("\n}\n").unwrap();
-        for (command, expected) in [
-            ("cp /etc/passwd /dev/full", "raise nodeImages.disk.size"),
-            ("cat user:hunter2@proxy", "withheld"),
-        ] {
-            let script = format!("say() {{ echo \"$1\"; }}; finish() {{ {finish}\n}}; has_proxy_secret=a log=$(mktemp)
-                LC_ALL=C {command} 2>$log; finish; rm $log");
-            let output = std::process::Command::new("sh")
-                .args(["-c", &script])
-                .output()
-                .unwrap();
-            let message = String::from_utf8_lossy(&output.stdout);
-            assert!(
-                message.contains(expected) && !message.contains("hunter2"),
-                "{message}"
-            );
-        }
-    }
-
-    #[test]
-    fn settings_stay_text() {
-        let text = "a'$(exit 1)\"`b`";
-        let variables = Sources::default().variables("v1.39.1".parse().unwrap(), &[text]);
-        let script = variables + r#"printf %s "$crictl $optional_images""#;
-        let output = std::process::Command::new("sh")
-            .args(["-ec", &script])
-            .output()
-            .unwrap();
-        assert_eq!(
-            String::from_utf8_lossy(&output.stdout),
-            format!("v1.37.0 {text}")
-        );
-    }
 }

@@ -2,6 +2,7 @@
 
 mod amount;
 mod compat;
+pub mod cpu_manager;
 mod host;
 mod kubelet;
 mod launcher;

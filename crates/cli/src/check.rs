@@ -105,6 +105,7 @@ fn evaluate(cluster: &Snapshot, guest: &PlannedGuest) -> Vec<Finding> {
         ("storage-class", storage::class(cluster, class)),
         ("storage-profile", storage::profile(cluster, class)),
         ("block-devices", storage::block_devices(cluster, class)),
+        ("disk-expansion", storage::expansion(cluster, class)),
         ("volume-hotplug", storage::hotplug(cluster, guest.volumes)),
         ("cni", network::cni(cluster)),
         ("pod-cidrs", network::pod_cidrs(cluster)),

@@ -79,6 +79,9 @@ pub struct StorageProfileSpec {}
 pub struct StorageProfileStatus {
     /// Supported modes, the preferred ones first. Empty if CDI does not know the provisioner.
     pub claim_property_sets: Vec<ClaimPropertySet>,
+    /// The provisioner of the StorageClass.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub provisioner: Option<String>,
 }
 
 /// A supported combination of modes.

@@ -67,7 +67,7 @@ fn host(number: usize, cpus: u64) -> Host {
         name: format!("host-{number:04}"),
         labels: [
             label("kubevirt.io/schedulable", "true".into()),
-            label("cpumanager", "true".into()),
+            label("kubevirt.io/cpumanager", "true".into()),
             label(ZONE, zone),
         ]
         .into(),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use guestcluster_capacity::{Host, Quantity, Rounding, Taint, amount};
+use guestcluster_capacity::{Host, Quantity, Rounding, Taint, amount, cpu_manager};
 
 use crate::VolumeAffinity;
 
@@ -120,13 +120,14 @@ fn needed(resource: &str, quantity: Quantity) -> String {
 
 /// KubeVirt's label on hosts that run VMs.
 const SCHEDULABLE: &str = "kubevirt.io/schedulable";
-/// KubeVirt's label on hosts that can pin CPUs.
-const CPU_MANAGER: &str = "cpumanager";
 
 impl Refusal {
     /// Whether the host lacks the CPU manager that dedicated CPUs need.
     pub fn is_missing_cpu_manager(&self) -> bool {
-        *self == Self::NotForVms(CPU_MANAGER)
+        matches!(
+            *self,
+            Self::NotForVms(cpu_manager::LABEL | cpu_manager::FORMER_LABEL)
+        )
     }
 }
 
@@ -167,8 +168,8 @@ pub(crate) fn unsuitable(host: &Host, needs: &Requirements) -> Option<Refusal> {
     if !is_true(SCHEDULABLE) {
         return Some(Refusal::NotForVms(SCHEDULABLE));
     }
-    if !needs.shared_cpu && !is_true(CPU_MANAGER) {
-        return Some(Refusal::NotForVms(CPU_MANAGER));
+    if !needs.shared_cpu && !cpu_manager::is_enabled(&host.labels) {
+        return Some(Refusal::NotForVms(cpu_manager::LABEL));
     }
     if let Some((key, value)) = needs
         .node_selector
@@ -221,7 +222,11 @@ mod tests {
         let yes = |key: &str| (key.to_owned(), "true".to_owned());
         Host {
             name: "host-1".into(),
-            labels: [yes("kubevirt.io/schedulable"), yes("cpumanager")].into(),
+            labels: [
+                yes("kubevirt.io/schedulable"),
+                yes("kubevirt.io/cpumanager"),
+            ]
+            .into(),
             ready: true,
             allocatable: [
                 ("cpu".to_owned(), Quantity::units(8)),

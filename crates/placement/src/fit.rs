@@ -65,7 +65,11 @@ mod tests {
         let amount = |name: &str, units| (name.to_owned(), Quantity::units(units));
         Host {
             name: "host-1".into(),
-            labels: [label("kubevirt.io/schedulable"), label("cpumanager")].into(),
+            labels: [
+                label("kubevirt.io/schedulable"),
+                label("kubevirt.io/cpumanager"),
+            ]
+            .into(),
             ready: true,
             allocatable: [
                 amount("cpu", 8),

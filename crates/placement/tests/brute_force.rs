@@ -103,7 +103,11 @@ fn host(at: usize, host: &TestHost) -> Host {
     let allocatable = requests(host.size);
     Host {
         name: format!("host-{at}"),
-        labels: [label("kubevirt.io/schedulable"), label("cpumanager")].into(),
+        labels: [
+            label("kubevirt.io/schedulable"),
+            label("kubevirt.io/cpumanager"),
+        ]
+        .into(),
         ready: true,
         unschedulable: host.cordoned,
         allocatable: allocatable.iter().map(|(n, q)| (n.to_owned(), q)).collect(),

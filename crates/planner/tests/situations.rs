@@ -52,6 +52,7 @@ mod rejections;
 mod removed_pools;
 mod replacement;
 mod restore;
+mod root_disks;
 mod safeguards;
 mod scale_down;
 mod security;

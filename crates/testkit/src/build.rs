@@ -156,7 +156,7 @@ fn host(number: u32) -> Host {
     let zone = if number <= 2 { "zone-a" } else { "zone-b" };
     let labels = [
         ("kubevirt.io/schedulable", "true"),
-        ("cpumanager", "true"),
+        ("kubevirt.io/cpumanager", "true"),
         ("topology.kubernetes.io/zone", zone),
     ];
     Host {

@@ -34,6 +34,9 @@ enum Task {
         /// Also build the node image of the next Kubernetes minor, to upgrade guests to.
         #[arg(long)]
         upgrades: bool,
+        /// Also build the images of real hosts, for software emulation.
+        #[arg(long)]
+        kubevirt: bool,
     },
     /// Build and start the infrastructure, unless it is already running.
     #[command(mut_group("real-hosts", |group| group.requires("kubevirt")))]
@@ -116,7 +119,7 @@ pub fn run(project: &Project, options: Options) -> Result<ExitCode> {
 
 async fn perform(project: &Project, Options { name, verb: task }: Options) -> Result<ExitCode> {
     match task {
-        Task::Build { upgrades } => build_images(upgrades)?,
+        Task::Build { upgrades, kubevirt } => build_images(project, upgrades, kubevirt)?,
         Task::Up {
             hosts,
             kubevirt,
@@ -169,13 +172,17 @@ async fn perform(project: &Project, Options { name, verb: task }: Options) -> Re
     Ok(ExitCode::SUCCESS)
 }
 
-fn build_images(upgrades: bool) -> Result<()> {
+fn build_images(project: &Project, upgrades: bool, kubevirt: bool) -> Result<()> {
     let progress = Progress::detect();
     let tools = tools::ensure(&progress)?;
     println!("binaries: {}", tools.binaries.bin.display());
     for release in std::iter::once(Release::Current).chain(upgrades.then_some(Release::Next)) {
         let image = node_image::ensure(release, &progress)?;
         println!("node image: {}", image.reference);
+    }
+    if kubevirt {
+        build::infra_only(project)?;
+        up::prepare(UpOptions::new(Some(RealHostOptions::default())), &progress)?;
     }
     Ok(())
 }

@@ -75,7 +75,6 @@ impl Host {
                 "topology.kubernetes.io/zone": self.zone,
                 "kubevirt.io/schedulable": "true",
                 "kubevirt.io/cpumanager": "true",
-                "cpumanager": "true",
                 "machine-type.node.kubevirt.io/q35": "true",
                 "cpu-vendor.node.kubevirt.io/Intel": "true",
                 "host-model-cpu.node.kubevirt.io/Skylake-Server": "true",

@@ -25,6 +25,7 @@ use class::Class;
 pub use class::{DEFAULT_CLASS, DEFAULT_VIRT_CLASS, Driver, TRANSFER_SECONDS};
 pub use registry::{PRIVATE_LOGIN, PRIVATE_REPOSITORY};
 
+pub(crate) mod block;
 mod class;
 mod import;
 mod profile;
@@ -42,6 +43,8 @@ pub const STORAGE_CLASS: &str = "standard";
 /// The release whose CRDs are installed and whose behaviour is faked.
 const CDI_VERSION: &str = "v1.64.0";
 const API_VERSION: &str = "cdi.kubevirt.io/v1beta1";
+/// The file that KubeVirt boots from a Filesystem volume.
+const DISK_FILE: &str = "disk.img";
 const REQUEUE_AFTER: Duration = Duration::from_secs(1);
 /// How many DataVolumes are reconciled at a time.
 const CONCURRENCY: u16 = 8;
@@ -98,7 +101,7 @@ pub(crate) async fn start(
     Ok(())
 }
 
-/// Real hosts mount volumes as `hostPath`, which has no Block mode. The CSIDriver makes CDI use
+/// The default class of real hosts has Filesystem volumes. The CSIDriver makes CDI use
 /// volume populators, as it does with most storage.
 fn real_host_objects() -> [Value; 2] {
     let modes = ["ReadWriteMany", "ReadWriteOnce"]

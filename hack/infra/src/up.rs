@@ -145,6 +145,7 @@ pub async fn down(name: &str) -> anyhow::Result<Vec<String>> {
     stop(&run).await?;
     let mut removed = clean_up(name).await?;
     if run.root().exists() {
+        crate::storage::block::detach_all(&run.disks()).await?;
         let root = run.root().to_owned();
         tokio::task::spawn_blocking(move || delete_disk(&root)).await??;
         removed.push(format!("directory {}", run.root().display()));
@@ -257,7 +258,7 @@ impl Infra {
 }
 
 /// Builds the binaries and images, and returns the runner options.
-fn prepare(options: UpOptions, progress: &Progress) -> anyhow::Result<RunnerOptions> {
+pub fn prepare(options: UpOptions, progress: &Progress) -> anyhow::Result<RunnerOptions> {
     // Report a wrong directory before the long builds.
     if let Some(images) = options.real.as_ref().and_then(|real| real.images.as_ref()) {
         Upstream::open(images)?;

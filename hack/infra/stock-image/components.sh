@@ -1,5 +1,5 @@
 #!/bin/sh
-# components.sh BIN DEBIAN VERSION OUTPUT: writes GitHub's release files, and a package repository with one update.
+# components.sh BIN DEBIAN VERSION OUTPUT: writes GitHub's release files, and two package repositories.
 set -eu
 umask 022
 bin=$1 debian=$2 version=$3 output=$4
@@ -30,10 +30,31 @@ file=cni-plugins-linux-amd64-$version.tgz
 tar -I 'gzip -1' -cf "$file" -C "$debian/usr/lib/cni" .
 sha256sum "$file" > "$file.sha256"
 
-mkdir -p "$output/debian/package/DEBIAN"
-cd "$output/debian"
-printf 'Package: iputils-ping\nVersion: 99:1\nArchitecture: all\nMaintainer: none\nDescription: an update\n' |
-	tee package/DEBIAN/control > Packages
-dpkg-deb --build package update.deb
-printf 'Filename: ./update.deb\nSize: %s\nSHA256: %s\n' "$(wc -c < update.deb)" \
-	"$(sha256sum update.deb | cut -d ' ' -f 1)" >> Packages
+# package NAME VERSION: packs the directory NAME.
+package() {
+	mkdir -p "$1/DEBIAN"
+	printf 'Package: %s\nVersion: %s\nArchitecture: all\nMaintainer: none\nDescription: a test\n' "$1" "$2" > "$1/DEBIAN/control"
+	dpkg-deb --build "$1"
+}
+
+# `debian` has an update, and a package with the identities that open-iscsi and nvme-cli generate. The real
+# open-iscsi needs udev, which a machine in namespaces cannot run.
+mkdir -p "$output/build" "$output/debian" "$output/packages"
+cd "$output/build"
+mkdir -p storage-names/etc/iscsi storage-names/etc/nvme
+for file in iscsi/initiatorname.iscsi nvme/hostnqn nvme/hostid; do
+	echo builder > "storage-names/etc/$file"
+done
+package storage-names 1
+package iputils-ping 99:1
+sh "${0%/*}/repository.sh" . "$output/debian"
+
+# `packages` has what a bake adds to this Debian root. With another Dir, apt reads none of the host's lists or hooks.
+mkdir -p etc var/lib/apt/lists/partial var/cache/apt/archives/partial
+cp --archive "$debian/etc/apt" etc
+printf 'Dir "%s";\nDir::State::status "%s";\nAPT::Sandbox::User "root";\n' "$PWD" "$debian/var/lib/dpkg/status" > apt.conf
+export APT_CONFIG="$PWD/apt.conf"
+apt-get -q update --error-on=any
+apt-get -q -y install --no-install-recommends --download-only nfs-common
+sh "${0%/*}/repository.sh" var/cache/apt/archives "$output/packages"
+rm -r "$output/build"

@@ -51,13 +51,8 @@ chroot root update-grub
 grep gfxterm root/boot/grub/grub.cfg
 
 cp --remove-destination /etc/resolv.conf root/etc
-apt install --download-only conntrack keepalived nftables
-for file in root/var/cache/apt/archives/*.deb; do
-	name=$(dpkg-deb --field "$file" Package).deb
-	dpkg-deb --field "$file"
-	printf 'Filename: ./%s\nSize: %s\nSHA256: %s\n\n' "$name" "$(wc -c < "$file")" "$(sha256sum "$file" | cut -d ' ' -f 1)"
-	mv "$file" "packages/$name"
-done > packages/Packages
+apt install --download-only conntrack keepalived nftables nfs-common
+sh "${0%/*}/repository.sh" root/var/cache/apt/archives packages
 
 rm -rf root/usr/sbin/policy-rc.d root/var/lib/apt/lists/* root/etc/ssh/ssh_host_* root/var/lib/dbus/machine-id \
 	root/etc/.resolv.conf.* root/etc/hostname root/run/* root/dev/loop* root/dev/disk

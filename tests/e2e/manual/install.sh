@@ -7,7 +7,7 @@ step check the cluster
 target/dist/kubectl-guestcluster check | has 'WARN +operator'
 kubectl guestcluster check | has 'PASS +kubevirt'
 refused kubectl guestcluster check --volumes | has 'add DeclarativeHotplugVolumes'
-kubectl get nodes -L kubevirt.io/schedulable,cpumanager | has 'true +true'
+kubectl get nodes -L kubevirt.io/schedulable,kubevirt.io/cpumanager | has 'true +true'
 
 step follow the advice of check
 kubectl cluster-info | has 'is running'

@@ -7,7 +7,7 @@ pub(crate) mod schedule;
 pub(crate) mod storage;
 
 use anyhow::Result;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
 use crate::env::TestEnv;
@@ -39,12 +39,15 @@ pub fn scenarios() -> Vec<Scenario> {
 
 /// Returns the shared guest with its workload, creating it if needed.
 async fn guest(env: &TestEnv) -> Result<Cluster<'_>> {
+    guest_with(env, json!({})).await
+}
+
+/// Like [`guest`], with further fields in the spec of a new one.
+pub(crate) async fn guest_with(env: &TestEnv, mut spec: Value) -> Result<Cluster<'_>> {
     let cluster = Cluster::new(env, NAME, NAME);
     if cluster.get().await.is_err() {
-        let control_plane = json!({ "replicas": 1, "encryptionAtRest": true, "machine": { "etcdDisk": { "size": "2Gi" } } });
-        cluster
-            .apply(1, &json!({ "controlPlane": control_plane }))
-            .await?;
+        spec["controlPlane"] = json!({ "replicas": 1, "encryptionAtRest": true, "machine": { "etcdDisk": { "size": "2Gi" } } });
+        cluster.apply(1, &spec).await?;
         cluster.wait_until_healthy(1, 1).await?;
         cluster.deploy_workload("web", 1, None).await?;
     }

@@ -1,6 +1,8 @@
 //! Group `baking`: guests without `spec.image`, from a stock disk and a local mirror.
 
 pub(crate) mod minors;
+pub(crate) mod node;
+mod repair;
 
 use std::path::Path;
 
@@ -9,12 +11,13 @@ use guestcluster_api::status::NodeImageStatus;
 use guestcluster_infra::addresses::ROUTER;
 use guestcluster_infra::progress::Progress;
 use guestcluster_infra::servers::mirror::{self, Mirror};
+use guestcluster_infra::tools::KUBERNETES_VERSION;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, READY_TIMEOUT, merge};
 use crate::env::TestEnv;
-use crate::install::install_chart;
+use crate::install::{chart, install_chart};
 use crate::kubectl::kubectl;
 use crate::scenario;
 use crate::suite::Scenario;
@@ -25,18 +28,20 @@ const PATCHES: [&str; 2] = ["v1.34.0", "v1.34.3"];
 /// The scenarios. Each has a mirror of its own.
 pub fn scenarios() -> Vec<Scenario> {
     vec![
+        scenario!(readme_manifest, faults),
         scenario!(create_upgrade_and_repair, faults),
+        scenario!(repair::keep_a_working_image, faults),
         scenario!(share_and_refresh, faults),
         scenario!(report_failures, faults),
     ]
 }
 
 pub fn prepare(_project: &Path, progress: &Progress) -> Result<()> {
-    mirror::install(&PATCHES, progress)
+    mirror::install(&[PATCHES[0], PATCHES[1], KUBERNETES_VERSION], progress)
 }
 
-/// Installs the chart for a site with this mirror.
-pub(crate) async fn install(env: &TestEnv, mirror: &Mirror, extra: &Value) -> Result<()> {
+/// Returns Helm's flags for a site with this mirror.
+pub(crate) fn chart_flags(mirror: &Mirror, extra: &Value) -> Result<[String; 4]> {
     let mut values = mirror.chart_values()?;
     values["keepUnused"] = json!("0s");
     merge(&mut values, extra);
@@ -47,27 +52,32 @@ pub(crate) async fn install(env: &TestEnv, mirror: &Mirror, extra: &Value) -> Re
         "--set=volumes.images.registrar=registry.local/busybox:1",
         "--set=replicas=1",
     ];
-    install_chart(
-        env,
-        &env.file("charts/guestcluster-operator").to_string_lossy(),
-        &flags,
-    )
-    .await
+    Ok(flags.map(str::to_owned))
 }
 
-/// Applies what the plugin prints for one control-plane machine.
-async fn create(cluster: &Cluster<'_>, version: &str, workers: u32) -> Result<()> {
-    cluster.create_namespace().await?;
+/// Installs the chart for a site with this mirror.
+pub(crate) async fn install(env: &TestEnv, mirror: &Mirror, extra: &Value) -> Result<()> {
+    let flags = chart_flags(mirror, extra)?;
+    install_chart(env, &chart(env), &flags.each_ref().map(String::as_str)).await
+}
+
+/// Returns what the plugin prints for one control-plane machine.
+async fn manifest(cluster: &Cluster<'_>, version: &str, workers: u32) -> Result<String> {
     let line = format!(
         "create {} -n {} --version={version} --control-plane-replicas=1 --workers={workers} --kubernetes-mirror={}",
         cluster.name,
         cluster.namespace,
         Mirror::url()
     );
-    let manifest = cluster
+    cluster
         .env
         .plugin(&line.split(' ').collect::<Vec<_>>())
-        .await?;
+        .await
+}
+
+async fn create(cluster: &Cluster<'_>, version: &str, workers: u32) -> Result<()> {
+    cluster.create_namespace().await?;
+    let manifest = manifest(cluster, version, workers).await?;
     ensure!(!manifest.contains("image"), "{manifest}");
     cluster
         .env
@@ -117,10 +127,34 @@ pub(crate) async fn delete(cluster: &Cluster<'_>) -> Result<()> {
     .await
 }
 
+/// The README's guest has pinned CPUs, and KubeVirt v1.10 gives hosts only the prefixed label for them.
+async fn readme_manifest(env: &TestEnv) -> Result<()> {
+    let old = kubectl(env, "get nodes -l cpumanager -o name").await?;
+    ensure!(
+        old.trim().is_empty(),
+        "these hosts have the label cpumanager: {old}"
+    );
+    let (cluster, mirror) = (&Cluster::new(env, "tenant-a", "prod"), Mirror::start()?);
+    mirror.publish(KUBERNETES_VERSION).await?;
+    install(env, &mirror, &json!({})).await?;
+    for file in ["examples/namespace.yaml", "examples/guestcluster.yaml"] {
+        env.kubectl(&["apply", "-f", &env.file(file).to_string_lossy()])
+            .await?;
+    }
+    cluster.wait_until_healthy(3, 3).await?;
+    let pinned = kubectl(
+        env,
+        "-n tenant-a get vmi prod-cp-1 -o jsonpath={.spec.domain.cpu.dedicatedCpuPlacement}",
+    )
+    .await?;
+    ensure!(pinned.trim() == "true", "the guest has no pinned CPUs");
+    delete(cluster).await
+}
+
 async fn create_upgrade_and_repair(env: &TestEnv) -> Result<()> {
     let (cluster, mirror) = (&Cluster::new(env, "baked", "baked"), Mirror::start()?);
     mirror.publish(PATCHES[0]).await?;
-    install(env, &mirror, &json!({})).await?;
+    install(env, &mirror, &node::site()).await?;
     create(cluster, "v1.34", 1).await?;
     let begun = until("the builder exists", READY_TIMEOUT, || async {
         let vms = kubectl(env, "-n baked get vm -o name").await?;
@@ -139,7 +173,7 @@ async fn create_upgrade_and_repair(env: &TestEnv) -> Result<()> {
             && !first.contents.contains_key("notPreloaded"),
         "{first:?}"
     );
-    ensure_clean_and_updated(cluster).await?;
+    node::ensure_baked_and_hardened(cluster).await?;
 
     let machines = cluster.vms().await?.into_keys();
     cluster.edit(&json!({ "version": "v1.34.99" })).await?;
@@ -156,7 +190,7 @@ async fn create_upgrade_and_repair(env: &TestEnv) -> Result<()> {
         "a failed bake changed the machines"
     );
     mirror.publish(PATCHES[1]).await?;
-    let manifest = cluster.manifest(1, &json!({ "version": PATCHES[0], "image": null }))?;
+    let manifest = manifest(cluster, PATCHES[0], 1).await?;
     let plan = env
         .plugin_with(
             &[
@@ -194,25 +228,6 @@ async fn replace_offline(cluster: &Cluster<'_>, mirror: Mirror) -> Result<()> {
     );
     ensure!(images(cluster).await? == before, "the images changed");
     delete(cluster).await
-}
-
-async fn ensure_clean_and_updated(cluster: &Cluster<'_>) -> Result<()> {
-    const SCRIPT: &str = r#"test ! -e /etc/ssh/ssh_host_ed25519_key
-        test "$(ls /var/lib/cloud/instances | wc -l)" = 1
-        dpkg-query --show iputils-ping | grep -q 99:1
-        ctr -n k8s.io images list | grep kube-apiserver: | grep -q pinned
-        cat /etc/machine-id"#;
-    let id = async |machine: &str| {
-        cluster
-            .env
-            .exec(cluster.target(machine), &["sh", "-exc", SCRIPT])
-            .await
-    };
-    ensure!(
-        id("baked-cp-1").await? != id("baked-general-1").await?,
-        "the machines have the same ID"
-    );
-    Ok(())
 }
 
 /// One guest's `rolloutAfter` leaves the other on its image.

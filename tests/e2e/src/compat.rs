@@ -1,6 +1,7 @@
 //! Group `compat`: a guest created by the released operator survives `helm upgrade` to this tree.
 
 pub(crate) mod backups;
+pub(crate) mod baked;
 mod edits;
 pub(crate) mod hibernated;
 pub mod release;
@@ -50,17 +51,22 @@ async fn create_with_release(env: &TestEnv) -> anyhow::Result<()> {
     create_with(env, release::FIRST).await
 }
 
-async fn install_release(env: &TestEnv, commit: &str) -> anyhow::Result<()> {
+async fn install_release(env: &TestEnv, commit: &str, flags: &[&str]) -> anyhow::Result<()> {
     let release = release::ensure(commit, &env.file("."), &Progress::plain())?;
     env.infra()?.set_operator_binary(&release.operator).await?;
     // A tag of its own makes the upgrade roll the Deployment even if the chart's version is the same.
     let tag = format!("--set-string=image.tag={commit}");
-    install::install_chart(env, &release.chart.to_string_lossy(), &[&tag]).await?;
+    install::install_chart(
+        env,
+        &release.chart.to_string_lossy(),
+        &[flags, &[&tag]].concat(),
+    )
+    .await?;
     Ok(())
 }
 
 async fn create_with(env: &TestEnv, commit: &str) -> anyhow::Result<()> {
-    install_release(env, commit).await?;
+    install_release(env, commit, &[]).await?;
     let cluster = Cluster::new(env, NAME, NAME);
     cluster.create_namespace().await?;
     import_image(env).await?;
@@ -97,20 +103,25 @@ async fn import_image(env: &TestEnv) -> anyhow::Result<()> {
     kubectl::kubectl(env, &wait).await.map(drop)
 }
 
-async fn upgrade(env: &TestEnv) -> anyhow::Result<()> {
+async fn upgrade(env: &TestEnv, flags: &[&str]) -> anyhow::Result<()> {
     let infra = env.infra()?;
     let current = infra.options().operator_binary.as_ref();
     infra
         .set_operator_binary(current.context("no operator binary")?)
         .await?;
-    install::install_operator(env).await?;
+    install::install_chart(env, &install::chart(env), flags).await?;
     until(
         "the released operator has stopped",
         READY_TIMEOUT,
         || async {
             let images = ["-n", SYSTEM, "get", "pods", "-o", "jsonpath={..image}"];
             let images = env.kubectl(&images).await?;
-            let releases = [release::FIRST, release::SECOND, release::THIRD];
+            let releases = [
+                release::FIRST,
+                release::SECOND,
+                release::THIRD,
+                release::FOURTH,
+            ];
             let is_old = releases.iter().any(|commit| images.contains(commit));
             Ok((!is_old).then_some(()))
         },
@@ -121,7 +132,7 @@ async fn upgrade(env: &TestEnv) -> anyhow::Result<()> {
 async fn upgrade_touches_no_vm(env: &TestEnv) -> anyhow::Result<()> {
     let cluster = Cluster::new(env, NAME, NAME);
     let (before, mark) = (identities(&cluster).await?, Mark::now(env)?);
-    upgrade(env).await?;
+    upgrade(env, &[]).await?;
     // A new generation in the status proves that the new operator has reconciled the guest.
     cluster
         .edit(&json!({ "controlPlane": { "drainTimeoutSeconds": 600 } }))

@@ -30,8 +30,9 @@ pub(crate) fn current_name(name: &str) -> String {
 pub fn all() -> Vec<Group> {
     vec![
         Group::new("install", crate::install::scenarios, 1).installs_operator(),
-        Group::new("smoke", crate::smoke::scenarios, 10)
+        Group::new("smoke", crate::smoke::scenarios, 11)
             .installs_operator()
+            .prepare(crate::smoke::prepare)
             .timeout(20),
         Group::new("compat", crate::compat::scenarios, 5)
             .installs_operator()
@@ -42,6 +43,10 @@ pub fn all() -> Vec<Group> {
         Group::new("compat-hibernated", crate::compat::hibernated::scenarios, 5)
             .installs_operator()
             .prepare(crate::compat::hibernated::prepare),
+        Group::new("compat-baked", crate::compat::baked::scenarios, 5)
+            .installs_operator()
+            .prepare(crate::compat::baked::prepare)
+            .timeout(20),
         Group::new("dist", crate::dist::scenarios, 2)
             .installs_operator()
             .prepare(crate::dist::prepare),

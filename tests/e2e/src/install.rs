@@ -56,7 +56,7 @@ pub async fn install_chart(env: &TestEnv, chart: &str, flags: &[&str]) -> anyhow
     env.helm(&arguments).await.map(drop)
 }
 
-fn chart(env: &TestEnv) -> String {
+pub(crate) fn chart(env: &TestEnv) -> String {
     let chart = env.file("charts/guestcluster-operator");
     chart.display().to_string()
 }

@@ -2,7 +2,12 @@
 //!
 //! It must pass on a busy machine. Timeouts only detect hangs, and nothing asserts on speed.
 
+use std::path::Path;
+
 use anyhow::Context as _;
+use guestcluster_infra::progress::Progress;
+use guestcluster_infra::servers::mirror::{self, Mirror};
+use guestcluster_infra::tools::KUBERNETES_VERSION;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use serde_json::json;
@@ -13,7 +18,7 @@ use crate::env::TestEnv;
 use crate::prober::Prober;
 use crate::suite::Scenario;
 use crate::wait::until;
-use crate::{backup, bridge, guest, install, lifecycle, scenario, sequences};
+use crate::{backup, baking, bridge, guest, install, lifecycle, scenario, sequences};
 
 /// The scenarios, in order.
 pub fn scenarios() -> Vec<Scenario> {
@@ -25,10 +30,16 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(replace, faults),
         scenario!(autoscale),
         scenario!(delete),
+        scenario!(bake_and_harden, faults),
         scenario!(backup_and_restore, faults),
         scenario!(bridge::smoke::capk_provider, faults),
         scenario!(sequences::generated_sequences, faults),
     ]
+}
+
+/// Prepares a mirror with the node image's own binaries.
+pub fn prepare(_project: &Path, progress: &Progress) -> anyhow::Result<()> {
+    mirror::install(&[KUBERNETES_VERSION], progress)
 }
 
 const fn cluster(env: &TestEnv) -> Cluster<'_> {
@@ -137,8 +148,19 @@ async fn delete(env: &TestEnv) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A second, smaller guest is backed up to a PVC and restored in place.
+/// A second, smaller guest is hardened and has a baked image.
+async fn bake_and_harden(env: &TestEnv) -> anyhow::Result<()> {
+    let mirror = Mirror::start()?;
+    mirror.publish(KUBERNETES_VERSION).await?;
+    baking::install(env, &mirror, &baking::node::site()).await?;
+    let spec = json!({ "image": null, "security": { "hardened": true } });
+    let cluster = backup::guest_with(env, spec).await?;
+    baking::node::ensure_baked_and_hardened(&cluster).await
+}
+
+/// That guest is backed up to a PVC and restored in place, without its mirror.
 async fn backup_and_restore(env: &TestEnv) -> anyhow::Result<()> {
     Box::pin(backup::restore::restore_in_place(env)).await?;
-    backup::delete_shared_guest(env).await
+    backup::delete_shared_guest(env).await?;
+    install::install_operator(env).await
 }

@@ -65,7 +65,7 @@ fetch() {
         --retry 3 --output "$2" "$1"
 }
 
-# download NAME URL CHECKSUM_URL ADVICE. The checksum file is a bare digest, or a list with file names.
+# download NAME URL CHECKSUM_URL ADVICE PINNED_DIGEST. The checksum file is a bare digest, or a list with file names.
 download() {
     begin "downloading $3" "$4"
     fetch "$3" checksum
@@ -79,24 +79,16 @@ download() {
         echo "its SHA-256 is $actual, but the published checksum is ${expected:-missing}"
         exit 1
     fi
+    if [ "$actual" != "${5:-$actual}" ]; then
+        advice="If you trust this file, set its checksum in nodeImages.checksums.$1"
+        echo "its SHA-256 is $actual, but the pinned checksum is $5"
+        exit 1
+    fi
     contains "$1" "$2 sha256:$actual"
 }
 
 install_binaries() {
-    for name in kubeadm kubelet kubectl; do
-        url=$kubernetes_mirror/release/$version/bin/linux/amd64/$name
-        download "$name" "$url" "$url.sha256" "Check that $version is released, and that nodeImages.kubernetesMirror is reachable"
-    done
-    hint='Check that nodeImages.githubMirror is reachable and has this file'
-    url=$github_mirror/containerd/containerd/releases/download/$containerd/containerd-${containerd#v}-linux-amd64.tar.gz
-    download containerd "$url" "$url.sha256sum" "$hint"
-    url=$github_mirror/opencontainers/runc/releases/download/$runc/runc
-    download runc "$url.amd64" "$url.sha256sum" "$hint"
-    url=$github_mirror/kubernetes-sigs/cri-tools/releases/download/$crictl/crictl-$crictl-linux-amd64.tar.gz
-    download crictl "$url" "$url.sha256" "$hint"
-    url=$github_mirror/containernetworking/plugins/releases/download/$cni_plugins/cni-plugins-linux-amd64-$cni_plugins.tgz
-    download cniPlugins "$url" "$url.sha256" "$hint"
-
+    . "$inputs/downloads"
     begin 'installing the binaries' 'Repair the files on the mirror'
     chmod 755 kubeadm kubelet kubectl runc
     mv kubeadm kubelet kubectl /usr/bin
@@ -118,6 +110,28 @@ apt() {
         -o Acquire::Retries=3 -o DPkg::Lock::Timeout=600 -o Dpkg::Options::=--force-confold "$@"
 }
 
+# add_packages APT_OPTION...
+add_packages() {
+    had_rpcbind=$(command -v rpcbind || true)
+    if [ -n "$packages" ]; then
+        begin 'installing further packages' 'Check nodeImages.packages, and that the package mirror has them'
+        # shellcheck disable=SC2086 # A list of validated names.
+        apt "$@" install --no-remove $packages
+        contains addedPackages "$packages"
+    fi
+    begin 'installing the NFS client' 'Check nodeImages.base'
+    # A site's mirror need not have it.
+    if apt "$@" install --no-remove --download-only nfs-common; then
+        apt "$@" install nfs-common
+    else
+        contains notInstalled nfs-common
+    fi
+    # It would listen on every Node. It is not masked, because an NFSv3 mount starts it for its locks.
+    if [ -z "$had_rpcbind" ] && command -v rpcbind; then
+        systemctl disable rpcbind.service rpcbind.socket
+    fi
+}
+
 update_packages() {
     begin 'updating the packages' 'Check that the package mirror is reachable, or set nodeImages.packageSources'
     set --
@@ -126,6 +140,7 @@ update_packages() {
     apt "$@" update --error-on=any
     apt "$@" dist-upgrade
     apt "$@" install conntrack iptables keepalived nftables
+    add_packages "$@"
     apt clean
     rm -rf /var/lib/apt/lists/*
     contains os "$(. /etc/os-release && echo "$PRETTY_NAME")"
@@ -170,7 +185,9 @@ remove_identity() {
     systemctl stop systemd-random-seed.service
     journalctl --relinquish-var
     rm -rf "$work" /etc/ssh/ssh_host_* /etc/netplan/50-cloud-init.yaml /var/lib/dbus/machine-id /var/log/journal/* \
-        /var/lib/systemd/random-seed /var/lib/systemd/credential.secret /var/lib/containerd/*.introspection
+        /var/lib/systemd/random-seed /var/lib/systemd/credential.secret /var/lib/containerd/*.introspection \
+        /etc/iscsi/initiatorname.iscsi /etc/nvme/hostnqn /etc/nvme/hostid
+    systemctl enable guestcluster-storage-identity.service
     : >/etc/machine-id
     sync
     fstrim / || true

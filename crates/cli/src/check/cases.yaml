@@ -9,7 +9,7 @@ healthy:
   deployments: [{status: {availableReplicas: 1}}]
   nodes:
     - &host
-      metadata: {name: host, labels: {kubevirt.io/schedulable: "true", cpumanager: "true"}}
+      metadata: {name: host, labels: {kubevirt.io/schedulable: "true", kubevirt.io/cpumanager: "true"}}
       spec: {podCIDRs: [10.244.0.0/24]}
       status: {conditions: &ready [{type: Ready, status: "True"}], allocatable: {devices.kubevirt.io/kvm: 1k}}
     - *host
@@ -42,9 +42,10 @@ cases:
       cpu-manager: [unknown]
       storage-profile: [unknown, CDI is running]
       block-devices: [unknown]
+      disk-expansion: [unknown]
   old KubeVirt:
     given: {kubevirts: [{status: {phase: Deployed, observedKubeVirtVersion: v1.7.4}}]}
-    expect: {kubevirt: [fail, v1.7.4 is too old]}
+    expect: {kubevirt: [fail, v1.7.4 is too old], disk-expansion: [fail]}
   KubeVirt release candidate:
     given: {kubevirts: [{status: {phase: Deployed, observedKubeVirtVersion: v1.9.0-rc.2}}]}
   newer KubeVirt:
@@ -86,9 +87,10 @@ cases:
     given:
       nodes: [*no-kvm]
       kubevirts: [{spec: {configuration: {developerConfiguration: {useEmulation: true}}}, status: &first {phase: Deployed, observedKubeVirtVersion: v1.8.0}}]
-    expect: {hosts: [fail, despite useEmulation, v1.8.4]}
+    expect: {hosts: [fail, despite useEmulation, v1.8.4], disk-expansion: [fail]}
   early KubeVirt v1.8 on an older Kubernetes:
     given: {kubevirts: [{status: *first}]}
+    expect: {disk-expansion: [fail]}
   early KubeVirt v1.8 on Kubernetes v1.36:
     given: {version: v1.36.3, kubevirts: [{status: {phase: Deployed, observedKubeVirtVersion: v1.8.3}}]}
     expect: {kubevirt: [fail, containerDisks, v1.8.4]}
@@ -106,10 +108,16 @@ cases:
   no CPU manager:
     given:
       nodes: &all-shared
-        - &shared {<<: *host, metadata: {name: shared, labels: {kubevirt.io/schedulable: "true", cpumanager: "false"}}}
+        - &shared {<<: *host, metadata: {name: shared, labels: {kubevirt.io/schedulable: "true", kubevirt.io/cpumanager: "false"}}}
         - *shared
         - *shared
-    expect: {cpu-manager: [fail, "fix: set `cpuManagerPolicy: static`", "machine.dedicatedCPU: false"]}
+    expect: {cpu-manager: [fail, "fix: set `cpuManagerPolicy: static`", "machine.dedicatedCPU: false", /var/lib/kubelet]}
+  only the former CPU manager label:
+    given: {nodes: [*host, *host, {<<: *host, metadata: {name: old, labels: {kubevirt.io/schedulable: "true", cpumanager: "true"}}}]}
+  the former label is stale:
+    given:
+      nodes: [*host, *host, {<<: *host, metadata: {name: stale, labels: {kubevirt.io/schedulable: "true", kubevirt.io/cpumanager: "false", cpumanager: "true"}}}]
+    expect: {cpu-manager: [warn, stale]}
   no CPUManager feature gate:
     given: {nodes: *all-shared, kubevirts: [{status: *deployed}]}
     expect: {cpu-manager: [fail, add CPUManager]}
@@ -121,7 +129,17 @@ cases:
   the older hotplug gate is on:
     args: [--volumes]
     given: {kubevirts: [{spec: {configuration: {developerConfiguration: {featureGates: [HotplugVolumes]}}}, status: *deployed}]}
-    expect: {volume-hotplug: [pass, ExpandDisks]}
+    expect: {volume-hotplug: [pass, hotplug and expand]}
+  clones keep the size of their image:
+    given: &v181 {kubevirts: [{spec: {configuration: {developerConfiguration: {featureGates: [HotplugVolumes]}}}, status: &gated {phase: Deployed, observedKubeVirtVersion: v1.8.1}}]}
+    expect: {disk-expansion: [fail, add ExpandDisks], volume-hotplug: [pass, ExpandDisks]}
+  Block clones need no expansion:
+    given: {<<: *v181, storageclasses: [{metadata: {name: ceph, annotations: *default}}]}
+    expect: {block-devices: [unknown]}
+  the expansion gate is on:
+    given: {kubevirts: [{spec: {configuration: {developerConfiguration: {featureGates: [ExpandDisks]}}}, status: *gated}]}
+  expansion needs no gate:
+    given: {kubevirts: [{status: {phase: Deployed, observedKubeVirtVersion: v1.8.2}}]}
   hotplug is on by default:
     args: [--volumes]
     given: {kubevirts: [{status: &v19 {phase: Deployed, observedKubeVirtVersion: v1.9.0}}]}

@@ -1,5 +1,6 @@
 //! Checks that enough hosts can run VMs, with dedicated CPUs if the guest uses them.
 
+use guestcluster_capacity::cpu_manager;
 use guestcluster_foreign::core::HostNode;
 use kube::ResourceExt;
 use serde_json::Value;
@@ -70,11 +71,14 @@ pub fn cpu_manager(cluster: &Snapshot, shared_cpu: bool) -> Read<Outcome> {
     const GATE: &str = "add CPUManager to spec.configuration.developerConfiguration.featureGates \
                         of the KubeVirt object";
     const SHARE: &str = "or set `machine.dedicatedCPU: false` and check with --shared-cpu";
+    const DIRECTORY: &str = "KubeVirt before v1.10 finds the policy only in /var/lib/kubelet, \
+                             and k0s and MicroK8s use another directory";
     if shared_cpu {
         return Ok(Outcome::pass("not needed with shared CPUs"));
     }
     let hosts = vm_hosts(cluster)?.into_iter();
-    let (with, without): (Vec<_>, Vec<_>) = hosts.partition(|host| has_label(host, "cpumanager"));
+    let (with, without): (Vec<_>, Vec<_>) =
+        hosts.partition(|host| cpu_manager::is_enabled(host.labels()));
     match (with.is_empty(), without.is_empty()) {
         (true, true) => Err(Unknown::new(
             "no host can run VMs",
@@ -90,11 +94,12 @@ pub fn cpu_manager(cluster: &Snapshot, shared_cpu: bool) -> Read<Outcome> {
             let has_gate = developer_config(cluster)
                 .is_ok_and(|config| items(&config["featureGates"]).any(|g| g == "CPUManager"));
             let fix = if has_gate {
-                format!("{KUBELET}; {SHARE}")
+                format!("{KUBELET}; {SHARE}. {DIRECTORY}")
             } else {
                 format!("{GATE} and {KUBELET}; {SHARE}")
             };
-            Ok(Outcome::fail("no host has the label cpumanager=true", fix))
+            let message = format!("no host has the label {}=true", cpu_manager::LABEL);
+            Ok(Outcome::fail(message, fix))
         }
     }
 }

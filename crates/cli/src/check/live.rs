@@ -57,6 +57,10 @@ pub struct LiveOptions {
     #[arg(long, value_name = "SIZE", requires = "live")]
     disk_size: Option<String>,
 
+    /// Also fetch the checksum files of this Kubernetes release, such as v1.36.3, and of its crictl.
+    #[arg(long, value_name = "VERSION", requires = "live")]
+    kubernetes_version: Option<String>,
+
     /// Time limit of each live step.
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration, requires = "live")]
     timeout: Duration,
@@ -156,6 +160,8 @@ impl Steps<'_> {
             if site.shared_cpu {
                 return Ok(((), "not needed with shared CPUs".to_owned()));
             }
+            // The other VMs are Guaranteed, so they hold CPUs that a small host needs for this one.
+            sandbox.stop_vms().await?;
             let (host, _) = sandbox
                 .start("pinned", site.machine(&sandbox.namespace, "pinned", &[]))
                 .await?;

@@ -2,11 +2,12 @@
 
 use std::cmp::Reverse;
 
-use guestcluster_planner::volumes::{HOTPLUG_GATE, gate_advice, missing_gates};
+use guestcluster_planner::volumes::{EXPANSION_GATE, HOTPLUG_GATE, gate_advice, missing_gates};
 use kube::ResourceExt;
 use kube::api::DynamicObject;
 use serde_json::Value;
 
+use super::components::UPGRADE_1_8;
 use super::finding::{Outcome, Unknown, names};
 use super::snapshot::{Read, Snapshot, items};
 
@@ -81,18 +82,41 @@ pub fn block_devices(cluster: &Snapshot, requested: Option<&str>) -> Read<Outcom
     Ok(Outcome::pass(format!("{name} uses Filesystem volumes")))
 }
 
+/// Returns `None` without KubeVirt.
+fn gates_off(cluster: &Snapshot) -> Read<Option<Vec<&'static str>>> {
+    Ok(cluster.kubevirts.as_ref()?.first().map(|kubevirt| {
+        let version = kubevirt.data["status"]["observedKubeVirtVersion"].as_str();
+        missing_gates(
+            version.unwrap_or_default(),
+            &kubevirt.data["spec"]["configuration"],
+        )
+    }))
+}
+
+/// CDI leaves the disk file of a clone at the size of its source.
+pub fn expansion(cluster: &Snapshot, requested: Option<&str>) -> Read<Outcome> {
+    let missing = gates_off(cluster)?.ok_or_else(|| {
+        Unknown::new(
+            "KubeVirt is not installed",
+            "resolve the `kubevirt` finding first",
+        )
+    })?;
+    if !missing.contains(&EXPANSION_GATE) {
+        return Ok(Outcome::pass("KubeVirt enlarges cloned disks"));
+    }
+    let (name, defaults) = pvc_defaults(cluster, requested)?;
+    Ok(if defaults["volumeMode"] == "Block" {
+        Outcome::pass("not needed with Block volumes")
+    } else {
+        Outcome::fail(
+            format!("root disks on {name} keep the size of their image"),
+            format!("{}, or {UPGRADE_1_8}", gate_advice(EXPANSION_GATE)),
+        )
+    })
+}
+
 pub fn hotplug(cluster: &Snapshot, is_needed: bool) -> Read<Outcome> {
-    let missing = cluster
-        .kubevirts
-        .as_ref()?
-        .first()
-        .map_or(vec![HOTPLUG_GATE], |kubevirt| {
-            let version = kubevirt.data["status"]["observedKubeVirtVersion"].as_str();
-            missing_gates(
-                version.unwrap_or_default(),
-                &kubevirt.data["spec"]["configuration"],
-            )
-        });
+    let missing = gates_off(cluster)?.unwrap_or_else(|| vec![HOTPLUG_GATE]);
     Ok(match missing.first().copied() {
         Some(HOTPLUG_GATE) if is_needed => {
             Outcome::fail("KubeVirt cannot hotplug volumes", gate_advice(HOTPLUG_GATE))

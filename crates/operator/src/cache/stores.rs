@@ -16,6 +16,7 @@ use guestcluster_foreign::kubevirt::{
     VirtualMachineInstanceMigration,
 };
 use guestcluster_foreign::snapshot::VolumeSnapshot;
+use guestcluster_planner::volumes::missing_gates;
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::monotonic;
 use guestcluster_shell::expectations::Expectations;
@@ -107,6 +108,19 @@ pub struct Stores {
 }
 
 impl Stores {
+    /// Returns KubeVirt's storage feature gates that are known to be off.
+    pub(crate) fn missing_gates(&self) -> Vec<&'static str> {
+        let gates = self.kubevirts.all().iter().find_map(|kubevirt| {
+            let version = kubevirt
+                .status
+                .as_ref()?
+                .observed_kube_virt_version
+                .as_ref()?;
+            Some(missing_gates(version, &kubevirt.spec.configuration))
+        });
+        gates.unwrap_or_default()
+    }
+
     /// Tracks GuestCluster writes until the stores reflect them.
     pub fn ledger(&self) -> Expectations {
         Expectations::new()

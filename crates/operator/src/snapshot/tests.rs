@@ -25,7 +25,7 @@ fn guest() -> GuestCluster {
 fn host(name: &str, architecture: &str) -> Value {
     json!({
         "metadata": { "name": name, "labels": {
-            "kubevirt.io/schedulable": "true", "cpumanager": "true", "kubernetes.io/arch": architecture,
+            "kubevirt.io/schedulable": "true", "kubevirt.io/cpumanager": "true", "kubernetes.io/arch": architecture,
         } },
         "status": {
             "allocatable": { "cpu": "64", "memory": "256Gi", "pods": "110" },

@@ -19,7 +19,7 @@ async fn patch(server: &Server, path: &str, patch: Value) {
 }
 
 async fn add_host(server: &Server, name: &str) {
-    let labels = json!({ "kubevirt.io/schedulable": "true", "cpumanager": "true", "disk": name });
+    let labels = json!({ "kubevirt.io/schedulable": "true", "kubevirt.io/cpumanager": "true", "disk": name });
     let size = json!({ "cpu": "32", "memory": "128Gi", "pods": "9", "ephemeral-storage": "1Ti" });
     let node = json!({
         "metadata": { "name": name, "labels": labels },

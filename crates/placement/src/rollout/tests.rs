@@ -20,7 +20,11 @@ fn host(number: usize, cpus: u64) -> Host {
     let amount = |name: &str, units| (name.to_owned(), Quantity::units(units));
     Host {
         name: format!("host-{number}"),
-        labels: [label("kubevirt.io/schedulable"), label("cpumanager")].into(),
+        labels: [
+            label("kubevirt.io/schedulable"),
+            label("kubevirt.io/cpumanager"),
+        ]
+        .into(),
         ready: true,
         allocatable: [
             amount("cpu", cpus),

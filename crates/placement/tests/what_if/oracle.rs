@@ -202,7 +202,7 @@ fn host(at: usize, spec: &TestHost) -> Host {
     let zone = spec.zone.map(|zone| label("zone", ZONES[zone]));
     let labels = [
         label("kubevirt.io/schedulable", "true"),
-        label("cpumanager", "true"),
+        label("kubevirt.io/cpumanager", "true"),
     ];
     let allocatable = requests(spec.size);
     let taint = Taint {

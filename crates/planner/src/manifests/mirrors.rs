@@ -13,6 +13,9 @@ use crate::model::load_balancers::fixed_address;
 use crate::model::load_balancers::guest_service::{GuestService, ServiceStatus};
 use crate::model::observed::{Observed, Service};
 
+/// Ends the digest of a mirror that is marked as having a fixed address.
+const FIXED: &str = "-fixed";
+
 /// Returns the existing mirrors by name.
 pub fn mirrors(observed: &Observed) -> impl Iterator<Item = (&String, &Service)> {
     observed
@@ -69,16 +72,20 @@ pub(crate) fn admit<'a>(desired: &Desired, observed: &'a Observed) -> Vec<Admiss
                  administrator to raise loadBalancers.maxPerGuest"
             ))
         } else {
-            let manifest = manifest(
-                desired,
-                &name,
-                service,
-                fixed(desired, service)
-                    .filter(|_| refusal.is_none())
-                    .or_else(|| refusal.as_ref().and(held_address(live?.1))),
-            );
+            let granted = fixed(desired, service).filter(|_| refusal.is_none());
+            let address = granted.or_else(|| refusal.as_ref().and(held_address(live?.1)));
+            let mut manifest = manifest(desired, &name, service, address);
             let held = live.map_or(0, |(_, live)| port_count(live));
-            let is_unchanged = live.is_some_and(|(_, live)| is_applied(&manifest, live));
+            let applied = live
+                .and_then(|(_, live)| live.render.as_deref())
+                .unwrap_or_default();
+            let is_unchanged =
+                manifest.body["metadata"]["annotations"][RENDER] == applied.trim_end_matches(FIXED);
+            // A mirror that keeps its address must stay in that address's pool.
+            if let Some(address) = address.filter(|_| granted.is_some() || applied.ends_with(FIXED))
+            {
+                mark_fixed(&mut manifest, address);
+            }
             let excess = limits
                 .excess(service, held, ports)
                 .filter(|_| !is_unchanged);
@@ -100,6 +107,16 @@ pub(crate) fn admit<'a>(desired: &Desired, observed: &'a Observed) -> Vec<Admiss
         })
     };
     services.into_iter().flatten().filter_map(admit).collect()
+}
+
+fn mark_fixed(mirror: &mut Object, address: &str) {
+    let metadata = &mut mirror.body["metadata"];
+    metadata["labels"][labels::FIXED_ADDRESS] = json!("true");
+    let annotations = &mut metadata["annotations"];
+    // kube-vip copies `loadBalancerIP` here once, and ignores later changes of that field.
+    annotations["kube-vip.io/loadbalancerIPs"] = json!(address);
+    let digest = annotations[RENDER].as_str().unwrap_or_default();
+    annotations[RENDER] = json!(format!("{digest}{FIXED}"));
 }
 
 fn obstacle(observed: &Observed, service: &GuestService, name: &str) -> Option<String> {

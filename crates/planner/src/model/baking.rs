@@ -103,6 +103,14 @@ impl BakeSettings {
         self.sources.servers()
     }
 
+    /// Returns the URLs of the builder's checksum files. Fails if the version is not supported.
+    pub fn checksum_files(&self, kubernetes: Option<&str>) -> Result<Vec<String>, String> {
+        let version = kubernetes.map(str::parse).transpose();
+        version
+            .map(|version| self.sources.checksum_files(version))
+            .map_err(|error| error.to_string())
+    }
+
     /// Returns the stock disk.
     pub fn base(&self) -> Image {
         let mut base = self.base.clone();

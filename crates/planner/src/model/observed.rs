@@ -270,12 +270,16 @@ pub struct Infra {
     pub service_ranges: Vec<Cidr>,
     /// Installed KubeVirt release; `None` if there is none.
     pub kubevirt: Option<String>,
+    /// KubeVirt lacks the feature gate that it needs to enlarge disk files.
+    pub lacks_disk_expansion: bool,
     /// Installed CDI release, if known.
     pub cdi: Option<String>,
     /// The namespaces that the images come from are labelled as sources of shared images.
     pub image_namespace_shared: bool,
     /// The volume modes for which CDI knows an access mode, by StorageClass.
     pub storage_profiles: BTreeMap<String, BTreeSet<String>>,
+    /// The provisioner of each StorageClass, as far as CDI has reported it.
+    pub provisioners: BTreeMap<String, String>,
     /// StorageClasses by name.
     pub storage_classes: BTreeSet<String>,
     /// PriorityClasses by name, if known.

@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::action::Kind;
 use super::desired::Desired;
 use super::observed::{Disk, Meta, Observed};
-use super::version::minor_release;
+use super::version::{minor_release, parse_version};
 
 /// Name of the CSI driver.
 pub const DRIVER: &str = "csi.kubevirt.io";
@@ -119,7 +119,9 @@ pub fn missing_gates(version: &str, configuration: &Value) -> Vec<&'static str> 
     let can_hotplug = lists("featureGates", HOTPLUG_GATE)
         || lists("featureGates", "HotplugVolumes")
         || (on_by_default && !lists("disabledFeatureGates", HOTPLUG_GATE));
-    let can_expand = on_by_default || lists("featureGates", EXPANSION_GATE);
+    // From v1.8.2, virt-launcher no longer looks at the gate.
+    let ignores_gate = parse_version(version).is_some_and(|v| (v.minor, v.patch) >= (8, 2));
+    let can_expand = on_by_default || ignores_gate || lists("featureGates", EXPANSION_GATE);
     [(HOTPLUG_GATE, can_hotplug), (EXPANSION_GATE, can_expand)]
         .into_iter()
         .filter_map(|(gate, is_on)| (!is_on).then_some(gate))

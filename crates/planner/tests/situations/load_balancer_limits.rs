@@ -144,3 +144,34 @@ fn refused_address_does_not_hold_up_other_settings() {
     assert_eq!(status(&mut world, 0).addresses, before);
     assert_eq!(published_ports(&world.observe()).len(), 2);
 }
+
+#[test]
+fn only_a_fixed_address_is_marked_for_pools_and_kube_vip() {
+    let mut world = with_service(two_workers(), &ports(0..1));
+    world.edit(|cluster| cluster.spec.load_balancers.fixed_addresses = true);
+    world.infra_mut().load_balancer_addresses = Some("198.51.100.0/24".to_owned());
+    run(&mut world);
+    // After a refusal, the mirror keeps its address and so its pool.
+    for (count, address, is_marked) in [
+        (2, Some("192.0.2.77"), false),
+        (3, Some("198.51.100.1"), true),
+        (4, Some("198.51.100.2"), true),
+        (5, Some("192.0.2.77"), true),
+        (6, None, false),
+    ] {
+        let mut patch = ports(0..count);
+        patch["spec"]["loadBalancerIP"] = json!(address);
+        world.services_mut()[0] = service("web", &patch).unwrap();
+        let mirror = planned_mirror(&world).body;
+        let metadata = &mirror["metadata"];
+        assert_eq!(
+            metadata["labels"]["guestcluster.dev/fixed-address"] == "true",
+            is_marked
+        );
+        assert_eq!(
+            metadata["annotations"].get("kube-vip.io/loadbalancerIPs"),
+            is_marked.then(|| &mirror["spec"]["loadBalancerIP"])
+        );
+        run(&mut world);
+    }
+}

@@ -81,8 +81,21 @@ fn key_signs_only_after_it_was_published() {
     else {
         panic!("the keys are not published");
     };
+    let discovery = map["data"]["openid-configuration"].as_str().unwrap();
+    assert!(discovery.contains("claims_supported") && discovery.contains("authorization_endpoint"));
     observed.security.published = serde_json::from_value(map.clone()).unwrap();
     assert_eq!(actions(&world, &observed), []);
     world.skip(SignedDuration::from_mins(2));
     assert_eq!(actions(&world, &observed)[0].kind(), "RotateKeys");
+}
+
+#[test]
+fn policy_engine_fails_closed_with_any_image() {
+    let cluster = cluster("g").with(|spec| {
+        spec.security.network_policies = true;
+        spec.addons.network_policies_image = Some("mirror.example/engine:v1.2.0".to_owned());
+    });
+    let desired = Desired::parse(&cluster.build(), &Settings::default()).unwrap();
+    let addons = guestcluster_planner::addons::built_in(&desired, &Observed::default());
+    assert!(format!("{addons:?}").contains("--fail-open=false"));
 }

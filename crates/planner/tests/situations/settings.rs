@@ -124,7 +124,7 @@ fn an_overcommitted_worker_requests_its_share() {
 fn shared_cpus_need_no_cpu_manager() {
     let mut world = world(guest(&json!({})));
     for host in &mut world.infra_mut().hosts {
-        host.labels.remove("cpumanager");
+        host.labels.remove("kubevirt.io/cpumanager");
     }
     assert_eq!(run(&mut world, "VirtualMachine").len(), 0);
     assert_has(

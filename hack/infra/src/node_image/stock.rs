@@ -65,6 +65,7 @@ pub(crate) fn bootable(progress: &Progress) -> Result<PathBuf> {
     let script = script("disk.sh");
     let key = KeyBuilder::default()
         .input("script", fs::read(&script)?)
+        .input("repository", fs::read(self::script("repository.sh"))?)
         .key();
     Cache::open()?.ensure("stock-disks", &key, progress, |dir| {
         let step = progress.step("write a Debian 13 cloud disk");
@@ -78,7 +79,7 @@ pub(crate) fn reference() -> String {
     format!("{REPOSITORY}:{TAG}")
 }
 
-/// Returns a directory with GitHub's paths, a package repository in `debian`, and `busybox` to serve it.
+/// Returns a directory with GitHub's paths, the repositories `debian` and `packages`, and `busybox` to serve them.
 pub(crate) fn components(progress: &Progress) -> Result<PathBuf> {
     let (cache, script) = (Cache::open()?, script("components.sh"));
     let (binaries, debian) = (
@@ -88,6 +89,7 @@ pub(crate) fn components(progress: &Progress) -> Result<PathBuf> {
     let key = KeyBuilder::default()
         .input("binaries", &binaries.digest)
         .input("debian", &debian.packages)
+        .input("repository", fs::read(self::script("repository.sh"))?)
         .input("script", fs::read(&script)?);
     cache.ensure("stock-components", &key.key(), progress, |dir| {
         fs::copy(debian.root.join("usr/bin/busybox"), dir.join("busybox"))?;

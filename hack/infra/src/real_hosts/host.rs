@@ -23,6 +23,12 @@ pub const POD_MTU: u16 = 1450;
 const CA: &str = "/etc/kubernetes/ca.crt";
 const PROXY_KUBECONFIG: &str = "/etc/kubernetes/kube-proxy.conf";
 
+/// Sets what the install page asks for Block volumes. The kubelet also holds each with a loop device.
+const BLOCK_VOLUMES: &str = r#"sed -i "/cri.v1.runtime']$/a device_ownership_from_security_context = true" /etc/containerd/config.toml
+mknod /dev/loop-control c 10 237
+step=$(($(cat /sys/module/loop/parameters/max_part || echo 0) + 1))
+for n in $(seq 0 127); do mknod /dev/loop$n b 7 $((n * step)); done"#;
+
 /// Boots real hosts.
 pub(crate) struct Booter<'a> {
     pub(crate) control_plane: &'a ControlPlane<'a>,
@@ -134,7 +140,7 @@ impl Booter<'_> {
             "ca_certs": {"trusted": [fs::read_to_string(ca.file())?]},
             "write_files": files.into_iter().map(file).collect::<Value>(),
             // containerd reads the trust store only when it starts.
-            "runcmd": ["systemctl daemon-reload", restart],
+            "runcmd": [BLOCK_VOLUMES, "systemctl daemon-reload", restart],
         }))
     }
 }

@@ -92,6 +92,14 @@ impl Installer<'_> {
         self.wait_for("Established", "crd/kubevirts.kubevirt.io")
             .await?;
         let emulates = self.real.accelerator == Accelerator::Tcg;
+        // Only what the manual asks for: the second is for guests' volumes.
+        let mut gates = vec!["CPUManager"];
+        gates.extend(
+            self.real
+                .upstream
+                .as_ref()
+                .map(|_| "DeclarativeHotplugVolumes"),
+        );
         let kubevirt = json!({
             "apiVersion": "kubevirt.io/v1", "kind": "KubeVirt",
             "metadata": {"name": "kubevirt", "namespace": "kubevirt"},
@@ -100,7 +108,7 @@ impl Installer<'_> {
                 "configuration": {
                     "developerConfiguration": {
                         "useEmulation": emulates,
-                        "featureGates": ["DeclarativeHotplugVolumes", "ExpandDisks"],
+                        "featureGates": gates,
                     },
                     // QEMU's translation cache counts against the launcher's memory limit.
                     "additionalGuestMemoryOverheadRatio": if emulates { "10" } else { "1" },

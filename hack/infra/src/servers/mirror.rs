@@ -91,7 +91,7 @@ impl Mirror {
     pub fn publish_packages(&self) -> Result<String> {
         let packages = stock::bootable(&Progress::detect())?.join("packages");
         std::os::unix::fs::symlink(packages, self.files.dir.path().join("packages"))?;
-        Ok(package_source("github/debian") + "\n" + &package_source("packages"))
+        Ok(package_sources("packages"))
     }
 
     /// Starts a proxy through which machines reach the mirror.
@@ -104,7 +104,7 @@ impl Mirror {
         let (url, mut values) = (Self::url(), self.registry.node_settings("_default")?);
         values["base"] = json!({ "registry": stock::reference() });
         values["githubMirror"] = format!("{url}/github").into();
-        values["packageSources"] = package_source("github/debian").into();
+        values["packageSources"] = package_sources("github/packages").into();
         values["kubernetesMirror"] = url.into();
         for name in ["containerd", "runc", "crictl", "cniPlugins"] {
             values["versions"][name] = COMPONENT_VERSION.into();
@@ -113,9 +113,8 @@ impl Mirror {
     }
 }
 
-fn package_source(path: &str) -> String {
-    format!(
-        "Types: deb\nURIs: {}/{path}\nSuites: ./\nTrusted: yes\n",
-        Mirror::url()
-    )
+/// The tests' own packages, and those of the stock disk's Debian release in `path`.
+fn package_sources(path: &str) -> String {
+    let url = Mirror::url();
+    format!("Types: deb\nURIs: {url}/github/debian {url}/{path}\nSuites: ./\nTrusted: yes\n")
 }

@@ -18,7 +18,7 @@ use super::class::{Class, default_class};
 use super::provisioner::{SELECTED_NODE, create_volume, volume_name};
 use super::source::Source;
 use super::status::{SUCCEEDED, Status, running_since};
-use super::{REQUEUE_AFTER, Storage, profile, pvc, resource, worker};
+use super::{DISK_FILE, REQUEUE_AFTER, Storage, profile, pvc, resource, worker};
 use crate::machine::import_image;
 use crate::node_image::{ImageFormat, NodeImage};
 use crate::process;
@@ -27,8 +27,6 @@ use crate::process;
 const BIND_IMMEDIATELY: &str = "cdi.kubevirt.io/storage.bind.immediate.requested";
 /// PVC annotation that is set once the import has finished.
 const POD_PHASE: &str = "cdi.kubevirt.io/storage.pod.phase";
-/// The file that KubeVirt boots from a Filesystem volume.
-const DISK_FILE: &str = "disk.img";
 /// The virtual size that the fake assumes for every node image.
 const IMAGE_BYTES: u64 = 2 << 30;
 
@@ -49,11 +47,28 @@ pub async fn reconcile(
     volume: Arc<DynamicObject>,
     storage: Arc<Storage>,
 ) -> Result<Action, ImportError> {
-    if volume.metadata.deletion_timestamp.is_some() || volume.data["status"]["phase"] == SUCCEEDED {
+    if volume.metadata.deletion_timestamp.is_some()
+        || is_done(&volume, &storage).await.map_err(ImportError)?
+    {
         return Ok(Action::await_change());
     }
     advance(&volume, &storage).await.map_err(ImportError)?;
     Ok(Action::requeue(REQUEUE_AFTER))
+}
+
+/// CDI recreates a deleted PVC and fills it again, whatever the phase (`handlePvcCreation`).
+async fn is_done(volume: &DynamicObject, storage: &Storage) -> anyhow::Result<bool> {
+    if volume.data["status"]["phase"] != SUCCEEDED {
+        return Ok(false);
+    }
+    let (client, namespace) = (
+        storage.ctx.clients.storage.clone(),
+        volume.namespace().unwrap_or_default(),
+    );
+    let pvc = Api::namespaced(client, &namespace)
+        .get_opt(&volume.name_any())
+        .await?;
+    Ok(pvc.is_some_and(|pvc| is_populated(&pvc)))
 }
 
 async fn advance(volume: &DynamicObject, storage: &Storage) -> anyhow::Result<()> {
@@ -108,7 +123,13 @@ impl Import<'_> {
                 Err(Status::rejected("ErrResourceExists", message))
             }
             None => match self.new_pvc() {
-                Ok(pvc) => Ok(self.pvcs.create(&PostParams::default(), &pvc).await?),
+                Ok(pvc) => match self.pvcs.create(&PostParams::default(), &pvc).await {
+                    // CDI goes by the text too.
+                    Err(kube::Error::Api(error)) if error.message.contains("exceeded quota:") => {
+                        Err(Status::rejected("ErrExceededQuota", error.message))
+                    }
+                    created => Ok(created?),
+                },
                 rejected => rejected,
             },
         })
@@ -177,7 +198,10 @@ impl Import<'_> {
                 },
                 Content::Disk(source) => copy(&source, &disk).await?,
             }
-            if let Ok(file) = File::options().write(true).open(disk.join(DISK_FILE)) {
+            // CDI enlarges an imported disk, but not a clone.
+            if !matches!(self.source, Source::Pvc { .. })
+                && let Ok(file) = File::options().write(true).open(disk.join(DISK_FILE))
+            {
                 file.set_len(pvc::usable(pvc) >> 20 << 20)?;
             }
             self.annotate(POD_PHASE, SUCCEEDED).await?;

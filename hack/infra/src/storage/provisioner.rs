@@ -10,7 +10,8 @@ use kube::{Api, ResourceExt};
 use serde_json::json;
 
 use super::class::{Class, Driver};
-use super::{REQUEUE_AFTER, Storage};
+use super::pvc::{is_block, usable};
+use super::{REQUEUE_AFTER, Storage, block};
 use crate::context::InfraContext;
 use crate::informer::{Change, Informer};
 use crate::machine::delete_disk;
@@ -76,16 +77,24 @@ pub async fn create_volume(
     // The kubelet applies no fsGroup to a hostPath volume.
     std::fs::set_permissions(ctx.run.disk(&name), PermissionsExt::from_mode(0o777))?;
     let host = pvc.annotations().get(SELECTED_NODE);
-    let affinity = host.filter(|_| class.driver.is_host_local()).map(|host| {
-        let term = json!({"key": "kubernetes.io/hostname", "operator": "In", "values": [host]});
-        json!({"required": {"nodeSelectorTerms": [{"matchExpressions": [term]}]}})
-    });
+    let mut label = host
+        .filter(|_| class.driver.is_host_local())
+        .map(|host| ("kubernetes.io/hostname", host.as_str()));
     let provisioner = class.driver.provisioner();
     let (kind, source) = if class.driver.is_csi() && ctx.options.real.is_none() {
         ("csi", json!({"driver": provisioner, "volumeHandle": name}))
+    } else if is_block(pvc) {
+        // A local volume must have a node affinity.
+        label.get_or_insert(("kubernetes.io/os", "linux"));
+        let device = block::attach(&ctx.run.disk(&name), usable(pvc)).await?;
+        ("local", json!({"path": device}))
     } else {
         ("hostPath", json!({"path": ctx.run.disk(&name)}))
     };
+    let affinity = label.map(|(key, value)| {
+        let term = json!({"key": key, "operator": "In", "values": [value]});
+        json!({"required": {"nodeSelectorTerms": [{"matchExpressions": [term]}]}})
+    });
     let volume: PersistentVolume = serde_json::from_value(json!({
         "apiVersion": "v1", "kind": "PersistentVolume",
         "metadata": {
@@ -154,6 +163,7 @@ fn should_reclaim(volume: &PersistentVolume) -> bool {
 }
 
 async fn delete_dir(dir: &Path) -> anyhow::Result<()> {
+    block::detach(dir).await?;
     let dir = dir.to_owned();
     tokio::task::spawn_blocking(move || delete_disk(&dir)).await?
 }

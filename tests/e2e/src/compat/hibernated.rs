@@ -34,7 +34,7 @@ pub fn prepare(project: &Path, progress: &Progress) -> Result<()> {
 }
 
 async fn resume_after_upgrade(env: &TestEnv) -> Result<()> {
-    install_release(env, release::THIRD).await?;
+    install_release(env, release::THIRD, &[]).await?;
     let cluster = &Cluster::new(env, NAME, NAME);
     create_autoscaled(cluster).await?;
     let revoked = revoke(cluster).await?;
@@ -44,7 +44,7 @@ async fn resume_after_upgrade(env: &TestEnv) -> Result<()> {
     cluster.edit(&json!({ "hibernated": true })).await?;
     wait_for(env, "Hibernated").await?;
 
-    upgrade(env).await?;
+    upgrade(env, &[]).await?;
     // A new generation in the condition proves that the new operator has reconciled the guest.
     cluster
         .edit(&json!({ "controlPlane": { "drainTimeoutSeconds": 600 } }))

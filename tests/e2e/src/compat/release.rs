@@ -12,6 +12,7 @@ use guestcluster_infra::progress::Progress;
 pub(super) const FIRST: &str = "c488068";
 pub(super) const SECOND: &str = "0ab9767";
 pub(super) const THIRD: &str = "e36c536";
+pub(super) const FOURTH: &str = "8f77208";
 /// Name of the package, its binary and its chart.
 const OPERATOR: &str = "guestcluster-operator";
 

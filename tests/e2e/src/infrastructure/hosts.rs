@@ -67,8 +67,8 @@ pub async fn no_cpu_manager(env: &TestEnv) -> anyhow::Result<()> {
     outcome
 }
 
-/// Sets the labels that virt-handler derives from the kubelet's CPU manager policy.
+/// Sets the label that virt-handler derives from the kubelet's CPU manager policy.
 async fn report_cpu_manager(env: &TestEnv, enabled: bool) -> anyhow::Result<String> {
-    let labels = format!("cpumanager={enabled} kubevirt.io/cpumanager={enabled}");
+    let labels = format!("kubevirt.io/cpumanager={enabled}");
     kubectl(env, &format!("label nodes --all --overwrite {labels}")).await
 }

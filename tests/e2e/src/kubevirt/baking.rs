@@ -18,7 +18,10 @@ const CHECKS: &str = r#"set -ex
 test -z "$(grep ^0x03 /sys/bus/pci/devices/*/class)"
 test "$(cat /sys/class/net/en*/mtu)" = 1450
 test "$(df --output=size -m / | tail -n 1)" -gt 15000
-dpkg-query --show conntrack keepalived nftables
+dpkg-query --show conntrack keepalived nftables nfs-common
+test -z "$(ss -Hlntu sport = :111)"
+test "$(cat /proc/sys/fs/inotify/max_user_instances)" = 8192
+test "$(systemctl show --value -p LimitNOFILESoft containerd)" = 1048576
 dpkg-query --show iputils-ping | grep 99:1"#;
 
 /// The builder downloads through a proxy with a password. The clone has no video device, and becomes Ready.

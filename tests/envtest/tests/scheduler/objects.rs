@@ -221,7 +221,7 @@ fn probe(machine: &PendingMachine, host: &str) -> Value {
         spec["affinity"]["podAntiAffinity"] = anti_affinity();
     }
     let mut selector = json!(machine.requirements.node_selector);
-    for label in ["kubevirt.io/schedulable", "cpumanager"] {
+    for label in ["kubevirt.io/schedulable", "kubevirt.io/cpumanager"] {
         selector[label] = "true".into();
     }
     spec["nodeSelector"] = selector;

@@ -194,7 +194,7 @@ fn labels(rng: &mut StdRng, name: &str) -> BTreeMap<String, String> {
     let schedulable = rng.random_bool(0.95);
     label("kubevirt.io/schedulable", &schedulable.to_string());
     if rng.random_bool(0.96) {
-        label("cpumanager", "true");
+        label("kubevirt.io/cpumanager", "true");
     }
     match rng.random_range(0..8) {
         0 => {}

@@ -29,6 +29,7 @@ pub struct Site {
     pub has_two_hosts: bool,
     /// Empty if the builder needs a password to reach them.
     pub servers: Vec<String>,
+    pub checksum_files: Vec<String>,
     /// The chart value `nodeImages`, with its defaults.
     node_images: Value,
     storage: Value,
@@ -41,10 +42,8 @@ pub struct Site {
 impl Site {
     pub fn new(cluster: &Snapshot, guest: &PlannedGuest, options: &LiveOptions) -> Result<Self> {
         let flag = |prefix| cluster.operator_flag(prefix).ok()?.pop();
-        let settings = flag("--node-images=")
-            .unwrap_or("{}")
-            .parse::<BakeSettings>();
-        let settings =
+        let settings = flag("--node-images=").unwrap_or("{}").parse();
+        let settings: BakeSettings =
             settings.map_err(|error| anyhow!("the chart value nodeImages is invalid: {error}"))?;
         let (node_images, class) = (json!(settings), guest.storage_class.as_deref());
         let size = options
@@ -87,6 +86,9 @@ impl Site {
             } else {
                 Vec::new()
             },
+            checksum_files: settings
+                .checksum_files(options.kubernetes_version.as_deref())
+                .map_err(|error| anyhow!("--kubernetes-version: {error}"))?,
             node_images,
             storage,
             binds_late: class
@@ -142,6 +144,7 @@ impl Site {
         let settings = [
             ("role", name.to_owned()),
             ("sources", self.servers.join(" ")),
+            ("checksums", self.checksum_files.join(" ")),
             (
                 "proxy",
                 self.node_images["proxy"]

@@ -70,14 +70,27 @@ resolve() {
     report dns no
 }
 
-# A mirror need not have a page at its root, so most statuses show that it is reachable.
+# request URL OPTION...
+request() {
+    report step "calling $1"
+    : >/run/body
+    answer=$(curl --silent --max-time 15 --cacert /run/all.crt --proxy "$proxy" --noproxy "$direct" \
+        --output /run/body --write-out '%{http_code} %{errormsg}' "$@")
+}
+
 download() {
+    [ -n "$sources" ] || return
     cat /etc/ssl/certs/ca-certificates.crt /run/site.crt >/run/all.crt
+    # A mirror need not have a page at its root, so most statuses show that it is reachable.
     for url in $sources; do
-        report step "calling $url"
-        answer=$(curl --silent --head --max-time 15 --cacert /run/all.crt --proxy "$proxy" --noproxy "$direct" \
-            --output /dev/null --write-out '%{http_code} %{errormsg}' "$url/")
-        case $answer in 000* | 407* | 50[234]* | '') report "$url" "${answer#000 }" ;; *) report "$url" yes ;; esac
+        request "$url/" --head
+        case $answer in 000* | 407* | 50[234]* | '') checksums='' && report "$url" "${answer#000 }" ;; *) report "$url" yes ;; esac
+    done
+    # GitHub redirects to another host, which a firewall must allow too.
+    for url in $checksums; do
+        request "$url" --location --max-filesize 1M
+        case $answer in 200*) grep -Eq '^[0-9a-f]{64}' /run/body && answer=yes || answer='it has no checksum' ;; esac
+        report "$url" "${answer#000 }"
     done
 }
 

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use guestcluster_api::spec::Image;
 use guestcluster_shell::error::is_absent;
 use k8s_openapi::api::core::v1::{Event, Namespace, Pod};
-use kube::api::{DeleteParams, DynamicObject, LogParams, PostParams};
+use kube::api::{DeleteParams, DynamicObject, ListParams, LogParams, PostParams};
 use kube::{Api, Client, ResourceExt};
 use serde_json::{Value, json};
 
@@ -97,6 +97,17 @@ impl Sandbox {
             self.create_object(object).await?;
         }
         self.wait_for_vm(name).await
+    }
+
+    pub async fn stop_vms(&self) -> Result<()> {
+        let stopped = self.progress.until(async || {
+            let (how, all) = (DeleteParams::default(), ListParams::default());
+            self.api(VMI).delete_collection(&how, &all).await?;
+            let launchers = list(self.pods(), Some(ROLE)).await?;
+            ensure!(launchers.is_empty(), "the earlier VMs are stopping");
+            Ok(())
+        });
+        self.progress.within(self.timeout, stopped).await
     }
 
     pub async fn wait_for_disk(&self, name: &str) -> Result<()> {

@@ -135,14 +135,28 @@ fn downloads(site: &Site, report: &Report) -> Outcome {
         let answer = report.get(url).unwrap_or("no result");
         (answer != "yes").then(|| format!("{url} ({})", answer.trim()))
     };
-    let failed: Vec<_> = site.servers.iter().filter_map(failure).collect();
-    if failed.is_empty() {
-        return Outcome::pass(format!("a VM can reach {}", site.servers.join(", ")));
+    for (verb, urls, fix) in [
+        (
+            "reach",
+            &site.servers,
+            "set mirrors, a proxy or CAs in the chart value nodeImages; or give guests a spec.image",
+        ),
+        (
+            "download",
+            &site.checksum_files,
+            "add the release to the mirror, allow the host that it redirects to, or correct the chart value nodeImages.versions",
+        ),
+    ] {
+        let failed: Vec<_> = urls.iter().filter_map(failure).collect();
+        if !failed.is_empty() {
+            return Outcome::fail(format!("a VM cannot {verb} {}", failed.join(", ")), fix);
+        }
     }
-    Outcome::fail(
-        format!("a VM cannot reach {}", failed.join(", ")),
-        "set mirrors, a proxy or CAs in the chart value nodeImages; or give guests a spec.image",
-    )
+    Outcome::pass(format!(
+        "a VM can reach {}, and fetched {} checksum files",
+        site.servers.join(", "),
+        site.checksum_files.len()
+    ))
 }
 
 fn mtu(report: &Report) -> Outcome {
@@ -182,6 +196,18 @@ fn policy(report: &Report) -> Option<Outcome> {
 mod tests {
     use super::*;
     use crate::check::finding::render;
+
+    #[test]
+    fn a_reachable_mirror_must_have_the_checksum_files() {
+        let mut site = Site::default();
+        (site.servers, site.checksum_files) = (vec!["m".into()], vec!["m/sum".into()]);
+        for (answer, expected) in [("yes", "PASS"), ("404 ", "cannot download m/sum (404)")] {
+            let console =
+                format!("guestcluster-check: m=yes;\nguestcluster-check: m/sum={answer};");
+            let text = render(&of_server(&site, "", &Report::parse(&console)));
+            assert!(text.contains(expected), "{text}");
+        }
+    }
 
     #[test]
     fn judges_reports() {

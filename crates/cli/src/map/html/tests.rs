@@ -32,7 +32,7 @@ impl Site {
     fn new(zones: &[&str], hosts_per_zone: usize) -> Self {
         let node = |index: usize| {
             let zone = zones[index / hosts_per_zone];
-            let labels = json!({ labels::ZONE: zone, "kubevirt.io/schedulable": "true", "cpumanager": "true" });
+            let labels = json!({ labels::ZONE: zone, "kubevirt.io/schedulable": "true", "kubevirt.io/cpumanager": "true" });
             let node = json!({
                 "metadata": { "name": format!("host-{}", index + 1), "labels": labels },
                 "status": { "conditions": [{ "type": "Ready", "status": "True" }] },

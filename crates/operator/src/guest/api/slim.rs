@@ -52,6 +52,14 @@ struct SlimNodeStatus {
     conditions: Vec<SlimCondition>,
     #[serde(default)]
     node_info: SlimNodeInfo,
+    #[serde(default)]
+    capacity: SlimCapacity,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug, Default)]
+#[serde(rename_all = "kebab-case", default)]
+struct SlimCapacity {
+    ephemeral_storage: String,
 }
 
 #[derive(Serialize, Deserialize, Clone, Debug, Default)]
@@ -108,6 +116,7 @@ pub(super) fn guest_node(node: SlimNode) -> GuestNode {
         trouble: ready_condition.filter(|_| !ready).map(not_ready_message),
         ready,
         kubelet_version: node.status.node_info.kubelet_version,
+        ephemeral_storage: node.status.capacity.ephemeral_storage.parse().ok(),
         labels: node.metadata.labels.unwrap_or_default(),
         taints: node
             .spec
@@ -226,6 +235,7 @@ mod tests {
             "status": {
                 "conditions": [{ "type": "Ready", "status": "True" }],
                 "nodeInfo": { "kubeletVersion": "v1.36.3" },
+                "capacity": { "cpu": "4", "ephemeral-storage": "8388608Ki" },
             },
         })));
         assert_eq!(
@@ -235,6 +245,7 @@ mod tests {
                 ready: true,
                 trouble: None,
                 kubelet_version: "v1.36.3".to_owned(),
+                ephemeral_storage: Some("8Gi".parse().unwrap()),
                 labels: [("l".to_owned(), "v".to_owned())].into(),
                 taints: ["t".to_owned()].into(),
                 full_taints: ["t=:NoSchedule".to_owned()].into(),

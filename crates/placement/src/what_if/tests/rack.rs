@@ -63,7 +63,11 @@ pub(super) fn rack(cpus: &[u64]) -> Rack {
     let amount = |name: &str, units| (name.to_owned(), Quantity::units(units));
     let host = |(number, cpus): (usize, &u64)| Host {
         name: format!("host-{number}"),
-        labels: [label("kubevirt.io/schedulable"), label("cpumanager")].into(),
+        labels: [
+            label("kubevirt.io/schedulable"),
+            label("kubevirt.io/cpumanager"),
+        ]
+        .into(),
         ready: true,
         allocatable: [
             amount("cpu", *cpus),

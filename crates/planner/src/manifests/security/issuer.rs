@@ -20,6 +20,9 @@ fn documents(desired: &Desired, observed: &Observed) -> Option<BTreeMap<String, 
     let discovery = json!({
         "issuer": issuer,
         "jwks_uri": format!("{issuer}{JWKS_PATH}"),
+        // AWS's guide for self-hosted issuers has these two, which the API server's own document lacks.
+        "authorization_endpoint": "urn:kubernetes:programmatic_authorization",
+        "claims_supported": ["sub", "iss"],
         "response_types_supported": ["id_token"],
         "subject_types_supported": ["public"],
         "id_token_signing_alg_values_supported": algorithms,

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use crate::manifests::flannel;
 use crate::model::desired::Desired;
 
+/// v1.1.1 would cut connections that are older than its Pod: it judges their replies as new ones.
 const IMAGE: &str = "registry.k8s.io/networking/kube-network-policies:v0.8.0";
 const NAME: &str = "guestcluster-network-policies";
 const QUEUE: &str = "98";
@@ -60,7 +61,11 @@ fn containers(desired: &Desired) -> Value {
             "name": "engine",
             "image": image.unwrap_or(IMAGE),
             "command": ["/bin/netpol"],
-            "args": ["--hostname-override=$(NODE)", "--metrics-bind-address=127.0.0.1:0", "--nfqueue-id", QUEUE],
+            "args": [
+                "--hostname-override=$(NODE)", "--metrics-bind-address=127.0.0.1:0", "--nfqueue-id", QUEUE,
+                // The spec may name a later release, which fails open by default.
+                "--fail-open=false",
+            ],
             "env": [{ "name": "NODE", "valueFrom": { "fieldRef": { "fieldPath": "spec.nodeName" } } }],
             "resources": { "requests": { "cpu": "100m", "memory": "50Mi" } },
             "securityContext": context,

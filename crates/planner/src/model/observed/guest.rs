@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use guestcluster_capacity::Quantity;
 use k8s_openapi::jiff::Timestamp;
 
 use super::etcd::{AlarmKind, EtcdAlarm, EtcdDatabase};
@@ -86,6 +87,8 @@ pub struct GuestNode {
     pub trouble: Option<String>,
     /// The kubelet's version, such as `v1.36.3`.
     pub kubelet_version: String,
+    /// The size of the kubelet's filesystem, if it is reported.
+    pub ephemeral_storage: Option<Quantity>,
     /// Labels.
     pub labels: BTreeMap<String, String>,
     /// Keys of its taints.

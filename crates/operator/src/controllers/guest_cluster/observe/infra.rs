@@ -10,6 +10,7 @@ use guestcluster_planner::desired::Settings;
 use guestcluster_planner::maintenance;
 use guestcluster_planner::observed::Infra;
 use guestcluster_planner::pod_ids::PodIds;
+use guestcluster_planner::volumes::EXPANSION_GATE;
 use guestcluster_shell::NamespacedName;
 use k8s_openapi::api::core::v1::ResourceQuota;
 use kube::{Resource, ResourceExt};
@@ -56,6 +57,7 @@ pub(super) fn without_hosts(stores: &Stores, settings: &Settings, scope: &Scope<
         kubevirt: stores.kubevirts.fold(None, |found, kubevirt| {
             found.or_else(|| kubevirt.status.as_ref()?.observed_kube_virt_version.clone())
         }),
+        lacks_disk_expansion: stores.missing_gates().contains(&EXPANSION_GATE),
         priority_classes: Some(
             stores
                 .priority_classes
@@ -81,6 +83,9 @@ pub(crate) fn storage(stores: &Stores) -> Infra {
         storage_classes: classes.iter().map(|class| class.name_any()).collect(),
         default_storage_class: default_class(&classes),
         storage_profiles: storage_profiles(stores),
+        provisioners: (stores.storage_profiles.all().iter())
+            .filter_map(|p| Some((p.name_any(), p.status.as_ref()?.provisioner.clone()?)))
+            .collect(),
         cdi: stores.cdis.fold(None, |found, cdi| {
             found.or_else(|| cdi.status.as_ref()?.observed_version.clone())
         }),
@@ -113,7 +118,7 @@ fn load_balancer_addresses(stores: &Stores, namespace: &str) -> Option<String> {
         .cloned()
 }
 
-fn quotas(stores: &Stores, namespace: &str) -> BTreeMap<String, ResourceQuota> {
+pub(crate) fn quotas(stores: &Stores, namespace: &str) -> BTreeMap<String, ResourceQuota> {
     let quotas = stores.quotas.in_namespace(namespace).into_iter();
     quotas
         .map(|quota| (quota.name_any(), Arc::unwrap_or_clone(quota)))

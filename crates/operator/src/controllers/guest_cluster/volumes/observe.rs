@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use guestcluster_api::{labels, names};
 use guestcluster_planner::action::Kind;
-use guestcluster_planner::volumes::{CsiObject, CsiState, missing_gates};
+use guestcluster_planner::volumes::{CsiObject, CsiState};
 use guestcluster_planner::{backup, render};
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::store::Store;
@@ -41,14 +41,6 @@ pub(crate) fn csi(stores: &Stores, scope: &Scope<'_>) -> CsiState {
         return CsiState::default();
     }
     let deployment = csi.deployments.get(&name);
-    let gates = stores.kubevirts.all().iter().find_map(|kubevirt| {
-        let version = kubevirt
-            .status
-            .as_ref()?
-            .observed_kube_virt_version
-            .as_ref()?;
-        Some(missing_gates(version, &kubevirt.spec.configuration))
-    });
     let sources = volumes(&stores.disks, key, labels::DISK_VOLUME, |volume| {
         volume.annotations().get(labels::CLONED_FROM).cloned()
     })
@@ -64,7 +56,7 @@ pub(crate) fn csi(stores: &Stores, scope: &Scope<'_>) -> CsiState {
         cloned_from: sources
             .filter_map(|(name, source)| Some((name, source?)))
             .collect(),
-        missing_gates: gates.unwrap_or_default(),
+        missing_gates: stores.missing_gates(),
         ..CsiState::default()
     }
 }
