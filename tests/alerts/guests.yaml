@@ -197,6 +197,24 @@ tests:
                 2 etcd disks of guest tenant-a/prod are on the same storage host, or in a zone whose loss breaks
                 quorum. Disks are not moved automatically. See the StorageSpread condition for the volumes and the
                 fix. Do not delete disks manually.
+  - name: fires for a missing node image, unless a bake brings it back
+    interval: 1m
+    input_series:
+      - series: 'guestcluster_operator_node_image_missing{namespace="tenant-a", name="prod"}'
+        values: '1x60'
+      - series: 'guestcluster_operator_node_image_missing{namespace="tenant-a", name="dev"}'
+        values: '1x15 stale'
+    alert_rule_test:
+      - { eval_time: 15m, alertname: GuestNodeImageMissing, exp_alerts: [] }
+      - eval_time: 35m
+        alertname: GuestNodeImageMissing
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: tenant-a, name: prod }
+            exp_annotations:
+              summary: 'Guest tenant-a/prod has no usable node image.'
+              description: >-
+                A failed machine of guest tenant-a/prod would not be replaced. See the NodeImageAvailable condition
+                for the cause.
   - name: fires when the N+1 check fails
     interval: 1m
     input_series:

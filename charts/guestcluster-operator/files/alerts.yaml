@@ -326,6 +326,17 @@ groups:
             {{ $value }} etcd disks of guest {{ $labels.namespace }}/{{ $labels.name }} are on the same storage
             host, or in a zone whose loss breaks quorum. Disks are not moved automatically. See the StorageSpread
             condition for the volumes and the fix. Do not delete disks manually.
+      - alert: GuestNodeImageMissing
+        expr: |
+          max by (namespace, name) (guestcluster_operator_node_image_missing) == 1
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Guest {{ $labels.namespace }}/{{ $labels.name }} has no usable node image.'
+          description: >-
+            A failed machine of guest {{ $labels.namespace }}/{{ $labels.name }} would not be replaced. See the
+            NodeImageAvailable condition for the cause.
       - alert: GuestClusterHostLossNotSurvived
         expr: |
           min by (namespace, name) (guestcluster_operator_survives_host_loss) == 0

@@ -94,6 +94,9 @@ documented! {
     /// kube-network-policies runs on every Node. Does not affect Ready.
     /// Absent until the guest uses this feature, or has NetworkPolicies with flannel.
     NetworkPoliciesEnforced,
+    /// Every pool has a node image that a new machine can clone. Does not affect Ready.
+    /// With `spec.image`, absent until a running guest lacks one.
+    NodeImageAvailable,
 }
 
 documented! {

@@ -100,6 +100,9 @@ pub struct GuestClusterStatus {
     /// The node images that the operator has baked and keeps for this guest, one for each version.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub node_images: Vec<NodeImageStatus>,
+    /// The baked image that the guest moves to, once every pool can clone it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next_node_image: Option<Box<NodeImageStatus>>,
     /// Why bridged machines no longer live-migrate. A later `spec.rolloutAfter` clears it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address_change: Option<AddressChange>,

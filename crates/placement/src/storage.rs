@@ -51,10 +51,10 @@ pub enum SelectorOperator {
 }
 
 impl SelectorRequirement {
-    fn matches(&self, host: &Host) -> bool {
+    fn matches(&self, name: &String, labels: &BTreeMap<String, String>) -> bool {
         let value = match &self.of {
-            SelectorKey::Name => Some(&host.name),
-            SelectorKey::Label(key) => host.labels.get(key),
+            SelectorKey::Name => Some(name),
+            SelectorKey::Label(key) => labels.get(key),
         };
         let number = || value.and_then(|value| value.parse::<i64>().ok());
         match &self.test {
@@ -71,8 +71,13 @@ impl SelectorRequirement {
 impl VolumeAffinity {
     /// Returns whether the volume is accessible from `host`.
     pub fn matches(&self, host: &Host) -> bool {
+        self.matches_node(&host.name, &host.labels)
+    }
+
+    /// Returns whether it is accessible from the Node with this name and these labels.
+    pub fn matches_node(&self, name: &String, labels: &BTreeMap<String, String>) -> bool {
         let matches = |term: &Vec<SelectorRequirement>| {
-            !term.is_empty() && term.iter().all(|d| d.matches(host))
+            !term.is_empty() && term.iter().all(|d| d.matches(name, labels))
         };
         self.terms.iter().any(matches)
     }

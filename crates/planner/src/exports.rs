@@ -30,7 +30,9 @@ pub mod action {
 
 /// The node images that the operator bakes.
 pub mod baking {
-    pub use crate::fleet::baking::{Bake, BakeKey, BakePlan, Builder, Retention, Write, plan};
+    pub use crate::fleet::baking::{
+        Bake, BakeKey, BakePlan, Builder, Quotas, Retention, Write, plan,
+    };
     pub use crate::manifests::{network_data, source_in};
     pub use crate::model::baking::{BakeSettings, NodeImage, NodeImages, baked_specs};
 }

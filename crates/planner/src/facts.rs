@@ -11,6 +11,7 @@ pub(crate) mod drift;
 pub(crate) mod endpoint;
 pub(crate) mod etcd;
 pub(crate) mod eviction;
+pub(crate) mod images;
 pub(crate) mod inventory;
 pub(crate) mod kept_address;
 pub(crate) mod machines;
@@ -129,6 +130,15 @@ impl<'a> Context<'a> {
         self.signals = Signals::default();
         self.rollouts = by_pool(self.desired, |pool| Some(rollout::target(&self, pool)));
         self
+    }
+
+    pub(crate) const fn images(&self) -> images::Images<'a> {
+        images::Images {
+            desired: self.desired,
+            observed: self.observed,
+            initialised: self.initialised,
+            now: self.now,
+        }
     }
 
     pub(crate) fn mode(&self) -> Mode {

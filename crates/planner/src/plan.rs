@@ -6,8 +6,8 @@ use k8s_openapi::jiff::Timestamp;
 
 use crate::facts::Context;
 use crate::features::{
-    addons, autoscaling, backup, credentials, drift, etcd, hibernation, isolation, load_balancers,
-    restore, security, volumes,
+    addons, autoscaling, backup, baking, credentials, drift, etcd, hibernation, isolation,
+    load_balancers, restore, security, volumes,
 };
 use crate::lifecycle::{
     Flow, PlanBuilder, addresses, boot_record, cleanup, deletion, disruption, failover, join,
@@ -67,6 +67,10 @@ const STEPS: &[(Option<Activity>, Step)] = &[
     (Some(Activity::Provisioning), preflight),
     (Some(Activity::Provisioning), backup::upgrade::step),
     (Some(Activity::Provisioning), report_held_upgrade),
+    (
+        Some(Activity::Rollout),
+        baking::condition::report_failed_upgrade,
+    ),
     (
         Some(Activity::Provisioning),
         prerequisites::certificate_authorities,

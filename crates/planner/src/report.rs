@@ -56,12 +56,14 @@ pub fn status(
     let control_plane = control_plane(&facts);
     let workers = workers(&facts);
     let ready_workers: i32 = workers.iter().map(|pool| pool.ready).sum();
+    let (node_images, next_node_image) = baking::choice::statuses(desired, observed, previous, now);
     let mut status = GuestClusterStatus {
         observed_generation: Some(desired.identity.generation),
         conditions: Vec::new(),
         rejected_writes: conditions::rejected_writes(observed, plan),
         addons: addons::statuses(desired, observed, previous),
-        node_images: baking::statuses(desired, observed, previous, now),
+        node_images,
+        next_node_image,
         enforced: drift::enforced(observed, previous),
         template_aliases: manifests::template_aliases(desired, observed),
         restore: previous.restore.clone(),

@@ -110,7 +110,7 @@ impl Report {
                 .as_ref()
                 .and_then(|class| class.revision.clone()),
             version: status.version.clone(),
-            desired_version: desired.version.clone(),
+            desired_version: desired.requested_version().clone(),
             endpoint: status.endpoint.clone(),
             problems: problems(desired.identity.generation, status, &pools),
             pools,

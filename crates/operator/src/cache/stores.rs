@@ -63,6 +63,8 @@ pub struct Stores {
     pub disks: Store<DataVolume>,
     /// The DataVolumes of baked node images.
     pub node_images: Store<DataVolume>,
+    /// The PVCs of baked and golden images.
+    pub image_claims: Store<PartialObjectMeta<PersistentVolumeClaim>>,
     /// PVCs.
     pub claims: Store<PartialObjectMeta<PersistentVolumeClaim>>,
     /// All PVs, indexed by their claim's namespace. Empty if RBAC forbids listing them.

@@ -88,5 +88,4 @@ pub fn slim_volume(volume: &mut SlimVolume) {
     meta.uid = None;
     meta.labels = None;
     meta.annotations = None;
-    meta.creation_timestamp = None;
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use guestcluster_api::GuestCluster;
 use guestcluster_planner::Blocker;
-use guestcluster_planner::baking::{self, BakeKey, Retention, Write, baked_specs};
+use guestcluster_planner::baking::{self, Bake, BakeKey, Retention, Write, baked_specs};
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::backoff::Jitter;
 use guestcluster_shell::clock::{monotonic, now};
@@ -55,9 +55,11 @@ fn key() -> NamespacedName {
     NamespacedName::new("", "node-images")
 }
 
-/// Returns whether the guest, or its restore, needs a baked image of this version.
+/// Returns whether the guest, or its restore, needs or keeps a baked image of this version.
 pub(crate) fn needs(cluster: &GuestCluster, version: &str) -> bool {
+    let mut listed = cluster.status.iter().flat_map(|status| &status.node_images);
     baked_specs(cluster).any(|spec| spec.version == version)
+        || listed.any(|image| image.version == version)
 }
 
 /// Returns whether the guest needs any baked image.
@@ -95,30 +97,35 @@ async fn reconcile(
     let images = observe::with_builders(context).await;
     let guests = stores.clusters.all();
     let guests: Vec<_> = guests.iter().map(AsRef::as_ref).collect();
-    let mut plan = baking::plan(
-        &context.settings,
-        &infra::storage(stores),
-        &guests,
-        &images,
-        now(),
-    );
-    plan.unused
-        .retain(|image| !observe::has_clone(stores, image));
-    let expired =
-        lock(&context.memories.bakes.retention).expired(&context.settings, plan.unused, now());
+    let infra = &infra::storage(stores);
+    let mut plan = baking::plan(&context.settings, infra, &guests, &images, now());
+    for images in [&mut plan.unused, &mut plan.spare] {
+        images.retain(|image| !observe::has_clone(stores, image));
+    }
+    let surplus = {
+        let mut retention = lock(&context.memories.bakes.retention);
+        let quotas = |namespace: &str| observe::quotas(stores, namespace);
+        let displaced = retention.displaced(&mut plan, infra, &guests, quotas, now());
+        [
+            plan.replaced,
+            displaced,
+            retention.expired(&context.settings, plan.unused, now()),
+        ]
+        .concat()
+    };
     // First, because a bake may need their quota.
-    for image in expired {
+    for image in surplus {
         let (writes, status) = ([Write::Delete(image)], image.status());
         if let Err(error) = execute::run(context, expectations, &status.namespace, &writes).await {
             warn!(%error, image = status.name, "cannot delete node image");
         }
     }
     let mut progress = BTreeMap::new();
-    for (key, mut bake) in plan.bakes {
-        if let Some(error) = write(context, expectations, &key, &bake.writes).await {
+    for (key, mut bake) in plan.bakes.into_iter().chain(plan.others) {
+        if let Some(error) = write(context, expectations, &key, &bake).await {
             bake.reject(&key, &error);
         }
-        progress.insert(key, bake.progress);
+        progress.entry(key).or_insert(bake.progress);
     }
     publish(context, &progress, &guests, queue);
     let waits = [
@@ -139,15 +146,15 @@ async fn write(
     context: &Context,
     expectations: &Expectations,
     (namespace, version): &BakeKey,
-    writes: &[Write<'_>],
+    bake: &Bake<'_>,
 ) -> Option<String> {
     let (id, failed) = (
-        format!("{namespace}/{version}"),
+        format!("{namespace}/{version}/{}", bake.id),
         &context.memories.bakes.failed_writes,
     );
     let is_due = lock(failed).backoff(&id, monotonic()).is_none();
     if is_due {
-        let result = execute::run(context, expectations, namespace, writes).await;
+        let result = execute::run(context, expectations, namespace, &bake.writes).await;
         let error = result
             .err()
             .inspect(|error| warn!(%error, id, "cannot bake node image"));

@@ -150,6 +150,8 @@ fn cluster_health(sink: &mut Sink<'_>, clusters: &[Arc<GuestCluster>]) {
         "Control-plane machines of a guest that share a host in violation of anti-affinity",
         |cluster| Some(colocated(cluster).into()),
     );
+    let help = "1 if a running guest cannot create or replace a machine for lack of a node image; otherwise absent";
+    per_cluster("node_image_missing", help, lacks_image);
     per_cluster(
         "etcd_disks_sharing_storage",
         "etcd disks of a guest that share a storage host, or a zone whose failure loses \
@@ -159,6 +161,17 @@ fn cluster_health(sink: &mut Sink<'_>, clusters: &[Arc<GuestCluster>]) {
             status.control_plane.disks_sharing_storage.map(f64::from)
         },
     );
+}
+
+/// A hibernated guest bakes nothing, and resumes without an image.
+fn lacks_image(cluster: &GuestCluster) -> Option<f64> {
+    let status = cluster.status.as_ref()?;
+    let type_ = ConditionType::NodeImageAvailable.as_str();
+    let is_missing = status
+        .conditions
+        .iter()
+        .any(|c| c.type_ == type_ && c.status == "False");
+    (is_missing && status.initialised && !cluster.spec.hibernated).then_some(1.0)
 }
 
 /// Emits one info series per VM, like kube-state-metrics, for joins with Pod and host metrics.
@@ -229,6 +242,8 @@ mod tests {
         let status = cluster.status.get_or_insert_default();
         status.control_plane.machines = from_value(json!([machine, machine])).unwrap();
         status.capacity.survives_host_loss = Some(true);
+        let no_image = json!({ "type": "NodeImageAvailable", "status": "False", "lastTransitionTime": "2026-01-01T00:00:00Z" });
+        (status.initialised, status.conditions) = (true, vec![from_value(no_image).unwrap()]);
         let (metrics, clusters) = (Metrics::new("t"), [Arc::new(cluster)]);
         metrics.collect(move |sink| {
             totals(sink, &clusters);
@@ -239,6 +254,7 @@ mod tests {
             r#"t_clusters{ready="True"} 0"#,
             r#"t_clusters{ready="Unknown"} 1"#,
             r#"t_cluster_info{namespace="n",name="a",version="",ready="Unknown",reason=""} 1"#,
+            r#"t_node_image_missing{namespace="n",name="a"} 1"#,
             r#"t_machines{phase="Ready"} 2"#,
             r#"t_survives_host_loss{namespace="n",name="a"} 1"#,
             r#"t_colocated_control_planes{namespace="n",name="a"} 2"#,

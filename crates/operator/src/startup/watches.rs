@@ -11,6 +11,7 @@
 //! | VirtualMachine, VMI | partial, owned | owner (invalidating its probes), maintenances |
 //! | Service, EndpointSlice, migration, MigrationPolicy | partial, owned | owner |
 //! | DataVolume | partial, owned | owner, or the whole namespace for a golden image; bakes and the guests of its version for a node image |
+//! | PVC of an image | metadata | the same as its DataVolume |
 //! | VolumeSnapshot | partial, owned | its guest and that guest's backups |
 //! | PV | `claimRef` and node affinity | owner of the PVC |
 //! | PVC, Secret, NetworkPolicy | metadata, owned | owner |
@@ -239,7 +240,8 @@ impl Builder<'_> {
             migration_policies: self.owned(Triggers::child, installed.migration_policies),
             volumes: self.volumes(&disks),
             disks,
-            node_images: self.node_images(installed.cdi),
+            node_images: self.images(&[labels::DISK_BAKED], installed.cdi),
+            image_claims: self.images(&[labels::DISK_BAKED, labels::DISK_GOLDEN], true),
             network_policies: self.packed(Triggers::child, true),
             claims: self.packed(Triggers::child, true),
             secrets: self.packed(Triggers::child, true),
@@ -332,13 +334,10 @@ impl Builder<'_> {
         self.add(watch, must_sync, Triggers::disk)
     }
 
-    fn node_images(&mut self, must_sync: bool) -> Store<DataVolume> {
-        let selector = format!("{}={}", labels::DISK, labels::DISK_BAKED);
-        self.add(
-            Watch::new(self.all()).labels(&selector).slim(slim),
-            must_sync,
-            Triggers::node_image,
-        )
+    fn images<K: Cached>(&mut self, purposes: &[&str], must_sync: bool) -> Store<K> {
+        let selector = format!("{} in ({})", labels::DISK, purposes.join(","));
+        let watch = Watch::new(self.all()).labels(&selector).slim(slim);
+        self.add(watch, must_sync, Triggers::image)
     }
 
     /// Startup does not wait for PVs: they are optional, and RBAC may forbid listing them.

@@ -1,14 +1,14 @@
-//! Determines whether a guest waits for a baked image.
+//! Determines what waits for a baked image.
 
 use guestcluster_api::Reason;
-use guestcluster_capacity::Quantity;
 use k8s_openapi::jiff::Timestamp;
 
 use super::Context;
+use super::machines::MachineView;
 use crate::model::action::Blocker;
-use crate::model::baking::predates;
+use crate::model::baking::{fits, predates};
 use crate::model::desired::{Desired, Pool};
-use crate::model::observed::Observed;
+use crate::model::observed::{Disk, Observed};
 
 pub(crate) fn awaits_fresh_image(desired: &Desired, now: Timestamp) -> bool {
     let image = desired.source.node_image.as_ref();
@@ -16,18 +16,22 @@ pub(crate) fn awaits_fresh_image(desired: &Desired, now: Timestamp) -> bool {
 }
 
 /// Returns why the pool cannot clone its baked image.
-pub(crate) fn blocker(context: &Context<'_>, pool: &Pool) -> Option<Blocker> {
-    let (desired, observed) = (context.desired, context.observed);
+pub(crate) fn blocker(desired: &Desired, observed: &Observed, pool: &Pool) -> Option<Blocker> {
     if !desired.image_of(pool).is_baked() {
         return None;
     }
-    let image = desired.source.node_image.as_ref();
-    let Some(image) = image.filter(|image| observed.node_images.baked.contains(image)) else {
-        return Some(progress(desired, observed));
+    let Some(image) = &desired.source.node_image else {
+        return Some(progress(observed, &desired.version));
     };
-    let [has, needs] =
-        [&pool.machine.root_disk.size, &image.size].map(|size| size.parse::<Quantity>().ok());
-    (has < needs).then(|| {
+    if !observed.node_images.baked.contains(image) {
+        let mut blocker = progress(observed, &desired.version);
+        blocker.message = format!(
+            "The node image {}/{} was deleted or is unreachable. {}",
+            image.namespace, image.name, blocker.message
+        );
+        return Some(blocker);
+    }
+    (!fits(&image.size, &pool.machine.root_disk)).then(|| {
         let message = format!(
             "The root disk of pool {} is smaller than the node image: set rootDisk.size to {} or more",
             pool.name, image.size
@@ -36,9 +40,32 @@ pub(crate) fn blocker(context: &Context<'_>, pool: &Pool) -> Option<Blocker> {
     })
 }
 
-/// Returns the state of the bake that the guest waits for.
-pub(crate) fn progress(desired: &Desired, observed: &Observed) -> Blocker {
-    let version = &desired.version;
+/// A pool's own image may have been edited to the version that the control plane still waits for.
+pub(super) fn creation_blocker(context: &Context<'_>, pool: &Pool) -> Option<Blocker> {
+    let version = context
+        .desired
+        .awaited_version()
+        .filter(|_| pool.image.is_some())?;
+    let is_proven =
+        |m: &MachineView<'_>| m.pool == pool.name && context.matches_template(m) == Some(true);
+    let message = format!(
+        "Pool {} has its own image, and waits for the upgrade to {version}",
+        pool.name
+    );
+    (!context.machines.values().any(is_proven))
+        .then(|| Blocker::wait(Reason::ImagePending, message))
+}
+
+/// Returns whether the disk waits for a source that is gone, and that the guest has left.
+pub(crate) fn has_lost_source(context: &Context<'_>, disk: &Disk) -> bool {
+    let current = context.desired.source.node_image.as_ref();
+    let mut images = context.observed.node_images.baked.iter().chain(current);
+    let source = disk.node_image.as_ref().filter(|_| current.is_some());
+    !disk.is_populated() && source.is_some_and(|name| images.all(|image| image.name != *name))
+}
+
+/// Returns the state of a version's bake.
+pub(crate) fn progress(observed: &Observed, version: &str) -> Blocker {
     let known = observed.node_images.progress.get(version).cloned();
     known.unwrap_or_else(|| {
         Blocker::wait(

@@ -1,5 +1,7 @@
 //! Checks that the infrastructure cluster can run the spec, before anything is created.
 
+mod root_disks;
+
 use std::ops::RangeInclusive;
 
 use guestcluster_api::spec::Cni;
@@ -42,7 +44,9 @@ pub fn preflight_error(
 /// Returns the first warning that does not block reconciliation.
 pub(crate) fn preflight_warning(desired: &Desired, observed: &Observed) -> Option<PreflightIssue> {
     older_image(desired, observed)
-        .or_else(|| untested_version(desired))
+        .or_else(|| root_disks::missing_gate(desired, observed))
+        .or_else(|| root_disks::not_expanded(desired, observed))
+        .or_else(|| untested_version(&desired.as_requested()))
         .or_else(|| untested_kubevirt(observed))
 }
 
@@ -153,7 +157,7 @@ pub(crate) fn version_skew(
     let api_servers = joined.filter_map(|secret| secret.version.as_deref());
     let parsed = versions.chain(api_servers).filter_map(parse_version);
     let (highest, lowest) = (parsed.clone().max()?, parsed.min()?);
-    let target = parse_version(&desired.version)?;
+    let target = parse_version(desired.requested_version())?;
     let message = if target < highest {
         format!(
             "spec.version v{target} is older than the control plane (v{highest}), and downgrades \

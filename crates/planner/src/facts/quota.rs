@@ -202,6 +202,13 @@ pub(crate) fn object_usage(desired: &Desired, infra: &Infra, pool: &Pool) -> Req
         .into_iter()
         .map(|key| (key.to_owned(), ONE))
         .collect();
+    usage.add(&disks_usage(infra, pool));
+    usage
+}
+
+/// Returns the usage of a machine's disks by quota key.
+pub(crate) fn disks_usage(infra: &Infra, pool: &Pool) -> Requests {
+    let mut usage = Requests::new();
     for disk in pool.machine.disks() {
         let class = disk.storage_class_name.as_ref();
         let class = class.or(infra.default_storage_class.as_ref());

@@ -7,6 +7,7 @@ use guestcluster_api::labels::Role;
 use guestcluster_api::names;
 use guestcluster_placement::Rollout;
 
+use super::baking::has_lost_source;
 use super::machines::MachineView;
 use super::preflight::host_refusals;
 use super::{Context, blockers, capacity, endpoint, eviction, quota, removal, rotation, spread};
@@ -53,6 +54,8 @@ pub(crate) enum Cause {
     Rotation,
     /// It was adopted, and has to move or has restarted.
     Displaced,
+    /// Its root disk can never be filled.
+    LostImage,
 }
 
 impl Cause {
@@ -63,6 +66,7 @@ impl Cause {
             Self::Requested => "created before spec.rolloutAfter".to_owned(),
             Self::CertificateSettings => "certificate settings changed".to_owned(),
             Self::Rotation => "CAs and keys are rotated".to_owned(),
+            Self::LostImage => "its node image was deleted before it was cloned".to_owned(),
             Self::Expiring => "certificates expire soon".to_owned(),
             Self::MissingSan(name) => format!("certificate lacks SAN {name}"),
             Self::StaleEndpoint(server) => format!("still using endpoint {server}"),
@@ -82,6 +86,13 @@ fn cause(context: &Context<'_>, machine: &MachineView<'_>) -> Option<Cause> {
     }
     if context.matches_template(machine) == Some(false) {
         return Some(Cause::Template);
+    }
+    if !machine.joined_before()
+        && machine
+            .root_disk
+            .is_some_and(|disk| has_lost_source(context, disk))
+    {
+        return Some(Cause::LostImage);
     }
     if predates_rollout_after(context, machine) {
         return Some(Cause::Requested);
@@ -133,6 +144,21 @@ fn is_expiring(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
     })
 }
 
+/// Returns the version whose image the pool's rollout waits for. Edits that come with an upgrade may
+/// need it, and would replace each machine twice. Renewals and an earlier upgrade go on.
+fn awaited_upgrade<'a>(context: &Context<'a>, pool: &Pool) -> Option<&'a String> {
+    let version = context.desired.awaited_version()?;
+    let can_wait = |m: &MachineView<'_>| {
+        context.outdated.get(&m.name).is_none_or(|cause| {
+            matches!(cause, Cause::Template | Cause::Requested)
+                && !is_expiring(context, m)
+                && !rotation::is_outdated(context, m)
+        })
+    };
+    let mut machines = context.active_machines(&pool.name).into_iter();
+    (context.old_control_plane_version.is_none() && machines.all(can_wait)).then_some(version)
+}
+
 /// Returns the rollout state of a pool.
 pub(super) fn target(context: &Context<'_>, pool: &Pool) -> Target {
     let mut target = Target {
@@ -153,6 +179,8 @@ pub(super) fn target(context: &Context<'_>, pool: &Pool) -> Target {
     });
     let mut progress = if let Some(cause) = holds.min().flatten() {
         format!("waiting, because {cause}")
+    } else if let Some(version) = awaited_upgrade(context, pool) {
+        format!("waiting for the node image of {version}")
     } else if pool.role == Role::Worker && is_control_plane_outdated(context) {
         "waiting for the control-plane rollout".to_owned()
     } else {

@@ -141,6 +141,7 @@ fn is_upgrading(context: &Context<'_>) -> bool {
     let is_leaving = |m: &MachineView<'_>| m.role == Role::ControlPlane && m.is_leaving();
     let lowest = context.previous.version.as_deref().and_then(parse_version);
     context.old_control_plane_version.is_some()
+        || context.desired.awaited_version().is_some()
         || (lowest < parse_version(&context.desired.version)
             && context.machines.values().any(is_leaving))
 }

@@ -2,6 +2,7 @@
 
 mod builder;
 mod demand;
+mod retention;
 
 use std::collections::BTreeMap;
 
@@ -9,11 +10,14 @@ use guestcluster_api::{GuestCluster, Reason};
 use k8s_openapi::jiff::Timestamp;
 
 use crate::model::action::{Blocker, Object};
-use crate::model::baking::{NodeImage, Phase};
+use crate::model::baking::{Claim, NodeImage};
 use crate::model::desired::Settings;
 use crate::model::observed::Infra;
 
 pub use builder::Builder;
+pub use retention::{Quotas, Retention};
+
+const TURN_SECONDS: i64 = 30;
 
 /// The namespace and the version of a bake.
 pub type BakeKey = (String, String);
@@ -39,6 +43,10 @@ pub struct Bake<'a> {
     pub writes: Vec<Write<'a>>,
     /// What its guests show.
     pub progress: Blocker,
+    /// Tells it from other bakes of the same version.
+    pub id: String,
+    /// Its image, while it waits for the next attempt.
+    failed: Option<&'a NodeImage>,
 }
 
 impl Bake<'_> {
@@ -57,38 +65,17 @@ impl Bake<'_> {
 pub struct BakePlan<'a> {
     /// The bakes that guests wait for.
     pub bakes: BTreeMap<BakeKey, Bake<'a>>,
+    /// Further bakes of those versions, on the storage and hosts of other guests.
+    pub others: Vec<(BakeKey, Bake<'a>)>,
+    /// Finished images that hold the base disk again. They go at once, so that no pending clone gets it.
+    pub replaced: Vec<&'a NodeImage>,
+    /// Images that only a restore from before an upgrade would need, unless a root disk names them.
+    pub spare: Vec<&'a NodeImage>,
     /// Images that no GuestCluster needs. Those that no root disk names either, as an orphaned
     /// guest's do, go to [`Retention::expired`].
     pub unused: Vec<&'a NodeImage>,
     /// When the next `rolloutAfter` passes.
     pub next_refresh: Option<Timestamp>,
-}
-
-/// Since when each image has been unused. A restart of the operator only delays deletions.
-#[derive(Clone, Debug, Default)]
-pub struct Retention(BTreeMap<(String, String), Timestamp>);
-
-impl Retention {
-    /// Returns the images to delete. A finished one waits, because its guests may be coming back from
-    /// a backup.
-    pub fn expired<'a>(
-        &mut self,
-        settings: &Settings,
-        mut unused: Vec<&'a NodeImage>,
-        now: Timestamp,
-    ) -> Vec<&'a NodeImage> {
-        let before = std::mem::take(&mut self.0);
-        unused.retain(|image| {
-            let key = (
-                image.status().namespace.clone(),
-                image.status().name.clone(),
-            );
-            let since = before.get(&key).copied().unwrap_or(now);
-            self.0.insert(key, since);
-            !image.is_baked() || now.duration_since(since) >= settings.node_images.keep_unused
-        });
-        unused
-    }
 }
 
 /// Plans for all guests, which have their specs in force. An unknown builder is `None`. Of `infra`,
@@ -102,49 +89,50 @@ pub fn plan<'a>(
 ) -> BakePlan<'a> {
     let all: Vec<_> = images.iter().map(|(image, _)| image).collect();
     let demand = demand::of(&settings.node_images, guests, &all, now);
-    let mut unused = all;
-    unused.retain(|image| !image.disk.meta.deleting && !demand.keeps(image));
-    let mut bakes = BTreeMap::new();
-    for (key, requests) in &demand.requests {
-        // A lost response can leave two.
-        let begun = images.iter().filter_map(|(image, builder)| {
-            let status = image.status();
-            let is_open = (&status.namespace, &status.version) == (&key.0, &key.1)
-                && !image.is_baked()
-                && !image.disk.meta.deleting;
-            let request = requests.get(&image.record.settings).filter(|_| is_open)?;
-            Some((image, builder, request))
-        });
-        let begun = begun.max_by_key(|(image, ..)| &image.status().name);
-        // After a failure another guest has its turn, because the cause may be the first one's storage.
-        let request = match begun {
-            Some((image, ..)) if image.record.phase == Phase::Failed => requests
-                .values()
-                .find(|next| next.digest > image.record.settings),
-            _ => begun.map(|(.., request)| request),
-        };
-        let Some(request) = request.or(requests.values().next()) else {
-            continue;
-        };
-        let step = builder::Step {
-            settings,
-            infra,
-            key,
-            request,
-            now,
-        };
-        let bake = match begun {
-            None => step.start(None),
-            Some((image, builder, _)) => {
-                unused.retain(|other| !other.is(image.status()));
-                step.advance(image, builder.as_ref())
-            }
-        };
-        bakes.insert(key.clone(), bake);
-    }
-    BakePlan {
-        bakes,
-        unused,
+    let mut plan = BakePlan {
         next_refresh: demand.next_refresh,
+        ..BakePlan::default()
+    };
+    for image in all.into_iter().filter(|image| !image.disk.meta.deleting) {
+        if image.is_baked() && image.claim == Claim::Replaced {
+            plan.replaced.push(image);
+        } else if !demand.keeps(image) {
+            let list = if demand.lists(image) {
+                &mut plan.spare
+            } else {
+                &mut plan.unused
+            };
+            list.push(image);
+        }
     }
+    for (key, requests) in &demand.requests {
+        let (mut bakes, mut waiting) = (Vec::new(), Vec::new());
+        for request in requests.values() {
+            let step = builder::Step {
+                settings,
+                infra,
+                key,
+                request,
+                now,
+            };
+            let Some((image, builder)) = step.begun(images) else {
+                waiting.push(step);
+                continue;
+            };
+            plan.unused.retain(|other| !other.is(image.status()));
+            let is_well = step.is_well(image, builder.as_ref());
+            bakes.push((is_well, step.advance(image, builder.as_ref())));
+        }
+        // The cause of a bake's trouble may be one guest's storage or tolerations, so the next guest
+        // starts its own. They take turns, because a refused DataVolume leaves no trace.
+        let turn = usize::try_from(now.as_second() / TURN_SECONDS).unwrap_or_default();
+        if !waiting.is_empty() && bakes.iter().all(|(is_well, _)| !is_well) {
+            bakes.push((true, waiting[turn % waiting.len()].start(None)));
+        }
+        bakes.sort_by_key(|(is_well, _)| !is_well);
+        let mut bakes = bakes.into_iter().map(|(_, bake)| (key.clone(), bake));
+        plan.bakes.extend(bakes.next());
+        plan.others.extend(bakes);
+    }
+    plan
 }

@@ -74,6 +74,10 @@ pub struct Preview {
 
 /// Predicts the course of a change.
 pub fn preview(change: &Change<'_>, now: Timestamp) -> Preview {
+    let change = &Change {
+        desired: &change.desired.as_requested(),
+        ..*change
+    };
     let is_new = |after: &Timestamp| {
         change
             .current

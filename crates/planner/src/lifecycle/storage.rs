@@ -7,7 +7,7 @@ use guestcluster_placement::SelectorKey;
 use serde_json::json;
 
 use super::{Flow, PlanBuilder};
-use crate::facts::blockers::{clone_source, unverifying_cdi};
+use crate::facts::images::Images;
 use crate::facts::machines::{MachineView, Phase};
 use crate::facts::removal::Grounds;
 use crate::facts::{Context, baking};
@@ -16,30 +16,63 @@ use crate::model::action::{Action, Kind, Object};
 use crate::model::desired::Pool;
 use crate::model::observed::Disk;
 
+/// Imports the golden images of the spec, and those of the next baked image.
+const CLONE_TYPE: &str = "cdi.kubevirt.io/cloneType";
+
 pub(crate) fn import_images(context: &Context<'_>, plan: &mut PlanBuilder) {
-    let (desired, observed) = (context.desired, context.observed);
-    let is_imported = |pool: &&Pool| {
-        manifests::has_golden(desired, pool)
-            && baking::blocker(context, pool).is_none()
-            && unverifying_cdi(context, pool).is_none()
-    };
-    let mut created = BTreeSet::new();
-    for pool in desired.pools.iter().filter(is_imported) {
-        let name = clone_source(context, pool);
-        if !observed.disks.contains_key(&name) && created.insert(name) {
-            create(context, plan, manifests::golden_for(desired, pool));
+    let (observed, next) = (context.observed, context.desired.with_next_image());
+    let mut seen = BTreeSet::new();
+    for desired in [context.desired].into_iter().chain(next.as_deref()) {
+        let images = Images {
+            desired,
+            ..context.images()
+        };
+        let is_imported = |pool: &&Pool| {
+            manifests::has_golden(desired, pool)
+                && baking::blocker(desired, observed, pool).is_none()
+                && images.unverifying_cdi(pool).is_none()
+        };
+        for pool in desired.pools.iter().filter(is_imported) {
+            let name = images.source(pool);
+            match observed.disks.get(&name) {
+                _ if !seen.insert(name.clone()) => {}
+                None => create(context, plan, manifests::golden_for(desired, pool)),
+                // Only the source of a baked image is known to exist still.
+                Some(disk)
+                    if disk.is_populated()
+                        && desired.image_of(pool).is_baked()
+                        && images.is_stranded(&name, |host| host.ready) =>
+                {
+                    let object = (Kind::DataVolume, &*name, &disk.meta);
+                    plan.destroy(context, Grounds::Unused, object, "its host is down");
+                }
+                Some(_) => {}
+            }
         }
     }
+}
+
+/// Returns whether an image that no spec names must stay for this disk.
+fn needs_old_images(context: &Context<'_>, disk: &Disk) -> bool {
+    let Some(pool) = &disk.meta.pool else {
+        // A running guest keeps its old image until the new one is imported. One that moves to
+        // another baked image names both.
+        return context.initialised && !context.desired.image.is_baked();
+    };
+    // A clone in progress needs its source, whatever the spec says by now. A refused clone of the
+    // current image may need the old ones' quota instead.
+    let image = context.desired.source.node_image.as_ref();
+    let is_current = image
+        .is_some_and(|image| disk.node_image.iter().all(|name| *name == image.name))
+        && (disk.template_hash.iter()).any(|hash| context.is_current_hash(pool, hash));
+    !(disk.is_failing && is_current)
 }
 
 /// Imports the missing golden images and deletes the unused ones.
 pub(crate) fn images(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     import_images(context, plan);
     let observed = context.observed;
-    // A clone in progress needs its source, whatever the spec says by now.
-    // A running guest also keeps its old image until the new one is imported.
-    let is_pending =
-        |disk: &Disk| !disk.is_populated() && (disk.meta.machine.is_some() || context.initialised);
+    let is_pending = |disk: &Disk| !disk.is_populated() && needs_old_images(context, disk);
     let mut blockers = context.creation_blockers.values();
     let is_baking = context.desired.image.is_baked()
         && blockers.any(|blocker| blocker.reason == Reason::ImagePending);
@@ -73,10 +106,10 @@ pub(super) fn create_disks(
             continue;
         }
         if let Some(source) = disk.body.pointer_mut("/spec/source/pvc/name") {
-            let name = clone_source(context, pool);
+            let name = context.images().source(pool);
             *source = json!(name);
             if may_be_host_local(context, pool, &name) {
-                disk.body["metadata"]["annotations"]["cdi.kubevirt.io/cloneType"] = json!("copy");
+                disk.body["metadata"]["annotations"][CLONE_TYPE] = json!("copy");
             }
         }
         create(context, plan, disk);
@@ -107,7 +140,20 @@ fn may_be_host_local(context: &Context<'_>, pool: &Pool, source: &str) -> bool {
     })
 }
 
-fn create(context: &Context<'_>, plan: &mut PlanBuilder, disk: Object) {
+/// CDI expands a snapshot's clone at once. Longhorn may still be filling it then, which can damage it.
+fn is_longhorn_clone(context: &Context<'_>, disk: &Object) -> bool {
+    let (infra, spec) = (&context.observed.infra, &disk.body["spec"]);
+    let class = spec["storage"]["storageClassName"].as_str();
+    let class = class.or(infra.default_storage_class.as_deref());
+    let provisioner = class.and_then(|class| infra.provisioners.get(class));
+    (spec["source"]["pvc"].is_object() || spec["sourceRef"].is_object())
+        && provisioner.is_some_and(|name| name == "driver.longhorn.io")
+}
+
+fn create(context: &Context<'_>, plan: &mut PlanBuilder, mut disk: Object) {
+    if is_longhorn_clone(context, &disk) {
+        disk.body["metadata"]["annotations"][CLONE_TYPE] = json!("copy");
+    }
     plan.push(Action::Create(manifests::with_access_mode(
         &context.observed.infra,
         disk,
@@ -132,7 +178,9 @@ pub(super) fn delete_outdated_disks(
     let current = manifests::template_hashes(context.desired, pool);
     let mut found = false;
     for (name, disk) in &machine.disks {
-        if matches!(&disk.template_hash, Some(hash) if !current.contains(hash)) {
+        if matches!(&disk.template_hash, Some(hash) if !current.contains(hash))
+            || baking::has_lost_source(context, disk)
+        {
             plan.destroy(
                 context,
                 Grounds::Unused,

@@ -75,7 +75,11 @@ pub fn golden_names(desired: &Desired) -> BTreeSet<String> {
     let edited = desired.source.edited.as_deref().into_iter().flatten();
     of_pools
         .chain((!desired.image.is_baked()).then(|| golden_name(desired)))
-        .chain(edited.flat_map(golden_names))
+        .chain(
+            edited
+                .chain(desired.with_next_image().as_deref())
+                .flat_map(golden_names),
+        )
         .collect()
 }
 

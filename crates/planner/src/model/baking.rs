@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use guestcluster_api::spec::{self, Image, Toleration};
 use guestcluster_api::status::NodeImageStatus;
-use guestcluster_api::{GuestCluster, GuestClusterSpec};
+use guestcluster_api::{GuestCluster, GuestClusterSpec, GuestClusterStatus};
 use guestcluster_bootstrap::bake::Sources;
 use guestcluster_capacity::Quantity;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::action::Blocker;
 use super::observed::Disk;
+use super::version::parse_version;
 
 const DISK_SIZE: &str = "8Gi";
 const BASE: &str = "quay.io/containerdisks/debian:13";
@@ -132,6 +133,62 @@ pub fn baked_specs(cluster: &GuestCluster) -> impl Iterator<Item = &GuestCluster
         .filter(|spec| spec.image.is_baked())
 }
 
+/// Returns whether a restore is requested or under way.
+pub(crate) fn is_restoring(spec: &GuestClusterSpec, status: &GuestClusterStatus) -> bool {
+    let last = status.restore.as_ref();
+    spec.restore.iter().any(|request| request.is_due(last))
+        || last.is_some_and(|last| !last.phase.is_finished())
+}
+
+/// Returns the image of the version that the control plane runs, while the spec asks for a later one.
+/// A guest that is recreated from a backup can run any patch release.
+pub(crate) fn before_upgrade<'a>(
+    spec: &GuestClusterSpec,
+    status: &GuestClusterStatus,
+    images: &'a [NodeImageStatus],
+) -> Option<&'a NodeImageStatus> {
+    let requested = parse_version(&spec.version).filter(|_| spec.image.is_baked())?;
+    let machines = status.control_plane.machines.iter();
+    let versions = machines
+        .filter_map(|m| m.version.as_deref())
+        .chain(status.version.as_deref());
+    let running = versions.filter_map(parse_version).max();
+    let is_restoring = is_restoring(spec, status);
+    let candidates = images.iter().filter(|image| {
+        parse_version(&image.version).is_some_and(|version| {
+            version < requested
+                && (!is_restoring || version.minor == requested.minor)
+                && running
+                    .as_ref()
+                    .map_or(is_restoring, |running| *running == version)
+        })
+    });
+    candidates.max_by_key(|image| parse_version(&image.version))
+}
+
+/// Returns the image that new machines clone. Status lists that of `spec.version` once it works.
+pub(crate) fn in_force(cluster: &GuestCluster) -> Option<&NodeImageStatus> {
+    let spec = &cluster.spec;
+    let status = cluster.status.as_ref().filter(|_| spec.image.is_baked())?;
+    let images = &status.node_images;
+    let requested = images.iter().find(|image| image.version == spec.version);
+    requested.or_else(|| before_upgrade(spec, status, images))
+}
+
+/// A clone may be larger than its source, never smaller.
+pub(crate) fn fits(size: &str, root: &spec::Disk) -> bool {
+    size.parse::<Quantity>().ok() <= root.size.parse().ok()
+}
+
+/// Returns whether an image of this size fits every pool that would clone it.
+pub(crate) fn fits_all(size: &str, spec: &GuestClusterSpec) -> bool {
+    let workers = spec.workers.iter().filter(|pool| pool.image.is_none());
+    let mut machines = workers
+        .map(|pool| &pool.machine)
+        .chain([&spec.control_plane.machine]);
+    machines.all(|machine| fits(size, &machine.root_disk))
+}
+
 /// How far a bake has come.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Phase {
@@ -167,6 +224,18 @@ pub struct NodeImage {
     /// Its state in CDI.
     pub disk: Disk,
     pub(crate) record: Record,
+    pub(crate) claim: Claim,
+}
+
+/// The state of an image's PVC. Its DataVolume says `Succeeded` in any of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Claim {
+    /// It is the one that the builder got.
+    Original,
+    /// It is missing, is being deleted or lies on a failed host. It may come back.
+    Unavailable,
+    /// CDI has recreated it from the base disk.
+    Replaced,
 }
 
 impl NodeImage {
@@ -174,7 +243,23 @@ impl NodeImage {
     pub fn parse(namespace: &str, name: &str, disk: Disk, annotation: &str) -> Option<Self> {
         let mut record: Record = serde_json::from_str(annotation).ok()?;
         (record.image.namespace, record.image.name) = (namespace.to_owned(), name.to_owned());
-        Some(Self { disk, record })
+        Some(Self {
+            disk,
+            record,
+            claim: Claim::Original,
+        })
+    }
+
+    /// Adds the same annotation of its PVC, or `None` if the PVC is unavailable. CDI copies the
+    /// annotation only when it creates a PVC, so the original still shows the first phase.
+    #[must_use]
+    pub fn with_claim(mut self, annotation: Option<&str>) -> Self {
+        self.claim = match annotation.map(serde_json::from_str::<Record>) {
+            None => Claim::Unavailable,
+            Some(Ok(copy)) if copy.phase != Phase::Importing => Claim::Replaced,
+            Some(_) => Claim::Original,
+        };
+        self
     }
 
     /// Returns what a guest's status says of it.
@@ -205,7 +290,8 @@ impl NodeImage {
     ) -> bool {
         let is_visible = [namespace, &settings.namespace].contains(&&*self.status().namespace)
             || in_use.iter().any(|status| self.is(status));
-        is_visible && self.is_baked() && !self.disk.meta.deleting
+        let is_intact = self.claim == Claim::Original && self.disk.is_populated();
+        is_visible && self.is_baked() && is_intact && !self.disk.meta.deleting
     }
 }
 

@@ -19,7 +19,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::autoscaling::Images;
 use super::backup::proxy::BackupProxy;
-use super::baking::BakeSettings;
+use super::baking::{self, BakeSettings};
 use super::cidr::Cidr;
 use super::gateway::Gateway;
 use super::load_balancers::limits::Limits;
@@ -83,7 +83,7 @@ pub struct Desired {
     pub identity: Identity,
     /// Value of the tenant label.
     pub tenant: String,
-    /// Kubernetes version, such as `v1.36.3`.
+    /// Kubernetes version of new machines, such as `v1.36.3`.
     pub version: String,
     /// Source of the root disks.
     pub image: Image,
@@ -190,6 +190,10 @@ fn control_plane(spec: &GuestClusterSpec) -> ControlPlane {
     }
 }
 
+fn version_in_force(cluster: &GuestCluster) -> &String {
+    baking::in_force(cluster).map_or(&cluster.spec.version, |image| &image.version)
+}
+
 fn kubeadm_timeout(spec: &GuestClusterSpec) -> SignedDuration {
     let seconds = spec.kubeadm_timeout_seconds.map(i64::from);
     SignedDuration::from_secs(seconds.unwrap_or(guestcluster_bootstrap::DEFAULT_KUBEADM_TIMEOUT))
@@ -250,7 +254,7 @@ impl Desired {
         let desired = Self {
             tenant: spec.tenant.clone().unwrap_or(identity.namespace.clone()),
             identity,
-            version: spec.version.clone(),
+            version: version_in_force(cluster).clone(),
             image: spec.image.clone(),
             image_repository: spec.image_repository.clone(),
             flannel_image: spec.addons.flannel_image.clone(),

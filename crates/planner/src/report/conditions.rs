@@ -32,7 +32,7 @@ pub(crate) use storage::sharing as disks_sharing_storage;
 
 /// Conditions that appear once their feature is used, and then stay. `BackupHealthy` is not one:
 /// a guest without backups is worth a line, and released plugins read it.
-const OPTIONAL: [ConditionType; 7] = [
+const OPTIONAL: [ConditionType; 8] = [
     ConditionType::MtuVerified,
     ConditionType::VolumesReady,
     ConditionType::LoadBalancersReady,
@@ -40,6 +40,7 @@ const OPTIONAL: [ConditionType; 7] = [
     ConditionType::CredentialsUpToDate,
     ConditionType::AutoscalerReady,
     ConditionType::NetworkPoliciesEnforced,
+    ConditionType::NodeImageAvailable,
 ];
 
 fn is_omitted(type_: ConditionType, previous: &[Condition]) -> bool {
@@ -71,6 +72,7 @@ pub(super) fn conditions(
     verdicts.insert(ConditionType::Reconciling, reconciling);
     hibernation::condition::add(facts, previous, &mut verdicts);
     class::condition::add_admission(facts, &mut verdicts);
+    let has_image = verdicts[&ConditionType::NodeImageAvailable].0 != Status::False;
     let in_use = [
         facts.desired.network.mtu.verify,
         volumes::needs_driver(facts.desired, facts.observed),
@@ -79,6 +81,7 @@ pub(super) fn conditions(
         credentials::condition::is_in_use(facts),
         autoscaling::is_enabled(facts.desired),
         features::security::condition::is_in_use(facts),
+        features::baking::condition::is_in_use(facts, has_image),
     ];
     for (type_, in_use) in OPTIONAL.into_iter().zip(in_use) {
         if !in_use && is_omitted(type_, previous) {
@@ -223,6 +226,7 @@ fn evaluate(type_: ConditionType, facts: &Facts<'_>) -> Option<Verdict> {
             infrastructure::certificates(facts),
         ),
         ConditionType::NetworkPoliciesEnforced => features::security::condition::enforced(facts),
+        ConditionType::NodeImageAvailable => features::baking::condition::available(facts),
         ConditionType::EndpointReady => credentials::condition::closed_endpoint(facts)
             .unwrap_or_else(|| infrastructure::endpoint_ready(facts)),
         ConditionType::ControlPlaneAvailable => guest::control_plane(facts),

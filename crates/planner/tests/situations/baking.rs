@@ -2,6 +2,9 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod neighbours;
+mod repair;
+
 use guestcluster_api::spec::Image;
 use guestcluster_api::{GuestCluster, GuestClusterSpec};
 use guestcluster_planner::baking::BakeSettings;

@@ -79,7 +79,11 @@ impl World {
         let since_repair = last_repair.map(|time| self.minutes_since(time, 60));
         (known.last_ordinal, known.repairs, since_repair).hash(hasher);
         (status.initialised, &status.version).hash(hasher);
-        for image in &status.node_images {
+        for image in status
+            .node_images
+            .iter()
+            .chain(status.next_node_image.as_deref())
+        {
             image.name.hash(hasher);
         }
         for machine in recorded(status) {

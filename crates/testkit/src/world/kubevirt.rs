@@ -39,7 +39,11 @@ impl World {
                 continue;
             }
             let is_image = machine.is_none();
-            if is_image && self.has(Fault::ImageBroken) {
+            if self.bakes.lacks_source(&name) {
+                self.set_disk(&name, "Pending", Some("the source PVC does not exist"));
+            } else if self.refuses_claims() {
+                self.set_disk(&name, "Pending", Some(super::baking::REFUSED));
+            } else if is_image && self.has(Fault::ImageBroken) {
                 self.set_disk(&name, "ImportInProgress", Some("manifest unknown"));
             } else if is_image || (self.image_imported() && !self.has(Fault::ClonesHang)) {
                 self.set_disk(&name, "Succeeded", None);

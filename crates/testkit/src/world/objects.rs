@@ -244,20 +244,13 @@ impl World {
     }
 
     fn create_disk(&mut self, object: &Object, meta: Meta) {
-        let version = self.in_force().map(|c| c.spec.version.clone());
+        // The root disk comes first.
+        let known = || self.images.get(meta.machine.as_ref()?).cloned();
+        let known = known().filter(|_| object.body["spec"]["source"]["blank"].is_object());
+        let version = self.clone_image(object).or(known);
+        let version = version.or_else(|| self.in_force().map(|c| c.spec.version.clone()));
         self.images.extend(meta.machine.clone().zip(version));
         let node_image = text(&object.body["metadata"]["labels"][labels::NODE_IMAGE]);
-        let is_baked = |name: &String| {
-            self.bakes
-                .observe()
-                .baked
-                .iter()
-                .any(|image| image.name == *name)
-        };
-        if object.body["spec"]["source"]["pvc"]["name"] == "" || !node_image.iter().all(is_baked) {
-            self.invariants
-                .violate("a root disk is cloned from an image that is not baked");
-        }
         let disk = Disk {
             meta,
             node_image,

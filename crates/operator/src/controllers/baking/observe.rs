@@ -5,14 +5,15 @@ use std::time::Duration;
 use futures::{StreamExt, stream};
 use guestcluster_api::{GuestCluster, labels};
 use guestcluster_foreign::cdi::DataVolume;
-use guestcluster_planner::baking::{Builder, NodeImage, NodeImages};
+use guestcluster_planner::baking::{Builder, NodeImage, NodeImages, Quotas};
 use guestcluster_shell::NamespacedName;
 use kube::ResourceExt;
 use tracing::warn;
 
 use crate::cache::stores::Stores;
+use crate::cache::volume::node_affinity;
 use crate::controllers::guest_cluster::Context;
-use crate::controllers::guest_cluster::observe::{consoles, convert};
+use crate::controllers::guest_cluster::observe::{consoles, convert, infra};
 use crate::error::Error;
 use crate::mutex::lock;
 
@@ -20,12 +21,59 @@ const CONCURRENT_READS: usize = 16;
 /// A read from a failed host hangs, and would delay every other bake.
 const CONSOLE_TIMEOUT: Duration = Duration::from_secs(5);
 
-fn image(volume: &DataVolume) -> Option<NodeImage> {
+fn image(stores: &Stores, volume: &DataVolume) -> Option<NodeImage> {
     let (key, record) = (
         NamespacedName::of(volume),
         volume.annotations().get(labels::BAKE)?,
     );
-    NodeImage::parse(&key.namespace, &key.name, convert::disk(volume), record)
+    let image = NodeImage::parse(&key.namespace, &key.name, convert::disk(volume), record)?;
+    let claim = stores.image_claims.get(&key);
+    let claim = claim
+        .filter(|claim| claim.metadata.deletion_timestamp.is_none() && !is_stranded(stores, &key));
+    let copy = claim.as_ref().map(|claim| {
+        claim
+            .annotations()
+            .get(labels::BAKE)
+            .map_or("", String::as_str)
+    });
+    Some(image.with_claim(copy))
+}
+
+/// Returns whether no Ready host can attach the PVC.
+fn is_stranded(stores: &Stores, pvc: &NamespacedName) -> bool {
+    let volumes = stores.volumes.labelled(&pvc.namespace);
+    let own = volumes.iter().filter(|volume| {
+        volume
+            .spec
+            .claim_ref
+            .iter()
+            .any(|claim| *claim.name == *pvc.name)
+    });
+    let newest = own.max_by_key(|volume| volume.creation_timestamp());
+    newest
+        .and_then(|volume| node_affinity(volume))
+        .is_some_and(|reach| {
+            !stores
+                .hosts
+                .all()
+                .iter()
+                .any(|host| host.is_ready() && reach.matches_node(&host.name_any(), host.labels()))
+        })
+}
+
+/// Returns a namespace's quotas, and the DataVolumes that they hold up.
+pub(super) fn quotas(stores: &Stores, namespace: &str) -> Quotas {
+    let mut quotas = Quotas::default();
+    quotas.limits = infra::quotas(stores, namespace);
+    if !quotas.limits.is_empty() {
+        let mut disks = stores.disks.in_namespace(namespace);
+        disks.retain(|disk| {
+            let mut conditions = disk.status.iter().flat_map(|status| &status.conditions);
+            conditions.any(|c| c.reason.as_deref() == Some("ErrExceededQuota"))
+        });
+        quotas.refused = disks.iter().map(|disk| disk.name_any()).collect();
+    }
+    quotas
 }
 
 /// Returns the images that a guest may use, and the bakes that it may wait for.
@@ -49,7 +97,9 @@ pub(crate) fn for_guest(context: &Context, cluster: &GuestCluster) -> NodeImages
         .chain([&own, home]);
     for namespace in namespaces.collect::<std::collections::BTreeSet<_>>() {
         let volumes = context.stores.node_images.in_namespace(namespace);
-        let images = volumes.iter().filter_map(|volume| image(volume));
+        let images = volumes
+            .iter()
+            .filter_map(|volume| image(&context.stores, volume));
         let usable = images.filter(|image| image.serves(site, &own, in_use));
         seen.baked
             .extend(usable.map(|image| image.status().clone()));
@@ -65,7 +115,10 @@ pub(crate) fn for_guest(context: &Context, cluster: &GuestCluster) -> NodeImages
 /// Returns all images, and the builders of the unfinished ones.
 pub(super) async fn with_builders(context: &Context) -> Vec<(NodeImage, Option<Builder>)> {
     let volumes = context.stores.node_images.all();
-    let images: Vec<_> = volumes.iter().filter_map(|volume| image(volume)).collect();
+    let images: Vec<_> = volumes
+        .iter()
+        .filter_map(|volume| image(&context.stores, volume))
+        .collect();
     let read = |image: NodeImage| async move {
         let builder = builder(context, &image)
             .await

@@ -223,6 +223,7 @@ fn severity(
         | ConditionType::ControlPlaneAvailable
         | ConditionType::EtcdHealthy
         | ConditionType::VolumesReady
+        | ConditionType::NodeImageAvailable
         | ConditionType::WorkersAvailable => match (was, &*after.status) {
             ("True", "False") => Severity::Warning,
             (_, "True") => Severity::Normal,

@@ -166,7 +166,8 @@ impl Triggers {
         }
     }
 
-    pub(super) fn node_image(&self, image: &DataVolume) {
+    pub(super) fn image<K: Resource>(&self, image: &K) {
+        self.clusters_in(image.meta().namespace.as_deref().unwrap_or_default());
         self.states.bakes.enqueue();
         let version = image.labels().get(guestcluster_api::labels::IMAGE);
         for cluster in
@@ -190,6 +191,7 @@ impl Triggers {
     }
 
     pub(super) fn quota(&self, quota: &ResourceQuota) {
+        self.states.bakes.enqueue();
         self.clusters_in(quota.metadata.namespace.as_deref().unwrap_or_default());
     }
 

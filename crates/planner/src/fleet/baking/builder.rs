@@ -12,7 +12,7 @@ use super::{Bake, BakeKey, Write};
 use crate::facts::preflight::cdi_ignores_checksums;
 use crate::manifests;
 use crate::model::action::Blocker;
-use crate::model::baking::{self, NodeImage, Phase, Record};
+use crate::model::baking::{self, Claim, NodeImage, Phase, Record};
 use crate::model::desired::Settings;
 use crate::model::observed::{Infra, Meta, Vm, Vmi};
 
@@ -42,6 +42,37 @@ pub(super) struct Step<'a> {
 }
 
 impl Step<'_> {
+    /// Finds the request's unfinished image. A lost response can leave two.
+    pub(super) fn begun<'a>(
+        &self,
+        images: &'a [(NodeImage, Option<Builder>)],
+    ) -> Option<&'a (NodeImage, Option<Builder>)> {
+        let open = images.iter().filter(|(image, _)| {
+            let status = image.status();
+            (&status.namespace, &status.version) == (&self.key.0, &self.key.1)
+                && image.record.settings == self.request.digest
+                && !image.is_baked()
+                && !image.disk.meta.deleting
+        });
+        open.max_by_key(|(image, _)| &image.status().name)
+    }
+
+    /// Returns whether the bake has had no failure, and is young or at work.
+    pub(super) fn is_well(&self, image: &NodeImage, builder: Option<&Builder>) -> bool {
+        let (disk, vmi) = (
+            &image.disk,
+            builder.and_then(|builder| builder.vmi.as_ref()),
+        );
+        let is_at_work = matches!(
+            disk.phase.as_deref(),
+            Some("ImportInProgress" | "CloneInProgress")
+        ) || vmi.is_some_and(|vmi| vmi.phase == "Running" && vmi.pause.is_none())
+            || image.record.phase == Phase::Stopping;
+        image.record.last_failure.is_none()
+            && !disk.is_failing
+            && (is_at_work || !self.is_past_grace(&disk.meta))
+    }
+
     /// Imports the base disk. A failed builder leaves its disk in an unknown state, so a retry does too.
     pub(super) fn start<'a>(&self, failed: Option<&'a NodeImage>) -> Bake<'a> {
         let (site, disk) = (&self.settings.node_images, &self.request.disk);
@@ -81,6 +112,9 @@ impl Step<'_> {
         let is_running = builder.vm.as_ref().is_some_and(|vm| !vm.meta.deleting);
         let stop = is_running.then_some(Write::DeleteBuilder(image));
         match record.phase {
+            Phase::Building | Phase::Stopping if image.claim == Claim::Replaced => {
+                self.fail(image, "its PVC was deleted")
+            }
             Phase::Importing if builder.vm.is_some() => {
                 enter(image, Phase::Building, "starting the builder")
             }
@@ -91,7 +125,10 @@ impl Step<'_> {
             }
             Phase::Stopping | Phase::Baked => report(record, "stopping the builder", stop),
             Phase::Failed => match record.retry_at.filter(|at| *at > self.now) {
-                Some(at) => report(record, &format!("the next attempt is at {at:.0}"), stop),
+                Some(at) => Bake {
+                    failed: Some(image),
+                    ..report(record, &format!("the next attempt is at {at:.0}"), stop)
+                },
                 None => self.start(Some(image)),
             },
         }
@@ -177,10 +214,14 @@ impl Step<'_> {
 
     fn stuck<'a>(&self, record: &Record, stage: &str, object: &Meta) -> Bake<'a> {
         let mut bake = report(record, stage, []);
-        bake.progress.needs_person |= object
-            .created
-            .is_some_and(|at| self.now.duration_since(at) > GRACE_PERIOD);
+        bake.progress.needs_person |= self.is_past_grace(object);
         bake
+    }
+
+    fn is_past_grace(&self, object: &Meta) -> bool {
+        object
+            .created
+            .is_some_and(|at| self.now.duration_since(at) > GRACE_PERIOD)
     }
 
     /// Waits from 1 to 32 minutes, because each attempt downloads the base disk.
@@ -237,6 +278,8 @@ fn report<'a>(
     Bake {
         writes: writes.into_iter().collect(),
         progress,
+        id: record.settings.clone(),
+        failed: None,
     }
 }
 

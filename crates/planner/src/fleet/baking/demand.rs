@@ -10,7 +10,10 @@ use k8s_openapi::jiff::Timestamp;
 use serde_json::json;
 
 use super::BakeKey;
-use crate::model::baking::{BakeSettings, NodeImage, baked_specs, predates};
+use crate::model::baking::{
+    BakeSettings, NodeImage, baked_specs, before_upgrade, fits_all, in_force, is_restoring,
+    predates,
+};
 use crate::model::digest::digest;
 
 /// Where a bake would run for one guest. No guest has a say in what is installed.
@@ -47,12 +50,84 @@ pub(super) struct Demand<'a> {
     /// By their digests.
     pub(super) requests: BTreeMap<BakeKey, BTreeMap<String, Request>>,
     pub(super) next_refresh: Option<Timestamp>,
+    /// The images that guests clone, or are about to choose.
     kept: BTreeSet<(&'a str, &'a str)>,
+    listed: BTreeSet<(&'a str, &'a str)>,
 }
 
-impl Demand<'_> {
+impl<'a> Demand<'a> {
     pub(super) fn keeps(&self, image: &NodeImage) -> bool {
         self.kept.contains(&id(image.status()))
+    }
+
+    pub(super) fn lists(&self, image: &NodeImage) -> bool {
+        self.listed.contains(&id(image.status()))
+    }
+
+    fn add(
+        &mut self,
+        site: &BakeSettings,
+        guest: &'a GuestCluster,
+        images: &[&'a NodeImage],
+        now: Timestamp,
+    ) {
+        let status = guest.status.as_ref();
+        let in_use = status.map_or(&[][..], |status| &status.node_images);
+        let next = status.and_then(|status| status.next_node_image.as_deref());
+        let earlier = status.and_then(|status| before_upgrade(&guest.spec, status, in_use));
+        let current = in_force(guest);
+        self.listed.extend(in_use.iter().map(id));
+        self.kept
+            .extend([current, next, earlier].into_iter().flatten().map(id));
+        if baked_specs(guest).next().is_none() {
+            return;
+        }
+        let namespace = guest.metadata.namespace.as_deref().unwrap_or_default();
+        let usable = images
+            .iter()
+            .filter(|image| image.serves(site, namespace, in_use));
+        let usable: Vec<_> = usable.map(|image| image.status()).collect();
+        // A guest without an image may fall back on an old one.
+        if current.is_none_or(|current| !usable.contains(&current)) {
+            let may_go_back = status.is_none_or(|status| is_restoring(&guest.spec, status));
+            let fallbacks = usable.iter().filter(|image| {
+                baked_specs(guest).any(|spec| may_go_back || image.version == spec.version)
+            });
+            self.kept.extend(fallbacks.map(|image| id(image)));
+        }
+        let requested = baked_specs(guest).map(|spec| {
+            (
+                spec,
+                &spec.version,
+                spec.rollout_after.as_ref().map(|time| time.0),
+            )
+        });
+        // Repairs need the old version while an upgrade waits.
+        let held = current.filter(|image| image.version != guest.spec.version);
+        for (spec, version, after) in
+            requested.chain(held.map(|image| (&guest.spec, &image.version, None)))
+        {
+            let future = after.filter(|after| *after > now);
+            self.next_refresh = future.into_iter().chain(self.next_refresh).min();
+            let suitable = usable.iter().filter(|image| {
+                image.version == *version
+                    && !predates(&image.name, after, now)
+                    // Otherwise another bake would not help.
+                    && (fits_all(&image.size, spec) || !fits_all(&site.disk.size, spec))
+            });
+            // The guest is about to choose this one, if it has not.
+            if let Some(image) = suitable.max_by_key(|image| (in_use.contains(image), &image.name))
+            {
+                self.kept.insert(id(image));
+            } else if may_bake(guest) {
+                let key = (site.namespace_for(namespace).to_owned(), version.clone());
+                let request = Request::new(site, spec);
+                self.requests
+                    .entry(key)
+                    .or_default()
+                    .insert(request.digest.clone(), request);
+            }
+        }
     }
 }
 
@@ -68,47 +143,13 @@ pub(super) fn of<'a>(
 ) -> Demand<'a> {
     let mut demand = Demand::default();
     for guest in guests {
-        let status = guest.status.as_ref();
-        let in_use = status.map_or(&[][..], |status| &status.node_images);
-        demand.kept.extend(in_use.iter().map(id));
-        let namespace = guest.metadata.namespace.as_deref().unwrap_or_default();
-        for spec in baked_specs(guest) {
-            let after = spec.rollout_after.as_ref().map(|time| time.0);
-            demand.next_refresh = after
-                .filter(|after| *after > now)
-                .into_iter()
-                .chain(demand.next_refresh)
-                .min();
-            let fitting = images.iter().filter(|image| {
-                image.status().version == spec.version
-                    && image.serves(site, namespace, in_use)
-                    && !predates(&image.status().name, after, now)
-            });
-            // The guest is about to choose this one, if it has not.
-            let best = fitting
-                .map(|image| image.status())
-                .max_by_key(|image| (in_use.contains(image), &image.name));
-            if let Some(image) = best {
-                demand.kept.insert(id(image));
-            } else if may_bake(guest) {
-                let key = (
-                    site.namespace_for(namespace).to_owned(),
-                    spec.version.clone(),
-                );
-                let request = Request::new(site, spec);
-                demand
-                    .requests
-                    .entry(key)
-                    .or_default()
-                    .insert(request.digest.clone(), request);
-            }
-        }
+        demand.add(site, guest, images, now);
     }
     demand
 }
 
 fn may_bake(guest: &GuestCluster) -> bool {
-    // Such a bake could not finish, and would hold up the guests that share it.
+    // Such a bake could not finish.
     let hopeless = [
         Reason::NamespaceNotForGuests,
         Reason::KubeVirtUnsupported,

@@ -1,5 +1,6 @@
 //! Decides which spec a guest runs. Everything that reads a GuestCluster does so after [`put_in_force`].
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use guestcluster_api::restore::{Edit, RestorePhase};
@@ -9,7 +10,7 @@ use serde_json::json;
 
 use super::pool::Pool;
 use super::{Desired, Settings, SpecErrors};
-use crate::model::digest;
+use crate::model::{baking, digest};
 
 /// Replaces `spec` with the one that its class has accepted, and without an edit that waits for a
 /// restore. Never write the result back.
@@ -64,8 +65,10 @@ fn digest(spec: &GuestClusterSpec) -> String {
 pub struct Source {
     pub(crate) spec: Arc<GuestClusterSpec>,
     pub(crate) edit: Edit,
-    /// The baked image of its version, once status has chosen one.
+    /// The baked image in force, once status has chosen one.
     pub(crate) node_image: Option<NodeImageStatus>,
+    /// The one whose golden images are prepared.
+    pub(crate) next_node_image: Option<Box<NodeImageStatus>>,
     /// `spec` is the one from before a held edit.
     pub(crate) is_earlier: bool,
     /// The user asks for a step of a rotation that is not in force.
@@ -92,16 +95,16 @@ impl Source {
             cluster.status.get_or_insert_default().edited_spec = None;
             Box::new(Desired::parse(&cluster, settings))
         };
-        let mut images = status.into_iter().flat_map(|status| &status.node_images);
         let rotation = cluster.requested_spec().credentials.rotation;
         Self {
             spec: Arc::new(cluster.spec.clone()),
             edit,
-            node_image: images
-                .find(|image| {
-                    cluster.spec.image.is_baked() && image.version == cluster.spec.version
-                })
-                .cloned(),
+            node_image: baking::in_force(cluster).cloned(),
+            next_node_image: status
+                .and_then(|status| status.next_node_image.clone())
+                .filter(|next| {
+                    cluster.spec.image.is_baked() && next.version == cluster.spec.version
+                }),
             is_earlier: edited.is_some(),
             has_held_rotation: rotation.is_some() && rotation != cluster.spec.credentials.rotation,
             edited: edited.filter(|_| is_verified).map(parse),
@@ -115,6 +118,44 @@ impl Source {
 }
 
 impl Desired {
+    /// Returns `spec.version` while it waits for its image. [`Self::version`] is the old one meanwhile.
+    pub(crate) fn awaited_version(&self) -> Option<&String> {
+        let requested = &self.source.spec.version;
+        (self.source.node_image.as_ref()?.version != *requested).then_some(requested)
+    }
+
+    /// Returns `spec.version`, even while it waits for its image.
+    pub fn requested_version(&self) -> &String {
+        self.awaited_version().unwrap_or(&self.version)
+    }
+
+    /// Assumes that the image of `spec.version` has arrived.
+    pub(crate) fn as_requested(&self) -> Cow<'_, Self> {
+        let mut desired = Cow::Borrowed(self);
+        if let Some(version) = self.awaited_version() {
+            let desired = desired.to_mut();
+            (desired.version, desired.source.node_image) = (version.clone(), None);
+        }
+        desired
+    }
+
+    /// Assumes that this baked image is in force.
+    pub(crate) fn with_image(&self, image: &NodeImageStatus) -> Cow<'_, Self> {
+        let mut desired = Cow::Borrowed(self);
+        if self.source.node_image.as_ref() != Some(image) {
+            let desired = desired.to_mut();
+            (desired.version, desired.source.node_image) =
+                (image.version.clone(), Some(image.clone()));
+        }
+        desired
+    }
+
+    /// Assumes that the guest has moved to its next baked image.
+    pub(crate) fn with_next_image(&self) -> Option<Cow<'_, Self>> {
+        let next = self.source.next_node_image.as_deref()?;
+        (self.source.node_image.as_ref() != Some(next)).then(|| self.with_image(next))
+    }
+
     /// Returns what the restore that is being verified would build. Without an edit, that is `self`.
     pub fn after_restore(&self) -> &Self {
         let edited = self.source.edited.as_deref();

@@ -6,7 +6,7 @@ use super::creation_blocker;
 use crate::facts::machines::{MachineView, Phase};
 use crate::facts::verdict::{Facts, Verdict, blocked_by, no, unknown, yes};
 use crate::facts::{Context, restore};
-use crate::features::baking;
+use crate::features::baking::condition as baking;
 use crate::lifecycle::kubeadm::outdated_addons;
 use crate::manifests;
 use crate::model::action::Action;
@@ -61,7 +61,13 @@ fn with_blocker(facts: &Facts<'_>, (status, reason, message): Verdict) -> Verdic
     match creation_blocker(facts)
         .map(|verdict| verdict.2)
         .or_else(starting)
-    {
+        .or_else(|| {
+            Some(
+                baking::refresh(facts)
+                    .filter(|_| reason == Reason::Outdated)?
+                    .2,
+            )
+        }) {
         Some(blocker) if !message.contains(&blocker) => {
             (status, reason, format!("{message}. {blocker}"))
         }

@@ -85,10 +85,8 @@ pub(crate) fn from_stores(stores: &Stores, scope: &Scope<'_>) -> Observed {
     };
     let mut disks = convert::by_name(&of_cluster(&stores.disks, key, uid), convert::disk);
     for name in render::golden_names(scope.desired) {
-        let image = stores
-            .disks
-            .get(&NamespacedName::new(&key.namespace, &name));
-        disks.extend(image.map(|image| (name, convert::disk(&image))));
+        let image = golden_image(stores, &NamespacedName::new(&key.namespace, &name));
+        disks.extend(image.map(|image| (name, image)));
     }
     let mut observed = Observed {
         secrets: convert::by_name(&of_cluster(&stores.secrets, key, uid), convert::secret),
@@ -122,6 +120,27 @@ pub(crate) fn from_stores(stores: &Stores, scope: &Scope<'_>) -> Observed {
         add_slice(&mut observed, &key.name, &slice);
     }
     observed
+}
+
+/// CDI keeps the phase `Succeeded` until it has recreated a deleted PVC.
+fn golden_image(stores: &Stores, key: &NamespacedName) -> Option<Disk> {
+    let volume = stores.disks.get(key)?;
+    let mut disk = convert::disk(&volume);
+    let is_watched = stores.image_claims.is_ready()
+        && volume
+            .labels()
+            .get(labels::DISK)
+            .is_some_and(|purpose| purpose == labels::DISK_GOLDEN);
+    let claim = stores.image_claims.get(key);
+    if is_watched
+        && disk.is_populated()
+        && claim.is_none_or(|claim| claim.metadata.deletion_timestamp.is_some())
+    {
+        disk.phase = None;
+        disk.message
+            .get_or_insert_with(|| "its PVC was deleted".to_owned());
+    }
+    Some(disk)
 }
 
 /// Kubernetes copies a Service's labels to the slices that it creates, and gives their names a suffix.
@@ -167,10 +186,18 @@ fn persistent_volumes(
 ) -> Option<BTreeMap<String, Volume>> {
     let (key, desired) = (scope.key, scope.desired);
     // A baked image or a user's PVC is not among the disks.
-    let sources: Vec<_> = desired
+    let baked = scope.cluster.status.iter().flat_map(|status| {
+        status
+            .node_images
+            .iter()
+            .chain(status.next_node_image.as_deref())
+    });
+    let of_pools = desired
         .pools
         .iter()
-        .map(|pool| render::golden_name_for(desired, pool))
+        .map(|pool| render::golden_name_for(desired, pool));
+    let sources: Vec<_> = of_pools
+        .chain(baked.map(|image| image.name.clone()))
         .collect();
     let collect = |mut found: BTreeMap<String, Volume>, volume: &Arc<SlimVolume>| {
         let pvc = volume.spec.claim_ref.as_ref();
@@ -183,11 +210,10 @@ fn persistent_volumes(
     };
     let is_listed = stores.volumes.is_ready();
     is_listed.then(|| {
-        stores
-            .volumes
-            .labelled(&key.namespace)
-            .iter()
-            .fold(BTreeMap::new(), collect)
+        // The PV of an earlier PVC of the same name stays while its host is down.
+        let mut volumes = stores.volumes.labelled(&key.namespace);
+        volumes.sort_by_key(|volume| volume.creation_timestamp());
+        volumes.iter().fold(BTreeMap::new(), collect)
     })
 }
 

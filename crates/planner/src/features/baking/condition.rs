@@ -1,0 +1,92 @@
+//! Reports whether machines can be made, and which image a rollout waits for.
+
+use guestcluster_api::Reason;
+
+use crate::facts::images::Images;
+use crate::facts::machines::Phase;
+use crate::facts::verdict::{Facts, Verdict, no, yes};
+use crate::facts::{Context, baking};
+use crate::lifecycle::{Flow, PlanBuilder};
+use crate::model::action::Blocker;
+
+const fn images<'a>(facts: &Facts<'a>) -> Images<'a> {
+    Images {
+        desired: facts.desired,
+        observed: facts.observed,
+        initialised: facts.status.initialised,
+        now: facts.now,
+    }
+}
+
+fn obstacle(images: Images<'_>) -> Option<(&str, Blocker)> {
+    let mut pools = images.desired.pools.iter();
+    pools.find_map(|pool| Some((&*pool.name, images.obstacle(pool)?)))
+}
+
+pub(crate) fn available(facts: &Facts<'_>) -> Verdict {
+    match obstacle(images(facts)) {
+        None => yes(Reason::Available, "Every pool can clone its node image"),
+        Some((pool, blocker)) => no(
+            blocker.reason,
+            format!(
+                "No machine can be created or replaced in pool {pool}. {}",
+                blocker.message
+            ),
+        ),
+    }
+}
+
+/// Returns whether the condition appears. Until a guest runs, Ready reports its import.
+pub(crate) fn is_in_use(facts: &Facts<'_>, is_available: bool) -> bool {
+    let is_running = facts.status.initialised && !facts.desired.identity.deleting;
+    facts.desired.image.is_baked() || (is_running && !is_available)
+}
+
+/// Returns why the guest has not moved to the image that its spec asks for.
+fn awaited(images: Images<'_>) -> Blocker {
+    let next = images.desired.with_next_image();
+    let blocker = next.and_then(|next| {
+        Some(
+            obstacle(Images {
+                desired: &next,
+                ..images
+            })?
+            .1,
+        )
+    });
+    blocker.unwrap_or_else(|| baking::progress(images.observed, images.desired.requested_version()))
+}
+
+/// Reports a rollout that waits for its image.
+pub(crate) fn refresh(facts: &Facts<'_>) -> Option<Verdict> {
+    let (reason, need) = match facts.desired.awaited_version() {
+        Some(version) => (
+            Reason::Outdated,
+            format!(
+                "The upgrade to {version} waits for its node image, and repairs use {}",
+                facts.desired.version
+            ),
+        ),
+        None if baking::awaits_fresh_image(facts.desired, facts.now) => (
+            Reason::ImagePending,
+            "spec.rolloutAfter needs a fresh node image".to_owned(),
+        ),
+        None => return None,
+    };
+    Some(no(
+        reason,
+        format!("{need}. {}", awaited(images(facts)).message),
+    ))
+}
+
+/// Stalls a guest that has nothing left to do but an upgrade whose image fails. That halts a fleet rollout.
+pub(crate) fn report_failed_upgrade(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    if context.desired.awaited_version().is_some()
+        && context.initialised
+        && context.machines.values().all(|m| m.phase() == Phase::Ready)
+        && let Some(blocker) = Some(awaited(context.images())).filter(|b| b.needs_person)
+    {
+        plan.block_once(blocker);
+    }
+    Flow::Next
+}
