@@ -65,8 +65,12 @@ async fn stored_objects_are_admitted_and_keep_their_hashes() {
     // kstatus must not count an object as ready before the operator has seen it.
     assert_eq!(maintenance["status"]["observedGeneration"], 0);
     let class = from_value(send(server, "create", &fixture("e36c536/class"))).unwrap();
-    for directory in [".", "e36c536"] {
+    for directory in [".", "e36c536", "8f77208"] {
         admit_specs(server, directory, &class);
+    }
+    for name in ["upgraded", "shared-image"] {
+        let mut guest = fixture(&format!("8f77208/guests/{name}"));
+        admit_with_status(server, name, guest["cluster"].take());
     }
     for name in ["running", "hibernated", "rotating", "no-longer-autoscaled"] {
         let guest = fixture(&format!("e36c536/guests/{name}"));

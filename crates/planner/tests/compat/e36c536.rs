@@ -35,7 +35,7 @@ fn fixture<T: DeserializeOwned>(name: &str) -> T {
     super::fixture(&format!("e36c536/{name}"))
 }
 
-fn digests(mut cluster: GuestCluster) -> Value {
+pub(super) fn digests(mut cluster: GuestCluster) -> Value {
     if cluster.spec.class_ref.is_some() {
         let class: GuestClusterClass = fixture("class");
         cluster.spec = class::merge(&cluster.spec, &class.spec).unwrap().spec;
@@ -60,7 +60,7 @@ fn digests(mut cluster: GuestCluster) -> Value {
 }
 
 /// Returns the JSON pointer and the schema path of a value and of everything in it.
-fn fields(value: &Value, pointer: &str, path: &str) -> Vec<(String, String)> {
+pub(super) fn fields(value: &Value, pointer: &str, path: &str) -> Vec<(String, String)> {
     let mut all = vec![(pointer.to_owned(), path.to_owned())];
     for (key, child) in value.as_object().into_iter().flatten() {
         let pointer = format!("{pointer}/{}", key.replace('/', "~1"));
@@ -76,7 +76,7 @@ fn fields(value: &Value, pointer: &str, path: &str) -> Vec<(String, String)> {
     all
 }
 
-fn assert_parses_whole<T: DeserializeOwned + Serialize>(stored: &Value) {
+pub(super) fn assert_parses_whole<T: DeserializeOwned + Serialize>(stored: &Value) {
     let written = json!(from_value::<T>(stored.clone()).unwrap());
     for (pointer, _) in fields(stored, "", "") {
         match written.pointer(&pointer) {
@@ -128,7 +128,7 @@ fn an_upgrade_leaves_the_guest_alone(
             _ => {}
         }
     }
-    let guest = StoredGuest::load(name);
+    let guest = StoredGuest::load("e36c536", name);
     let (mut actions, status) = guest.reconcile();
     // The Pods and permissions of the autoscaler and the CSI driver may change.
     actions.retain(|action| {
@@ -157,7 +157,7 @@ fn an_upgrade_leaves_the_guest_alone(
 fn a_changed_hash_would_roll_the_guest(
     #[values("running", "rotating", "no-longer-autoscaled")] name: &str,
 ) {
-    let mut guest = StoredGuest::load(name);
+    let mut guest = StoredGuest::load("e36c536", name);
     for vm in guest.observed.vms.values_mut() {
         vm.template_hash = Some("other".to_owned());
     }
@@ -168,7 +168,7 @@ fn a_changed_hash_would_roll_the_guest(
 
 #[test]
 fn the_hibernated_guest_resumes() {
-    let mut guest = StoredGuest::load("hibernated");
+    let mut guest = StoredGuest::load("e36c536", "hibernated");
     guest.cluster.spec.hibernated = false;
     let (actions, _) = guest.reconcile();
     let started = actions.iter().filter_map(|action| match action {
@@ -181,7 +181,10 @@ fn the_hibernated_guest_resumes() {
 
 #[test]
 fn a_backup_still_has_its_volume_snapshots() {
-    let (stored, mut guest) = (fixture::<Value>("snapshots"), StoredGuest::load("running"));
+    let (stored, mut guest) = (
+        fixture::<Value>("snapshots"),
+        StoredGuest::load("e36c536", "running"),
+    );
     assert_parses_whole::<GuestClusterBackup>(&stored["backup"]);
     for snapshot in stored["snapshots"].as_array().unwrap() {
         stored_guest::add(&mut guest.observed, snapshot);

@@ -2,9 +2,12 @@
 
 use guestcluster_api::{GuestCluster, GuestClusterStatus, labels, names};
 use guestcluster_planner::action::Kind;
+use guestcluster_planner::baking::NodeImage;
 use guestcluster_planner::credentials::Keys;
 use guestcluster_planner::desired::Settings;
-use guestcluster_planner::observed::{Etcd, EtcdMember, Guest, Launcher, Meta, Probe, Secret, Vmi};
+use guestcluster_planner::observed::{
+    Disk, Etcd, EtcdMember, Guest, Launcher, Meta, Probe, Secret, Vmi,
+};
 use guestcluster_planner::turns::Turn;
 use guestcluster_planner::volumes::CsiObject;
 use guestcluster_planner::{Action, Desired, Observed, plan, render, report};
@@ -17,18 +20,23 @@ use super::fixture;
 pub struct StoredGuest {
     pub cluster: GuestCluster,
     pub observed: Observed,
+    pub images: Vec<NodeImage>,
     pub now: Timestamp,
 }
 
 impl StoredGuest {
-    pub fn load(name: &str) -> Self {
-        let stored: Value = fixture(&format!("e36c536/guests/{name}"));
+    pub fn load(release: &str, name: &str) -> Self {
+        let stored: Value = fixture(&format!("{release}/guests/{name}"));
         let mut observed = Observed {
             infra: guest_infra(4),
             ..Observed::default()
         };
+        let mut images = Vec::new();
         for object in stored["objects"].as_array().unwrap() {
-            add(&mut observed, object);
+            match annotation(object, labels::BAKE) {
+                Some(record) => images.push(node_image(object, &record)),
+                None => add(&mut observed, object),
+            }
         }
         if !stored["guest"].is_null() {
             run(&mut observed, &stored["guest"]);
@@ -36,6 +44,7 @@ impl StoredGuest {
         Self {
             cluster: from_value(stored["cluster"].clone()).unwrap(),
             observed,
+            images,
             now: text(&stored["now"]).unwrap().parse().unwrap(),
         }
     }
@@ -76,6 +85,22 @@ fn meta(object: &Value) -> Meta {
     }
 }
 
+fn disk(object: &Value) -> Disk {
+    Disk {
+        meta: meta(object),
+        template_hash: label(object, labels::TEMPLATE_HASH),
+        node_image: label(object, labels::NODE_IMAGE),
+        phase: Some("Succeeded".to_owned()),
+        ..Disk::default()
+    }
+}
+
+fn node_image(object: &Value, record: &str) -> NodeImage {
+    let [namespace, name] =
+        ["namespace", "name"].map(|key| text(&object["metadata"][key]).unwrap());
+    NodeImage::parse(&namespace, &name, disk(object), record).unwrap()
+}
+
 pub fn add(observed: &mut Observed, object: &Value) {
     let (name, spec) = (text(&object["metadata"]["name"]).unwrap(), &object["spec"]);
     let (meta, render) = (meta(object), annotation(object, render::RENDER));
@@ -90,10 +115,8 @@ pub fn add(observed: &mut Observed, object: &Value) {
                 annotation(object, labels::HIBERNATED_AT).map(|at| at.parse().unwrap());
         }
         "DataVolume" => {
-            observed.claims.insert(name.clone(), meta.clone());
-            let disk = observed.disks.entry(name).or_default();
-            (disk.meta, disk.template_hash) = (meta, hash);
-            disk.phase = Some("Succeeded".to_owned());
+            observed.claims.insert(name.clone(), meta);
+            observed.disks.insert(name, disk(object));
         }
         "Service" => {
             let service = observed.services.entry(name).or_default();
@@ -168,6 +191,9 @@ fn secret(object: &Value) -> Secret {
         history_uid: annotation(labels::HISTORY_UID),
         admin_group: annotation(labels::ADMIN_GROUP),
         revocations: annotation(labels::REVOCATIONS),
+        record: annotation(labels::RECORD),
+        restore: annotation(labels::RESTORE_STATUS)
+            .map(|text| serde_json::from_str(&text).unwrap()),
         keys: Keys::parse(label(object, labels::KEYS).as_deref()),
         ..Secret::default()
     }
