@@ -233,8 +233,6 @@ documented! {
     Pending,
     /// Warning: the installed KubeVirt is not a tested release. Reconciliation continues.
     KubeVirtUntested,
-    /// Warning: a Node's filesystem is much smaller than `rootDisk.size`. Reconciliation continues.
-    RootDiskNotExpanded,
     /// The installed CDI cannot verify the checksum of `image.http`: upgrade it to v1.65 or later.
     CdiUnsupported,
     /// The image's namespace lacks the label `guestcluster.dev/shared-images=true`.
@@ -349,4 +347,6 @@ documented! {
     PoliciesNotEnforced,
     /// The operator enforces no NetworkPolicies. The guest has none, or another CNI.
     EnforcementDisabled,
+    /// Warning: a Node's filesystem is much smaller than `rootDisk.size`. Reconciliation continues.
+    RootDiskNotExpanded,
 }
