@@ -1,11 +1,16 @@
-//! Probes a guest's API five times a second, alternating writes and reads, each on a new TLS
-//! connection. A request fails after two seconds, but is awaited longer to tell slow from lost.
+//! Probes a guest's API or an application five times a second, each time on a new connection. A
+//! request fails after two seconds, but is awaited longer to tell slow from lost.
 
+use std::collections::BTreeSet;
+use std::hash::{BuildHasher as _, RandomState};
+use std::io;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::ConfigMap;
-use kube::api::{ObjectMeta, Patch, PatchParams};
-use kube::{Api, Client, Config};
+use kube::api::{ListParams, ObjectMeta, Patch, PatchParams};
+use kube::{Api, Client, Config, ResourceExt};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 
@@ -15,9 +20,7 @@ const PERIOD: Duration = Duration::from_millis(200);
 const SLOW_AFTER: Duration = Duration::from_secs(2);
 /// An overloaded guest responds well within this. A dead address never does.
 const TIMEOUT: Duration = Duration::from_secs(45);
-/// Requests rotate through many more objects than are in flight. Concurrent writes to one object
-/// through two API servers could conflict indefinitely.
-const OBJECTS: u32 = 128;
+const MAX_RESPONSE_BYTES: u64 = 64 * 1024;
 /// An etcd leader silently drops forwarded proposals during a leadership transfer, so even a
 /// graceful member removal can cause this error.
 const PROPOSAL_DROPPED: &str = "etcdserver: request timed out";
@@ -33,7 +36,8 @@ pub struct Prober {
 struct Request {
     /// Time since the prober started.
     started: Duration,
-    is_write: bool,
+    /// The ConfigMap that it creates.
+    write: Option<String>,
     elapsed: Duration,
     error: Option<String>,
 }
@@ -50,7 +54,11 @@ impl Request {
     }
 
     fn describe(&self) -> String {
-        let verb = if self.is_write { "write" } else { "read" };
+        let verb = if self.write.is_some() {
+            "write"
+        } else {
+            "read"
+        };
         let (started, elapsed) = (self.started.as_secs_f32(), self.elapsed.as_secs_f32());
         let reason = self.error.as_deref().unwrap_or("succeeded");
         format!("the {verb} at {started:.1} s ({reason} after {elapsed:.1} s)")
@@ -141,6 +149,29 @@ impl Outcome {
         gaps.max().unwrap_or_default()
     }
 
+    fn acknowledged(&self) -> impl Iterator<Item = (&String, &Request)> {
+        let succeeded = self.0.iter().filter(|request| request.error.is_none());
+        succeeded.filter_map(|request| Some((request.write.as_ref()?, request)))
+    }
+
+    /// Counts the writes that succeeded, however slowly.
+    pub fn acknowledged_writes(&self) -> usize {
+        self.acknowledged().count()
+    }
+
+    /// Describes the acknowledged writes that the guest no longer has. A restore drops those after
+    /// its backup.
+    pub async fn lost_writes(&self, guest: Client) -> kube::Result<Vec<String>> {
+        let stored = config_maps(guest)
+            .list_metadata(&ListParams::default())
+            .await?;
+        let stored: BTreeSet<_> = stored.iter().map(ResourceExt::name_any).collect();
+        let lost = self
+            .acknowledged()
+            .filter(|(name, _)| !stored.contains(*name));
+        Ok(lost.map(|(_, request)| request.describe()).collect())
+    }
+
     /// Describes the last failed request.
     pub fn last_failure(&self) -> Option<String> {
         let failed = self.0.iter().filter(|request| request.has_failed());
@@ -149,15 +180,38 @@ impl Outcome {
 }
 
 impl Prober {
-    /// Starts probing.
+    /// Starts probing an API, alternating writes and reads. Each write creates a ConfigMap of its own,
+    /// so that no later one hides its loss.
     pub fn start(mut config: Config) -> Self {
         config.connect_timeout = Some(TIMEOUT);
         config.read_timeout = Some(TIMEOUT);
         config.default_retry = false;
+        let run = RandomState::new().hash_one(());
+        Self::spawn(move |number| {
+            let name = format!("prober-{run:x}-{}", number / 2);
+            let is_write = number.is_multiple_of(2);
+            (
+                is_write.then(|| name.clone()),
+                send(config.clone(), name, is_write),
+            )
+        })
+    }
+
+    /// Starts probing a web server, which must answer with 200.
+    pub fn http(host: String, port: u16, path: &'static str) -> Self {
+        Self::spawn(move |_| (None, fetch(host.clone(), port, path)))
+    }
+
+    /// `request` takes a number, and returns the name that the request writes, if any, and the request.
+    fn spawn<F, E>(request: impl Fn(u32) -> (Option<String>, F) + Send + 'static) -> Self
+    where
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: std::error::Error + 'static,
+    {
         let (stop, stopped) = oneshot::channel();
         Self {
             stop,
-            task: tokio::spawn(probe(config, stopped)),
+            task: tokio::spawn(probe(request, stopped)),
         }
     }
 
@@ -168,7 +222,14 @@ impl Prober {
     }
 }
 
-async fn probe(config: Config, mut stopped: oneshot::Receiver<()>) -> Outcome {
+async fn probe<F, E>(
+    request: impl Fn(u32) -> (Option<String>, F),
+    mut stopped: oneshot::Receiver<()>,
+) -> Outcome
+where
+    F: Future<Output = Result<(), E>> + Send + 'static,
+    E: std::error::Error,
+{
     let mut requests = JoinSet::new();
     let mut ticks = tokio::time::interval(PERIOD);
     let start = monotonic();
@@ -176,20 +237,18 @@ async fn probe(config: Config, mut stopped: oneshot::Receiver<()>) -> Outcome {
     loop {
         tokio::select! {
             _ = ticks.tick() => {
-                let config = config.clone();
                 let started = start.elapsed();
-                let name = format!("prober-{}", number / 2 % OBJECTS);
-                let is_write = number.is_multiple_of(2);
+                let (write, response) = request(number);
                 number += 1;
                 requests.spawn(async move {
-                    let result = tokio::time::timeout(TIMEOUT, send(config, &name, is_write)).await;
+                    let result = tokio::time::timeout(TIMEOUT, response).await;
                     let error = match result {
                         Ok(Ok(())) => None,
                         Ok(Err(error)) => Some(root_cause(&error)),
                         Err(_) => Some("timed out".to_owned()),
                     };
                     let elapsed = start.elapsed().saturating_sub(started);
-                    Request { started, is_write, elapsed, error }
+                    Request { started, write, elapsed, error }
                 });
             }
             _ = &mut stopped => break,
@@ -202,22 +261,44 @@ fn root_cause(error: &dyn std::error::Error) -> String {
     error.source().map_or_else(|| error.to_string(), root_cause)
 }
 
-async fn send(config: Config, name: &str, is_write: bool) -> kube::Result<()> {
-    let api = Api::<ConfigMap>::namespaced(Client::try_from(config)?, "default");
+fn config_maps(guest: Client) -> Api<ConfigMap> {
+    Api::namespaced(guest, "default")
+}
+
+async fn send(config: Config, name: String, is_write: bool) -> kube::Result<()> {
+    let api = config_maps(Client::try_from(config)?);
     if !is_write {
-        return api.get_opt(name).await.map(drop);
+        return api.get_opt(&name).await.map(drop);
     }
-    let stamp = format!("{:?}", monotonic());
     let map = ConfigMap {
         metadata: ObjectMeta {
-            name: Some(name.to_owned()),
+            name: Some(name.clone()),
             ..ObjectMeta::default()
         },
-        data: Some([("at".to_owned(), stamp)].into()),
         ..ConfigMap::default()
     };
-    let params = PatchParams::apply("prober").force();
-    api.patch(name, &params, &Patch::Apply(map)).await.map(drop)
+    let params = PatchParams::apply("prober");
+    api.patch(&name, &params, &Patch::Apply(map))
+        .await
+        .map(drop)
+}
+
+/// An HTTP client could hide a lost connection by reusing or retrying one.
+async fn fetch(host: String, port: u16, path: &str) -> io::Result<()> {
+    let mut stream = TcpStream::connect((host, port)).await?;
+    stream
+        .write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())
+        .await?;
+    let mut response = Vec::new();
+    stream
+        .take(MAX_RESPONSE_BYTES)
+        .read_to_end(&mut response)
+        .await?;
+    match response.split(|byte| *byte == b' ').nth(1) {
+        Some(b"200") => Ok(()),
+        Some(_) => Err(io::Error::other("the status is not 200")),
+        None => Err(io::Error::other("closed without a response")),
+    }
 }
 
 #[cfg(test)]
@@ -227,10 +308,32 @@ mod tests {
     fn request(elapsed: u64, error: Option<&str>) -> Request {
         Request {
             started: Duration::from_secs(1),
-            is_write: true,
+            write: None,
             elapsed: Duration::from_secs(elapsed),
             error: error.map(str::to_owned),
         }
+    }
+
+    #[tokio::test]
+    async fn tells_lost_connections_from_error_responses() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let prober = Prober::http(
+            "127.0.0.1".to_owned(),
+            listener.local_addr().unwrap().port(),
+            "/",
+        );
+        for response in ["HTTP/1.0 200 OK\r\n\r\n", "HTTP/1.0 503 No\r\n\r\n", ""] {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            stream
+                .read_exact(&mut [0; "GET / HTTP/1.0\r\n\r\n".len()])
+                .await
+                .unwrap();
+            stream.write_all(response.as_bytes()).await.unwrap();
+        }
+        drop(listener);
+        let outcome = prober.stop().await.unwrap();
+        let [refused, _, other] = outcome.failures_by_kind();
+        assert_eq!((refused, other), (outcome.0.len() - 2, 1));
     }
 
     #[test]

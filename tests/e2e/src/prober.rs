@@ -5,18 +5,35 @@ use std::time::Duration;
 
 use guestcluster_shell::prober;
 
+use crate::cluster::READY_TIMEOUT;
+use crate::wait::until;
+
 /// A running prober.
-pub struct Prober(prober::Prober);
+pub struct Prober(prober::Prober, kube::Config);
 
 impl Prober {
     /// Starts probing.
     pub fn start(config: kube::Config) -> Self {
-        Self(prober::Prober::start(config))
+        Self(prober::Prober::start(config.clone()), config)
     }
 
-    /// Stops probing and returns the results.
+    /// Stops probing and returns the results. Fails if an acknowledged write is gone, so stop it
+    /// before a restore, and while its credentials work.
     pub async fn stop(self) -> anyhow::Result<Outcome> {
-        Ok(Outcome(self.0.stop().await?))
+        let (outcome, config) = (self.0.stop().await?, self.1);
+        let lost = until("the writes are read back", READY_TIMEOUT, || async {
+            Ok(Some(outcome.lost_writes(config.clone().try_into()?).await?))
+        })
+        .await?;
+        let acknowledged = outcome.acknowledged_writes();
+        anyhow::ensure!(
+            lost.is_empty(),
+            "{} of {acknowledged} acknowledged writes are gone: {}",
+            lost.len(),
+            lost.join(", ")
+        );
+        println!("  all {acknowledged} acknowledged writes are there");
+        Ok(Outcome(outcome))
     }
 }
 

@@ -7,6 +7,7 @@
     reason = "a test fails by panicking"
 )]
 
+mod prober;
 mod scenarios;
 
 use std::path::Path;
@@ -19,4 +20,5 @@ async fn real_api_server_scenarios() {
     let tools = guestcluster_envtest::tools();
     let server = Server::start(&tools, Path::new(env!("CARGO_TARGET_TMPDIR"))).await;
     scenarios::run(&server).await;
+    prober::finds_a_lost_write(&server).await;
 }
