@@ -1,5 +1,6 @@
 //! `gameday`: failure experiments on a disposable guest.
 
+mod application;
 mod cleanup;
 mod experiments;
 mod guest;
@@ -24,7 +25,7 @@ use crate::output::Format;
 use crate::progress::{duration, log};
 use crate::signals::Signals;
 use experiments::Experiment;
-use guest::Guest;
+use guest::{Guest, guest_error};
 use report::{Report, Step, Verdict};
 
 /// Run failure experiments on a disposable guest, and report which pass.
@@ -136,14 +137,19 @@ async fn run_steps(guest: &Guest, options: &Options, report: &mut Report) {
         if !report.passed && guest.ensure_healthy().await.is_err() {
             return;
         }
-        let step = Box::pin(run_experiment(guest, experiment, options)).await;
+        let step = Box::pin(run_experiment(guest, experiment, options, report)).await;
         report.add(step.unwrap_or_else(|error| {
             Step::new(experiment.name(), Verdict::Failed, format!("{error:#}"))
         }));
     }
 }
 
-async fn run_experiment(guest: &Guest, experiment: Experiment, options: &Options) -> Result<Step> {
+async fn run_experiment(
+    guest: &Guest,
+    experiment: Experiment,
+    options: &Options,
+    report: &mut Report,
+) -> Result<Step> {
     let status = guest.status().await?;
     if let Some(reason) = experiment.skip_reason(&status) {
         return Ok(Step::new(
@@ -152,6 +158,16 @@ async fn run_experiment(guest: &Guest, experiment: Experiment, options: &Options
             reason.to_owned(),
         ));
     }
+    let mut users = None;
+    if report.application_skipped.is_none() {
+        match Box::pin(application::probe(guest)).await {
+            Ok(prober) => users = Some(prober),
+            Err(error) => {
+                report.application_skipped =
+                    Some(format!("from {} on: {error:#}", experiment.name()));
+            }
+        }
+    }
     let prober = Prober::start(guest.config().await?);
     let work = async {
         let message = Box::pin(experiment.run(guest, &status, options)).await?;
@@ -159,6 +175,7 @@ async fn run_experiment(guest: &Guest, experiment: Experiment, options: &Options
         Ok(message)
     };
     let mut step = timed(guest, experiment.name(), options.timeout, work).await;
+    let has_recovered = step.result == Verdict::Passed;
     // Also after a timeout, so that the host is not held during later experiments.
     guest.end_drain().await?;
     let outcome = prober.stop().await?;
@@ -168,6 +185,20 @@ async fn run_experiment(guest: &Guest, experiment: Experiment, options: &Options
         outcome.longest_outage(),
         limit,
     );
+    if let Some(users) = users {
+        step.record_connections(&users.stop().await?);
+    }
+    // A restore is meant to drop writes. It checks one from before its backup and one from after.
+    if has_recovered && experiment != Experiment::Restore {
+        let lost = guest.until(async || {
+            outcome
+                .lost_writes(guest.connect().await?)
+                .await
+                .map_err(guest_error)
+        });
+        let lost = guest.progress.within(options.timeout, lost).await?;
+        step.record_writes(outcome.acknowledged_writes(), &lost);
+    }
     Ok(step)
 }
 

@@ -22,6 +22,7 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(gameday::interrupted_gameday_cleans_up, faults),
         scenario!(gameday::gameday_fails_without_load_balancer, faults),
         scenario!(gameday::gameday_with_class, faults),
+        scenario!(gameday::gameday_measures_an_application, faults),
         scenario!(gameday::gameday_passes, faults),
     ]
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use guestcluster_shell::prober::Outcome;
 use serde::Serialize;
 
 use super::log;
@@ -13,10 +14,13 @@ const MANUAL: [&str; 2] = [
 ];
 
 #[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
 pub(super) struct Report {
     guest: String,
     pub passed: bool,
     steps: Vec<Step>,
+    /// From which experiment on the application was not measured, and why.
+    pub application_skipped: Option<String>,
     /// Experiments that need physical access.
     manual: [&'static str; 2],
 }
@@ -28,7 +32,24 @@ pub(super) struct Step {
     /// From the start of the step until the guest was healthy again, or the step failed.
     pub seconds: Option<u64>,
     pub requests: Option<Requests>,
+    pub writes: Option<Writes>,
+    pub connections: Option<Connections>,
     pub message: String,
+}
+
+#[derive(Clone, Copy, Serialize)]
+pub(super) struct Writes {
+    acknowledged: usize,
+    lost: usize,
+}
+
+/// Connections to the application.
+#[derive(Clone, Copy, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Connections {
+    sent: usize,
+    failed: usize,
+    refused_or_reset: usize,
 }
 
 #[derive(Clone, Copy, Serialize)]
@@ -53,8 +74,34 @@ impl Step {
             result,
             seconds: None,
             requests: None,
+            writes: None,
+            connections: None,
             message,
         }
+    }
+
+    /// A lost write fails the step.
+    pub fn record_writes(&mut self, acknowledged: usize, lost: &[String]) {
+        self.writes = Some(Writes {
+            acknowledged,
+            lost: lost.len(),
+        });
+        if let Some(first) = lost.first() {
+            self.result = Verdict::Failed;
+            self.message = format!(
+                "etcd lost acknowledged writes, such as {first}: check that its storage honours fsync"
+            );
+        }
+    }
+
+    pub fn record_connections(&mut self, outcome: &Outcome) {
+        let (sent, failed) = outcome.since(Duration::ZERO);
+        let [refused_or_reset, ..] = outcome.failures_by_kind();
+        self.connections = Some(Connections {
+            sent,
+            failed,
+            refused_or_reset,
+        });
     }
 
     /// Adds the prober's figures. An outage above `limit` fails the step.
@@ -86,6 +133,7 @@ impl Report {
             guest,
             passed: true,
             steps: Vec::new(),
+            application_skipped: None,
             manual: MANUAL,
         }
     }
@@ -120,6 +168,8 @@ impl Report {
             "RECOVERY",
             "FAILED REQUESTS",
             "LONGEST OUTAGE",
+            "LOST WRITES",
+            "FAILED CONNECTIONS",
             "DETAILS",
         ];
         let mut rows = vec![header.map(str::to_owned).to_vec()];
@@ -134,6 +184,14 @@ impl Report {
                     .map(|requests| format!("{}/{}", requests.failed, requests.sent)),
                 step.requests
                     .map(|requests| format!("{:.1}s", requests.longest_outage_seconds)),
+                step.writes
+                    .map(|writes| format!("{}/{}", writes.lost, writes.acknowledged)),
+                step.connections.map(|c| {
+                    format!(
+                        "{}/{} ({} refused or reset)",
+                        c.failed, c.sent, c.refused_or_reset
+                    )
+                }),
                 Some(step.message.clone()),
             ];
             rows.push(
@@ -142,9 +200,14 @@ impl Report {
                     .to_vec(),
             );
         }
+        let skipped = self
+            .application_skipped
+            .as_ref()
+            .map(|why| format!("\nNo application was measured {why}\n"));
         format!(
-            "{}\nRun these by hand:\n- {}\n",
+            "{}{}\nRun these by hand:\n- {}\n",
             align(&rows),
+            skipped.unwrap_or_default(),
             self.manual.join("\n- ")
         )
     }

@@ -128,3 +128,15 @@ fn long_outage_fails_only_where_the_api_should_stay_up() {
         assert!(report.text().contains("200/500"));
     }
 }
+
+#[test]
+fn lost_write_fails_the_step() {
+    for (lost, cell) in [(vec![], "0/90"), (vec!["the write".to_owned()], "1/90")] {
+        let mut step = Step::new("restart-all", Verdict::Passed, String::new());
+        step.record_writes(90, &lost);
+        let mut report = Report::new("n/g".to_owned());
+        report.add(step);
+        assert_eq!(report.passed, lost.is_empty());
+        assert!(report.text().contains(cell));
+    }
+}

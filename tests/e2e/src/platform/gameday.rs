@@ -45,6 +45,33 @@ pub async fn gameday_passes(env: &TestEnv) -> Result<()> {
     ensure_clean(env).await
 }
 
+/// The application is down while all machines restart, and up while the control plane is replaced.
+pub async fn gameday_measures_an_application(env: &TestEnv) -> Result<()> {
+    let spec = json!({ "workers": [{ "name": "general", "replicas": 2 }], "loadBalancers": { "enabled": true } });
+    let run = GameDay::start(
+        env,
+        1,
+        &spec,
+        "--experiments restart-all,replace-control-plane",
+    )
+    .await?;
+    let report = run.finish(true, &["Passed"; 4]).await?;
+    let (restart, replace) = (&report["steps"][1], &report["steps"][2]);
+    ensure!(
+        restart["connections"]["failed"].as_u64() > Some(0),
+        "the prober missed the outage"
+    );
+    ensure!(
+        replace["connections"]["refusedOrReset"] == 0,
+        "connections were lost"
+    );
+    ensure!(
+        replace["writes"]["acknowledged"].as_u64() > Some(0),
+        "no write was checked"
+    );
+    ensure_clean(env).await
+}
+
 pub async fn gameday_fails_without_load_balancer(env: &TestEnv) -> Result<()> {
     let mut run = GameDay::start(env, 1, &json!({}), "--timeout 20s").await?;
     run.read_until("restart-all: started").await?;
