@@ -74,6 +74,12 @@ pub fn all() -> Vec<Group> {
             .split_at("host_loss_during_upgrade", 14)
             .split_at("change_endpoint", 13),
         Group::new("hosts", crate::hosts::scenarios, 16),
+        Group::new("availability", crate::availability::scenarios, 15)
+            .rig(|options| options.hosts = 4)
+            .prepare(|_, progress| {
+                guestcluster_infra::servers::registry::install(progress).map(drop)
+            })
+            .timeout(40),
         Group::new("safety", crate::safety::scenarios, 9),
         Group::new("backup", crate::backup::scenarios, 17)
             .prepare(crate::backup::storage::prepare)
@@ -110,7 +116,7 @@ pub fn all() -> Vec<Group> {
             .prepare(|_, progress| crate::services::lan::prepare(progress))
             .split_at("detect_mtu_black_hole", 12),
         Group::new("platform", crate::platform::scenarios, 12)
-            .split_at("interrupted_gameday_cleans_up", 15)
+            .split_at("interrupted_gameday_cleans_up", 19)
             .prepare(crate::platform::monitoring::prepare)
             .timeout(20),
         Group::new("security", crate::security::scenarios, 18)

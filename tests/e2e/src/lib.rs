@@ -2,6 +2,7 @@
 //! cluster. A group's scenarios run in order and may share a guest.
 
 pub mod audit;
+mod availability;
 pub mod backup;
 mod baking;
 pub mod bench;

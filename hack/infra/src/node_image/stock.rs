@@ -113,7 +113,16 @@ pub(crate) fn write_release(version: &str, files: &Path, scratch: &Path) -> Resu
             tree::digest(&binaries.path(name))?,
         )?;
     }
-    let debian = debian::ensure(&Cache::open()?, progress)?;
+    write_images(version, binaries, scratch)
+}
+
+/// Writes the container images of a release to `scratch`.
+pub(crate) fn write_images(
+    version: &str,
+    binaries: &tools::Binaries,
+    scratch: &Path,
+) -> Result<Vec<Image>> {
+    let debian = debian::ensure(&Cache::open()?, &Progress::detect())?;
     let references = References::from_kubeadm(binaries, version)?;
     let proxy = [(references.get("kube-proxy")?.to_owned(), binaries)];
     let images = containers::write(

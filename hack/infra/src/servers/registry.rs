@@ -10,13 +10,15 @@ use super::Process;
 use crate::addresses::ROUTER;
 use crate::build_command::child_command;
 use crate::host_packages::{self, Marker, package};
+use crate::node_image::stock;
 use crate::progress::Progress;
 use crate::real_hosts::images::Image;
+use crate::tools::{Release, ensure_node};
 
 pub(super) const PORT: u16 = 5000;
 
 /// Installs the registry and its client, and returns the registry's binary.
-pub(crate) fn install(progress: &Progress) -> Result<PathBuf> {
+pub fn install(progress: &Progress) -> Result<PathBuf> {
     host_packages::install(&[package("skopeo", Marker::Binary("skopeo"))], progress)?;
     crate::debian::binary("docker-registry", "docker-registry")
 }
@@ -72,6 +74,25 @@ impl Registry {
             "trustedCAs": [std::fs::read_to_string(self.ca())?],
             "registryMirrors": [{"registry": mirrored, "endpoints": [Self::url()]}],
         }))
+    }
+
+    /// Pushes kube-proxy and CoreDNS of both node images, which machines pull during an upgrade.
+    pub async fn push_upgrade_images(&self) -> Result<()> {
+        for release in [Release::Current, Release::Next] {
+            let (scratch, binaries) = (
+                tempfile::tempdir()?,
+                ensure_node(release, &Progress::detect())?,
+            );
+            for image in stock::write_images(release.version(), &binaries, scratch.path())? {
+                if ["/kube-proxy:", "/coredns:"]
+                    .iter()
+                    .any(|name| image.reference.contains(name))
+                {
+                    self.push(&image).await?;
+                }
+            }
+        }
+        Ok(())
     }
 
     pub(crate) async fn push(&self, image: &Image) -> Result<()> {

@@ -18,12 +18,18 @@ use crate::env::TestEnv;
 use crate::prober::Prober;
 use crate::wait::until;
 
-/// Runs `kubectl guestcluster rotate`, and waits for the end of the step.
+/// Runs a step, and waits until a guest with one worker is healthy.
 pub(crate) async fn step(
     cluster: &Cluster<'_>,
     flags: &[&str],
     control_plane: usize,
 ) -> Result<()> {
+    run_step(cluster, flags).await?;
+    cluster.wait_until_healthy(control_plane, 1).await
+}
+
+/// Runs `kubectl guestcluster rotate`, and waits for the end of the step.
+pub(crate) async fn run_step(cluster: &Cluster<'_>, flags: &[&str]) -> Result<()> {
     let command = [
         "rotate",
         cluster.name,
@@ -51,8 +57,7 @@ pub(crate) async fn step(
         );
         Ok(Some(()))
     })
-    .await?;
-    cluster.wait_until_healthy(control_plane, 1).await
+    .await
 }
 
 /// Returns a client configuration with a new token that is valid for a day.

@@ -66,7 +66,7 @@ fn deployment(coredns_image: &Value) -> Value {
         "lifecycle": { "preStop": { "sleep": { "seconds": 5 } } },
     });
     // Without a Corefile, CoreDNS answers every query with the client's address.
-    let dns = json!({ "name": "dns", "image": coredns_image, "args": ["-dns.port=5353"] });
+    let dns = json!({ "name": "dns", "image": coredns_image, "args": ["-dns.port=5353"], "lifecycle": http["lifecycle"] });
     json!({
         "apiVersion": "apps/v1", "kind": "Deployment", "metadata": { "name": NAME },
         "spec": {
