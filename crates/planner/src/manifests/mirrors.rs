@@ -76,9 +76,7 @@ pub(crate) fn admit<'a>(desired: &Desired, observed: &'a Observed) -> Vec<Admiss
             let address = granted.or_else(|| refusal.as_ref().and(held_address(live?.1)));
             let mut manifest = manifest(desired, &name, service, address);
             let held = live.map_or(0, |(_, live)| port_count(live));
-            let applied = live
-                .and_then(|(_, live)| live.render.as_deref())
-                .unwrap_or_default();
+            let applied = live.map_or("", |(_, live)| live.render.as_deref().unwrap_or(""));
             let is_unchanged =
                 manifest.body["metadata"]["annotations"][RENDER] == applied.trim_end_matches(FIXED);
             // A mirror that keeps its address must stay in that address's pool.

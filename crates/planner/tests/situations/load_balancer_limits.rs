@@ -162,7 +162,11 @@ fn only_a_fixed_address_is_marked_for_pools_and_kube_vip() {
         let mut patch = ports(0..count);
         patch["spec"]["loadBalancerIP"] = json!(address);
         world.services_mut()[0] = service("web", &patch).unwrap();
-        let mirror = planned_mirror(&world).body;
+        // The simulator's load balancer assigns only host names.
+        let (name, mut observed) = (planned_mirror(&world).name, world.observe());
+        observed.services.get_mut(&name).unwrap().load_balancer = vec!["198.51.100.9".to_owned()];
+        let desired = Desired::parse(world.cluster().unwrap(), &Settings::default()).unwrap();
+        let mirror = Managed::Mirror(name).manifest(&desired, &observed).unwrap();
         let metadata = &mirror["metadata"];
         assert_eq!(
             metadata["labels"]["guestcluster.dev/fixed-address"] == "true",
