@@ -153,6 +153,8 @@ admission:
   operator: Enforce
   # Reserve for administrators the settings that affect other tenants: Enforce, Audit or Off.
   tenants: Enforce
+  # Warn of edits of a GuestCluster that destroy data.
+  warnings: true
   tenantLimits:
     # Highest value of a PriorityClass that a tenant may name. The default is just below that of
     # guest control planes.

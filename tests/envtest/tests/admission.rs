@@ -8,6 +8,7 @@
 
 mod classes;
 mod cluster;
+mod data_loss;
 mod generated_specs;
 mod ip_families;
 mod kubectl;

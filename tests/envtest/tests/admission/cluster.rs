@@ -165,6 +165,22 @@ impl User {
             .map_err(|error| error.to_string())
     }
 
+    /// Replaces an object as the administrator, and returns the result with its warnings.
+    pub async fn put(&self, path: &str, object: &Value) -> (Value, Vec<String>) {
+        let request = http::Request::put(path).header("Content-Type", "application/json");
+        let request = request
+            .body(object.to_string().into_bytes().into())
+            .unwrap();
+        let (head, body) = self.0.send(request).await.unwrap().into_parts();
+        let body: Value = serde_json::from_slice(&body.collect_bytes().await.unwrap()).unwrap();
+        assert!(head.status.is_success(), "{}", body["message"]);
+        let warnings = head.headers.get_all("Warning").iter();
+        (
+            body,
+            warnings.map(|w| w.to_str().unwrap().to_owned()).collect(),
+        )
+    }
+
     pub async fn dry_run(&self, path: &str, object: &Value) -> Response {
         self.send(
             "POST",
