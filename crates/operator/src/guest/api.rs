@@ -16,6 +16,7 @@ pub(crate) mod list;
 mod mtu;
 mod node_update;
 mod nodes;
+mod returning_pods;
 mod slim;
 mod upgrade;
 

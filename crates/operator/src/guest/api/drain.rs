@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use super::GuestApi;
 use super::list::Lister;
 use super::nodes::NodeFilter;
+use super::returning_pods;
 use super::slim::SlimNode;
 use crate::error::Error;
 use crate::json_pointer;
@@ -27,8 +28,8 @@ const ACTIVE_PODS: &str = "status.phase!=Succeeded,status.phase!=Failed";
 const PAGE_SIZE: u32 = 256;
 /// Marks the mirror of a static Pod, which only the kubelet can stop.
 const MIRROR_POD_ANNOTATION: &str = "kubernetes.io/config.mirror";
-/// Pods created after the drain began tolerate the cordon and would return after each eviction.
-/// This margin allows for the guest's clock.
+/// A Pod that was created this long after a drain began has evaded the cordon, whatever its spec. The
+/// margin allows for the guest's clock.
 const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(30);
 
 impl GuestApi<'_> {
@@ -53,10 +54,23 @@ impl GuestApi<'_> {
             let fetch = |params| async move {
                 let page = api.list_metadata(&params).await?;
                 let evictable = page.items.iter().filter(|pod| is_evictable(pod, cutoff));
-                Ok((evictable.map(guest_pod).collect(), page.metadata))
+                let pods = evictable.map(|pod| {
+                    (
+                        guest_pod(pod),
+                        returning_pods::may_be_one(&pod.metadata, since),
+                    )
+                });
+                Ok((pods.collect(), page.metadata))
             };
             let call = format!("list Pods on {name}");
-            found.insert(name.clone(), lister.list_all(&call, params, fetch).await?);
+            let mut pods = lister.list_all(&call, params.clone(), fetch).await?;
+            // Specs are large, and seldom needed.
+            if pods.iter().any(|(_, is_new)| *is_new) {
+                let fetch = |params| returning_pods::page(client, params);
+                let returning = lister.list_all(&call, params, fetch).await?;
+                pods.retain(|(pod, is_new)| !(*is_new && returning.contains(&pod.uid)));
+            }
+            found.insert(name.clone(), pods.into_iter().map(|(pod, _)| pod).collect());
         }
         Ok(found)
     }

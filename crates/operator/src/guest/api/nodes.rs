@@ -196,6 +196,40 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn drain_skips_pods_that_return() {
+        let client = client(|_| {
+            let pod = |name: &str, second: u8, toleration: Value| {
+                let owner = json!({ "apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "o", "uid": "o", "controller": true });
+                json!({ "spec": { "tolerations": [toleration] }, "metadata": {
+                    "name": name, "uid": name, "ownerReferences": [owner],
+                    "creationTimestamp": format!("2026-12-01T00:00:{second}Z"),
+                }})
+            };
+            let all = || json!({ "operator": "Exists" });
+            let usual = || json!({ "key": "node.kubernetes.io/not-ready", "operator": "Exists" });
+            let (mut pinned, mut bare) = (pod("pinned", 11, usual()), pod("bare", 11, all()));
+            pinned["metadata"]["managedFields"] =
+                json!([{ "fieldsV1": { "f:spec": { "f:nodeName": {} } } }]);
+            bare["metadata"]["ownerReferences"] = json!([]);
+            json!({ "metadata": {}, "items": [
+                pod("original", 10, all()), pod("returned", 11, all()), pod("just-scheduled", 11, usual()),
+                pinned, bare,
+            ]})
+        });
+        let node = GuestNode {
+            drained_since: "2026-12-01T00:00:11.5Z".parse().ok(),
+            ..GuestNode::default()
+        };
+        let (nodes, calls) = ([("n".to_owned(), node)].into(), calls());
+        let pods = guest(&client, &calls)
+            .pods_to_evict(&client, &nodes, &filter())
+            .await
+            .unwrap();
+        let names: Vec<_> = pods["n"].iter().map(|pod| pod.name.as_str()).collect();
+        assert_eq!(names, ["original", "just-scheduled", "bare"]);
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn lists_slow_guest_with_many_foreign_nodes() {
         let label = "x".repeat(1 << 20);
         let names = names(move |query| match query.matches('X').count() {
