@@ -290,6 +290,13 @@ pub struct PoolStatus {
     /// spec.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub drain_timeout_seconds: u32,
+    /// Number of machines that the pool should have.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub desired_replicas: Option<u32>,
+    /// The edit that shrank or removed the pool grew another, so its surplus workers go only as the
+    /// new ones become ready.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_other_pools: bool,
     /// The size that autoscaling has given the pool.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub autoscaling: Option<crate::autoscaler::AutoscalingStatus>,
@@ -332,6 +339,9 @@ pub struct MachineStatus {
     /// The progress of its eviction from its host, or why it cannot be evicted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub eviction: Option<MachineEviction>,
+    /// When its eviction began to wait for other workers, which it does for at most 10 minutes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub eviction_held_since: Option<Time>,
     /// Node settings that did not take effect, such as failed `postKubeadmCommands`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap_warning: Option<String>,

@@ -2,6 +2,7 @@
 //!
 //! This layer is read-only: it plans no actions.
 
+pub(crate) mod availability;
 pub(crate) mod backends;
 pub(crate) mod backup;
 pub(crate) mod baking;

@@ -12,6 +12,7 @@ use guestcluster_bootstrap::console;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
+use crate::facts::availability::{self, handover};
 use crate::facts::kept_address;
 use crate::facts::machines::{MachineView, Phase, machines};
 use crate::facts::ordinals::Ordinals;
@@ -224,6 +225,13 @@ impl Pools<'_> {
         let ready = members.iter().filter(|m| m.phase() == Phase::Ready).count();
         let reserved_machines = self.reserved_machines(name, &members);
         let replicas = count(members.len());
+        let (desired_replicas, awaits_other_pools) = handover::record(
+            self.desired,
+            self.ordinals.previous,
+            self.ordinals.machines,
+            self.mode,
+            name,
+        );
         let (repairs, last_repair) = self.remediations(name);
         let machines = members.into_iter().map(|machine| self.machine(machine));
         let machines: Vec<_> = machines.chain(reserved_machines).collect();
@@ -244,6 +252,8 @@ impl Pools<'_> {
                 name,
                 self.mode,
             ),
+            desired_replicas,
+            awaits_other_pools,
             drain_timeout_seconds: self.drain_timeout_seconds(name, !machines.is_empty()),
             machines,
         }
@@ -330,6 +340,13 @@ impl Pools<'_> {
                 .or_else(|| previous?.bootstrap_warning.clone()),
             phase: machine.phase().as_str().to_owned(),
             eviction: self.plan.evictions.get(&machine.name).cloned(),
+            eviction_held_since: availability::held_since(
+                machine,
+                self.ordinals.seen,
+                self.plan,
+                self.now,
+            )
+            .map(Time),
             leaving: leaving.map(|reason| reason.as_str().to_owned()),
             // After a pause or a resume, a machine gets its full time to recover.
             unhealthy_since: machine

@@ -7,6 +7,7 @@ mod addons;
 mod addresses;
 mod attachments;
 mod autoscaling;
+mod availability;
 mod backups;
 mod baking;
 mod capacity;

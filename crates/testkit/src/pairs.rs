@@ -6,7 +6,8 @@
 //! 4. An edit that its class rejects creates no machine.
 //! 5. The conditions are true, and name a cause for every wait.
 //!
-//! The simulator's own invariants are checked at every action as well.
+//! The simulator's own invariants, such as the workers' availability budget, are checked at every
+//! action as well.
 
 mod operation;
 

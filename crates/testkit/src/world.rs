@@ -16,6 +16,7 @@ mod edits;
 mod fingerprint;
 mod guest;
 mod invariants;
+mod kubelets;
 mod kubevirt;
 mod live_migration;
 mod load_balancers;
@@ -115,6 +116,7 @@ pub struct World {
     retained: BTreeMap<String, BTreeMap<String, String>>,
     machines: BTreeMap<String, Machine>,
     guest: Guest,
+    kubelets: kubelets::Kubelets,
     restores: restore::Restores,
     bakes: baking::Bakes,
     class: Option<Arc<guestcluster_api::GuestClusterClass>>,
@@ -165,6 +167,7 @@ impl World {
             retained: BTreeMap::new(),
             machines: BTreeMap::new(),
             guest: Guest::default(),
+            kubelets: kubelets::Kubelets::default(),
             restores: restore::Restores::default(),
             class: None,
             bakes: baking::Bakes::default(),
@@ -200,7 +203,9 @@ impl World {
     /// Edits the GuestCluster and increments its generation.
     pub fn edit(&mut self, edit: impl FnOnce(&mut GuestCluster)) {
         if let Some(cluster) = &mut self.cluster {
+            let before = cluster.spec.workers.clone();
             edit(cluster);
+            self.invariants.workers.note_edit(&before, cluster);
             let generation = cluster.metadata.generation.unwrap_or_default();
             cluster.metadata.generation = Some(generation + 1);
         }

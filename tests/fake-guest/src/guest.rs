@@ -177,6 +177,19 @@ impl Guest {
             });
     }
 
+    /// Writes the first status of a kubelet that has started. Until then, the Node keeps that of the
+    /// previous boot. Later heartbeats only renew the Lease.
+    pub(crate) fn report_boot(&mut self, name: &str, boot_id: &str) {
+        let key = format!("{NODES}{name}");
+        let is_stale = |node: &Value| node["status"]["nodeInfo"]["bootID"] != boot_id;
+        if self.objects.get(&key).is_some_and(is_stale) {
+            self.objects.update(&key, |node| {
+                node["status"]["nodeInfo"]["bootID"] = json!(boot_id);
+                node["status"]["conditions"][0]["lastHeartbeatTime"] = json!(now().to_string());
+            });
+        }
+    }
+
     /// Updates Node readiness, deletes expired tokens and orphaned Pods, and runs kubeadm's add-ons.
     pub fn run_controllers(&mut self, grace: Duration) {
         let network = "/apis/apps/v1/namespaces/kube-flannel/daemonsets/kube-flannel";
@@ -185,9 +198,12 @@ impl Guest {
         self.heartbeats
             .retain(|_, heartbeat| last_sync.duration_since(*heartbeat) < grace);
         for name in self.nodes() {
-            let ready = connected && self.heartbeats.contains_key(&name);
+            let heartbeat = self.heartbeats.get(&name);
+            let ready = connected && heartbeat.is_some();
+            // Only a kubelet that runs can make its Node ready.
+            let can_change = !ready || heartbeat == Some(&last_sync);
             self.objects.update(&format!("{NODES}{name}"), |node| {
-                if is_ready(node) != ready {
+                if can_change && is_ready(node) != ready {
                     node["status"]["conditions"] = json!([condition(ready)]);
                     taint(node, NOT_READY, !ready);
                 }
@@ -283,7 +299,7 @@ fn condition(ready: bool) -> Value {
         ("False", "KubeletNotReady")
     };
     json!({ "type": "Ready", "status": status, "reason": reason,
-        "lastTransitionTime": now().to_string() })
+        "lastTransitionTime": now().to_string(), "lastHeartbeatTime": now().to_string() })
 }
 
 fn is_ready(node: &Value) -> bool {

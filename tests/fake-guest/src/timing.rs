@@ -38,7 +38,7 @@ impl Timing {
         boot: Duration::from_secs(5),
         step: Duration::from_secs(2),
         restart: Duration::from_secs(6),
-        grace: Duration::from_secs(40),
+        grace: Duration::from_secs(50),
         etcd: EtcdTiming {
             election: Duration::from_secs(1),
             health: Duration::from_secs(5),

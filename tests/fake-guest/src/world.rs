@@ -339,15 +339,16 @@ impl World {
             run.is_some_and(|run| !run.partitioned && run.up_at <= now)
                 && self.booted(key).is_some_and(is_accepted)
         });
-        let alive: Vec<String> = alive.map(|key| key.1.clone()).collect();
+        let alive: Vec<&Key> = alive.collect();
         if let Some(guest) = self.guests.get_mut(&id) {
             guest.last_sync = now;
             for ca in &cas {
                 guest.publish_client_ca(ca);
             }
-            guest
-                .heartbeats
-                .extend(alive.into_iter().map(|name| (name, now)));
+            for key in alive {
+                guest.report_boot(&key.1, &self.running[key].vmi_uid);
+                guest.heartbeats.insert(key.1.clone(), now);
+            }
             guest.run_controllers(self.timing.grace);
         }
     }

@@ -66,6 +66,7 @@ struct Serialized {
     #[schemars(schema_with = "count_or_percent")]
     max_surge: IntOrString,
     /// Machines that may be missing from `replicas`: a number, or a percentage (rounded down).
+    /// As many are drained at once, but at least one.
     #[serde(default)]
     #[schemars(schema_with = "count_or_percent")]
     max_unavailable: IntOrString,

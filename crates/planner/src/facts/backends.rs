@@ -173,9 +173,7 @@ fn tier(
         return is_backend.then_some(Tier::Unready);
     }
     let is_stopping = withdrawn.contains(&machine.name)
-        || machine
-            .node
-            .is_some_and(|node| node.drained_since.is_some())
+        || machine.is_drained()
         || machine.is_leaving()
         || context.is_migrating(machine);
     Some(if is_stopping && is_backend {

@@ -13,6 +13,7 @@
 mod assemble;
 mod problem;
 mod start;
+mod usable;
 
 use guestcluster_api::labels::Role;
 use guestcluster_api::status::{GuestClusterStatus, MachineStatus};
@@ -280,6 +281,7 @@ impl MachineView<'_> {
             && !self.is_cut_off
             && !self.waits_for_host
             && !self.waits_to_start
+            && !self.awaits_kubelet()
             && self.pause().is_none();
         (self.phase() == Phase::Unhealthy && is_at_fault)
             .then(|| since.map_or(now, |since| since.0))
@@ -318,7 +320,7 @@ impl MachineView<'_> {
         let is_api_ready = self.vm.is_some_and(|vm| vm.ready) && !is_etcd_unhealthy;
         let probe = self.role == Role::Worker || is_api_ready;
         match self.node {
-            Some(node) => node.ready && probe,
+            Some(node) => node.ready && probe && !self.awaits_kubelet(),
             None if self.asked => false,
             // The guest was not probed. Keep the last status while the readiness probe agrees.
             None => probe && self.was_in(&[Phase::Ready]),

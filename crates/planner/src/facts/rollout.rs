@@ -217,6 +217,7 @@ fn choose_strategy(
     target.deletes_first = pool.role == Role::Worker && target.max_unavailable > 0;
     target.surge = existing.saturating_sub(target.replicas).min(max_surge);
     if target.surge > 0 {
+        target.surge += usize::from(target.surge < max_surge && may_refill(context, pool));
         return SURGE.to_owned();
     }
     // The free host is needed for a missing machine, and the pool is already short.
@@ -228,6 +229,9 @@ fn choose_strategy(
     let exceeded = admitted.clone().err();
     if exceeded.is_some() && quota::is_being_released(context) {
         return "waiting for a removed machine to free its ResourceQuota".to_owned();
+    }
+    if matches!(fit, Rollout::Neither { .. }) && drains_during_shutdown(context, pool) {
+        return "waiting for a removed machine to free its host".to_owned();
     }
     let too_large = quota::replacement_shortfall(&context.observed.infra, pool, &outdated.name);
     if let Some(cause) = too_large {
@@ -265,6 +269,21 @@ fn choose_strategy(
     target.deletes_first = false;
     target.is_stuck = fits_in_place;
     format!("the rollout is blocked because {cause}. {advice}")
+}
+
+/// On full hosts, nothing fits until a removed machine has stopped. That must not cancel other drains.
+fn drains_during_shutdown(context: &Context<'_>, pool: &Pool) -> bool {
+    let mut members = context.members(&pool.name).into_iter();
+    pool.max_unavailable > 1
+        && quota::is_being_released(context)
+        && members.any(|m| m.is_drained() && m.removal_reason().is_some())
+}
+
+/// Parallel drains free several places at once, for which there is only one standby.
+fn may_refill(context: &Context<'_>, pool: &Pool) -> bool {
+    pool.max_unavailable > 1
+        && manifests::spread::required_key(pool).is_none()
+        && super::standby::has_spare_room(context, pool)
 }
 
 /// Returns how many replicas the eligible hosts can run, but never fewer than exist. The control

@@ -115,13 +115,14 @@ fn members(context: &Context<'_>, pool: &Pool, except: &str) -> Vec<Member> {
         .collect()
 }
 
-/// Counts the pool's machines in the domain of this one.
+/// Counts those of the pool's machines in the domain of this one that are not about to be removed.
 pub(crate) fn crowding(context: &Context<'_>, pool: &Pool, machine: &MachineView<'_>) -> usize {
     domain(context, pool, machine).map_or(0, |own| {
-        members(context, pool, "")
-            .iter()
-            .filter(|(other, _)| *other == own)
-            .count()
+        let mut machines = context.active_machines(&pool.name);
+        machines.retain(|m| {
+            m.removal_reason().is_none() && domain(context, pool, m).as_ref() == Some(&own)
+        });
+        machines.len()
     })
 }
 

@@ -1,8 +1,8 @@
 //! Evicts, remediates, replaces and scales down machines that have joined.
 //!
 //! Invariants:
-//! 1. At most one control-plane machine and one worker are selected, and only one of them is taken
-//!    down at a time.
+//! 1. At most one control-plane machine is selected, and as many workers as their availability budget
+//!    allows. A plan takes only one of them down.
 //! 2. Status records a removal before it starts. It can be cancelled until the etcd member is
 //!    removed or the VM is deleted.
 //! 3. A control-plane machine is disrupted only if the guest and etcd are reachable and quorum
@@ -28,6 +28,7 @@ mod remediation;
 mod selection;
 mod sequence;
 mod traffic;
+mod workers;
 
 use std::collections::BTreeMap;
 
@@ -70,7 +71,11 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
         .collect();
     let mut selected = Vec::new();
     for role in [Role::ControlPlane, Role::Worker] {
-        if let Some(disruption) = selection::next_disruption(context, plan, role) {
+        let disruptions = match role {
+            Role::ControlPlane => Vec::from_iter(selection::next_member(context, plan)),
+            Role::Worker => workers::select(context, plan),
+        };
+        for disruption in disruptions {
             if !disruption.reason.is_temporary() {
                 removals.insert(disruption.machine.name.clone(), disruption.reason);
             }
@@ -99,7 +104,18 @@ pub(crate) fn next_removal<'c, 'a>(
     context: &'c Context<'a>,
     role: Role,
 ) -> Option<(&'c MachineView<'a>, DisruptionReason)> {
-    selection::next_planned(context, role).map(|next| (next.machine, next.reason))
+    let next = match role {
+        Role::ControlPlane => selection::next_planned_member(context),
+        Role::Worker => workers::next_planned(context, &mut PlanBuilder::default()),
+    };
+    next.map(|next| (next.machine, next.reason))
+}
+
+/// Describes the removals of workers that wait for another pool.
+pub(crate) fn held_removals(context: &Context<'_>) -> impl Iterator<Item = String> {
+    let mut plan = PlanBuilder::default();
+    workers::next_planned(context, &mut plan);
+    plan.inner.holds.into_iter().map(|blocker| blocker.message)
 }
 
 /// Returns the machines of `role` that may be disrupted.
@@ -120,9 +136,7 @@ fn is_disruptable(machine: &MachineView<'_>) -> bool {
 /// Returns whether the machine's disruption is already in progress.
 pub(crate) fn has_started(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
     let launcher = machine.instance.and_then(|i| i.launcher.as_ref());
-    machine
-        .node
-        .is_some_and(|node| node.drained_since.is_some())
+    machine.is_drained()
         || launcher.is_some_and(|pod| pod.out_since.is_some())
         || context.is_migrating(machine)
 }
@@ -157,7 +171,7 @@ fn return_to_service(context: &Context<'_>, plan: &mut PlanBuilder, machine: &Ma
     let guest = context.observed.guest.known();
     if let (Some(node), Some(_), false) = (machine.node, guest, is_evicting)
         && node.drained_since.is_some()
-        && machine.phase() == Phase::Ready
+        && machine.is_up()
     {
         plan.push(Action::SetDrain {
             node: machine.name.clone(),

@@ -238,6 +238,9 @@ pub(crate) fn create_machine(
     if machine.is_some_and(|machine| storage::delete_outdated_disks(context, plan, pool, machine)) {
         return;
     }
+    if !has_user_data && scale::waits_for_shutdown(context, plan, pool) {
+        return;
+    }
     let domain = match machine.filter(|_| has_user_data) {
         Some(machine) => machine.failure_domain().map(str::to_owned),
         None => spread::assign(context, pool, name, &plan.failure_domains(&pool.name)),

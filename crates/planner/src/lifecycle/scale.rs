@@ -9,8 +9,9 @@ use super::PlanBuilder;
 use crate::facts::machines::{MachineView, Phase};
 use crate::facts::preflight::host_refusals;
 use crate::facts::{Context, capacity, count, rollout};
-use crate::model::action::Plan;
+use crate::model::action::{Action, Blocker, Plan};
 use crate::model::desired::Pool;
+use crate::model::disruption::DisruptionReason;
 use crate::model::restore;
 
 /// Other workloads change host usage without triggering a reconcile.
@@ -61,6 +62,44 @@ pub(crate) fn waits_for_control_plane(
             pool.name, context.desired.version
         ),
     );
+    true
+}
+
+/// With `maxSurge: 0`, a removed machine keeps its place until its VMI has stopped.
+pub(super) fn waits_for_shutdown(
+    context: &Context<'_>,
+    plan: &mut PlanBuilder,
+    pool: &Pool,
+) -> bool {
+    if pool.max_surge > 0 {
+        return false;
+    }
+    let has_place = |m: &&MachineView<'_>| {
+        m.pool == pool.name
+            && if m.is_leaving() {
+                !m.is_lost() && !m.host_is_dead
+            } else {
+                m.user_data.is_some() || m.adopted
+            }
+    };
+    let placed = || context.machines.values().filter(has_place);
+    let is_planned =
+        |a: &&Action| matches!(a, Action::WriteUserData(data) if data.pool == pool.name);
+    let taken = placed().count() + plan.inner.actions.iter().filter(is_planned).count();
+    let Some(old) = placed()
+        .find(|m| m.is_leaving())
+        .filter(|_| count(taken) >= pool.replicas)
+    else {
+        return false;
+    };
+    let reason = old
+        .removal_reason()
+        .map_or(Reason::Provisioning, DisruptionReason::reason);
+    let message = format!(
+        "A new machine is waiting for {} to shut down, because maxSurge is 0",
+        old.name
+    );
+    plan.block_once(Blocker::wait(reason, message));
     true
 }
 

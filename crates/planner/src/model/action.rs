@@ -47,6 +47,8 @@ pub struct Plan {
     pub departures: Option<BTreeMap<String, DisruptionReason>>,
     /// Machines that are being evicted, or cannot be.
     pub evictions: BTreeMap<String, guestcluster_api::status::MachineEviction>,
+    /// Workers whose eviction waits for the availability budget.
+    pub held_evictions: Vec<String>,
 }
 
 /// When to reconcile again.

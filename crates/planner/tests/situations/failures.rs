@@ -129,6 +129,7 @@ fn reports_host_failure() {
     world.step(Step::KillHost(0));
     world.advance(5);
     world.reconcile(ReconcileFault::None);
+    until(&mut world, |world| world.status().workers[0].ready == 0);
     assert_plan!("host_down", world);
 }
 

@@ -25,6 +25,22 @@ fn resume(world: &mut World) {
 }
 
 #[test]
+fn resume_does_not_wait_for_the_deleted_vm_of_a_removed_pool() {
+    let mut world = settled(prod().build());
+    hibernate(&mut world);
+    world.delete_vm("prod-general-1");
+    // The new pool waits for the upgrade, and that for the resume.
+    for step in [
+        Step::RenamePool(true),
+        Step::Upgrade(4),
+        Step::Hibernate(false),
+    ] {
+        world.step(step);
+    }
+    assert!(world.run_until_settled(MAX_TICKS), "{}", world.log());
+}
+
+#[test]
 fn keeps_every_object_but_the_vmis() {
     let mut world = settled(prod().build());
     let objects = world.object_names();

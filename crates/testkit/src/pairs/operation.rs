@@ -39,6 +39,10 @@ operations! {
     ScaleUp: [Step::AddWorker], undo [];
     /// A pool loses a worker.
     ScaleDown: [Step::RemoveWorker], undo [Step::AddWorker];
+    /// A pool goes while another comes.
+    RenamePool: [Step::RenamePool(true)], undo [Step::RenamePool(false)];
+    /// Workers are deleted before they are replaced, two at a time.
+    DeleteFirst: [Step::ReplaceWorkers(0, 2)], undo [];
     /// Kubernetes is upgraded.
     Upgrade: [Step::Upgrade(4)], undo [];
     /// The machines move to an image that the operator bakes.
@@ -114,10 +118,12 @@ impl Operation {
     /// if it stays.
     pub(super) const fn deletes(self) -> usize {
         match self {
-            Self::Upgrade | Self::Bake | Self::VerifyKubelets | Self::Rotate => {
-                super::WORKERS.len()
-            }
-            Self::ScaleDown | Self::Hang => 1,
+            Self::Upgrade
+            | Self::Bake
+            | Self::VerifyKubelets
+            | Self::Rotate
+            | Self::DeleteFirst => super::WORKERS.len(),
+            Self::ScaleDown | Self::Hang | Self::RenamePool => 1,
             _ => 0,
         }
     }

@@ -13,7 +13,7 @@ use super::World;
 
 const CLASS: &str = "standard";
 /// Everything that steps edit.
-const OVERRIDES: [&str; 11] = [
+const OVERRIDES: [&str; 12] = [
     "addons",
     "capacityPolicy",
     "security",
@@ -25,6 +25,7 @@ const OVERRIDES: [&str; 11] = [
     "volumes",
     "workers[].autoscaling",
     "workers[].machine",
+    "workers[].rollout",
 ];
 
 impl World {

@@ -132,6 +132,18 @@ fn edit(spec: &mut GuestClusterSpec, step: Step) {
         Step::Rename(number) => {
             spec.control_plane.endpoint.host = Some(format!("api-{number}.example.com"));
         }
+        Step::RenamePool(is_renamed) => {
+            for pool in pools.take(1) {
+                pool.name = String::from(if is_renamed { "renamed" } else { "general" });
+            }
+        }
+        Step::ReplaceWorkers(surge, unavailable) => {
+            for pool in pools {
+                pool.machine.cpu = 1 + pool.machine.cpu % 2;
+                pool.rollout.max_surge = surge.into();
+                pool.rollout.max_unavailable = unavailable.into();
+            }
+        }
         Step::Upgrade(patch) => spec.version = format!("v1.36.{patch}").max(spec.version.clone()),
         Step::Autoscaling(is_on) => {
             for pool in pools.filter(|pool| pool.name == ELASTIC_POOL) {

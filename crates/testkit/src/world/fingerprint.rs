@@ -49,6 +49,7 @@ impl World {
         self.write_spec_and_status(&mut hasher);
         self.write_objects(&mut hasher);
         self.write_guest(&mut hasher);
+        self.write_kubelets(&mut hasher);
         self.write_restore(&mut hasher);
         self.bakes.hash(&mut hasher);
         self.invariants.hash(&mut hasher);

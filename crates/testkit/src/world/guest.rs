@@ -152,6 +152,9 @@ impl World {
                 machine.console.push(line.to_owned());
             }
         }
+        if role_of(name) == Role::Worker {
+            self.start_kubelet(name, stage >= Stage::Node);
+        }
         self.record(format!("{name} powers on at stage {stage:?}"));
     }
 
@@ -278,6 +281,8 @@ impl World {
             self.update_nodes();
             let now = self.now;
             self.guest.tokens.retain(|_, expiry| *expiry > now);
+        } else {
+            self.stop_node_controller();
         }
     }
 
@@ -292,12 +297,15 @@ impl World {
         let network = custom_cni || self.guest.cni.is_some();
         let names: Vec<String> = self.guest.nodes.keys().cloned().collect();
         for name in names {
-            let is_lost = self.is_adopted(&name)
-                && role_of(&name) == Role::ControlPlane
-                && !self.serves(&name);
-            let ready = self.powered(&name) && network && !is_lost;
+            let is_healthy = network && !self.broken_nodes.contains(&name);
+            if role_of(&name) == Role::Worker {
+                self.update_worker_node(&name, is_healthy);
+                continue;
+            }
+            let is_lost = self.is_adopted(&name) && !self.serves(&name);
+            let ready = self.powered(&name) && is_healthy && !is_lost;
             if let Some(node) = self.guest.nodes.get_mut(&name) {
-                node.ready = ready && !self.broken_nodes.contains(&name);
+                node.ready = ready;
             }
         }
     }

@@ -1,5 +1,6 @@
 //! Safety invariants, checked at every plan and action.
 
+mod availability;
 mod disruption;
 mod eviction;
 
@@ -30,6 +31,7 @@ pub(super) struct Invariants {
     removed: BTreeSet<String>,
     /// Control-plane machines that the operator has taken down.
     down: BTreeSet<String>,
+    pub(super) workers: availability::History,
     violations: Vec<String>,
 }
 

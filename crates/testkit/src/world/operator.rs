@@ -69,6 +69,7 @@ impl Executor for Run<'_> {
         }
         if takes_effect {
             world.check_action(self.desired, self.observed, action);
+            world.check_availability(self.desired, self.status, action);
             let before = world.has_quorum();
             result = world.act(action, self.status);
             world.check_quorum(before, action);
@@ -90,6 +91,7 @@ impl World {
         let previous = cluster.status.clone().unwrap_or_default();
         let (desired, errors) = Desired::parse_partial(&cluster, &self.settings());
         let observed = self.view(fault);
+        self.note_evictions();
         let decide = || decide(&cluster, (&desired, errors.as_ref()), &observed, self.now);
         let (plan, mut status) = decide();
         // Exhaustive searches leave this to the random histories.
@@ -119,6 +121,7 @@ impl World {
         // In single-step mode, observations are explicit transitions.
         let observes = !self.is_single_step();
         self.last_observed = observes.then(|| Arc::new(self.observe()));
+        self.note_workers(observes);
         plan
     }
 
@@ -431,7 +434,10 @@ impl World {
             ReconcileFault::StaleAll => Observed::clone(old),
             ReconcileFault::StaleProbes if known => with_probes(fresh, old),
             _ if tolerated => with_probes(fresh, old),
-            _ => fresh,
+            _ => {
+                self.note_workers(false);
+                fresh
+            }
         }
     }
 }

@@ -54,6 +54,10 @@ pub enum Step {
     Scale(i32),
     /// A user removes a worker from each pool.
     RemoveWorker,
+    /// A user renames the first pool, or reverts that.
+    RenamePool(bool),
+    /// A user changes every pool's machines, with this `maxSurge` and `maxUnavailable`.
+    ReplaceWorkers(u8, u8),
     /// A user upgrades to this patch version.
     Upgrade(u8),
     /// A user changes the endpoint's hostname.
@@ -132,5 +136,5 @@ names! {
     DeleteVm AddWorker Scale RemoveWorker Upgrade Rename Hibernate Revoke Rotate Drain Uncordon
     StartMaintenance EndMaintenance Freeze Pause Backup Restore CancelRestore Orphan LoseStatus
     ReplaceCa AddClass LimitQuota Autoscaling Autoscale BreakStorageClass BreakBootstrap BreakSpec
-    Inject DeleteSnapshotService RemoveImage VerifyKubelets
+    Inject DeleteSnapshotService RemoveImage VerifyKubelets RenamePool ReplaceWorkers
 }

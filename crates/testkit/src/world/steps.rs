@@ -44,6 +44,8 @@ impl World {
             }
             Step::AddWorker
             | Step::RemoveWorker
+            | Step::RenamePool(_)
+            | Step::ReplaceWorkers(..)
             | Step::Scale(_)
             | Step::Upgrade(_)
             | Step::Hibernate(_)

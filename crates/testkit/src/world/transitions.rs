@@ -113,6 +113,7 @@ impl World {
         self.rng = Rng::Disabled;
         self.log.clear();
         self.last_observed = None;
+        self.note_workers(false);
         self.propagate();
         self
     }

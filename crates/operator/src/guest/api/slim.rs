@@ -71,6 +71,8 @@ struct SlimCondition {
     reason: String,
     #[serde(default)]
     message: String,
+    #[serde(default, rename = "lastHeartbeatTime")]
+    last_heartbeat: Option<String>,
 }
 
 #[derive(Serialize, Deserialize, Clone, Debug, Default)]
@@ -114,6 +116,7 @@ pub(super) fn guest_node(node: SlimNode) -> GuestNode {
         provider_id: node.spec.provider_id,
         uid: node.metadata.uid.unwrap_or_default(),
         trouble: ready_condition.filter(|_| !ready).map(not_ready_message),
+        last_heartbeat: ready_condition.and_then(|c| c.last_heartbeat.as_ref()?.parse().ok()),
         ready,
         kubelet_version: node.status.node_info.kubelet_version,
         ephemeral_storage: node.status.capacity.ephemeral_storage.parse().ok(),
@@ -233,7 +236,7 @@ mod tests {
                 "providerID": "kubevirt://a-cp-1",
             },
             "status": {
-                "conditions": [{ "type": "Ready", "status": "True" }],
+                "conditions": [{ "type": "Ready", "status": "True", "lastHeartbeatTime": "2026-12-01T00:01:00Z" }],
                 "nodeInfo": { "kubeletVersion": "v1.36.3" },
                 "capacity": { "cpu": "4", "ephemeral-storage": "8388608Ki" },
             },
@@ -251,6 +254,7 @@ mod tests {
                 full_taints: ["t=:NoSchedule".to_owned()].into(),
                 unschedulable: true,
                 drained_since: "2026-12-01T00:00:00Z".parse().ok(),
+                last_heartbeat: "2026-12-01T00:01:00Z".parse().ok(),
                 provider_id: Some("kubevirt://a-cp-1".to_owned()),
                 ..GuestNode::default()
             }

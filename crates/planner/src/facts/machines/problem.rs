@@ -39,6 +39,9 @@ impl MachineView<'_> {
             .or_else(|| self.exited_component())
             .or_else(|| self.overdue_wait())
             .or_else(|| self.node.and_then(|node| node.trouble.as_deref()))
+            .or(self
+                .awaits_kubelet()
+                .then_some("its kubelet has not reported since the restart"))
             .or_else(|| self.console.iter().find_map(|line| console::warning(line)))
             .or(self
                 .never_started

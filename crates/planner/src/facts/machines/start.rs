@@ -54,9 +54,11 @@ impl MachineView<'_> {
         observed.infra.hosts.iter().any(is_possible)
     }
 
-    /// Returns whether a resume still waits for the machine.
-    pub(crate) fn is_starting(&self) -> bool {
+    /// Returns whether a resume still waits for the machine. Nothing recreates the deleted VM of a
+    /// removed pool.
+    pub(crate) fn is_starting(&self, desired: &Desired) -> bool {
         matches!(self.phase(), Phase::Joined | Phase::Unhealthy)
+            && (self.vm.is_some() || desired.pool(&self.pool).is_some())
     }
 
     pub(crate) fn is_crash_looping(&self) -> bool {

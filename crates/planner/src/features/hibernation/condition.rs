@@ -146,7 +146,7 @@ fn hibernated(facts: &Facts<'_>, previous: &[Condition], is_ready: bool) -> Verd
     });
     let starting = || {
         let machines = facts.machines.values();
-        machines.filter(|m| m.is_starting())
+        machines.filter(|m| m.is_starting(facts.desired))
     };
     if !is_stopped && (!was_stopped || is_ready || starting().next().is_none()) {
         return no(Reason::NotHibernated, "The guest is not hibernated");

@@ -1,8 +1,10 @@
 //! Selects the next machine to evict, remediate or replace.
 
 use guestcluster_api::labels::Role;
+use guestcluster_api::names;
 
 use super::{Disruption, colocation, disruptable, has_started, is_disruptable, remediation};
+use crate::facts::availability::Budget;
 use crate::facts::eviction::{self, is_displaced};
 use crate::facts::machines::{MachineView, Phase};
 use crate::facts::{Context, quorum, removal, spread};
@@ -10,12 +12,9 @@ use crate::lifecycle::{PlanBuilder, turns};
 use crate::model::desired::Pool;
 use crate::model::disruption::DisruptionReason;
 
-/// Selects the next machine of `role` to disrupt.
-///
-/// The priority is: irreversible removals, unwanted machines that wait to join, remediation, eviction,
-/// co-location, then rollout and scale-down. Remediation precedes eviction because an eviction waits for
-/// the other machines to be healthy.
-pub(super) fn next_disruption<'c, 'a>(
+/// Selects what precedes all voluntary disruptions: an irreversible removal, an unwanted machine that
+/// waits to join, or a remediation. An eviction waits for the other machines to be healthy.
+pub(super) fn next_urgent<'c, 'a>(
     context: &'c Context<'a>,
     plan: &mut PlanBuilder,
     role: Role,
@@ -33,14 +32,26 @@ pub(super) fn next_disruption<'c, 'a>(
     if let Some(disruption) = disruptable(context, role).find_map(unwanted) {
         return Some(disruption);
     }
-    let may_replace = context.may_replace();
-    if may_replace && let Some(disruption) = remediation::next_remediation(context, plan, role) {
+    context
+        .may_replace()
+        .then(|| remediation::next_remediation(context, plan, role))?
+}
+
+/// Selects the next control-plane machine. The priority is: urgent removals, eviction, co-location,
+/// then rollout and scale-down.
+pub(super) fn next_member<'c, 'a>(
+    context: &'c Context<'a>,
+    plan: &mut PlanBuilder,
+) -> Option<Disruption<'c, 'a>> {
+    let role = Role::ControlPlane;
+    if let Some(disruption) = next_urgent(context, plan, role) {
         return Some(disruption);
     }
-    let is_reachable = context.observed.guest.known().is_some()
-        && (role == Role::Worker || context.observed.etcd.known().is_some());
+    let may_replace = context.may_replace();
+    let is_reachable =
+        context.observed.guest.known().is_some() && context.observed.etcd.known().is_some();
     let planned = (may_replace && is_reachable)
-        .then(|| next_planned(context, role))
+        .then(|| next_planned_member(context))
         .flatten();
     let evicted = disruptable(context, role).filter(|m| is_evicted(context, m));
     let evicted = evicted.min_by_key(|m| (!has_started(context, m), &m.name));
@@ -64,34 +75,39 @@ pub(super) fn is_evicted(context: &Context<'_>, machine: &MachineView<'_>) -> bo
     machine.live_vmi().is_some() && can_restart && eviction::must_leave_host(context, machine)
 }
 
-/// Selects a surplus or outdated machine.
-pub(super) fn next_planned<'c, 'a>(
-    context: &'c Context<'a>,
-    role: Role,
-) -> Option<Disruption<'c, 'a>> {
-    for pool in context.desired.pools.iter().filter(|p| p.role == role) {
-        if let Some(disruption) = next_in_pool(context, pool) {
-            return Some(disruption);
-        }
-    }
-    let in_deleted_pool = |m: &&MachineView<'_>| {
-        m.role == role
-            && context.desired.pool(&m.pool).is_none()
-            && is_removable(context, m, DisruptionReason::Surplus)
-    };
-    let remaining: Vec<_> = context.machines.values().filter(in_deleted_pool).collect();
-    let machine = pick_for_removal(&remaining, |_| ())?;
-    Some(Disruption {
-        machine,
-        reason: DisruptionReason::Surplus,
-    })
+pub(super) fn next_planned_member<'c, 'a>(context: &'c Context<'a>) -> Option<Disruption<'c, 'a>> {
+    next_planned(context, names::CONTROL_PLANE_POOL, None)
 }
 
-fn next_in_pool<'c, 'a>(context: &'c Context<'a>, pool: &Pool) -> Option<Disruption<'c, 'a>> {
+/// Selects a pool's next surplus or outdated machine, besides the workers that `budget` has taken.
+pub(super) fn next_planned<'c, 'a>(
+    context: &'c Context<'a>,
+    pool: &str,
+    budget: Option<&Budget<'_, '_>>,
+) -> Option<Disruption<'c, 'a>> {
+    let mut machines = context.members(pool);
+    machines.retain(|m| budget.is_none_or(|budget| !budget.is_removed(m)));
+    let size = machines.len();
+    machines.retain(|m| budget.is_none_or(|budget| !budget.is_taken(m)));
+    if let Some(pool) = context.desired.pool(pool) {
+        return next_in_pool(context, pool, &machines, size);
+    }
+    let reason = DisruptionReason::Surplus;
+    machines.retain(|m| is_removable(context, m, reason));
+    let machine = pick_for_removal(&machines, reason, |m| !is_displaced(context, m))?;
+    Some(Disruption { machine, reason })
+}
+
+/// Selects one of `machines`, from a pool that has `size` left.
+fn next_in_pool<'c, 'a>(
+    context: &'c Context<'a>,
+    pool: &Pool,
+    machines: &[&'c MachineView<'a>],
+    size: usize,
+) -> Option<Disruption<'c, 'a>> {
     let target = context.rollout(pool);
-    let machines = context.members(&pool.name);
     let outdated = |m: &MachineView<'_>| context.is_outdated(m);
-    let excess = machines.len().saturating_sub(target.replicas);
+    let excess = size.saturating_sub(target.replicas);
     let reason = match (excess, target.outdated) {
         (0, 0) => return None,
         (excess, outdated) if outdated == 0 || excess > target.surge => DisruptionReason::Surplus,
@@ -118,7 +134,7 @@ fn next_in_pool<'c, 'a>(context: &'c Context<'a>, pool: &Pool) -> Option<Disrupt
         let first = candidates.iter().map(|m| preference(m)).min();
         candidates.retain(|m| m.removal_reason().is_some() || Some(preference(m)) == first);
     }
-    let machine = pick_for_removal(&candidates, |m| {
+    let machine = pick_for_removal(&candidates, reason, |m| {
         let crowding = std::cmp::Reverse(spread::crowding(context, pool, m));
         (
             !is_displaced(context, m),
@@ -131,20 +147,7 @@ fn next_in_pool<'c, 'a>(context: &'c Context<'a>, pool: &Pool) -> Option<Disrupt
         DisruptionReason::Outdated if is_displaced(context, machine) => DisruptionReason::Displaced,
         reason => reason,
     };
-    let is_ready = |m: &&&MachineView<'_>| m.phase() == Phase::Ready;
-    let stays_available = |m: &MachineView<'_>| {
-        let remaining = machines.iter().filter(is_ready).count() - usize::from(is_ready(&&m));
-        // Unready machines can be removed as soon as one up-to-date machine is ready.
-        let has_ready_replacement = machines.iter().filter(is_ready).any(|m| !outdated(m));
-        let never_joined = m.phase() == Phase::Creating;
-        never_joined
-            || remaining >= target.replicas.saturating_sub(target.max_unavailable)
-            || has_ready_replacement && !is_ready(&&m)
-    };
-    let ok = reason == DisruptionReason::Surplus
-        || pool.role == Role::ControlPlane
-        || stays_available(machine);
-    ok.then_some(Disruption { machine, reason })
+    Some(Disruption { machine, reason })
 }
 
 fn never_became_ready(machine: &MachineView<'_>) -> bool {
@@ -185,15 +188,31 @@ fn is_removable(
 /// lowest `priority`, adopted, on the fullest host, oldest.
 fn pick_for_removal<'c, 'a, W: Ord>(
     candidates: &[&'c MachineView<'a>],
+    reason: DisruptionReason,
     priority: impl Fn(&MachineView<'a>) -> W,
 ) -> Option<&'c MachineView<'a>> {
+    // If the budget shrinks, the removals that are last in this order are cancelled.
+    let selected = candidates
+        .iter()
+        .copied()
+        .filter(|m| m.removal_reason().is_some());
+    let selected = selected.min_by_key(|m| {
+        (
+            m.removal_reason() != Some(reason),
+            m.is_up(),
+            !m.is_drained(),
+            m.node.and_then(|node| node.drained_since),
+        )
+    });
+    if selected.is_some() {
+        return selected;
+    }
     let machines_on_host = |m: &MachineView<'_>| {
         let same_host = |other: &&&MachineView<'_>| m.host().is_some() && other.host() == m.host();
         candidates.iter().filter(same_host).count()
     };
     candidates.iter().copied().min_by_key(|m| {
         (
-            m.removal_reason().is_none(),
             m.vm.is_some(),
             m.phase() == Phase::Ready,
             priority(m),

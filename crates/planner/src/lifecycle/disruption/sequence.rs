@@ -5,6 +5,7 @@ use guestcluster_api::labels::Role;
 use k8s_openapi::jiff::SignedDuration;
 
 use super::{Disruption, Wait, drain, forced, latency, live_migration, load_balancers, traffic};
+use crate::facts::availability::{Budget, max_drains};
 use crate::facts::machines::{MachineView, Phase};
 use crate::facts::removal::Grounds;
 use crate::facts::{Context, eviction, quorum};
@@ -122,6 +123,10 @@ fn run_steps(
         if may_wait && is_busy.unwrap_or(machine.boot_age < SignedDuration::from_mins(2)) {
             return Err(Wait::For("its postKubeadmCommands to finish".to_owned()));
         }
+        if may_wait && let Some(cause) = Budget::new(context).restart_blocker(machine) {
+            plan.inner.held_evictions.push(machine.name.clone());
+            return Err(Wait::For(cause));
+        }
     }
     drain::step(context, plan, machine, reason)?;
     load_balancers::withdraw(context, plan, machine)?;
@@ -198,10 +203,7 @@ pub(super) fn wait_for_other_disruptions(
     machine: &MachineView<'_>,
 ) -> Result<(), Wait> {
     let others = context.machines.values().filter(|m| m.name != machine.name);
-    // A drained machine serves nothing, so a rollout's next worker need not wait for its shutdown.
-    let is_replaced = |m: &MachineView<'_>| m.removal_reason() == Some(DisruptionReason::Outdated);
-    let overlaps = machine.role == Role::Worker && is_replaced(machine);
-    let others = others.filter(|m| !(overlaps && is_replaced(m) && m.is_leaving()));
+    let others = others.filter(|other| !may_overlap(context, machine, other));
     for other in others.filter(|m| !m.host_is_dead && !m.is_unmanaged()) {
         let is_stopping = other.vm.is_some_and(|vm| vm.meta.deleting)
             || other.instance.is_some_and(|vmi| vmi.meta.deleting);
@@ -224,6 +226,24 @@ pub(super) fn wait_for_other_disruptions(
         return Err(Wait::For(format!("{} to {event}", other.name)));
     }
     Ok(())
+}
+
+/// Returns whether the machine need not wait for the shutdown of a removed one, which serves nothing.
+fn may_overlap(context: &Context<'_>, machine: &MachineView<'_>, other: &MachineView<'_>) -> bool {
+    use DisruptionReason::{Outdated, Surplus};
+    let is_drained_worker = other.role == Role::Worker && other.is_drained();
+    other.is_leaving()
+        && match (machine.removal_reason(), other.removal_reason()) {
+            (Some(Outdated), Some(Outdated)) => machine.role == Role::Worker,
+            (Some(Outdated | Surplus), _) => {
+                is_drained_worker
+                    && [machine, other]
+                        .iter()
+                        .any(|m| max_drains(context, &m.pool) > 1)
+            }
+            // In a large rollout, some worker is always shutting down.
+            _ => is_drained_worker,
+        }
 }
 
 fn remove_etcd_member(plan: &mut PlanBuilder, machine: &MachineView<'_>) -> Result<(), Wait> {

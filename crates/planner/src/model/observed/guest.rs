@@ -109,6 +109,8 @@ pub struct GuestNode {
     pub vm_namespace: Option<String>,
     /// When the operator last started to wait for its volumes to detach.
     pub detaching_since: Option<Timestamp>,
+    /// When a kubelet last wrote its status, by the machine's clock.
+    pub last_heartbeat: Option<Timestamp>,
 }
 
 /// The guest's etcd.

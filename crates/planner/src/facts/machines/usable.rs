@@ -1,0 +1,44 @@
+//! Tells whether a machine can run Pods, which its Node shows only with a delay.
+
+use guestcluster_api::labels::Role;
+use k8s_openapi::jiff::SignedDuration;
+
+use super::{MachineView, Phase};
+
+/// Kubernetes marks a silent Node after 50 s. One that is still Ready long after that has a kubelet,
+/// whose clock is behind.
+const STALE_STATUS_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
+
+impl MachineView<'_> {
+    /// Returns whether a worker's Ready condition is from before its VMI. A kubelet always writes it
+    /// when it starts. On the control plane, the API server's probe shows that the kubelet runs.
+    pub(super) fn awaits_kubelet(&self) -> bool {
+        let reported = self
+            .node
+            .filter(|node| node.ready)
+            .and_then(|node| node.last_heartbeat);
+        let placed = self.instance.and_then(|vmi| vmi.placed);
+        self.role == Role::Worker
+            && self.boot_age < STALE_STATUS_TIMEOUT
+            && reported
+                .zip(placed)
+                .is_some_and(|(reported, placed)| reported < placed)
+    }
+
+    /// Returns whether it is ready, and is neither shutting down nor on a dead host.
+    pub(crate) fn is_up(&self) -> bool {
+        self.vm.is_some_and(|vm| !vm.meta.deleting)
+            && self.instance.is_none_or(|vmi| !vmi.meta.deleting)
+            && !self.host_is_dead
+            && self.phase() == Phase::Ready
+    }
+
+    /// Returns whether the operator has cordoned its Node.
+    pub(crate) fn is_drained(&self) -> bool {
+        self.node.is_some_and(|node| node.drained_since.is_some())
+    }
+
+    pub(crate) fn is_usable(&self) -> bool {
+        !self.is_drained() && self.is_up()
+    }
+}
