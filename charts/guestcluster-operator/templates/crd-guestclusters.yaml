@@ -3122,7 +3122,7 @@ spec:
                           x-kubernetes-int-or-string: true
                         maxUnavailable:
                           default: 0
-                          description: "Machines that may be missing from `replicas`: a number, or a percentage (rounded down)."
+                          description: "Machines that may be missing from `replicas`: a number, or a percentage (rounded down).\nAs many are drained at once, but at least one."
                           maxLength: 4
                           maximum: 500.0
                           minimum: 0.0
@@ -3209,7 +3209,7 @@ spec:
               rule: "!(has(self.credentials) && has(self.credentials.rotation)) || self.credentials.rotation.step != 'Drop' || (has(oldSelf.credentials) && has(oldSelf.credentials.rotation) && (self.credentials.rotation.generation < oldSelf.credentials.rotation.generation || (self.credentials.rotation.generation == oldSelf.credentials.rotation.generation && oldSelf.credentials.rotation.step != 'Trust')))"
             - message: "security.serviceAccountIssuer is immutable, because a change would end every token: create a new cluster. If a class had set it, add classRef again, and set it in the edit that removes classRef"
               rule: "has(self.classRef) || has(oldSelf.classRef) || (has(self.security) && has(self.security.serviceAccountIssuer) ? self.security.serviceAccountIssuer : '') == (has(oldSelf.security) && has(oldSelf.security.serviceAccountIssuer) ? oldSelf.security.serviceAccountIssuer : '')"
-            - message: "security.hardened includes encryption at rest, which is immutable: create a new cluster. If a class had set it, add classRef again, and set it in the edit that removes classRef"
+            - message: "security.hardened includes encryption at rest, which is immutable: keep its value, or create a new cluster. The plugin's create leaves it out with --no-hardening. If a class had set it, add classRef again, and set it in the edit that removes classRef"
               rule: has(self.classRef) || has(oldSelf.classRef) || ((has(self.controlPlane.encryptionAtRest) && self.controlPlane.encryptionAtRest) || (has(self.security) && has(self.security.hardened) && self.security.hardened)) == ((has(self.controlPlane.encryptionAtRest) && self.controlPlane.encryptionAtRest) || (has(oldSelf.security) && has(oldSelf.security.hardened) && oldSelf.security.hardened))
             - message: "security.groupBindings needs the users' groups: set controlPlane.oidc.groupsClaim"
               rule: has(self.classRef) || !has(self.security) || !has(self.security.groupBindings) || size(self.security.groupBindings) == 0 || !has(self.controlPlane.oidc) || has(self.controlPlane.oidc.groupsClaim)
@@ -3535,6 +3535,12 @@ spec:
                               nullable: true
                               type: string
                           type: object
+                        evictionHeldSince:
+                          description: When its eviction began to wait for other workers, which it does for at most 10 minutes.
+                          format: date-time
+                          maxLength: 32768
+                          nullable: true
+                          type: string
                         failureDomain:
                           description: The label, as `key=value`, of the hosts that a required spread has assigned it to.
                           maxLength: 32768
@@ -3678,6 +3684,45 @@ spec:
                 required:
                 - machine
                 - pod
+                type: object
+              nextNodeImage:
+                description: The baked image that the guest moves to, once every pool can clone it.
+                nullable: true
+                properties:
+                  contents:
+                    additionalProperties:
+                      maxLength: 32768
+                      type: string
+                    default: {}
+                    description: The base disk, the operating system, and the URL and digest of each download.
+                    maxProperties: 10000
+                    type: object
+                  name:
+                    description: Name of its DataVolume. It ends in the Unix time at which the base disk was requested.
+                    maxLength: 32768
+                    type: string
+                  namespace:
+                    description: Namespace of its DataVolume.
+                    maxLength: 32768
+                    type: string
+                  size:
+                    description: Its size, which is the smallest size of a root disk.
+                    maxLength: 32768
+                    type: string
+                  storage:
+                    description: The requested StorageClass, access mode and volume mode, separated by `/`.
+                    maxLength: 32768
+                    type: string
+                  version:
+                    description: Kubernetes version.
+                    maxLength: 32768
+                    type: string
+                required:
+                - name
+                - namespace
+                - size
+                - storage
+                - version
                 type: object
               nodeImages:
                 description: The node images that the operator has baked and keeps for this guest, one for each version.
@@ -4022,6 +4067,15 @@ spec:
                       - minReplicas
                       - replicas
                       type: object
+                    awaitsOtherPools:
+                      description: "The edit that shrank or removed the pool grew another, so its surplus workers go only as the\nnew ones become ready."
+                      type: boolean
+                    desiredReplicas:
+                      description: Number of machines that the pool should have.
+                      format: int64
+                      minimum: 0.0
+                      nullable: true
+                      type: integer
                     drainTimeoutSeconds:
                       description: "The pool's last `drainTimeoutSeconds`, which still applies after the pool is removed from the\nspec."
                       format: int64
@@ -4086,6 +4140,12 @@ spec:
                                 nullable: true
                                 type: string
                             type: object
+                          evictionHeldSince:
+                            description: When its eviction began to wait for other workers, which it does for at most 10 minutes.
+                            format: date-time
+                            maxLength: 32768
+                            nullable: true
+                            type: string
                           failureDomain:
                             description: The label, as `key=value`, of the hosts that a required spread has assigned it to.
                             maxLength: 32768
