@@ -13,7 +13,8 @@ use crate::{build, operator, process};
 /// Needs root and an idle machine.
 #[derive(Args)]
 pub struct Options {
-    /// Groups to run (default: all): pace (the operator's own share of a change; parts pace/3 and pace/100),
+    /// Groups to run (default: all): pace (the operator's own share of a change; parts pace/3, pace/100, and
+    /// pace/20 with slow drains),
     /// upgrade (lost requests), growth (create one machine and 3 + 3, and scale to five members), life (scaling and remediation), fleet (up to 1,000 fake guests; parts
     /// fleet/copies and fleet/hanging), bridge (comparison with Cluster API and CAPK). Parts of bridge:
     /// bridge/guest/capk, bridge/guest/native, bridge/upgrade/capk, bridge/upgrade/native,

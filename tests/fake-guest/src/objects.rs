@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use json_patch::{Patch, PatchOperation};
-use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
 use crate::reply::Reply;
@@ -14,6 +14,8 @@ use crate::request::{Request, ResourcePath};
 pub struct Objects {
     all: BTreeMap<String, Value>,
     version: u64,
+    /// When each evicted Pod is gone.
+    terminating: BTreeMap<String, Timestamp>,
 }
 
 impl Objects {
@@ -77,11 +79,36 @@ impl Objects {
     /// Removes an object.
     pub fn remove(&mut self, key: &str) -> Option<Value> {
         self.version += 1;
+        self.terminating.remove(key);
         self.all.remove(key)
+    }
+
+    /// Removes the Pods whose grace period has ended.
+    fn end_terminations(&mut self, now: Timestamp) {
+        for (key, end) in self.terminating.clone() {
+            if end <= now {
+                self.remove(&key);
+            }
+        }
+    }
+
+    /// A Pod that states a grace period uses all of it. Anything else is gone at once.
+    fn terminate(&mut self, key: &str) {
+        let Some(seconds) = self.all[key]["spec"]["terminationGracePeriodSeconds"].as_i64() else {
+            self.remove(key);
+            return;
+        };
+        let end = Timestamp::now() + SignedDuration::from_secs(seconds);
+        let end = *self.terminating.entry(key.to_owned()).or_insert(end);
+        self.update(key, |pod| {
+            pod["metadata"]["deletionTimestamp"] = json!(format!("{end:.0}"));
+            pod["metadata"]["deletionGracePeriodSeconds"] = json!(seconds);
+        });
     }
 
     /// Handles a REST request.
     pub fn handle(&mut self, request: &Request) -> Reply {
+        self.end_terminations(Timestamp::now());
         if request.path == "/api/v1" {
             let kind = json!({ "name": "configmaps", "kind": "ConfigMap", "namespaced": true });
             return Reply::Json(
@@ -205,7 +232,7 @@ impl Objects {
         if let Some(error) = precondition(target, name, options, &uid) {
             return error;
         }
-        self.remove(&key);
+        self.terminate(&key);
         let details = json!({ "name": name, "kind": target.resource, "uid": uid });
         let status = json!({
             "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success",

@@ -1,5 +1,6 @@
 //! Group `pace`: how much time the operator adds to steps that take fixed times and no CPU.
 
+pub mod drains;
 mod limit;
 mod timeline;
 
@@ -8,7 +9,7 @@ use std::time::Duration;
 use anyhow::Result;
 
 use guestcluster_fake_guest::FakeGuests;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{Results, fleet};
 use crate::backup::restore::{back_up, restore};
@@ -17,7 +18,7 @@ use crate::cluster::Cluster;
 use crate::env::TestEnv;
 use crate::kubectl::apply;
 use crate::wait::until;
-use limit::Change;
+use limit::{Change, Pool};
 use timeline::Timeline;
 
 const NAME: &str = "pace";
@@ -28,37 +29,46 @@ pub async fn run(env: &TestEnv, results: &mut Results, workers: usize) -> Result
     let cluster = &Cluster::new(env, NAME, NAME);
     let fakes = &cluster.fake_machines().await?;
     fakes.world().timing = limit::TIMING;
-    let mut guest = fleet::manifest(NAME, NAME);
-    guest["spec"]["controlPlane"]["replicas"] = json!(3);
-    guest["spec"]["workers"] = json!([{
-        "name": "general", "replicas": workers, "rollout": { "maxSurge": "25%" },
-        "machine": { "cpu": 1, "memory": "2Gi" },
-    }]);
     let mut measure = async |name: &str, change: Change, timeline: Timeline| {
         let timeline = finish(cluster, fakes, timeline).await?;
         limit::report(results, &format!("{name}_3_{workers}"), change, &timeline)
     };
-    let timeline = Timeline::start(env, fakes)?;
-    apply(env, &guest).await?;
+    let timeline = Timeline::start(cluster, fakes)?;
+    apply(env, &manifest(NAME, workers)).await?;
     measure("create", Change::Create, timeline).await?;
 
-    let timeline = Timeline::start(env, fakes)?;
-    let image = fleet::image().replace("v1.36.3", "v1.37.2");
-    cluster
-        .edit(&json!({ "version": "v1.37.2", "image": { "registry": image } }))
-        .await?;
-    measure("upgrade", Change::Rollout(workers.div_ceil(4)), timeline).await?;
+    let timeline = Timeline::start(cluster, fakes)?;
+    upgrade(cluster).await?;
+    let pool = Pool::surging(workers.div_ceil(4));
+    measure("upgrade", Change::Rollout(pool), timeline).await?;
     if workers > 3 {
         return Ok(());
     }
 
     back_up(cluster, storage::pvc(cluster).await?, NAME).await?;
-    let mut timeline = Timeline::start(env, fakes)?;
+    let mut timeline = Timeline::start(cluster, fakes)?;
     tokio::select! {
         result = restore(cluster, &["--backup", NAME]) => result?,
         () = timeline.sample(fakes) => {}
     }
     measure("restore", Change::Create, timeline).await
+}
+
+fn manifest(name: &str, workers: usize) -> Value {
+    let mut guest = fleet::manifest(name, name);
+    guest["spec"]["controlPlane"]["replicas"] = json!(3);
+    guest["spec"]["workers"] = json!([{
+        "name": "general", "replicas": workers, "rollout": { "maxSurge": "25%" },
+        "machine": { "cpu": 1, "memory": "2Gi" },
+    }]);
+    guest
+}
+
+async fn upgrade(cluster: &Cluster<'_>) -> Result<()> {
+    let image = fleet::image().replace("v1.36.3", "v1.37.2");
+    cluster
+        .edit(&json!({ "version": "v1.37.2", "image": { "registry": image } }))
+        .await
 }
 
 async fn finish(

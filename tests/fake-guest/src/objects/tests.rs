@@ -80,3 +80,16 @@ fn failed_operation_fails_patch() {
         assert!(patched(document.clone(), &json!([op])).is_none(), "{op}");
     }
 }
+
+#[test]
+fn evicted_pod_stays_for_its_grace_period() {
+    let (mut objects, mut slow) = (Objects::default(), pod("a", "x"));
+    slow["spec"]["terminationGracePeriodSeconds"] = json!(3600);
+    let key = "/api/v1/namespaces/n/pods/a";
+    objects.put(key, slow);
+    send(&mut objects, "POST", &format!("{key}/eviction"), json!({}));
+    objects.end_terminations(now());
+    assert!(objects.get(key).unwrap()["metadata"]["deletionTimestamp"].is_string());
+    objects.end_terminations(now() + SignedDuration::from_secs(3601));
+    assert_eq!(objects.get(key), None);
+}

@@ -1,7 +1,8 @@
 //! The longest chain of steps in a change, and the gaps that a run adds to it.
 //!
 //! Members join one at a time, and before any worker of a rollout. A pool has at most `maxSurge`
-//! extra Nodes, and one more machine that boots meanwhile.
+//! extra Nodes, and one more machine that boots meanwhile. It drains `maxUnavailable` Nodes at once, but
+//! at least one, and keeps the rest of its replicas usable.
 
 use std::collections::BTreeMap;
 
@@ -26,13 +27,41 @@ const SHUTDOWN: f64 = DELAYS.shutdown.as_secs_f64();
 const SYNC: f64 = TIMING.etcd.sync.as_secs_f64();
 /// From there, or from a worker's discovery, to a Ready Node. `kubeadm init` takes as long again.
 const JOIN: f64 = TIMING.step.as_secs_f64();
+const MEMBERS: Pool = Pool::surging(1);
 
 #[derive(Clone, Copy)]
 pub(super) enum Change {
     /// A restore too, whose verification and shutdown fit into the boot.
     Create,
-    /// With the workers' `maxSurge`.
-    Rollout(usize),
+    /// With the workers' limits.
+    Rollout(Pool),
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Pool {
+    pub surge: usize,
+    pub unavailable: usize,
+    /// How many seconds a drain takes.
+    pub drain: f64,
+}
+
+impl Pool {
+    pub const fn surging(surge: usize) -> Self {
+        Self {
+            surge,
+            unavailable: 0,
+            drain: 0.0,
+        }
+    }
+
+    /// Returns when the old machine at `index` can be deleted.
+    fn drained(self, index: usize, ready: &[f64], deleted: &[f64], earliest: f64) -> f64 {
+        let turn = before(deleted, index, self.unavailable.max(1));
+        before(ready, index, self.unavailable)
+            .max(turn)
+            .max(earliest)
+            + self.drain
+    }
 }
 
 /// Returns the time of the entry `distance` before `index`, or the start.
@@ -42,21 +71,30 @@ fn before(times: &[f64], index: usize, distance: usize) -> f64 {
         .map_or(0.0, |index| times[index])
 }
 
-/// Returns when a pool's last old machine can be deleted, if no join starts before `earliest`.
-fn roll(size: usize, surge: usize, join: f64, earliest: f64) -> f64 {
-    let mut deleted = Vec::new();
+/// Returns when a pool's last new machine can be ready and its last old one deleted, if no join or
+/// drain starts before `earliest`.
+fn roll(size: usize, pool: Pool, join: f64, earliest: f64) -> (f64, f64) {
+    let (mut ready, mut deleted) = (Vec::new(), Vec::new());
     for index in 0..size {
-        let booted = before(&deleted, index, surge + 1) + DISK + BOOT;
-        deleted.push(booted.max(before(&deleted, index, surge)).max(earliest) + join);
+        let booted = before(&deleted, index, pool.surge + 1) + DISK + BOOT;
+        ready.push(
+            booted
+                .max(before(&deleted, index, pool.surge))
+                .max(earliest)
+                + join,
+        );
+        deleted.push(pool.drained(index, &ready, &deleted, earliest));
     }
-    before(&deleted, size, 1)
+    (before(&ready, size, 1), before(&deleted, size, 1))
 }
 
 fn limit(change: Change, workers: usize) -> f64 {
     match change {
         Change::Create => DISK + BOOT + 2.0 * JOIN + 2.0 * SYNC + JOIN,
-        Change::Rollout(surge) => {
-            roll(workers, surge, JOIN, roll(3, 1, SYNC + JOIN, 0.0)) + SHUTDOWN
+        Change::Rollout(pool) => {
+            let (_, opened) = roll(3, MEMBERS, SYNC + JOIN, 0.0);
+            let (ready, deleted) = roll(workers, pool, JOIN, opened);
+            ready.max(deleted + SHUTDOWN)
         }
     }
 }
@@ -101,17 +139,14 @@ fn gaps(change: Change, timeline: &Timeline) -> Result<(BTreeMap<String, Vec<f64
             .iter()
             .filter(|(name, _)| name.contains(pool));
         let mut machines: Vec<&Machine> = machines.map(|(_, machine)| machine).collect();
-        machines.sort_by(|a, b| {
-            a.reached(Stage::Learner)
-                .total_cmp(&b.reached(Stage::Learner))
-        });
-        let deleted = sorted(
-            timeline
-                .deletions
-                .iter()
-                .filter(|(name, _)| name.contains(pool))
-                .map(|(_, at)| *at),
-        );
+        let joined = |machine: &Machine| machine.reached(Stage::Learner);
+        machines.sort_by(|a, b| joined(a).total_cmp(&joined(b)));
+        let deleted = timeline
+            .deletions
+            .iter()
+            .filter(|(vm, _)| vm.contains(pool));
+        let deleted = sorted(deleted.map(|(_, at)| *at));
+        let ready = sorted(machines.iter().map(|machine| machine.reached(Stage::Node)));
         let requested = sorted(machines.iter().map(|machine| machine.disk_requested));
         let mut gap = |step: &str, seconds: f64| {
             gaps.entry(format!("{role} {step}"))
@@ -122,17 +157,17 @@ fn gaps(change: Change, timeline: &Timeline) -> Result<(BTreeMap<String, Vec<f64
             let [on, joining, done] =
                 [Stage::Started, Stage::Learner, Stage::Node].map(|stage| machine.reached(stage));
             let (mut wanted, mut turn) = (0.0, opened);
-            if let Change::Rollout(surge) = change {
+            if let Change::Rollout(workers) = change {
                 ensure!(
-                    deleted.len() == machines.len(),
-                    "{} VMs were deleted",
-                    deleted.len()
+                    deleted.len() == ready.len(),
+                    "VMs were deleted at {deleted:?}"
                 );
-                let surge = if role == "member" { 1 } else { surge };
+                let limits = if role == "member" { MEMBERS } else { workers };
                 // A machine that is booted before its pool's turn is early enough.
-                wanted = before(&deleted, index, surge + 1).max(opened - DISK - BOOT);
-                turn = before(&deleted, index, surge).max(opened);
-                gap("5 delete the old VM", deleted[index] - done);
+                wanted = before(&deleted, index, limits.surge + 1).max(opened - DISK - BOOT);
+                turn = before(&deleted, index, limits.surge).max(opened);
+                let drained = limits.drained(index, &ready, &deleted, opened);
+                gap("5 delete the old VM", deleted[index] - drained);
                 end = end.max(deleted[index] + SHUTDOWN);
             } else if role == "member" && index == 0 {
                 opened = machine.reached(Stage::Done);
@@ -154,4 +189,28 @@ fn gaps(change: Change, timeline: &Timeline) -> Result<(BTreeMap<String, Vec<f64
         }
     }
     Ok((gaps, end))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn limit_is_the_longest_chain() {
+        let draining = |unavailable| Pool {
+            surge: 5,
+            unavailable,
+            drain: 30.0,
+        };
+        // The control plane takes 126 s, and a worker 57 s.
+        for (workers, pool, expected) in [
+            (3, Pool::surging(1), 195),
+            (100, Pool::surging(25), 309),
+            (20, draining(1), 126 + 20 * 30 + 10),
+            (20, draining(5), 126 + 2 * (30 + 57)),
+        ] {
+            let found = limit(Change::Rollout(pool), workers);
+            assert!((found - f64::from(expected)).abs() < 0.01, "{found}");
+        }
+    }
 }

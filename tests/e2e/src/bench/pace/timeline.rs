@@ -9,6 +9,7 @@ use guestcluster_fake_guest::world::Stage;
 use k8s_openapi::jiff::Timestamp;
 
 use crate::audit::Mark;
+use crate::cluster::Cluster;
 use crate::env::TestEnv;
 
 /// The steps of a new machine.
@@ -30,6 +31,7 @@ impl Machine {
 }
 
 pub(super) struct Timeline {
+    namespace: String,
     started: Timestamp,
     mark: Mark,
     old: BTreeSet<String>,
@@ -40,7 +42,7 @@ pub(super) struct Timeline {
 }
 
 impl Timeline {
-    pub fn start(env: &TestEnv, fakes: &FakeGuests) -> Result<Self> {
+    pub fn start(cluster: &Cluster<'_>, fakes: &FakeGuests) -> Result<Self> {
         Ok(Self {
             old: fakes
                 .world()
@@ -48,7 +50,8 @@ impl Timeline {
                 .keys()
                 .map(|(_, name)| name.clone())
                 .collect(),
-            mark: Mark::now(env)?,
+            namespace: cluster.namespace.to_owned(),
+            mark: Mark::now(cluster.env)?,
             started: Timestamp::now(),
             machines: BTreeMap::new(),
             deletions: BTreeMap::new(),
@@ -68,7 +71,7 @@ impl Timeline {
             for ((_, name), run) in world
                 .running
                 .iter()
-                .filter(|(key, _)| !self.old.contains(&key.1))
+                .filter(|(key, _)| key.0 == self.namespace && !self.old.contains(&key.1))
             {
                 let stages = &mut self.machines.entry(name.clone()).or_default().stages;
                 stages
@@ -81,7 +84,9 @@ impl Timeline {
     /// Adds the operator's writes, from the audit log.
     pub fn end(&mut self, env: &TestEnv) -> Result<()> {
         self.total = self.seconds(Timestamp::now());
-        for write in self.mark.writes(env)? {
+        let mut writes = self.mark.writes(env)?;
+        writes.retain(|write| write.namespace() == self.namespace);
+        for write in writes {
             let (name, at) = (
                 write.name().trim_end_matches("-root"),
                 self.seconds(write.timestamp()),

@@ -1,5 +1,6 @@
 //! The benchmark groups, and what each needs.
 
+use guestcluster_e2e::bench::pace::drains;
 use guestcluster_e2e::bridge::bench::{Stack, replay::Order};
 
 /// Benchmarks that share an infrastructure.
@@ -43,7 +44,7 @@ pub(crate) enum Group {
 }
 
 impl Group {
-    const ALL: [Self; 22] = [
+    const ALL: [Self; 23] = [
         Self::Autoscaling,
         Self::Baking,
         Self::BackupSave,
@@ -52,6 +53,7 @@ impl Group {
         Self::Growth,
         Self::Life,
         Self::Pace(3),
+        Self::Pace(drains::WORKERS),
         Self::Pace(100),
         Self::FleetCopies,
         Self::FleetHanging,

@@ -201,6 +201,9 @@ async fn measure(arguments: &Arguments, group: Group) -> anyhow::Result<()> {
         }
         Group::Vip => Box::pin(vip::run(&env, &mut results, rounds)).await?,
         Group::WatchMemory => services::memory(&env, &mut results).await?,
+        Group::Pace(pace::drains::WORKERS) => {
+            Box::pin(pace::drains::run(&env, &mut results)).await?;
+        }
         Group::Pace(workers) => Box::pin(pace::run(&env, &mut results, workers)).await?,
         Group::FleetCopies => {
             let mut operators = vec![("copies", &*arguments.operator)];
