@@ -124,3 +124,42 @@ fn up_to_date_waits_for_kube_proxy(#[case] hosts: usize) {
     world.edit(|cluster| cluster.spec.paused = true);
     assert_has(&with_pods(&world, 1, 3), "False AddonsOutdated");
 }
+
+#[rstest]
+#[case::outdated(1, 3, 0, false)]
+#[case::restarting(3, 2, 0, false)]
+#[case::done(3, 3, 0, true)]
+#[case::stuck(1, 2, 5, true)]
+fn workers_behind_load_balancers_are_drained_after_kube_proxy(
+    #[case] updated: u32,
+    #[case] available: u32,
+    #[case] minutes: i64,
+    #[case] drains: bool,
+) {
+    let guest =
+        super::load_balancers::two_workers().with(|spec| spec.load_balancers.enabled = true);
+    let mut world = super::settled(guest.build());
+    world.edit(|cluster| cluster.spec.version = "v1.36.4".into());
+    super::until(&mut world, |world| {
+        world.status().workers[0]
+            .machines
+            .iter()
+            .any(|m| m.leaving.is_some())
+    });
+    world.skip(k8s_openapi::jiff::SignedDuration::from_mins(minutes));
+    let mut observed = world.observe();
+    if let Probe::Known(guest) = &mut observed.guest {
+        let pods = guest.kube_proxy.insert(PodCounts::default());
+        (pods.desired, pods.updated, pods.available) = (3, updated, available);
+    }
+    let (plan, _) = world.dry_run_with(&observed);
+    assert_eq!(
+        plan.actions.iter().any(|a| a.kind() == "SetDrain"),
+        drains,
+        "{plan:?}"
+    );
+    assert_eq!(
+        plan.holds.iter().any(|h| h.message.contains("kube-proxy")),
+        !drains
+    );
+}

@@ -3,7 +3,7 @@
 use guestcluster_api::{Reason, labels};
 use k8s_openapi::jiff::SignedDuration;
 
-use super::Wait;
+use super::{Wait, load_balancers};
 use crate::facts::machines::MachineView;
 use crate::facts::{Context, drain_timeout, eviction};
 use crate::lifecycle::PlanBuilder;
@@ -44,6 +44,7 @@ pub(super) fn step(
         DrainStep::NodeNotReady => Ok(()),
         DrainStep::Done => wait_for_detach(context, plan, machine, node, timeout),
         DrainStep::Cordon => {
+            load_balancers::wait_for_kube_proxy(context, machine)?;
             plan.push(Action::SetDrain {
                 node: machine.name.clone(),
                 uid: node.uid.clone(),

@@ -1,5 +1,7 @@
 //! Moves LoadBalancer traffic off a machine before it stops.
 
+use guestcluster_api::labels::Role;
+use guestcluster_api::names;
 use k8s_openapi::jiff::SignedDuration;
 
 use super::Wait;
@@ -7,10 +9,40 @@ use crate::facts::machines::MachineView;
 use crate::facts::{Context, backends, eviction};
 use crate::lifecycle::PlanBuilder;
 use crate::model::action::{Action, LoadBalancerAction};
+use crate::model::disruption::DisruptionReason;
 use crate::model::time::after;
 
 /// Time for a mirror to stop using a backend, and for requests in flight.
 const BACKEND_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(5);
+/// Counted from the boot of the last control-plane machine. Without a registry, kube-proxy cannot
+/// start until the workers are replaced.
+const KUBE_PROXY_TIMEOUT: SignedDuration = SignedDuration::from_mins(5);
+
+/// kube-proxy is upgraded just when the workers' rollout begins. While it restarts, a backend keeps
+/// forwarding to the Pods that a drain has evicted.
+pub(super) fn wait_for_kube_proxy(
+    context: &Context<'_>,
+    machine: &MachineView<'_>,
+) -> Result<(), Wait> {
+    let is_rolling = context.observed.guest.known().is_some_and(|guest| {
+        guest.kube_proxy.is_some_and(|pods| {
+            pods.updated.min(pods.available) < pods.desired
+                || guest.addons != Some(context.desired.addons_revision())
+        })
+    });
+    let members = context.active_machines(names::CONTROL_PLANE_POOL);
+    if is_rolling
+        && context.desired.load_balancers.enabled
+        && machine.role == Role::Worker
+        && machine.removal_reason() == Some(DisruptionReason::Outdated)
+        && members
+            .iter()
+            .any(|m| m.live_vmi().is_some() && m.boot_age < KUBE_PROXY_TIMEOUT)
+    {
+        return Err(Wait::For("DaemonSet kube-proxy to roll out".to_owned()));
+    }
+    Ok(())
+}
 
 /// Waits until the guest's load balancers avoid the machine, unless no other can take over.
 pub(crate) fn withdraw(
