@@ -159,10 +159,8 @@ impl Session {
         let (mut desired, cluster) = match parsed {
             Ok(parsed) => parsed,
             Err(error) => {
-                return Ok(Report {
-                    blockers: vec![error],
-                    ..report
-                });
+                report.blockers.push(error);
+                return Ok(report);
             }
         };
         if proposed.spec.class_ref.is_some() {
@@ -189,6 +187,7 @@ impl Session {
         };
         let preview = preview(&change, now());
         (report.steps, report.blockers) = (preview.steps, preview.blockers);
+        (report.data_disks, report.usable_workers) = (preview.data_disks, preview.usable_workers);
         report.notes.extend(preview.notes);
         if let Some(infra) = preview.infra {
             let guest = Planned {

@@ -272,7 +272,7 @@ pub mod pod_ids {
 
 /// Predicts which machines a spec change creates and deletes.
 pub mod preview {
-    pub use crate::fleet::preview::{Change, Operation, Preview, Step, preview};
+    pub use crate::fleet::preview::{Change, Operation, Preview, Step, UsableWorkers, preview};
 }
 
 /// The facts that cannot be observed again, and must outlast a GuestCluster's status (ADR 24).

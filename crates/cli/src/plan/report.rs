@@ -1,7 +1,7 @@
 //! The result of `plan` for one guest.
 
 use guestcluster_planner::n_plus_one::{Analysis, GuestAnalysis, shortfall_message};
-use guestcluster_planner::preview::{Operation, Step};
+use guestcluster_planner::preview::{Operation, Step, UsableWorkers};
 use guestcluster_shell::NamespacedName;
 use serde::Serialize;
 
@@ -18,6 +18,8 @@ pub struct Report {
     pub exists: bool,
     pub changes: Vec<FieldChange>,
     pub steps: Vec<Step>,
+    pub data_disks: Vec<String>,
+    pub usable_workers: UsableWorkers,
     pub blockers: Vec<String>,
     /// `None` if it was not analysed.
     pub n_plus_one: Option<NPlusOne>,
@@ -133,6 +135,14 @@ impl Report {
         }
     }
 
+    fn workers_line(&self) -> Option<String> {
+        let UsableWorkers { today, fewest, .. } = self.usable_workers;
+        (today > 0 && !self.steps.is_empty()).then(|| match fewest {
+            0 => format!("None at the lowest point ({today} today)"),
+            _ => format!("At least {fewest} throughout ({today} today)"),
+        })
+    }
+
     pub fn text(&self) -> String {
         let state = match self.exit() {
             Exit::Unchanged => "is unchanged",
@@ -176,6 +186,8 @@ impl Report {
                 "Steps",
                 &steps.lines().map(str::to_owned).collect::<Vec<_>>(),
             ),
+            section("Data disks to delete", &self.data_disks),
+            section("Usable workers", self.workers_line().as_slice()),
             section(
                 "N+1",
                 &self

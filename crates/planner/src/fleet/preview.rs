@@ -5,6 +5,7 @@
 
 mod assumptions;
 mod images;
+mod impact;
 mod state;
 
 use guestcluster_api::labels::Role;
@@ -15,11 +16,12 @@ use serde::Serialize;
 use crate::facts::machines::{MachineView, Phase, recorded};
 use crate::facts::rollout::Cause;
 use crate::facts::{Context, count, preflight, quorum};
-use crate::lifecycle::disruption::next_removal;
+use crate::lifecycle::disruption::{held_removals, next_removal};
 use crate::lifecycle::scale::plan_sizes;
 use crate::model::desired::{Desired, Pool};
 use crate::model::disruption::DisruptionReason;
 use crate::model::observed::{Infra, Observed};
+pub use impact::UsableWorkers;
 use state::State;
 
 /// A proposed change to one guest.
@@ -62,6 +64,10 @@ pub struct Step {
 pub struct Preview {
     /// Steps in order. Those of different worker pools may overlap in time.
     pub steps: Vec<Step>,
+    /// The PVCs of the data disks that the steps delete.
+    pub data_disks: Vec<String>,
+    /// The workers that can run Pods during the steps.
+    pub usable_workers: UsableWorkers,
     /// Why the change would not complete.
     pub blockers: Vec<String>,
     /// What may delay or alter the steps.
@@ -110,6 +116,8 @@ pub fn preview(change: &Change<'_>, now: Timestamp) -> Preview {
     } else {
         preview.run(change.current, &desired, &mut state, now);
     }
+    preview.data_disks = impact::data_disks(change, &preview.steps);
+    preview.usable_workers = impact::usable_workers(change, &preview.steps);
     state.forget(|machine| machine.phase == Phase::Wanted.as_str());
     preview.status = state.status;
     preview.infra = change.observed.and(Some(state.observed.infra));
@@ -152,6 +160,7 @@ impl Preview {
             } else {
                 self.blockers
                     .extend(plan.holds.into_iter().map(|blocker| blocker.message));
+                self.blockers.extend(held_removals(&context));
                 return;
             }
         }
@@ -235,7 +244,7 @@ fn notes(change: &Change<'_>, context: &Context<'_>) -> Vec<String> {
         (desired.paused, "Nothing happens until spec.paused is false"),
         (
             is_restoring,
-            "spec.restore replaces the control plane, which these steps do not show",
+            "spec.restore replaces the control plane and its data disks, which these steps do not show",
         ),
         (
             desired.hibernated,
@@ -245,7 +254,7 @@ fn notes(change: &Change<'_>, context: &Context<'_>) -> Vec<String> {
             change
                 .current
                 .is_some_and(|c| c.credentials.rotation != desired.credentials.rotation),
-            "spec.credentials.rotation replaces machines, which these steps do not show",
+            "spec.credentials.rotation replaces machines and their data disks, which these steps do not show",
         ),
         (takes_backup, "The upgrade waits for a backup first"),
         (

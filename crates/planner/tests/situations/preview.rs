@@ -198,3 +198,51 @@ fn warns_of_images_of_another_version(
         assert_eq!(named.collect::<Vec<_>>(), fields);
     }
 }
+
+#[rstest]
+#[case::surge(4, |s: &mut GuestClusterSpec| s.workers[0].machine.cpu = 2)]
+#[case::unavailable(2, |s: &mut GuestClusterSpec| (s.workers[0].machine.cpu, s.workers[0].rollout.max_unavailable) = (2, 2))]
+#[case::shrink(2, |s: &mut GuestClusterSpec| s.workers[0].replicas = 1)]
+#[case::remove_all(0, |s: &mut GuestClusterSpec| s.workers.clear())]
+#[case::rename(4, |s: &mut GuestClusterSpec| s.workers[0].name = "c".into())]
+#[case::rename_unavailable(3, |s: &mut GuestClusterSpec| (s.workers[0].name, s.workers[0].rollout.max_unavailable) = ("c".into(), 1))]
+#[case::exchange(2, |s: &mut GuestClusterSpec| (s.workers[0].replicas, s.workers[1].replicas) = (0, 2))]
+fn predicts_lost_disks_and_fewest_workers(#[case] fewest: u8, #[case] edit: Edit) {
+    let mut guest = cluster("prod").workers("a", 3).workers("b", 1).build();
+    guest.spec.workers[0].machine.data_disks =
+        serde_json::from_value(json!([{ "name": "x" }])).unwrap();
+    let mut world = settled(guest);
+    let mut disks: Vec<_> = world.observe().disks.into_keys().collect();
+    let previews = apply(&mut world, edit);
+    let mut usable = usize::MAX;
+    for _ in 0..150 {
+        // The operator reconciles again as soon as it has acted.
+        for _ in 0..8 {
+            let is_idle = world.reconcile(ReconcileFault::None).actions.is_empty();
+            usable = usable.min(world.usable_workers());
+            if is_idle {
+                break;
+            }
+        }
+        world.advance(1);
+    }
+    disks.retain(|disk| disk.ends_with("-data-x") && world.was_removed(disk));
+    assert!(!disks.is_empty());
+    assert_eq!(usable, usize::from(fewest));
+    for preview in previews {
+        assert_eq!(preview.data_disks, disks);
+        assert_eq!(
+            json!(preview.usable_workers),
+            json!({ "today": 4, "fewest": fewest })
+        );
+    }
+}
+
+#[test]
+fn renamed_pool_that_cannot_start_costs_no_worker() {
+    let [preview, _] = apply(&mut settled(guest()), |spec| {
+        (spec.workers[1].name, spec.workers[1].machine.memory) = ("c".into(), "2Ti".into());
+    });
+    assert!(!preview.blockers.is_empty());
+    assert_eq!(preview.usable_workers.fewest, 6);
+}
