@@ -121,16 +121,8 @@ fn cluster_health(sink: &mut Sink<'_>, clusters: &[Arc<GuestCluster>]) {
         "resume_by_seconds",
         "When a hibernated guest must run again, in Unix seconds; absent for other guests",
         |cluster| {
-            Some(
-                cluster
-                    .status
-                    .as_ref()?
-                    .resume_by
-                    .as_ref()?
-                    .0
-                    .as_duration()
-                    .as_secs_f64(),
-            )
+            let time = cluster.status.as_ref()?.resume_by.as_ref()?;
+            Some(time.0.as_duration().as_secs_f64())
         },
     );
     per_cluster(

@@ -3,8 +3,7 @@
 use guestcluster_api::Reason;
 use k8s_openapi::jiff::Timestamp;
 
-use super::Context;
-use super::machines::MachineView;
+use crate::manifests;
 use crate::model::action::Blocker;
 use crate::model::baking::{fits, predates};
 use crate::model::desired::{Desired, Pool};
@@ -41,25 +40,30 @@ pub(crate) fn blocker(desired: &Desired, observed: &Observed, pool: &Pool) -> Op
 }
 
 /// A pool's own image may have been edited to the version that the control plane still waits for.
-pub(super) fn creation_blocker(context: &Context<'_>, pool: &Pool) -> Option<Blocker> {
-    let version = context
-        .desired
-        .awaited_version()
-        .filter(|_| pool.image.is_some())?;
-    let is_proven =
-        |m: &MachineView<'_>| m.pool == pool.name && context.matches_template(m) == Some(true);
+pub(super) fn edited_own_image(
+    desired: &Desired,
+    observed: &Observed,
+    pool: &Pool,
+) -> Option<Blocker> {
+    let version = desired.awaited_version().filter(|_| pool.image.is_some())?;
+    let current = manifests::template_hashes(desired, pool);
+    let vms = observed
+        .vms
+        .values()
+        .filter(|vm| vm.meta.pool.as_ref() == Some(&pool.name));
+    vms.flat_map(|vm| &vm.template_hash)
+        .find(|hash| !current.contains(*hash))?;
     let message = format!(
-        "Pool {} has its own image, and waits for the upgrade to {version}",
+        "Pool {} has its own image, and its edit waits for the upgrade to {version}",
         pool.name
     );
-    (!context.machines.values().any(is_proven))
-        .then(|| Blocker::wait(Reason::ImagePending, message))
+    Some(Blocker::wait(Reason::ImagePending, message))
 }
 
 /// Returns whether the disk waits for a source that is gone, and that the guest has left.
-pub(crate) fn has_lost_source(context: &Context<'_>, disk: &Disk) -> bool {
-    let current = context.desired.source.node_image.as_ref();
-    let mut images = context.observed.node_images.baked.iter().chain(current);
+pub(crate) fn has_lost_source(desired: &Desired, observed: &Observed, disk: &Disk) -> bool {
+    let current = desired.source.node_image.as_ref();
+    let mut images = observed.node_images.baked.iter().chain(current);
     let source = disk.node_image.as_ref().filter(|_| current.is_some());
     !disk.is_populated() && source.is_some_and(|name| images.all(|image| image.name != *name))
 }

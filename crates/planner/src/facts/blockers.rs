@@ -4,7 +4,7 @@ use guestcluster_api::Reason;
 
 use super::machines::MachineView;
 use super::networks::{allocation, checks};
-use super::{Context, backup, baking, etcd, priority, rotation, spread};
+use super::{Context, backup, etcd, priority, rotation, spread};
 use crate::model::action::{Blocker, CaKind};
 use crate::model::desired::Pool;
 
@@ -54,7 +54,6 @@ pub(super) fn creation(context: &Context<'_>, pool: &Pool) -> Option<Blocker> {
         .or_else(|| etcd::creation_blocker(context, pool))
         .or_else(|| checks::check_pool(context, pool).err())
         .or_else(|| context.images().blocker(pool))
-        .or_else(|| baking::creation_blocker(context, pool))
         .or_else(|| backup::creation_blocker(context, pool))
 }
 

@@ -2,10 +2,12 @@
 //!
 //! Usage is a lower bound: it omits CDI's filesystem overhead and temporary Pods and PVCs.
 
+use std::collections::BTreeMap;
+
 use guestcluster_api::names;
 use guestcluster_capacity::resource::{CPU, MEMORY, PODS};
 use guestcluster_capacity::{Quantity, Requests, Rounding, amount};
-use k8s_openapi::api::core::v1::ResourceQuotaSpec;
+use k8s_openapi::api::core::v1::{ResourceQuota, ResourceQuotaSpec};
 
 use super::machines::{MachineView, Phase};
 use super::{Context, priority};
@@ -82,8 +84,16 @@ pub(super) fn is_being_released(context: &Context<'_>) -> bool {
 
 /// Describes the first limit that `needed` exceeds.
 pub(crate) fn shortfall(infra: &Infra, pool: &Pool, needed: &Requests) -> Option<String> {
-    let class = priority::class(infra, pool);
-    infra.quotas.iter().find_map(|(name, quota)| {
+    shortfall_in(&infra.quotas, priority::class(infra, pool), needed)
+}
+
+/// Like [`shortfall`], for these quotas and this PriorityClass.
+pub(crate) fn shortfall_in(
+    quotas: &BTreeMap<String, ResourceQuota>,
+    class: Option<&str>,
+    needed: &Requests,
+) -> Option<String> {
+    quotas.iter().find_map(|(name, quota)| {
         let spec = quota
             .spec
             .as_ref()

@@ -90,7 +90,7 @@ fn cause(context: &Context<'_>, machine: &MachineView<'_>) -> Option<Cause> {
     if !machine.joined_before()
         && machine
             .root_disk
-            .is_some_and(|disk| has_lost_source(context, disk))
+            .is_some_and(|disk| has_lost_source(context.desired, context.observed, disk))
     {
         return Some(Cause::LostImage);
     }

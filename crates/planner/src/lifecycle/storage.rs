@@ -16,9 +16,9 @@ use crate::model::action::{Action, Kind, Object};
 use crate::model::desired::Pool;
 use crate::model::observed::Disk;
 
-/// Imports the golden images of the spec, and those of the next baked image.
 const CLONE_TYPE: &str = "cdi.kubevirt.io/cloneType";
 
+/// Imports the golden images of the spec, and those of the next baked image.
 pub(crate) fn import_images(context: &Context<'_>, plan: &mut PlanBuilder) {
     let (observed, next) = (context.observed, context.desired.with_next_image());
     let mut seen = BTreeSet::new();
@@ -179,7 +179,7 @@ pub(super) fn delete_outdated_disks(
     let mut found = false;
     for (name, disk) in &machine.disks {
         if matches!(&disk.template_hash, Some(hash) if !current.contains(hash))
-            || baking::has_lost_source(context, disk)
+            || baking::has_lost_source(context.desired, context.observed, disk)
         {
             plan.destroy(
                 context,

@@ -141,7 +141,7 @@ pub(crate) fn is_restoring(spec: &GuestClusterSpec, status: &GuestClusterStatus)
 }
 
 /// Returns the image of the version that the control plane runs, while the spec asks for a later one.
-/// A guest that is recreated from a backup can run any patch release.
+/// Right after a take-back, or in a guest that is recreated from a backup, that is the highest.
 pub(crate) fn before_upgrade<'a>(
     spec: &GuestClusterSpec,
     status: &GuestClusterStatus,
@@ -154,13 +154,14 @@ pub(crate) fn before_upgrade<'a>(
         .chain(status.version.as_deref());
     let running = versions.filter_map(parse_version).max();
     let is_restoring = is_restoring(spec, status);
+    let is_unknown = is_restoring || status.original_uid.is_some();
     let candidates = images.iter().filter(|image| {
         parse_version(&image.version).is_some_and(|version| {
             version < requested
                 && (!is_restoring || version.minor == requested.minor)
                 && running
                     .as_ref()
-                    .map_or(is_restoring, |running| *running == version)
+                    .map_or(is_unknown, |running| *running == version)
         })
     });
     candidates.max_by_key(|image| parse_version(&image.version))

@@ -4,6 +4,7 @@
 
 mod neighbours;
 mod repair;
+mod unreadable;
 
 use guestcluster_api::spec::Image;
 use guestcluster_api::{GuestCluster, GuestClusterSpec};

@@ -88,10 +88,10 @@ async fn lose_the_pvc(cluster: &Cluster<'_>, mirror: &Mirror) -> Result<()> {
         "the base disk passes for an image: {volumes}"
     );
     std::fs::rename(hidden, release)?;
+    cluster.wait_until_healthy(1, 1).await?;
     cluster
         .wait_for_condition("NodeImageAvailable", "True", "Available")
         .await?;
-    cluster.wait_until_healthy(1, 1).await?;
     ensure!(
         cluster.vms().await?.contains_key("g-general-2"),
         "the rollout did not go on"

@@ -11,6 +11,7 @@ use guestcluster_placement::Rollout;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::{MachineView, is_member_of, recorded};
+use crate::facts::baking::has_lost_source;
 use crate::facts::{restore, scheduling, spread};
 use crate::manifests;
 use crate::model::desired::Desired;
@@ -201,8 +202,10 @@ impl<'a> Assembler<'_, 'a> {
         let is_outdated =
             |hash: &String| !manifests::template_hashes(self.desired, pool).contains(hash);
         let has_crashed = machine.exited_component().is_some() && !vm.ready;
+        let lacks_image = |disk| has_lost_source(self.desired, self.observed, disk);
         (!has_run(machine) || is_silent || has_crashed)
-            && vm.template_hash.as_ref().is_some_and(is_outdated)
+            && (vm.template_hash.as_ref().is_some_and(is_outdated)
+                || machine.root_disk.is_some_and(lacks_image))
     }
 
     fn disks(&self, machine: &str) -> Vec<(&'a str, &'a Disk)> {

@@ -7,7 +7,7 @@ use k8s_openapi::jiff::Timestamp;
 use crate::facts::baking::progress;
 use crate::facts::images::Images;
 use crate::model::baking::{before_upgrade, fits_all, is_restoring, predates};
-use crate::model::desired::Desired;
+use crate::model::desired::{Desired, Pool};
 use crate::model::observed::Observed;
 use crate::model::version::parse_version;
 
@@ -79,21 +79,37 @@ impl<'a> Chooser<'a> {
         }
         let (version, all) = (self.desired.requested_version(), &self.previous.node_images);
         let listed = all.iter().find(|image| image.version == *version);
-        let earlier = before_upgrade(&self.desired.source.spec, self.previous, all);
-        // A guest keeps its image, however many are baked after it, until `rolloutAfter` asks for a newer one.
-        let wanted = self.best(version, false);
-        let mut own = listed.into_iter().chain(earlier);
-        let Some((current, served)) = own.find_map(|image| {
-            let served = self.serves(image);
+        // A machine that boots from the new image has begun the upgrade, though it has no Node yet.
+        let mut filled = self
+            .observed
+            .disks
+            .values()
+            .filter(|disk| disk.is_populated());
+        let has_begun = listed
+            .is_some_and(|new| filled.any(|disk| disk.node_image.as_ref() == Some(&new.name)));
+        let earlier =
+            before_upgrade(&self.desired.source.spec, self.previous, all).filter(|_| !has_begun);
+        // A cordoned host is no reason to give an image up.
+        let Some((current, served)) = listed.into_iter().chain(earlier).find_map(|image| {
+            let served = self.by_pool(image, |images, pool| images.blocker(pool).is_none());
             served.contains(&true).then_some((image, served))
         }) else {
             return (self.any(earlier).or(listed).or(earlier), None);
         };
-        match wanted.filter(|wanted| *wanted != current) {
-            Some(wanted)
-                if (self.serves(wanted).into_iter().zip(served)).all(|(new, old)| new || !old) =>
+        // A guest keeps its image, however many are baked after it, until `rolloutAfter` asks for a
+        // newer one. Golden images even outlast their source.
+        let has_copies = Some(current) == listed
+            && !self.observed.node_images.baked.contains(current)
+            && !predates(&current.name, self.desired.rollout_after, self.now)
+            && !self.serves(current).contains(&false);
+        match self
+            .best(version, false)
+            .filter(|best| *best != current && !has_copies)
+        {
+            Some(best)
+                if (self.serves(best).into_iter().zip(served)).all(|(new, old)| new || !old) =>
             {
-                (Some(wanted), None)
+                (Some(best), None)
             }
             next => (Some(current), next),
         }
@@ -107,7 +123,8 @@ impl<'a> Chooser<'a> {
             has_failed || self.previous.initialised || is_restoring(spec, self.previous);
         self.best(version, is_urgent).or_else(|| {
             let baked = &self.observed.node_images.baked;
-            let recreated = before_upgrade(spec, self.previous, baked).filter(|_| has_failed);
+            let recreated = before_upgrade(spec, self.previous, baked)
+                .filter(|_| has_failed && is_restoring(spec, self.previous));
             self.best(&earlier.or(recreated)?.version, true)
         })
     }
@@ -133,6 +150,10 @@ impl<'a> Chooser<'a> {
 
     /// Returns, for each pool without an image of its own, whether it can clone this one.
     fn serves(&self, image: &NodeImageStatus) -> Vec<bool> {
+        self.by_pool(image, |images, pool| images.obstacle(pool).is_none())
+    }
+
+    fn by_pool(&self, image: &NodeImageStatus, test: fn(Images<'_>, &Pool) -> bool) -> Vec<bool> {
         let desired = &*self.desired.with_image(image);
         let images = Images {
             desired,
@@ -141,6 +162,6 @@ impl<'a> Chooser<'a> {
             now: self.now,
         };
         let pools = desired.pools.iter().filter(|pool| pool.image.is_none());
-        pools.map(|pool| images.obstacle(pool).is_none()).collect()
+        pools.map(|pool| test(images, pool)).collect()
     }
 }

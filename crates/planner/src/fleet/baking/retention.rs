@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use guestcluster_api::{ConditionType, GuestCluster, Reason};
+use guestcluster_capacity::Requests;
 use k8s_openapi::api::core::v1::ResourceQuota;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
@@ -67,7 +68,7 @@ impl Retention {
         now: Timestamp,
     ) -> Vec<&'a NodeImage> {
         let need =
-            |image: &NodeImage| need(image, infra, guests, quotas(&image.status().namespace));
+            |image: &NodeImage| need(image, infra, guests, &quotas(&image.status().namespace));
         let mut images: Vec<_> = plan
             .unused
             .extract_if(.., |image| need(image) > Need::None)
@@ -113,18 +114,29 @@ enum Need {
     Now,
 }
 
-fn need(image: &NodeImage, infra: &Infra, guests: &[&GuestCluster], quotas: Quotas) -> Need {
+fn need(image: &NodeImage, infra: &Infra, guests: &[&GuestCluster], quotas: &Quotas) -> Need {
     let own = image.status();
     if quotas.limits.is_empty() {
         return Need::None;
     }
-    if quotas.refused.iter().any(|name| *name != own.name) {
+    let class = own
+        .storage
+        .split('/')
+        .next()
+        .filter(|class| !class.is_empty());
+    let held = quota::disk_usage(class.or(infra.default_storage_class.as_deref()), &own.size);
+    let is_refused = quotas.refused.iter().any(|name| *name != own.name);
+    // Only the limits that the image counts against. CDI adds up to two temporary PVCs.
+    let is_short = |usage: &Requests| {
+        let factor = if is_refused { 3 } else { 1 };
+        let needed = held
+            .iter()
+            .map(|(key, _)| (key.to_owned(), usage.of(key) * factor));
+        quota::shortfall_in(&quotas.limits, None, &needed.collect()).is_some()
+    };
+    if is_refused && is_short(&held) {
         return Need::Now;
     }
-    let infra = &Infra {
-        quotas: quotas.limits,
-        ..infra.clone()
-    };
     let neighbours = guests.iter().filter(|guest| {
         guest.metadata.namespace.as_ref() == Some(&own.namespace) && guest.has_effective_spec()
     });
@@ -136,11 +148,11 @@ fn need(image: &NodeImage, infra: &Infra, guests: &[&GuestCluster], quotas: Quot
         desired
             .pools
             .iter()
-            .find_map(|pool| quota::shortfall(infra, pool, &quota::disks_usage(infra, pool)))?;
+            .find(|pool| is_short(&quota::disks_usage(infra, pool)))?;
         let is_stuck = status.conditions.iter().any(|c| {
             c.type_ == ConditionType::Stalled.as_str() && c.reason == Reason::Outdated.as_str()
         });
-        Some(if is_stuck || status.rejected_writes > 0 {
+        Some(if is_refused || is_stuck || status.rejected_writes > 0 {
             Need::Now
         } else {
             Need::Next

@@ -1,23 +1,18 @@
 //! A guest keeps an image that works, and loses no machine while it has none.
 
 use guestcluster_api::restore::RestorePhase;
-use guestcluster_planner::Action;
-use guestcluster_planner::action::Kind;
-use guestcluster_planner::observed::{
-    Observed, SelectorKey, SelectorOperator, SelectorRequirement, Volume, VolumeAffinity,
-};
 use guestcluster_testkit::{Fault, Step, World};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use rstest::rstest;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{guest, says, settle, site};
 use crate::situations::spec::{assert_has, condition, merge};
 use crate::situations::{settled, until, world};
 
-const SHARED: &str = r#"{"namespace": "images"}"#;
+pub(super) const SHARED: &str = r#"{"namespace": "images"}"#;
 
-fn on_site(settings: &str) -> World {
+pub(super) fn on_site(settings: &str) -> World {
     let mut world = world(guest());
     world.set_bake_settings(site(settings));
     settle(&mut world);
@@ -38,7 +33,7 @@ fn upgrade(world: &mut World) {
     world.step(Step::Upgrade(4));
 }
 
-fn replace_worker_in_place(world: &mut World) {
+pub(super) fn replace_worker_in_place(world: &mut World) {
     let rollout = json!({ "maxSurge": 0, "maxUnavailable": 1 });
     let pool = json!({ "name": "general", "replicas": 1, "rollout": rollout, "machine": { "memory": "9Gi" } });
     world.edit(|cluster| merge(cluster, &json!({ "workers": [pool] })));
@@ -131,12 +126,15 @@ fn a_member_is_replaced_while_a_minor_upgrade_waits() {
     let mut world = settled(cluster);
     world.set(Fault::MirrorDown, true);
     world.edit(|cluster| cluster.spec.version = "v1.37.0".to_owned());
-    world.erase("prod-cp-2");
+    world.break_node("prod-cp-2");
     until(&mut world, |world| world.has_node("prod-cp-4"));
     wait(&mut world);
     let members = world.status().control_plane.machines;
     assert_eq!(
-        Vec::from_iter(members.into_iter().filter_map(|m| m.version)),
+        members
+            .into_iter()
+            .filter_map(|m| m.version)
+            .collect::<Vec<_>>(),
         ["v1.36.3"; 3]
     );
 }
@@ -229,51 +227,53 @@ fn an_unused_image_stays_within_a_large_quota() {
     assert_eq!(world.bakes().1.len(), 2);
 }
 
-/// Puts every image on a host that no longer exists.
-fn strand_images(observed: &mut Observed) {
-    let host = SelectorRequirement {
-        of: SelectorKey::Name,
-        test: SelectorOperator::In(vec!["gone".to_owned()]),
+#[rstest]
+fn a_pool_with_its_own_image_is_repaired_unless_that_was_edited(#[values("old", "new")] tag: &str) {
+    let pool = |tag| json!({ "workers": [{ "name": "general", "replicas": 1, "image": { "registry": format!("example.com/gpu:{tag}") } }] });
+    let mut world = world(guest());
+    world.edit(|cluster| merge(cluster, &pool("old")));
+    settle(&mut world);
+    world.set(Fault::MirrorDown, true);
+    upgrade(&mut world);
+    world.edit(|cluster| merge(cluster, &pool(tag)));
+    world.break_node("prod-general-1");
+    world.run_until(300, |_, _| false);
+    let (worker, state) = if tag == "old" {
+        ("prod-general-2", "True")
+    } else {
+        ("prod-general-1", "False")
     };
-    let volume = Volume {
-        reach: Some(VolumeAffinity {
-            terms: vec![vec![host]],
-        }),
-        ..Volume::default()
-    };
-    let goldens = observed
-        .disks
-        .iter()
-        .filter(|(_, disk)| disk.meta.machine.is_none());
-    let names = goldens
-        .map(|(name, _)| name)
-        .chain(observed.node_images.baked.iter().map(|image| &image.name));
-    observed.volumes = Some(names.map(|name| (name.clone(), volume.clone())).collect());
+    assert_eq!(world.running(), ["prod-cp-1", worker]);
+    assert_has(&condition(&world.status(), "NodeImageAvailable"), state);
 }
 
-#[rstest]
-#[case::baked("{}", Value::Null, "down or cordoned", false)]
-#[case::copy_of_baked(SHARED, Value::Null, "down or cordoned", true)]
-#[case::imported("{}", json!({ "registry": "example.com/node:1" }), "down or cordoned", false)]
-#[case::deleted_pvc("{}", json!({ "pvc": { "name": "mine" } }), "mine is missing", false)]
-fn no_machine_goes_while_its_image_is_unreadable(
-    #[case] settings: &str,
-    #[case] image: Value,
-    #[case] cause: &str,
-    #[case] is_copied_again: bool,
-) {
-    let mut world = world(guest());
-    world.set_bake_settings(site(settings));
-    world.edit(|cluster| merge(cluster, &json!({ "image": image })));
-    settle(&mut world);
-    replace_worker_in_place(&mut world);
-    assert_eq!(world.dry_run().0.departures.unwrap().len(), 1);
-    let mut observed = world.observe();
-    strand_images(&mut observed);
-    let (plan, status) = world.dry_run_with(&observed);
-    assert_eq!(plan.departures.unwrap().len(), 0);
-    assert_has(&condition(&status, "NodeImageAvailable"), cause);
-    let deletes =
-        |action| matches!(action, Action::Delete { object, .. } if object.kind == Kind::DataVolume);
-    assert_eq!(plan.actions.into_iter().any(deletes), is_copied_again);
+#[test]
+fn an_image_stays_if_its_quota_would_not_help() {
+    let mut world = settled(guest());
+    revert_refresh(&mut world);
+    let full = json!({ "other.storageclass.storage.k8s.io/requests.storage": "0" });
+    let quota =
+        serde_json::from_value(json!({ "spec": { "hard": full }, "status": { "used": full } }));
+    world
+        .infra_mut()
+        .quotas
+        .insert("other".to_owned(), quota.unwrap());
+    let disk = json!({ "size": "8Gi", "storageClassName": "other" });
+    world.edit(|cluster| {
+        merge(
+            cluster,
+            &json!({ "controlPlane": { "machine": { "etcdDisk": disk } } }),
+        )
+    });
+    wait(&mut world);
+    assert_eq!(world.bakes().1.len(), 2);
+}
+
+#[test]
+fn a_guest_stays_on_its_copy_of_a_deleted_image() {
+    let mut world = on_site(SHARED);
+    let before = world.status().node_images;
+    world.delete_images();
+    assert_repairs(&mut world);
+    assert_eq!(world.status().node_images, before);
 }

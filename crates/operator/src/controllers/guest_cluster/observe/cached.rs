@@ -192,10 +192,14 @@ fn persistent_volumes(
             .iter()
             .chain(status.next_node_image.as_deref())
     });
-    let of_pools = desired
-        .pools
-        .iter()
-        .map(|pool| render::golden_name_for(desired, pool));
+    let of_pools = [desired, desired.after_restore()]
+        .into_iter()
+        .flat_map(|desired| {
+            desired
+                .pools
+                .iter()
+                .map(|pool| render::golden_name_for(desired, pool))
+        });
     let sources: Vec<_> = of_pools
         .chain(baked.map(|image| image.name.clone()))
         .collect();

@@ -247,6 +247,12 @@ impl Restore<'_> {
         // The replaced machines keep their addresses until the restore has ended.
         Some(
             blocker
+                .or_else(|| {
+                    after
+                        .images()
+                        .unreadable(pool)
+                        .filter(|_| !replaced.is_empty())
+                })
                 .or_else(|| allocation::shortfall(after, pool))?
                 .message,
         )
