@@ -112,3 +112,31 @@ jobs:
           helm push dist/guestcluster-operator-*.tgz "oci://$base/charts"
       - name: Create the release
         run: gh release create "$GITHUB_REF_NAME" dist/* --repo "$GITHUB_REPOSITORY" --verify-tag --notes "See CHANGELOG.md for the upgrade steps."
+
+  book:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+      - run: cargo install --locked mdbook@0.5.2 mdbook-mermaid@0.17.0
+      - run: hack/book/build.sh "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME"
+        env:
+          # The 404 page finds its styles through this path.
+          MDBOOK_OUTPUT__HTML__SITE_URL: /${{ github.event.repository.name }}/
+      - uses: actions/upload-pages-artifact@v4
+        with:
+          path: target/book/html
+
+  publish-book:
+    needs: [book, publish]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      pages: write
+      id-token: write
+    environment:
+      name: github-pages
+      url: ${{ steps.deploy.outputs.page_url }}
+    steps:
+      - id: deploy
+        uses: actions/deploy-pages@v4
