@@ -35,7 +35,7 @@ done
 # The manual's index is the only list of pages. Its last item is the ADRs.
 summary=$(
 	printf '# Summary\n\n[Manual](index.md)\n'
-	sed -nE -e 's/^## (.*)/\n# \1\n/p' -e 's/^(- \[[^)]*\)).*/\1/p' index.md
+	sed -nE -e '/^## Glossary/q' -e 's/^## (.*)/\n# \1\n/p' -e 's/^(- \[[^)]*\)).*/\1/p' index.md
 	decisions dev/adr/ | sed 's/^/  /'
 )
 for page in **/*.md; do
@@ -47,4 +47,6 @@ done
 echo "$summary" >SUMMARY.md
 
 mdbook-mermaid install "$book"
+# mdbook-mermaid 0.17 looks for the theme buttons by their IDs of mdBook 0.4.
+sed -E -i "s/getElementById\((\w+Theme)\)/getElementById('mdbook-theme-' + \1)/" "$book/mermaid-init.js"
 mdbook build "$book" --dest-dir "$book/html"
