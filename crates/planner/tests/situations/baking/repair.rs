@@ -263,7 +263,7 @@ fn an_image_stays_if_its_quota_would_not_help() {
         merge(
             cluster,
             &json!({ "controlPlane": { "machine": { "etcdDisk": disk } } }),
-        )
+        );
     });
     wait(&mut world);
     assert_eq!(world.bakes().1.len(), 2);
