@@ -155,12 +155,17 @@ fn simulate(before: GuestClusterSpec, after: GuestClusterSpec, expected: Effect)
     let addons = world.dry_run().0.addons;
     world.edit(|cluster| cluster.spec = after.spec);
     let (plan, _) = world.dry_run();
-    let removes = plan.departures.is_some_and(|machines| !machines.is_empty());
+    // The old pool goes only once the new one is usable.
+    let machines = world.running();
+    let replaces_pool = renames_pool
+        && world.run_until_settled(200)
+        && world.running().len() == machines.len()
+        && world.running() != machines;
     if plan
         .holds
         .iter()
         .any(|hold| hold.reason == Reason::Outdated)
-        || (renames_pool && removes)
+        || replaces_pool
     {
         Ok(Effect::Rollout)
     } else if matches!(expected, Effect::Policy | Effect::Request) {
