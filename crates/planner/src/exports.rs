@@ -42,6 +42,13 @@ pub mod addons {
     pub use crate::features::addons::{BuiltIn, MAX_REMOVED, built_in};
     pub use crate::model::addons::{Addon, Request, Source, Variables};
 
+    /// One sync of a guest's add-ons. Shared with the simulator, and not a stable API.
+    #[doc(hidden)]
+    pub mod sync {
+        pub use crate::features::addons::guest_objects::GuestObjects;
+        pub use crate::features::addons::sync::{Loaded, sync};
+    }
+
     /// The record of applied objects, which decides what is applied again and what is pruned.
     pub mod inventory {
         pub use crate::features::addons::inventory::{Entry, Inventory, ObjectId, fingerprint};

@@ -3,9 +3,11 @@
 //! A plan only requests add-ons. A separate controller syncs them, so that no step waits for one.
 
 pub(crate) mod condition;
+pub(crate) mod guest_objects;
 pub(crate) mod inventory;
 pub(crate) mod manifest;
 pub(crate) mod readiness;
+pub(crate) mod sync;
 
 use guestcluster_api::GuestClusterStatus;
 use guestcluster_api::labels::Role;
