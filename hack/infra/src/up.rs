@@ -28,7 +28,7 @@ use crate::real_hosts::{RealHostOptions, Upstream};
 use crate::run_dir::RunDir;
 use crate::status::StatusReport;
 use crate::tools::{ClusterApi, Release};
-use crate::{disk_space, host_packages, node_image, run_dir, static_binary, tools};
+use crate::{disk_space, host_packages, node_image, static_binary, tools};
 
 /// File name of the runner, which is built with this crate.
 pub const RUNNER: &str = "guestcluster-infra";
@@ -109,13 +109,10 @@ pub async fn up(options: UpOptions, progress: &Progress) -> anyhow::Result<Infra
         }
     }
     down(run.name()).await?;
-    if !desired.fake_vms {
-        disk_space::check(Path::new(run_dir::PARENT))?;
-    }
     for change in raise_limits()? {
         progress.note(&change);
     }
-    create_dirs(&run)?;
+    create_dirs(&run, desired.fake_vms).await?;
     desired.write(&run)?;
     let mut runner = start_runner(&run)?;
     let step = progress.step(format!("local infrastructure {}", run.name()));
@@ -143,9 +140,10 @@ pub async fn up(options: UpOptions, progress: &Progress) -> anyhow::Result<Infra
 pub async fn down(name: &str) -> anyhow::Result<Vec<String>> {
     let run = RunDir::new(name)?;
     stop(&run).await?;
+    // Before the run directory is unmounted.
+    crate::storage::block::detach_all(&run.disks()).await?;
     let mut removed = clean_up(name).await?;
     if run.root().exists() {
-        crate::storage::block::detach_all(&run.disks()).await?;
         let root = run.root().to_owned();
         tokio::task::spawn_blocking(move || delete_disk(&root)).await??;
         removed.push(format!("directory {}", run.root().display()));
@@ -328,11 +326,14 @@ fn check_reusable(infra: &Infra, desired: &RunnerOptions) -> anyhow::Result<()> 
     Ok(())
 }
 
-fn create_dirs(run: &RunDir) -> anyhow::Result<()> {
+async fn create_dirs(run: &RunDir, fake_vms: bool) -> anyhow::Result<()> {
     fs::DirBuilder::new()
         .mode(0o755)
         .create(run.root())
         .with_context(|| format!("cannot create {}", run.root().display()))?;
+    if !fake_vms {
+        disk_space::provide(run.root()).await?;
+    }
     for dir in [run.logs(), run.pki(), run.kubeconfigs()] {
         fs::create_dir(&dir)?;
     }

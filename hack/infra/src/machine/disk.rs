@@ -10,7 +10,7 @@
 
 use std::fs;
 use std::io;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
@@ -59,7 +59,7 @@ pub(super) async fn prepare(disk: &Path, image: &Layers) -> Result<()> {
         // Publish by rename, so that an interrupted copy is never used.
         let partial = disk.join("containerd.partial");
         delete_disk(&partial)?;
-        copy_store(&image.containerd, &partial).await?;
+        copy_store(&linkable_store(&image.containerd, disk).await?, &partial).await?;
         fs::rename(&partial, &store).context("cannot finish the image store")?;
     }
     Ok(())
@@ -150,6 +150,26 @@ pub fn delete_disk(disk: &Path) -> Result<()> {
     }
 }
 
+/// Returns `store`, or one copy for all machines if their run directory is another filesystem.
+async fn linkable_store(store: &Path, disk: &Path) -> Result<PathBuf> {
+    static COPYING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+    let is_run_dir = |dir: &&Path| dir.parent() == Some(Path::new(crate::run_dir::PARENT));
+    let source = fs::metadata(store).with_context(|| format!("cannot read {}", store.display()))?;
+    let run = match disk.ancestors().find(is_run_dir) {
+        Some(run) if fs::metadata(run)?.dev() != source.dev() => run,
+        _ => return Ok(store.to_owned()),
+    };
+    let copy = run.join(format!("store-{}", source.ino()));
+    let _guard = COPYING.lock().await;
+    if !copy.exists() {
+        let partial = copy.with_extension("partial");
+        delete_disk(&partial)?;
+        process::run(cp().arg("--").arg(store.join(".")).arg(&partial)).await?;
+        fs::rename(&partial, &copy).context("cannot finish the image store")?;
+    }
+    Ok(copy)
+}
+
 /// Hard-links the immutable blobs and layers, and copies the databases.
 async fn copy_store(from: &Path, to: &Path) -> Result<()> {
     let source = from.join(".");
@@ -204,8 +224,6 @@ fn write(file: &Path, content: &[u8]) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::MetadataExt;
-
     use super::*;
 
     fn scratch(name: &str) -> PathBuf {
