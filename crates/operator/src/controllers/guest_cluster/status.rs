@@ -53,6 +53,13 @@ const URGENT_CONDITIONS: [ConditionType; 11] = [
     ConditionType::CredentialsUpToDate,
 ];
 
+/// Conditions whose reasons name different faults, rather than the phases of one operation.
+const FAULT_CONDITIONS: [ConditionType; 3] = [
+    ConditionType::Accepted,
+    ConditionType::PlacementHealthy,
+    ConditionType::StorageSpread,
+];
+
 /// Whether to write a status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Decision {
@@ -268,6 +275,16 @@ fn counts_remediation(before: &GuestClusterStatus, after: &GuestClusterStatus) -
     latest(before) != latest(after)
 }
 
+fn reports_new_fault(before: &GuestClusterStatus, after: &GuestClusterStatus) -> bool {
+    FAULT_CONDITIONS.iter().any(|type_| {
+        let [before, after] = [before, after].map(|status| {
+            let is_fault = |c: &&Condition| c.type_ == type_.as_str() && c.status == "False";
+            status.conditions.iter().find(is_fault).map(|c| &c.reason)
+        });
+        after.is_some() && before != after
+    })
+}
+
 fn is_urgent(before: &GuestClusterStatus, after: &GuestClusterStatus) -> bool {
     // The restart of a machine that is cut off waits for this.
     if before.address_change != after.address_change {
@@ -294,6 +311,7 @@ fn is_urgent(before: &GuestClusterStatus, after: &GuestClusterStatus) -> bool {
         || (is_reconciling(before) && !is_reconciling(after))
         || before.observed_generation != after.observed_generation
         || counts_remediation(before, after)
+        || reports_new_fault(before, after)
         || ordinals(before) != ordinals(after)
         || URGENT_CONDITIONS
             .iter()

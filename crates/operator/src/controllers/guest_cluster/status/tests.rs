@@ -96,6 +96,27 @@ fn writes_completion_immediately(
     );
 }
 
+#[rstest]
+#[case::placement("PlacementHealthy", Decision::Write)]
+#[case::storage("StorageSpread", Decision::Write)]
+#[case::phase("Ready", Decision::Postpone(Duration::from_secs(9)))]
+fn writes_a_fault_that_follows_another_immediately(
+    #[case] type_: &str,
+    #[case] decision: Decision,
+) {
+    let [before, after] = ["Unschedulable", "HostShared"].map(|reason| {
+        with(|status| {
+            type_.clone_into(&mut status.conditions[0].type_);
+            reason.clone_into(&mut status.conditions[0].reason);
+        })
+    });
+    let age = Some(Duration::from_secs(1));
+    assert_eq!(
+        decide(&cluster_with(before), &after, age).unwrap(),
+        decision
+    );
+}
+
 fn paused(generation: i64, ready: i32) -> GuestClusterStatus {
     let mut status = with(|s| s.control_plane.ready = ready);
     "Paused".clone_into(&mut status.conditions[0].type_);
