@@ -94,6 +94,7 @@ fn operation() -> impl Strategy<Value = Step> {
     prop_oneof![
         6 => select(simple),
         8 => (select(SWITCHES.to_vec()), on()).prop_map(|(step, is_on)| step(is_on)),
+        3 => (select(guestcluster_testkit::Feature::ALL), on()).prop_map(|(feature, is_on)| Step::Switch(feature, is_on)),
         1 => select(rotations).prop_map(Step::Rotate),
         3 => select(restores).prop_map(Step::Restore),
         1 => (select(faults), on()).prop_map(|(fault, is_on)| Step::Inject(fault, is_on)),

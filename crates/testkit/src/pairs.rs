@@ -74,7 +74,7 @@ pub fn settle(world: &mut World) {
     run(world, |_, _| {});
 }
 
-fn run(world: &mut World, mut visit: impl FnMut(&World, &Plan)) {
+pub(crate) fn run(world: &mut World, mut visit: impl FnMut(&World, &Plan)) {
     let (mut last, mut waits) = (None, 0);
     for _ in 0..MAX_RECONCILES {
         let plan = world.reconcile(ReconcileFault::None);

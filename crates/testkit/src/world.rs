@@ -4,12 +4,16 @@
 //! one step, paced by the seed. The operator runs only on [`Step::Reconcile`]. Invariants are
 //! checked at every action, and failures are collected in [`World::violations`].
 
+mod addons;
 mod adopted;
 mod autoscaler;
+mod backups;
 mod baking;
 mod boot;
 mod class;
 mod commands;
+mod contents;
+mod controllers;
 mod day_two;
 mod devices;
 mod edits;
@@ -50,6 +54,8 @@ use guest::{Guest, Machine};
 use invariants::Invariants;
 use objects::Objects;
 
+pub use contents::Contents;
+pub use controllers::Feature;
 pub use edits::{ELASTIC_POOL, RestoreKind};
 pub use step::{ReconcileFault, Step};
 pub use transitions::Transition;
@@ -116,6 +122,7 @@ pub struct World {
     retained: BTreeMap<String, BTreeMap<String, String>>,
     machines: BTreeMap<String, Machine>,
     guest: Guest,
+    controllers: controllers::Controllers,
     kubelets: kubelets::Kubelets,
     restores: restore::Restores,
     bakes: baking::Bakes,
@@ -167,6 +174,7 @@ impl World {
             retained: BTreeMap::new(),
             machines: BTreeMap::new(),
             guest: Guest::default(),
+            controllers: controllers::Controllers::default(),
             kubelets: kubelets::Kubelets::default(),
             restores: restore::Restores::default(),
             class: None,
@@ -337,6 +345,7 @@ impl World {
         self.run_kubevirt();
         self.run_machines();
         self.run_commands();
+        self.run_controllers();
         self.check_revoked();
         self.update_invariants();
     }

@@ -13,8 +13,10 @@ use super::World;
 
 const CLASS: &str = "standard";
 /// Everything that steps edit.
-const OVERRIDES: [&str; 12] = [
+const OVERRIDES: [&str; 14] = [
     "addons",
+    "backup",
+    "loadBalancers",
     "capacityPolicy",
     "security",
     "controlPlane",

@@ -39,6 +39,7 @@ pub(super) struct Guest {
     /// Version of the add-ons.
     pub(super) addons: Option<String>,
     pub(super) services: Vec<guestcluster_planner::load_balancers::GuestService>,
+    pub(super) applied: std::sync::Arc<super::addons::Applied>,
     /// Names of the approved certificate requests.
     pub(super) approved: std::collections::BTreeSet<String>,
     /// Pods by Node.

@@ -123,6 +123,7 @@ impl World {
                     ) => {}
             Action::Delete { object, .. }
                 if self.is_redundant_slice(object)
+                    || observed.stale_images.contains_key(&object.name)
                     || object.kind == Kind::Instance && self.has_lost_address(&object.name) => {}
             Action::Delete { object, .. } if !desired.identity.deleting => {
                 self.check_delete(observed, object);

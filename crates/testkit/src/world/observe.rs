@@ -85,6 +85,8 @@ impl World {
             etcd,
             endpoint: Probe::NotAsked,
             guest_services: self.probe_services(),
+            addons: self.controllers.addons.report.clone(),
+            backups: self.observe_backups(),
             fleet,
             consoles: self.consoles(),
             certificates: self.certificates(),

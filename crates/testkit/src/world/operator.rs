@@ -73,6 +73,9 @@ impl Executor for Run<'_> {
             let before = world.has_quorum();
             result = world.act(action, self.status);
             world.check_quorum(before, action);
+            if result.is_ok() {
+                world.note_written(self.desired, action);
+            }
         }
         let effect = if takes_effect { "" } else { " without effect" };
         let (kind, subject) = (action.kind(), action.subject());
@@ -91,6 +94,7 @@ impl World {
         let previous = cluster.status.clone().unwrap_or_default();
         let (desired, errors) = Desired::parse_partial(&cluster, &self.settings());
         let observed = self.view(fault);
+        let observed = self.with_stale_images(errors.is_none().then_some(&desired), observed);
         self.note_evictions();
         let decide = || decide(&cluster, (&desired, errors.as_ref()), &observed, self.now);
         let (plan, mut status) = decide();
@@ -99,6 +103,7 @@ impl World {
             self.invariants.violate("the planner is not deterministic");
         }
         self.check_plan(&desired, &observed, &plan);
+        self.notify_controllers(&plan);
         keep_times(&mut status, &previous);
         let mut run = Run {
             world: self,

@@ -12,7 +12,7 @@ impl World {
         let is_on = self
             .cluster
             .as_ref()
-            .is_some_and(|c| c.spec.security.kubelet_certificates.is_some());
+            .is_some_and(|c| c.spec.security.effective_kubelet_certificates().is_some());
         let requests = self.guest.nodes.keys().filter_map(|node| {
             let address = self.objects.vmis.get(node)?.address.as_ref()?;
             let subject = Subject {
@@ -30,6 +30,7 @@ impl World {
             Some(request)
         });
         state.requests = (is_on && self.reach_guest().is_ok()).then(|| requests.collect());
+        state.has_policies = self.controllers.are_started.then_some(false);
         state
     }
 

@@ -2,7 +2,7 @@
 
 use guestcluster_api::spec::RotationStep;
 
-use super::{Fault, RestoreKind};
+use super::{Fault, Feature, RestoreKind};
 
 /// A fault injected into one reconcile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,6 +110,8 @@ pub enum Step {
     RemoveImage,
     /// Kubelets get certificates of the guest's CA.
     VerifyKubelets,
+    /// A user turns a feature on or off.
+    Switch(Feature, bool),
     /// A fault begins or ends.
     Inject(Fault, bool),
     /// A user deletes the Service of a restore's Pod.
@@ -132,6 +134,7 @@ macro_rules! names {
 }
 
 names! {
+    Switch
     Reconcile Advance PowerCycle KillHost ReviveHost DisconnectGuest ReconnectGuest Stop Start
     DeleteVm AddWorker Scale RemoveWorker Upgrade Rename Hibernate Revoke Rotate Drain Uncordon
     StartMaintenance EndMaintenance Freeze Pause Backup Restore CancelRestore Orphan LoseStatus

@@ -59,6 +59,7 @@ impl World {
             | Step::RemoveImage
             | Step::VerifyKubelets
             | Step::Rename(_) => self.edit_spec(step),
+            Step::Switch(feature, is_on) => self.switch(feature, is_on),
             Step::Backup => self.back_up(),
             Step::Restore(kind) => self.run_restore(kind),
             Step::CancelRestore => self.run_cancel(),

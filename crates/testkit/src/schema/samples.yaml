@@ -98,3 +98,27 @@ siblings:
 forbidden:
   - controlPlane.machine.cpuOvercommit
   - workers[].machine.etcdDisk
+
+# The specs that are edited.
+bases:
+  minimal:
+    version: v1.36.3
+    image: {registry: "example.com/node:1"}
+    controlPlane: {replicas: 1}
+    workers: [{name: w, replicas: 1}]
+  featured:
+    version: v1.36.3
+    image: {registry: "example.com/node:1"}
+    controlPlane:
+      replicas: 1
+      oidc: {issuerURL: "https://id.example.com", clientID: c, groupsClaim: groups}
+    workers: [{name: w, replicas: 1, machine: {rootDisk: {accessMode: ReadWriteMany}}}]
+    addons: {manifests: [{name: app, configMap: app}]}
+    backup: {keySecret: a, destination: {pvc: {claimName: a}}}
+    loadBalancers: {enabled: true}
+    network: {isolation: {restrictEgress: true}, machine: {binding: Masquerade}}
+    security:
+      groupBindings: [{group: admins, clusterRole: cluster-admin}]
+      kubeletCertificates: Verified
+      networkPolicies: true
+    volumes: {enabled: true}
