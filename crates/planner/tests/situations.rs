@@ -23,6 +23,7 @@ mod drift;
 mod etcd;
 mod evidence;
 mod exited_components;
+mod expiry;
 mod external_changes;
 mod failover;
 mod failures;

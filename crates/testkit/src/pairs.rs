@@ -75,20 +75,29 @@ pub fn settle(world: &mut World) {
 }
 
 pub(crate) fn run(world: &mut World, mut visit: impl FnMut(&World, &Plan)) {
-    let (mut last, mut waits) = (None, 0);
-    for _ in 0..MAX_RECONCILES {
-        let plan = world.reconcile(ReconcileFault::None);
-        visit(world, &plan);
-        let before = plan.actions.is_empty().then(|| world.fingerprint());
+    // The state that the last reconcile left, if it took no action.
+    let (mut seen, mut waits) = (None, 0);
+    for round in 0..MAX_RECONCILES {
+        let plan = match round {
+            0 => Some(world.reconcile(ReconcileFault::None)),
+            _ => world.reconcile_if_due(),
+        };
+        let is_idle = plan.iter().all(|plan| plan.actions.is_empty());
+        let before = is_idle.then(|| world.fingerprint());
+        let is_seen = is_idle && before == seen;
+        if let Some(plan) = &plan {
+            visit(world, plan);
+            seen = before;
+        }
         world.advance(3);
-        if before.is_some() && before == last && before == Some(world.fingerprint()) {
+        let is_still = (is_seen || plan.is_none()) && before == Some(world.fingerprint());
+        if is_still && (is_seen || !world.skip_to_requeue()) {
             if waits == 2 || world.is_ready() || world.running().is_empty() {
                 return;
             }
             waits += 1;
             world.skip(PATIENCE);
         }
-        last = before;
     }
 }
 

@@ -1,8 +1,8 @@
 //! A simulation of one GuestCluster and its environment.
 //!
 //! Time advances by [`TICK`]. In each tick, KubeVirt's controllers and every machine take at most
-//! one step, paced by the seed. The operator runs only on [`Step::Reconcile`]. Invariants are
-//! checked at every action, and failures are collected in [`World::violations`].
+//! one step, paced by the seed. The operator runs on [`Step::Reconcile`], or when its queue says so.
+//! Invariants are checked at every action, and failures are collected in [`World::violations`].
 
 mod addons;
 mod adopted;
@@ -10,6 +10,7 @@ mod autoscaler;
 mod backups;
 mod baking;
 mod boot;
+mod certificates;
 mod class;
 mod commands;
 mod contents;
@@ -30,6 +31,7 @@ mod objects;
 mod observe;
 mod operator;
 mod ownership;
+mod queue;
 mod restore;
 mod revocation;
 mod security;
@@ -150,6 +152,8 @@ pub struct World {
     last_observed: Option<Arc<Observed>>,
     /// Consecutive failed guest probes.
     failures: u32,
+    /// `None` if a reconcile is due.
+    wait: Option<Arc<queue::Wait>>,
     invariants: Invariants,
     log: Vec<String>,
     logging: bool,
@@ -192,6 +196,7 @@ impl World {
             images: BTreeMap::new(),
             last_observed: None,
             failures: 0,
+            wait: None,
             invariants: Invariants::default(),
             log: Vec::new(),
             logging: true,

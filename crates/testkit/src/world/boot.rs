@@ -156,9 +156,11 @@ impl World {
     fn enter_epoch(&mut self, name: &str) {
         let epoch = self.guest.epoch;
         let names = self.guest.sans.clone();
+        let expires = self.now + self.certificate_life();
         if let Some(machine) = self.machines.get_mut(name) {
             machine.epoch = epoch;
             machine.sans = names;
+            machine.expires = machine.expires.min(expires);
         }
     }
 

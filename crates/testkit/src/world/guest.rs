@@ -72,6 +72,8 @@ pub(super) struct Machine {
     pub(super) version: String,
     /// The SANs of its API server certificate.
     pub(super) sans: BTreeSet<String>,
+    /// When the certificates that kubeadm issued expire.
+    pub(super) expires: Timestamp,
     /// An adopted machine's etcd peer address: the IP of its first launcher Pod.
     pub(super) address: Option<String>,
 }
@@ -138,6 +140,7 @@ impl World {
             waits: false,
             version: String::new(),
             sans: BTreeSet::new(),
+            expires: Timestamp::MAX,
             address: None,
         });
         machine.console.clear();
@@ -173,7 +176,8 @@ impl World {
     pub(super) fn etcd_runs(&self, member: &Member) -> bool {
         let name = &member.machine;
         let machine = self.machines.get(name);
-        let on = self.powered(name) && machine.is_some_and(|m| m.epoch == self.guest.epoch);
+        let is_accepted = |m: &Machine| m.epoch == self.guest.epoch && self.now < m.expires;
+        let on = self.powered(name) && machine.is_some_and(is_accepted);
         let address = self.objects.vmis.get(name).and_then(|i| i.address.as_ref());
         let routed = self.objects.services.get(name).and_then(|service| {
             let own = self.objects.slices.get(name).map(|slice| &slice.addresses);

@@ -12,7 +12,6 @@ use guestcluster_planner::observed::{
     Allocation, Certificate, Etcd, EtcdMember, Guest, GuestNode, GuestPod, Infra, Observed, Probe,
     Vm, Vmi,
 };
-use k8s_openapi::jiff::Timestamp;
 
 use super::guest::{Machine, Member};
 use super::kubevirt::role_of;
@@ -192,7 +191,7 @@ impl World {
             let vm = self.objects.vms.get(name)?;
             let serves = vm.ready && role_of(name) == Role::ControlPlane;
             let certificate = Certificate {
-                ends: Timestamp::MAX,
+                ends: machine.expires,
                 names: machine.sans.clone(),
             };
             serves.then(|| (name.clone(), certificate))

@@ -22,7 +22,7 @@ use super::objects::SecretFields;
 use super::{Fault, ReconcileFault, World};
 
 /// Consecutive probe failures for which the previous result is reused.
-const TOLERATED_PROBE_FAILURES: u32 = 2;
+pub(super) const TOLERATED_PROBE_FAILURES: u32 = 2;
 
 /// Applies a plan to the world, with one fault.
 struct Run<'a> {
@@ -87,6 +87,7 @@ impl Executor for Run<'_> {
 impl World {
     /// Runs one reconcile, checks the invariants, and returns the plan.
     pub fn reconcile(&mut self, fault: ReconcileFault) -> Plan {
+        self.wait = None;
         let is_admitted = self.admit();
         let Some(cluster) = self.in_force().filter(|_| is_admitted).map(Cow::into_owned) else {
             return Plan::default();
@@ -369,7 +370,9 @@ impl World {
         let server = Some(server(endpoint));
         let Some(previous) = previous else {
             let token_id = None;
-            self.create_secret(metadata, SecretFields { token_id, server });
+            if self.create_secret(metadata, SecretFields { token_id, server }) {
+                self.date_kubeconfig();
+            }
             return Ok(());
         };
         if self.is_unchanged(previous) != Some(true) {
@@ -380,6 +383,7 @@ impl World {
             secret.server = server;
             super::day_two::set_credentials(secret, metadata);
         }
+        self.date_kubeconfig();
         Ok(())
     }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use guestcluster_api::{ConditionType, labels, names};
 use guestcluster_planner::action::{Kind, Object};
+use k8s_openapi::jiff::Timestamp;
 
 use super::World;
 
@@ -15,6 +16,7 @@ pub(super) struct Revocations {
     dead: BTreeSet<String>,
     /// The highest generation of keys that has been the only one.
     oldest_keys: u32,
+    pub(super) kubeconfig_expires: Option<Timestamp>,
     /// The endpoint Service selects no Pod.
     pub(super) is_endpoint_closed: bool,
 }

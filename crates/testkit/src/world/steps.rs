@@ -8,8 +8,7 @@ use guestcluster_planner::observed::Pause;
 use guestcluster_planner::{Desired, Observed, Plan};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use super::{Fault, World};
-use super::{ReconcileFault, Step};
+use super::{Fault, Step, World};
 
 impl World {
     /// Applies a step.
@@ -204,18 +203,6 @@ impl World {
         for host in self.hosts_down.clone() {
             self.revive(&host);
         }
-    }
-
-    /// Reconciles once per tick until `done`. Returns false on timeout.
-    pub fn run_until(&mut self, max_ticks: u32, done: impl Fn(&Self, &Plan) -> bool) -> bool {
-        for _ in 0..max_ticks {
-            self.advance(1);
-            let plan = self.reconcile(ReconcileFault::None);
-            if done(self, &plan) {
-                return true;
-            }
-        }
-        false
     }
 
     /// Runs until the cluster is ready and nothing is left to do.
