@@ -150,6 +150,9 @@ impl World {
             observed.stale_images = stale
                 .map(|(name, disk)| (name.clone(), disk.meta.clone()))
                 .collect();
+            observed
+                .disks
+                .retain(|name, _| !observed.stale_images.contains_key(name));
         }
         observed
     }
