@@ -202,6 +202,8 @@ pub const IMMUTABLE_SPEC: &str = "guestcluster.dev/immutable-spec";
 pub const HIBERNATED_AT: &str = "guestcluster.dev/hibernated-at";
 /// Annotation on a user-data Secret and its VM: the host label, as `key=value`, that the machine needs.
 pub const FAILURE_DOMAIN: &str = "guestcluster.dev/failure-domain";
+/// Annotation on a user-data Secret: `true` if the kubelet requests its serving certificate.
+pub const SIGNED_KUBELET: &str = "guestcluster.dev/signed-kubelet";
 /// Annotation on a kubeconfig Secret: the group in its certificate.
 pub const ADMIN_GROUP: &str = "guestcluster.dev/admin-group";
 /// Annotation on the CA Secret: the last `kubeconfigGeneration`, and how often it has changed.

@@ -282,6 +282,12 @@ pub mod preview {
     pub use crate::fleet::preview::{Change, Operation, Preview, Step, UsableWorkers, preview};
 }
 
+/// Decides which optional lists are read from a guest. Shared with the simulator, and not a stable API.
+#[doc(hidden)]
+pub mod probes {
+    pub use crate::facts::probes::{needs_requests, needs_services};
+}
+
 /// The facts that cannot be observed again, and must outlast a GuestCluster's status (ADR 24).
 pub mod record {
     pub use crate::lifecycle::record::{from_backup, holders, predecessor};

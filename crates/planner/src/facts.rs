@@ -23,6 +23,7 @@ pub(crate) mod node_update;
 pub(crate) mod ordinals;
 pub(crate) mod preflight;
 pub(crate) mod priority;
+pub(crate) mod probes;
 pub(crate) mod quorum;
 pub(crate) mod quota;
 pub(crate) mod removal;

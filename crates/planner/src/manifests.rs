@@ -132,6 +132,9 @@ pub fn user_data_metadata(desired: &Desired, pool: &Pool, machine: &str) -> Valu
     if pool.role == Role::Worker {
         metadata["annotations"][labels::FROM_POOL] = json!(node_update::from_pool(pool));
     }
+    if desired.security.effective_kubelet_certificates().is_some() {
+        metadata["annotations"][labels::SIGNED_KUBELET] = json!("true");
+    }
     metadata
 }
 

@@ -359,6 +359,8 @@ pub struct Secret {
     pub failure_domain: Option<String>,
     /// User-data: the value of `guestcluster.dev/boot-address`.
     pub boot_address: Option<String>,
+    /// On user-data: the kubelet requests its serving certificate.
+    pub signed_kubelet: bool,
     /// On the kubeconfig: the group in its certificate.
     pub admin_group: Option<String>,
     /// In the lasting record: the value of the `guestcluster.dev/revocations` annotation.

@@ -16,6 +16,7 @@ pub(super) fn set_credentials(secret: &mut Secret, metadata: &Value) {
     let annotation = |key: &str| metadata["annotations"][key].as_str().map(str::to_owned);
     secret.keys = Keys::parse(metadata["labels"][labels::KEYS].as_str());
     secret.admin_group = annotation(labels::ADMIN_GROUP);
+    secret.signed_kubelet = annotation(labels::SIGNED_KUBELET).is_some();
     secret.failure_domain = annotation(labels::FAILURE_DOMAIN);
 }
 

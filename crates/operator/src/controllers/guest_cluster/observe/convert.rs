@@ -54,6 +54,7 @@ pub(super) fn secret<K: Resource>(object: &K) -> Secret {
         restore_id: annotations
             .get(labels::RESTORE)
             .and_then(|id| id.parse().ok()),
+        signed_kubelet: annotations.contains_key(labels::SIGNED_KUBELET),
         failure_domain: annotations.get(labels::FAILURE_DOMAIN).cloned(),
         boot_address: annotations.get(labels::BOOT_ADDRESS).cloned(),
         admin_group: annotations.get(labels::ADMIN_GROUP).cloned(),
