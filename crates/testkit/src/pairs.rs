@@ -54,7 +54,9 @@ pub fn guest(control_plane: i32, has_volume: bool) -> World {
                 ..Volumes::default()
             });
         });
-    let mut world = World::new(0, cluster.build()).single_step();
+    let mut world = World::new(0, cluster.build())
+        .single_step()
+        .with_controllers();
     for step in [Step::Autoscaling(true), Step::Autoscale(2), Step::Revoke] {
         world.step(step);
         settle(&mut world);
@@ -306,6 +308,9 @@ fn check_status(world: &World) -> Result<(), String> {
         !world.endpoint_serves() || world.accepts_only_current_kubeconfig(),
         "the revocation is incomplete",
     )?;
+    if let Some(work) = world.unfinished_work().filter(|_| is_done && !is(Stalled)) {
+        return Err(work.to_owned());
+    }
     let (pool, status) = (&spec.workers[0], world.status());
     let exceeds = status
         .workers

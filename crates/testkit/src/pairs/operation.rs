@@ -3,7 +3,7 @@
 use guestcluster_api::operations::Activity;
 use guestcluster_api::spec::RotationStep;
 
-use crate::{Fault, ReconcileFault, RestoreKind, Step};
+use crate::{Fault, Feature, ReconcileFault, RestoreKind, Step};
 
 macro_rules! operations {
     ($(#[doc = $doc:literal] $name:ident: $start:expr, undo $undo:expr;)+) => {
@@ -17,18 +17,26 @@ macro_rules! operations {
 
             /// Returns the steps that start it.
             pub const fn start(self) -> &'static [Step] {
-                match self { $(Self::$name => &$start,)+ }
+                match self { $(Self::$name => const { &$start },)+ }
             }
 
             /// Returns the steps that cancel, revert or end it.
             pub const fn undo(self) -> &'static [Step] {
-                match self { $(Self::$name => &$undo,)+ }
+                match self { $(Self::$name => const { &$undo },)+ }
             }
         }
     };
 }
 
 const RECONCILE: Step = Step::Reconcile(ReconcileFault::None);
+
+const fn on(feature: Feature) -> Step {
+    Step::Switch(feature, true)
+}
+
+const fn off(feature: Feature) -> Step {
+    Step::Switch(feature, false)
+}
 
 operations! {
     /// The guest is paused.
@@ -42,13 +50,23 @@ operations! {
     /// A pool goes while another comes.
     RenamePool: [Step::RenamePool(true)], undo [Step::RenamePool(false)];
     /// Workers are deleted before they are replaced, two at a time.
-    DeleteFirst: [Step::ReplaceWorkers(0, 2)], undo [];
+    DeleteFirst: [on(Feature::SmallWorkers)], undo [off(Feature::SmallWorkers)];
     /// Kubernetes is upgraded.
     Upgrade: [Step::Upgrade(4)], undo [];
     /// The machines move to an image that the operator bakes.
-    Bake: [Step::RemoveImage], undo [];
+    Bake: [Step::RemoveImage], undo [on(Feature::OwnImage)];
     /// Kubelets get certificates of the guest's CA.
-    VerifyKubelets: [Step::VerifyKubelets], undo [];
+    VerifyKubelets: [Step::VerifyKubelets], undo [off(Feature::KubeletCertificates)];
+    /// The guest gets an add-on and a group binding.
+    Addons: [on(Feature::Addons)], undo [off(Feature::Addons)];
+    /// It is isolated, and exposes a LoadBalancer Service.
+    Expose:
+        [on(Feature::Isolation), on(Feature::Service)],
+        undo [off(Feature::Isolation), off(Feature::Service)];
+    /// It gets a backup and then a second one, which displaces the first.
+    Backups:
+        [on(Feature::Backups), RECONCILE, Step::Advance(5), on(Feature::NewBackupKey)],
+        undo [off(Feature::Backups)];
     /// A worker hangs, and is remediated.
     Hang: [Step::Freeze(usize::MAX)], undo [];
     /// The host of most machines is drained.
@@ -102,6 +120,8 @@ impl Operation {
             self,
             Self::Pause
                 | Self::Hibernate
+                | Self::Addons
+                | Self::Expose
                 | Self::Drain
                 | Self::RefusedRestore
                 | Self::ReplaceCa
@@ -146,9 +166,9 @@ pub const fn covering(activity: Activity) -> Option<Result<Operation, &'static s
         Activity::Remediation => Operation::Hang,
         Activity::Autoscaling | Activity::Autoscaler => Operation::Autoscale,
         Activity::Rotation => Operation::Rotate,
-        Activity::Backup | Activity::Retention | Activity::AddonSync => {
-            return Some(Err("has a controller of its own: e2e sequences"));
-        }
+        Activity::Backup | Activity::Retention => Operation::Backups,
+        Activity::AddonSync => Operation::Addons,
+        Activity::Isolation | Activity::LoadBalancers | Activity::Pruning => Operation::Expose,
         Activity::FleetRollout => return Some(Err("needs several guests: e2e platform")),
         Activity::ForcedDrain => {
             return Some(Err(
@@ -156,9 +176,6 @@ pub const fn covering(activity: Activity) -> Option<Result<Operation, &'static s
             ));
         }
         Activity::Defragmentation => return Some(Err("needs a database: e2e safety")),
-        Activity::Isolation | Activity::LoadBalancers | Activity::Pruning => {
-            return Some(Err("needs traffic and attachments: e2e services"));
-        }
         Activity::DriftRepair => return Some(Err("needs whole objects: the situations of drift")),
         _ => return None,
     }))
