@@ -11,5 +11,6 @@ mod pairs;
 mod phases;
 mod regressions;
 mod render;
+mod schema;
 mod situations;
 mod topologies;

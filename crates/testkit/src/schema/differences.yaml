@@ -10,3 +10,42 @@
   lines:
     - status Hibernated is "False NotHibernated", expected nothing
     - status NetworkPoliciesEnforced is "Unknown EnforcementDisabled", expected nothing
+    - status NodeImageAvailable is "True Available", expected nothing
+    - status CredentialsUpToDate is "True Settled", expected nothing
+    - status LoadBalancersReady is "Unknown LoadBalancersDisabled", expected nothing
+    - status VolumesReady is "Unknown VolumesDisabled", expected nothing
+    - status AutoscalerReady is "Unknown AutoscalingDisabled", expected nothing
+
+# Only a Service's first manifest names the IP family, which the API server then keeps.
+- cases: [""]
+  lines: ["Service */spec/ipFamilies is"]
+
+# A rewound inventory cannot tell whether the user has released an object, which may hold data.
+- cases: [addons.manifests*Orphaned, addons.manifests*Restored, addons.manifests*Recreated]
+  lines: ["guest ConfigMap/default/* expected nothing"]
+
+# The old host stays in the certificates, because workers use it until they are replaced.
+- cases: [controlPlane.endpoint.host]
+  lines: ["/sans/* expected nothing"]
+
+# Scaling replaces no machine, so each keeps the probe timeouts of the size that it was created at.
+- cases: [controlPlane.replicas]
+  lines: [/is_only_server, /readinessProbe/timeoutSeconds]
+
+# These select another golden copy of the same image. A finished clone does not need its source.
+- cases: [image.caConfigMap, image.pullMethod, image.pullSecret, machine.rootDisk]
+  lines: [-root/spec/source/pvc/name]
+- cases: [Blocked]
+  lines: ["meanwhile, DataVolume guest-image-"]
+
+# A running guest goes on cloning the common golden image, because the source may be gone.
+- cases: [rootDisk.accessMode, rootDisk.storageClassName, rootDisk.volumeMode, "workers[].name*featured"]
+  lines: [DataVolume guest-image-, -root/spec/source/pvc/name]
+
+# With both prefixes bound, a group whose name contains one of them could get another group's role.
+- cases: [oidc.groupsPrefix*Blocked]
+  lines: ["meanwhile, guest ClusterRoleBinding//guestcluster:groups:"]
+
+# Only the mode of flannel's CNI configuration changes, which suits old machines too.
+- cases: [security.hardened*Blocked]
+  lines: ["meanwhile, guest/flannel"]

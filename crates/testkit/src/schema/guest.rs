@@ -18,7 +18,20 @@ pub(super) fn spec(json: &Value) -> GuestClusterSpec {
 pub(super) fn parse(json: &Value) -> Option<GuestClusterSpec> {
     let guest = named(GuestClusterSpec::deserialize(json).ok()?);
     Desired::parse(&guest, &Settings::default()).ok()?;
-    Some(guest.spec)
+    has_sources(&guest.spec).then_some(guest.spec)
+}
+
+/// The CRD requires one of several sources in these sections, and the planner relies on that.
+fn has_sources(spec: &GuestClusterSpec) -> bool {
+    let mut images = spec.workers.iter().flat_map(|pool| &pool.image);
+    let mut destinations = spec.backup.iter().map(|policy| &policy.destination);
+    images.all(|image| !image.is_baked())
+        && destinations.all(|to| to.pvc.is_some() || to.s3.is_some())
+        && spec
+            .addons
+            .manifests
+            .iter()
+            .all(|addon| addon.config_map.is_some() != addon.secret.is_some())
 }
 
 fn named(spec: GuestClusterSpec) -> GuestCluster {
@@ -90,7 +103,7 @@ pub(super) fn is_finished(world: &World) -> bool {
 pub(super) fn finish(world: &mut World) {
     for _ in 0..8 {
         settle(world);
-        if is_finished(world) {
+        if is_finished(world) && world.unfinished_commands().is_empty() {
             return;
         }
         world.skip(SignedDuration::from_mins(1));

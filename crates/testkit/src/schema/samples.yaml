@@ -75,6 +75,7 @@ siblings:
   manifests[].name: {configMap: a}
   manifests[].prune: {configMap: a}
   manifests[].afterUpgrade: {configMap: a}
+  manifests[].secret: {configMap: null}
   image.dataSource: {registry: null}
   image.http: {registry: null}
   image.pvc: {registry: null}

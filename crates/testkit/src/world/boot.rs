@@ -148,7 +148,8 @@ impl World {
     fn init_sans(&self, name: &str) -> BTreeSet<String> {
         let config = self.objects.user_data.get(&names::user_data_secret(name));
         let host = config.map(|config| config.endpoint.0.clone());
-        let spec = self.cluster.as_ref().map(|cluster| &cluster.spec);
+        let cluster = self.in_force();
+        let spec = cluster.as_ref().map(|cluster| &cluster.spec);
         let sans = spec.map(|spec| &spec.control_plane.endpoint.cert_sans);
         sans.into_iter().flatten().cloned().chain(host).collect()
     }

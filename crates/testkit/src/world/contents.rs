@@ -148,6 +148,22 @@ impl World {
             ));
             aliases.extend(vmi.address.clone().map(|ip| (ip, "POD_IP".to_owned())));
         }
+        for vm in self.controllers.written.values() {
+            let nics = vm["spec"]["template"]["spec"]["domain"]["devices"]["interfaces"].as_array();
+            let macs = nics
+                .into_iter()
+                .flatten()
+                .filter_map(|nic| nic["macAddress"].as_str());
+            aliases.extend(macs.map(|mac| (mac.to_owned(), "MAC".to_owned())));
+        }
+        let nics = self
+            .objects
+            .secrets
+            .values()
+            .flat_map(|secret| &secret.networks.nics);
+        aliases.extend(nics.filter_map(|nic| Some((nic.address.clone()?, "STATIC_IP".to_owned()))));
+        let images = self.status().node_images.into_iter();
+        aliases.extend(images.map(|image| (image.name, format!("BAKED_{}", image.version))));
         aliases.sort_by_key(|(text, _)| std::cmp::Reverse(text.len()));
         aliases
     }
@@ -191,9 +207,9 @@ impl List {
         // These identify an object or its host, or are digests of what is listed anyway.
         let skipped = [
             "ownerReferences",
+            "resourceVersion",
             "uuid",
             "serial",
-            "macAddress",
             render::RENDER,
             "guestcluster.dev/host",
             "topology.kubernetes.io/zone",

@@ -299,7 +299,11 @@ impl World {
             .cluster
             .as_ref()
             .is_some_and(|c| c.spec.addons.cni == Cni::None);
-        let network = custom_cni || self.guest.cni.is_some();
+        let network = custom_cni
+            || self.guest.cni.is_some()
+            || self
+                .in_force()
+                .is_some_and(|c| c.spec.addons.cni == Cni::None);
         let names: Vec<String> = self.guest.nodes.keys().cloned().collect();
         for name in names {
             let is_healthy = network && !self.broken_nodes.contains(&name);

@@ -298,9 +298,8 @@ impl World {
             Action::MoveEndpoint { server } => self.guest.server = Some(server.clone()),
             Action::UpgradeAddons { version } => {
                 let repository = self
-                    .cluster
-                    .as_ref()
-                    .and_then(|c| c.spec.image_repository.as_ref());
+                    .in_force()
+                    .and_then(|c| c.spec.image_repository.clone());
                 self.guest.addons =
                     Some(repository.map_or(version.clone(), |r| format!("{r}:{version}")));
             }
