@@ -349,4 +349,6 @@ documented! {
     EnforcementDisabled,
     /// Warning: a Node's filesystem is much smaller than `rootDisk.size`. Reconciliation continues.
     RootDiskNotExpanded,
+    /// The guest uses fields that this operator does not know, or that an older CRD has pruned.
+    SettingsMissing,
 }

@@ -40,6 +40,8 @@ pub const UNMANAGED: &str = "guestcluster.dev/unmanaged";
 pub const DELETE_MACHINE: &str = "cluster.x-k8s.io/delete-machine";
 /// GuestCluster annotation: while `true`, drift that predates an operator upgrade is repaired too.
 pub const REPAIR_DRIFT: &str = "guestcluster.dev/repair-drift";
+/// GuestCluster annotation: the guest goes on without its missing settings. `Accepted` gives the value.
+pub const DROP_SETTINGS: &str = "guestcluster.dev/drop-settings";
 /// Marks the objects of an adoption from Cluster API:
 /// - VM, VMI, launcher Pod, user-data Secret: the machine was adopted while running.
 /// - GuestCluster: it is paused for an adoption or its undo.

@@ -5,12 +5,16 @@
     reason = "KubeSchema copies the struct, and reads no skipped field"
 )]
 
+mod newer_settings;
+
 use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+pub use newer_settings::NewerSettings;
 
 /// Observed state of the GuestCluster.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
@@ -91,6 +95,13 @@ pub struct GuestClusterStatus {
     /// `4096Mi` to `4Gi` replaces no machine.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub template_aliases: BTreeMap<String, String>,
+    /// The default images of flannel, the policy engine and the CSI driver as of the guest's last
+    /// rollout. A component that is not listed has its first default.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub default_images: BTreeMap<String, String>,
+    /// The fields in use that an older operator may not know.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub newer_settings: Option<Box<NewerSettings>>,
     /// Managed objects that have matched the spec, and are therefore repaired when they drift.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub enforced: Vec<String>,

@@ -147,6 +147,7 @@ pub mod decide {
 
 /// The desired state: a parsed and validated GuestCluster spec.
 pub mod desired {
+    pub use crate::model::default_images::DefaultImages;
     pub use crate::model::desired::{
         Desired, Identity, NodeSettings, Pool, Settings, SpecErrors, placement_requirements,
         put_in_force,

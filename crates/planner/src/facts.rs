@@ -19,6 +19,7 @@ pub(crate) mod machines;
 pub(crate) mod mode;
 pub(crate) mod n_plus_one;
 pub(crate) mod networks;
+pub(crate) mod newer_settings;
 pub(crate) mod node_update;
 pub(crate) mod ordinals;
 pub(crate) mod preflight;

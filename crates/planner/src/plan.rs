@@ -11,7 +11,8 @@ use crate::features::{
 };
 use crate::lifecycle::{
     Flow, PlanBuilder, addresses, boot_record, cleanup, deletion, disruption, failover, join,
-    kubeadm, migration_policy, ownership, paused_vms, prerequisites, provision, record, storage,
+    kubeadm, migration_policy, operator_change, ownership, paused_vms, prerequisites, provision,
+    record, storage,
 };
 use crate::model::action::{Action, Plan};
 use crate::model::desired::Desired;
@@ -43,6 +44,7 @@ const STEPS: &[(Option<Activity>, Step)] = &[
     ),
     (Some(Activity::ForcedDrain), disruption::forced::step),
     (None, pause),
+    (None, operator_change::report_missing_settings),
     (None, delete),
     (Some(Activity::Ownership), finalizer),
     (Some(Activity::Ownership), ownership::step),
@@ -81,6 +83,10 @@ const STEPS: &[(Option<Activity>, Step)] = &[
     (Some(Activity::Provisioning), storage::images),
     (Some(Activity::Provisioning), migration_policy::step),
     (Some(Activity::Provisioning), prerequisites::endpoint),
+    (
+        Some(Activity::Rollout),
+        operator_change::update_default_images,
+    ),
     (Some(Activity::AddonSync), prerequisites::cni),
     (Some(Activity::Provisioning), kubeadm::move_endpoint),
     (Some(Activity::AddonSync), kubeadm::addons),

@@ -17,10 +17,10 @@ use crate::facts::kept_address;
 use crate::facts::machines::{MachineView, Phase, machines};
 use crate::facts::ordinals::Ordinals;
 use crate::facts::verdict::Facts;
-use crate::facts::{drain_timeout, endpoint, initialised, mode};
+use crate::facts::{drain_timeout, endpoint, initialised, mode, newer_settings};
 use crate::features::{addons, autoscaling, baking, credentials, drift, hibernation, mtu, restore};
 use crate::lifecycle::disruption::{REMEDIATION_RESET_AFTER, remediations};
-use crate::lifecycle::record;
+use crate::lifecycle::{operator_change, record};
 use crate::manifests;
 use crate::model::action::{Action, Kind, Plan};
 use crate::model::desired::{Desired, SpecErrors};
@@ -67,6 +67,8 @@ pub fn status(
         next_node_image,
         enforced: drift::enforced(observed, previous),
         template_aliases: manifests::template_aliases(desired, observed),
+        default_images: operator_change::default_images(desired, plan, previous),
+        newer_settings: newer_settings::status(desired, observed, previous),
         restore: previous.restore.clone(),
         spec_digest: desired
             .source

@@ -46,6 +46,7 @@ use std::sync::Arc;
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_api::{ConditionType, GuestCluster, GuestClusterStatus};
+use guestcluster_planner::desired::DefaultImages;
 use guestcluster_planner::networks::Networks;
 use guestcluster_planner::observed::{Infra, Observed, VolumeAffinity};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -103,6 +104,8 @@ pub enum Fault {
 /// A simulated GuestCluster and its environment.
 #[derive(Clone, Debug)]
 pub struct World {
+    /// The defaults of the operator's release.
+    pub default_images: DefaultImages,
     now: Timestamp,
     rng: Rng,
     /// Source of UIDs, resource versions and addresses.
@@ -169,6 +172,7 @@ impl World {
             cluster: Some(cluster),
             infra: guest_infra(4),
             networks: Networks::default(),
+            default_images: DefaultImages::default(),
             image_shared: false,
             faults: BTreeSet::new(),
             damaged: BTreeMap::new(),

@@ -21,6 +21,7 @@ use super::autoscaling::Images;
 use super::backup::proxy::BackupProxy;
 use super::baking::{self, BakeSettings};
 use super::cidr::Cidr;
+use super::default_images::DefaultImages;
 use super::gateway::Gateway;
 use super::load_balancers::limits::Limits;
 use super::volumes::CsiSettings;
@@ -53,6 +54,8 @@ pub struct Settings {
     pub etcd_repository: String,
     /// Images and StorageClasses of the CSI driver.
     pub csi: CsiSettings,
+    /// The default images that a guest gets with its next rollout.
+    pub default_images: DefaultImages,
     /// What guests may ask of the infrastructure's load balancer.
     pub load_balancers: Limits,
     /// The proxy of backup and restore Pods.

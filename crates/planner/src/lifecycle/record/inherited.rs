@@ -4,12 +4,15 @@ use std::collections::BTreeMap;
 
 use guestcluster_api::autoscaler::AutoscalingStatus;
 use guestcluster_api::operations::Mode;
-use guestcluster_api::status::{AddressChange, MachineStatus, NodeImageStatus, PoolStatus};
+use guestcluster_api::status::{
+    AddressChange, MachineStatus, NewerSettings, NodeImageStatus, PoolStatus,
+};
 use guestcluster_api::{GuestClusterStatus, names};
 use serde::{Deserialize, Serialize};
 
 use crate::facts::Context;
 use crate::facts::machines::{MachineView, Phase};
+use crate::facts::newer_settings;
 use crate::manifests;
 
 /// The value of the `guestcluster.dev/record` annotation.
@@ -34,6 +37,10 @@ pub(super) struct Inherited {
     template_aliases: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     node_images: Vec<NodeImageStatus>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    default_images: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    newer_settings: Option<Box<NewerSettings>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     address_change: Option<AddressChange>,
     /// While a restore's edit can be reverted.
@@ -78,6 +85,8 @@ impl Inherited {
                 .collect(),
             template_aliases: status.template_aliases.clone(),
             node_images: status.node_images.clone(),
+            default_images: status.default_images.clone(),
+            newer_settings: newer_settings::to_record(context),
             address_change: status.address_change.clone(),
             spec_digest: status.spec_digest.clone().filter(|_| has_edit),
             ..Self::sizes(status)
@@ -123,6 +132,8 @@ impl Inherited {
             });
         }
         status.node_images = self.node_images;
+        status.default_images = self.default_images;
+        status.newer_settings = self.newer_settings;
         status.address_change = self.address_change;
         status.template_aliases.extend(self.template_aliases);
         status.spec_digest = status.spec_digest.take().or(self.spec_digest);

@@ -1,6 +1,7 @@
 //! Decides which spec a guest runs. Everything that reads a GuestCluster does so after [`put_in_force`].
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use guestcluster_api::restore::{Edit, RestorePhase};
@@ -10,6 +11,7 @@ use serde_json::json;
 
 use super::pool::Pool;
 use super::{Desired, Settings, SpecErrors};
+use crate::model::newer_settings::Usage;
 use crate::model::{baking, digest};
 
 /// Replaces `spec` with the one that its class has accepted, and without an edit that waits for a
@@ -65,6 +67,9 @@ fn digest(spec: &GuestClusterSpec) -> String {
 pub struct Source {
     pub(crate) spec: Arc<GuestClusterSpec>,
     pub(crate) edit: Edit,
+    pub(crate) usage: Usage,
+    /// `status.defaultImages`.
+    pub(crate) default_images: BTreeMap<String, String>,
     /// The baked image in force, once status has chosen one.
     pub(crate) node_image: Option<NodeImageStatus>,
     /// The one whose golden images are prepared.
@@ -99,6 +104,10 @@ impl Source {
         Self {
             spec: Arc::new(cluster.spec.clone()),
             edit,
+            usage: Usage::of(cluster),
+            default_images: status
+                .map(|status| status.default_images.clone())
+                .unwrap_or_default(),
             node_image: baking::in_force(cluster).cloned(),
             next_node_image: status
                 .and_then(|status| status.next_node_image.clone())
