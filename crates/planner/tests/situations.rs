@@ -28,6 +28,7 @@ mod expiry;
 mod external_changes;
 mod failover;
 mod failures;
+mod fixed_addresses;
 mod gateway;
 mod headroom;
 mod hibernation;
