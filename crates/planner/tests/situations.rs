@@ -52,6 +52,7 @@ mod preview;
 mod priority;
 mod provisioning;
 mod quota;
+mod refused_pods;
 mod rejections;
 mod removed_pools;
 mod replacement;

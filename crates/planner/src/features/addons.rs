@@ -7,6 +7,7 @@ pub(crate) mod guest_objects;
 pub(crate) mod inventory;
 pub(crate) mod manifest;
 pub(crate) mod readiness;
+mod refusal;
 pub(crate) mod sync;
 
 use guestcluster_api::GuestClusterStatus;

@@ -17,6 +17,7 @@ use super::guest_objects::GuestObjects;
 use super::inventory::{Entry, Inventory, ObjectId, fingerprint};
 use super::manifest::Manifest;
 use super::readiness::waiting_for;
+use super::refusal;
 use crate::model::addons::{Addon, Request, Source};
 use crate::model::security::GROUP_BINDINGS;
 
@@ -170,7 +171,8 @@ impl<C: GuestObjects> Run<'_, C> {
         entry.prune = prune;
         self.epoch.clone_into(&mut entry.epoch);
         if let Some(live) = live.filter(|live| fingerprint(manifest, live) == entry.applied) {
-            self.wait(&addon.name, waiting_for(&id, &live));
+            let cause = refusal::explain(&self.client, &addon.source, &id, &live).await;
+            self.wait(&addon.name, cause);
             return Ok(None);
         }
         Ok(Some(Change {
