@@ -153,7 +153,7 @@ admission:
   operator: Enforce
   # Reserve for administrators the settings that affect other tenants: Enforce, Audit or Off.
   tenants: Enforce
-  # Warn of edits of a GuestCluster that destroy data.
+  # Warn of edits of a GuestCluster that destroy data, end credentials or undo hardening.
   warnings: true
   tenantLimits:
     # Highest value of a PriorityClass that a tenant may name. The default is just below that of

@@ -14,6 +14,8 @@ pub mod permissions;
 mod pod_failure;
 pub mod reserved_args;
 pub mod restore;
+#[doc(hidden)]
+pub mod risky_args;
 pub mod rollout;
 mod rules;
 pub mod spec;

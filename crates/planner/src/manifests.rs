@@ -14,6 +14,7 @@ mod image;
 mod machine;
 mod migration;
 pub(crate) mod mirrors;
+mod mounts;
 pub(crate) mod mtu;
 mod network_policy;
 pub(crate) mod nics;

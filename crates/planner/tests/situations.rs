@@ -29,6 +29,7 @@ mod external_changes;
 mod failover;
 mod failures;
 mod fixed_addresses;
+mod flags;
 mod gateway;
 mod headroom;
 mod hibernation;

@@ -12,14 +12,14 @@ use crate::model::desired::{Desired, Pool};
 /// ConfigMaps, and the encryption key.
 pub fn bootstrap_options(desired: &Desired, pool: &Pool, endpoint_host: Option<&str>) -> Options {
     let node = pool.node.merged();
-    let inline = |file: &spec::NodeFile| Some(node_file(file, file.content.clone()?.into_bytes()));
+    let files = inline_files(desired, pool.role, &node.files, &node.pre_kubeadm_commands);
     let mirrors = node.registry_mirrors.into_iter();
     let proxy = node
         .proxy
         .map(|proxy| proxy_variables(desired, proxy, endpoint_host));
     Options {
         ssh_authorized_keys: node.ssh_authorized_keys,
-        files: node.files.iter().filter_map(inline).collect(),
+        files,
         pre_kubeadm_commands: node.pre_kubeadm_commands,
         post_kubeadm_commands: node.post_kubeadm_commands,
         registry_mirrors: mirrors
@@ -63,6 +63,24 @@ pub fn bootstrap_options(desired: &Desired, pool: &Pool, endpoint_host: Option<&
         waits_for_turn: false,
         kubeadm_timeout_seconds: Some(desired.kubeadm_timeout.as_secs()),
     }
+}
+
+fn inline_files(
+    desired: &Desired,
+    role: Role,
+    files: &[spec::NodeFile],
+    commands: &[String],
+) -> Vec<NodeFile> {
+    let inline = |file: &spec::NodeFile| Some(node_file(file, file.content.clone()?.into_bytes()));
+    let mut all: Vec<_> = files.iter().filter_map(inline).collect();
+    if role == Role::ControlPlane {
+        all.extend(super::mounts::patches(
+            &desired.control_plane,
+            files,
+            commands,
+        ));
+    }
+    all
 }
 
 /// Combines a file from the spec with its content.
