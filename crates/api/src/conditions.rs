@@ -97,6 +97,9 @@ documented! {
     /// Every pool has a node image that a new machine can clone. Does not affect Ready.
     /// With `spec.image`, absent until a running guest lacks one.
     NodeImageAvailable,
+    /// No Node is short of disk, memory or PIDs, and no kubelet is denied its certificate. Does not
+    /// affect Ready. Absent until that first happens.
+    NodesHealthy,
 }
 
 documented! {
@@ -351,4 +354,10 @@ documented! {
     RootDiskNotExpanded,
     /// The guest uses fields that this operator does not know, or that an older CRD has pruned.
     SettingsMissing,
+    /// A Node has DiskPressure, MemoryPressure or PIDPressure, and evicts Pods.
+    NodePressure,
+    /// A kubelet's latest request for a serving certificate was denied, or could not be signed.
+    CertificateDenied,
+    /// A guest cannot be taken back, because an annotation of its Secrets is unreadable.
+    RecordDamaged,
 }

@@ -42,6 +42,7 @@ mod load_balancers;
 mod migration_policy;
 mod mtu;
 mod networks;
+mod node_health;
 mod node_updates;
 mod operations;
 mod optional_conditions;

@@ -78,7 +78,7 @@ async fn read_guest(reader: Reader<'_>, observed: &Observed, state: &mut State) 
     };
     let guest = reader.guests.api(&target);
     if approves {
-        let listed = guest.serving_requests(observed.vms.len()).await;
+        let listed = guest.serving_requests(&observed.vms).await;
         // The first error stands, because each change is a status write.
         let first = found.requests_error.take();
         found.requests_error = listed
