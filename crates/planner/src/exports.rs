@@ -291,7 +291,7 @@ pub mod probes {
 
 /// The facts that cannot be observed again, and must outlast a GuestCluster's status (ADR 24).
 pub mod record {
-    pub use crate::lifecycle::record::{from_backup, holders, predecessor};
+    pub use crate::lifecycle::record::{for_recreation, from_backup, holders, predecessor};
 }
 
 /// Renders the managed objects as JSON.

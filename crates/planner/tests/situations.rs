@@ -17,6 +17,7 @@ mod classes;
 mod corrected_spec;
 mod corrections;
 mod credentials;
+mod damaged_record;
 mod default_images;
 mod deletion;
 mod devices;

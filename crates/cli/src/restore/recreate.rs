@@ -113,8 +113,7 @@ impl Command<'_> {
                 if resource.kind == "Secret"
                     && record::holders(&self.options.name).contains(&object.name_any())
                 {
-                    let record =
-                        record::from_backup(&saved_cluster(header)?.status.unwrap_or_default());
+                    let record = record::for_recreation(&saved_cluster(header)?);
                     object
                         .annotations_mut()
                         .insert(labels::RECORD.to_owned(), record);

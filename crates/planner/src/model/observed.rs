@@ -242,6 +242,8 @@ pub struct Predecessor {
     pub immutable_spec: Option<String>,
     /// The value of the `guestcluster.dev/record` annotation.
     pub record: Option<String>,
+    /// The annotations of its record that are readable in no copy.
+    pub damaged: Vec<&'static str>,
     /// Its last restore that changed machines.
     pub restore: Option<Box<RestoreStatus>>,
 }
@@ -349,6 +351,8 @@ pub struct Secret {
     pub networks: NicRecord,
     /// In the lasting record: the copy of `status.restore`.
     pub restore: Option<Box<RestoreStatus>>,
+    /// That annotation is set, but cannot be parsed.
+    pub has_damaged_restore: bool,
     /// In the lasting record: the immutable spec fields as JSON.
     pub immutable_spec: Option<String>,
     /// In the lasting record: `status.historyUID`.

@@ -1,5 +1,6 @@
 //! Restores from a backup or a surviving member.
 
+mod encryption;
 mod first_machine;
 mod setbacks;
 mod volumes;

@@ -7,6 +7,7 @@
 //! 4. Old machines are only stopped. They are deleted once the restored guest is ready.
 //! 5. A restore that does not complete leaves the guest as it was.
 
+mod encryption;
 mod failure;
 mod first_machine;
 mod history;

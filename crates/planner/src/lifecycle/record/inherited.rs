@@ -21,6 +21,9 @@ use crate::manifests;
 pub(super) struct Inherited {
     /// Counts the changes of the whole record.
     pub(super) serial: u32,
+    /// Until a recreated guest runs: its backup had no encryption at rest.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) unencrypted: bool,
     /// By pool.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     sizes: BTreeMap<String, AutoscalingStatus>,
@@ -76,6 +79,7 @@ impl Inherited {
         let control_plane = status.control_plane.machines.iter();
         let mut all = Self {
             serial: self.serial,
+            unencrypted: self.unencrypted && !context.initialised,
             last_ordinals: retired_ordinals(context, &self.last_ordinals),
             drain_timeouts: timeouts
                 .map(|pool| (pool.name.clone(), pool.drain_timeout_seconds))

@@ -29,6 +29,9 @@ use crate::cache::views::SlimSlice;
 
 pub(super) fn secret<K: Resource>(object: &K) -> Secret {
     let annotations = object.annotations();
+    let restore = annotations
+        .get(labels::RESTORE_STATUS)
+        .map(|text| serde_json::from_str(text));
     Secret {
         meta: meta(object),
         address: annotations.get(labels::SERVICE_IP).cloned(),
@@ -46,9 +49,8 @@ pub(super) fn secret<K: Resource>(object: &K) -> Secret {
             .get(labels::RENEW_AT)
             .and_then(|time| time.parse().ok()),
         server: annotations.get(labels::SERVER).cloned(),
-        restore: annotations
-            .get(labels::RESTORE_STATUS)
-            .and_then(|text| serde_json::from_str(text).ok()),
+        has_damaged_restore: matches!(restore, Some(Err(_))),
+        restore: restore.and_then(Result::ok),
         immutable_spec: annotations.get(labels::IMMUTABLE_SPEC).cloned(),
         history_uid: annotations.get(labels::HISTORY_UID).cloned(),
         restore_id: annotations
