@@ -360,4 +360,8 @@ documented! {
     CertificateDenied,
     /// A guest cannot be taken back, because an annotation of its Secrets is unreadable.
     RecordDamaged,
+    /// Outdated machines wait for the maintenance window, or for the end of a freeze.
+    AwaitingWindow,
+    /// A machine is being restarted on request.
+    Restarting,
 }

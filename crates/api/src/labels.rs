@@ -42,6 +42,8 @@ pub const DELETE_MACHINE: &str = "cluster.x-k8s.io/delete-machine";
 pub const REPAIR_DRIFT: &str = "guestcluster.dev/repair-drift";
 /// GuestCluster annotation: the guest goes on without its missing settings. `Accepted` gives the value.
 pub const DROP_SETTINGS: &str = "guestcluster.dev/drop-settings";
+/// GuestCluster annotation: until this time (RFC 3339), its maintenance window and freeze do not apply.
+pub const OPEN_UNTIL: &str = "guestcluster.dev/open-until";
 /// Marks the objects of an adoption from Cluster API:
 /// - VM, VMI, launcher Pod, user-data Secret: the machine was adopted while running.
 /// - GuestCluster: it is paused for an adoption or its undo.

@@ -64,6 +64,10 @@ documented! {
     Baking,
     /// Approving and denying the certificate requests of kubelets.
     Approval,
+    /// Replacing one machine on request.
+    Replacement,
+    /// Restarting one machine on request.
+    Restart,
 }
 
 /// What becomes of an activity in a mode.
@@ -127,6 +131,8 @@ impl Mode {
             Activity::FleetRollout    => [R, R, R, W, W, W, W, W, W, W, W, X, X, X, R],
             Activity::Baking          => [R, R, W, W, R, R, R, R, R, W, R, W, X, X, W],
             Activity::Approval        => [R, R, R, W, W, R, W, R, R, W, R, R, X, X, R],
+            Activity::Replacement     => [R, R, W, W, W, R, W, W, R, W, W, W, X, X, W],
+            Activity::Restart         => [R, R, W, W, W, R, W, W, R, W, W, W, X, X, W],
         };
         row[self as usize]
     }
@@ -148,8 +154,8 @@ impl Mode {
     /// Returns the activities that must end before this mode begins.
     pub const fn awaits(self) -> &'static [Activity] {
         use Activity::{
-            Backup, Defragmentation, HostDrain, Provisioning, Remediation, Restore, Rollout,
-            ScaleDown,
+            Backup, Defragmentation, HostDrain, Provisioning, Remediation, Replacement, Restart,
+            Restore, Rollout, ScaleDown,
         };
         match self {
             Self::Hibernated => &[
@@ -161,6 +167,8 @@ impl Mode {
                 HostDrain,
                 Backup,
                 Defragmentation,
+                Replacement,
+                Restart,
             ],
             // These are how a user gets out of an activity that is stuck.
             Self::Creating

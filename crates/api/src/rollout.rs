@@ -154,7 +154,7 @@ impl Default for Stage {
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Window {
-    /// When the window opens, in CronJob syntax and UTC.
+    /// When the window opens, in CronJob syntax. The time is UTC, or a guest's `timeZone`.
     #[schemars(length(max = 100))]
     #[x_kube(validation = Rule::new(CRON_RULE).message(CRON_MESSAGE))]
     pub schedule: String,

@@ -341,6 +341,12 @@ pub struct MachineStatus {
     /// UID of the machine's first VMI. Used to detect a restart during bootstrap.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub boot_instance: Option<String>,
+    /// UID of its latest VMI, once it has restarted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub instance: Option<String>,
+    /// A user has asked for its replacement. If that is cancelled, this stays until the new machine is gone.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replacement_requested: bool,
     /// Lifecycle phase: `Wanted` (name reserved), `Creating`, `Booting`, `Joined`, `Ready`,
     /// `Unhealthy`, `Stopped`, `Failed` or `Leaving`.
     pub phase: String,

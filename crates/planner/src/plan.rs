@@ -4,7 +4,7 @@ use guestcluster_api::operations::{Activity, Mode};
 use guestcluster_api::{GuestClusterStatus, Reason};
 use k8s_openapi::jiff::Timestamp;
 
-use crate::facts::Context;
+use crate::facts::{Context, window};
 use crate::features::{
     addons, autoscaling, backup, baking, credentials, drift, etcd, hibernation, isolation,
     load_balancers, restore, security, volumes,
@@ -69,6 +69,7 @@ const STEPS: &[(Option<Activity>, Step)] = &[
     (Some(Activity::Provisioning), preflight),
     (Some(Activity::Provisioning), backup::upgrade::step),
     (Some(Activity::Provisioning), report_held_upgrade),
+    (Some(Activity::Provisioning), report_closed_window),
     (
         Some(Activity::Rollout),
         baking::condition::report_failed_upgrade,
@@ -166,6 +167,16 @@ fn report_held_upgrade(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     let mut blockers = context.creation_blockers.values();
     if let Some(blocker) = blockers.find(|blocker| blocker.reason == Reason::VersionSkew) {
         plan.block_once(blocker.clone());
+    }
+    Flow::Next
+}
+
+fn report_closed_window(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    if let Some(message) = window::message(context)
+        && let Ok(opening) = context.desired.calendar().opening(context.now)
+    {
+        plan.block(Reason::AwaitingWindow, message);
+        plan.requeue_at(opening, "maintenance window");
     }
     Flow::Next
 }

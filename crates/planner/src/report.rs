@@ -332,6 +332,8 @@ impl Pools<'_> {
             boot_instance: previous
                 .and_then(|p| p.boot_instance.clone())
                 .or_else(|| running.map(|vmi| vmi.meta.uid.clone())),
+            instance: machine.later_instance().cloned(),
+            replacement_requested: self.is_replacement_requested(machine),
             certificate_settings: previous
                 .and_then(|p| p.certificate_settings.clone())
                 .or_else(|| {
@@ -356,6 +358,15 @@ impl Pools<'_> {
                 .filter(|_| self.mode.runs(Activity::Remediation))
                 .map(Time),
         }
+    }
+
+    fn is_replacement_requested(&self, machine: &MachineView<'_>) -> bool {
+        let machines = self.ordinals.machines.values();
+        let active = machines.filter(|m| m.pool == machine.pool && !m.is_leaving());
+        let pool = self.desired.pool(&machine.pool);
+        self.desired.asks_to_replace(&machine.name)
+            || (machine.previous.is_some_and(|p| p.replacement_requested)
+                && pool.is_some_and(|pool| crate::facts::count(active.count()) > pool.replicas))
     }
 
     fn recorded_now(&self, pool: &str) -> Option<u32> {

@@ -59,6 +59,7 @@ mod refused_pods;
 mod rejections;
 mod removed_pools;
 mod replacement;
+mod requests;
 mod restore;
 mod rollback;
 mod root_disks;
@@ -76,6 +77,7 @@ mod tenancy;
 mod turns;
 mod upgrades;
 mod volumes;
+mod windows;
 
 use guestcluster_api::GuestCluster;
 use guestcluster_planner::Action;

@@ -283,6 +283,7 @@ fn check_status(world: &World) -> Result<(), String> {
     let is_done = world.is_ready() && world.is_up_to_date() && !spec.hibernated;
     ensure(
         is_done
+            || world.awaits_window()
             || [Hibernated, Paused, Reconciling, Stalled]
                 .into_iter()
                 .any(is),

@@ -32,6 +32,7 @@ mod observe;
 mod operator;
 mod ownership;
 mod queue;
+mod requests;
 mod restore;
 mod revocation;
 mod security;

@@ -287,7 +287,12 @@ fn is_settled(plan: &Plan, requeue: Requeue) -> bool {
         Requeue::OnChange | Requeue::Gone => true,
         Requeue::After(wait) => wait >= SETTLED_REQUEUE.mul_f64(0.8),
     };
-    plan.actions.is_empty() && plan.holds.is_empty() && is_idle
+    // The wait for a window can last for weeks.
+    let is_held = plan
+        .holds
+        .iter()
+        .any(|h| h.reason != guestcluster_api::Reason::AwaitingWindow);
+    plan.actions.is_empty() && !is_held && is_idle
 }
 
 fn log(run: &Reconcile<'_>, execution: &Execution, requeue: Requeue) {

@@ -56,6 +56,8 @@ pub(crate) enum Cause {
     Displaced,
     /// Its root disk can never be filled.
     LostImage,
+    /// A user asked for its replacement.
+    Replace,
 }
 
 impl Cause {
@@ -67,6 +69,7 @@ impl Cause {
             Self::CertificateSettings => "certificate settings changed".to_owned(),
             Self::Rotation => "CAs and keys are rotated".to_owned(),
             Self::LostImage => "its node image was deleted before it was cloned".to_owned(),
+            Self::Replace => "requested".to_owned(),
             Self::Expiring => "certificates expire soon".to_owned(),
             Self::MissingSan(name) => format!("certificate lacks SAN {name}"),
             Self::StaleEndpoint(server) => format!("still using endpoint {server}"),
@@ -83,6 +86,9 @@ pub(super) fn outdated_machines(context: &Context<'_>) -> BTreeMap<String, Cause
 fn cause(context: &Context<'_>, machine: &MachineView<'_>) -> Option<Cause> {
     if machine.is_unmanaged() {
         return None;
+    }
+    if context.desired.asks_to_replace(&machine.name) {
+        return Some(Cause::Replace);
     }
     if context.matches_template(machine) == Some(false) {
         return Some(Cause::Template);
@@ -156,7 +162,10 @@ fn awaited_upgrade<'a>(context: &Context<'a>, pool: &Pool) -> Option<&'a String>
         })
     };
     let mut machines = context.active_machines(&pool.name).into_iter();
-    (context.old_control_plane_version.is_none() && machines.all(can_wait)).then_some(version)
+    // Outside the window, only what cannot wait is outdated.
+    let is_open = context.desired.calendar().wait(context.now).is_none();
+    (is_open && context.old_control_plane_version.is_none() && machines.all(can_wait))
+        .then_some(version)
 }
 
 /// Returns the rollout state of a pool.
@@ -183,6 +192,10 @@ pub(super) fn target(context: &Context<'_>, pool: &Pool) -> Target {
         format!("waiting for the node image of {version}")
     } else if pool.role == Role::Worker && is_control_plane_outdated(context) {
         "waiting for the control-plane rollout".to_owned()
+    } else if let Some(&begun) = context.deferred.finishing.get(&pool.name) {
+        target.surge = begun.min(total.saturating_sub(target.replicas));
+        target.outdated = target.surge.min(outdated.len());
+        "finishing the replacements that began in the maintenance window".to_owned()
     } else {
         target.outdated = outdated.len();
         choose_strategy(context, pool, first, &mut target)
@@ -319,12 +332,13 @@ pub(crate) fn old_control_plane_version<'a>(context: &Context<'a>) -> Option<&'a
     lowest.filter(|version| parse_version(version) < parse_version(&context.desired.version))
 }
 
-/// Workers are rolled out after the control plane. Machines that only need to move do not count.
+/// Workers are rolled out after the control plane. Machines that only need to move, or that a user
+/// has singled out, do not count.
 pub(super) fn is_control_plane_outdated(context: &Context<'_>) -> bool {
     let machines = context.active_machines(names::CONTROL_PLANE_POOL);
     let mut causes = machines
         .iter()
         .filter_map(|m| context.outdated.get(&m.name));
-    causes.any(|cause| !matches!(cause, Cause::Displaced))
+    causes.any(|cause| !matches!(cause, Cause::Displaced | Cause::Replace))
         || context.old_control_plane_version.is_some()
 }

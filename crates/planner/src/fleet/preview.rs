@@ -279,6 +279,12 @@ fn notes(change: &Change<'_>, context: &Context<'_>) -> Vec<String> {
             .then(|| format!("{}, which may change the steps", machine.state()))
     };
     general
+        .chain(
+            desired
+                .calendar()
+                .wait(context.now)
+                .filter(|_| !context.outdated.is_empty()),
+        )
         .chain(context.machines.values().filter_map(machine))
         .collect()
 }

@@ -69,7 +69,7 @@ fn runs_version(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
 
 /// Returns what an upgrade waits for once no machine is outdated.
 pub(crate) fn outdated_addons(context: &Context<'_>) -> Option<String> {
-    if !context.outdated.is_empty() {
+    if !context.outdated.is_empty() || !context.deferred.machines.is_empty() {
         return None;
     }
     let mut conditions = context.previous.conditions.iter();

@@ -2,6 +2,7 @@
 
 mod in_force;
 mod pool;
+mod requests;
 mod reservations;
 mod validation;
 

@@ -1,5 +1,6 @@
 //! The operations that the pair simulation crosses.
 
+use guestcluster_api::labels::Role::{ControlPlane, Worker};
 use guestcluster_api::operations::Activity;
 use guestcluster_api::spec::RotationStep;
 
@@ -67,6 +68,14 @@ operations! {
     Backups:
         [on(Feature::Backups), RECONCILE, Step::Advance(5), on(Feature::NewBackupKey)],
         undo [off(Feature::Backups)];
+    /// A worker is replaced on request.
+    Replace: [Step::Replace(Worker, true)], undo [Step::Replace(Worker, false)];
+    /// A worker and a control-plane machine are restarted on request.
+    Restart:
+        [Step::Restart(Worker, true), Step::Restart(ControlPlane, true)],
+        undo [Step::Restart(Worker, false), Step::Restart(ControlPlane, false)];
+    /// The maintenance window closes.
+    CloseWindow: [Step::CloseWindow(true)], undo [Step::CloseWindow(false)];
     /// A worker hangs, and is remediated.
     Hang: [Step::Freeze(usize::MAX)], undo [];
     /// The host of most machines is drained.
@@ -123,6 +132,7 @@ impl Operation {
                 | Self::Addons
                 | Self::Expose
                 | Self::Drain
+                | Self::CloseWindow
                 | Self::RefusedRestore
                 | Self::ReplaceCa
                 | Self::OverQuota
@@ -143,7 +153,7 @@ impl Operation {
             | Self::VerifyKubelets
             | Self::Rotate
             | Self::DeleteFirst => super::WORKERS.len(),
-            Self::ScaleDown | Self::Hang | Self::RenamePool => 1,
+            Self::ScaleDown | Self::Hang | Self::RenamePool | Self::Replace => 1,
             _ => 0,
         }
     }
@@ -163,6 +173,8 @@ pub const fn covering(activity: Activity) -> Option<Result<Operation, &'static s
         Activity::Baking => Operation::Bake,
         Activity::Approval => Operation::VerifyKubelets,
         Activity::Rollout => Operation::Upgrade,
+        Activity::Replacement => Operation::Replace,
+        Activity::Restart => Operation::Restart,
         Activity::Remediation => Operation::Hang,
         Activity::Autoscaling | Activity::Autoscaler => Operation::Autoscale,
         Activity::Rotation => Operation::Rotate,

@@ -11,6 +11,9 @@ values:
   scaleDownAfterSeconds: [60, 120]
   kubeadmTimeoutSeconds: [900, 1200]
   rolloutAfter: ["2040-01-01T00:00:00Z", "2041-01-01T00:00:00Z"]
+  frozenUntil: ["2020-01-01T00:00:00Z", "2021-01-01T00:00:00Z"]
+  timeZone: [Europe/Berlin, Asia/Tokyo]
+  windows[].schedule: ["* * * * *", "*/2 * * * *"]
   image.registry: ["example.com/a:1", "example.com/a:2"]
   url: &urls ["https://a.example.com", "https://b.example.com"]
   issuerURL: *urls

@@ -13,7 +13,7 @@ use super::World;
 
 const CLASS: &str = "standard";
 /// Everything that steps edit.
-const OVERRIDES: [&str; 14] = [
+const OVERRIDES: [&str; 15] = [
     "addons",
     "backup",
     "loadBalancers",
@@ -22,6 +22,7 @@ const OVERRIDES: [&str; 14] = [
     "controlPlane",
     "credentials",
     "hibernated",
+    "maintenance",
     "network",
     "node",
     "volumes",

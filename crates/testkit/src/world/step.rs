@@ -1,5 +1,6 @@
 //! What can happen in a simulation.
 
+use guestcluster_api::labels::Role;
 use guestcluster_api::spec::RotationStep;
 
 use super::{Fault, Feature, RestoreKind};
@@ -112,6 +113,12 @@ pub enum Step {
     VerifyKubelets,
     /// A user turns a feature on or off.
     Switch(Feature, bool),
+    /// A user asks for the replacement of the first machine of this role, or cancels that.
+    Replace(Role, bool),
+    /// The same for a restart.
+    Restart(Role, bool),
+    /// A user freezes the guest, or ends that.
+    CloseWindow(bool),
     /// A fault begins or ends.
     Inject(Fault, bool),
     /// A user deletes the Service of a restore's Pod.
@@ -135,6 +142,7 @@ macro_rules! names {
 
 names! {
     Switch
+    Replace Restart CloseWindow
     Reconcile Advance PowerCycle KillHost ReviveHost DisconnectGuest ReconnectGuest Stop Start
     DeleteVm AddWorker Scale RemoveWorker Upgrade Rename Hibernate Revoke Rotate Drain Uncordon
     StartMaintenance EndMaintenance Freeze Pause Backup Restore CancelRestore Orphan LoseStatus

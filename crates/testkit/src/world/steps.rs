@@ -2,6 +2,7 @@
 
 use guestcluster_api::GuestClusterStatus;
 use guestcluster_api::host_maintenance::CapacityPolicy;
+use guestcluster_api::requests::Request;
 use guestcluster_planner::action::Kind;
 use guestcluster_planner::machines::recorded;
 use guestcluster_planner::observed::Pause;
@@ -71,6 +72,9 @@ impl World {
                     id,
                 ));
             }
+            Step::Replace(role, is_on) => self.request_first(Request::Replace, role, is_on),
+            Step::Restart(role, is_on) => self.request_first(Request::Restart, role, is_on),
+            Step::CloseWindow(is_closed) => self.close_window(is_closed),
             Step::Orphan => self.orphan(),
             Step::LoseStatus => self.reapply(),
             Step::ReplaceCa(is_current) => self.replace_ca(is_current),

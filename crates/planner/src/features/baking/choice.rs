@@ -102,12 +102,17 @@ impl<'a> Chooser<'a> {
             && !self.observed.node_images.baked.contains(current)
             && !predates(&current.name, self.desired.rollout_after, self.now)
             && !self.serves(current).contains(&false);
+        let is_deferred = current.version != *version
+            && self.desired.defers_upgrade(self.now)
+            && !is_restoring(&self.desired.source.spec, self.previous);
         match self
             .best(version, false)
             .filter(|best| *best != current && !has_copies)
         {
             Some(best)
-                if (self.serves(best).into_iter().zip(served)).all(|(new, old)| new || !old) =>
+                if !is_deferred
+                    && (self.serves(best).into_iter().zip(served))
+                        .all(|(new, old)| new || !old) =>
             {
                 (Some(best), None)
             }

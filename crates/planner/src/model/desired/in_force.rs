@@ -10,6 +10,7 @@ use guestcluster_api::{GuestCluster, GuestClusterSpec};
 use serde_json::json;
 
 use super::pool::Pool;
+use super::requests::Requests;
 use super::{Desired, Settings, SpecErrors};
 use crate::model::newer_settings::Usage;
 use crate::model::{baking, digest};
@@ -70,6 +71,7 @@ pub struct Source {
     pub(crate) usage: Usage,
     /// `status.defaultImages`.
     pub(crate) default_images: BTreeMap<String, String>,
+    pub(crate) requests: Requests,
     /// The baked image in force, once status has chosen one.
     pub(crate) node_image: Option<NodeImageStatus>,
     /// The one whose golden images are prepared.
@@ -108,6 +110,7 @@ impl Source {
             default_images: status
                 .map(|status| status.default_images.clone())
                 .unwrap_or_default(),
+            requests: Requests::of(cluster),
             node_image: baking::in_force(cluster).cloned(),
             next_node_image: status
                 .and_then(|status| status.next_node_image.clone())

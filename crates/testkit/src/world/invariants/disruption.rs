@@ -156,6 +156,7 @@ impl World {
         let status = self.status();
         let failed = recorded(&status).any(|m| m.name == machine && m.phase == "Failed");
         let evicted = evicted || super::eviction::shares_host(&observed.instances, machine);
+        let evicted = evicted || self.is_restart_requested(machine, vmi);
         if !evicted && !failed && !self.is_removal_recorded(machine) {
             self.violate(format!(
                 "{machine} was taken out of service without a recorded reason"
