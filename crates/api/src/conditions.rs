@@ -324,7 +324,7 @@ documented! {
     ResumeBlocked,
     /// Not hibernated.
     NotHibernated,
-    /// Revoked kubeconfigs may still work. The message says what the revocation waits for.
+    /// A revoked kubeconfig, or a removed group or provider, may still work. The message says why.
     Revoking,
     /// A step of a rotation is in progress. The message says what it waits for.
     Rotating,

@@ -16,7 +16,7 @@ documented! {
     ForcedDrain,
     /// Taking a guest back, and owning its objects.
     Ownership,
-    /// Revoking and renewing kubeconfigs. A revocation completes once the API responds.
+    /// Revoking and renewing kubeconfigs, and unbinding groups. It completes once the API responds.
     Revocation,
     /// A restore.
     Restore,

@@ -75,6 +75,9 @@ pub struct GuestClusterStatus {
     /// The credentials in use.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credentials: Option<CredentialsStatus>,
+    /// Whom the guest may accept. Present once it has had an identity provider or group bindings.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access: Option<AccessStatus>,
     /// Status of the control plane.
     #[serde(default)]
     pub control_plane: ControlPlaneStatus,
@@ -173,6 +176,18 @@ pub struct CredentialsStatus {
     /// With `controlPlane.oidc`: the PEM certificates of the trusted CAs, for users' kubeconfigs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_authority: Option<String>,
+}
+
+/// Whom a guest may accept, including those whose access is being withdrawn.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AccessStatus {
+    /// The groups that may be bound, as `ROLE/GROUP`. Absent until the guest has responded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bindings: Option<Vec<String>>,
+    /// An API server may accept the tokens of an identity provider.
+    #[serde(default)]
+    pub provider: bool,
 }
 
 /// The measured MTUs.

@@ -119,6 +119,9 @@ pub mod class {
 /// Revokes administrator kubeconfigs, and rotates the CAs and keys (ADR 8).
 pub mod credentials {
     pub use crate::features::credentials::ADMIN_BINDING;
+    pub use crate::model::access::{
+        Grants, grants_of, group_bindings, only_revokes, remaining_subjects,
+    };
     pub use crate::model::keys::Keys;
 }
 

@@ -1,5 +1,6 @@
 //! Plain data: the desired state, the observed state and actions, including those of features.
 
+pub(crate) mod access;
 pub(crate) mod action;
 pub(crate) mod addons;
 pub(crate) mod address;

@@ -14,6 +14,7 @@ use crate::lifecycle::{
     kubeadm, migration_policy, operator_change, ownership, paused_vms, prerequisites, provision,
     record, storage,
 };
+use crate::model::access::is_unaccepted;
 use crate::model::action::{Action, Plan};
 use crate::model::desired::Desired;
 use crate::model::observed::Observed;
@@ -119,7 +120,23 @@ pub fn plan_for_invalid_spec(
 ) -> Plan {
     let mut context = Context::new(desired, observed, previous, now);
     context.signals.invalid = true;
+    if is_unaccepted(previous) {
+        return revoke_only(&context);
+    }
     run(&context)
+}
+
+/// Nothing else may follow a spec that its class has not accepted.
+fn revoke_only(context: &Context<'_>) -> Plan {
+    let mut plan = PlanBuilder::default();
+    for (activity, step) in STEPS {
+        let runs = *activity == Some(Activity::Revocation) && context.runs(Activity::Revocation);
+        if runs && step(context, &mut plan) == Flow::Stop {
+            break;
+        }
+    }
+    plan.requeue_at(context.in_seconds(10), "class admission");
+    plan.inner
 }
 
 fn run(context: &Context<'_>) -> Plan {

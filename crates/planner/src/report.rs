@@ -22,6 +22,7 @@ use crate::features::{addons, autoscaling, baking, credentials, drift, hibernati
 use crate::lifecycle::disruption::{REMEDIATION_RESET_AFTER, remediations};
 use crate::lifecycle::{operator_change, record};
 use crate::manifests;
+use crate::model::access::only_revokes;
 use crate::model::action::{Action, Kind, Plan};
 use crate::model::desired::{Desired, SpecErrors};
 use crate::model::disruption::DisruptionReason;
@@ -40,6 +41,7 @@ pub fn status(
     previous: &GuestClusterStatus,
     now: Timestamp,
 ) -> GuestClusterStatus {
+    let access = credentials::groups::status(desired, observed, previous);
     let observed = &*restore::visible(desired, observed, previous);
     let machines = machines(desired, observed, previous, now);
     let facts = Pools {
@@ -78,6 +80,7 @@ pub fn status(
         class: previous.class.clone(),
         resume_by: hibernation::condition::resume_by(desired, &machines, &control_plane).map(Time),
         credentials: credentials::condition::status(desired, observed, previous),
+        access,
         mtu: mtu::status(desired, observed, previous),
         address_change: kept_address::status(desired, &machines, previous, now),
         original_uid: previous.original_uid.clone(),
@@ -126,6 +129,7 @@ pub fn add_revocation(
     previous: &GuestClusterStatus,
     now: Timestamp,
 ) {
+    status.access = credentials::groups::status(desired, observed, previous);
     status.credentials = credentials::condition::status(desired, observed, previous);
     let facts = Facts {
         desired,
@@ -156,6 +160,20 @@ pub fn invalid(
         conditions: conditions::invalid(&errors.to_string(), generation, &previous.conditions, now),
         ..previous.clone()
     }
+}
+
+/// Returns the status to start from if the spec is invalid, or if no spec is in force. The plan is then
+/// that of [`crate::plan_for_invalid_spec`].
+pub fn unusable(
+    cluster: &GuestCluster,
+    errors: Option<&SpecErrors>,
+    now: Timestamp,
+) -> Option<GuestClusterStatus> {
+    let previous = || cluster.status.clone().unwrap_or_default();
+    // Class admission has written the conditions.
+    only_revokes(cluster)
+        .then(previous)
+        .or_else(|| Some(invalid(cluster, errors?, &previous(), now)))
 }
 
 /// Inputs of the pool statuses.

@@ -82,6 +82,8 @@ fn operation() -> impl Strategy<Value = Step> {
     ];
     let simple = vec![
         Step::Revoke,
+        Step::BindGroup(true),
+        Step::BindGroup(false),
         Step::Backup,
         Step::CancelRestore,
         Step::Orphan,

@@ -2,6 +2,7 @@
 
 mod snapshot;
 
+mod access;
 mod addon_manifests;
 mod addons;
 mod addresses;

@@ -57,6 +57,7 @@ pub fn guest(control_plane: i32, has_volume: bool) -> World {
     let mut world = World::new(0, cluster.build())
         .single_step()
         .with_controllers();
+    world.step(Step::BindGroup(true));
     for step in [Step::Autoscaling(true), Step::Autoscale(2), Step::Revoke] {
         world.step(step);
         settle(&mut world);

@@ -19,6 +19,7 @@ mod day_two;
 mod devices;
 mod edits;
 mod fingerprint;
+mod groups;
 mod guest;
 mod invariants;
 mod kubelets;

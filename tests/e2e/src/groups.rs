@@ -122,6 +122,7 @@ pub fn all() -> Vec<Group> {
         Group::new("security", crate::security::scenarios, 18)
             .prepare(|_, progress| guestcluster_infra::addon_images::ensure(progress))
             .timeout(30),
+        Group::new("access", crate::security::withdrawal::scenarios, 6).timeout(20),
         Group::new("settings", crate::settings::scenarios, 5),
         // It leaves classes, devices and huge pages behind, so it gets its own infrastructure.
         Group::new("examples", crate::examples::scenarios, 10)

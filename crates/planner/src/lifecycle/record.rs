@@ -15,6 +15,7 @@ use serde_json::json;
 
 use super::{Flow, PlanBuilder};
 use crate::facts::Context;
+use crate::model::access::is_unaccepted;
 use crate::model::action::{Action, Kind, VersionedRef};
 use crate::model::desired::Desired;
 use crate::model::observed::{Observed, Predecessor, Secret};
@@ -189,7 +190,8 @@ impl Record {
         // Admission does not compare `spec.security` when a class is added.
         let is_unguarded =
             status.class.is_some() || desired.security.hardened || desired.issuer().is_some();
-        let may_differ = desired.identity.deleting || (is_unguarded && context.initialised);
+        let may_differ = desired.identity.deleting
+            || (is_unguarded && context.initialised && !is_unaccepted(status));
         let immutable = || {
             let mut values = immutable_values(&desired.source.spec, &desired.identity.namespace);
             values.retain(|path, value| *path != ISSUER || !value.is_null());

@@ -194,6 +194,12 @@ fn control_plane(spec: &GuestClusterSpec) -> ControlPlane {
     }
 }
 
+fn security(cluster: &GuestCluster) -> guestcluster_api::spec::Security {
+    let mut security = cluster.spec.security.clone();
+    security.group_bindings = super::access::group_bindings(cluster);
+    security
+}
+
 fn version_in_force(cluster: &GuestCluster) -> &String {
     baking::in_force(cluster).map_or(&cluster.spec.version, |image| &image.version)
 }
@@ -267,7 +273,7 @@ impl Desired {
             topology: spec.topology,
             profile: spec.profile,
             control_plane: control_plane(spec),
-            security: spec.security.clone(),
+            security: security(cluster),
             pools,
             network: spec.network.clone(),
             pod_range,

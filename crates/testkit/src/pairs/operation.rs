@@ -82,6 +82,8 @@ operations! {
     Drain: [Step::StartMaintenance(0, 1)], undo [Step::EndMaintenance(0)];
     /// The kubeconfigs are revoked.
     Revoke: [Step::Revoke], undo [];
+    /// A group of the backup loses its role.
+    RemoveGroup: [Step::BindGroup(false)], undo [Step::BindGroup(true)];
     /// The CAs and keys are rotated to the end.
     Rotate: [Step::Rotate(Some(RotationStep::Drop))], undo [Step::Rotate(None)];
     /// The backup is restored with its volumes.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use guestcluster_api::{GuestCluster, GuestClusterClass, labels};
 use guestcluster_planner::class::{Admission, admit, guest_status};
+use guestcluster_planner::credentials::only_revokes;
 use guestcluster_planner::desired::put_in_force;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::{from_value, json};
@@ -73,7 +74,7 @@ impl World {
         }
     }
 
-    /// Updates `status.class`. Returns whether the guest has a spec to run.
+    /// Updates `status.class`. Returns whether the reconcile goes on.
     pub(super) fn admit(&mut self) -> bool {
         let Some((class, cluster)) = self
             .class
@@ -93,7 +94,13 @@ impl World {
         let next = admit(&Admission {
             cluster: &cluster,
             namespace: &namespace,
-            class: Some(class),
+            class: Some(&**class).filter(|_| {
+                cluster
+                    .requested_spec()
+                    .class_ref
+                    .iter()
+                    .all(|own| own.name == CLASS)
+            }),
             update: false,
             tenant_guests: &Vec::new,
             now: self.now,
@@ -108,6 +115,6 @@ impl World {
                 cluster.status = status;
             }
         }
-        has_spec
+        has_spec || self.cluster.as_ref().is_some_and(only_revokes)
     }
 }

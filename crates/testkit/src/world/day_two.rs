@@ -77,6 +77,7 @@ impl World {
             CredentialsAction::BindAdmins(binding) => {
                 self.guest.admin_group = binding["subjects"][0]["name"].as_str().map(str::to_owned);
             }
+            CredentialsAction::UnbindGroups(allowed) => self.unbind_groups(allowed),
             CredentialsAction::PublishKeys(keys) => self.guest.published_keys = *keys,
             CredentialsAction::RetireKeys(keys) => self.guest.retired_keys = *keys,
             _ => return Err("not simulated".to_owned()),

@@ -128,6 +128,7 @@ fn edit(spec: &mut GuestClusterSpec, step: Step) {
         }
         Step::Pause(paused) => spec.paused = paused,
         Step::Revoke => spec.credentials.kubeconfig_generation += 1,
+        Step::BindGroup(is_bound) => spec.security.group_bindings = super::groups::admins(is_bound),
         Step::Rotate(step) => spec.credentials.rotation = step.map(|step| Rotation::new(2, step)),
         Step::Rename(number) => {
             spec.control_plane.endpoint.host = Some(format!("api-{number}.example.com"));

@@ -114,6 +114,7 @@ impl World {
         (
             records.next() == records.next(),
             self.revocations.is_endpoint_closed,
+            self.bound_groups(),
         )
             .hash(hasher);
         for (name, secret) in &self.objects.secrets {

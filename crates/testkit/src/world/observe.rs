@@ -168,6 +168,7 @@ impl World {
             addons: self.guest.addons.clone(),
             kube_proxy: None,
             admin_group: self.guest.admin_group.clone(),
+            group_bindings: self.bound_groups(),
             published_keys: self.guest.published_keys,
             retired_keys: self.guest.retired_keys,
             pods: self.pods_of_drained_nodes(),

@@ -486,12 +486,11 @@ pub(super) fn decide(
 ) -> (Plan, GuestClusterStatus) {
     let empty = GuestClusterStatus::default();
     let previous = cluster.status.as_ref().unwrap_or(&empty);
-    let Some(errors) = errors else {
+    let Some(mut status) = report::unusable(cluster, errors, now) else {
         let plan = plan(desired, observed, previous, now);
         let status = report::status(desired, observed, &plan, previous, now);
         return (plan, status);
     };
-    let mut status = report::invalid(cluster, errors, previous, now);
     if !status.initialised {
         return (Plan::default(), status);
     }

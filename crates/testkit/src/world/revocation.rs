@@ -19,6 +19,7 @@ pub(super) struct Revocations {
     pub(super) kubeconfig_expires: Option<Timestamp>,
     /// The endpoint Service selects no Pod.
     pub(super) is_endpoint_closed: bool,
+    pub(super) groups: super::groups::Groups,
 }
 
 impl World {
@@ -27,14 +28,17 @@ impl World {
         self.objects.secrets.get(&name)?.admin_group.as_ref()
     }
 
-    pub(super) fn note_revocation(&mut self) {
-        let group = self.issued_group().cloned();
-        // Nobody expects a resume to let the old kubeconfig in.
-        if self.is_true(ConditionType::Hibernated)
+    /// Nobody expects a resume to let in what was withdrawn meanwhile.
+    pub(super) fn is_asleep(&self) -> bool {
+        self.is_true(ConditionType::Hibernated)
             && self.objects.vms.values().all(|vm| {
                 vm.hibernated_at.is_some() && vm.run_strategy.as_deref() == Some("Halted")
             })
-        {
+    }
+
+    pub(super) fn note_revocation(&mut self) {
+        let group = self.issued_group().cloned();
+        if self.is_asleep() {
             self.revocations.dead.extend(group.clone());
         }
         self.revocations.requested.extend(group);
@@ -49,11 +53,12 @@ impl World {
         }
     }
 
-    /// Whether the kubeconfig in the Secret works, and none that a user has revoked does.
+    /// Whether the kubeconfig in the Secret works, and no revoked one or removed group does.
     pub fn accepts_only_current_kubeconfig(&self) -> bool {
         let bound = self.guest.admin_group.as_ref();
         self.endpoint_serves()
             && bound == self.issued_group()
+            && !self.binds_removed_group()
             && bound.is_some_and(|group| !self.revocations.requested.contains(group))
     }
 
@@ -68,11 +73,13 @@ impl World {
         };
         // As `kubectl wait` judges it.
         let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
-        if conditions.any(|c| {
+        let is_reported = conditions.any(|c| {
             c.type_ == ConditionType::CredentialsUpToDate.as_str()
                 && c.status == "True"
                 && c.observed_generation == cluster.metadata.generation
-        }) {
+        });
+        self.check_groups(is_reported);
+        if is_reported {
             self.revocations
                 .dead
                 .clone_from(&self.revocations.requested);

@@ -67,6 +67,8 @@ pub enum Step {
     Hibernate(bool),
     /// A user revokes the kubeconfigs.
     Revoke,
+    /// A user makes the group `dev` cluster-admin, or removes it.
+    BindGroup(bool),
     /// A user asks for this step of a rotation to generation 2, or cancels it.
     Rotate(Option<RotationStep>),
     /// A user drains the n-th host.
@@ -144,7 +146,7 @@ names! {
     Switch
     Replace Restart CloseWindow
     Reconcile Advance PowerCycle KillHost ReviveHost DisconnectGuest ReconnectGuest Stop Start
-    DeleteVm AddWorker Scale RemoveWorker Upgrade Rename Hibernate Revoke Rotate Drain Uncordon
+    DeleteVm AddWorker Scale RemoveWorker Upgrade Rename Hibernate Revoke BindGroup Rotate Drain Uncordon
     StartMaintenance EndMaintenance Freeze Pause Backup Restore CancelRestore Orphan LoseStatus
     ReplaceCa AddClass LimitQuota Autoscaling Autoscale BreakStorageClass BreakBootstrap BreakSpec
     Inject DeleteSnapshotService RemoveImage VerifyKubelets RenamePool ReplaceWorkers

@@ -50,6 +50,7 @@ impl World {
             | Step::Upgrade(_)
             | Step::Hibernate(_)
             | Step::Revoke
+            | Step::BindGroup(_)
             | Step::Rotate(_)
             | Step::Pause(_)
             | Step::Autoscaling(_)

@@ -6,6 +6,7 @@ use guestcluster_api::class::AppliedClass;
 use guestcluster_api::{GuestCluster, Reason};
 use guestcluster_planner::class::rollout::releases;
 use guestcluster_planner::class::{frozen, guest_status, needs_admission, refuse_restore, reject};
+use guestcluster_planner::credentials::only_revokes;
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::apply::Writer;
 use guestcluster_shell::clock::now;
@@ -54,9 +55,10 @@ impl Admission<'_> {
         if written? || self.check_restore(key, cluster).await? {
             return Ok(Some(Requeue::After(Duration::ZERO)));
         }
-        let is_rejected = cluster
-            .class()
-            .is_some_and(|class| class.effective_spec.is_none());
+        let is_rejected = !only_revokes(cluster)
+            && cluster
+                .class()
+                .is_some_and(|class| class.effective_spec.is_none());
         if is_rejected {
             self.states.health.forget(key);
         }

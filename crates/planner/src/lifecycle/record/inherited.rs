@@ -49,6 +49,9 @@ pub(super) struct Inherited {
     /// While a restore's edit can be reverted.
     #[serde(skip_serializing_if = "Option::is_none")]
     spec_digest: Option<String>,
+    /// `status.access.provider`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    provider: bool,
 }
 
 impl Inherited {
@@ -93,6 +96,7 @@ impl Inherited {
             newer_settings: newer_settings::to_record(context),
             address_change: status.address_change.clone(),
             spec_digest: status.spec_digest.clone().filter(|_| has_edit),
+            provider: status.access.as_ref().is_some_and(|own| own.provider),
             ..Self::sizes(status)
         };
         if !desired.identity.deleting {
@@ -134,6 +138,9 @@ impl Inherited {
                 certificate_settings: Some(settings),
                 ..MachineStatus::default()
             });
+        }
+        if self.provider {
+            status.access.get_or_insert_default().provider = true;
         }
         status.node_images = self.node_images;
         status.default_images = self.default_images;

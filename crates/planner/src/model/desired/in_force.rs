@@ -13,7 +13,7 @@ use super::pool::Pool;
 use super::requests::Requests;
 use super::{Desired, Settings, SpecErrors};
 use crate::model::newer_settings::Usage;
-use crate::model::{baking, digest};
+use crate::model::{access, baking, digest};
 
 /// Replaces `spec` with the one that its class has accepted, and without an edit that waits for a
 /// restore. Never write the result back.
@@ -80,6 +80,8 @@ pub struct Source {
     pub(crate) is_earlier: bool,
     /// The user asks for a step of a rotation that is not in force.
     pub(crate) has_held_rotation: bool,
+    /// The user has removed the identity provider, which is still in force.
+    pub(crate) has_held_provider_removal: bool,
     /// The edited spec, while its restore is verified.
     pub(crate) edited: Option<Box<Result<Desired, SpecErrors>>>,
 }
@@ -119,6 +121,7 @@ impl Source {
                 }),
             is_earlier: edited.is_some(),
             has_held_rotation: rotation.is_some() && rotation != cluster.spec.credentials.rotation,
+            has_held_provider_removal: access::has_held_provider_removal(cluster),
             edited: edited.filter(|_| is_verified).map(parse),
         }
     }
